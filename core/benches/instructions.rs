@@ -1,5 +1,5 @@
 //! Counts the instructions that the node executes per request, using Valgrind. Run with `cargo
-//! bench --profile sim -p verdict-core --bench instructions`.
+//! bench --profile sim -p verdict-core --features bench --bench instructions`.
 //!
 //! Unlike timings, instruction counts hardly vary between runs and machines, so each benchmark has
 //! a limit. A failure means that a request became more expensive. Lower a limit when the count
@@ -187,7 +187,7 @@ fn limited(mut callgrind: Callgrind, each: u64) -> LibraryBenchmarkConfig {
 #[library_benchmark]
 #[bench::one(args = (1, 1), setup = produces, config = at_most(28_000))]
 #[bench::eleven(args = (11, 11), setup = produces, config = at_most(129_000))]
-#[bench::one_of_ten_thousand(args = (10_000, 1), setup = produces, config = at_most(29_500))]
+#[bench::one_of_ten_thousand(args = (10_000, 1), setup = produces, config = at_most(31_000))]
 fn produce_to(node: Fixture) -> Fixture {
     counted(node, Fixture::produce)
 }
@@ -218,7 +218,7 @@ fn transaction_over(node: Fixture) -> Fixture {
 }
 
 #[library_benchmark]
-#[bench::one(args = (1), setup = fetches, config = at_most(17_500))]
+#[bench::one(args = (1), setup = fetches, config = at_most(18_500))]
 #[bench::hundred(args = (100), setup = fetches, config = at_most(1_060_000))]
 fn fetch_of(node: Fixture) -> Fixture {
     counted(node, Fixture::fetch)

@@ -1,4 +1,4 @@
-//! Measures time and allocations on the core's hot paths. Run with `cargo bench -p verdict-core`.
+//! Measures time and allocations on the core's hot paths. Run with `cargo bench -p verdict-core --features bench`.
 //!
 //! `verdict bench` measures a broker end to end. These benchmarks show where the time is spent.
 

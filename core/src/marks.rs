@@ -12,12 +12,15 @@ pub const TARGET: &str = "verdict::mark";
 #[macro_export]
 macro_rules! mark {
     ($name:ident) => {
-        tracing::event!(
-            target: $crate::marks::TARGET,
-            tracing::Level::TRACE,
-            mark = $crate::marks::Mark::$name as u64
-        )
+        $crate::marks::hit($crate::marks::Mark::$name)
     };
+}
+
+/// Reports a mark. All marks share this callsite, because each `tracing` macro generates much code.
+#[doc(hidden)]
+#[inline(never)]
+pub fn hit(mark: Mark) {
+    tracing::event!(target: TARGET, tracing::Level::TRACE, mark = mark as u64);
 }
 
 macro_rules! marks {

@@ -1,12 +1,12 @@
 //! Counts the state of a node that exists only while some work is in progress.
 
-use alloc::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 /// The work that a node has in progress, by kind: requests, timers, writes and so on.
 ///
 /// On a node without clients and faults, every count returns to 0. One that does not is a leak.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OutstandingWork(BTreeMap<&'static str, usize>);
+pub struct OutstandingWork(ChunkMap<&'static str, usize>);
 
 impl OutstandingWork {
     pub(crate) fn add(&mut self, kind: &'static str, count: usize) {

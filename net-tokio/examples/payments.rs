@@ -1,7 +1,7 @@
 //! A payment service with a common exactly-once bug, for `verdict rehearse` to find:
 //!
 //! ```sh
-//! cargo build --example payments
+//! cargo build --features interop --example payments
 //! verdict rehearse --from orders --to receipts -- target/debug/examples/payments
 //! PAYMENTS=fixed verdict rehearse --from orders --to receipts -- target/debug/examples/payments
 //! ```

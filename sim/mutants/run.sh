@@ -79,6 +79,8 @@ mkdir -p "$tree"
 work=$(cd "$work" && pwd) tree=$work/tree
 # Hide the enclosing repository from git, so that `git apply` patches the files of the copy.
 export GIT_CEILING_DIRECTORIES=$work CARGO_INCREMENTAL=1 CARGO_TARGET_DIR=$work/target
+# An incremental build reuses only whole codegen units.
+export CARGO_PROFILE_SIM_CODEGEN_UNITS=64
 
 # Updates the copy from the working tree. Unchanged files are not touched, so cargo does not
 # rebuild them.
@@ -132,7 +134,7 @@ for patch in "${patches[@]}"; do
   test=$(sed -n 's/^# Test: //p' "$patch")
   if [ -n "$test" ]; then
     refresh
-    (cd "$tree" && git apply "$patch" && cargo test -q -p verdict-core --lib "$test") >"$log" 2>&1 || true
+    (cd "$tree" && git apply "$patch" && cargo test -q -p verdict-core --lib -- --include-ignored "$test") >"$log" 2>&1 || true
     grep -q '^test result: FAILED' "$log" || { failed=1; row+=" (SURVIVED, see $log)"; }
     echo "$row | | | a test | |"
     continue

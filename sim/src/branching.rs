@@ -4,9 +4,9 @@
 //! Runs are made in rounds, and each round depends only on the earlier ones. The result is therefore
 //! the same for any number of threads.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use verdict_collections::ChunkMap;
 use verdict_core::marks::Mark;
 
 use crate::choices::{BranchPoint, ChoiceSource};
@@ -97,7 +97,7 @@ struct MarkRuns {
 #[must_use]
 pub fn explore_branches(first: Seed, runs: u64, jobs: usize) -> BranchingSummary {
     let mut summary = BranchingSummary::default();
-    let mut by_mark: BTreeMap<usize, MarkRuns> = BTreeMap::new();
+    let mut by_mark: ChunkMap<usize, MarkRuns> = ChunkMap::new();
     while summary.runs < runs {
         let seeds = summary.runs - summary.branches;
         let new = (seeds..seeds + SEEDS_PER_ROUND).map(|at| BranchedRun {
@@ -127,7 +127,7 @@ pub fn explore_branches(first: Seed, runs: u64, jobs: usize) -> BranchingSummary
 }
 
 /// Returns the branches of the next round, taking the rare marks in turn.
-fn next_branches(by_mark: &BTreeMap<usize, MarkRuns>, seeds: u64) -> Vec<BranchedRun> {
+fn next_branches(by_mark: &ChunkMap<usize, MarkRuns>, seeds: u64) -> Vec<BranchedRun> {
     let rare = by_mark.values().filter(|known| known.seeds * RARITY < seeds);
     let numbered = rare.cycle().zip(seeds..seeds + SEEDS_PER_ROUND);
     let branch = |(known, number): (&MarkRuns, u64)| {
@@ -146,7 +146,7 @@ fn observe_all(runs: &[BranchedRun], jobs: usize) -> Vec<Observation> {
         let indexes = core::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
         indexes.map_while(|at| Some((at, observe(runs.get(at)?)))).collect::<Vec<_>>()
     };
-    let all: BTreeMap<usize, Observation> = std::thread::scope(|scope| {
+    let all: ChunkMap<usize, Observation> = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..jobs.max(1)).map(|_| scope.spawn(work)).collect();
         workers.into_iter().flat_map(|it| it.join().expect("a run catches its panics")).collect()
     });
@@ -194,7 +194,7 @@ mod tests {
             seeds,
             newest: vec![(BranchedRun { seed: number.into(), branches: Vec::new() }, 9)],
         };
-        let branches = next_branches(&BTreeMap::from([(0, runs(1, 40)), (1, runs(2, 1))]), 100);
+        let branches = next_branches(&ChunkMap::from([(0, runs(1, 40)), (1, runs(2, 1))]), 100);
         assert_eq!(branches.len() as u64, SEEDS_PER_ROUND);
         assert!(branches.iter().all(|run| run.seed.number == 2 && run.branches[0].event == 10));
     }

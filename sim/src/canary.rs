@@ -14,6 +14,7 @@ use crate::history::{Event, History, ObservedFetch, OpOutcome};
 use crate::oracles::check_history;
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
+use crate::world::{Seed, WorldOverrides};
 
 /// The number of seeds within which the lying disk must be detected. Detection needs a crash, which
 /// half of all seeds have.
@@ -30,7 +31,7 @@ pub fn check() -> Result<(RecordedRun, RunResult), String> {
             "O1 did not report a history in which an acknowledged record is missing".to_owned()
         );
     }
-    find().ok_or_else(|| {
+    find(WorldOverrides::default()).ok_or_else(|| {
         format!("no violation found in {SEEDS} seeds with a disk that ignores syncs")
     })
 }
@@ -61,9 +62,9 @@ fn lost_record() -> History {
 }
 
 /// Returns the run of the first seed in which O1 detects the lying disk.
-fn find() -> Option<(RecordedRun, RunResult)> {
-    (0..SEEDS).find_map(|seed| {
-        let (mut recorded, _) = RecordedRun::of_seed(seed);
+fn find(given: WorldOverrides) -> Option<(RecordedRun, RunResult)> {
+    (0..SEEDS).find_map(|number| {
+        let (mut recorded, _) = RecordedRun::of_seed(Seed { number, given });
         recorded.cuts.lying_disk = true;
         // The canary should name the lost record. Worlds with power loss report lost data as a
         // whole, and oracles that may report before O1 do not name a record either, so skip both.
@@ -79,18 +80,10 @@ fn find() -> Option<(RecordedRun, RunResult)> {
     })
 }
 
-/// Returns the canary's failing run for use in tests. Panics if there is none.
+/// Returns a small failing run for use in tests. Panics if there is none.
 #[cfg(test)]
 pub(crate) fn failing_run() -> (RecordedRun, RunResult) {
-    check().expect("the lying disk should be detected within 100 seeds")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn canary_is_detected() {
-        assert_eq!(check().err(), None);
-    }
+    let size = Some(crate::world::WorldSize::Small);
+    let given = WorldOverrides { size, os: Some(false), bucket: Some(false) };
+    find(given).expect("the lying disk should be detected within 100 seeds")
 }

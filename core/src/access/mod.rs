@@ -20,8 +20,9 @@ pub use crate::compat::access::*;
 #[cfg(test)]
 mod tests;
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
+
+use verdict_collections::ChunkMap;
 
 pub use self::acl::{
     Acl, AclFilter, CLUSTER_NAME, Operation, PatternFilter, PatternType, Permission, ResourceType,
@@ -38,15 +39,15 @@ pub use self::scram::{ScramCredential, ScramMechanism};
 pub struct AccessImage {
     /// The ACLs.
     pub acls: AclIndex,
-    users: BTreeMap<(Arc<str>, ScramMechanism), ScramCredential>,
-    tokens: BTreeMap<Arc<str>, DelegationToken>,
+    users: ChunkMap<(Arc<str>, ScramMechanism), ScramCredential>,
+    tokens: ChunkMap<Arc<str>, DelegationToken>,
 }
 
 impl AccessImage {
     /// Creates an image with no ACLs and no credentials.
     #[must_use]
     pub const fn new() -> Self {
-        Self { acls: AclIndex::new(), users: BTreeMap::new(), tokens: BTreeMap::new() }
+        Self { acls: AclIndex::new(), users: ChunkMap::new(), tokens: ChunkMap::new() }
     }
 
     /// Applies a persisted record.

@@ -1,7 +1,6 @@
 //! DescribeAcls, CreateAcls and DeleteAcls, validated as in Kafka's `AclControlManager`. Without an
 //! authorizer all three fail with `SECURITY_DISABLED`.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -17,6 +16,7 @@ use kacrab_protocol::generated::{
     CreateAclsRequestData, CreateAclsResponseData, DeleteAclsRequestData, DeleteAclsResponseData,
     DescribeAclsRequestData, DescribeAclsResponseData,
 };
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::context::RequestContext;
 use super::metadata_wait::MetadataWaiter;
@@ -76,7 +76,7 @@ fn matching_acls(
         operation: request.operation,
         permission: request.permission_type,
     })?;
-    let mut resources: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
+    let mut resources: ChunkMap<_, Vec<AclDescription>> = ChunkMap::new();
     for (_, acl) in broker.meta.access().acls.find(&filter) {
         let resource = (acl.resource, acl.pattern, &acl.name);
         resources.entry(resource).or_default().push(AclDescription {
@@ -154,7 +154,7 @@ pub(super) fn create(
         return broker.clients.purgatory.metadata_waiters.push(waiter);
     }
     let has_authorizer = broker.clients.authorizer.is_some();
-    let (mut planned, mut records) = (BTreeSet::new(), Vec::new());
+    let (mut planned, mut records) = (ChunkSet::new(), Vec::new());
     let mut results = Vec::with_capacity(request.creations.len());
     for creation in &request.creations {
         let acl = if has_authorizer { validate_creation(creation) } else { Err(no_authorizer()) };
@@ -238,7 +238,7 @@ pub(super) fn delete(
         return broker.clients.purgatory.metadata_waiters.push(waiter);
     }
     let has_authorizer = broker.clients.authorizer.is_some();
-    let mut removed: BTreeSet<u128> = BTreeSet::new();
+    let mut removed: ChunkSet<u128> = ChunkSet::new();
     let mut matched = 0;
     let results: Vec<Result<Vec<Acl>, AclError>> = request
         .filters

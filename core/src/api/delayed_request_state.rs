@@ -4,11 +4,11 @@
 //! request's [`RequestContext`](super::context::RequestContext) is stored next to it.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use verdict_collections::ChunkMap;
 
 use super::fetch::partition_state::DelayedFetch;
 use super::list_offsets::partition_state::DelayedListOffsets;
@@ -105,7 +105,7 @@ pub(crate) struct DelayedMarkers {
     /// The number of markers without a result.
     pub(super) pending: usize,
     /// The results grouped by producer id, as in Kafka: two markers of one producer share a list.
-    pub(super) results: BTreeMap<ProducerId, Vec<(TopicPartition, ErrorCode)>>,
+    pub(super) results: ChunkMap<ProducerId, Vec<(TopicPartition, ErrorCode)>>,
 }
 
 impl DelayedMarkers {

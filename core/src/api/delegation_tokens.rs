@@ -4,7 +4,6 @@
 //! The handlers authorize their own requests, because the permission that a request needs depends on
 //! the principals of the token.
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -19,6 +18,7 @@ use kacrab_protocol::generated::{
     ExpireDelegationTokenRequestData, ExpireDelegationTokenResponseData,
     RenewDelegationTokenRequestData, RenewDelegationTokenResponseData,
 };
+use verdict_collections::ChunkSet;
 
 use super::context::RequestContext;
 use super::metadata_wait::MetadataWaiter;
@@ -251,7 +251,7 @@ fn visible_tokens(
     context: &RequestContext,
     request: &DescribeDelegationTokenRequestData,
 ) -> Vec<DescribedDelegationToken> {
-    let owners: Option<BTreeSet<Principal>> = request.owners.as_ref().map(|owners| {
+    let owners: Option<ChunkSet<Principal>> = request.owners.as_ref().map(|owners| {
         owners
             .iter()
             .map(|it| Principal::new(it.principal_type.as_str(), it.principal_name.as_str()))

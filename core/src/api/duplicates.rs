@@ -1,13 +1,13 @@
 //! Handling of duplicate entries in requests.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 /// Returns the items that occur more than once.
-pub(super) fn duplicates<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
-    let mut seen = BTreeSet::new();
+pub(super) fn duplicates<T: Ord + Copy>(items: impl Iterator<Item = T>) -> ChunkSet<T> {
+    let mut seen = ChunkSet::new();
     items.filter(|item| !seen.insert(*item)).collect()
 }
 
@@ -27,10 +27,10 @@ pub(super) fn keep_last<T, P>(
             return;
         }
     }
-    let mut firsts: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut firsts: ChunkMap<&str, usize> = ChunkMap::new();
     let names = topics.iter().map(|topic| name(topic).as_str()).enumerate();
     let numbers: Vec<usize> = names.map(|(at, name)| *firsts.entry(name).or_insert(at)).collect();
-    let mut seen = BTreeSet::new();
+    let mut seen = ChunkSet::new();
     for (topic, number) in topics.iter_mut().zip(numbers).rev() {
         let all = core::mem::take(partitions(topic)).into_iter().rev();
         let mut last: Vec<P> = all.filter(|one| seen.insert((number, index(one)))).collect();

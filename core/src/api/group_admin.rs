@@ -1,6 +1,5 @@
 //! Group administration: DescribeGroups, ListGroups, DeleteGroups and OffsetDelete.
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -19,6 +18,7 @@ use kacrab_protocol::generated::{
     ListGroupsRequestData, ListGroupsResponseData, OffsetDeleteRequestData,
     OffsetDeleteResponseData,
 };
+use verdict_collections::ChunkSet;
 
 use super::authorized_operations;
 use super::classic_groups::code_of;
@@ -140,7 +140,7 @@ pub(crate) fn delete(
     request: &DeleteGroupsRequestData,
 ) {
     // Deduplicate the groups, keeping request order.
-    let mut seen = BTreeSet::new();
+    let mut seen = ChunkSet::new();
     let groups = request.groups_names.iter().map(|id| Arc::from(id.as_str()));
     let groups: Vec<GroupId> = groups.filter(|id: &GroupId| seen.insert(id.clone())).collect();
     let start = |group: GroupId| {

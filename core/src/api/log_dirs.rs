@@ -1,7 +1,6 @@
 //! DescribeLogDirs and AlterReplicaLogDirs. A node has a single log directory, which holds every
 //! partition that it leads.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
@@ -16,6 +15,7 @@ use kacrab_protocol::generated::{
     AlterReplicaLogDirsRequestData, AlterReplicaLogDirsResponseData, DescribeLogDirsRequestData,
     DescribeLogDirsResponseData,
 };
+use verdict_collections::ChunkSet;
 
 use super::context::RequestContext;
 use super::duplicates::keep_last;
@@ -48,7 +48,7 @@ pub(crate) fn describe(
             }
         }
         Some(requested) => {
-            let mut seen = BTreeSet::new();
+            let mut seen = ChunkSet::new();
             for one in requested {
                 let sizes = one.partitions.iter().filter_map(|&partition| {
                     let to = TopicPartition::new(one.topic.as_str(), partition);

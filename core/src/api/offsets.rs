@@ -1,6 +1,5 @@
 //! OffsetCommit and OffsetFetch.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -13,6 +12,7 @@ use kacrab_protocol::generated::offset_fetch_response::{
     OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use kacrab_protocol::generated::{OffsetCommitRequestData, OffsetFetchRequestData};
+use verdict_collections::ChunkMap;
 
 use super::context::RequestContext;
 use super::delayed_request_state::CommitTopic;
@@ -111,7 +111,7 @@ pub(super) fn optional_str(value: Option<&KafkaString>) -> Option<Arc<str>> {
 
 /// Builds the OffsetCommit response from the group coordinator's results.
 pub(super) fn commit_response(mut topics: Vec<CommitTopic>, results: PartitionResults) -> Response {
-    let codes: BTreeMap<_, _> = results
+    let codes: ChunkMap<_, _> = results
         .into_iter()
         .map(|(to, result)| (to, result.err().map_or(ErrorCode::None, |e| (&e).into())))
         .collect();
@@ -276,7 +276,7 @@ fn fetch_topics(
 }
 
 fn by_topic(broker: &ApiBroker, found: Vec<FetchedPartition>) -> Vec<OffsetFetchResponseTopics> {
-    let mut topics: BTreeMap<TopicName, Vec<_>> = BTreeMap::new();
+    let mut topics: ChunkMap<TopicName, Vec<_>> = ChunkMap::new();
     for one in found {
         topics.entry(one.0.topic.clone()).or_default().push(partition_of(one));
     }

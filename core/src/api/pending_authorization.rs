@@ -1,7 +1,8 @@
 //! Authorization and quota state that is kept for a request until its response is sent.
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
+
+use verdict_collections::ChunkSet;
 
 use super::merge::merge;
 use crate::io::ConnId;
@@ -25,7 +26,7 @@ pub(super) struct PendingAuthorization {
 #[derive(Clone, Debug, Default)]
 pub(super) struct RequestedDetails {
     /// The groups of an OffsetFetch request that did not list their topics.
-    pub(super) all_topics_groups: BTreeSet<String>,
+    pub(super) all_topics_groups: ChunkSet<String>,
     /// Whether the request is for all resources. Unauthorized resources are then omitted without an
     /// error.
     pub(super) all: bool,

@@ -5,9 +5,10 @@
 //! place](Purgatory::take_if) and is taken out by the last. An index may refer to a request that no
 //! longer exists because its connection has closed.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::context::RequestContext;
 use super::delayed_request_state::DelayedRequest;
@@ -34,17 +35,17 @@ pub(super) enum ReadTarget {
 /// All delayed requests.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Purgatory {
-    requests: BTreeMap<RequestId, (RequestContext, DelayedRequest)>,
-    connections: BTreeSet<(ConnId, RequestId)>,
+    requests: ChunkMap<RequestId, (RequestContext, DelayedRequest)>,
+    connections: ChunkSet<(ConnId, RequestId)>,
     /// Requests that wait for verification by the transaction coordinator.
-    pub(super) verifications: BTreeMap<VerifyId, RequestId>,
+    pub(super) verifications: ChunkMap<VerifyId, RequestId>,
     /// Produce and AddPartitionsToTxn requests that got `CONCURRENT_TRANSACTIONS`, by transactional
     /// id.
-    concurrent: BTreeMap<String, BTreeSet<RequestId>>,
+    concurrent: ChunkMap<String, ChunkSet<RequestId>>,
     /// Fetch requests that wait for a partition's offsets to advance.
-    watchers: BTreeSet<(PartitionId, RequestId)>,
+    watchers: ChunkSet<(PartitionId, RequestId)>,
     /// Requests with a storage read in flight.
-    pub(super) reads: BTreeMap<ReadId, ReadTarget>,
+    pub(super) reads: ChunkMap<ReadId, ReadTarget>,
     /// Requests that wait for a metadata change.
     pub(super) metadata_waiters: Vec<MetadataWaiter>,
     /// The sum of [`DelayedRequest::memory_bytes`].
@@ -108,7 +109,7 @@ impl Purgatory {
         }
     }
 
-    pub(super) fn take_concurrent(&mut self, transactional_id: &str) -> BTreeSet<RequestId> {
+    pub(super) fn take_concurrent(&mut self, transactional_id: &str) -> ChunkSet<RequestId> {
         self.concurrent.remove(transactional_id).unwrap_or_default()
     }
 

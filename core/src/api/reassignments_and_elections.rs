@@ -4,7 +4,6 @@
 //! candidate leaders, and the first is preferred if it is available. A standalone node has only one
 //! possible assignment.
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -23,6 +22,7 @@ use kacrab_protocol::generated::{
     ElectLeadersRequestData, ElectLeadersResponseData, ListPartitionReassignmentsRequestData,
     ListPartitionReassignmentsResponseData,
 };
+use verdict_collections::ChunkSet;
 
 use super::context::RequestContext;
 use super::error_response::reject;
@@ -207,7 +207,7 @@ fn plan_reassignment(
     let is_registered = |node| {
         node == broker.config.node_id || (broker.is_in_bucket() && broker.member_of(node).is_some())
     };
-    let mut seen = BTreeSet::new();
+    let mut seen = ChunkSet::new();
     let problem = if replicas.is_empty() {
         "an empty replica list".into()
     } else if let Some(other) = replicas.iter().find(|node| !is_registered(**node)) {

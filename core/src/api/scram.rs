@@ -1,7 +1,6 @@
 //! DescribeUserScramCredentials and AlterUserScramCredentials, validated as in Kafka's
 //! `ScramControlManager`.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -19,6 +18,7 @@ use kacrab_protocol::generated::{
     AlterUserScramCredentialsRequestData, AlterUserScramCredentialsResponseData,
     DescribeUserScramCredentialsRequestData, DescribeUserScramCredentialsResponseData,
 };
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::context::RequestContext;
 use super::duplicates::duplicates;
@@ -34,7 +34,7 @@ pub(super) fn describe(
     context: &RequestContext,
     request: &DescribeUserScramCredentialsRequestData,
 ) {
-    let mut known: BTreeMap<&str, Vec<CredentialInfo>> = BTreeMap::new();
+    let mut known: ChunkMap<&str, Vec<CredentialInfo>> = ChunkMap::new();
     for (user, mechanism, credential) in broker.meta.access().scram_users() {
         known.entry(user).or_default().push(CredentialInfo {
             mechanism: mechanism.code(),
@@ -47,7 +47,7 @@ pub(super) fn describe(
         known.into_iter().map(|(user, infos)| user_result(user, infos)).collect()
     } else {
         let duplicate = duplicates(requested());
-        let distinct: alloc::collections::BTreeSet<&str> = requested().collect();
+        let distinct: ChunkSet<&str> = requested().collect();
         let one = |user: &str| match known.remove(user) {
             _ if duplicate.contains(user) => {
                 let message = "Cannot describe SCRAM credentials for the same user twice in a single \
@@ -102,7 +102,7 @@ pub(super) fn alter(
     let deletions =
         request.deletions.iter().map(|one| (one.name.as_str(), plan_deletion(access, one)));
     let upsertions = request.upsertions.iter().map(|one| (one.name.as_str(), plan_upsertion(one)));
-    let mut users: BTreeMap<&str, PlannedScramChange> = BTreeMap::new();
+    let mut users: ChunkMap<&str, PlannedScramChange> = ChunkMap::new();
     for (user, planned) in deletions.chain(upsertions) {
         let duplicate = "A user credential cannot be altered twice in the same request";
         users

@@ -1,7 +1,8 @@
 //! The state of the API layer: connections, delayed requests, fetch sessions and quotas.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
+
+use verdict_collections::ChunkMap;
 
 use super::context::RequestContext;
 use super::fetch::follower_state::FollowerFetchState;
@@ -59,20 +60,20 @@ pub(crate) struct ApiState {
     pub(super) share: ShareApiState,
     pub(super) quota_meters: QuotaMeters,
     /// The metered requests that are in flight.
-    pub(super) metered: BTreeMap<RequestId, MeteredRequest>,
+    pub(super) metered: ChunkMap<RequestId, MeteredRequest>,
     /// The latest metered request, which may complete before the driver reports its time.
     pub(super) latest_metered: Option<MeteredRequest>,
     pub(crate) topic_stats: BrokerTopicStats,
     /// The log levels for the driver to apply.
     pub(crate) log_levels: LogLevels,
     /// Connections that are throttled by a quota, with the time at which each is unmuted.
-    pub(super) muted: BTreeMap<ConnId, Timestamp>,
+    pub(super) muted: ChunkMap<ConnId, Timestamp>,
     /// The authorizer. Without one, every operation is allowed.
     pub(super) authorizer: Option<Authorizer>,
     /// Authorization state of in-flight requests, kept until the response is sent.
-    pub(super) pending_authorizations: BTreeMap<RequestId, PendingAuthorization>,
+    pub(super) pending_authorizations: ChunkMap<RequestId, PendingAuthorization>,
     /// The open connections that the driver has reported.
-    connections: BTreeMap<ConnId, ConnectionInfo>,
+    connections: ChunkMap<ConnId, ConnectionInfo>,
     /// The defaults for connections that the driver has not reported.
     default_connection: ConnectionInfo,
 }
@@ -86,14 +87,14 @@ impl ApiState {
             followers: FollowerFetchState::default(),
             share: ShareApiState::default(),
             quota_meters: QuotaMeters::new(),
-            metered: BTreeMap::new(),
+            metered: ChunkMap::new(),
             latest_metered: None,
             topic_stats: BrokerTopicStats::new(),
             log_levels: config.log_levels.clone(),
-            muted: BTreeMap::new(),
+            muted: ChunkMap::new(),
             authorizer: authorizer(config),
-            pending_authorizations: BTreeMap::new(),
-            connections: BTreeMap::new(),
+            pending_authorizations: ChunkMap::new(),
+            connections: ChunkMap::new(),
             default_connection: ConnectionInfo::default(),
         }
     }

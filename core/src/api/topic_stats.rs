@@ -1,6 +1,6 @@
 //! Per-topic produce and fetch counters since the node started.
 
-use alloc::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use crate::metadata::MetadataImage;
 use crate::types::TopicId;
@@ -26,11 +26,11 @@ pub struct TopicTraffic {
 
 /// The counters of all topics.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct BrokerTopicStats(BTreeMap<TopicId, TopicTraffic>);
+pub(crate) struct BrokerTopicStats(ChunkMap<TopicId, TopicTraffic>);
 
 impl BrokerTopicStats {
     pub(crate) const fn new() -> Self {
-        Self(BTreeMap::new())
+        Self(ChunkMap::new())
     }
 
     /// Counts a produce to one partition. `written` holds the records and bytes, or `None` if it

@@ -1,7 +1,6 @@
 //! Transaction administration: DescribeProducers, DescribeTransactions and ListTransactions
 //! (`docs/protocol.md` §8.5 to §8.7).
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -18,6 +17,7 @@ use kacrab_protocol::generated::list_transactions_response::{
 use kacrab_protocol::generated::{
     DescribeProducersRequestData, DescribeTransactionsRequestData, ListTransactionsRequestData,
 };
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::context::RequestContext;
 use super::state::ApiBroker;
@@ -104,7 +104,7 @@ fn transaction_state(
             ..Default::default()
         },
         Ok(found) => {
-            let mut topics: BTreeMap<_, Vec<i32>> = BTreeMap::new();
+            let mut topics: ChunkMap<_, Vec<i32>> = ChunkMap::new();
             for to in found.partitions {
                 topics.entry(to.topic).or_default().push(to.partition);
             }
@@ -152,7 +152,7 @@ pub(crate) fn list_transactions(
         },
         Ok(listing) => ListTransactionsResponseData {
             // Deduplicated; the order is not significant.
-            unknown_state_filters: BTreeSet::from_iter(listing.unknown_states)
+            unknown_state_filters: ChunkSet::from_iter(listing.unknown_states)
                 .into_iter()
                 .map(KafkaString::from)
                 .collect(),

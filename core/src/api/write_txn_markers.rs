@@ -1,7 +1,6 @@
 //! WriteTxnMarkers, sent by the transaction coordinators of other brokers or by an operator to
 //! abort a hanging transaction (`docs/protocol.md` §6.4).
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use kacrab_protocol::generated::WriteTxnMarkersRequestData;
@@ -9,6 +8,7 @@ use kacrab_protocol::generated::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     WriteTxnMarkersResponseData,
 };
+use verdict_collections::ChunkMap;
 
 use super::context::RequestContext;
 use super::delayed_request_state::DelayedMarkers;
@@ -74,9 +74,9 @@ pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, markers:
 }
 
 fn topics_of(results: Vec<(TopicPartition, ErrorCode)>) -> Vec<WritableTxnMarkerTopicResult> {
-    let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    let mut topics: ChunkMap<_, Vec<_>> = ChunkMap::new();
     // Two markers of one producer for the same partition share one result.
-    let results: BTreeMap<TopicPartition, ErrorCode> = results.into_iter().collect();
+    let results: ChunkMap<TopicPartition, ErrorCode> = results.into_iter().collect();
     for (to, code) in results {
         topics.entry(to.topic).or_default().push(WritableTxnMarkerPartitionResult {
             partition_index: to.partition,

@@ -1,8 +1,9 @@
 //! Lists and deletes the backups in a target.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::num::NonZeroUsize;
+
+use verdict_collections::ChunkSet;
 
 use super::error::BackupError;
 use super::io::{BucketIo, get, list_keys, perform_all};
@@ -85,7 +86,7 @@ pub(super) fn read_manifest(
     })
 }
 
-pub(super) fn list_pieces(backups: &mut BucketIo<'_>) -> Result<BTreeSet<PieceId>, BackupError> {
+pub(super) fn list_pieces(backups: &mut BucketIo<'_>) -> Result<ChunkSet<PieceId>, BackupError> {
     Ok(list_keys(backups, PIECES)?.iter().filter_map(|key| PieceId::parse(key)).collect())
 }
 

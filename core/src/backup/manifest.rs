@@ -8,7 +8,6 @@
 //! digest of all preceding bytes
 //! ```
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -16,6 +15,7 @@ use core::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use sha2::{Digest, Sha256};
+use verdict_collections::ChunkSet;
 
 use crate::codec::{RecordDecodeError, RecordReader, put_compact_length, put_compact_string};
 use crate::types::Offset;
@@ -219,8 +219,8 @@ impl Manifest {
     /// Returns whether every file has a safe and unique path, and every chunk is in a piece.
     fn is_valid(&self) -> bool {
         let stored = self.pieces.iter().flat_map(|piece| &piece.chunks);
-        let stored: BTreeSet<Chunk> = stored.map(|(chunk, _)| *chunk).collect();
-        let mut paths = BTreeSet::new();
+        let stored: ChunkSet<Chunk> = stored.map(|(chunk, _)| *chunk).collect();
+        let mut paths = ChunkSet::new();
         self.files.iter().all(|file| {
             is_safe_path(&file.path)
                 && paths.insert(&file.path)

@@ -1,12 +1,12 @@
 //! Restores or verifies a backup. Each piece is read once, and each chunk is checked against its
 //! digest before it is written.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::catalog::read_manifest;
 use super::error::BackupError;
@@ -79,7 +79,7 @@ fn restore_directory(
 ) -> Result<(), BackupError> {
     let paths: Vec<FilePath> =
         manifest.files.iter().map(|file| file.path.as_str().into()).collect();
-    let dirs: BTreeSet<FilePath> = paths.iter().map(|path| path.parent().into()).collect();
+    let dirs: ChunkSet<FilePath> = paths.iter().map(|path| path.parent().into()).collect();
     for dir in &dirs {
         perform_file_op(files, FileOp::CreateFolder { folder: dir.clone() })?;
     }
@@ -162,7 +162,7 @@ fn read_parts(
     observer: &mut dyn Observer,
     mut write: impl FnMut(Vec<FilePart<'_>>) -> Result<(), BackupError>,
 ) -> Result<(), BackupError> {
-    let mut uses: BTreeMap<Chunk, Vec<(&str, u64)>> = BTreeMap::new();
+    let mut uses: ChunkMap<Chunk, Vec<(&str, u64)>> = ChunkMap::new();
     for file in &manifest.files {
         let mut position = 0;
         for chunk in &file.chunks {

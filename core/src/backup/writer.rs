@@ -1,11 +1,11 @@
 //! Packs the chunks of a backup into pieces. A chunk that the target already has is not stored
 //! again.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::error::{BackupError, CopyError, SourceProblem};
 use super::io::{BucketIo, NewObject, Observer, create_all, perform_all};
@@ -57,9 +57,9 @@ pub(crate) struct BackupWriter<'a, 'io> {
     pub(crate) piece_bytes: u64,
     pub(super) uploaded_bytes: u64,
     number: u64,
-    files: BTreeMap<String, KnownFile>,
+    files: ChunkMap<String, KnownFile>,
     /// The chunks in `pieces` and in `open`.
-    stored: BTreeSet<Chunk>,
+    stored: ChunkSet<Chunk>,
     pieces: Vec<Piece>,
     open: Vec<(Chunk, Bytes)>,
     open_bytes: u64,
@@ -80,8 +80,8 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
             piece_bytes: piece_bytes.max(1).into(),
             uploaded_bytes: 0,
             number,
-            files: BTreeMap::new(),
-            stored: BTreeSet::new(),
+            files: ChunkMap::new(),
+            stored: ChunkSet::new(),
             pieces: Vec::new(),
             open: Vec::new(),
             open_bytes: 0,
@@ -92,7 +92,7 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
 
     /// Reuses the files and the pieces of the previous backup. The chunks of a piece that is mostly
     /// unused are copied again, so that the piece can eventually be deleted.
-    pub(super) fn build_on(&mut self, previous: Manifest, existing: &BTreeSet<PieceId>) {
+    pub(super) fn build_on(&mut self, previous: Manifest, existing: &ChunkSet<PieceId>) {
         for piece in previous.pieces {
             let chunks = piece.chunks.iter().map(|(chunk, _)| chunk);
             if existing.contains(&piece.id)
@@ -207,7 +207,7 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
 
     /// Uploads the remaining chunks. Returns the pieces that hold the chunks of `files`.
     pub(super) fn finish(&mut self, files: &[FileEntry]) -> Result<Vec<Piece>, BackupError> {
-        let used: BTreeSet<&Chunk> = files.iter().flat_map(|file| &file.chunks).collect();
+        let used: ChunkSet<&Chunk> = files.iter().flat_map(|file| &file.chunks).collect();
         self.open.retain(|(chunk, _)| used.contains(chunk));
         self.open_bytes = total_bytes(self.open.iter().map(|(chunk, _)| chunk));
         if !self.open.is_empty() {

@@ -2,6 +2,8 @@
 
 use alloc::vec::Vec;
 
+use verdict_collections::IndirectSort;
+
 use super::{Broker, BrokerTimer, EventSink};
 use crate::clean::CleanPlan;
 use crate::partition::{AbortedTxn, LogConfig, Partition};
@@ -40,7 +42,7 @@ impl<L: EventSink> Broker<L> {
                 .filter(|partition| !self.store.is_cleaning_log(partition.id()))
                 .filter_map(|partition| self.dirty_ratio(partition))
                 .collect();
-            eligible.sort_unstable_by_key(|(dirty, id, _)| (core::cmp::Reverse(*dirty), *id));
+            eligible.order_by_key(|(dirty, id, _)| (core::cmp::Reverse(*dirty), *id));
             for (_, id, cleanable) in eligible.into_iter().take(idle) {
                 self.clean(id, cleanable);
             }

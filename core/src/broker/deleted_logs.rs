@@ -1,6 +1,6 @@
 //! Deletes logs, and keeps their producer state for a recreated log of the same name.
 
-use alloc::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::{Broker, BrokerTimer, EventSink, OnPersisted};
 use crate::partition::{InitialSequences, Partition};
@@ -14,7 +14,7 @@ const DELETION_RETRY_MS: u64 = 2_000;
 /// The sequences at which the producers of deleted logs may continue.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DeletedLogProducers {
-    logs: BTreeMap<TopicPartition, InitialSequences>,
+    logs: ChunkMap<TopicPartition, InitialSequences>,
     /// The number of logs plus the number of producers in `logs`.
     size: usize,
 }

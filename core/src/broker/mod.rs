@@ -36,9 +36,11 @@ mod topics;
 mod turn;
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 pub(crate) use self::append_error::AppendRejection;
 pub(crate) use self::cluster::inter_broker_requests::names_another_topic;
@@ -99,9 +101,9 @@ pub(crate) struct Broker<L> {
     /// Actions that wait for closed turns that are not yet persisted, oldest first.
     unpersisted: VecDeque<(TurnId, Vec<OnPersisted>)>,
     /// Pending reads of the logs that are being loaded.
-    loads: BTreeMap<ReadId, LogLoad>,
+    loads: ChunkMap<ReadId, LogLoad>,
     /// Loads whose last read failed and will be retried.
-    failed_loads: BTreeMap<PartitionId, LogLoad>,
+    failed_loads: ChunkMap<PartitionId, LogLoad>,
     pub(crate) timers: BrokerTimerQueue,
     next_verify: u64,
     /// Cluster state; `None` on a standalone broker.
@@ -144,8 +146,8 @@ impl<L: EventSink> Broker<L> {
             outputs: VecDeque::new(),
             open_turn: Vec::new(),
             unpersisted: VecDeque::new(),
-            loads: BTreeMap::new(),
-            failed_loads: BTreeMap::new(),
+            loads: ChunkMap::new(),
+            failed_loads: ChunkMap::new(),
             timers: BrokerTimerQueue::default(),
             next_verify: 0,
             cluster: None,

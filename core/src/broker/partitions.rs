@@ -1,8 +1,9 @@
 //! The open partitions, with an index of the compacted ones so that the cleaner does not have to
 //! scan them all.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use core::ops::Deref;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use crate::partition::{LogConfig, Partition};
 use crate::types::PartitionId;
@@ -10,14 +11,14 @@ use crate::types::PartitionId;
 /// The open partitions.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OpenPartitions {
-    all: BTreeMap<PartitionId, Partition>,
-    compacted: BTreeSet<PartitionId>,
+    all: ChunkMap<PartitionId, Partition>,
+    compacted: ChunkSet<PartitionId>,
     /// Whether any partition has had a `compression.type` other than `producer` since startup.
     may_recompress: bool,
 }
 
 impl Deref for OpenPartitions {
-    type Target = BTreeMap<PartitionId, Partition>;
+    type Target = ChunkMap<PartitionId, Partition>;
 
     fn deref(&self) -> &Self::Target {
         &self.all

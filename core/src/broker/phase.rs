@@ -1,6 +1,8 @@
 //! The broker's lifecycle phase and startup progress.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
+
+use verdict_collections::ChunkMap;
 
 use crate::partition::Partition;
 use crate::store::RecoveredLog;
@@ -30,7 +32,7 @@ pub(super) struct BootState {
     pub(super) recovered: VecDeque<RecoveredLog>,
     /// Partitions that are rebuilt but not yet open, internal ones first.
     pub(super) unopened: VecDeque<PartitionId>,
-    pub(super) rebuilt: BTreeMap<PartitionId, Partition>,
+    pub(super) rebuilt: ChunkMap<PartitionId, Partition>,
     pub(super) metadata_read: bool,
     pub(super) is_metadata_unreadable: bool,
     /// Whether the store is waiting to learn which of the logs it found belong to this broker.

@@ -13,7 +13,7 @@
 //! A coordinator may therefore be ready before a partition that it has to send markers to. Such a
 //! partition is not treated as deleted; the marker is retried.
 
-use alloc::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::phase::{BrokerPhase, LoadTarget};
 use super::{Broker, BrokerEvent, BrokerTimer, EventSink};
@@ -102,7 +102,7 @@ impl<L: EventSink> Broker<L> {
         let (meta, is_standalone) = (&self.meta, self.cluster.is_none());
         let is_ours = |id| is_standalone && (id == PartitionId::METADATA || meta.has_partition(id));
         self.store.resolve_unknown_dirs(is_ours);
-        let mut configs = BTreeMap::new();
+        let mut configs = ChunkMap::new();
         for log in core::mem::take(&mut self.boot.recovered) {
             if !self.store.holds(log.id) {
                 continue;

@@ -1,6 +1,6 @@
 //! The broker's timer queue.
 
-use alloc::collections::BTreeSet;
+use verdict_collections::ChunkSet;
 
 use crate::io::RequestId;
 use crate::outstanding::OutstandingWork;
@@ -45,7 +45,7 @@ pub(crate) enum BrokerTimer {
 /// All timers, ordered by deadline, so that a tick visits only the expired ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct BrokerTimerQueue {
-    due: BTreeSet<(Timestamp, BrokerTimer)>,
+    due: ChunkSet<(Timestamp, BrokerTimer)>,
 }
 
 impl BrokerTimerQueue {

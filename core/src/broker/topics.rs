@@ -1,9 +1,9 @@
 //! Topic creation and deletion: appends metadata records and applies them once they are persisted.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::internal_topics::log_rejected_append;
 use super::{AppendRejection, Broker, BrokerEvent, EventSink, OnPersisted};
@@ -68,8 +68,8 @@ impl<L: EventSink> Broker<L> {
         &mut self,
         records: impl Iterator<Item = (&'a Bytes, Offset)>,
     ) {
-        let (mut broker, mut topics, mut internal) = (false, BTreeSet::new(), false);
-        let mut grown = BTreeMap::new();
+        let (mut broker, mut topics, mut internal) = (false, ChunkSet::new(), false);
+        let mut grown = ChunkMap::new();
         for (record, offset) in records {
             self.metadata_end = offset + 1;
             // At every start, a clustered broker replays past changes.

@@ -1,7 +1,8 @@
 //! Turns: appending to the open turn, and completing or rolling back a closed one.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use super::on_persisted::{OnPersisted, PersistFailure};
 use super::{AppendRejection, Broker, BrokerEvent, EventSink, Message};
@@ -16,8 +17,8 @@ use crate::txn::LogAppendError;
 use crate::types::{Offset, PartitionId, TxnDecision, TxnMarker};
 
 /// Returns, for each partition, an offset within its first failed append.
-fn first_offsets(failed: &[Vec<OnPersisted>]) -> BTreeMap<PartitionId, Offset> {
-    let mut first = BTreeMap::new();
+fn first_offsets(failed: &[Vec<OnPersisted>]) -> ChunkMap<PartitionId, Offset> {
+    let mut first = ChunkMap::new();
     for action in failed.iter().flatten() {
         if let &OnPersisted::HighWatermark { partition, last_offset } = action {
             let lowest = first.entry(partition).or_insert(last_offset);

@@ -1,8 +1,10 @@
 //! Tracks the ongoing transactions and their outcomes during a cleaning pass (Kafka's
 //! `CleanedTransactionMetadata`).
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use crate::batch::{self, BatchHeader, CheckedBatch};
 use crate::partition::AbortedTxn;
@@ -21,9 +23,9 @@ struct OngoingAbortedTxn {
 pub(super) struct CleanedTransactionMetadata {
     /// Aborted transactions not reached yet, sorted by first offset.
     upcoming: VecDeque<AbortedTxn>,
-    aborting: BTreeMap<ProducerId, OngoingAbortedTxn>,
+    aborting: ChunkMap<ProducerId, OngoingAbortedTxn>,
     /// Producers with non-aborted transactional data since their last marker.
-    committing: BTreeSet<ProducerId>,
+    committing: ChunkSet<ProducerId>,
     /// Aborted transactions whose marker is retained because they still had data.
     retained_aborted: Vec<AbortedTxn>,
 }

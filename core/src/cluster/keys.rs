@@ -17,9 +17,10 @@
 //! `INCARNATION` starts with two hex digits of a hash, because object stores partition load by key
 //! prefix.
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
+
+use verdict_collections::ChunkSet;
 
 use super::Incarnation;
 use crate::types::{Offset, PartitionId, TopicId};
@@ -56,17 +57,17 @@ pub(super) fn incarnation_of(key: &str) -> Option<Incarnation> {
 }
 
 /// Returns the numbers of the journal objects among the keys of an incarnation.
-pub(super) fn journal_numbers(of: Incarnation, keys: &[String]) -> BTreeSet<u64> {
+pub(super) fn journal_numbers(of: Incarnation, keys: &[String]) -> ChunkSet<u64> {
     numbers(&format!("{}/journal", incarnation(of)), keys)
 }
 
 /// Returns the numbers of the checkpoints among the keys of an incarnation.
-pub(super) fn checkpoint_numbers(of: Incarnation, keys: &[String]) -> BTreeSet<u64> {
+pub(super) fn checkpoint_numbers(of: Incarnation, keys: &[String]) -> ChunkSet<u64> {
     numbers(&format!("{}/checkpoint", incarnation(of)), keys)
 }
 
 /// Returns the numbers of the keys that have the form `prefix/NUMBER`.
-pub(super) fn numbers(prefix: &str, keys: &[String]) -> BTreeSet<u64> {
+pub(super) fn numbers(prefix: &str, keys: &[String]) -> ChunkSet<u64> {
     keys.iter()
         .filter_map(|key| key.strip_prefix(prefix)?.strip_prefix('/')?.parse().ok())
         .collect()

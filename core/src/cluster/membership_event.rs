@@ -4,6 +4,7 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use super::{
     BrokerEndpoint, ClusterInput, ConfirmId, LeaderAssignment, LogStateSnapshot, NodeId,
@@ -85,7 +86,7 @@ pub(crate) enum MembershipEvent {
     /// These brokers cannot reach the others and should lead no partitions until they can.
     Isolated(Vec<NodeId>),
     /// The racks of the live brokers that have one.
-    Racks(alloc::collections::BTreeMap<NodeId, alloc::string::String>),
+    Racks(ChunkMap<NodeId, alloc::string::String>),
     /// These batches are in a journal object or a checkpoint, which replaces their earlier
     /// locations. A journal object may not be committed yet.
     BatchesLocated(super::batch_locations::BatchLocations),

@@ -1,12 +1,13 @@
 //! Read-only access to the metadata in a bucket, without joining the cluster.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::convert::Infallible;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use crate::cluster::chain::envelope;
 use crate::cluster::chain::envelope::BucketObjectKind;
@@ -74,7 +75,7 @@ impl MetadataObserver {
     /// Returns the keys of the log objects that recovery would need if all brokers crashed now. The
     /// bucket must not change during the call.
     pub fn pieces(&self, perform: impl Fn(BucketOp) -> BucketOutcome) -> BTreeSet<String> {
-        let mut wanted = BTreeMap::new();
+        let mut wanted = ChunkMap::new();
         for (node, joined) in self.state.members() {
             let incarnation = joined.incarnation;
             let end = list_journal(incarnation, &perform).end;

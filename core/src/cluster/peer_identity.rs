@@ -8,9 +8,10 @@
 //!
 //! Earlier releases send an empty client id and ignore this one, so their requests are not checked.
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::sync::Arc;
+
+use verdict_collections::ChunkSet;
 
 const CLIENT_ID_PREFIX: &str = "__verdict-broker-";
 /// The number of joins by which a sender may lag. Its requests are rejected until it catches up.
@@ -52,7 +53,7 @@ pub(crate) enum PeerStatus {
 /// The joins that a process has read, beginning with its own first one.
 #[derive(Clone, Debug, Default)]
 pub(super) struct JoinHistory {
-    joins: BTreeSet<JoinId>,
+    joins: ChunkSet<JoinId>,
     client_id: Arc<str>,
 }
 

@@ -3,7 +3,7 @@
 //! A conditional PUT here targets a key that only ever gets one value, so an existing object means
 //! success.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::Backoff;
 use super::bucket::{BucketOp, BucketOutcome, BucketResult};
@@ -22,14 +22,14 @@ struct RetryEntry<P> {
 /// Operations that are retried, each tagged with its purpose.
 #[derive(Clone, Debug)]
 pub(super) struct RetryQueue<P> {
-    open: BTreeMap<u64, RetryEntry<P>>,
-    due: BTreeSet<(Timestamp, u64)>,
+    open: ChunkMap<u64, RetryEntry<P>>,
+    due: ChunkSet<(Timestamp, u64)>,
     last: u64,
 }
 
 impl<P> RetryQueue<P> {
     pub(super) const fn new() -> Self {
-        Self { open: BTreeMap::new(), due: BTreeSet::new(), last: 0 }
+        Self { open: ChunkMap::new(), due: ChunkSet::new(), last: 0 }
     }
 
     pub(super) fn push(&mut self, purpose: P, op: BucketOp) {

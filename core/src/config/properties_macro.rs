@@ -144,11 +144,9 @@ macro_rules! properties {
             /// properties file syntax.
             #[must_use]
             pub fn differing(&self, other: &Self) -> alloc::vec::Vec<(&'static str, String)> {
-                let values = [$(
-                    (self.$field != other.$field)
-                        .then(|| ($name, super::value::ConfigValue::to_text(&self.$field))),
-                )*];
-                values.into_iter().flatten().collect()
+                let differs = [$(self.$field != other.$field,)*];
+                let names = [$($name,)*].iter().zip(differs).filter(|(_, differs)| *differs);
+                names.filter_map(|(name, _)| Some((*name, self.get(name)?))).collect()
             }
 
             /// Returns a property's value in properties file syntax: "" if it is not set, `None` if

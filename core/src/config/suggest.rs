@@ -3,6 +3,8 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use verdict_collections::IndirectSort;
+
 use super::{IGNORED, PROPERTIES};
 
 /// A name counts as a typo if it has at most one edit per this many characters.
@@ -41,7 +43,7 @@ fn normalize(name: &str) -> Vec<u8> {
 
 fn words(name: &[u8]) -> Vec<&[u8]> {
     let mut words: Vec<&[u8]> = name.split(|byte| *byte == b'.').collect();
-    words.sort_unstable();
+    words.order_by(Ord::cmp);
     words
 }
 

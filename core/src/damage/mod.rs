@@ -2,10 +2,11 @@
 
 mod findings;
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::fmt;
 use core::ops::Range;
+
+use verdict_collections::ChunkMap;
 
 pub use self::findings::{AffectedTransaction, CheckReport, LostRecords, Progress, RepairReport};
 use crate::types::{Offset, TopicPartition};
@@ -124,8 +125,8 @@ type ReportKey = (Option<TopicPartition>, String, Option<Offset>);
 /// The damage that a node has found since it started and that still exists or was recovered.
 #[derive(Clone, Debug, Default)]
 pub struct DamageLog {
-    reports: BTreeMap<u64, Damage>,
-    numbers: BTreeMap<ReportKey, u64>,
+    reports: ChunkMap<u64, Damage>,
+    numbers: ChunkMap<ReportKey, u64>,
     count: u64,
 }
 

@@ -1,8 +1,9 @@
 //! Deletes offsets: those of a deleted group, individual ones, and those of a deleted topic. Each
 //! operation writes tombstones, and the in-memory state changes once they are persisted.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use super::records::GroupKey;
 use super::shard_state::Group;
@@ -127,7 +128,7 @@ impl GroupCoordinator {
     /// node. No request waits for the write. If it fails the offsets remain, but their topic id
     /// prevents them from being served for a recreated topic with the same name.
     pub fn partitions_deleted(&mut self, now: Now, deleted: &[TopicPartition]) {
-        let mut by_partition: BTreeMap<i32, Vec<GroupRecord>> = BTreeMap::new();
+        let mut by_partition: ChunkMap<i32, Vec<GroupRecord>> = ChunkMap::new();
         for (partition, shard_state) in &self.shards {
             let ShardState::Active(shard) = shard_state else { continue };
             for (group, found) in shard.groups() {

@@ -5,9 +5,10 @@
 //! `require_stable`, a pending transactional offset makes its partition unstable as soon as it is
 //! appended, before it is persisted.
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkSet;
 
 use super::records::{GroupKey, OffsetValue};
 use super::shard_state::Group;
@@ -124,7 +125,7 @@ impl GroupCoordinator {
         &self,
         group: &str,
         require_stable: bool,
-    ) -> BTreeSet<&TopicPartition> {
+    ) -> ChunkSet<&TopicPartition> {
         let entries = self
             .in_flight
             .values()
@@ -143,7 +144,7 @@ fn fetch_one(
     tp: &TopicPartition,
     current_id: TopicId,
     require_stable: bool,
-    in_flight_txn: &BTreeSet<&TopicPartition>,
+    in_flight_txn: &ChunkSet<&TopicPartition>,
 ) -> FetchedOffset {
     if in_flight_txn.contains(tp) {
         crate::mark!(GroupFetchSeesUnpersistedStage);

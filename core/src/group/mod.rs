@@ -43,11 +43,12 @@ mod tests;
 mod timers;
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use self::classic::{ClassicGroup, GroupTimers, PendingAssignment, StaticMemberReplacement};
 pub use self::classic::{
@@ -261,7 +262,7 @@ enum ShardState {
 /// Returns a group of an active partition. Borrows only the shards, so that the caller can still
 /// use the other fields of the coordinator.
 fn active_group_mut<'s>(
-    shards: &'s mut BTreeMap<i32, ShardState>,
+    shards: &'s mut ChunkMap<i32, ShardState>,
     partition: i32,
     id: &str,
 ) -> Option<&'s mut Group> {
@@ -364,17 +365,17 @@ impl InFlightAppend {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct GroupCoordinator {
     config: GroupConfig,
-    shards: BTreeMap<i32, ShardState>,
-    in_flight: BTreeMap<AppendId, InFlightAppend>,
+    shards: ChunkMap<i32, ShardState>,
+    in_flight: ChunkMap<AppendId, InFlightAppend>,
     next_append: u64,
     effects: VecDeque<GroupEffect>,
     timers: GroupTimers,
     /// Groups whose deletion is in flight.
-    deleting: BTreeSet<GroupId>,
+    deleting: ChunkSet<GroupId>,
     ids: IdGenerator,
     topics: GroupTopicsImage,
     /// Per-group configuration overrides.
-    config_overrides: BTreeMap<(GroupKind, GroupId), GroupConfigOverrides>,
+    config_overrides: ChunkMap<(GroupKind, GroupId), GroupConfigOverrides>,
 }
 
 impl GroupCoordinator {
@@ -383,17 +384,17 @@ impl GroupCoordinator {
     pub const fn new(config: GroupConfig) -> Self {
         Self {
             config,
-            shards: BTreeMap::new(),
-            in_flight: BTreeMap::new(),
+            shards: ChunkMap::new(),
+            in_flight: ChunkMap::new(),
             next_append: 0,
             effects: VecDeque::new(),
             timers: GroupTimers::new(),
-            deleting: BTreeSet::new(),
+            deleting: ChunkSet::new(),
             // XOR with a constant so that member ids differ from topic ids, which use the same
             // entropy.
             ids: IdGenerator::new(config.entropy ^ 0x6d65_6d62_6572_6964),
             topics: GroupTopicsImage::new(),
-            config_overrides: BTreeMap::new(),
+            config_overrides: ChunkMap::new(),
         }
     }
 

@@ -4,6 +4,7 @@
 use alloc::vec;
 
 use proptest::prelude::*;
+use verdict_collections::ChunkMap;
 
 use super::tests::{NOW, commit_of, coordinator, in0, take_append, txn};
 use super::*;
@@ -86,7 +87,7 @@ fn reload(log: &[ModelLogEntry]) -> GroupCoordinator {
 /// Computes the expected committed offset. Among the non-transactional commits and the last pending
 /// offset of each committed transaction, the record with the highest log offset wins.
 fn expected_offset(log: &[ModelLogEntry]) -> Option<Offset> {
-    let mut pending: BTreeMap<ProducerId, (usize, Offset)> = BTreeMap::new();
+    let mut pending: ChunkMap<ProducerId, (usize, Offset)> = ChunkMap::new();
     let mut committed: Option<(usize, Offset)> = None;
     for (position, logged) in log.iter().enumerate() {
         let taken = match logged {

@@ -7,8 +7,9 @@
 //! the log.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::classic::{ClassicGroup, MemberId};
 use super::consumer::{ConsumerGroup, ConsumerRecord, RollbackState, apply};
@@ -40,23 +41,23 @@ pub(super) struct Group {
     /// The state from before those unpersisted changes.
     pub(super) rollback: Option<Box<RollbackState>>,
     /// Deadlines of the consumer group's members.
-    pub(super) member_deadlines: BTreeMap<(MemberTimeoutKind, MemberId), Timestamp>,
+    pub(super) member_deadlines: ChunkMap<(MemberTimeoutKind, MemberId), Timestamp>,
     /// The topic metadata version that the consumer group last processed.
     pub(super) topics_version: u64,
     /// The committed offsets, visible to OffsetFetch.
-    pub(super) committed: BTreeMap<TopicPartition, StoredOffset>,
+    pub(super) committed: ChunkMap<TopicPartition, StoredOffset>,
     /// For each partition, the producers that have a pending transactional offset for it.
-    pub(super) pending_producers: BTreeMap<TopicPartition, BTreeSet<ProducerId>>,
+    pub(super) pending_producers: ChunkMap<TopicPartition, ChunkSet<ProducerId>>,
 }
 
 /// The pending offsets of one producer.
-type PendingTxnOffsets = BTreeMap<(GroupId, TopicPartition), StoredOffset>;
+type PendingTxnOffsets = ChunkMap<(GroupId, TopicPartition), StoredOffset>;
 
 /// The in-memory state of one partition of `__consumer_offsets`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct GroupShard {
-    groups: BTreeMap<GroupId, Group>,
-    pending: BTreeMap<ProducerId, PendingTxnOffsets>,
+    groups: ChunkMap<GroupId, Group>,
+    pending: ChunkMap<ProducerId, PendingTxnOffsets>,
 }
 
 impl GroupShard {

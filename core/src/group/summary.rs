@@ -1,10 +1,10 @@
 //! A human-readable summary of the groups in a `__consumer_offsets` log, one line per group.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use core::fmt;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::records::GroupKey;
 use crate::codec::RecordReader;
@@ -13,15 +13,15 @@ use crate::codec::RecordReader;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct GroupSummaryEntry {
     kind: &'static str,
-    offsets: BTreeSet<(String, i32)>,
+    offsets: ChunkSet<(String, i32)>,
     /// Keys of the live records that are not offsets.
-    others: BTreeSet<Bytes>,
+    others: ChunkSet<Bytes>,
 }
 
 /// A summary of the groups in a log, by group id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupSummary {
-    groups: BTreeMap<String, GroupSummaryEntry>,
+    groups: ChunkMap<String, GroupSummaryEntry>,
 }
 
 impl GroupSummary {

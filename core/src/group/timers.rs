@@ -1,6 +1,6 @@
 //! The timers of all groups, ordered by deadline.
 
-use alloc::collections::BTreeSet;
+use verdict_collections::ChunkSet;
 
 use super::GroupId;
 use super::ids::MemberId;
@@ -40,12 +40,12 @@ pub(super) enum GroupTimerKey {
 /// The timer queue. Setting, cancelling and popping a timer take logarithmic time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct GroupTimers {
-    due: BTreeSet<(Timestamp, GroupId, GroupTimerKey)>,
+    due: ChunkSet<(Timestamp, GroupId, GroupTimerKey)>,
 }
 
 impl GroupTimers {
     pub(super) const fn new() -> Self {
-        Self { due: BTreeSet::new() }
+        Self { due: ChunkSet::new() }
     }
 
     pub(super) fn set(&mut self, at: Timestamp, group: &GroupId, key: GroupTimerKey) {

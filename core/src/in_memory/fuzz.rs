@@ -51,6 +51,7 @@ pub fn machine() -> InMemoryDriver {
 ///
 /// Panics if the broker reports a fatal error, produces a response that cannot be encoded in the
 /// request's version, or stops serving.
+#[inline] // Only callers compile the clone of a whole node, which the server does not need.
 pub fn serve_any_connection(broker: &InMemoryDriver, data: &[u8]) {
     let mut machine = broker.clone();
     let limits = DecodeLimits::from(&machine.config);

@@ -8,6 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use super::alter::{ConfigMap, apply, config_records, to_config_map};
 use super::{
@@ -15,7 +16,7 @@ use super::{
 };
 
 /// Subscriptions by name.
-pub(super) type ClientMetricsSubscriptions = BTreeMap<Arc<str>, ConfigMap>;
+pub(super) type ClientMetricsSubscriptions = ChunkMap<Arc<str>, ConfigMap>;
 
 /// The records to append, and the subscription's resulting configs.
 type SubscriptionPlan = (Vec<Bytes>, BTreeMap<Arc<str>, Arc<str>>);

@@ -4,10 +4,10 @@
 //! records therefore keep their offsets, from which the epoch of the features is derived, and
 //! include the deletions that `RecreatedTopics` remembers.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, IndirectSort};
 
 use super::assignment::PARTITION_CHANGE;
 use super::live_records::{LiveRecords, LogRecord};
@@ -25,11 +25,11 @@ type DeletedTopic = [LogRecord; 2];
 pub(crate) struct CompactedLog {
     live: LiveRecords,
     /// The last topic of each recently deleted name that is not in use.
-    deleted: BTreeMap<TopicName, DeletedTopic>,
+    deleted: ChunkMap<TopicName, DeletedTopic>,
     /// Those names by the offset of their removal.
-    deleted_by_age: BTreeMap<Offset, TopicName>,
+    deleted_by_age: ChunkMap<Offset, TopicName>,
     /// For each topic that reuses a name, the previous topic of that name.
-    predecessors: BTreeMap<TopicId, DeletedTopic>,
+    predecessors: ChunkMap<TopicId, DeletedTopic>,
     /// These are kept so that the broker that replays them reports the error.
     undecodable: Vec<LogRecord>,
     /// The last record determines the end offset.
@@ -77,7 +77,7 @@ impl CompactedLog {
         let deleted = self.deleted.values().chain(self.predecessors.values()).flatten();
         let all = self.live.records().chain(deleted).chain(&self.undecodable).chain(&self.last);
         let mut records: Vec<_> = all.cloned().collect();
-        records.sort_unstable_by_key(|(offset, _)| *offset);
+        records.order_by_key(|(offset, _)| *offset);
         records.dedup_by_key(|(offset, _)| *offset);
         records
     }

@@ -1,13 +1,14 @@
 //! Topic creation: Kafka 4.4.0's validation in the same order (`ControllerApis`,
 //! `ReplicationControlManager`), and the records for a valid topic.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::records::{MetadataRecord, NO_LEADER, PartitionRecord};
 use super::replication::with_replication_factor;
@@ -110,7 +111,7 @@ impl MetadataImage {
         specs: &[TopicSpec],
         validate_only: bool,
     ) -> Vec<Result<TopicPlan, MetadataError>> {
-        let mut count: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut count: ChunkMap<&str, usize> = ChunkMap::new();
         for spec in specs {
             *count.entry(&spec.name).or_default() += 1;
         }
@@ -170,7 +171,7 @@ impl MetadataImage {
         }
         let configs = check_configs(&spec.configs)?;
         let partitions = self.check_counts(spec)?;
-        let assigned: BTreeMap<_, _> =
+        let assigned: ChunkMap<_, _> =
             spec.assignments.iter().map(|(index, nodes)| (*index, nodes[0])).collect();
         let mut plan = TopicPlan {
             name,
@@ -206,7 +207,7 @@ impl MetadataImage {
         let name = name.clone();
         let mut plan =
             TopicPlan { name, id, partitions, replication_factor: 1, configs, records: vec![] };
-        plan.records = self.creation_records(&plan, &BTreeMap::new());
+        plan.records = self.creation_records(&plan, &ChunkMap::new());
         self.creating.insert(plan.name.clone(), id);
         Some(plan)
     }
@@ -256,7 +257,7 @@ impl MetadataImage {
     }
 
     fn check_assignments(&self, assignments: &[(i32, Vec<i32>)]) -> Result<i32, MetadataError> {
-        let mut seen = BTreeSet::new();
+        let mut seen = ChunkSet::new();
         for (partition, replicas) in assignments {
             if !seen.insert(*partition) {
                 return Err(MetadataError::InvalidAssignment(
@@ -274,7 +275,7 @@ impl MetadataImage {
 
     /// Validates the replica list of one partition.
     pub(super) fn check_replicas(&self, replicas: &[i32]) -> Result<(), MetadataError> {
-        let mut seen = BTreeSet::new();
+        let mut seen = ChunkSet::new();
         if replicas.is_empty() {
             return Err(MetadataError::InvalidAssignment("a replica list is empty"));
         }
@@ -335,7 +336,7 @@ impl MetadataImage {
 
     /// Returns the topic record, then its config records, then its partition records, so that the
     /// configs are known when the first partition is replayed.
-    fn creation_records(&self, plan: &TopicPlan, leaders: &BTreeMap<i32, i32>) -> Vec<Bytes> {
+    fn creation_records(&self, plan: &TopicPlan, leaders: &ChunkMap<i32, i32>) -> Vec<Bytes> {
         let topic = MetadataRecord::Topic { name: plan.name.clone(), id: plan.id };
         let configs = plan.configs.iter().map(|(name, value)| MetadataRecord::Config {
             resource_type: RESOURCE_TYPE_TOPIC,

@@ -1,9 +1,10 @@
 //! Broker configs that are in no table because their names have a variable part: the per-listener
 //! configs (`listener.name.NAME.…`) and their per-mechanism variants.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use super::{ConfigSource, MetadataImage};
 use crate::config::{
@@ -47,7 +48,7 @@ impl MetadataImage {
             (ConfigSource::DynamicDefaultBroker, &self.cluster_configs),
             (ConfigSource::DynamicBroker, &self.broker_configs),
         ];
-        let mut effective: BTreeMap<&str, (&Arc<str>, ConfigSource)> = BTreeMap::new();
+        let mut effective: ChunkMap<&str, (&Arc<str>, ConfigSource)> = ChunkMap::new();
         for (source, values) in layers {
             if cluster_defaults_only && source != ConfigSource::DynamicDefaultBroker {
                 continue;

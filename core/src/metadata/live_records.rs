@@ -3,12 +3,12 @@
 //! The result is a snapshot, which is appended to the same log. Replaying it alone, or after any
 //! suffix of the records that it replaces, yields the same state.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use super::RESOURCE_TYPE_TOPIC;
 use super::records::MetadataRecord;
@@ -38,8 +38,8 @@ enum RecordKey {
 struct TopicRecords {
     name: TopicName,
     creation: LogRecord,
-    configs: BTreeMap<Arc<str>, LogRecord>,
-    partitions: BTreeMap<i32, LogRecord>,
+    configs: ChunkMap<Arc<str>, LogRecord>,
+    partitions: ChunkMap<i32, LogRecord>,
 }
 
 impl TopicRecords {
@@ -51,14 +51,14 @@ impl TopicRecords {
 /// The records that still have an effect, unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LiveRecords {
-    keyed: BTreeMap<RecordKey, LogRecord>,
-    topics: BTreeMap<TopicId, TopicRecords>,
-    ids: BTreeMap<TopicName, TopicId>,
+    keyed: ChunkMap<RecordKey, LogRecord>,
+    topics: ChunkMap<TopicId, TopicRecords>,
+    ids: ChunkMap<TopicName, TopicId>,
     /// The records that this release does not interpret, in log order.
     others: Vec<LogRecord>,
 }
 
-fn put<K: Ord>(records: &mut BTreeMap<K, LogRecord>, key: K, record: Option<LogRecord>) {
+fn put<K: Ord>(records: &mut ChunkMap<K, LogRecord>, key: K, record: Option<LogRecord>) {
     match record {
         Some(record) => records.insert(key, record),
         None => records.remove(&key),
@@ -201,7 +201,7 @@ mod tests {
 
     /// Builds a valid log from steps of a kind, a small key and whether to set or to remove.
     fn log(steps: &[(u8, u8, bool)]) -> Vec<Bytes> {
-        let mut topics: BTreeMap<u8, (TopicId, i32)> = BTreeMap::new();
+        let mut topics: ChunkMap<u8, (TopicId, i32)> = ChunkMap::new();
         let record = |(at, &(kind, key, is_set)): (usize, &(u8, u8, bool))| {
             let name: Arc<str> = alloc::format!("n{key}").into();
             let value = is_set.then(|| alloc::format!("{at}").into());

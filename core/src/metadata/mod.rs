@@ -41,6 +41,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 pub use self::alter::{AlterConfigOp, AlterConfigOpType, BrokerConfigPlan, NewPartitions};
 use self::client_metrics::ClientMetricsSubscriptions;
@@ -200,10 +201,10 @@ pub struct MetadataImage {
     /// The node ids of the cluster, or `None` for a standalone node.
     nodes: Option<BTreeSet<i32>>,
     ids: IdGenerator,
-    topics: BTreeMap<TopicName, TopicImage>,
-    by_id: BTreeMap<TopicId, TopicName>,
+    topics: ChunkMap<TopicName, TopicImage>,
+    by_id: ChunkMap<TopicId, TopicName>,
     /// The replication factors above 1.
-    replication_factors: BTreeMap<TopicId, usize>,
+    replication_factors: ChunkMap<TopicId, usize>,
     default_replication: DefaultReplicationFactors,
     /// Cluster-wide dynamic broker configs. The next field has the per-broker ones.
     cluster_configs: BTreeMap<Arc<str>, Arc<str>>,
@@ -211,15 +212,15 @@ pub struct MetadataImage {
     /// Whether dynamic broker configs are only reported and not applied.
     ignores_dynamic_configs: bool,
     /// Group config overrides, including those of groups that do not exist.
-    group_configs: BTreeMap<Arc<str>, BTreeMap<Arc<str>, Arc<str>>>,
+    group_configs: ChunkMap<Arc<str>, BTreeMap<Arc<str>, Arc<str>>>,
     /// Client metrics subscriptions (KIP-714).
     subscriptions: ClientMetricsSubscriptions,
     access: AccessImage,
     quotas: ClientQuotas,
     /// The ids of the delegation tokens, by the hash of their HMACs. With the HMAC itself as the
     /// key, the duration of a lookup would reveal parts of it.
-    token_ids: BTreeMap<Vec<u8>, Arc<str>>,
-    features: BTreeMap<Arc<str>, i16>,
+    token_ids: ChunkMap<Vec<u8>, Arc<str>>,
+    features: ChunkMap<Arc<str>, i16>,
     features_epoch: Offset,
     cluster_id: Option<Arc<str>>,
     broker_epoch: i64,
@@ -227,12 +228,12 @@ pub struct MetadataImage {
     directory_id: Option<u128>,
     next_producer_id: ProducerId,
     /// Topics whose creation is planned but not yet persisted.
-    creating: BTreeMap<TopicName, TopicId>,
+    creating: ChunkMap<TopicName, TopicId>,
     /// Topics whose deletion is planned but not yet persisted.
-    deleting: BTreeSet<TopicId>,
+    deleting: ChunkSet<TopicId>,
     /// Planned producer id blocks that are not yet persisted. Maps a block's exclusive end to its
     /// first id.
-    reserving: BTreeMap<ProducerId, ProducerId>,
+    reserving: ChunkMap<ProducerId, ProducerId>,
     /// The exclusive end of the last planned block. Never decreases.
     next_planned_producer_id: ProducerId,
     recreated_topics: RecreatedTopics,
@@ -240,7 +241,7 @@ pub struct MetadataImage {
 
 /// Sets or removes a config of a resource. A resource with no configs left is removed from the map.
 fn put_config(
-    all: &mut BTreeMap<Arc<str>, BTreeMap<Arc<str>, Arc<str>>>,
+    all: &mut ChunkMap<Arc<str>, BTreeMap<Arc<str>, Arc<str>>>,
     of: Arc<str>,
     name: Arc<str>,
     value: Option<Arc<str>>,
@@ -263,27 +264,27 @@ impl MetadataImage {
             config,
             nodes: None,
             ids,
-            topics: BTreeMap::new(),
-            by_id: BTreeMap::new(),
-            replication_factors: BTreeMap::new(),
+            topics: ChunkMap::new(),
+            by_id: ChunkMap::new(),
+            replication_factors: ChunkMap::new(),
             default_replication: DefaultReplicationFactors::STANDALONE,
             cluster_configs: BTreeMap::new(),
             broker_configs: BTreeMap::new(),
             ignores_dynamic_configs: false,
-            group_configs: BTreeMap::new(),
+            group_configs: ChunkMap::new(),
             subscriptions: ClientMetricsSubscriptions::new(),
             access: AccessImage::new(),
             quotas: ClientQuotas::new(),
-            token_ids: BTreeMap::new(),
-            features: BTreeMap::new(),
+            token_ids: ChunkMap::new(),
+            features: ChunkMap::new(),
             features_epoch: -1,
             cluster_id: None,
             broker_epoch: 0,
             directory_id: None,
             next_producer_id: 0,
-            creating: BTreeMap::new(),
-            deleting: BTreeSet::new(),
-            reserving: BTreeMap::new(),
+            creating: ChunkMap::new(),
+            deleting: ChunkSet::new(),
+            reserving: ChunkMap::new(),
             next_planned_producer_id: 0,
             recreated_topics: RecreatedTopics::new(),
         }

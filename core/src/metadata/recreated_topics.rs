@@ -1,7 +1,7 @@
 //! Tracks topics that reuse the name of a deleted topic. Their producers may have started on the
 //! deleted topic.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::MetadataImage;
 use crate::types::{Offset, TopicId, TopicName};
@@ -12,15 +12,15 @@ pub(super) const NAMES_MAX: usize = 10_000;
 /// Recently deleted topic names, and the topics that were recreated under such a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct RecreatedTopics {
-    deleted: BTreeMap<TopicName, Offset>,
+    deleted: ChunkMap<TopicName, Offset>,
     /// The deleted names by the offset of their removal record in the metadata log.
-    by_age: BTreeMap<Offset, TopicName>,
-    recreated: BTreeSet<TopicId>,
+    by_age: ChunkMap<Offset, TopicName>,
+    recreated: ChunkSet<TopicId>,
 }
 
 impl RecreatedTopics {
     pub(super) const fn new() -> Self {
-        Self { deleted: BTreeMap::new(), by_age: BTreeMap::new(), recreated: BTreeSet::new() }
+        Self { deleted: ChunkMap::new(), by_age: ChunkMap::new(), recreated: ChunkSet::new() }
     }
 
     pub(super) fn on_created(&mut self, name: &TopicName, id: TopicId) {

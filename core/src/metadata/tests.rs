@@ -3,6 +3,7 @@
 use alloc::string::{String, ToString};
 
 use proptest::prelude::*;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::*;
 use crate::error::ErrorCode;
@@ -342,9 +343,9 @@ fn step() -> impl Strategy<Value = (MetadataModelStep, bool)> {
 fn image(meta: &MetadataImage) -> MetadataImage {
     MetadataImage {
         ids: IdGenerator::new(0),
-        creating: BTreeMap::new(),
-        deleting: BTreeSet::new(),
-        reserving: BTreeMap::new(),
+        creating: ChunkMap::new(),
+        deleting: ChunkSet::new(),
+        reserving: ChunkMap::new(),
         next_planned_producer_id: 0,
         ..meta.clone()
     }
@@ -357,8 +358,8 @@ proptest! {
     ) {
         let (mut meta, mut log) = booted();
         let mut lives = 0_u128;
-        let mut topic_ids = BTreeSet::new();
-        let mut blocks = BTreeSet::new();
+        let mut topic_ids = ChunkSet::new();
+        let mut blocks = ChunkSet::new();
         for (step, succeeds) in steps {
             let planned = match &step {
                 MetadataModelStep::Create(name, partitions) => {

@@ -113,7 +113,7 @@ impl Node {
                 self.cluster.iter_mut().for_each(|cluster| cluster.on_rejected_request(id, conn));
                 self.broker.output(Output::Disconnect { id, reason });
             }
-            _ => tracing::error!(?input, reason, "ignored a connection event"),
+            _ => tracing::error!(reason, "ignored a connection event"),
         }
     }
 

@@ -8,7 +8,7 @@
 //! The producer state of a deleted log does not survive a restart. After that, any sequence is
 //! accepted, as Apache Kafka always does.
 
-use alloc::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::producers::ProducerStateEntry;
 use super::{AppendError, Partition};
@@ -31,7 +31,7 @@ struct InitialSequenceRange {
 /// The sequences that the producers of one log may start at.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct InitialSequences {
-    known: BTreeMap<ProducerId, InitialSequenceRange>,
+    known: ChunkMap<ProducerId, InitialSequenceRange>,
     /// Whether any sequence is accepted, because an earlier log had this name and its producer
     /// state is lost.
     accepts_any: bool,
@@ -39,9 +39,9 @@ pub struct InitialSequences {
 
 impl InitialSequences {
     /// The value for a log whose name was not used before.
-    pub const NONE: Self = Self { known: BTreeMap::new(), accepts_any: false };
+    pub const NONE: Self = Self { known: ChunkMap::new(), accepts_any: false };
     /// The value for the successor of a log whose producer state is lost.
-    pub const ANYWHERE: Self = Self { known: BTreeMap::new(), accepts_any: true };
+    pub const ANYWHERE: Self = Self { known: ChunkMap::new(), accepts_any: true };
 
     /// Returns the number of tracked producers.
     #[must_use]

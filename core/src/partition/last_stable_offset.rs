@@ -3,7 +3,9 @@
 //! A transaction is unstable from its first record until the high watermark passes its marker. It
 //! is first open, and then completed but not yet replicated.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
+
+use verdict_collections::ChunkMap;
 
 use crate::types::{Offset, ProducerId};
 
@@ -18,7 +20,7 @@ struct CompletedTxn {
 /// Open transactions, and completed ones that are not replicated yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct UnstableTransactions {
-    ongoing: BTreeMap<Offset, ProducerId>,
+    ongoing: ChunkMap<Offset, ProducerId>,
     /// In marker order, with one entry per marker in flight.
     unreplicated: VecDeque<CompletedTxn>,
 }

@@ -30,8 +30,10 @@ mod rollback;
 pub mod snapshot;
 mod verification;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use self::aborted_index::AbortedIndex;
 pub use self::aborted_index::AbortedTxn;
@@ -69,7 +71,7 @@ pub struct Partition {
     deleted_to: Offset,
     log_end: Offset,
     high_watermark: Offset,
-    producers: BTreeMap<ProducerId, ProducerStateEntry>,
+    producers: ChunkMap<ProducerId, ProducerStateEntry>,
     verifications: InFlightVerifications,
     transactions: UnstableTransactions,
     aborted: AbortedIndex,
@@ -100,7 +102,7 @@ impl Partition {
             deleted_to: 0,
             log_end: 0,
             high_watermark: 0,
-            producers: BTreeMap::new(),
+            producers: ChunkMap::new(),
             verifications: InFlightVerifications::new(leader_epoch),
             transactions: UnstableTransactions::default(),
             aborted: AbortedIndex::default(),

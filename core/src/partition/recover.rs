@@ -3,7 +3,9 @@
 //! Batches in the log were already accepted, so they are not validated again (Kafka's REPLICATION
 //! origin).
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
+
+use verdict_collections::ChunkMap;
 
 use super::aborted_index::AbortedIndex;
 use super::last_stable_offset::UnstableTransactions;
@@ -53,7 +55,7 @@ impl Partition {
             deleted_to: log.log_start,
             log_end: log.log_end,
             high_watermark: log.log_end,
-            producers: BTreeMap::new(),
+            producers: ChunkMap::new(),
             verifications: InFlightVerifications::new(leader_epoch),
             transactions: UnstableTransactions::default(),
             aborted: AbortedIndex::recovered(kept.copied(), log.log_end),

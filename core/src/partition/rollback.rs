@@ -5,9 +5,8 @@
 //! append is durable, and a failed write restores it. Snapshots use the same undo log, so they
 //! never contain state that a crash could lose.
 
-use alloc::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::producers::ProducerStateEntry;
 use super::verification::VerificationState;
@@ -95,7 +94,7 @@ impl Partition {
     /// Returns the producer state at [`Partition::high_watermark`], in Kafka's snapshot format.
     #[must_use]
     pub fn snapshot(&self) -> Bytes {
-        let mut before: BTreeMap<ProducerId, Option<&ProducerStateEntry>> = BTreeMap::new();
+        let mut before: ChunkMap<ProducerId, Option<&ProducerStateEntry>> = ChunkMap::new();
         for undo in self.undo.iter().rev().filter_map(|undo| undo.producer.as_ref()) {
             before.insert(undo.producer_id, undo.entry.as_ref());
         }
@@ -123,7 +122,7 @@ impl Partition {
     /// Producers with an append in flight are kept.
     pub fn expire_producers(&mut self, now_ms: i64) {
         let expiration_ms = self.config.producer_id_expiration_ms;
-        let in_flight: BTreeSet<ProducerId> =
+        let in_flight: ChunkSet<ProducerId> =
             self.undo.iter().filter_map(|undo| Some(undo.producer.as_ref()?.producer_id)).collect();
         let before = self.producers.len();
         self.producers

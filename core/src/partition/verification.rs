@@ -6,7 +6,7 @@
 //! the verification guard detects. An abort marker that arrives in between removes the guard, so a
 //! late write cannot open a hanging transaction.
 
-use alloc::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use crate::mark;
 use crate::types::{ProducerEpoch, ProducerId};
@@ -42,14 +42,14 @@ pub(super) struct VerificationState {
 /// The in-flight verifications, one per producer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct InFlightVerifications {
-    states: BTreeMap<ProducerId, VerificationState>,
+    states: ChunkMap<ProducerId, VerificationState>,
     next_guard: u64,
 }
 
 impl InFlightVerifications {
     /// Creates an empty set. Guards are unique across leader epochs.
     pub(super) const fn new(leader_epoch: i32) -> Self {
-        Self { states: BTreeMap::new(), next_guard: (leader_epoch.cast_unsigned() as u64) << 32 }
+        Self { states: ChunkMap::new(), next_guard: (leader_epoch.cast_unsigned() as u64) << 32 }
     }
 
     pub(super) fn get(&self, producer_id: ProducerId) -> Option<&VerificationState> {

@@ -1,7 +1,9 @@
 //! Quota usage and throttle times, following Kafka's `WindowedRate` (sliding windows) and `TokenBucket`.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
+
+use verdict_collections::ChunkMap;
 
 use super::QuotaKey;
 
@@ -26,8 +28,8 @@ pub struct QuotaWindow {
 /// The quota usage of all clients.
 #[derive(Clone, Debug, Default)]
 pub struct QuotaMeters {
-    rates: BTreeMap<(QuotaKey, QuotaEntityKey), WindowedRate>,
-    buckets: BTreeMap<QuotaEntityKey, TokenBucket>,
+    rates: ChunkMap<(QuotaKey, QuotaEntityKey), WindowedRate>,
+    buckets: ChunkMap<QuotaEntityKey, TokenBucket>,
     /// The next times at which idle rates and idle token buckets are pruned, respectively.
     prune_ms: (u64, u64),
 }
@@ -50,7 +52,7 @@ impl QuotaMeters {
     /// Creates meters with no recorded usage.
     #[must_use]
     pub const fn new() -> Self {
-        Self { rates: BTreeMap::new(), buckets: BTreeMap::new(), prune_ms: (0, 0) }
+        Self { rates: ChunkMap::new(), buckets: ChunkMap::new(), prune_ms: (0, 0) }
     }
 
     /// Returns whether no usage is recorded for this key in any current window.

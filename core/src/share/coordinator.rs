@@ -3,10 +3,11 @@
 //! Each share partition has at most one append in flight, and its state changes when that append is
 //! persisted. Operations that arrive in the meantime wait, and then share the next append.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use super::records::ShareRecord;
 use super::{ShareError, ShareKey, ShareState, StateOperation, StateUpdate};
@@ -64,8 +65,8 @@ struct InFlight {
 #[derive(Clone, Debug, Default)]
 struct Shard {
     is_loaded: bool,
-    stored: BTreeMap<ShareKey, Stored>,
-    in_flight: BTreeMap<ShareKey, InFlight>,
+    stored: ChunkMap<ShareKey, Stored>,
+    in_flight: ChunkMap<ShareKey, InFlight>,
 }
 
 /// The coordinator of every share partition whose partition of `__share_group_state` this broker leads.
@@ -74,7 +75,7 @@ pub(crate) struct ShareCoordinator {
     /// The partition count of `__share_group_state`.
     pub(crate) partitions: i32,
     updates_per_snapshot: i32,
-    shards: BTreeMap<i32, Shard>,
+    shards: ChunkMap<i32, Shard>,
     effects: VecDeque<ShareEffect>,
 }
 
@@ -107,7 +108,7 @@ impl Shard {
 
 impl ShareCoordinator {
     pub(crate) const fn new(partitions: i32, updates_per_snapshot: i32) -> Self {
-        Self { partitions, updates_per_snapshot, shards: BTreeMap::new(), effects: VecDeque::new() }
+        Self { partitions, updates_per_snapshot, shards: ChunkMap::new(), effects: VecDeque::new() }
     }
 
     pub(crate) fn poll_effect(&mut self) -> Option<ShareEffect> {

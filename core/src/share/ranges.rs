@@ -1,8 +1,9 @@
 //! A map from ranges of offsets to values.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
+
+use verdict_collections::ChunkMap;
 
 use crate::types::Offset;
 
@@ -11,12 +12,12 @@ use crate::types::Offset;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RangeMap<T> {
     /// The start and the value of each range, by its end.
-    by_end: BTreeMap<Offset, (Offset, T)>,
+    by_end: ChunkMap<Offset, (Offset, T)>,
 }
 
 impl<T> Default for RangeMap<T> {
     fn default() -> Self {
-        Self { by_end: BTreeMap::new() }
+        Self { by_end: ChunkMap::new() }
     }
 }
 

@@ -3,10 +3,11 @@
 //! The journal keeps turns after a checkpoint covers them, until its files are reused. The metadata
 //! log has a copy of its own, which an inspection also brings up to date.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::{Bytes, BytesMut};
+use verdict_collections::ChunkMap;
 
 use super::files;
 use super::journal::search::persisted_batches;
@@ -41,7 +42,7 @@ pub(crate) struct SegmentInspection {
     queue: VecDeque<(InspectionOp, FileOp)>,
     has_searched: bool,
     journal: Vec<u8>,
-    copies: BTreeMap<Offset, LogBatch>,
+    copies: ChunkMap<Offset, LogBatch>,
     /// The ranges that are still damaged.
     pub(crate) damaged: Vec<DamagedRange>,
     restored: Vec<DamagedRange>,
@@ -58,7 +59,7 @@ impl SegmentInspection {
             queue: VecDeque::new(),
             has_searched: false,
             journal: Vec::new(),
-            copies: BTreeMap::new(),
+            copies: ChunkMap::new(),
             damaged: Vec::new(),
             restored: Vec::new(),
             has_rewritten_copy: false,

@@ -70,8 +70,10 @@ mod tests;
 mod turns;
 mod writing;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
+
+use verdict_collections::ChunkMap;
 
 pub use self::backpressure::StorePressure;
 use self::checkpoint::CheckpointState;
@@ -147,7 +149,7 @@ struct WriteRetryState {
 #[derive(Clone, Debug)]
 struct StoreOutbox {
     next_ticket: u64,
-    in_flight: BTreeMap<Ticket, FileOpPurpose>,
+    in_flight: ChunkMap<Ticket, FileOpPurpose>,
     ops: VecDeque<(Ticket, FileOp)>,
     events: VecDeque<StoreEvent>,
 }
@@ -210,7 +212,7 @@ impl Store {
             },
             out: StoreOutbox {
                 next_ticket: 1,
-                in_flight: BTreeMap::new(),
+                in_flight: ChunkMap::new(),
                 ops: VecDeque::new(),
                 events: VecDeque::new(),
             },

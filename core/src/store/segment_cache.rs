@@ -3,6 +3,8 @@
 
 use alloc::vec::Vec;
 
+use verdict_collections::IndirectSort;
+
 use super::Store;
 use super::log::segment::Segment;
 use super::writing::removals::FileRemoval;
@@ -62,7 +64,7 @@ impl Store {
         for (id, log) in &self.logs.by_id {
             by_age.extend(log.segments.iter().map(|segment| (segment.max_timestamp, *id)));
         }
-        by_age.sort_unstable();
+        by_age.order_by(Ord::cmp);
         for (_, id) in by_age {
             if bytes > bytes_max {
                 bytes -= self.evict_first_segment(id, Offset::MAX).unwrap_or(0);

@@ -1,10 +1,10 @@
 //! Batch builders and a fake disk for the store tests.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use crate::batch::{BatchAttributes, BatchHeader, put_varlong};
 use crate::io::{FileError, FileOp, FileOutcome, FileResult};
@@ -127,13 +127,13 @@ impl UnsyncedChange {
 /// subset of file creations, renames and removals.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FakeDisk {
-    files: BTreeMap<String, FakeFile>,
-    dirs: BTreeSet<String>,
+    files: ChunkMap<String, FakeFile>,
+    dirs: ChunkSet<String>,
     /// Directory entries as of the last sync of their directory.
-    durable_names: BTreeMap<String, FakeFile>,
+    durable_names: ChunkMap<String, FakeFile>,
     /// Durable entries inside removed directories. They disappear when the parent is synced, even
     /// if a directory of the same name has been created since.
-    removed: BTreeSet<String>,
+    removed: ChunkSet<String>,
 }
 
 impl FakeDisk {
@@ -212,8 +212,8 @@ impl FakeDisk {
 
     /// Simulates a power loss. `keep` decides which unsynced changes survive.
     pub(super) fn crash(&mut self, mut keep: impl FnMut() -> bool) {
-        let mut after: BTreeMap<String, FakeFile> = BTreeMap::new();
-        let names: BTreeSet<String> =
+        let mut after: ChunkMap<String, FakeFile> = ChunkMap::new();
+        let names: ChunkSet<String> =
             self.files.keys().chain(self.durable_names.keys()).cloned().collect();
         for name in names {
             let (live, durable) = (self.files.get(&name), self.durable_names.get(&name));
@@ -267,7 +267,7 @@ impl FakeDisk {
     fn list(&self, dir: &str) -> Vec<String> {
         if dir.is_empty() {
             let top = self.files.keys().filter(|path| !path.contains('/'));
-            let names: BTreeSet<String> = top.chain(&self.dirs).cloned().collect();
+            let names: ChunkSet<String> = top.chain(&self.dirs).cloned().collect();
             return names.into_iter().filter(|name| !name.is_empty()).collect();
         }
         let prefix = alloc::format!("{dir}/");

@@ -1,8 +1,6 @@
 //! The store's mutating API. All changes in a turn are written to the journal as one frame, and are
 //! applied in memory once the frame is persisted.
 
-use alloc::collections::btree_map;
-
 use super::journal::frame::JournalEntry;
 use super::log::Log;
 use super::log::block::LogBatch;
@@ -198,7 +196,7 @@ impl Store {
             JournalEntry::Create { id, topic, segment_bytes } => {
                 let topic = TopicPartition::new(topic, id.partition);
                 self.delete_log_with_same_name(id, &topic);
-                if let btree_map::Entry::Vacant(slot) = self.logs.by_id.entry(id) {
+                if let verdict_collections::Entry::Vacant(slot) = self.logs.by_id.entry(id) {
                     self.logs.created += 1;
                     let new = Log::new(id, topic, segment_bytes);
                     let log = Log { number: self.logs.created, ..new };

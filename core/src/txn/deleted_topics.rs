@@ -10,6 +10,8 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
+use verdict_collections::IndirectSort;
+
 use super::in_flight::{RetryTimer, TxnAppendPurpose};
 use super::shard::PendingTransition;
 use super::{TransactionalId, TxnCoordinator, records};
@@ -52,7 +54,7 @@ impl TxnCoordinator {
             };
             let all = entry.metadata.partitions.iter().chain(pending.into_iter().flatten());
             let mut deleted: Vec<_> = all.filter(|to| to.topic == *topic).cloned().collect();
-            deleted.sort();
+            deleted.order_by(Ord::cmp);
             deleted.dedup();
             if !deleted.is_empty() {
                 found.push((id.clone(), deleted));

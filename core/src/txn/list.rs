@@ -1,9 +1,10 @@
 //! ListTransactions and its filters (`docs/protocol.md` §8.7, KIP-664, KIP-994, KIP-1152).
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkSet;
 
 use super::shard::TxnShard;
 use super::{TxnCoordinator, TxnError, TxnState};
@@ -60,7 +61,7 @@ impl TxnCoordinator {
             pattern => Some(compile_full_match(pattern)?),
         };
         let mut listing = TxnListing::default();
-        let mut states = BTreeSet::new();
+        let mut states = ChunkSet::new();
         for name in &filters.states {
             match TxnState::from_name(name) {
                 Some(state) => {

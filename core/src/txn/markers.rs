@@ -5,8 +5,9 @@
 //! *yet* is an error and is retried. Kafka 4.4.0 treats such a partition as deleted during startup,
 //! which leaves its last stable offset stuck.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use super::in_flight::{Continuation, MarkerTask, RetryTimer};
 use super::metadata::TransactionMetadata;
@@ -51,7 +52,7 @@ impl TxnCoordinator {
             );
         }
         let targets: Vec<TopicPartition> = entry.metadata.partitions.iter().cloned().collect();
-        let mut outstanding = BTreeMap::new();
+        let mut outstanding = ChunkMap::new();
         for to in &targets {
             let task = MarkerTask { partition, id: id.clone(), to: to.clone(), attempts: 0 };
             outstanding.insert(to.clone(), self.add_marker(task));

@@ -9,7 +9,7 @@
 //! in `hasFailedEpochFence` to avoid a second bump (KAFKA-9666). In Verdict the bump is part of the
 //! prepared metadata in every version, so a failed write changes nothing.
 
-use alloc::collections::BTreeSet;
+use verdict_collections::ChunkSet;
 
 use super::{TxnError, TxnState};
 use crate::types::{
@@ -64,7 +64,7 @@ pub(crate) struct TransactionMetadata {
     pub(crate) state: TxnState,
     /// The partitions of the transaction. In a prepared state, only those whose marker is
     /// outstanding.
-    pub(crate) partitions: BTreeSet<TopicPartition>,
+    pub(crate) partitions: ChunkSet<TopicPartition>,
     /// The wall-clock start time of the last transaction, or -1 if there was none since
     /// InitProducerId.
     pub(crate) start_ms: i64,
@@ -88,7 +88,7 @@ impl TransactionMetadata {
             last_producer_epoch: NO_PRODUCER_EPOCH,
             timeout_ms,
             state: TxnState::Empty,
-            partitions: BTreeSet::new(),
+            partitions: ChunkSet::new(),
             start_ms: NO_TIMESTAMP,
             last_update_ms: now_ms,
             client_version: 0,
@@ -205,7 +205,7 @@ impl TransactionMetadata {
             producer_epoch: epoch,
             last_producer_epoch: last_epoch,
             timeout_ms,
-            partitions: BTreeSet::new(),
+            partitions: ChunkSet::new(),
             start_ms: NO_TIMESTAMP,
             ..self.next(TxnState::Empty, now_ms)
         }
@@ -273,7 +273,7 @@ impl TransactionMetadata {
         (next.previous_producer_id, next.last_producer_epoch) = self.client();
         next.client_version = client_version;
         if empty {
-            next.partitions = BTreeSet::new();
+            next.partitions = ChunkSet::new();
             next.start_ms = now_ms;
         }
         next
@@ -333,7 +333,7 @@ impl TransactionMetadata {
             last_producer_epoch: self.last_producer_epoch,
             timeout_ms: self.timeout_ms,
             state,
-            partitions: BTreeSet::new(),
+            partitions: ChunkSet::new(),
             start_ms: self.start_ms,
             last_update_ms: now_ms,
             client_version: self.client_version,

@@ -43,11 +43,12 @@ pub use crate::compat::txn::*;
 mod tests;
 mod timeout;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 pub use self::describe::TxnDescription;
 pub use self::error::{LogAppendError, TxnError};
@@ -181,12 +182,12 @@ pub struct TxnCoordinator {
     replaceable: bool,
     /// Whether responses are sent only while this node holds a valid lease.
     is_leased: bool,
-    shards: BTreeMap<i32, TxnShard>,
+    shards: ChunkMap<i32, TxnShard>,
     pids: ProducerIdManager,
     effects: VecDeque<TxnEffect>,
-    appends: BTreeMap<AppendId, InFlightTxnAppend>,
-    markers: BTreeMap<MarkerToken, MarkerTask>,
-    timers: BTreeSet<(Timestamp, RetryTimer)>,
+    appends: ChunkMap<AppendId, InFlightTxnAppend>,
+    markers: ChunkMap<MarkerToken, MarkerTask>,
+    timers: ChunkSet<(Timestamp, RetryTimer)>,
     abort_sweep_at: Option<Timestamp>,
     expiry_sweep_at: Option<Timestamp>,
     next_append: u64,
@@ -202,12 +203,12 @@ impl TxnCoordinator {
             config,
             replaceable: false,
             is_leased: false,
-            shards: BTreeMap::new(),
+            shards: ChunkMap::new(),
             pids: ProducerIdManager::default(),
             effects: VecDeque::new(),
-            appends: BTreeMap::new(),
-            markers: BTreeMap::new(),
-            timers: BTreeSet::new(),
+            appends: ChunkMap::new(),
+            markers: ChunkMap::new(),
+            timers: ChunkSet::new(),
             abort_sweep_at: None,
             expiry_sweep_at: None,
             next_append: 0,

@@ -14,11 +14,11 @@
 //! Verdict adds the tags [`LAST_EPOCH_TAG`] and [`ABORTED_TAG`], which Kafka ignores
 //! (docs/decisions/0016).
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use verdict_collections::ChunkSet;
 
 use super::TxnState;
 use super::metadata::TransactionMetadata;
@@ -184,7 +184,7 @@ pub(crate) fn decode_value(value: &Bytes) -> Result<TransactionMetadata, TxnReco
         last_producer_epoch: NO_PRODUCER_EPOCH,
         timeout_ms,
         state,
-        partitions: if state == TxnState::Empty { BTreeSet::new() } else { partitions },
+        partitions: if state == TxnState::Empty { ChunkSet::new() } else { partitions },
         start_ms,
         last_update_ms,
         client_version: 0,
@@ -218,8 +218,8 @@ fn read_length(
 fn read_partitions(
     reader: &mut RecordReader<'_>,
     flexible: bool,
-) -> Result<BTreeSet<TopicPartition>, RecordDecodeError> {
-    let mut partitions = BTreeSet::new();
+) -> Result<ChunkSet<TopicPartition>, RecordDecodeError> {
+    let mut partitions = ChunkSet::new();
     // Nothing is preallocated for the untrusted length, and each element consumes input.
     for _ in 0..read_length(reader, flexible)?.unwrap_or(0) {
         let topic =

@@ -3,9 +3,10 @@
 //! All indexed metadata fields change through [`TxnShard::put`], which keeps the indexes up to date.
 //! The cost of a sweep therefore depends on the number of due ids, not on the total.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::metadata::TransactionMetadata;
 use super::{AppendId, MarkerToken};
@@ -19,7 +20,7 @@ pub(crate) enum PendingTransition {
     /// The append of `target` is in flight.
     Appending { target: TransactionMetadata, append: AppendId },
     /// The decision is persisted and markers are outstanding. `complete` is written after them.
-    Markers { complete: TransactionMetadata, owed: BTreeMap<TopicPartition, MarkerToken> },
+    Markers { complete: TransactionMetadata, owed: ChunkMap<TopicPartition, MarkerToken> },
     /// The append of the tombstone is in flight (pending state Dead in Kafka).
     Expiring { append: AppendId },
 }
@@ -46,17 +47,17 @@ pub(crate) struct TxnShard {
     /// The time at which loading started.
     pub(super) load_started: Now,
     /// Topics that were created during loading.
-    pub(super) recreated: BTreeSet<TopicName>,
-    entries: BTreeMap<Arc<str>, TxnEntry>,
+    pub(super) recreated: ChunkSet<TopicName>,
+    entries: ChunkMap<Arc<str>, TxnEntry>,
     /// Open transactions ordered by deadline. Deadlines are in ms of the monotonic clock, because
     /// the wall clock may jump.
-    deadlines: BTreeSet<(u64, Arc<str>)>,
+    deadlines: ChunkSet<(u64, Arc<str>)>,
     /// Ids that may expire, ordered by last update.
-    idle: BTreeSet<(i64, Arc<str>)>,
+    idle: ChunkSet<(i64, Arc<str>)>,
     /// A superset of the ids with partitions in a current or pending transaction. It is pruned on
     /// each search, so finding a topic's transactions scans only ids that were active since the
     /// last search.
-    busy: BTreeSet<Arc<str>>,
+    busy: ChunkSet<Arc<str>>,
 }
 
 impl TxnShard {
@@ -66,11 +67,11 @@ impl TxnShard {
             generation,
             loading: true,
             load_started: since,
-            recreated: BTreeSet::new(),
-            entries: BTreeMap::new(),
-            deadlines: BTreeSet::new(),
-            idle: BTreeSet::new(),
-            busy: BTreeSet::new(),
+            recreated: ChunkSet::new(),
+            entries: ChunkMap::new(),
+            deadlines: ChunkSet::new(),
+            idle: ChunkSet::new(),
+            busy: ChunkSet::new(),
         }
     }
 

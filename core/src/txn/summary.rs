@@ -1,10 +1,10 @@
 //! A human-readable summary of the transactional ids in a `__transaction_state` log.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use core::fmt;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::records::{decode_key, decode_value};
 use super::state::TxnState;
@@ -13,7 +13,7 @@ use crate::types::{ProducerId, TopicPartition};
 /// The transactional ids of a log, and whether each has an open transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnSummary {
-    ids: BTreeMap<Arc<str>, Option<OpenRecord>>,
+    ids: ChunkMap<Arc<str>, Option<OpenRecord>>,
 }
 
 /// The part of a record that describes an open transaction.
@@ -21,7 +21,7 @@ pub struct TxnSummary {
 struct OpenRecord {
     /// The current and the previous producer id.
     producer_ids: [ProducerId; 2],
-    partitions: BTreeSet<TopicPartition>,
+    partitions: ChunkSet<TopicPartition>,
 }
 
 impl TxnSummary {

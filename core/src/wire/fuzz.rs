@@ -16,6 +16,7 @@ use super::{
 use crate::batch::{ValidatedRecords, ValidationLimits, validate};
 
 /// Decodes arbitrary bytes as a request frame.
+#[inline] // Only callers compile the comparison and formatting of every message type.
 pub fn decode_any_request(data: &[u8]) {
     let limits = DecodeLimits::default();
     let mut received = BytesMut::from(data);
@@ -37,6 +38,7 @@ pub fn decode_any_request(data: &[u8]) {
 
 /// Decodes arbitrary bytes as a response. The first byte selects the API and the second the
 /// version.
+#[inline] // Only callers compile the comparison and formatting of every message type.
 pub fn decode_any_response(data: &[u8]) {
     let [api, version, rest @ ..] = data else { return };
     let api = &APIS[usize::from(*api) % APIS.len()];

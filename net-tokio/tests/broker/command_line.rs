@@ -282,6 +282,7 @@ fn options_follow_the_subcommand_except_the_log_level() {
 fn systemd_is_notified_of_readiness_and_shutdown() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("notify");
+    #[cfg_attr(not(target_os = "linux"), expect(unused_mut, reason = "only Linux adds a socket"))]
     let mut sockets = vec![(UnixDatagram::bind(&file).expect("a socket"), file.into_os_string())];
     #[cfg(target_os = "linux")]
     {

@@ -9,11 +9,10 @@
 //! machine. The sampling code in `rand` has no such guarantee: another version of that crate may
 //! produce different worlds.
 
-use std::collections::BTreeMap;
-
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+use verdict_collections::ChunkMap;
 
 use super::{ChoiceLog, Choices, DrawPoint, Label, Situation, TimedFault, timed_faults};
 
@@ -37,7 +36,7 @@ enum ChoiceEngine {
     /// One generator per stream.
     Seeded(Box<[Xoshiro256PlusPlus]>),
     /// The recorded picks of each stream, and the index of the next one.
-    Recorded(BTreeMap<ChoiceStream, (Vec<u32>, usize)>),
+    Recorded(ChunkMap<ChoiceStream, (Vec<u32>, usize)>),
     AllDefault,
 }
 

@@ -1,8 +1,7 @@
 //! The client of the conformance checks, which use their own topics, groups and transactional IDs.
 //! The checks in [`crate::world`] send the requests; this client only collects the responses.
 
-use std::collections::BTreeMap;
-
+use verdict_collections::ChunkMap;
 use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
@@ -11,7 +10,7 @@ use verdict_core::wire::Response;
 pub struct ConformanceClient {
     /// The numbers of the checks to run.
     checks: Vec<u32>,
-    responses: BTreeMap<(ConnId, u32), Response>,
+    responses: ChunkMap<(ConnId, u32), Response>,
     /// The connections that have been closed.
     closed: Vec<ConnId>,
 }
@@ -20,7 +19,7 @@ impl ConformanceClient {
     /// Creates a client that runs the given checks.
     #[must_use]
     pub const fn new(checks: Vec<u32>) -> Self {
-        Self { checks, responses: BTreeMap::new(), closed: Vec::new() }
+        Self { checks, responses: ChunkMap::new(), closed: Vec::new() }
     }
 
     pub(crate) fn checks(&self) -> &[u32] {

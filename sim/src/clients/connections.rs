@@ -1,8 +1,9 @@
 //! A client's connections and outstanding requests. Requests are pipelined in order and retried
 //! until a deadline, on a new connection if the old one has closed.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use verdict_collections::ChunkMap;
 use verdict_core::io::ConnId;
 use verdict_core::wire::Request;
 
@@ -55,7 +56,7 @@ impl Default for ClientTimeouts {
 pub(super) struct ClientSession<K> {
     client: ClientId,
     /// The open connections, by broker.
-    conns: BTreeMap<usize, ConnId>,
+    conns: ChunkMap<usize, ConnId>,
     calls: VecDeque<ClientCall<K>>,
     max_in_flight: usize,
     next_corr: u32,
@@ -72,7 +73,7 @@ impl<K> ClientSession<K> {
     pub(super) fn new(client: ClientId, max_in_flight: usize) -> Self {
         Self {
             client,
-            conns: BTreeMap::new(),
+            conns: ChunkMap::new(),
             calls: VecDeque::new(),
             max_in_flight,
             next_corr: 0,

@@ -1,9 +1,9 @@
 //! A stream thread in a streams group. It is slow to close revoked tasks, and also stalls, crashes and
 //! leaves. Once faults have stopped, it waits until the group is stable with all its tasks, and leaves.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use verdict_collections::ChunkMap;
 use verdict_core::io::ConnId;
 use verdict_core::wire::streams::{
     DescribeRequest, DescribedGroup, HeartbeatRequest, HeartbeatResponse, Subtopology, TaskIds,
@@ -140,7 +140,7 @@ impl StreamsMember {
 
     fn heartbeat(&self, member_epoch: i32) -> Request {
         let list = |active: bool| {
-            let mut by_subtopology = BTreeMap::<u8, Vec<i32>>::new();
+            let mut by_subtopology = ChunkMap::<u8, Vec<i32>>::new();
             for task in self.running.iter().filter(|task| task.active == active) {
                 by_subtopology.entry(task.subtopology).or_default().push(task.partition);
             }

@@ -9,9 +9,10 @@
 //!
 //! O15 compares the decisions with the log.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use kacrab_protocol::generated::InitProducerIdRequestData;
+use verdict_collections::ChunkMap;
 use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 
@@ -70,7 +71,7 @@ pub struct TwoPhaseClient {
     stage: TwoPhaseStage,
     instance: u32,
     identity: ProducerIdAndEpoch,
-    sequences: BTreeMap<PartitionNumber, i32>,
+    sequences: ChunkMap<PartitionNumber, i32>,
     /// Whether a record of the current transaction is, or may be, missing from the log.
     failed: bool,
     /// The planned decision for each future transaction; `true` commits unless a write fails.
@@ -103,7 +104,7 @@ impl TwoPhaseClient {
             stage: TwoPhaseStage::Starting,
             instance: 0,
             identity: ProducerIdAndEpoch::NONE,
-            sequences: BTreeMap::new(),
+            sequences: ChunkMap::new(),
             failed: false,
             planned_commits: planned_commits.into(),
             plans_commit: false,

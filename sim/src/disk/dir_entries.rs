@@ -1,8 +1,7 @@
 //! The directory entries of a simulated disk. An entry is durable only after its directory is
 //! synced.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::io::FilePath;
 
 use crate::choices::{Choices, Label};
@@ -14,8 +13,8 @@ pub(super) struct Inode(pub(super) u32);
 /// All files and directories at one point in time.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DirEntries {
-    pub(super) files: BTreeMap<FilePath, Inode>,
-    pub(super) dirs: BTreeSet<FilePath>,
+    pub(super) files: ChunkMap<FilePath, Inode>,
+    pub(super) dirs: ChunkSet<FilePath>,
 }
 
 /// A change to a directory entry that is not durable yet.
@@ -99,7 +98,7 @@ impl DirEntries {
     /// Applies a crash to the unsynced changes. Each is kept or dropped, and a change that depends
     /// on a dropped one is also dropped.
     pub(super) fn crash(&mut self, changes: &[DirEntryChange], choices: &mut impl Choices) {
-        let mut dropped: BTreeSet<&FilePath> = BTreeSet::new();
+        let mut dropped: ChunkSet<&FilePath> = ChunkSet::new();
         for change in changes {
             let builds_on_dropped = change.paths().iter().flatten().any(|path| {
                 dropped.contains(path) || dropped.iter().any(|removed| path.is_in(removed.as_str()))

@@ -1,14 +1,14 @@
 //! Moves producer epochs close to exhaustion, as a long succession of producer instances would. No
 //! run is long enough to get there on its own.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::{SimDisk, edit_records};
 use crate::choices::{ChoiceSource, Choices, Label};
 
 /// For each transactional id, the producer id and epoch of its latest record, if that record was
 /// changed.
-pub(crate) type AgedEpochs = BTreeMap<String, Option<(i64, i16)>>;
+pub(crate) type AgedEpochs = ChunkMap<String, Option<(i64, i16)>>;
 
 /// Moves the epoch in a transaction log record close to exhaustion if its transaction has ended.
 /// Returns whether the record was changed.

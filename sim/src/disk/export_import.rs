@@ -1,9 +1,8 @@
 //! Migrates the logs of a stopped node to another disk through Apache Kafka's format: exports them
 //! as `verdict export` does, then imports or fetches them.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 use verdict_core::batch;
 use verdict_core::io::FilePath;
 use verdict_core::store::export::{ExportedLog, JOURNAL_FILES, logs};
@@ -75,7 +74,7 @@ impl SimDisk {
             let found = self.as_read(&FilePath::from(format!("{dir}/{name}")), 0, size);
             found.map(Bytes::copy_from_slice)
         };
-        let mut files = BTreeMap::new();
+        let mut files = ChunkMap::new();
         for file in &log.files {
             let bytes = read(&file.source, file.size).or_else(|| read(&file.target, file.size));
             let bytes = bytes.unwrap_or_default();

@@ -1,10 +1,10 @@
 //! Accesses log directories from outside the broker: copies them off the disk and writes files
 //! back.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 use verdict_core::io::{FileError, FileOp, FileOutcome, FilePath, FileResult};
 use verdict_core::store::import::{FileChange, LogFolder};
 
@@ -13,7 +13,7 @@ use super::dir_entries::DirEntryChange;
 
 /// An in-memory copy of a partition's directory: its files by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LogDirCopy(pub(crate) BTreeMap<String, Bytes>);
+pub(crate) struct LogDirCopy(pub(crate) ChunkMap<String, Bytes>);
 
 impl LogFolder for LogDirCopy {
     type Error = String;

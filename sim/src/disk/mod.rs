@@ -19,10 +19,11 @@ mod log_dir;
 mod sync;
 mod unknown_dir;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, IndirectSort};
 use verdict_core::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, IoQueue, Ticket};
 
 use self::dir_entries::{DirEntries, DirEntryChange, Inode};
@@ -56,7 +57,7 @@ struct QueuedFileOp {
 /// A simulated disk with a page cache.
 #[derive(Clone, Debug, Default)]
 pub struct SimDisk {
-    inodes: BTreeMap<u32, FileContents>,
+    inodes: ChunkMap<u32, FileContents>,
     next_inode: u32,
     cached: DirEntries,
     durable: DirEntries,
@@ -289,7 +290,7 @@ impl SimDisk {
     }
 
     /// Returns the non-empty segments of the workload topic, with their sizes.
-    fn segments(&self) -> BTreeMap<FilePath, usize> {
+    fn segments(&self) -> ChunkMap<FilePath, usize> {
         let length = |inode: &Inode| self.inodes.get(&inode.0).map_or(0, FileContents::len);
         let is_segment =
             |path: &FilePath| path.as_str().ends_with(".log") && !path.as_str().starts_with("__");
@@ -514,13 +515,13 @@ impl SimDisk {
         let dirs = self.cached.dirs.range::<str, _>(from);
         let mut names: Vec<String> =
             files.take_while(below).chain(dirs.take_while(below)).filter_map(within).collect();
-        names.sort();
+        names.order_by(Ord::cmp);
         names
     }
 }
 
 /// Returns whether a segment lost bytes while a later segment of the same log is not empty.
-fn has_hole(before: &BTreeMap<FilePath, usize>, after: &BTreeMap<FilePath, usize>) -> bool {
+fn has_hole(before: &ChunkMap<FilePath, usize>, after: &ChunkMap<FilePath, usize>) -> bool {
     before.iter().filter(|&(path, length)| after.get(path).is_none_or(|left| left < length)).any(
         |(path, _)| {
             let later = after.range(path.clone()..).find(|&(other, _)| other != path);

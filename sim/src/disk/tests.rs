@@ -1,5 +1,7 @@
 //! Tests of the simulated disk's durability guarantees and failure modes.
 
+use verdict_collections::ChunkMap;
+
 use super::*;
 
 fn write(path: &str, position: u64, data: &[u8], sync: bool) -> FileOp {
@@ -203,7 +205,7 @@ fn recreated_dir_does_not_contain_old_files() {
 
 #[test]
 fn hole_is_a_shortened_segment_before_a_non_empty_one() {
-    let files = |list: &[(&str, usize)]| -> BTreeMap<FilePath, usize> {
+    let files = |list: &[(&str, usize)]| -> ChunkMap<FilePath, usize> {
         list.iter().map(|&(path, length)| (FilePath::from(path), length)).collect()
     };
     let before = files(&[("t-0/0.log", 5), ("t-0/5.log", 5), ("t-1/0.log", 5)]);

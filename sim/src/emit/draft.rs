@@ -1,8 +1,7 @@
 //! A scenario under construction, and its TOML text.
 
-use std::collections::BTreeMap;
-
 use toml::{Table, Value};
+use verdict_collections::ChunkMap;
 
 use crate::clients::{Client, ClientOp, ProducerKind};
 use crate::env::scripted_faults::FaultTrigger;
@@ -65,8 +64,8 @@ impl Draft {
     /// Builds a scenario with the workload of a plan and no faults. Adds a description of each part
     /// that a scenario cannot express to `omitted`.
     pub(super) fn of_plan(plan: &Plan, omitted: &mut Vec<String>) -> Self {
-        let base: BTreeMap<_, _> = base_properties().into_iter().collect();
-        let all: BTreeMap<_, _> = plan.properties.iter().cloned().collect();
+        let base: ChunkMap<_, _> = base_properties().into_iter().collect();
+        let all: ChunkMap<_, _> = plan.properties.iter().cloned().collect();
         let has_v2 = all.get("verdict.feature.transaction.version").is_none_or(|it| it == "2");
         let changed = all.into_iter().filter(|(key, value)| base.get(key) != Some(value));
         let (properties, others): (Vec<_>, Vec<_>) =

@@ -14,6 +14,7 @@ mod tests;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use toml::{Table, Value};
+use verdict_collections::IndirectSort;
 use verdict_core::marks::Mark;
 
 use self::draft::Draft;
@@ -83,7 +84,7 @@ pub(crate) fn scenario_text(
     let head = Table::from_iter([("title".to_owned(), title.into())]);
     let search = Search { goal, head, time_is_up };
     let found = search.place_faults(&workload, &faults).map_err(|attempts| {
-        omitted.sort();
+        omitted.order_by(Ord::cmp);
         omitted.dedup();
         NotExpressible { attempts, omitted }
     })?;

@@ -33,6 +33,7 @@ fn mark(name: &str) -> Mark {
 }
 
 #[test]
+#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn random_crash_becomes_one_crash_at_a_named_event() {
     let mark = mark("txn.recovery.prepare_commit");
     let text = convert(&run_with_fault(Label::Crash, mark), mark);

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use bytes::Bytes;
+use verdict_collections::IndirectSort;
 use verdict_core::clean::CleanerJobResult;
 use verdict_core::cluster::{
     BucketOp, BucketOutcome, BucketTicket, ClusterInput, ConfirmId, ObjectVersion, SharedChange,
@@ -190,7 +191,7 @@ impl EventQueue {
     /// Returns the slot, time and contents of all scheduled events, in order.
     pub(crate) fn pending(&self) -> impl Iterator<Item = (usize, u64, &ScheduledEvent)> {
         let mut planned: Vec<HeapKey> = self.heap.iter().map(|&Reverse(planned)| planned).collect();
-        planned.sort_unstable();
+        planned.order_by(Ord::cmp);
         planned.into_iter().filter_map(|planned| {
             let event = self.slots[planned.slot()].as_ref()?;
             Some((planned.slot(), planned.at_us(), event))

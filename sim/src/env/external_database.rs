@@ -6,7 +6,7 @@
 //! knowing it. The database identifies a Kafka transaction only by its producer ID and epoch
 //! (KIP-939).
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use crate::client_requests::ProducerIdAndEpoch;
 use crate::history::TxnNumber;
@@ -14,15 +14,15 @@ use crate::history::TxnNumber;
 /// The external databases, keyed by the number of their transactional ID.
 #[derive(Clone, Debug, Default)]
 pub struct ExternalDatabases {
-    databases: BTreeMap<u32, Database>,
+    databases: ChunkMap<u32, Database>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Database {
     instance: u32,
-    decided: BTreeMap<ProducerIdAndEpoch, bool>,
+    decided: ChunkMap<ProducerIdAndEpoch, bool>,
     /// The transaction of each producer ID and epoch. Used only for the history.
-    begun: BTreeMap<ProducerIdAndEpoch, TxnNumber>,
+    begun: ChunkMap<ProducerIdAndEpoch, TxnNumber>,
 }
 
 impl ExternalDatabases {

@@ -10,8 +10,7 @@ pub(crate) mod snapshot;
 pub(crate) mod stable_offsets;
 pub(crate) mod txn_requests;
 
-use std::collections::BTreeMap;
-
+use verdict_collections::ChunkMap;
 use verdict_core::access::Principal;
 use verdict_core::io::ConnId;
 use verdict_core::wire::{ProduceRequest, Request, Response, code_of};
@@ -71,7 +70,7 @@ pub struct Env {
     /// Whether that response came from a stale leader, which did not know that it had been
     /// replaced.
     pub(crate) response_is_stale: bool,
-    pub(crate) paused: BTreeMap<ClientId, u64>,
+    pub(crate) paused: ChunkMap<ClientId, u64>,
     pub(crate) topic_created: bool,
     /// Whether producer state expires within the run. A batch that arrives after the expiry counts
     /// as new (as in KAFKA-7190), so no Produce request may arrive after its sender abandoned it.
@@ -108,10 +107,10 @@ pub struct Env {
     /// The time by which all wall clocks have been advanced together.
     pub(crate) skipped_ms: i64,
     /// The first producer id that wrote to each private partition.
-    first_producers: BTreeMap<PartitionNumber, i64>,
+    first_producers: ChunkMap<PartitionNumber, i64>,
     /// The only client that authenticates.
     restricted_client: Option<ClientId>,
-    links: BTreeMap<ConnId, NetworkLink>,
+    links: ChunkMap<ConnId, NetworkLink>,
     next_conn: u64,
     next_txn: TxnNumber,
     next_app: u64,
@@ -149,7 +148,7 @@ impl Env {
             long_outage: LongOutage::default(),
             skipped_ms: 0,
             stable_reads: Vec::new(),
-            paused: BTreeMap::new(),
+            paused: ChunkMap::new(),
             topic_created: false,
             forgets_producers: false,
             forgets_ids: false,
@@ -163,9 +162,9 @@ impl Env {
             power_lost: false,
             first_conn: 0,
             has_aged_epochs: false,
-            first_producers: BTreeMap::new(),
+            first_producers: ChunkMap::new(),
             restricted_client: None,
-            links: BTreeMap::new(),
+            links: ChunkMap::new(),
             next_conn: 1,
             next_txn: 1,
             next_app: 1,

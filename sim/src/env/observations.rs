@@ -1,8 +1,7 @@
 //! The observations that a scenario's checks need: the requests and responses of named operations,
 //! and the state of the brokers at named points. A world without checks records nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::io::ConnId;
 use verdict_core::marks::Mark;
 
@@ -27,7 +26,7 @@ pub(crate) struct ObservedOp {
     /// The error code of the response to that request, if the client received it.
     pub(crate) result: Option<i16>,
     /// The error codes of all responses, including those that did not reach the client.
-    pub(crate) codes: BTreeSet<i16>,
+    pub(crate) codes: ChunkSet<i16>,
     /// The application ids of the records that it sent.
     pub(crate) records: Vec<u64>,
     /// The group offset that it committed.
@@ -64,13 +63,13 @@ pub(crate) struct ObservedPoint {
 /// The observations of a run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Observations {
-    pub(crate) ops: BTreeMap<OpKey, ObservedOp>,
+    pub(crate) ops: ChunkMap<OpKey, ObservedOp>,
     pub(crate) points: Vec<ObservedPoint>,
     /// The operation that is being executed.
     current: Option<OpKey>,
     /// The length of each producer's queue when it last looked for an operation.
-    progress: BTreeMap<ClientId, usize>,
-    requests: BTreeMap<(ConnId, u32), OpKey>,
+    progress: ChunkMap<ClientId, usize>,
+    requests: ChunkMap<(ConnId, u32), OpKey>,
     /// Whether the producers' queues still hold the scenario's operations.
     follows_ops: bool,
     /// Whether the workload ended before the clients had run all their operations.

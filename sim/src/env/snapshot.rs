@@ -1,7 +1,6 @@
 //! The state of the brokers at one moment, as the checks of a scenario see it.
 
-use std::collections::BTreeMap;
-
+use verdict_collections::ChunkMap;
 use verdict_core::node::NodeView;
 use verdict_core::partition::AbortedTxn;
 use verdict_core::txn::{ListFilters, TxnState};
@@ -37,9 +36,9 @@ pub(crate) struct GroupPartition {
 /// The state of one broker, or of all brokers together.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshot {
-    pub(crate) partitions: BTreeMap<PartitionNumber, PartitionSnapshot>,
-    pub(crate) transactions: BTreeMap<String, TxnSnapshot>,
-    pub(crate) group_offsets: BTreeMap<GroupPartition, i64>,
+    pub(crate) partitions: ChunkMap<PartitionNumber, PartitionSnapshot>,
+    pub(crate) transactions: ChunkMap<String, TxnSnapshot>,
+    pub(crate) group_offsets: ChunkMap<GroupPartition, i64>,
     /// Whether a broker is down or still loads its state, so that entries may be missing.
     pub(crate) is_partial: bool,
 }
@@ -50,7 +49,7 @@ impl Snapshot {
         let Some(view) = view.filter(NodeView::is_serving) else {
             return Self { is_partial: true, ..Self::default() };
         };
-        let (mut snapshot, mut coordinator_epochs) = (Self::default(), BTreeMap::new());
+        let (mut snapshot, mut coordinator_epochs) = (Self::default(), ChunkMap::new());
         for partition in view.partitions() {
             let (topic, index) = (partition.topic().topic.as_str(), partition.topic().partition);
             if topic == TRANSACTION_STATE_TOPIC {

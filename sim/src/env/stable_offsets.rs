@@ -1,7 +1,7 @@
 //! Checks that OffsetFetch with `require_stable` fails while a transactional offset is pending
 //! (KIP-447). The history does not record that flag, so the oracles cannot check it.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::Env;
 use crate::history::{Event, HistoryEntry, OpOutcome, PartitionNumber, TxnNumber};
@@ -28,8 +28,8 @@ struct PendingOffset {
 /// Describes a read that succeeded although an offset was pending for its whole duration. Only a
 /// transaction that later committed is known to have been open until its client ended it.
 fn find_unstable_read(history: &[HistoryEntry], reads: &[StableRead]) -> Option<String> {
-    let (mut requested, mut pending) = (BTreeMap::new(), Vec::new());
-    let (mut ends_us, mut committed) = (BTreeMap::new(), BTreeMap::new());
+    let (mut requested, mut pending) = (ChunkMap::new(), Vec::new());
+    let (mut ends_us, mut committed) = (ChunkMap::new(), ChunkMap::new());
     for &HistoryEntry { at_us, client, ref event } in history {
         match *event {
             Event::Damaged { .. } | Event::PowerLost { .. } => return None,

@@ -4,9 +4,8 @@
 //! the coordinator's state there. In a cluster a former coordinator may respond from stale state,
 //! and such responses are flagged.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use kacrab_protocol::generated::{EndTxnResponseData, InitProducerIdResponseData};
+use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::io::ConnId;
 use verdict_core::types::PartitionId;
 use verdict_core::wire::{Request, Response, code_of};
@@ -20,13 +19,13 @@ use crate::history::{ClientId, Event, PartitionNumber, TxnRequestKind};
 /// The known transactional ids and the outstanding requests for them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TxnRequests {
-    ids: BTreeMap<String, u32>,
+    ids: ChunkMap<String, u32>,
     /// Requests that are recorded and have no response yet.
-    outstanding: BTreeSet<(ConnId, u32)>,
+    outstanding: ChunkSet<(ConnId, u32)>,
     /// Requests that the running node has received and that have no successful response. In a
     /// cluster, the value is the coordinator's partition, and requests that go through another
     /// broker are excluded.
-    begun: BTreeMap<(ConnId, u32), Option<PartitionId>>,
+    begun: ChunkMap<(ConnId, u32), Option<PartitionId>>,
 }
 
 /// Returns a unique number for an attempt, from its connection and correlation id.
@@ -150,7 +149,7 @@ impl Env {
 
     fn settle(&mut self, is_over: impl Fn(Option<PartitionId>) -> bool) {
         let begun = core::mem::take(&mut self.txn_requests.begun).into_iter();
-        let (over, left): (BTreeMap<_, _>, _) = begun.partition(|(_, of)| is_over(*of));
+        let (over, left): (ChunkMap<_, _>, _) = begun.partition(|(_, of)| is_over(*of));
         self.txn_requests.begun = left;
         for (conn, corr) in over.into_keys() {
             let (request, arrived) = (attempt_number(conn, corr), true);

@@ -10,8 +10,9 @@
 
 mod schedule;
 
-use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use verdict_collections::ChunkMap;
 
 pub use self::schedule::Schedule;
 use self::schedule::{DeviationKind, ScheduleDeviation};
@@ -114,7 +115,7 @@ pub fn exhaust(
 ) -> Result<SearchResult, String> {
     let mut first = world(bound.ids, bound.lying_disk, Trace::quiet())?;
     first.begin();
-    let mut search = ExhaustiveSearch { seen: BTreeMap::new(), covered: SearchResult::default() };
+    let mut search = ExhaustiveSearch { seen: ChunkMap::new(), covered: SearchResult::default() };
     search.covered.is_all = true;
     let path = Schedule::default();
     let mut stack = vec![SearchState {
@@ -144,7 +145,7 @@ pub fn exhaust(
 
 struct ExhaustiveSearch {
     /// For each visited state, the largest number of remaining delays with which it was expanded.
-    seen: BTreeMap<u64, u32>,
+    seen: ChunkMap<u64, u32>,
     covered: SearchResult,
 }
 

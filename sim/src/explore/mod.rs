@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use verdict_collections::IndirectSort;
 use verdict_core::marks::Mark;
 
 use self::run::run_without_checks;
@@ -177,7 +178,7 @@ fn explore_with(
         }
     });
     let mut summary = shared.into_inner().expect("the summary lock should not be poisoned");
-    summary.failures.sort_by_key(|&(seed, _)| seed);
+    summary.failures.order_by_key(|&(seed, _)| seed);
     summary
 }
 

@@ -1,6 +1,6 @@
 //! Shrinking passes on the choices other than faults: they reset choices and lower values.
 
-use std::collections::BTreeSet;
+use verdict_collections::ChunkSet;
 
 use super::Shrinker;
 use crate::choices::{Choice, ChoiceStream, DrawPoint, Label};
@@ -75,7 +75,7 @@ impl Shrinker<'_> {
     pub(super) fn reset_timing(&mut self) {
         let is_timing = |label: Label| !label.is_trigger() && !label.is_fault_parameter();
         self.attempt_with_retries(self.with_defaults(|it, point| is_timing(it) && point.event > 0));
-        let labels: BTreeSet<Label> = self.streams(is_timing).iter().map(|it| it.0).collect();
+        let labels: ChunkSet<Label> = self.streams(is_timing).iter().map(|it| it.0).collect();
         for label in labels {
             self.attempt_with_retries(self.with_defaults(|it, at| it == label && at.event > 0));
         }

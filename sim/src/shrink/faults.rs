@@ -1,8 +1,7 @@
 //! Shrinking passes that remove faults and move them to an earlier time.
 
-use std::collections::BTreeSet;
-
 use rand::RngExt;
+use verdict_collections::{ChunkSet, IndirectSort};
 
 use super::Shrinker;
 use crate::choices::{ChoiceLog, ChoiceStream, DrawPoint, Label, TimedFault};
@@ -25,14 +24,14 @@ impl Shrinker<'_> {
             let fired = drawn.filter(|(_, (choice, _))| choice.picked > 0);
             faults.extend(fired.map(|(index, (_, &point))| FiredFault { stream, index, point }));
         }
-        faults.sort_by_key(|fault| fault.point.event);
+        faults.order_by_key(|fault| fault.point.event);
         faults
     }
 
     /// Tries to remove all faults of each kind.
     pub(super) fn drop_fault_kinds(&mut self) {
         let faults = self.faults_in(&self.best.choices);
-        let labels: BTreeSet<Label> = faults.iter().map(|fault| fault.stream.0).collect();
+        let labels: ChunkSet<Label> = faults.iter().map(|fault| fault.stream.0).collect();
         for label in labels {
             let mut faults = self.faults_in(&self.best.choices);
             faults.retain(|fault| fault.stream.0 == label);
@@ -52,7 +51,7 @@ impl Shrinker<'_> {
     /// Returns the best run without these faults. Their parameters are deleted too, because each
     /// later fault would otherwise get the duration and the outcome of its predecessor.
     fn without_faults(&self, faults: &[FiredFault]) -> RecordedRun {
-        let events: BTreeSet<u64> = faults.iter().map(|fault| fault.point.event).collect();
+        let events: ChunkSet<u64> = faults.iter().map(|fault| fault.point.event).collect();
         let mut candidate = self.best.clone();
         for (stream, choices) in self.best.choices.lanes() {
             let mut choices = choices.clone();

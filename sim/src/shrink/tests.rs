@@ -24,6 +24,7 @@ fn begin_and_end_of_transaction_are_removed_together() {
 }
 
 #[test]
+#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn shrunk_run_is_smaller_and_has_the_same_kind_of_failure() {
     let (recorded, run) = failing_run();
     let kind = run.failure.as_ref().map(RunFailure::kind);

@@ -1,7 +1,6 @@
 //! Adds the bucket's swimlane to the timeline: the brokers' requests and the bucket's responses.
 
-use std::collections::BTreeMap;
-
+use verdict_collections::ChunkMap;
 use verdict_core::cluster::{BucketOp, BucketOutcome, BucketTicket};
 use verdict_page::{LaneId, StepId, StepKind};
 
@@ -11,7 +10,7 @@ use super::{BrokerIncarnation, TimelineBuilder};
 #[derive(Clone, Debug, Default)]
 pub(super) struct BucketLane {
     lane: Option<LaneId>,
-    operations: BTreeMap<(BrokerIncarnation, BucketTicket), BucketOperation>,
+    operations: ChunkMap<(BrokerIncarnation, BucketTicket), BucketOperation>,
 }
 
 #[derive(Clone, Copy, Debug)]

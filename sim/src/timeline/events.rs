@@ -1,7 +1,6 @@
 //! Converts clients' history events to timeline entries.
 
-use std::collections::BTreeMap;
-
+use verdict_collections::ChunkMap;
 use verdict_page::StepKind;
 
 use super::TimelineBuilder;
@@ -12,12 +11,12 @@ use crate::timeline::display::event_text;
 /// Maps records, clients and transactional IDs to transaction numbers, for use in labels.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TransactionIndex {
-    txn_of: BTreeMap<u64, TxnNumber>,
+    txn_of: ChunkMap<u64, TxnNumber>,
     /// For each client, the transaction that it is ending.
-    ending: BTreeMap<ClientId, TxnNumber>,
+    ending: ChunkMap<ClientId, TxnNumber>,
     /// For each transactional ID's number in the history, the last transaction begun.
-    begun: BTreeMap<u32, TxnNumber>,
-    pub(super) ids: BTreeMap<String, u32>,
+    begun: ChunkMap<u32, TxnNumber>,
+    pub(super) ids: ChunkMap<String, u32>,
 }
 
 impl TransactionIndex {

@@ -10,8 +10,7 @@ mod events;
 pub(crate) mod labels;
 mod nodes;
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 use verdict_page::{DeliveryStatus, LaneId, LaneKind, StepId, StepKind, Timeline};
@@ -53,11 +52,11 @@ pub struct TimelineBuilder {
     timeline: Timeline,
     clients: Vec<LaneId>,
     brokers: Vec<LaneId>,
-    messages: BTreeMap<MessageKey, StepId>,
+    messages: ChunkMap<MessageKey, StepId>,
     /// For each sender, the recipient and the label of its last lost message.
-    lost: BTreeMap<LaneId, (LaneId, String)>,
+    lost: ChunkMap<LaneId, (LaneId, String)>,
     /// The clients that have crashed and have not sent a request since.
-    crashed: BTreeSet<ClientId>,
+    crashed: ChunkSet<ClientId>,
     txn_index: TransactionIndex,
     observed: ObservedBrokers,
     bucket: BucketLane,
@@ -281,7 +280,7 @@ impl TimelineBuilder {
     /// Removes the routine steps and the steps of the given clients from a snapshot.
     pub(crate) fn condense(&self, timeline: &mut Timeline, clients: &[ClientId]) {
         let is_hidden = |lane| clients.iter().any(|&at| self.clients[usize::from(at)] == lane);
-        let mut new_ids = BTreeMap::new();
+        let mut new_ids = ChunkMap::new();
         for (id, mut step) in core::mem::take(&mut timeline.steps).into_iter().enumerate() {
             let has_hidden_lane =
                 is_hidden(step.lane) || step.trip.is_some_and(|it| is_hidden(it.to));

@@ -1,7 +1,6 @@
 //! Adds broker state to the timeline: transaction state changes and partition offsets.
 
-use std::collections::BTreeMap;
-
+use verdict_collections::ChunkMap;
 use verdict_core::node::NodeView;
 use verdict_core::partition::Partition;
 use verdict_core::txn::{ListFilters, TxnState};
@@ -21,7 +20,7 @@ struct ObservedPartition {
     end: i64,
     high_watermark: i64,
     /// The first offset of each open transaction, by producer ID.
-    open: BTreeMap<i64, i64>,
+    open: ChunkMap<i64, i64>,
 }
 
 /// The last observed state of the brokers.
@@ -32,13 +31,13 @@ pub(super) struct ObservedBrokers {
     /// The last observed incarnation of each broker.
     incarnations: Vec<u32>,
     /// The transaction states, by broker and transactional ID.
-    states: BTreeMap<(usize, String), TxnState>,
+    states: ChunkMap<(usize, String), TxnState>,
     /// For each transactional ID, the number of the transaction that its state refers to.
-    numbers: BTreeMap<String, TxnNumber>,
+    numbers: ChunkMap<String, TxnNumber>,
     /// For each producer ID, its coordinator's swimlane and its transactional ID.
-    owners: BTreeMap<i64, (LaneId, String)>,
+    owners: ChunkMap<i64, (LaneId, String)>,
     /// The partitions, by topic and index.
-    partitions: BTreeMap<(String, i32), ObservedPartition>,
+    partitions: ChunkMap<(String, i32), ObservedPartition>,
 }
 
 impl ObservedBrokers {
@@ -140,7 +139,7 @@ impl TimelineBuilder {
         let key = (topic.to_owned(), number);
         let (end, last_stable) = (partition.log_end(), partition.last_stable_offset());
         let open = partition.producers().filter(|producer| producer.current_txn_start_offset >= 0);
-        let open: BTreeMap<i64, i64> = open
+        let open: ChunkMap<i64, i64> = open
             .map(|producer| (producer.producer_id, producer.current_txn_start_offset))
             .collect();
         if !self.observed.partitions.contains_key(&key) {

@@ -5,9 +5,9 @@
 //! seen before the backup began, and no transaction may be committed in part.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
+use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::backup::{self, BackupError, BackupOptions, Observer, Storage};
 use verdict_core::cluster::{BucketOp, BucketOutcome};
 use verdict_core::damage::Progress;
@@ -225,7 +225,7 @@ impl World {
 
 /// Returns the records of a log that a commit marker follows.
 fn committed_records(batches: &[ObservedBatch]) -> Vec<u64> {
-    let (mut open, mut committed) = (BTreeMap::<i64, Vec<u64>>::new(), Vec::new());
+    let (mut open, mut committed) = (ChunkMap::<i64, Vec<u64>>::new(), Vec::new());
     for batch in batches {
         match batch.kind {
             BatchKind::Transactional => open.entry(batch.pid).or_default().extend(&batch.apps),
@@ -243,7 +243,7 @@ fn committed_records(batches: &[ObservedBatch]) -> Vec<u64> {
 /// record of it.
 fn find_partial_transaction(history: &[HistoryEntry], restored: &[Event]) -> Option<String> {
     let (mut committed, mut present, mut starts) =
-        (BTreeSet::new(), BTreeSet::<u64>::new(), BTreeMap::new());
+        (ChunkSet::new(), ChunkSet::<u64>::new(), ChunkMap::new());
     for event in restored {
         if let Event::Recovered { part, log_start, batches } = event {
             committed.extend(committed_records(batches));
@@ -251,7 +251,7 @@ fn find_partial_transaction(history: &[HistoryEntry], restored: &[Event]) -> Opt
             starts.insert(*part, *log_start);
         }
     }
-    let (mut sent, mut missing) = (BTreeMap::new(), BTreeMap::<TxnNumber, u64>::new());
+    let (mut sent, mut missing) = (ChunkMap::new(), ChunkMap::<TxnNumber, u64>::new());
     for entry in history {
         match entry.event {
             Event::Compacts { .. } | Event::Damaged { .. } => return None,

@@ -1,8 +1,7 @@
 //! Runs a world and logs where its random faults fire, relative to the events that a scenario can
 //! name.
 
-use std::collections::BTreeMap;
-
+use verdict_collections::ChunkMap;
 use verdict_core::marks::Mark;
 
 use super::World;
@@ -33,9 +32,9 @@ impl World {
     /// record its choices.
     pub(crate) fn run_with_fault_log(&mut self, log: &mut FaultLog) {
         let mut hits = vec![0; Mark::ALL.len()];
-        let mut choices_seen = BTreeMap::new();
+        let mut choices_seen = ChunkMap::new();
         // The index in `log.faults` of each broker that is down.
-        let mut down: BTreeMap<usize, usize> = BTreeMap::new();
+        let mut down: ChunkMap<usize, usize> = ChunkMap::new();
         self.env.scripted_faults.log_events();
         self.start();
         while self.step() {
@@ -49,7 +48,7 @@ impl World {
         }
     }
 
-    fn log_drawn_faults(&self, log: &mut FaultLog, seen: &mut BTreeMap<ChoiceStream, usize>) {
+    fn log_drawn_faults(&self, log: &mut FaultLog, seen: &mut ChunkMap<ChoiceStream, usize>) {
         let streams = self.env.choices.recording().into_iter().flat_map(ChoiceLog::lanes);
         for (stream, choices) in streams {
             let stops_broker = matches!(stream.0, Label::Crash | Label::CrashAgain | Label::Stop);
@@ -61,7 +60,7 @@ impl World {
         }
     }
 
-    fn log_stopped_brokers(&self, log: &mut FaultLog, down: &mut BTreeMap<usize, usize>) {
+    fn log_stopped_brokers(&self, log: &mut FaultLog, down: &mut ChunkMap<usize, usize>) {
         let now_us = self.env.now_us;
         for (broker, state) in self.brokers.iter().enumerate() {
             if let Some(&index) = down.get(&broker) {

@@ -7,6 +7,7 @@
 
 use core::fmt::{self, Write as _};
 
+use verdict_collections::IndirectSort;
 use verdict_core::io::IoQueue;
 
 use super::{RunPhase, World};
@@ -137,7 +138,7 @@ impl World {
             next.channel != EventChannel::Later && !self.delayed_channels.contains(&next.channel);
         if is_other {
             self.delayed_channels.push(next.channel);
-            self.delayed_channels.sort_unstable();
+            self.delayed_channels.order_by(Ord::cmp);
         }
         is_other
     }
@@ -192,7 +193,7 @@ impl World {
             pending.push((channel, at_us, format!("{event:?}")));
         }
         // Keep the order within each channel and ignore the order across channels.
-        pending.sort_by_key(|(channel, at_us, _)| (*channel, *at_us));
+        pending.order_by_key(|(channel, at_us, _)| (*channel, *at_us));
         hash.update(format_args!("{pending:?}"));
         for client in 0..self.clients.len() {
             let entries = &self.env.history.entries;

@@ -36,11 +36,13 @@ fn compaction_follows_the_dirty_ratio_and_the_lags() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn store_matches_its_model() {
     assert_passes(FAULT_FREE_CHECKS[3], 200);
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn import_rebuilds_the_state_of_a_kafka_log() {
     assert_passes(FAULT_FREE_CHECKS[4], 300);
 }

@@ -13,6 +13,7 @@ fn plan(jobs: usize) -> Exploration {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn same_seed_gives_same_trace() {
     for seed in 0..SEEDS {
         let (first, second) = (run_seed(seed, Trace::quiet()), run_seed(seed, Trace::quiet()));
@@ -29,6 +30,7 @@ fn keeping_trace_lines_does_not_change_the_run() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn building_a_timeline_does_not_change_the_run() {
     for seed in 0..SEEDS {
         let (quiet, with_timeline) =
@@ -39,6 +41,7 @@ fn building_a_timeline_does_not_change_the_run() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn hash_is_independent_of_thread_count() {
     assert_eq!(explore(plan(1), |_, _| {}).hash, explore(plan(3), |_, _| {}).hash);
 }

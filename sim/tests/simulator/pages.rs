@@ -67,6 +67,7 @@ fn timeline_shows_inter_broker_messages_and_leader_changes() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn violation_page_links_to_the_lost_record() {
     let (recorded, _) = canary::check().expect("the canary detects a disk that ignores syncs");
     let mut run: RunResult = recorded.run(Trace::quiet().with_timeline());

@@ -7,6 +7,7 @@ use verdict_sim::scenario::recorded_run::RecordedRun;
 use verdict_sim::trace::Trace;
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn recorded_seed_replays_with_same_hash() {
     for seed in 0..12 {
         let (recorded, run) = RecordedRun::of_seed(seed);
@@ -16,6 +17,7 @@ fn recorded_seed_replays_with_same_hash() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn recorded_file_replays_with_same_hash_and_violation() {
     let (recorded, run) = canary::check().expect("the canary detects a disk that ignores syncs");
     let failure = run.failure.as_ref().expect("an oracle reported a violation");
@@ -28,6 +30,7 @@ fn recorded_file_replays_with_same_hash_and_violation() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn file_from_another_commit_runs_and_reports_the_difference() {
     let (recorded, run) = canary::check().expect("the canary detects a disk that ignores syncs");
     let failure = run.failure.as_ref().expect("an oracle reported a violation");
@@ -82,4 +85,10 @@ fn recorded_run_in_the_released_format_loads() {
     let scenario = Scenario::parse(include_str!("released-recorded-run.toml")).expect("valid");
     assert_eq!(scenario.run(Trace::quiet()).failure, None);
     assert!(scenario.recorded.is_some_and(|recorded| recorded.choices.non_default_count() > 0));
+}
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn canary_is_detected() {
+    assert_eq!(canary::check().err(), None);
 }

@@ -16,9 +16,16 @@ fn files(dir: &str) -> Vec<PathBuf> {
     files
 }
 
-fn replay_all(dir: &str) {
+/// These two scenarios take longer than all others together.
+fn is_long(path: &Path) -> bool {
+    path.ends_with("damaged-log-is-not-served-empty.toml")
+        || path.ends_with("cluster-stale-group-coordinator-is-fenced.toml")
+}
+
+fn replay_all(dir: &str, is_selected: fn(&Path) -> bool) {
     let complaints: Vec<String> = files(dir)
         .iter()
+        .filter(|path| is_selected(path))
         .filter_map(|path| {
             let name = path.display();
             let scenario = match Scenario::load(path) {
@@ -33,8 +40,14 @@ fn replay_all(dir: &str) {
 }
 
 #[test]
-fn every_scenario_has_its_expected_result() {
-    replay_all("scenarios");
+fn every_short_scenario_has_its_expected_result() {
+    replay_all("scenarios", |path| !is_long(path));
+}
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn every_long_scenario_has_its_expected_result() {
+    replay_all("scenarios", is_long);
 }
 
 #[test]
@@ -47,10 +60,11 @@ fn every_scenario_states_its_outcome() {
 
 #[test]
 fn every_saved_seed_has_its_expected_result() {
-    replay_all("seeds");
+    replay_all("seeds", |_| true);
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn former_scenario_keywords_describe_the_same_run() {
     const FORMER: [(&str, &str); 7] = [
         ("legacy_brokers =", "of_old ="),

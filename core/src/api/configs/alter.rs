@@ -2,7 +2,7 @@
 //! and the response is sent once its records are persisted. Only one change is in flight at a time;
 //! later requests wait for it.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -14,6 +14,7 @@ use kacrab_protocol::generated::{
     IncrementalAlterConfigsResponseData, alter_configs_request as full, alter_configs_response,
     incremental_alter_configs_request as step, incremental_alter_configs_response,
 };
+use verdict_collections::ChunkSet;
 
 use super::{
     BROKER, BROKER_LOGGER, CLIENT_METRICS, ConfigResourceError, GROUP, TOPIC, check_broker,
@@ -139,7 +140,7 @@ fn set_loggers(
 fn check_names<'a>(
     entries: impl Iterator<Item = (&'a KafkaString, bool)>,
 ) -> Result<(), ConfigResourceError> {
-    let (mut seen, mut nulls, mut has_duplicates) = (BTreeSet::new(), Vec::new(), false);
+    let (mut seen, mut nulls, mut has_duplicates) = (ChunkSet::new(), Vec::new(), false);
     for (name, has_value) in entries {
         has_duplicates |= !seen.insert(name.as_str());
         if !has_value {

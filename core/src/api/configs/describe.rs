@@ -1,6 +1,5 @@
 //! DescribeConfigs: config values with their sources, types, synonyms and documentation.
 
-use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
@@ -11,6 +10,7 @@ use kacrab_protocol::generated::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResponseData, DescribeConfigsResult,
     DescribeConfigsSynonym,
 };
+use verdict_collections::ChunkSet;
 
 use super::{
     BROKER, BROKER_LOGGER, CLIENT_METRICS, ConfigResourceError, GROUP, RESOURCE_TYPES, TOPIC,
@@ -87,7 +87,7 @@ fn count_duplicates(resources: &[DescribeConfigsResource]) -> usize {
         let number = name.parse::<i32>().ok().filter(|_| one.resource_type == BROKER);
         (one.resource_type, number.map_or(name, |number| number.to_string()))
     };
-    let distinct: BTreeSet<_> = resources.iter().map(key).collect();
+    let distinct: ChunkSet<_> = resources.iter().map(key).collect();
     resources.len() - distinct.len()
 }
 

@@ -4,8 +4,10 @@
 //! the offsets and aborted transactions of the same response. It remembers the offsets until the
 //! leader reports a change, but uses them only to conclude that a partition has nothing to return.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::follower_state::{FetchPart, FollowedLeader, InFlightLocate, Timeout};
 use super::non_negative;
@@ -66,7 +68,7 @@ pub(super) fn request_locations(
         return false;
     }
     fetch.pending_reads += queries.len();
-    let leaders: BTreeSet<NodeId> = queries.iter().map(|(leader, ..)| *leader).collect();
+    let leaders: ChunkSet<NodeId> = queries.iter().map(|(leader, ..)| *leader).collect();
     for (leader, part, query) in queries {
         follow(broker, leader).queued.push_back((part, query));
     }
@@ -148,7 +150,7 @@ fn follow(broker: &mut ApiBroker, leader: NodeId) -> &mut FollowedLeader {
     let subscription = (seed ^ node).wrapping_add(state.next_id().0);
     state.leaders.entry(leader).or_insert_with(|| FollowedLeader {
         subscription,
-        offsets: BTreeMap::new(),
+        offsets: ChunkMap::new(),
         queued: VecDeque::new(),
         locate: None,
         poll: None,
@@ -169,7 +171,7 @@ pub(super) fn send_queued(broker: &mut ApiBroker, leader: NodeId) {
     };
     let timeout = send(broker, leader, &request, RESPONSE_TIMEOUT_MS);
     if let Some(followed) = broker.clients.followers.leaders.get_mut(&leader) {
-        followed.locate = Some(InFlightLocate { timeout, queries, changed: BTreeSet::new() });
+        followed.locate = Some(InFlightLocate { timeout, queries, changed: ChunkSet::new() });
     }
 }
 

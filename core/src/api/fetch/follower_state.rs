@@ -1,7 +1,9 @@
 //! The state for fetching from a follower (KIP-392), on the leader and on the follower.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use crate::cluster::NodeId;
 use crate::cluster::follower_protocol::{
@@ -29,13 +31,13 @@ pub(crate) const fn is_follower_id(id: RequestId) -> bool {
 pub(crate) struct FollowerFetchState {
     last_id: u64,
     /// As a leader: the consumers that were sent to a follower.
-    pub(super) redirects: BTreeMap<(ConnId, PartitionId), Redirect>,
+    pub(super) redirects: ChunkMap<(ConnId, PartitionId), Redirect>,
     /// As a leader: the watches of followers, by subscription id.
-    pub(super) subscriptions: BTreeMap<u64, Subscription>,
+    pub(super) subscriptions: ChunkMap<u64, Subscription>,
     /// As a follower: the leaders that it is in contact with.
-    pub(super) leaders: BTreeMap<NodeId, FollowedLeader>,
+    pub(super) leaders: ChunkMap<NodeId, FollowedLeader>,
     /// As a follower: the object reads in flight.
-    pub(super) reads: BTreeMap<RequestId, ObjectRead>,
+    pub(super) reads: ChunkMap<RequestId, ObjectRead>,
     pub(super) positions: SegmentPositions,
 }
 
@@ -79,9 +81,9 @@ pub(super) struct Timeout {
 /// The watches of one follower on the partitions that this broker leads.
 #[derive(Clone, Debug)]
 pub(super) struct Subscription {
-    pub(super) watched: BTreeSet<PartitionId>,
+    pub(super) watched: ChunkSet<PartitionId>,
     /// The changes that the next response to a poll reports.
-    pub(super) changed: BTreeSet<PartitionId>,
+    pub(super) changed: ChunkSet<PartitionId>,
     pub(super) poll: Option<RequestId>,
     /// Ends the poll if there is one, and otherwise the subscription.
     pub(super) timeout: Timeout,
@@ -101,7 +103,7 @@ pub(super) struct FollowedLeader {
     pub(super) subscription: u64,
     /// The offsets of the partitions for which the leader has not reported a change since, and the
     /// time at which they were received.
-    pub(super) offsets: BTreeMap<PartitionId, (PartitionOffsets, Timestamp)>,
+    pub(super) offsets: ChunkMap<PartitionId, (PartitionOffsets, Timestamp)>,
     pub(super) queued: VecDeque<(FetchPart, LocateQuery)>,
     pub(super) locate: Option<InFlightLocate>,
     pub(super) poll: Option<Timeout>,
@@ -116,7 +118,7 @@ pub(super) struct InFlightLocate {
     pub(super) queries: Vec<(FetchPart, LocateQuery)>,
     /// The partitions whose change was reported in the meantime. The response may be older than that
     /// change, in which case the leader no longer watches them.
-    pub(super) changed: BTreeSet<PartitionId>,
+    pub(super) changed: ChunkSet<PartitionId>,
 }
 
 /// The state of a partition in a Fetch that this broker serves as a follower.
@@ -161,7 +163,7 @@ pub(super) struct SegmentScan {
 /// The positions at which recent reads of remote segments ended, so that consumers continue there.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SegmentPositions {
-    by_offset: BTreeMap<(FilePath, Offset), u64>,
+    by_offset: ChunkMap<(FilePath, Offset), u64>,
     oldest_first: VecDeque<(FilePath, Offset)>,
 }
 

@@ -3,8 +3,9 @@
 //! The leader evaluates each query as it would a Fetch, and returns locations in place of records.
 //! It then watches the partition for one change, which it reports to the follower's next poll.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkSet;
 
 use super::evaluate::{check_epoch, diverging_epoch};
 use super::follower_state::{POLL_WAIT_MS, Subscription, Timeout};
@@ -68,7 +69,7 @@ fn locate_all(
             return None;
         }
         let timeout = Timeout { id: state.next_id(), at: broker.now.at };
-        let (watched, changed) = (BTreeSet::new(), BTreeSet::new());
+        let (watched, changed) = (ChunkSet::new(), ChunkSet::new());
         state.subscriptions.insert(id, Subscription { watched, changed, poll: None, timeout });
         set_timeout(broker, id, SUBSCRIPTION_EXPIRY_MS);
     }

@@ -23,12 +23,12 @@ mod redirect;
 mod response;
 pub(super) mod sessions;
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 
 use kacrab_protocol::generated::FetchRequestData;
 use kacrab_protocol::generated::fetch_response::PartitionData;
+use verdict_collections::ChunkMap;
 
 use self::evaluate::evaluate;
 pub(super) use self::evaluate::{on_read_done, on_timeout, release};
@@ -252,7 +252,7 @@ fn full_fetch_topics(
     {
         return by_topic(broker, requested_partitions(request), version);
     }
-    let mut positions: BTreeMap<FetchPartitionKey, usize> = BTreeMap::new();
+    let mut positions: ChunkMap<FetchPartitionKey, usize> = ChunkMap::new();
     let mut requested: Vec<(FetchPartitionKey, CachedPartition)> = Vec::new();
     for (key, cached) in requested_partitions(request) {
         let position = *positions.entry(key.clone()).or_insert(requested.len());

@@ -3,13 +3,13 @@
 //! If an object is missing or corrupt, the partition fails with NOT_LEADER_OR_FOLLOWER. The consumer
 //! then returns to the leader, which knows whether the object was replaced or is damaged.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use bytes::{Bytes, BytesMut};
 use kacrab_protocol::generated::fetch_response::{
     AbortedTransaction, EpochEndOffset, PartitionData,
 };
+use verdict_collections::ChunkSet;
 
 use super::follower_state::{FetchPart, ObjectRead, ReadLimit, SegmentScan};
 use super::partition_state::{DelayedFetch, FetchPartitionStatus, empty_partition_data};
@@ -94,7 +94,7 @@ fn fail(part: &mut FetchPartitionStatus, code: ErrorCode) {
 
 /// Starts the planned reads of a Fetch and counts them in `pending_reads`.
 pub(super) fn start(broker: &mut ApiBroker, request: RequestId, fetch: &mut DelayedFetch) {
-    let mut objects = BTreeSet::new();
+    let mut objects = ChunkSet::new();
     let mut may_read = |path: FilePath| {
         objects.contains(&path) || objects.len() < OBJECTS_MAX && objects.insert(path)
     };

@@ -1,12 +1,12 @@
 //! Builds the Fetch response and updates the fetch session.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::fetch_response::{
     FetchResponseData, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
 };
+use verdict_collections::ChunkSet;
 
 use super::partition_state::DelayedFetch;
 use super::partition_state::FetchPartitionStatus;
@@ -85,7 +85,7 @@ pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, mut fetc
     }
     let mut responses = Vec::with_capacity(fetch.topics.len());
     let mut records = Vec::with_capacity(fetch.topics.len());
-    let mut leaders = BTreeSet::new();
+    let mut leaders = ChunkSet::new();
     let mut files = Vec::new();
     let mut number = 0_usize;
     for topic in fetch.topics {
@@ -128,7 +128,7 @@ pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, mut fetc
 }
 
 /// Returns the endpoints of the leaders of the partitions that this node does not lead.
-fn endpoints(broker: &ApiBroker, leaders: BTreeSet<NodeId>) -> Vec<NodeEndpoint> {
+fn endpoints(broker: &ApiBroker, leaders: ChunkSet<NodeId>) -> Vec<NodeEndpoint> {
     leaders
         .into_iter()
         .filter_map(|id| broker.member_of(id))

@@ -11,7 +11,7 @@
 //! * A partition that the client has read to its end is *idle*: requests skip it until it changes.
 //!   A request therefore costs what has changed, not what the session contains.
 
-use alloc::collections::{BTreeMap, BTreeSet, btree_map};
+use verdict_collections::{ChunkMap, ChunkSet, Entry};
 
 use crate::error::ErrorCode;
 use crate::id_generator::IdGenerator;
@@ -101,7 +101,7 @@ pub(super) struct FetchCircumstances {
 pub(super) type SessionEntry = (FetchPartitionKey, CachedPartition);
 
 /// The position of each idle partition in each session.
-type IdlePositions = BTreeMap<(PartitionId, i32), u64>;
+type IdlePositions = ChunkMap<(PartitionId, i32), u64>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct FetchSession {
@@ -111,9 +111,9 @@ struct FetchSession {
     created_ms: u64,
     next_position: u64,
     /// The partitions that are not idle, in read order.
-    partitions: BTreeMap<u64, SessionEntry>,
-    idle: BTreeMap<u64, (PartitionId, SessionEntry)>,
-    positions: BTreeMap<FetchPartitionKey, u64>,
+    partitions: ChunkMap<u64, SessionEntry>,
+    idle: ChunkMap<u64, (PartitionId, SessionEntry)>,
+    positions: ChunkMap<FetchPartitionKey, u64>,
     /// The last request, and (next field) its circumstances. The request may have completed.
     request: Option<RequestId>,
     circumstances: Option<FetchCircumstances>,
@@ -132,9 +132,9 @@ pub(super) struct FetchSessionLimits {
 /// The fetch session cache.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FetchSessionCache {
-    sessions: BTreeMap<i32, FetchSession>,
+    sessions: ChunkMap<i32, FetchSession>,
     /// The sessions ordered by last use. The first is the next eviction candidate.
-    by_last_use: BTreeSet<(u64, i32)>,
+    by_last_use: ChunkSet<(u64, i32)>,
     partitions: usize,
     idle: IdlePositions,
     ids: IdGenerator,
@@ -144,10 +144,10 @@ impl FetchSessionCache {
     /// Creates an empty cache. Session ids are derived from `entropy`.
     pub(crate) const fn new(entropy: u128) -> Self {
         Self {
-            sessions: BTreeMap::new(),
-            by_last_use: BTreeSet::new(),
+            sessions: ChunkMap::new(),
+            by_last_use: ChunkSet::new(),
             partitions: 0,
-            idle: BTreeMap::new(),
+            idle: ChunkMap::new(),
             // Use a different sequence from topic ids, which are derived from the same entropy.
             ids: IdGenerator::new(entropy ^ 0x6665_7463_6820_7365_7373),
         }
@@ -177,9 +177,9 @@ impl FetchSessionCache {
             last_used_ms: now_ms,
             created_ms: now_ms,
             next_position: 0,
-            partitions: BTreeMap::new(),
-            idle: BTreeMap::new(),
-            positions: BTreeMap::new(),
+            partitions: ChunkMap::new(),
+            idle: ChunkMap::new(),
+            positions: ChunkMap::new(),
             request: None,
             circumstances: None,
         };
@@ -367,7 +367,7 @@ impl FetchSessionCache {
             session.positions.insert(key.clone(), session.next_position);
             session.next_position += 1;
         } else if let Some(partition) = response.idle_as
-            && let btree_map::Entry::Vacant(slot) = self.idle.entry((partition, id))
+            && let Entry::Vacant(slot) = self.idle.entry((partition, id))
             && let Some(entry) = session.partitions.remove(&position)
         {
             slot.insert(position);

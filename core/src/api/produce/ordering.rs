@@ -10,7 +10,7 @@
 //! Recompression jobs may also complete in any order. A request is therefore queued while its own
 //! job is running, and behind every earlier request that is queued.
 
-use alloc::collections::BTreeSet;
+use verdict_collections::ChunkSet;
 
 use super::partition_state::DelayedProduce;
 use crate::api::context::RequestContext;
@@ -37,7 +37,7 @@ pub(super) fn must_wait(
     if produce.transactional_id.is_none() {
         return false;
     }
-    let awaited: BTreeSet<PartitionId> = produces(broker, context.conn)
+    let awaited: ChunkSet<PartitionId> = produces(broker, context.conn)
         .take_while(|(earlier, _)| earlier.id < context.id)
         .filter(|(_, earlier)| earlier.transactional_id == produce.transactional_id)
         .flat_map(|(_, earlier)| unappended(earlier))

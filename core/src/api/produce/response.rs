@@ -1,6 +1,5 @@
 //! Builds the Produce response (`docs/protocol.md` §2.3 and §2.4).
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
@@ -8,6 +7,7 @@ use kacrab_protocol::generated::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
     ProduceResponseData, TopicProduceResponse,
 };
+use verdict_collections::ChunkSet;
 
 use super::partition_state::DelayedProduce;
 use super::partition_state::ProducePartitionStatus;
@@ -85,7 +85,7 @@ fn leader_of(broker: &ApiBroker, part: &ProducePartitionStatus) -> Option<Partit
 fn endpoints(broker: &ApiBroker, parts: &[ProducePartitionStatus]) -> Vec<NodeEndpoint> {
     let parts = parts.iter().filter(|part| is_not_leader(part));
     let leaders = parts.filter_map(|part| leader_of(broker, part)).map(|leader| leader.node);
-    let leaders: BTreeSet<_> = leaders.collect();
+    let leaders: ChunkSet<_> = leaders.collect();
     leaders
         .into_iter()
         .filter_map(|id| broker.member_of(id))

@@ -6,7 +6,6 @@ mod filter;
 mod mutations;
 mod request_time;
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -20,6 +19,7 @@ use kacrab_protocol::generated::{
     DescribeClientQuotasResponseData, alter_client_quotas_response as altered,
     describe_client_quotas_response as described,
 };
+use verdict_collections::{ChunkSet, IndirectSort};
 
 use self::filter::QuotaEntityFilter;
 pub(super) use self::mutations::admit;
@@ -69,7 +69,7 @@ pub(super) fn describe(
 /// Lists `client-id` before `user`. The protocol defines no order, but clients rely on Kafka's.
 fn described_entity(entity: &QuotaEntity) -> Vec<described::EntityData> {
     let mut parts = entity.parts();
-    parts.sort_by_key(|(kind, _)| *kind);
+    parts.order_by_key(|(kind, _)| *kind);
     parts.into_iter().map(part).collect()
 }
 
@@ -97,7 +97,7 @@ pub(super) fn alter(
             MetadataWaiter::resume_after_change(context, Request::AlterClientQuotas(request));
         return broker.clients.purgatory.metadata_waiters.push(waiter);
     }
-    let mut seen = BTreeSet::new();
+    let mut seen = ChunkSet::new();
     let plan = |entry: &EntryData| {
         let entity = entity(entry)?;
         if !seen.insert(entity.clone()) {
@@ -121,7 +121,7 @@ pub(super) fn alter(
                 ..Default::default()
             });
             let mut entity: Vec<_> = entity.collect();
-            entity.sort_by(|one, other| one.entity_type.as_str().cmp(other.entity_type.as_str()));
+            entity.order_by(|one, other| one.entity_type.as_str().cmp(other.entity_type.as_str()));
             altered::EntryData { error_code, error_message, entity, ..Default::default() }
         });
         let entries = entries.collect();

@@ -1,7 +1,8 @@
 //! The state that the share group APIs keep between requests.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::counters::ShareCounters;
 use crate::error::ErrorCode;
@@ -16,14 +17,14 @@ use crate::wire::Request;
 /// The state of the share group APIs.
 #[derive(Clone, Debug, Default)]
 pub(in crate::api) struct ShareApiState {
-    pub(super) sessions: BTreeMap<SessionKey, ShareSession>,
+    pub(super) sessions: ChunkMap<SessionKey, ShareSession>,
     /// The share partitions that this broker leads and that are in use.
-    pub(super) partitions: BTreeMap<RequestId, LeaderState>,
-    pub(super) partition_ids: BTreeMap<PartitionId, BTreeMap<GroupId, RequestId>>,
-    pub(super) calls: BTreeMap<RequestId, Call>,
-    pub(super) tasks: BTreeMap<RequestId, Task>,
+    pub(super) partitions: ChunkMap<RequestId, LeaderState>,
+    pub(super) partition_ids: ChunkMap<PartitionId, ChunkMap<GroupId, RequestId>>,
+    pub(super) calls: ChunkMap<RequestId, Call>,
+    pub(super) tasks: ChunkMap<RequestId, Task>,
     /// The groups whose state a task changes. Each has at most one such task.
-    pub(super) changing: BTreeSet<GroupId>,
+    pub(super) changing: ChunkSet<GroupId>,
     pub(super) last_id: u64,
     pub(super) counters: ShareCounters,
 }
@@ -60,7 +61,7 @@ pub(super) struct ShareSession {
     pub(super) epoch: i32,
     /// The last request. An earlier one that still waits acquires nothing.
     pub(super) request: RequestId,
-    pub(super) partitions: BTreeSet<PartitionId>,
+    pub(super) partitions: ChunkSet<PartitionId>,
 }
 
 #[derive(Clone, Debug)]
@@ -73,7 +74,7 @@ pub(super) struct LeaderState {
     /// Whether the state is being loaded, or compared with the stored state. No record is acquired then.
     pub(super) is_loading: bool,
     /// The members whose sessions have the partition.
-    pub(super) members: BTreeSet<MemberId>,
+    pub(super) members: ChunkSet<MemberId>,
     pub(super) writes: usize,
     pub(super) is_writing_dead_letters: bool,
     /// The time at which a failed read for the dead-letter queue is repeated.
@@ -144,7 +145,7 @@ pub(super) struct Task {
     pub(super) kind: TaskKind,
     /// The request that waits for the task, and the part of it.
     pub(super) waiter: Option<(RequestId, usize)>,
-    pub(super) results: BTreeMap<PartitionId, PartitionResult>,
+    pub(super) results: ChunkMap<PartitionId, PartitionResult>,
     pub(super) pending: usize,
     pub(super) has_called: bool,
 }

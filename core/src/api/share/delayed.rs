@@ -1,9 +1,9 @@
 //! The state of the share group requests that wait in the purgatory.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use super::api_state::SessionKey;
 use crate::error::ErrorCode;
@@ -28,7 +28,7 @@ pub(crate) struct DelayedShareRequest {
     pub(super) is_fetch: bool,
     /// The error of the whole request.
     pub(super) error: Option<ErrorCode>,
-    pub(super) outcomes: BTreeMap<PartitionId, PartitionOutcome>,
+    pub(super) outcomes: ChunkMap<PartitionId, PartitionOutcome>,
     pub(super) pending_writes: usize,
     /// `None` once the request acquires no more records.
     pub(super) fetch: Option<FetchProgress>,
@@ -42,7 +42,7 @@ impl DelayedShareRequest {
             session,
             is_fetch,
             error: None,
-            outcomes: BTreeMap::new(),
+            outcomes: ChunkMap::new(),
             pending_writes: 0,
             fetch: None,
             bytes: 0,

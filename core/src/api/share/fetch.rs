@@ -3,10 +3,10 @@
 //! A fetch visits the partitions of its session in passes. It ends with the first pass that acquires
 //! records, and otherwise waits until one of its partitions changes.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use kacrab_protocol::generated::{ShareAcknowledgeRequestData, ShareFetchRequestData};
+use verdict_collections::ChunkSet;
 
 use super::acknowledge::{self, requested};
 use super::api_state::SessionKey;
@@ -128,7 +128,7 @@ fn update_session(
         .forgotten_topics_data
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|it| id(topic.topic_id, *it)));
-    let forgotten: BTreeSet<_> = forgotten.collect();
+    let forgotten: ChunkSet<_> = forgotten.collect();
     let session = broker.clients.share.sessions.get_mut(key).expect("the session was just checked");
     // The response lists a new partition even if it has no records.
     for id in added.filter(|id| data.share_session_epoch != CLOSE && !forgotten.contains(id)) {

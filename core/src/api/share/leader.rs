@@ -3,6 +3,8 @@
 
 use alloc::vec::Vec;
 
+use verdict_collections::ChunkSet;
+
 use super::api_state::{LeaderState, Purpose};
 use super::{calls, dead_letters};
 use crate::api::state::ApiBroker;
@@ -34,7 +36,7 @@ pub(super) fn attach(
         state_epoch: -1,
         delivery: None,
         is_loading: false,
-        members: alloc::collections::BTreeSet::new(),
+        members: ChunkSet::new(),
         writes: 0,
         is_writing_dead_letters: false,
         dead_letter_retry: None,

@@ -1,7 +1,6 @@
 //! DescribeShareGroupOffsets, AlterShareGroupOffsets and DeleteShareGroupOffsets, and the deletion of a
 //! share group.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use kacrab_protocol::generated::{
@@ -12,6 +11,7 @@ use kacrab_protocol::generated::{
     describe_share_group_offsets_response as described,
 };
 use kacrab_protocol::{KafkaString, KafkaUuid};
+use verdict_collections::{ChunkMap, IndirectSort};
 
 use super::api_state::{Task, TaskKind};
 use super::delayed::DelayedShareOffsets;
@@ -150,7 +150,7 @@ pub(in crate::api) fn alter(
     context: RequestContext,
     request: &AlterShareGroupOffsetsRequestData,
 ) -> Result<(), ErrorCode> {
-    let (mut starts, mut responses) = (BTreeMap::new(), Vec::new());
+    let (mut starts, mut responses) = (ChunkMap::new(), Vec::new());
     for topic in &request.topics {
         let id = resolve(broker, &context, ApiKey::AlterShareGroupOffsets, &topic.topic_name);
         let partitions = topic.partitions.iter().map(|it| {
@@ -215,7 +215,7 @@ pub(in crate::api) fn delete(
         responses: responses.collect(),
         ..Default::default()
     };
-    topics.sort_unstable();
+    topics.order_by(Ord::cmp);
     topics.dedup();
     tasks::change(broker, &group, TaskKind::Delete(topics), (context.id, 0))
         .map_err(|error| ErrorCode::from(&error))?;

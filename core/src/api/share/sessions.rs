@@ -1,9 +1,9 @@
 //! Share sessions, which remember the partitions that a member fetches from this broker.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
+use verdict_collections::ChunkSet;
 
 use super::api_state::{SessionKey, ShareSession};
 use super::leader;
@@ -63,7 +63,7 @@ pub(super) fn advance(
         conn: context.conn,
         epoch: 1,
         request: context.id,
-        partitions: BTreeSet::new(),
+        partitions: ChunkSet::new(),
     };
     for partition in
         sessions.insert(key.clone(), session).into_iter().flat_map(|old| old.partitions)

@@ -4,8 +4,9 @@
 //! their state, and the group records which of them succeeded. After a failure, the next heartbeat or
 //! the client's retry repeats the change.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use super::api_state::{Purpose, Task, TaskKind};
 use super::calls::{self, CallResult};
@@ -29,7 +30,7 @@ fn create(
         group: group.clone(),
         kind,
         waiter,
-        results: BTreeMap::new(),
+        results: ChunkMap::new(),
         pending: 0,
         has_called: false,
     };

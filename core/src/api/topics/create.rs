@@ -1,6 +1,5 @@
 //! CreateTopics: plans the topics, appends them to the metadata log, and responds once they exist.
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -10,6 +9,7 @@ use kacrab_protocol::generated::create_topics_request::CreatableTopic;
 use kacrab_protocol::generated::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponseData,
 };
+use verdict_collections::ChunkSet;
 
 use crate::api::context::RequestContext;
 use crate::api::delayed_request_state::DelayedRequest;
@@ -55,7 +55,7 @@ pub(crate) fn create(
         }
     }
     // A duplicate topic gets a single error entry.
-    let mut seen = BTreeSet::new();
+    let mut seen = ChunkSet::new();
     let topics = request.topics.into_iter().map(|topic| topic.name).zip(plans);
     let topics: Vec<_> =
         topics.filter(|(name, _)| seen.insert(TopicName::from(name.as_str()))).collect();

@@ -1,6 +1,5 @@
 //! DeleteTopics, by name or by id. The response is sent once the deletions are persisted.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
@@ -8,6 +7,7 @@ use kacrab_protocol::generated::DeleteTopicsRequestData;
 use kacrab_protocol::generated::delete_topics_response::{
     DeletableTopicResult, DeleteTopicsResponseData,
 };
+use verdict_collections::ChunkSet;
 
 use crate::api::context::RequestContext;
 use crate::api::delayed_request_state::DelayedRequest;
@@ -84,14 +84,14 @@ fn key((name, id): &TopicNameOrId) -> (Option<&str>, TopicId) {
 /// deleted and gets a single error entry (`ControllerApis.deleteTopics`).
 fn validate_entries(broker: &ApiBroker, requested: &[TopicNameOrId]) -> Vec<DeleteTopicAction> {
     let duplicated = duplicates(requested.iter().map(key));
-    let ids: BTreeSet<TopicId> =
+    let ids: ChunkSet<TopicId> =
         requested.iter().filter(|(name, _)| name.is_none()).map(|(_, id)| *id).collect();
     let by_name = requested.iter().filter(|(_, id)| id.is_zero()).filter_map(|(name, _)| {
         let topic = broker.meta.topic(name.as_ref()?.as_str())?;
         Some(topic.id)
     });
-    let by_name_and_id: BTreeSet<TopicId> = by_name.filter(|id| ids.contains(id)).collect();
-    let mut reported = BTreeSet::new();
+    let by_name_and_id: ChunkSet<TopicId> = by_name.filter(|id| ids.contains(id)).collect();
+    let mut reported = ChunkSet::new();
     let mut actions = Vec::with_capacity(requested.len());
     for one in requested {
         let is_repeated = duplicated.contains(&key(one));

@@ -1,7 +1,6 @@
 //! DescribeTopicPartitions (KIP-966): describes topics by name, with pagination.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
@@ -10,6 +9,7 @@ use kacrab_protocol::generated::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponseData, DescribeTopicPartitionsResponsePartition,
     DescribeTopicPartitionsResponseTopic,
 };
+use verdict_collections::ChunkSet;
 
 use crate::access::{AclResource, Operation};
 use crate::api::authorized_operations;
@@ -37,7 +37,7 @@ pub(crate) fn describe_partitions(
         }
         return;
     }
-    let names: BTreeSet<&str> = if request.topics.is_empty() {
+    let names: ChunkSet<&str> = if request.topics.is_empty() {
         // Skip unauthorized topics before paginating, so that they affect neither the page nor the
         // cursor.
         let permissions = broker.permissions(context.conn);

@@ -1,7 +1,6 @@
 //! Metadata: the brokers, topics and partition leaders. Unknown topics are auto-created if allowed,
 //! and the response waits for their creation.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
@@ -9,6 +8,7 @@ use kacrab_protocol::generated::MetadataRequestData;
 use kacrab_protocol::generated::metadata_response::{
     MetadataResponseBroker, MetadataResponseData, MetadataResponsePartition, MetadataResponseTopic,
 };
+use verdict_collections::ChunkSet;
 
 use crate::access::{AclResource, Operation};
 use crate::api::authorized_operations;
@@ -102,7 +102,7 @@ pub(super) fn respond(
         Some(topics) => topics.is_empty() && context.version == 0,
     };
     let by_ids = uses_topic_ids(request);
-    let mut seen = BTreeSet::new();
+    let mut seen = ChunkSet::new();
     let mut topics: Vec<MetadataResponseTopic> = if all {
         broker.meta.topics().map(|topic| described_topic(broker, topic)).collect()
     } else {

@@ -1,7 +1,6 @@
 //! CreatePartitions: plans the change against the persisted metadata, and responds once the
 //! partitions exist.
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -10,6 +9,7 @@ use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::create_partitions_request::CreatePartitionsTopic;
 use kacrab_protocol::generated::create_partitions_response::CreatePartitionsTopicResult;
 use kacrab_protocol::generated::{CreatePartitionsRequestData, CreatePartitionsResponseData};
+use verdict_collections::ChunkSet;
 
 use crate::api::context::RequestContext;
 use crate::api::delayed_request_state::DelayedChange;
@@ -38,7 +38,7 @@ pub(crate) fn create_partitions(
         let request = Request::CreatePartitions(request);
         return reject(broker, &context, &request, ErrorCode::PolicyViolation);
     }
-    let mut seen = BTreeSet::new();
+    let mut seen = ChunkSet::new();
     let mut left = PARTITIONS_PER_REQUEST_MAX;
     let planned: Vec<(KafkaString, Result<Vec<Bytes>, MetadataError>)> = request
         .topics
@@ -72,7 +72,7 @@ pub(crate) fn create_partitions(
 fn count_added(
     broker: &ApiBroker,
     request: &CreatePartitionsRequestData,
-    duplicated: &BTreeSet<&str>,
+    duplicated: &ChunkSet<&str>,
 ) -> usize {
     let topics = request.topics.iter().filter(|topic| !duplicated.contains(topic.name.as_str()));
     let added = topics.filter_map(|topic| {

@@ -1,6 +1,5 @@
 //! Builds Kafka's inter-broker requests from messages.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
@@ -11,6 +10,7 @@ use kacrab_protocol::generated::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequestData,
 };
 use kacrab_protocol::tagged::RawTaggedField;
+use verdict_collections::ChunkMap;
 
 use super::state::PeerMarker;
 use crate::broker::VerifyRequest;
@@ -83,7 +83,7 @@ pub(super) fn markers_request(markers: &[PeerMarker], version: i16) -> WriteTxnM
 }
 
 fn by_topic(partitions: &[TopicPartition]) -> Vec<(KafkaString, Vec<i32>)> {
-    let mut topics: BTreeMap<_, Vec<i32>> = BTreeMap::new();
+    let mut topics: ChunkMap<_, Vec<i32>> = ChunkMap::new();
     for to in partitions {
         topics.entry(to.topic.clone()).or_default().push(to.partition);
     }

@@ -5,13 +5,13 @@
 //! queued for the same broker are batched into one request.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{
     AddPartitionsToTxnRequestData, AddPartitionsToTxnResponseData, WriteTxnMarkersResponseData,
 };
+use verdict_collections::ChunkMap;
 
 use super::inter_broker_requests::MARKERS_V1;
 use super::inter_broker_requests::MARKERS_V2;
@@ -276,7 +276,7 @@ impl<L: EventSink> Broker<L> {
         markers: Vec<PeerMarker>,
         data: &WriteTxnMarkersResponseData,
     ) {
-        let mut codes = BTreeMap::new();
+        let mut codes = ChunkMap::new();
         for marker in &data.markers {
             for topic in &marker.topics {
                 for part in &topic.partitions {

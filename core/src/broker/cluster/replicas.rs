@@ -7,6 +7,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
+use verdict_collections::IndirectSort;
 
 use crate::broker::{Broker, EventSink};
 use crate::cluster::{NodeId, placement_hash};
@@ -67,13 +68,13 @@ fn spread_over_racks<'a>(
     rack_of: impl Fn(NodeId) -> Option<&'a str>,
 ) -> Vec<NodeId> {
     let mut others: Vec<_> = others.map(|node| (placement_hash(id, node), node)).collect();
-    others.sort_unstable();
+    others.order_by(Ord::cmp);
     let mut per_rack = BTreeMap::from([(rack_of(leader), 1)]);
     for (rank, node) in &mut others {
         let count = per_rack.entry(rack_of(*node)).or_default();
         (*rank, *count) = (*count, *count + 1);
     }
-    others.sort_by_key(|(rank, _)| *rank);
+    others.order_by_key(|(rank, _)| *rank);
     [leader].into_iter().chain(others.into_iter().map(|(_, node)| node)).collect()
 }
 

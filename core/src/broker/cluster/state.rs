@@ -1,10 +1,11 @@
 //! State that only a clustered broker has.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::metadata::MetadataProposal;
 use crate::broker::message::Message;
@@ -27,17 +28,17 @@ pub(in crate::broker) struct BrokerClusterState {
     /// All live brokers; empty until the metadata has been received.
     pub(super) members: Vec<BrokerEndpoint>,
     /// The newest known leader of each partition.
-    pub(super) leaders: BTreeMap<PartitionId, PartitionLeader>,
+    pub(super) leaders: ChunkMap<PartitionId, PartitionLeader>,
     /// The brokers to which operators have assigned each partition.
-    pub(super) assigned: BTreeMap<PartitionId, Vec<NodeId>>,
+    pub(super) assigned: ChunkMap<PartitionId, Vec<NodeId>>,
     /// Brokers that cannot reach the other brokers.
     pub(super) isolated: Vec<NodeId>,
     /// The racks of the live brokers that have one.
-    pub(super) racks: BTreeMap<NodeId, alloc::string::String>,
+    pub(super) racks: ChunkMap<NodeId, alloc::string::String>,
     /// For each partition that this broker leads, the locations of the batches after its remote
     /// segments, in offset order. Empty if the broker has no rack.
-    pub(super) tails: BTreeMap<PartitionId, VecDeque<BatchLocation>>,
-    pub(super) leader_loads: BTreeMap<PartitionId, LeaderLoad>,
+    pub(super) tails: ChunkMap<PartitionId, VecDeque<BatchLocation>>,
+    pub(super) leader_loads: ChunkMap<PartitionId, LeaderLoad>,
     /// Loads that are waiting to start, and (next field) loads that are writing, with their sizes
     /// in bytes. Both may contain loads that have ended.
     pub(super) queued_loads: VecDeque<PartitionId>,
@@ -157,14 +158,14 @@ pub(super) enum LeaderLoadStep {
 /// In-flight inter-broker requests.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PeerRequests {
-    pub(super) requests: BTreeMap<PeerRequestId, PeerRequest>,
+    pub(super) requests: ChunkMap<PeerRequestId, PeerRequest>,
     /// The number of in-flight requests on each channel, and the messages that wait for a free
     /// slot.
-    pub(super) channels: BTreeMap<PeerChannel, (usize, Vec<Message>)>,
+    pub(super) channels: ChunkMap<PeerChannel, (usize, Vec<Message>)>,
     pub(super) next: u64,
     /// Brokers that do not support WriteTxnMarkers v2. An entry is removed when the connection is
     /// lost.
-    pub(super) without_markers_v2: BTreeSet<NodeId>,
+    pub(super) without_markers_v2: ChunkSet<NodeId>,
 }
 
 /// The contents of an in-flight inter-broker request.

@@ -9,10 +9,11 @@
 //! Heartbeats are not changes. They continue during a pause, and with many brokers or a short lease
 //! every round finds one.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::metadata::MetadataCopy;
 use crate::backup::error::{BackupError, CopyError, SourceProblem};
@@ -55,7 +56,7 @@ struct JournalEnd {
 /// The journals that are needed to rebuild all logs.
 #[derive(Clone, Debug)]
 pub(super) struct JournalCut {
-    journals: BTreeMap<Incarnation, JournalEnd>,
+    journals: ChunkMap<Incarnation, JournalEnd>,
 }
 
 impl JournalCut {
@@ -102,7 +103,7 @@ impl JournalCut {
     fn list(bucket: &mut BucketIo<'_>, state: &ClusterMetadata) -> Result<Self, BackupError> {
         let needed = needed(state);
         let lists = needed.iter().map(|it| BucketOp::List { folder: keys::incarnation(*it) });
-        let mut journals = BTreeMap::new();
+        let mut journals = ChunkMap::new();
         for (&incarnation, outcome) in needed.iter().zip(perform_all(bucket, lists)?) {
             let listed = keys_of(outcome);
             let listing = JournalListing::parse(incarnation, &listed);
@@ -203,8 +204,8 @@ impl JournalCut {
     }
 
     /// Returns the keys of the newest checkpoints and of the journal objects after them.
-    pub(super) fn object_keys(&self) -> BTreeSet<String> {
-        let mut all = BTreeSet::new();
+    pub(super) fn object_keys(&self) -> ChunkSet<String> {
+        let mut all = ChunkSet::new();
         for (&incarnation, JournalEnd { listing, .. }) in &self.journals {
             all.extend(listing.checkpoint.map(|number| keys::checkpoint(incarnation, number)));
             let numbers = listing.checkpoint.unwrap_or(0)..listing.end;
@@ -223,7 +224,7 @@ fn is_heartbeat(outcome: &BucketOutcome) -> bool {
 }
 
 /// Returns the live incarnations, and the ended ones whose journals still hold part of a log.
-fn needed(state: &ClusterMetadata) -> BTreeSet<Incarnation> {
+fn needed(state: &ClusterMetadata) -> ChunkSet<Incarnation> {
     let spans = state.partitions().values().flat_map(|placement| &placement.previous_spans);
     let live = state.members().values().map(|broker| broker.incarnation);
     spans.map(|span| span.incarnation).chain(live).collect()

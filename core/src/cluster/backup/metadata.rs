@@ -1,11 +1,11 @@
 //! Reads and copies the metadata chain.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use crate::backup::error::{BackupError, CopyError, SourceProblem};
 use crate::backup::io::{BucketIo, get, get_all, list_keys};
@@ -29,9 +29,9 @@ const COPY_SUFFIX: &str = ".copy";
 pub(super) struct MetadataCopy {
     pub(super) state: ClusterMetadata,
     /// The ended incarnations, with the numbers of their seals.
-    pub(super) ended: BTreeMap<Incarnation, u64>,
+    pub(super) ended: ChunkMap<Incarnation, u64>,
     /// The objects of the chain and a snapshot.
-    chunks: BTreeMap<String, Chunk>,
+    chunks: ChunkMap<String, Chunk>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -109,7 +109,7 @@ impl MetadataCopy {
     /// A cluster that was restored from an older backup, or another cluster, can have different
     /// objects with the same keys. Its metadata chain then differs too.
     fn forget_other_history(&self, writer: &mut BackupWriter<'_, '_>) {
-        let chain: BTreeSet<_> = self.chunks.values().collect();
+        let chain: ChunkSet<_> = self.chunks.values().collect();
         let is_in_chain = |known: &KnownFile| {
             !known.entry.path.starts_with("metadata/")
                 || known.entry.chunks.iter().all(|it| chain.contains(it))

@@ -10,12 +10,12 @@ mod cut;
 mod metadata;
 mod restored;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
 use self::cut::JournalCut;
 use self::metadata::MetadataCopy;
@@ -63,7 +63,7 @@ impl SegmentObject {
     /// Returns the objects that the logs reference. Shared objects come first and the newest of them
     /// at the very start, because brokers replace those soonest.
     fn all(images: &[(Leadership, BucketLogImage)]) -> Vec<Self> {
-        let mut objects = BTreeMap::new();
+        let mut objects = ChunkMap::new();
         for (leadership, image) in images {
             for segment in &image.prefix.segments {
                 let key = segment.key(leadership.partition);
@@ -122,7 +122,7 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
                 writer.advance(bytes.len() as u64);
             }
             // In format 1, a log state is part of a segment.
-            attempt.files.sort_by(|one, other| one.path.cmp(&other.path));
+            attempt.files.order_by(|one, other| one.path.cmp(&other.path));
             attempt.files.dedup_by(|one, other| one.path == other.path);
         }
         Ok(attempt)
@@ -151,7 +151,7 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
         cut: &JournalCut,
     ) -> Result<Vec<(Leadership, BucketLogImage)>, CopyError> {
         let state = &self.metadata.state;
-        let mut wanted = BTreeMap::new();
+        let mut wanted = ChunkMap::new();
         for (id, placement) in state.partitions() {
             let leader = placement.leader.and_then(|node| state.members().get(&node));
             let own = leader.map(|leader| JournalSpan {
@@ -163,7 +163,7 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
             wanted.insert(Leadership::new(*id, placement.epoch), spans);
         }
         loop {
-            let mut log_states = BTreeSet::new();
+            let mut log_states = ChunkSet::new();
             let outcome = Takeover::new(wanted.clone()).run(|op| {
                 let outcome = self.objects.peek(&op);
                 if matches!(op, BucketOp::Read { .. }) && outcome == BucketOutcome::Absent {
@@ -192,7 +192,7 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
         &mut self,
         writer: &mut BackupWriter<'_, '_>,
     ) -> Result<Vec<FileEntry>, BackupError> {
-        let listed: BTreeSet<String> =
+        let listed: ChunkSet<String> =
             list_keys(self.bucket, keys::INCARNATIONS)?.into_iter().collect();
         let candidates = self.metadata.ended.iter().flat_map(|(incarnation, end)| {
             let numbers = end.saturating_sub(UNCOMMITTED_MAX as u64)..=*end;

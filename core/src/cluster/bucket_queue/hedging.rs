@@ -1,7 +1,9 @@
 //! Decides when a request that has no response is sent a second time, and limits how often.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 /// The number of latencies that are kept for each size.
 const SAMPLES_MAX: usize = 32;
@@ -20,13 +22,13 @@ const CREDIT_RESERVED: u32 = 4 * OPS_PER_HEDGE;
 #[derive(Clone, Debug)]
 pub(super) struct HedgePolicy {
     /// The times until a response began, by the binary logarithm of the request size.
-    latencies_ms: BTreeMap<u32, VecDeque<u64>>,
+    latencies_ms: ChunkMap<u32, VecDeque<u64>>,
     credit: u32,
 }
 
 impl Default for HedgePolicy {
     fn default() -> Self {
-        Self { latencies_ms: BTreeMap::new(), credit: CREDIT_MAX }
+        Self { latencies_ms: ChunkMap::new(), credit: CREDIT_MAX }
     }
 }
 

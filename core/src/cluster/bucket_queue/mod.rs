@@ -17,9 +17,11 @@ mod responses;
 #[cfg(test)]
 mod tests;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use self::class::OpClass;
 use self::concurrency::{JournalDelay, TransferLimit};
@@ -126,12 +128,12 @@ impl RunningOp {
 /// The state of one [`OpClass`].
 #[derive(Clone, Debug, Default)]
 struct ClassQueue {
-    waiting: BTreeMap<(Timestamp, BucketTicket), BucketOp>,
+    waiting: ChunkMap<(Timestamp, BucketTicket), BucketOp>,
     running: usize,
     limit: Option<TransferLimit>,
     hedging: HedgePolicy,
     /// The number of consecutive timeouts, by key.
-    timeouts: BTreeMap<String, u32>,
+    timeouts: ChunkMap<String, u32>,
 }
 
 impl ClassQueue {
@@ -152,9 +154,9 @@ impl ClassQueue {
 pub struct BucketQueue {
     lease_ms: u64,
     classes: [ClassQueue; OpClass::ALL.len()],
-    running: BTreeMap<BucketTicket, RunningOp>,
+    running: ChunkMap<BucketTicket, RunningOp>,
     /// The operation of each request in flight.
-    requests: BTreeMap<BucketTicket, BucketTicket>,
+    requests: ChunkMap<BucketTicket, BucketTicket>,
     last_request: u64,
     journal_delay: JournalDelay,
     actions: VecDeque<BucketAction>,
@@ -180,8 +182,8 @@ impl BucketQueue {
         Self {
             lease_ms: config.verdict_lease_ms,
             classes,
-            running: BTreeMap::new(),
-            requests: BTreeMap::new(),
+            running: ChunkMap::new(),
+            requests: ChunkMap::new(),
             last_request: 0,
             journal_delay: JournalDelay::default(),
             actions: VecDeque::new(),

@@ -5,8 +5,9 @@
 //! * An object, and with it its turns, is committed once it and all lower-numbered objects exist.
 //! * An object from another writer is a seal. Nothing at or after its number is ever committed.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use crate::cluster::batch_locations::BatchLocations;
 use crate::cluster::bucket::{BucketOp, BucketResult};
@@ -73,7 +74,7 @@ pub(crate) struct BucketJournal {
     incarnation: Incarnation,
     linger_ms: u64,
     open: OpenJournalObject,
-    uncommitted: BTreeMap<u64, UncommittedObject>,
+    uncommitted: ChunkMap<u64, UncommittedObject>,
     next: u64,
     /// The partitions that the newest object changes.
     newest_partitions: PartitionFilter,
@@ -106,7 +107,7 @@ impl BucketJournal {
             incarnation,
             linger_ms,
             open: OpenJournalObject::default(),
-            uncommitted: BTreeMap::new(),
+            uncommitted: ChunkMap::new(),
             next: 0,
             newest_partitions: PartitionFilter::default(),
             last_put_at: Timestamp::default(),

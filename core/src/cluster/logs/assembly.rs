@@ -1,9 +1,10 @@
 //! Builds the image of a log from the journals of its previous leaders, and determines whether
 //! anything that the log needs is damaged.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use super::image::BucketLogImage;
 use super::journal_reader::JournalReader;
@@ -34,7 +35,7 @@ impl AssembledLog {
     pub(super) fn new(
         id: PartitionId,
         spans: &[JournalSpan],
-        readers: &BTreeMap<Incarnation, JournalReader>,
+        readers: &ChunkMap<Incarnation, JournalReader>,
     ) -> Self {
         let found = spans.iter().enumerate().rev().find_map(|(at, span)| {
             let image = readers[&span.incarnation].image(Leadership::new(id, span.epoch))?;

@@ -3,12 +3,13 @@
 //! A segment is read in blocks, which are cached because readers request ranges that are too small
 //! to justify a GET, and often repeat them. The blocks after each read are prefetched.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use crate::batch::join;
 use crate::cluster::{BucketOp, BucketOutcome};
@@ -53,7 +54,7 @@ struct CachedBlock {
 struct PendingBlockRead {
     /// The requested positions in the object.
     range: Range<u64>,
-    parts: BTreeMap<u64, Bytes>,
+    parts: ChunkMap<u64, Bytes>,
     blocks: u64,
 }
 
@@ -61,8 +62,8 @@ struct PendingBlockRead {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RemoteBlockCache {
     block_bytes: u64,
-    blocks: BTreeMap<BlockId, CachedBlock>,
-    reads: BTreeMap<u64, PendingBlockRead>,
+    blocks: ChunkMap<BlockId, CachedBlock>,
+    reads: ChunkMap<u64, PendingBlockRead>,
     count: u64,
     ops: VecDeque<(BlockId, BucketOp)>,
     completed: VecDeque<(u64, Option<Bytes>)>,
@@ -95,7 +96,7 @@ impl RemoteBlockCache {
         let range = file.position + range.start..file.position + range.end;
         self.reads.insert(
             ticket,
-            PendingBlockRead { range, parts: BTreeMap::new(), blocks: end - first },
+            PendingBlockRead { range, parts: ChunkMap::new(), blocks: end - first },
         );
         let count = self.count;
         if let Some(block) = first.checked_sub(1).and_then(|it| self.blocks.get_mut(&block_id(it)))

@@ -7,11 +7,11 @@
 //! written last, once every object that it references exists and everything that it covers is
 //! committed.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
 use super::checkpoint_format::CheckpointEncoder;
 use super::image::{BucketLogImage, BucketLogImages, FlushedPrefix, LogStateRef};
@@ -58,7 +58,7 @@ pub(crate) struct BucketCheckpoint {
     /// Objects that neither this checkpoint nor any later one references.
     unneeded: Vec<(Leadership, String)>,
     /// The references to shared objects that each log dropped before the checkpoint began.
-    released: Vec<(Leadership, BTreeSet<SharedObjectId>)>,
+    released: Vec<(Leadership, ChunkSet<SharedObjectId>)>,
     /// The new shared objects with segments, and (next field) with log states.
     segment_objects: Vec<NewSharedObject>,
     state_objects: Vec<NewSharedObject>,
@@ -69,14 +69,14 @@ pub(crate) struct BucketCheckpoint {
 pub(crate) struct CheckpointContext<'a> {
     pub(crate) incarnation: Incarnation,
     /// The logs that the broker leads. All others are recorded unchanged.
-    pub(crate) led: &'a BTreeSet<Leadership>,
-    pub(crate) open: &'a BTreeMap<PartitionId, Partition>,
+    pub(crate) led: &'a ChunkSet<Leadership>,
+    pub(crate) open: &'a ChunkMap<PartitionId, Partition>,
     pub(crate) policy: &'a SizePolicy,
 }
 
 impl CheckpointContext<'_> {
     /// Returns the logs whose tails are flushed, each with whether it is too small for its own object.
-    fn select_tails(&self, logs: &mut BucketLogImages) -> BTreeMap<Leadership, bool> {
+    fn select_tails(&self, logs: &mut BucketLogImages) -> ChunkMap<Leadership, bool> {
         let policy = self.policy;
         let is_small = |bytes| policy.may_share() && bytes < policy.own_object_bytes_min();
         let led = logs.iter_mut().filter(|(leadership, _)| self.led.contains(leadership));
@@ -84,12 +84,12 @@ impl CheckpointContext<'_> {
             led.map(|(leadership, it)| (it.tail_bytes(), *leadership, it)).collect();
         // If not all tails fit inline, keep the smallest ones. If the small ones need a shared object
         // anyway, they all go there.
-        all.sort_by_key(|(bytes, ..)| *bytes);
+        all.order_by_key(|(bytes, ..)| *bytes);
         let small_bytes: u64 =
             all.iter().map(|(bytes, ..)| *bytes).filter(|it| is_small(*it)).sum();
         let mut inline_budget =
             Some(policy.inlined_bytes_max()).filter(|max| small_bytes <= *max).unwrap_or(0);
-        let mut selected = BTreeMap::new();
+        let mut selected = ChunkMap::new();
         for (bytes, leadership, image) in all {
             image.drop_deleted_segments(leadership.partition);
             image.inlined_bytes += bytes;
@@ -259,7 +259,7 @@ impl BucketCheckpoint {
     pub(crate) fn finish(
         self,
         logs: &mut BucketLogImages,
-        led: &BTreeSet<Leadership>,
+        led: &ChunkSet<Leadership>,
         shared: &mut SharedObjectRegistry,
     ) -> (Vec<UploadedSegments>, Vec<(Leadership, String)>) {
         // The next leader of a log that was handed over may have read the previous checkpoint.

@@ -3,9 +3,10 @@
 //!
 //! After a leader change, the image is kept until the new leader's checkpoint covers the log.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::log_state::LogStateSnapshot;
 use super::remote_segment::RemoteSegment;
@@ -15,7 +16,7 @@ use crate::cluster::{Leadership, LogChange};
 use crate::types::{Offset, PartitionId};
 
 /// The logs of an incarnation.
-pub(crate) type BucketLogImages = BTreeMap<Leadership, BucketLogImage>;
+pub(crate) type BucketLogImages = ChunkMap<Leadership, BucketLogImage>;
 
 /// The location of a [`LogStateSnapshot`] that is too large to be stored inline in every checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +63,7 @@ pub(crate) struct BucketLogImage {
     pub(crate) unneeded: Vec<String>,
     /// Shared objects in which the log has dropped a reference. A new leader can still find that
     /// reference in a checkpoint.
-    pub(crate) released: BTreeSet<SharedObjectId>,
+    pub(crate) released: ChunkSet<SharedObjectId>,
     /// The last object number that this leader assigned.
     pub(crate) last_number: u64,
 }

@@ -5,13 +5,13 @@
 //! object is damaged. The reader records that and continues with an older checkpoint or with the
 //! next journal object.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::checkpoint_format;
 use super::image::{BucketLogImage, BucketLogImages};
@@ -69,17 +69,17 @@ pub(crate) struct JournalReader {
     until: u64,
     step: JournalReaderStep,
     /// The numbers of the listed checkpoints and (next field) journal objects.
-    checkpoints: BTreeSet<u64>,
-    listed: BTreeSet<u64>,
+    checkpoints: ChunkSet<u64>,
+    listed: ChunkSet<u64>,
     /// The number of the object to apply next, and (next field) of the first one not yet requested.
     next: u64,
     requested: u64,
     /// Objects that arrived out of order; `None` for an object that does not exist.
-    out_of_order: BTreeMap<u64, Option<Bytes>>,
+    out_of_order: ChunkMap<u64, Option<Bytes>>,
     /// The content of the checkpoint, if one was read.
     images: Option<BucketLogImages>,
     /// The changes to each requested log, with the numbers of their objects.
-    changes: BTreeMap<Leadership, Vec<(u64, LogChange)>>,
+    changes: ChunkMap<Leadership, Vec<(u64, LogChange)>>,
     /// The checkpoints that could not be read, newest first.
     bad_checkpoints: Vec<(u64, Damage)>,
     gaps: Vec<JournalGap>,
@@ -101,13 +101,13 @@ impl JournalReader {
             incarnation,
             until: 0,
             step: JournalReaderStep::Request(JournalReadTarget::List),
-            checkpoints: BTreeSet::new(),
-            listed: BTreeSet::new(),
+            checkpoints: ChunkSet::new(),
+            listed: ChunkSet::new(),
             next: 0,
             requested: 0,
-            out_of_order: BTreeMap::new(),
+            out_of_order: ChunkMap::new(),
             images: None,
-            changes: BTreeMap::new(),
+            changes: ChunkMap::new(),
             bad_checkpoints: Vec::new(),
             gaps: Vec::new(),
             committed: 0,

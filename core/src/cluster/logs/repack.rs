@@ -3,11 +3,11 @@
 //! A job handles a limited number of bytes from consecutive logs. Shared objects are ordered by log,
 //! so it needs about one GET for each object, however many logs it has.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use super::image::BucketLogImage;
 use super::remote_segment::{RemoteSegment, RemoteSegmentBuilder};
@@ -116,7 +116,7 @@ pub(crate) struct RepackJob {
     requested: usize,
     in_flight: usize,
     /// The segments that were read and verified.
-    intact: BTreeMap<SourceIndex, (Bytes, Vec<BatchHeader>)>,
+    intact: ChunkMap<SourceIndex, (Bytes, Vec<BatchHeader>)>,
     /// The PUTs that have not been sent; `None` until the new segments are built.
     unwritten: Option<Vec<BucketOp>>,
     pub(crate) unreadable: Vec<UnreadableSegment>,
@@ -126,7 +126,7 @@ pub(crate) struct RepackJob {
 
 impl RepackJob {
     pub(crate) fn new(groups: Vec<SegmentGroup>, policy: &SizePolicy) -> Self {
-        let mut by_location = BTreeMap::new();
+        let mut by_location = ChunkMap::new();
         for (at, group) in groups.iter().enumerate() {
             let sources = group.sources.iter().enumerate();
             by_location

@@ -5,11 +5,11 @@
 //! time, regardless of the size of the log.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use super::image::BucketLogImage;
 use super::remote_segment::{RemoteSegment, RemoteSegmentBuilder};
@@ -51,7 +51,7 @@ pub(crate) struct SegmentRewrite {
     /// requested.
     at: usize,
     requested: usize,
-    read: BTreeMap<usize, Bytes>,
+    read: ChunkMap<usize, Bytes>,
     /// The cleaner; `None` while a job owns it.
     cleaner: Option<Box<Cleaner>>,
     builder: RemoteSegmentBuilder,
@@ -96,7 +96,7 @@ impl SegmentRewrite {
             pass,
             at,
             requested: at,
-            read: BTreeMap::new(),
+            read: ChunkMap::new(),
             cleaner: plan.map(|plan| Box::new(Cleaner::new(plan))),
             segment_bytes_max: policy.remote_segment_bytes_max(Some(log)),
             new: Vec::new(),

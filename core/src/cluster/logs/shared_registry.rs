@@ -5,8 +5,9 @@
 //! into one run of the next. The number of a log's segments, and the number of times that a byte is
 //! copied, therefore grow only with the logarithm of the number of checkpoints.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::image::{BucketLogImage, BucketLogImages};
 use super::shared_object::NewSharedObject;
@@ -43,7 +44,7 @@ struct OwnedObject {
 pub(crate) enum RepackSources {
     /// The objects of all incarnations except this one.
     NotOwnedBy(Incarnation),
-    Objects(BTreeSet<SharedObjectId>),
+    Objects(ChunkSet<SharedObjectId>),
 }
 
 impl RepackSources {
@@ -65,7 +66,7 @@ pub(crate) struct Repack {
 /// The shared objects that an incarnation has written and not yet scheduled for deletion.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedObjectRegistry {
-    objects: BTreeMap<SharedObjectId, OwnedObject>,
+    objects: ChunkMap<SharedObjectId, OwnedObject>,
     pub(crate) last_number: u64,
     last_run: u64,
 }
@@ -87,7 +88,7 @@ impl SharedObjectRegistry {
 
     /// Removes and returns the objects that no image references or has recently referenced.
     pub(crate) fn take_unneeded(&mut self, logs: &BucketLogImages) -> Vec<SharedObjectId> {
-        let mut needed = BTreeSet::new();
+        let mut needed = ChunkSet::new();
         for image in logs.values() {
             needed.extend(image.shared_ranges().map(|(id, _)| id));
             needed.extend(&image.released);
@@ -106,11 +107,11 @@ impl SharedObjectRegistry {
     /// Returns the repacks that are due: of each full generation, and of objects with too much
     /// unneeded data.
     pub(crate) fn plan(&mut self, logs: &BucketLogImages, policy: &SizePolicy) -> Vec<Repack> {
-        let mut referenced: BTreeMap<SharedObjectId, u64> = BTreeMap::new();
+        let mut referenced: ChunkMap<SharedObjectId, u64> = ChunkMap::new();
         for (id, bytes) in logs.values().flat_map(BucketLogImage::shared_ranges) {
             *referenced.entry(id).or_default() += bytes;
         }
-        let mut runs: BTreeMap<u32, BTreeSet<u64>> = BTreeMap::new();
+        let mut runs: ChunkMap<u32, ChunkSet<u64>> = ChunkMap::new();
         for (id, object) in &mut self.objects {
             let Some(&bytes) = referenced.get(id) else { continue };
             if bytes < object.bytes {
@@ -123,7 +124,7 @@ impl SharedObjectRegistry {
             }
         }
         runs.retain(|_, ids| ids.len() as u64 >= policy.runs_per_generation());
-        let mut selected: BTreeMap<u32, BTreeSet<SharedObjectId>> = BTreeMap::new();
+        let mut selected: ChunkMap<u32, ChunkSet<SharedObjectId>> = ChunkMap::new();
         for (id, object) in self.objects.iter_mut().filter(|(id, _)| referenced.contains_key(id)) {
             let generation = object.run.map_or(0, |run| run.generation);
             object.is_selected |= object.run.is_some() && runs.contains_key(&generation);

@@ -8,11 +8,11 @@
 //! A damaged log does not complete, and does not delay the others. It is read again periodically,
 //! so that it completes once the damaged object has been restored.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use super::assembly::AssembledLog;
 use super::image::{BucketLogImage, LogStateRef};
@@ -43,26 +43,26 @@ pub(crate) enum TakeoverOpKind {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Takeover {
     /// Logs that are waiting for the journals to be read.
-    wanted: BTreeMap<Leadership, Vec<JournalSpan>>,
-    readers: BTreeMap<Incarnation, JournalReader>,
+    wanted: ChunkMap<Leadership, Vec<JournalSpan>>,
+    readers: ChunkMap<Incarnation, JournalReader>,
     /// Logs whose journals have been read.
-    read: BTreeMap<Leadership, (Vec<JournalSpan>, AssembledLog)>,
+    read: ChunkMap<Leadership, (Vec<JournalSpan>, AssembledLog)>,
     /// Logs whose state object is being read.
-    reading_state: BTreeMap<Leadership, (Vec<JournalSpan>, AssembledLog)>,
+    reading_state: ChunkMap<Leadership, (Vec<JournalSpan>, AssembledLog)>,
     complete: Vec<(Leadership, BucketLogImage)>,
     /// The number of failed attempts of each incomplete log.
-    failures: BTreeMap<Leadership, usize>,
+    failures: ChunkMap<Leadership, usize>,
     /// Logs that have failed again since the last call of `take_damaged`.
-    damaged: BTreeMap<Leadership, AssembledLog>,
+    damaged: ChunkMap<Leadership, AssembledLog>,
     /// Damaged objects that no log needs, each with a log whose journal contains it.
-    harmless: BTreeMap<String, (Leadership, Damage)>,
+    harmless: ChunkMap<String, (Leadership, Damage)>,
 }
 
 /// The outcome of [`Takeover::run`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TakeoverOutcome {
     /// Every requested log, whether it is damaged or not.
-    pub(crate) logs: BTreeMap<Leadership, AssembledLog>,
+    pub(crate) logs: ChunkMap<Leadership, AssembledLog>,
     /// Damaged objects that no log needs, each with a log whose journal contains it.
     pub(crate) harmless: Vec<(Leadership, Damage)>,
 }
@@ -70,8 +70,8 @@ pub(crate) struct TakeoverOutcome {
 impl Takeover {
     /// Creates a takeover of the given logs, each with the journal spans that hold it, oldest
     /// first.
-    pub(crate) fn new(wanted: BTreeMap<Leadership, Vec<JournalSpan>>) -> Self {
-        let mut readers = BTreeMap::new();
+    pub(crate) fn new(wanted: ChunkMap<Leadership, Vec<JournalSpan>>) -> Self {
+        let mut readers = ChunkMap::new();
         for (Leadership { partition: id, .. }, spans) in &wanted {
             for JournalSpan { incarnation, epoch, end } in spans {
                 let reader =
@@ -242,7 +242,7 @@ impl Takeover {
     }
 
     /// Returns the logs whose latest attempt found damage. They remain part of the takeover.
-    pub(crate) fn take_damaged(&mut self) -> BTreeMap<Leadership, AssembledLog> {
+    pub(crate) fn take_damaged(&mut self) -> ChunkMap<Leadership, AssembledLog> {
         core::mem::take(&mut self.damaged)
     }
 

@@ -1,12 +1,12 @@
 //! The bucket operations of a check or a repair, and their errors.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::PerformOp;
 use crate::batch::{StoredBatch, batches, join};
@@ -92,11 +92,11 @@ pub(super) struct BucketAccess<'a, 'b> {
     on_progress: &'a mut dyn FnMut(Progress),
     progress: Progress,
     /// The paths of the segments that have been found intact.
-    pub(super) intact: BTreeSet<FilePath>,
+    pub(super) intact: ChunkSet<FilePath>,
     /// The shared object that was read last. It also holds the segments of the next logs.
     last_shared: Option<(SharedObjectId, Bytes)>,
     /// The segments in all shared objects, once their directories have been read.
-    directories: Option<BTreeMap<PartitionId, Vec<(SharedObjectId, DirectoryEntry)>>>,
+    directories: Option<ChunkMap<PartitionId, Vec<(SharedObjectId, DirectoryEntry)>>>,
     /// The keys of the shared objects whose segments cannot be found without a checkpoint.
     pub(super) corrupt_directories: Vec<String>,
 }
@@ -110,7 +110,7 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
             perform,
             on_progress,
             progress: Progress::default(),
-            intact: BTreeSet::new(),
+            intact: ChunkSet::new(),
             last_shared: None,
             directories: None,
             corrupt_directories: Vec::new(),
@@ -180,7 +180,7 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
         id: PartitionId,
     ) -> Result<Vec<(SharedObjectId, DirectoryEntry)>, MaintenanceError> {
         if self.directories.is_none() {
-            let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            let mut all: ChunkMap<_, Vec<_>> = ChunkMap::new();
             for object in self.list(keys::SHARED)?.iter().filter_map(|it| SharedObjectId::parse(it))
             {
                 let bytes = self.get(&object.key())?.unwrap_or_default();

@@ -1,8 +1,9 @@
 //! One pass over everything in a bucket that the cluster needs.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
 use super::access::{BucketAccess, MaintenanceError};
 use crate::cluster::chain::evidence;
@@ -26,11 +27,11 @@ pub(super) struct Inspection {
     pub(super) state: ClusterMetadata,
     pub(super) metadata_damage: Vec<MetadataDamage>,
     /// Every log at its current epoch. Empty if metadata is lost.
-    pub(super) logs: BTreeMap<Leadership, AssembledLog>,
+    pub(super) logs: ChunkMap<Leadership, AssembledLog>,
     /// The damaged checkpoints and journal objects that no log needs.
     pub(super) harmless: Vec<Damage>,
     /// The incarnations of repairs that did not finish.
-    pub(super) interrupted: BTreeSet<Incarnation>,
+    pub(super) interrupted: ChunkSet<Incarnation>,
 }
 
 impl Inspection {
@@ -80,8 +81,8 @@ impl Inspection {
     fn spans(
         &self,
         bucket: &mut BucketAccess<'_, '_>,
-    ) -> Result<BTreeMap<Leadership, Vec<JournalSpan>>, MaintenanceError> {
-        let mut ends = BTreeMap::new();
+    ) -> Result<ChunkMap<Leadership, Vec<JournalSpan>>, MaintenanceError> {
+        let mut ends = ChunkMap::new();
         for (node, broker) in self.state.members() {
             ends.insert(*node, (broker.incarnation, journal_end(bucket, broker.incarnation)?));
         }
@@ -107,7 +108,7 @@ impl Inspection {
         }
         bucket.expect_bytes(unverified.iter().map(|(_, segment)| segment.bytes).sum());
         // Read each shared object once, instead of once for each of its segments.
-        unverified.sort_by_key(|(_, segment)| segment.shared);
+        unverified.order_by_key(|(_, segment)| segment.shared);
         for (leadership, segment) in unverified {
             bucket.preload(segment.shared.map(|location| location.object))?;
             let log = self.logs.get_mut(&leadership).expect("the segment belongs to a log");

@@ -10,8 +10,9 @@ mod rebuild;
 mod repair;
 mod transactions;
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
+
+use verdict_collections::ChunkSet;
 
 use self::access::BucketAccess;
 pub use self::access::MaintenanceError;
@@ -39,11 +40,11 @@ pub fn check(
     progress: &mut dyn FnMut(Progress),
 ) -> Result<CheckReport, MaintenanceError> {
     let mut bucket = BucketAccess::new(perform, progress);
-    let mut suspected = BTreeSet::new();
+    let mut suspected = ChunkSet::new();
     for _ in 0..PASSES_MAX {
         let report = Inspection::read(&mut bucket)?.report();
         let key = |damage: &Damage| (damage.file.clone(), damage.partition.clone());
-        let found: BTreeSet<_> = report.damage.iter().map(key).collect();
+        let found: ChunkSet<_> = report.damage.iter().map(key).collect();
         if found.is_subset(&suspected) {
             return Ok(report);
         }

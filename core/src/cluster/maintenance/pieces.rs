@@ -1,11 +1,12 @@
 //! Collects what remains of a damaged log: its tail, its segments, and segments that no readable
 //! checkpoint references.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::ops::Range;
+
+use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
 use super::access::{BucketAccess, MaintenanceError, SegmentContent};
 use crate::batch::StoredBatch;
@@ -50,7 +51,7 @@ struct UnreferencedSegment {
 #[derive(Debug, Default)]
 pub(super) struct LogPieces {
     /// The pieces by their first offset. They do not overlap.
-    pub(super) by_start: BTreeMap<Offset, Piece>,
+    pub(super) by_start: ChunkMap<Offset, Piece>,
     /// The unreferenced objects that were considered.
     pub(super) unreferenced: Vec<String>,
 }
@@ -62,7 +63,7 @@ impl LogPieces {
         bucket: &mut BucketAccess<'_, '_>,
         id: PartitionId,
         log: &AssembledLog,
-        interrupted: &BTreeSet<Incarnation>,
+        interrupted: &ChunkSet<Incarnation>,
     ) -> Result<Self, MaintenanceError> {
         let (mut pieces, prefix) = (Self::default(), &log.image.prefix);
         for batch in &log.image.tail {
@@ -89,7 +90,7 @@ impl LogPieces {
             Some(epoch) => (epoch, prefix.end),
             None => return Ok(pieces),
         };
-        let referenced: BTreeSet<String> = log.image.object_keys(id).collect();
+        let referenced: ChunkSet<String> = log.image.object_keys(id).collect();
         let listed = bucket.list(&keys::log(id))?;
         let unreferenced = listed.iter().filter(|key| !referenced.contains(*key));
         let names = unreferenced.filter_map(|key| SegmentName::parse(key));
@@ -107,7 +108,7 @@ impl LogPieces {
             name.epoch >= min_epoch
                 && !interrupted.contains(&Incarnation(name.number ^ REPAIR_NUMBER))
         });
-        found.sort_by_key(|it| Reverse((it.name.epoch, it.name.number)));
+        found.order_by_key(|it| Reverse((it.name.epoch, it.name.number)));
         for segment in found {
             pieces.add_unreferenced(bucket, id, segment, end)?;
         }

@@ -8,9 +8,10 @@
 //! * Elsewhere, the earlier batches of every open transaction are removed. They would otherwise
 //!   share the outcome of the producer's next transaction.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Range;
+
+use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
 use super::access::{BucketAccess, MaintenanceError};
 use super::pieces::{LogPieces, Piece};
@@ -54,9 +55,9 @@ pub(super) struct LogRebuilder {
     saved_end: Offset,
     tracker: TransactionTracker,
     /// The offsets of the transaction markers in the log.
-    markers: BTreeSet<Offset>,
+    markers: ChunkSet<Offset>,
     /// The offsets at which the batches of each producer are removed.
-    removals: BTreeMap<ProducerId, Vec<Range<Offset>>>,
+    removals: ChunkMap<ProducerId, Vec<Range<Offset>>>,
     /// The leader epoch and the timestamp of the latest batch, which new batches inherit.
     epoch: i32,
     timestamp: i64,
@@ -81,8 +82,8 @@ impl LogRebuilder {
             log_start: log.image.log_start,
             state: saved.map(|prefix| prefix.log_state.clone()).unwrap_or_default(),
             saved_end: saved.map_or(0, |prefix| prefix.end),
-            markers: BTreeSet::new(),
-            removals: BTreeMap::new(),
+            markers: ChunkSet::new(),
+            removals: ChunkMap::new(),
             epoch: 0,
             timestamp: -1,
             fillers: Vec::new(),
@@ -133,7 +134,7 @@ impl LogRebuilder {
         };
         rebuilt.image = BucketLogImage { log_start, prefix, ..BucketLogImage::default() };
         rebuilt.transactions = tracker.finish(end);
-        rebuilt.lost.sort_by_key(|lost| lost.offsets.start);
+        rebuilt.lost.order_by_key(|lost| lost.offsets.start);
         Ok(rebuilt)
     }
 

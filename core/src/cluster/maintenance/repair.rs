@@ -6,12 +6,12 @@
 //! conditional PUTs of the metadata detect a broker that starts in the meantime. Brokers later
 //! delete the objects that the checkpoint has replaced.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::access::{BucketAccess, MaintenanceError};
 use super::inspection::{Inspection, REPAIR_HOST, REPAIR_NODE};
@@ -48,7 +48,7 @@ enum RepairStep {
 pub(super) struct RepairPlan {
     pub(super) report: RepairReport,
     /// The objects that are copied to the quarantine before any other change.
-    quarantined: BTreeSet<String>,
+    quarantined: ChunkSet<String>,
     steps: Vec<RepairStep>,
 }
 
@@ -127,7 +127,7 @@ impl RepairPlan {
         self.append_metadata(incarnation.0, Incarnation(0), &entries);
         let (mut encoder, mut open) =
             (CheckpointEncoder::new(inspection.state.format()), Vec::new());
-        let mut copies = BTreeMap::new();
+        let mut copies = ChunkMap::new();
         for (current, log) in &inspection.logs {
             let leadership = Leadership::new(current.partition, current.epoch.saturating_add(1));
             let mut image = if log.damage.is_empty() {
@@ -162,7 +162,7 @@ impl RepairPlan {
         &mut self,
         image: &mut BucketLogImage,
         owner: Incarnation,
-        copies: &mut BTreeMap<SharedObjectId, SharedObjectId>,
+        copies: &mut ChunkMap<SharedObjectId, SharedObjectId>,
     ) {
         image.drop_shared_log_state(|_| true);
         for location in image.prefix.segments.iter_mut().filter_map(|it| it.shared.as_mut()) {
@@ -194,7 +194,7 @@ impl RepairPlan {
         let before: Vec<_> = log.image.object_keys(id).chain(pieces.unreferenced.clone()).collect();
         let rebuilt = LogRebuilder::new(id, partition.clone(), log, inspection.state.format())
             .run(bucket, log, pieces, epoch, number)?;
-        let kept: BTreeSet<String> = rebuilt.image.object_keys(id).collect();
+        let kept: ChunkSet<String> = rebuilt.image.object_keys(id).collect();
         for key in before.into_iter().filter(|key| !kept.contains(key)) {
             self.quarantine(bucket, key)?;
         }

@@ -1,8 +1,9 @@
 //! Finds the transactions that may have had batches at the lost offsets of a log.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
+
+use verdict_collections::ChunkMap;
 
 use crate::batch::{StoredBatch, parse_marker};
 use crate::cluster::LogStateSnapshot;
@@ -47,7 +48,7 @@ struct ProducerHistory {
 #[derive(Debug)]
 pub(super) struct TransactionTracker {
     partition: TopicPartition,
-    producers: BTreeMap<ProducerId, ProducerHistory>,
+    producers: ChunkMap<ProducerId, ProducerHistory>,
     /// The end of the latest lost offsets.
     gap_end: Offset,
     affected: Vec<AffectedTransaction>,
@@ -55,7 +56,7 @@ pub(super) struct TransactionTracker {
 
 impl TransactionTracker {
     pub(super) const fn new(partition: TopicPartition) -> Self {
-        Self { partition, producers: BTreeMap::new(), gap_end: 0, affected: Vec::new() }
+        Self { partition, producers: ChunkMap::new(), gap_end: 0, affected: Vec::new() }
     }
 
     /// Returns the latest epoch of a producer.

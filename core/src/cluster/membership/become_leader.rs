@@ -1,8 +1,9 @@
 //! Takes over the partitions that the metadata assigns to this incarnation and passes their logs to
 //! the broker.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use super::{Membership, RetriedOpKind};
 use crate::cluster::logs::image::BucketLogImage;
@@ -33,7 +34,7 @@ impl Membership {
         now: Timestamp,
         leaders: Vec<(PartitionId, PartitionLeader)>,
     ) {
-        let mut wanted = BTreeMap::new();
+        let mut wanted = ChunkMap::new();
         for (id, PartitionLeader { node, epoch }) in leaders {
             let is_own =
                 node == self.config.member.id && self.state.is_current(Leadership::new(id, epoch));

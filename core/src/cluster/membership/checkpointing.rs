@@ -12,8 +12,10 @@
 //! For a shared object, the first condition must hold for every log that has used it. A log that was
 //! handed over keeps its shared objects until the new leader has released this journal.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::{Membership, RetriedOpKind};
 use crate::cluster::logs::checkpoint::{BucketCheckpoint, CheckpointContext};
@@ -32,7 +34,7 @@ const JOURNAL_OBJECTS_MAX: u64 = 256;
 const DELETING_MAX: usize = 8;
 
 /// The broker's open partitions, which carry their topic configuration.
-pub(super) type OpenPartitionMap = BTreeMap<PartitionId, Partition>;
+pub(super) type OpenPartitionMap = ChunkMap<PartitionId, Partition>;
 
 /// An object that is scheduled for deletion.
 #[derive(Clone, Debug)]
@@ -127,7 +129,7 @@ impl Membership {
         }
     }
 
-    fn led(&self) -> BTreeSet<Leadership> {
+    fn led(&self) -> ChunkSet<Leadership> {
         self.logs.keys().copied().filter(|leadership| self.leads(*leadership)).collect()
     }
 
@@ -247,7 +249,7 @@ impl Membership {
         if image.object_keys(leadership.partition).any(is_missing) {
             return;
         }
-        let referenced: BTreeSet<String> = image.object_keys(leadership.partition).collect();
+        let referenced: ChunkSet<String> = image.object_keys(leadership.partition).collect();
         for key in found {
             if keys::epoch_of(&key).is_some_and(|epoch| epoch < leadership.epoch)
                 && !referenced.contains(&key)

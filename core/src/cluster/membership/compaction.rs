@@ -1,9 +1,10 @@
 //! Compacts and merges the logs that this incarnation leads in round-robin order, up to
 //! `log.cleaner.threads` at a time. Merges are rare while consumers read from the bucket.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Bound;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::checkpointing::OpenPartitionMap;
 use super::{Membership, MembershipOutput, RetriedOpKind};
@@ -44,11 +45,11 @@ impl MergeThrottle {
 /// The rewrites in progress and the candidates for the next ones.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RewriteScheduler {
-    running: BTreeMap<Leadership, SegmentRewrite>,
+    running: ChunkMap<Leadership, SegmentRewrite>,
     /// The rewrites that wait for a job, by the id of the job.
-    jobs: BTreeMap<u64, Leadership>,
+    jobs: ChunkMap<u64, Leadership>,
     /// The logs that may need a rewrite, and (next field) the one that was checked last.
-    pub(super) candidates: BTreeSet<Leadership>,
+    pub(super) candidates: ChunkSet<Leadership>,
     last: Option<Leadership>,
     pub(super) throttle: MergeThrottle,
 }

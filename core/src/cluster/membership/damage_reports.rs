@@ -4,8 +4,9 @@
 //! therefore waits until the metadata has been read to its end, and is dropped if the partition no
 //! longer belongs to this broker.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use super::Membership;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
@@ -20,7 +21,7 @@ pub(super) struct DamageReports {
     pending: Vec<(Leadership, Damage)>,
     /// The time at which the newest pending damage was found.
     found_at: Timestamp,
-    offline: BTreeMap<Leadership, TopicPartition>,
+    offline: ChunkMap<Leadership, TopicPartition>,
 }
 
 impl Membership {

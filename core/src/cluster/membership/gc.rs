@@ -8,9 +8,10 @@
 //! its seal. That is not always the seal recorded in the metadata: objects that were in flight may
 //! follow the first seal, and a second failure detector then seals after those.
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkSet;
 
 use super::{Membership, RetriedOpKind};
 use crate::cluster::chain::envelope::{self, BucketObjectKind};
@@ -29,7 +30,7 @@ struct GcPrefix {
     /// The metadata entry that records the completed deletion.
     entry: MetadataEntry,
     /// Keys that may hold a seal, and so must be read before they are deleted.
-    possible_seals: BTreeSet<String>,
+    possible_seals: ChunkSet<String>,
     ops: Vec<BucketOp>,
 }
 
@@ -108,7 +109,7 @@ impl Membership {
         });
         let topics = self.state.removed().iter().map(|&id| GcPrefix {
             entry: MetadataEntry::TopicCollected { id },
-            possible_seals: BTreeSet::new(),
+            possible_seals: ChunkSet::new(),
             ops: list(keys::topic(id)),
         });
         incarnations.chain(topics).collect()

@@ -4,7 +4,7 @@
 //! The leader stops accepting changes to the partitions, waits until the accepted changes are
 //! committed, and then records in the metadata where they end in its journal.
 
-use alloc::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::Membership;
 use crate::cluster::metadata::balance::{self, LeaderRacks, PartitionLoads};
@@ -23,16 +23,16 @@ const LOAD_CHECK_LEASES: u64 = 5;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Handover {
     /// The partitions that no longer accept changes, and their new leaders.
-    to: BTreeMap<PartitionId, NodeId>,
+    to: ChunkMap<PartitionId, NodeId>,
     /// All changes to those partitions are in journal objects below this number.
     end: u64,
     /// The partitions whose `Move` entry has been submitted to the metadata chain.
-    submitted: BTreeMap<PartitionId, NodeId>,
+    submitted: ChunkMap<PartitionId, NodeId>,
     /// The time of the next exact rebalance, which tolerates no imbalance in partition counts.
     balance_at: Option<Timestamp>,
     load_check_at: Timestamp,
     /// The bytes written to each partition, and the start of the measurement.
-    written: BTreeMap<PartitionId, (u64, Timestamp)>,
+    written: ChunkMap<PartitionId, (u64, Timestamp)>,
 }
 
 impl Handover {
@@ -97,7 +97,7 @@ impl Membership {
         let (Some(journal), handover) = (&self.journal, &mut self.handover) else { return };
         if !handover.to.is_empty() && journal.committed() >= handover.end {
             let to = core::mem::take(&mut handover.to);
-            handover.submitted.extend(&to);
+            handover.submitted.extend(to.clone());
             let lost = MembershipEvent::LeadershipLost(to.keys().copied().collect());
             let entry = MetadataEntry::Move { to: to.into_iter().collect(), end: handover.end };
             self.metadata.submit_as(journal.incarnation(), entry);

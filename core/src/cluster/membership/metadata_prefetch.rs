@@ -1,9 +1,8 @@
 //! Reads the metadata at startup: first the newest valid snapshot, or else the bundles, and then the
 //! later objects. Reads are concurrent because startup waits for them.
 
-use alloc::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::{Membership, RetriedOpKind};
 use crate::cluster::metadata::lookup::VerifiedObject;
@@ -36,9 +35,9 @@ pub(super) struct MetadataPrefetch {
     next: u64,
     requested: u64,
     /// Objects that arrived out of order; `None` for an object that does not exist.
-    out_of_order: BTreeMap<u64, Option<Bytes>>,
+    out_of_order: ChunkMap<u64, Option<Bytes>>,
     /// The listed snapshots that have not been tried.
-    snapshots: BTreeSet<u64>,
+    snapshots: ChunkSet<u64>,
 }
 
 impl Membership {

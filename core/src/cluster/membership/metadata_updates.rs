@@ -4,6 +4,7 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::ChunkSet;
 
 use super::lease::Leases;
 use super::op_kind::BucketOpKind;
@@ -137,7 +138,7 @@ impl Membership {
     /// wrote first.
     fn withdraw_conflicting(&mut self, theirs: &[MetadataEntry]) -> Vec<ProposalId> {
         let mut outdated = Vec::new();
-        let mut touched = alloc::collections::BTreeSet::new();
+        let mut touched = ChunkSet::new();
         for entry in theirs {
             if let MetadataEntry::Records { records, .. } = entry {
                 touched.extend(conflicts::touched(&self.state, records));
@@ -266,7 +267,7 @@ impl Membership {
         }
         let isolated: Vec<NodeId> =
             members.iter().filter(|(_, it)| it.is_isolated).map(|(node, _)| *node).collect();
-        tracing::info!(brokers = ?members.keys(), isolated = ?isolated, "cluster membership changed");
+        tracing::info!(brokers = ?Vec::from_iter(members.keys()), isolated = ?isolated, "cluster membership changed");
         if isolated.contains(&own) {
             mark!(MemberSteppedAside);
             self.handover.balance_by(now);

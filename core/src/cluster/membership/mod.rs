@@ -33,12 +33,13 @@ pub(super) mod probe;
 mod reachability;
 mod repacking;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use self::checkpointing::{BucketCheckpointer, OpenPartitionMap};
 use self::compaction::RewriteScheduler;
@@ -137,11 +138,11 @@ pub(crate) struct Membership {
     checkpointer: BucketCheckpointer,
     rewriter: RewriteScheduler,
     repacker: RepackScheduler,
-    takeovers: BTreeMap<u64, Takeover>,
+    takeovers: ChunkMap<u64, Takeover>,
     damage_reports: DamageReports,
     reads: RemoteBlockCache,
     gc: GarbageCollector,
-    detectors: BTreeMap<Incarnation, FailureDetector>,
+    detectors: ChunkMap<Incarnation, FailureDetector>,
     handover: Handover,
     reachability: Reachability,
     /// The time of the last input.
@@ -153,7 +154,7 @@ pub(crate) struct Membership {
     retry_at: Timestamp,
     /// Whether another process has joined with the same node id.
     is_replaced: bool,
-    in_flight: BTreeMap<BucketTicket, BucketOpKind>,
+    in_flight: ChunkMap<BucketTicket, BucketOpKind>,
     retries: RetryQueue<RetriedOpKind>,
     /// The last id assigned to an operation, job, ping or takeover.
     last_number: u64,
@@ -180,11 +181,11 @@ impl Membership {
             checkpointer: BucketCheckpointer::default(),
             rewriter: RewriteScheduler::default(),
             repacker: RepackScheduler::default(),
-            takeovers: BTreeMap::new(),
+            takeovers: ChunkMap::new(),
             damage_reports: DamageReports::default(),
             reads: RemoteBlockCache::new(config.policy.checkpoint_bytes),
             gc: GarbageCollector::default(),
-            detectors: BTreeMap::new(),
+            detectors: ChunkMap::new(),
             handover: Handover::default(),
             reachability: Reachability::default(),
             now: Now::default(),
@@ -192,7 +193,7 @@ impl Membership {
             joins: JoinHistory::default(),
             retry_at: Timestamp::default(),
             is_replaced: false,
-            in_flight: BTreeMap::new(),
+            in_flight: ChunkMap::new(),
             retries: RetryQueue::new(),
             last_number: 0,
             outputs: VecDeque::new(),
@@ -257,7 +258,7 @@ impl Membership {
     /// Adds the changes of a turn to the journal, fencing those of partitions that this incarnation
     /// no longer leads.
     fn confirm(&mut self, now: Timestamp, id: ConfirmId, mut changes: Vec<SharedChange>) {
-        let (mut fenced, mut changed) = (BTreeSet::new(), BTreeSet::new());
+        let (mut fenced, mut changed) = (ChunkSet::new(), ChunkSet::new());
         changes.retain(|change| {
             let leads = self.leads(Leadership::new(change.partition, change.epoch));
             let of = if leads { &mut changed } else { &mut fenced };

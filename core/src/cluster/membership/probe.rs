@@ -8,12 +8,12 @@
 //! 409), or if the driver has sent a PUT twice. Google Cloud Storage allows one write per second
 //! and key, so a failed PUT is repeated with the same key, and eventually after more than a second.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use crate::cluster::{BucketOp, BucketOutcome, BucketResult, keys};
 use crate::time::{Now, Timestamp};
@@ -185,8 +185,8 @@ impl ConditionalPutProbe {
 #[derive(Clone, Debug, Default)]
 pub(super) struct ProbeCleanup {
     /// The keys to delete, with the time of the next attempt and the number of failed ones.
-    waiting: BTreeSet<(Timestamp, String, u32)>,
-    in_flight: BTreeMap<String, u32>,
+    waiting: ChunkSet<(Timestamp, String, u32)>,
+    in_flight: ChunkMap<String, u32>,
     own: Vec<String>,
 }
 
@@ -268,7 +268,7 @@ mod tests {
 
     /// Runs a probe against a store that rejects a PUT within a second after the previous attempt.
     fn run_rate_limited(mut perform: impl FnMut(BucketOp) -> BucketOutcome) -> (ProbeResult, u64) {
-        let mut written = BTreeMap::new();
+        let mut written = ChunkMap::new();
         run(|ms, ops| {
             let limited = |op: BucketOp| match written.insert(String::from(op.key()), ms) {
                 Some(before) if ms - before < 1_000 => Err(UnknownOutcome),

@@ -9,7 +9,9 @@
 //!
 //! Each broker pings at a rate that follows from its own lease, so timeouts use the longest lease.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
+
+use verdict_collections::ChunkMap;
 
 use super::{Membership, MembershipOutput};
 use crate::cluster::metadata::entry::MetadataEntry;
@@ -38,7 +40,7 @@ struct PeerState {
 /// The state of outgoing and incoming pings.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reachability {
-    peers: BTreeMap<Incarnation, PeerState>,
+    peers: ChunkMap<Incarnation, PeerState>,
     /// The metadata end after each of this broker's changes, with the deadline for the other
     /// brokers to read it.
     unpropagated: VecDeque<(u64, Timestamp)>,

@@ -4,9 +4,11 @@
 //! incarnation's journal. A new leader therefore copies its segments out of the objects of earlier
 //! leaders before it releases their journals.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::ops::Bound;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::checkpointing::OpenPartitionMap;
 use super::{Membership, RetriedOpKind};
@@ -30,11 +32,11 @@ pub(super) struct RepackScheduler {
     planned: VecDeque<Repack>,
     /// The last log that the repack in progress has examined.
     cursor: Option<Leadership>,
-    jobs: BTreeMap<u64, RepackJob>,
+    jobs: ChunkMap<u64, RepackJob>,
     /// The logs of those jobs. They are not compacted or merged meanwhile.
-    pub(super) busy: BTreeSet<Leadership>,
+    pub(super) busy: ChunkSet<Leadership>,
     /// The damaged objects that have been logged.
-    logged: BTreeSet<SharedObjectId>,
+    logged: ChunkSet<SharedObjectId>,
 }
 
 impl RepackScheduler {

@@ -9,9 +9,10 @@
 //!    different partitions, so neither undoes the other. If the cluster's load is negligible, all
 //!    partitions count as idle.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
+
+use verdict_collections::{ChunkMap, IndirectSort};
 
 use super::brokers_and_leaders::ClusterMetadata;
 use super::brokers_and_leaders::LiveBroker;
@@ -31,7 +32,7 @@ const IDLE_DIVISOR: u64 = 1_024;
 #[derive(Clone, Debug)]
 pub(crate) struct PartitionLoads {
     /// The load of each partition that the broker has led long enough to measure.
-    pub(crate) rates: BTreeMap<PartitionId, u64>,
+    pub(crate) rates: ChunkMap<PartitionId, u64>,
     /// The total cluster load below which load is considered negligible.
     pub(crate) load_min: u64,
 }
@@ -56,8 +57,8 @@ pub(crate) fn load_changes(
     own: NodeId,
     loads: &PartitionLoads,
     moves: &PartitionMoves,
-) -> BTreeMap<NodeId, i64> {
-    let mut changes = BTreeMap::new();
+) -> ChunkMap<NodeId, i64> {
+    let mut changes = ChunkMap::new();
     if has_load(state, loads) {
         for (id, to) in moves {
             let rate = loads.rates.get(id).map_or(0, |rate| rate.cast_signed());
@@ -82,7 +83,7 @@ pub(crate) fn moves(
     is_exact: bool,
 ) -> PartitionMoves {
     let (mut moves, mut free) = (Vec::new(), Vec::new());
-    let mut in_racks = BTreeMap::new();
+    let mut in_racks = ChunkMap::new();
     for (topic_id, rack) in topics.leader_racks() {
         in_racks.extend(leaders_in_rack(state, topic_id, rack));
     }
@@ -118,7 +119,7 @@ fn leaders_in_rack(state: &ClusterMetadata, topic_id: TopicId, rack: &str) -> Pa
     let members = state.members().iter();
     let members =
         members.filter(|(_, it)| !it.is_isolated && it.properties.rack.as_deref() == Some(rack));
-    let mut counts: BTreeMap<NodeId, usize> = members.map(|(node, _)| (*node, 0)).collect();
+    let mut counts: ChunkMap<NodeId, usize> = members.map(|(node, _)| (*node, 0)).collect();
     if counts.is_empty() {
         return Vec::new();
     }
@@ -153,7 +154,7 @@ fn by_load(
     own: NodeId,
     mut busy: Vec<(u64, PartitionId)>,
 ) -> PartitionMoves {
-    busy.sort_unstable_by_key(|one| Reverse(*one));
+    busy.order_by_key(|one| Reverse(*one));
     let mut moves = Vec::new();
     for (to, mut left) in
         transfers(state, own, |broker| broker.load, |load| load / TOLERANCE_DIVISOR)
@@ -184,7 +185,7 @@ fn by_count(
     // Interleave the recipients, so that each gets a share of every topic.
     let in_turn = |(to, count): (NodeId, u64)| (0..count).map(move |at| ((at << 32) / count, to));
     let mut recipients: Vec<_> = gifts.into_iter().flat_map(in_turn).collect();
-    recipients.sort_unstable();
+    recipients.order_by(Ord::cmp);
     recipients.truncate(free.len());
     let chosen = (1..=recipients.len()).map(|at| free[at * free.len() / recipients.len() - 1]);
     chosen.zip(recipients.iter().map(|(_, to)| *to)).collect()
@@ -200,7 +201,7 @@ fn transfers(
 ) -> Vec<(NodeId, u64)> {
     let members = state.members().iter().filter(|(_, broker)| !broker.is_isolated);
     let mut all: Vec<(u64, NodeId)> = members.map(|(node, it)| (amount(it), *node)).collect();
-    all.sort_unstable_by_key(|(has, node)| (Reverse(*has), *node));
+    all.order_by_key(|(has, node)| (Reverse(*has), *node));
     let (total, count) = (all.iter().map(|(has, _)| has).sum::<u64>(), all.len() as u64);
     // The brokers with the largest amounts keep the remainder.
     let share = |rank: u64| total / count + u64::from(rank < total % count);

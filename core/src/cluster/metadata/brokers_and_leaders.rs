@@ -11,10 +11,10 @@
 //! * A stale entry (from an ended incarnation, or for a partition that has moved) has no effect.
 //! * The effect of an entry is part of the format: a later release must derive the same leaders.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use crate::cluster::metadata::entry::{BrokerProperties, FORMAT, FORMAT_2, MetadataEntry};
 use crate::cluster::{BrokerRegistration, Incarnation, Leadership, NodeId, PartitionLeader};
@@ -92,15 +92,15 @@ pub(crate) struct ClusterMetadata {
     pub(super) format: i16,
     /// The offset of the next record.
     pub(super) offset: Offset,
-    pub(super) members: BTreeMap<NodeId, LiveBroker>,
+    pub(super) members: ChunkMap<NodeId, LiveBroker>,
     /// Ended incarnations that are not yet garbage collected, with the numbers of their seals.
-    pub(super) ended: BTreeMap<Incarnation, u64>,
+    pub(super) ended: ChunkMap<Incarnation, u64>,
     /// The leases that those incarnations had published.
-    pub(super) ended_leases: BTreeMap<Incarnation, u64>,
-    pub(super) topics: BTreeMap<TopicId, (TopicName, i32)>,
+    pub(super) ended_leases: ChunkMap<Incarnation, u64>,
+    pub(super) topics: ChunkMap<TopicId, (TopicName, i32)>,
     /// Deleted topics that are not yet garbage collected.
-    pub(super) removed: BTreeSet<TopicId>,
-    pub(super) partitions: BTreeMap<PartitionId, PartitionPlacement>,
+    pub(super) removed: ChunkSet<TopicId>,
+    pub(super) partitions: ChunkMap<PartitionId, PartitionPlacement>,
     pub(super) next_producer_id: ProducerId,
     /// The Kafka metadata records that still have an effect.
     pub(super) log: CompactedLog,
@@ -117,11 +117,11 @@ impl ClusterMetadata {
         self.format.max(FORMAT_2)
     }
 
-    pub(crate) const fn members(&self) -> &BTreeMap<NodeId, LiveBroker> {
+    pub(crate) const fn members(&self) -> &ChunkMap<NodeId, LiveBroker> {
         &self.members
     }
 
-    pub(crate) const fn partitions(&self) -> &BTreeMap<PartitionId, PartitionPlacement> {
+    pub(crate) const fn partitions(&self) -> &ChunkMap<PartitionId, PartitionPlacement> {
         &self.partitions
     }
 
@@ -144,7 +144,7 @@ impl ClusterMetadata {
 
     /// Returns the racks of the live brokers. Only a broker of format 3 or later publishes a rack,
     /// so all of these brokers support fetching from a follower.
-    pub(crate) fn racks(&self) -> BTreeMap<NodeId, alloc::string::String> {
+    pub(crate) fn racks(&self) -> ChunkMap<NodeId, alloc::string::String> {
         let current = self.members.iter().filter(|(_, it)| it.properties.format_max > FORMAT_2);
         current.filter_map(|(node, it)| Some((*node, it.properties.rack.clone()?))).collect()
     }
@@ -174,13 +174,13 @@ impl ClusterMetadata {
         Some(TopicPartition::new(self.topic(id.topic_id)?.clone(), id.partition))
     }
 
-    pub(crate) const fn removed(&self) -> &BTreeSet<TopicId> {
+    pub(crate) const fn removed(&self) -> &ChunkSet<TopicId> {
         &self.removed
     }
 
     /// Returns the ended incarnations that no partition depends on, with the numbers of their
     /// seals.
-    pub(crate) fn unneeded(&self) -> BTreeMap<Incarnation, u64> {
+    pub(crate) fn unneeded(&self) -> ChunkMap<Incarnation, u64> {
         let mut incarnations = self.ended.clone();
         if !incarnations.is_empty() {
             for span in self.partitions.values().flat_map(|placement| &placement.previous_spans) {

@@ -1,10 +1,10 @@
 //! Conflict detection for metadata changes. A change must not be written after a conflicting change
 //! that it was planned without.
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 
 use bytes::Bytes;
+use verdict_collections::ChunkSet;
 
 use super::brokers_and_leaders::ClusterMetadata;
 use crate::access::AccessRecord;
@@ -19,7 +19,7 @@ const DELEGATION_TOKEN: i8 = -1;
 
 /// Returns the resources that `records` modify, by type and name. ACLs, SCRAM credentials, quotas
 /// and assignments never conflict: the last write wins.
-pub(crate) fn touched(state: &ClusterMetadata, records: &[Bytes]) -> BTreeSet<(i8, String)> {
+pub(crate) fn touched(state: &ClusterMetadata, records: &[Bytes]) -> ChunkSet<(i8, String)> {
     // The topic names `a.b` and `a_b` collide.
     let topic = |name: &str| (TOPIC, name.replace('.', "_"));
     let of = |record: &Bytes| match MetadataRecord::decode(record).ok()? {

@@ -1,13 +1,13 @@
 //! Reads and verifies the whole metadata chain without joining the cluster: every object, copy,
 //! bundle and snapshot.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::brokers_and_leaders::ClusterMetadata;
 use super::lookup::{self, VerifiedObject};
@@ -36,7 +36,7 @@ pub(crate) struct MetadataScan {
     pub(crate) objects: Vec<VerifiedObject>,
     pub(crate) damage: Vec<MetadataDamage>,
     /// The valid snapshots.
-    snapshots: BTreeMap<u64, ClusterMetadata>,
+    snapshots: ChunkMap<u64, ClusterMetadata>,
 }
 
 impl MetadataScan {
@@ -63,7 +63,7 @@ impl MetadataScan {
         let incarnations = list(keys::INCARNATIONS)?;
         let bundles = keys::numbers(keys::BUNDLES, &list(keys::BUNDLES)?);
         let mut listed = list(keys::METADATA)?;
-        let copies: BTreeSet<String> =
+        let copies: ChunkSet<String> =
             listed.iter().filter(|key| key.contains('.')).cloned().collect();
         listed.iter_mut().for_each(|key| key.truncate(key.find('.').unwrap_or(key.len())));
         let joins = incarnations.iter().filter_map(|key| keys::incarnation_of(key));

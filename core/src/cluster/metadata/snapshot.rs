@@ -16,10 +16,10 @@
 //! records:      offset i64, bytes
 //! ```
 
-use alloc::collections::BTreeSet;
 use alloc::vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use verdict_collections::ChunkSet;
 
 use super::brokers_and_leaders::{
     ClusterMetadata, JournalSpan, LOAD_MAX, LiveBroker, PartitionPlacement,
@@ -49,7 +49,7 @@ pub(crate) fn interval(state: &ClusterMetadata, shortest: u64) -> u64 {
 }
 
 /// Returns the numbers of the snapshots in the outcome of a LIST.
-pub(crate) fn listed(outcome: BucketOutcome) -> BTreeSet<u64> {
+pub(crate) fn listed(outcome: BucketOutcome) -> ChunkSet<u64> {
     let mut numbers = keys::numbers(keys::SNAPSHOTS, &outcome.into_keys());
     numbers.retain(|number| (1..Incarnation::SYNTHETIC).contains(number));
     numbers

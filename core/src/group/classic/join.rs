@@ -1,13 +1,13 @@
 //! JoinGroup (`docs/protocol.md` §14.1; `classicGroupJoinToClassicGroup`).
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use super::member::ClassicGroupMember;
 use super::state::ClassicGroup;
@@ -421,7 +421,7 @@ impl ClassicGroup {
 /// selects it. Kafka fails if the member lists no other protocol; here each such protocol counts
 /// once.
 fn dedup_protocols(protocols: &mut Vec<JoinProtocol>) {
-    let mut times: BTreeMap<Arc<str>, usize> = BTreeMap::new();
+    let mut times: ChunkMap<Arc<str>, usize> = ChunkMap::new();
     for one in &*protocols {
         *times.entry(one.name.clone()).or_default() += 1;
     }

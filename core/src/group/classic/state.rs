@@ -1,10 +1,10 @@
 //! The state of a classic group: its members and the counters derived from them.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::member::ClassicGroupMember;
 use super::{GroupContext, GroupTimerKey, JoinProtocol, JoinReply, JoinedMember, MemberId};
@@ -41,21 +41,21 @@ pub(in crate::group) struct ClassicGroup {
     pub(in crate::group) protocol_type: Option<Arc<str>>,
     pub(in crate::group) protocol: Option<Arc<str>>,
     pub(in crate::group) leader: Option<MemberId>,
-    pub(in crate::group) members: BTreeMap<MemberId, ClassicGroupMember>,
+    pub(in crate::group) members: ChunkMap<MemberId, ClassicGroupMember>,
     /// Static members by instance id.
-    pub(in crate::group) static_members: BTreeMap<Arc<str>, MemberId>,
+    pub(in crate::group) static_members: ChunkMap<Arc<str>, MemberId>,
     /// Pending members, which were given an id but have not joined with it, and their deadlines.
-    pub(in crate::group) pending_joins: BTreeMap<MemberId, Option<Timestamp>>,
+    pub(in crate::group) pending_joins: ChunkMap<MemberId, Option<Timestamp>>,
     /// Members that have not sent SyncGroup in this generation.
-    pub(in crate::group) pending_syncs: BTreeSet<MemberId>,
+    pub(in crate::group) pending_syncs: ChunkSet<MemberId>,
     /// The number of members that support each protocol.
-    pub(super) supported: BTreeMap<Arc<str>, usize>,
+    pub(super) supported: ChunkMap<Arc<str>, usize>,
     /// The number of members with a pending JoinGroup request.
     pub(in crate::group) joins_waiting: usize,
     /// Whether a member joined during the initial delay, which extends the delay.
     pub(in crate::group) new_member_added: bool,
     /// The topics that the consumers in the group subscribe to; `None` if unknown.
-    pub(in crate::group) subscribed: Option<BTreeSet<TopicName>>,
+    pub(in crate::group) subscribed: Option<ChunkSet<TopicName>>,
     pub(in crate::group) join_at: Option<Timestamp>,
     pub(in crate::group) join_wait: JoinWait,
     pub(in crate::group) sync_at: Option<Timestamp>,
@@ -71,11 +71,11 @@ impl Default for ClassicGroup {
             protocol_type: None,
             protocol: None,
             leader: None,
-            members: BTreeMap::new(),
-            static_members: BTreeMap::new(),
-            pending_joins: BTreeMap::new(),
-            pending_syncs: BTreeSet::new(),
-            supported: BTreeMap::new(),
+            members: ChunkMap::new(),
+            static_members: ChunkMap::new(),
+            pending_joins: ChunkMap::new(),
+            pending_syncs: ChunkSet::new(),
+            supported: ChunkMap::new(),
             joins_waiting: 0,
             new_member_added: false,
             subscribed: None,
@@ -225,7 +225,7 @@ impl ClassicGroup {
     /// ties are broken by the iteration order of a Java `HashMap`.
     pub(super) fn select_protocol(&self) -> Option<Arc<str>> {
         let all = self.members.len();
-        let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
+        let mut votes: ChunkMap<&Arc<str>, usize> = ChunkMap::new();
         for member in self.members.values() {
             let best = member.protocols.iter().find(|one| self.supporters(&one.name) == all);
             if let Some(best) = best {
@@ -311,15 +311,15 @@ impl ClassicGroup {
         self.subscribed = self.subscriptions();
     }
 
-    fn subscriptions(&self) -> Option<BTreeSet<TopicName>> {
+    fn subscriptions(&self) -> Option<ChunkSet<TopicName>> {
         if !self.uses_consumer_protocol_type() {
             return None;
         }
         if self.members.is_empty() {
-            return Some(BTreeSet::new());
+            return Some(ChunkSet::new());
         }
         let protocol = self.protocol.as_deref()?;
-        let mut topics = BTreeSet::new();
+        let mut topics = ChunkSet::new();
         for member in self.members.values() {
             topics.extend(subscribed_topics(&member.metadata(Some(protocol)))?);
         }

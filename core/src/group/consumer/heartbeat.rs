@@ -2,9 +2,10 @@
 //! partitions, receive assignments and leave (`consumerGroupHeartbeat`).
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use alloc::sync::Arc;
+
+use verdict_collections::ChunkSet;
 
 use super::heartbeat_messages::ConsumerHeartbeat;
 use super::heartbeat_messages::ConsumerHeartbeatReply;
@@ -238,7 +239,7 @@ pub(super) fn metadata_from_heartbeat(
     text(&mut metadata.assignor, &request.assignor);
     text(&mut metadata.regex, &request.regex);
     if let Some(topics) = &request.topics {
-        metadata.topics = topics.iter().cloned().collect::<BTreeSet<_>>();
+        metadata.topics = topics.iter().cloned().collect::<ChunkSet<_>>();
     }
     if request.rebalance_timeout_ms != -1 {
         metadata.rebalance_timeout_ms = request.rebalance_timeout_ms;

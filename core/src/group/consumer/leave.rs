@@ -1,8 +1,9 @@
 //! Removes members that leave or time out.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
+
+use verdict_collections::ChunkSet;
 
 use super::heartbeat_messages::ConsumerHeartbeat;
 use super::heartbeat_messages::ConsumerHeartbeatReply;
@@ -76,7 +77,7 @@ impl ConsumerGroupUpdate<'_> {
         }
         let is_last = leaving.len() == self.group.members.len();
         let members = leaving.iter().filter_map(|id| self.group.members.get(id));
-        let regexes: BTreeSet<Arc<str>> =
+        let regexes: ChunkSet<Arc<str>> =
             members.filter_map(|member| member.metadata.regex().cloned()).collect();
         for id in leaving {
             self.remove_member(id);

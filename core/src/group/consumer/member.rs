@@ -5,6 +5,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use verdict_collections::{ChunkMap, ChunkSet};
+
 use crate::group::JoinProtocol;
 use crate::types::{TopicId, TopicName};
 use crate::wire::streams::{Endpoint, KeyValue};
@@ -13,7 +15,7 @@ use crate::wire::streams::{Endpoint, KeyValue};
 pub type PartitionsByTopicId = BTreeMap<TopicId, BTreeSet<i32>>;
 
 /// Partitions by topic id, each with the epoch in which it was assigned to the member.
-pub(in crate::group) type AssignmentEpochs = BTreeMap<TopicId, BTreeMap<i32, i32>>;
+pub(in crate::group) type AssignmentEpochs = ChunkMap<TopicId, ChunkMap<i32, i32>>;
 
 /// Epoch of a member that is not in the group.
 pub(super) const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
@@ -68,7 +70,7 @@ pub(in crate::group) struct ConsumerMemberMetadata {
     pub(in crate::group) rack: Option<Arc<str>>,
     pub(in crate::group) client_id: Arc<str>,
     pub(in crate::group) client_host: Arc<str>,
-    pub(in crate::group) topics: BTreeSet<TopicName>,
+    pub(in crate::group) topics: ChunkSet<TopicName>,
     /// "" for none, as Kafka writes it.
     pub(in crate::group) regex: Option<Arc<str>>,
     /// The time allowed for revoking partitions, in ms.
@@ -103,7 +105,7 @@ impl Default for ConsumerMemberMetadata {
             rack: None,
             client_id: Arc::from(""),
             client_host: Arc::from(""),
-            topics: BTreeSet::new(),
+            topics: ChunkSet::new(),
             regex: Some(Arc::from("")),
             rebalance_timeout_ms: -1,
             assignor: None,

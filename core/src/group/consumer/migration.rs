@@ -3,9 +3,10 @@
 //! is downgraded when only classic-protocol members remain.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkSet;
 
 use super::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, PartitionsByName,
@@ -184,7 +185,7 @@ impl ConsumerGroupUpdate<'_> {
             // leaves.
             record.leader = None;
         }
-        let ids: BTreeSet<MemberId> = self.group.members.keys().cloned().collect();
+        let ids: ChunkSet<MemberId> = self.group.members.keys().cloned().collect();
         for id in &ids {
             self.cancel_member_timers(id);
         }

@@ -1,8 +1,10 @@
 //! One reconciliation step of a member towards its target assignment. The member first revokes
 //! partitions, then receives those that no other member owns (Kafka's `CurrentAssignmentBuilder`).
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::member::{AssignmentEpochs, CurrentAssignment, MemberState, PartitionsByTopicId};
 use crate::group::GroupError;
@@ -15,7 +17,7 @@ pub(super) type OwnedPartitions<'a> = Option<&'a [(TopicId, Vec<i32>)]>;
 pub(super) struct ReconcileStep<'a> {
     pub(super) target_epoch: i32,
     pub(super) target: &'a PartitionsByTopicId,
-    pub(super) subscribed: &'a BTreeSet<TopicId>,
+    pub(super) subscribed: &'a ChunkSet<TopicId>,
     pub(super) subscription_changed: bool,
     pub(super) owned: OwnedPartitions<'a>,
     /// Returns whether another member owns the partition.
@@ -94,7 +96,7 @@ impl ReconcileStep<'_> {
         let mut state = MemberState::Stable;
         for topic in self.target.keys() {
             for partition in target_of(topic) {
-                let has = |all: &BTreeMap<i32, i32>| all.contains_key(partition);
+                let has = |all: &ChunkMap<i32, i32>| all.contains_key(partition);
                 if assigned.get(topic).is_some_and(has) {
                     continue;
                 }

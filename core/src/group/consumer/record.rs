@@ -5,11 +5,11 @@
 //! `ConsumerGroupPartitionMetadata` (type 4) since 4.1. Only its presence is tracked, so that it
 //! can be deleted.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::member::{
     AssignmentEpochs, ClassicMemberMetadata, ConsumerMemberMetadata, CurrentAssignment,
@@ -91,7 +91,7 @@ impl ConsumerKey {
 /// The topics a regular expression matched.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct ResolvedRegex {
-    pub(in crate::group) topics: BTreeSet<TopicName>,
+    pub(in crate::group) topics: ChunkSet<TopicName>,
     /// The topic metadata version at resolution. Only meaningful within one run of the coordinator.
     pub(in crate::group) version: i64,
     /// Wall-clock time of the resolution, in ms.
@@ -207,7 +207,7 @@ fn tagged_i64(reader: &mut RecordReader<'_>) -> Result<i64, RecordDecodeError> {
     Ok(value)
 }
 
-pub(super) fn put_names(out: &mut BytesMut, names: &BTreeSet<TopicName>) {
+pub(super) fn put_names(out: &mut BytesMut, names: &ChunkSet<TopicName>) {
     put_compact_length(out, names.len());
     for name in names {
         put_compact_string(out, name.as_str());
@@ -216,7 +216,7 @@ pub(super) fn put_names(out: &mut BytesMut, names: &BTreeSet<TopicName>) {
 
 pub(super) fn names(
     reader: &mut RecordReader<'_>,
-) -> Result<BTreeSet<TopicName>, RecordDecodeError> {
+) -> Result<ChunkSet<TopicName>, RecordDecodeError> {
     let names = reader.compact_array(|reader| reader.compact_string().map(TopicName::from))?;
     Ok(names.into_iter().collect())
 }
@@ -366,7 +366,7 @@ fn epochs(
 }
 
 /// Writes partitions with their assignment epochs, and ends the struct.
-pub(super) fn put_assigned(out: &mut BytesMut, partitions: &BTreeMap<i32, i32>) {
+pub(super) fn put_assigned(out: &mut BytesMut, partitions: &ChunkMap<i32, i32>) {
     put_numbers(out, partitions.keys());
     let mut field = BytesMut::new();
     put_numbers(&mut field, partitions.values());
@@ -378,7 +378,7 @@ pub(super) fn put_assigned(out: &mut BytesMut, partitions: &BTreeMap<i32, i32>) 
 pub(super) fn read_assigned(
     reader: &mut RecordReader<'_>,
     default: i32,
-) -> Result<BTreeMap<i32, i32>, RecordDecodeError> {
+) -> Result<ChunkMap<i32, i32>, RecordDecodeError> {
     let partitions = numbers(reader)?;
     let mut stored_epochs = None;
     reader.tagged_fields(|tag, mut field| {

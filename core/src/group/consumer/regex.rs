@@ -3,8 +3,9 @@
 //! A group's patterns are matched against all topics when a pattern is added, when topics are
 //! created, and every `group.consumer.regex.refresh.interval.ms`, but at most once every 10 s.
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
+
+use verdict_collections::ChunkSet;
 
 use super::record::{ConsumerKey, ConsumerRecord, ResolvedRegex};
 use super::update::ConsumerGroupUpdate;
@@ -78,7 +79,7 @@ impl ConsumerGroupUpdate<'_> {
             // An invalid pattern can only come from a loaded record, and matches nothing.
             let matcher = compile_full_match(&pattern).ok();
             let names = self.topics.all_names();
-            let topics: BTreeSet<_> = names
+            let topics: ChunkSet<_> = names
                 .filter(|name| matcher.as_ref().is_some_and(|one| one.is_match(name.as_str())))
                 .filter(|name| may_describe(name))
                 .cloned()

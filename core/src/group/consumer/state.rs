@@ -3,9 +3,10 @@
 //! The state changes only through [`ConsumerGroup::replay`], both for new updates and while loading, so
 //! it equals a replay of the log.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::member::{
     ConsumerGroupMember, CurrentAssignment, LEAVE_GROUP_MEMBER_EPOCH, PartitionsByTopicId,
@@ -75,21 +76,21 @@ pub(in crate::group) struct ConsumerGroup {
     /// The group epoch, bumped by every change that requires a new assignment.
     pub(in crate::group) epoch: i32,
     pub(in crate::group) topics_hash: i64,
-    pub(in crate::group) members: BTreeMap<MemberId, Arc<ConsumerGroupMember>>,
+    pub(in crate::group) members: ChunkMap<MemberId, Arc<ConsumerGroupMember>>,
     /// The group epoch that the target assignment was computed for.
     pub(in crate::group) target_epoch: i32,
     /// Wall-clock time at which the target assignment was computed, in ms; 0 if never.
     pub(in crate::group) target_at_ms: i64,
-    pub(in crate::group) targets: BTreeMap<MemberId, Arc<PartitionsByTopicId>>,
-    pub(in crate::group) regexes: BTreeMap<Arc<str>, Arc<ResolvedRegex>>,
+    pub(in crate::group) targets: ChunkMap<MemberId, Arc<PartitionsByTopicId>>,
+    pub(in crate::group) regexes: ChunkMap<Arc<str>, Arc<ResolvedRegex>>,
     /// Whether the log has a partition metadata record from Kafka before 4.1, which must be
     /// deleted.
     pub(in crate::group) has_topics_record: bool,
     counts: SubscriptionCounts,
     /// Static members by instance id.
-    static_members: BTreeMap<Arc<str>, MemberId>,
+    static_members: ChunkMap<Arc<str>, MemberId>,
     /// The owner of each partition that is assigned or pending revocation.
-    owners: BTreeMap<(TopicId, i32), MemberId>,
+    owners: ChunkMap<(TopicId, i32), MemberId>,
 }
 
 impl ConsumerGroup {
@@ -100,15 +101,15 @@ impl ConsumerGroup {
             streams: Arc::default(),
             epoch: 1,
             topics_hash: 0,
-            members: BTreeMap::new(),
+            members: ChunkMap::new(),
             target_epoch: 1,
             target_at_ms: 0,
-            targets: BTreeMap::new(),
-            regexes: BTreeMap::new(),
+            targets: ChunkMap::new(),
+            regexes: ChunkMap::new(),
             has_topics_record: false,
             counts: SubscriptionCounts::default(),
-            static_members: BTreeMap::new(),
-            owners: BTreeMap::new(),
+            static_members: ChunkMap::new(),
+            owners: ChunkMap::new(),
         }
     }
 
@@ -293,7 +294,7 @@ impl ConsumerGroup {
     }
 
     /// Returns the members' regular expressions.
-    pub(super) fn patterns(&self) -> BTreeSet<Arc<str>> {
+    pub(super) fn patterns(&self) -> ChunkSet<Arc<str>> {
         self.counts.regexes()
     }
 
@@ -301,7 +302,7 @@ impl ConsumerGroup {
         self.counts.regex_count()
     }
 
-    pub(super) fn topics_of(&self, member: &ConsumerGroupMember) -> BTreeSet<TopicName> {
+    pub(super) fn topics_of(&self, member: &ConsumerGroupMember) -> ChunkSet<TopicName> {
         let mut topics = member.metadata.topics.clone();
         let resolved = member.metadata.regex().and_then(|regex| self.regexes.get(regex));
         topics.extend(resolved.iter().flat_map(|one| &one.topics).cloned());
@@ -313,7 +314,7 @@ impl ConsumerGroup {
         &self,
         member: &ConsumerGroupMember,
         topics: &GroupTopicsImage,
-    ) -> BTreeSet<TopicId> {
+    ) -> ChunkSet<TopicId> {
         let Some(topology) = &self.streams.topology else {
             return topics.ids(&self.topics_of(member));
         };
@@ -325,7 +326,7 @@ impl ConsumerGroup {
     }
 
     /// Returns all topics that any member subscribes to, or that the topology names.
-    pub(in crate::group) fn subscribed(&self) -> BTreeSet<TopicName> {
+    pub(in crate::group) fn subscribed(&self) -> ChunkSet<TopicName> {
         let by_regex = self.regexes.values().flat_map(|resolved| &resolved.topics);
         let by_topology = self
             .streams

@@ -1,7 +1,8 @@
 //! Subscription counts of a group, so that a heartbeat need not iterate over all members.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::member::ConsumerMemberMetadata;
 use crate::types::TopicName;
@@ -9,9 +10,9 @@ use crate::types::TopicName;
 /// The number of members per subscribed topic, regular expression and preferred assignor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct SubscriptionCounts {
-    topics: BTreeMap<TopicName, usize>,
-    regexes: BTreeMap<Arc<str>, usize>,
-    assignors: BTreeMap<Arc<str>, usize>,
+    topics: ChunkMap<TopicName, usize>,
+    regexes: ChunkMap<Arc<str>, usize>,
+    assignors: ChunkMap<Arc<str>, usize>,
 }
 
 impl SubscriptionCounts {
@@ -41,7 +42,7 @@ impl SubscriptionCounts {
         self.regexes.get(regex).copied().unwrap_or(0)
     }
 
-    pub(super) fn regexes(&self) -> BTreeSet<Arc<str>> {
+    pub(super) fn regexes(&self) -> ChunkSet<Arc<str>> {
         self.regexes.keys().cloned().collect()
     }
 
@@ -58,11 +59,11 @@ impl SubscriptionCounts {
     }
 }
 
-fn add<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K) {
+fn add<K: Ord + Clone>(counts: &mut ChunkMap<K, usize>, key: &K) {
     *counts.entry(key.clone()).or_default() += 1;
 }
 
-fn remove<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {
+fn remove<K: Ord>(counts: &mut ChunkMap<K, usize>, key: &K) {
     if let Some(count) = counts.get_mut(key) {
         *count -= 1;
         if *count == 0 {

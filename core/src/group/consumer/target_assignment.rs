@@ -1,7 +1,8 @@
 //! Computes a group's target assignment and reconciles members towards it.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
+
+use verdict_collections::ChunkMap;
 
 use super::assign;
 use super::member::{ConsumerGroupMember, CurrentAssignment, MemberState, PartitionsByTopicId};
@@ -23,7 +24,7 @@ impl ConsumerGroupUpdate<'_> {
     pub(super) fn assign_with(
         &mut self,
         partitions: impl Fn(&GroupTopicsImage, TopicId) -> i32,
-        assignor: fn(&str, &assign::GroupSpec) -> BTreeMap<MemberId, PartitionsByTopicId>,
+        assignor: fn(&str, &assign::GroupSpec) -> ChunkMap<MemberId, PartitionsByTopicId>,
     ) {
         if self.group.target_epoch >= self.group.epoch || !self.may_assign_now() {
             return;
@@ -42,7 +43,7 @@ impl ConsumerGroupUpdate<'_> {
     }
 
     /// Stores a new target assignment for the current group epoch.
-    pub(super) fn put_targets(&mut self, targets: BTreeMap<MemberId, PartitionsByTopicId>) {
+    pub(super) fn put_targets(&mut self, targets: ChunkMap<MemberId, PartitionsByTopicId>) {
         for (id, target) in targets {
             let is_same = self.group.targets.get(&id).is_some_and(|former| **former == target);
             if !is_same {

@@ -3,8 +3,9 @@
 //! Every change is pushed into this image. A group rechecks its subscribed topics when the image
 //! version is newer than the one it last processed.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::member::PartitionsByTopicId;
 use crate::types::{TopicId, TopicName};
@@ -12,8 +13,8 @@ use crate::types::{TopicId, TopicName};
 /// Ids, names and partition counts of all topics.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct GroupTopicsImage {
-    by_name: BTreeMap<TopicName, (TopicId, i32)>,
-    names: BTreeMap<TopicId, TopicName>,
+    by_name: ChunkMap<TopicName, (TopicId, i32)>,
+    names: ChunkMap<TopicId, TopicName>,
     /// Increases with every change, also across restarts, because it stays ahead of the metadata
     /// log offset.
     pub(in crate::group) version: u64,
@@ -23,7 +24,7 @@ pub(in crate::group) struct GroupTopicsImage {
 
 impl GroupTopicsImage {
     pub(in crate::group) const fn new() -> Self {
-        Self { by_name: BTreeMap::new(), names: BTreeMap::new(), version: 1, created_version: 1 }
+        Self { by_name: ChunkMap::new(), names: ChunkMap::new(), version: 1, created_version: 1 }
     }
 
     /// Adds a topic or updates its partition count.
@@ -67,7 +68,7 @@ impl GroupTopicsImage {
         self.by_name.get(name).map(|(_, partitions)| *partitions)
     }
 
-    pub(in crate::group) fn ids(&self, names: &BTreeSet<TopicName>) -> BTreeSet<TopicId> {
+    pub(in crate::group) fn ids(&self, names: &ChunkSet<TopicName>) -> ChunkSet<TopicId> {
         names.iter().filter_map(|name| self.id(name)).collect()
     }
 
@@ -86,7 +87,7 @@ impl GroupTopicsImage {
     /// Returns a hash of the names, ids and partition counts of these topics, or 0 if none of them
     /// exists. Verdict uses FNV-1a. Kafka uses a different hash, so it rebalances once after
     /// loading this value.
-    pub(super) fn hash(&self, names: &BTreeSet<TopicName>) -> i64 {
+    pub(super) fn hash(&self, names: &ChunkSet<TopicName>) -> i64 {
         let mut hash = 0xcbf2_9ce4_8422_2325_u64;
         let mut any = false;
         for name in names {

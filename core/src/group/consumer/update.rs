@@ -2,10 +2,11 @@
 //! effects.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt::Arguments;
+
+use verdict_collections::ChunkSet;
 
 use super::record::{ConsumerKey, ConsumerRecord};
 use super::state::{ConsumerGroup, GroupKind};
@@ -60,7 +61,7 @@ pub(super) struct FinishedGroupUpdate {
 pub(super) type GroupUpdateResult = Result<Option<GroupReply>, GroupError>;
 
 /// The ids of the members to remove.
-pub(super) type LeavingMemberIds = BTreeSet<MemberId>;
+pub(super) type LeavingMemberIds = ChunkSet<MemberId>;
 
 /// A change to a timer. Times are in ms from now.
 #[derive(Clone, Copy, Debug)]

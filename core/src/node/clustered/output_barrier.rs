@@ -9,8 +9,10 @@
 //! If a response can never be sent safely, its connection is closed, so that the client retries on
 //! another broker.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use crate::api::ApiBroker;
 use crate::cluster::{ClusterOutput, ConfirmId, Membership};
@@ -28,8 +30,8 @@ type HeldOutput = (Timestamp, Output);
 #[derive(Clone, Debug, Default)]
 pub(super) struct OutputBarrier {
     /// In-flight requests and their connections.
-    in_flight: BTreeMap<RequestId, ConnId>,
-    uncommitted: BTreeMap<ConfirmId, Vec<HeldOutput>>,
+    in_flight: ChunkMap<RequestId, ConnId>,
+    uncommitted: ChunkMap<ConfirmId, Vec<HeldOutput>>,
     /// Responses to metadata changes, each with the metadata end that the other brokers must reach.
     awaiting_propagation: VecDeque<(u64, HeldOutput)>,
     awaiting_lease: VecDeque<HeldOutput>,

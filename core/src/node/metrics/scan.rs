@@ -2,6 +2,8 @@
 
 use alloc::vec::Vec;
 
+use verdict_collections::IndirectSort;
+
 use super::{
     BlockedPartition, BrokerMetrics, CommittedOffset, GroupMetrics, PartitionMetrics, TopicMetrics,
 };
@@ -235,7 +237,7 @@ impl NodeView<'_> {
         let txn = &self.broker.txn;
         let metrics = &mut scan.metrics;
         let Some(partition) = txn.loaded_partitions_from(from).next() else {
-            metrics.transactions.sort_by_key(|open| open.start_ms);
+            metrics.transactions.order_by_key(|open| open.start_ms);
             let open = metrics.transactions.iter().filter(|one| one.state == TxnState::Ongoing);
             metrics.open_since_ms = open.map(|one| one.start_ms).collect();
             metrics.knows_transactions =

@@ -2,12 +2,13 @@
 
 mod disk;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::BytesMut;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 pub(crate) use self::disk::{FailingOps, TestDisk};
 use super::Node;
@@ -27,10 +28,10 @@ pub(crate) struct TestNode {
     pub(crate) files: TestDisk,
     pub(crate) now: Now,
     config: BrokerConfig,
-    responses: BTreeMap<RequestId, Response>,
-    versions: BTreeMap<RequestId, i16>,
-    silent: BTreeSet<RequestId>,
-    disconnected: BTreeSet<RequestId>,
+    responses: ChunkMap<RequestId, Response>,
+    versions: ChunkMap<RequestId, i16>,
+    silent: ChunkSet<RequestId>,
+    disconnected: ChunkSet<RequestId>,
     /// Number of responses that contained file regions.
     pub(crate) zero_copy_responses: usize,
     pub(crate) faults: Vec<String>,
@@ -111,10 +112,10 @@ impl TestNode {
             files,
             now,
             config,
-            responses: BTreeMap::new(),
-            versions: BTreeMap::new(),
-            silent: BTreeSet::new(),
-            disconnected: BTreeSet::new(),
+            responses: ChunkMap::new(),
+            versions: ChunkMap::new(),
+            silent: ChunkSet::new(),
+            disconnected: ChunkSet::new(),
             zero_copy_responses: 0,
             faults: Vec::new(),
             ready: false,

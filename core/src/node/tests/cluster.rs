@@ -2,12 +2,12 @@
 //! leader.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use kacrab_protocol::generated::AddPartitionsToTxnRequestData;
+use verdict_collections::ChunkMap;
 
 use super::error_codes::{KAFKA_STORAGE_ERROR, NOT_COORDINATOR, NOT_LEADER_OR_FOLLOWER};
 use super::requests::{
@@ -32,7 +32,7 @@ use crate::wire::{Request, Response};
 struct TwoBrokers {
     brokers: Vec<TestNode>,
     topics: Vec<PlacedTopic>,
-    logs: BTreeMap<PartitionId, Vec<StoredBatch>>,
+    logs: ChunkMap<PartitionId, Vec<StoredBatch>>,
     /// Brokers that support only WriteTxnMarkers v1.
     legacy_brokers: Vec<i32>,
     in_flight: Vec<(usize, PeerRequestId, usize, RequestId)>,
@@ -72,7 +72,7 @@ impl TwoBrokers {
         let mut pair = Self {
             brokers: [1, 2].map(|id| TestNode::clustered(id, &change)).into(),
             topics,
-            logs: BTreeMap::new(),
+            logs: ChunkMap::new(),
             legacy_brokers: Vec::new(),
             in_flight: Vec::new(),
             sent: Vec::new(),

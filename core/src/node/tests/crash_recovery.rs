@@ -1,7 +1,8 @@
 //! Tests recovery from crashes and disk failures.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkSet;
 
 use super::error_codes::{
     COORDINATOR_LOAD_IN_PROGRESS, KAFKA_STORAGE_ERROR, OUT_OF_ORDER_SEQUENCE_NUMBER,
@@ -122,7 +123,7 @@ fn acknowledged_writes_survive_a_crash_at_any_point() {
 
 #[test]
 fn producer_ids_are_never_reused() {
-    let mut seen = BTreeSet::new();
+    let mut seen = ChunkSet::new();
     let mut node = TestNode::open();
     for run in 0..3 {
         for i in 0..2_500 {
@@ -141,7 +142,7 @@ fn producer_ids_are_never_reused() {
 #[test]
 fn crash_during_producer_id_block_reservation_does_not_reuse_ids() {
     let mut start = TestNode::open();
-    let mut allocated = BTreeSet::new();
+    let mut allocated = ChunkSet::new();
     for _ in 0..890 {
         assert!(allocated.insert(start.idempotent().0));
     }
@@ -175,7 +176,7 @@ fn crash_during_producer_id_block_reservation_does_not_reuse_ids() {
 #[test]
 fn producer_id_allocation_resumes_after_a_failed_block_reservation() {
     let mut node = TestNode::open();
-    let mut seen = BTreeSet::new();
+    let mut seen = ChunkSet::new();
     node.files.fail(FailingOps::Journal, FileError::NoSpace, None);
     let mut rejected = 0;
     for _ in 0..2_200 {

@@ -1,7 +1,8 @@
 //! Errors reach clients whose version of a response lacks the field that usually carries them.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkSet;
 
 use super::requests::find_coordinator;
 use crate::error::ErrorCode;
@@ -18,7 +19,7 @@ fn coordinator_error_reaches_the_client_in_every_version() {
         decoded_errors(version, &TestNode::start().call(version, populated_request(key, version)))
     };
     let not_coordinator = ErrorCode::NotCoordinator.code();
-    let affected: BTreeSet<i16> = every_version()
+    let affected: ChunkSet<i16> = every_version()
         .filter(|(api, version)| errors(api.key, *version).contains(&not_coordinator))
         .map(|(api, _)| api.key)
         .collect();

@@ -1,6 +1,5 @@
 //! Test helpers for read-only requests: Fetch, ListOffsets, OffsetFetch and the describe APIs.
 
-use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
@@ -17,6 +16,7 @@ use kacrab_protocol::generated::{
     DescribeProducersRequestData, DescribeTransactionsRequestData, FetchRequestData,
     ListOffsetsRequestData, OffsetFetchRequestData,
 };
+use verdict_collections::ChunkSet;
 
 use super::requests::{TestProducer, ok, split, text};
 use crate::batch::{self, CheckedBatch, parse_marker};
@@ -114,7 +114,7 @@ impl PartitionFetchResult {
     fn read(&mut self) {
         let mut pending = self.aborted.clone().unwrap_or_default();
         pending.sort_by_key(|(_, first)| *first);
-        let mut aborted: BTreeSet<i64> = BTreeSet::new();
+        let mut aborted: ChunkSet<i64> = ChunkSet::new();
         for batch in batch::batches(self.bytes.clone()) {
             let batch = batch.expect("the batch is complete");
             let header = batch.header();

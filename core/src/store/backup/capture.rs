@@ -1,12 +1,12 @@
 //! Reads a checkpoint and the turns after it as one consistent state.
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkSet, IndirectSort};
 
 use crate::backup::error::{CopyError, SourceProblem};
 use crate::backup::io::{FileIo, read_file, read_whole_file};
@@ -134,7 +134,7 @@ impl Capture {
         let newest = checkpoints.newest(files)?;
         let image = &checkpoint.image;
         let mut tails = [0, 1].map(|file| JournalTail::scan(file, &contents[file], image));
-        tails.sort_by_key(|tail| tail.frames.first().map(|(frame, _)| frame.stamp.generation));
+        tails.order_by_key(|tail| tail.frames.first().map(|(frame, _)| frame.stamp.generation));
         let [older, newer] = &mut tails;
         if let Some((first, _)) = newer.frames.first() {
             // Drop the remains of a failed write.
@@ -176,7 +176,7 @@ impl Capture {
     }
 
     /// Returns the directories of all logs that are mentioned, including deleted ones.
-    pub(super) fn directories(&self) -> BTreeSet<String> {
+    pub(super) fn directories(&self) -> ChunkSet<String> {
         let image = &self.checkpoint.image;
         let created = self.entries.iter().filter_map(|entry| match entry {
             JournalEntry::Create { id, topic, .. } => Some((id, topic)),

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::IndirectSort;
 
 use super::capture::{Capture, CheckpointReader};
 use crate::backup::error::{BackupError, CopyError};
@@ -38,7 +39,7 @@ pub(crate) fn identify_directory(files: &mut FileIo<'_>) -> Result<SourceId, Cop
 fn read_segments(files: &mut FileIo<'_>, id: &mut SourceId) -> Result<(), BackupError> {
     let dir = files::dir_name(&TopicPartition::new(METADATA_TOPIC, 0));
     let mut names = list_dir(files, &dir)?;
-    names.sort();
+    names.order_by(Ord::cmp);
     for name in names {
         let Some((LogFileKind::Log, base)) = LogFileKind::parse(&name) else { continue };
         let path = LogFileKind::Log.path(&dir, base);

@@ -12,11 +12,11 @@ mod identify;
 mod plan;
 mod segment;
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::ChunkSet;
 
 use self::capture::{Capture, CheckpointReader};
 pub(crate) use self::identify::identify_directory;
@@ -76,7 +76,7 @@ pub(crate) fn copy_directory(
         attempt.files.push(writer.add_file(name, &capture.checkpoint.bytes, LARGE_CHUNK_BYTES)?);
     }
     let known = capture.directories();
-    let current: BTreeSet<_> = list_root(files)?.into_iter().collect();
+    let current: ChunkSet<_> = list_root(files)?.into_iter().collect();
     let unknown = names.iter().filter(|name| {
         files::parse_dir_name(name).is_some() && !known.contains(*name) && current.contains(*name)
     });

@@ -1,9 +1,10 @@
 //! Determines the files that recovery needs in addition to a checkpoint and the turns after it.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use super::capture::Capture;
 use crate::backup::error::{BackupError, SourceProblem};
@@ -39,7 +40,7 @@ pub(super) struct SegmentPlan {
     /// The size including the batches that the journal references.
     pub(super) bytes: u64,
     /// The CRC of each of those batches, by position.
-    pub(super) references: BTreeMap<u64, u32>,
+    pub(super) references: ChunkMap<u64, u32>,
     /// The offset below which the log may have gaps.
     pub(super) holes_end: Offset,
     pub(super) indexes: Vec<SmallFile>,
@@ -69,9 +70,9 @@ struct LogChanges<'a> {
 
 /// Returns the logs that exist after the last turn.
 pub(super) fn plan_logs(capture: &Capture) -> Result<Vec<LogPlan>, BackupError> {
-    let mut logs = BTreeMap::new();
-    let mut owners = BTreeMap::new();
-    let mut add = |logs: &mut BTreeMap<_, _>, image: LogImage, is_new| {
+    let mut logs = ChunkMap::new();
+    let mut owners = ChunkMap::new();
+    let mut add = |logs: &mut ChunkMap<_, _>, image: LogImage, is_new| {
         let (id, log_start) = (image.id, image.log_start);
         // A new log replaces an older one with the same name.
         if let Some(older) = owners.insert(dir_of(&image), id).filter(|older| *older != id) {
@@ -167,7 +168,7 @@ impl LogPlan {
 
 fn plan_segments(changes: &LogChanges<'_>, dir: &str) -> Vec<SegmentPlan> {
     let LogChanges { image, is_new, references, .. } = changes;
-    let mut segments = BTreeMap::new();
+    let mut segments = ChunkMap::new();
     // Recovery needs every referenced batch, even below the log start offset.
     let start =
         references.iter().map(|it| it.location.segment).fold(changes.log_start, Offset::min);
@@ -205,7 +206,7 @@ impl SegmentPlan {
             stable_bytes: segment.size,
             stable_end,
             bytes: segment.size,
-            references: BTreeMap::new(),
+            references: ChunkMap::new(),
             holes_end: log.cleaned_to,
             indexes: indexes.collect(),
         }

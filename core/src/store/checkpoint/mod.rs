@@ -17,11 +17,12 @@
 mod log_files;
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use self::log_files::CheckpointedLog;
 use super::{FileOpPurpose, Store};
@@ -47,7 +48,7 @@ const SNAPSHOTS_KEPT: usize = 2;
 pub(crate) struct CheckpointState {
     pub(crate) current: Option<Box<Checkpoint>>,
     /// Logs that have changed since the last checkpoint began.
-    pub(crate) dirty: BTreeSet<PartitionId>,
+    pub(crate) dirty: ChunkSet<PartitionId>,
     /// The checkpoint file must be rewritten even if no log is dirty, e.g. after a log deletion or
     /// at startup.
     pub(crate) root_dirty: bool,
@@ -56,7 +57,7 @@ pub(crate) struct CheckpointState {
     /// The last checkpoint failed and must be retried.
     pub(crate) needs_retry: bool,
     /// The syncs that were in flight when their checkpoint failed. Their failure is still fatal.
-    abandoned_syncs: BTreeSet<Ticket>,
+    abandoned_syncs: ChunkSet<Ticket>,
     /// When the last checkpoint became durable.
     pub(crate) last_at: Timestamp,
 }
@@ -128,13 +129,13 @@ pub(crate) struct Checkpoint {
     /// Dirty logs whose snapshot has not been requested yet.
     remaining: VecDeque<PartitionId>,
     /// Logs whose snapshot has been requested.
-    awaiting_snapshot: BTreeSet<PartitionId>,
+    awaiting_snapshot: ChunkSet<PartitionId>,
     /// Captured logs that are waiting for a segment write, with their index in `logs`.
-    waiting: BTreeMap<PartitionId, usize>,
+    waiting: ChunkMap<PartitionId, usize>,
     /// Captured logs.
     logs: Vec<CheckpointedLog>,
     /// Operations in flight.
-    in_flight: BTreeMap<Ticket, CheckpointOpTarget>,
+    in_flight: ChunkMap<Ticket, CheckpointOpTarget>,
     set: SyncSet,
     sync_files_max: usize,
     /// Whether this is the final checkpoint of a shutdown.
@@ -186,10 +187,10 @@ impl Store {
             sequence: self.journal.persisted(),
             stage: CheckpointStage::Logs,
             remaining: core::mem::take(&mut self.checkpoints.dirty).into_iter().collect(),
-            awaiting_snapshot: BTreeSet::new(),
-            waiting: BTreeMap::new(),
+            awaiting_snapshot: ChunkSet::new(),
+            waiting: ChunkMap::new(),
             logs: Vec::new(),
-            in_flight: BTreeMap::new(),
+            in_flight: ChunkMap::new(),
             set: SyncSet::default(),
             sync_files_max: self.config.sync_files_max,
             is_final: self.stopping && !self.journal.is_busy(),

@@ -20,6 +20,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::Bytes;
+use verdict_collections::IndirectSort;
 
 pub use self::copied_log::{CopiedLog, FileChange};
 pub use self::input_output::ImportError;
@@ -319,7 +320,7 @@ fn offsets(names: &[String], kind: LogFileKind) -> Vec<Offset> {
     let of_kind = names.iter().filter_map(|name| LogFileKind::parse(name));
     let mut offsets: Vec<Offset> =
         of_kind.filter(|(found, _)| *found == kind).map(|(_, offset)| offset).collect();
-    offsets.sort_unstable();
+    offsets.order_by(Ord::cmp);
     offsets
 }
 

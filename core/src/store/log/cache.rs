@@ -4,7 +4,9 @@
 //! stops at the first batch that is not in a segment file yet, so the cache can exceed its limit.
 //! The journal size bounds the excess.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
+
+use verdict_collections::ChunkMap;
 
 use crate::store::log::Log;
 use crate::store::log::block::LogBatch;
@@ -66,7 +68,7 @@ impl BatchCache {
 
     /// Evicts the oldest batches until the cache is within its limit. If an unwritten batch blocks
     /// eviction, returns its log.
-    pub(crate) fn evict(&mut self, logs: &mut BTreeMap<PartitionId, Log>) -> Option<PartitionId> {
+    pub(crate) fn evict(&mut self, logs: &mut ChunkMap<PartitionId, Log>) -> Option<PartitionId> {
         while self.bytes > self.max_bytes {
             let (id, base_offset) = self.order.front()?;
             if let Some(log) = logs.get_mut(id)
@@ -137,7 +139,7 @@ mod tests {
             log.append(block, 4_096);
         }
         log.recent.unwritten = 0;
-        let mut logs = BTreeMap::from([(id, log)]);
+        let mut logs = ChunkMap::from([(id, log)]);
         assert_eq!(cache.evict(&mut logs), None);
         let left = &logs[&id].recent.batches;
         assert!(left.len() < 4 && left.capacity() <= SHRINK_THRESHOLD, "{}", left.capacity());

@@ -1,7 +1,8 @@
 //! All logs of a node.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::Log;
 use super::cache::BatchCache;
@@ -10,11 +11,11 @@ use crate::types::PartitionId;
 /// The logs, indexed by id and by directory name.
 #[derive(Clone, Debug)]
 pub(crate) struct LogRegistry {
-    pub(crate) by_id: BTreeMap<PartitionId, Log>,
+    pub(crate) by_id: ChunkMap<PartitionId, Log>,
     /// Logs that exist but are not served because their durable data is corrupt.
-    pub(crate) corrupt: BTreeSet<PartitionId>,
+    pub(crate) corrupt: ChunkSet<PartitionId>,
     /// The log that owns each directory.
-    pub(crate) by_dir: BTreeMap<String, PartitionId>,
+    pub(crate) by_dir: ChunkMap<String, PartitionId>,
     /// Number of logs created since startup.
     pub(crate) created: u64,
     pub(crate) cache: BatchCache,
@@ -24,9 +25,9 @@ impl LogRegistry {
     /// Creates an empty registry with a batch cache of `cache_bytes`.
     pub(crate) const fn new(cache_bytes: u64) -> Self {
         Self {
-            by_id: BTreeMap::new(),
-            corrupt: BTreeSet::new(),
-            by_dir: BTreeMap::new(),
+            by_id: ChunkMap::new(),
+            corrupt: ChunkSet::new(),
+            by_dir: ChunkMap::new(),
             created: 0,
             cache: BatchCache::new(cache_bytes),
         }

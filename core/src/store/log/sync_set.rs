@@ -1,7 +1,8 @@
 //! Collects the files and directories for one sync operation.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkSet;
 
 use super::Log;
 use crate::io::{FileOp, FilePath};
@@ -29,7 +30,7 @@ impl SyncSet {
         self.files.extend(files::JOURNAL.map(FilePath::from));
         logs.filter(|log| log.has_direct_writes()).for_each(|log| self.add_segments(log));
         // Remove duplicates: a second sync of a growing file would write more data.
-        let (mut files, mut folders) = (BTreeSet::new(), BTreeSet::new());
+        let (mut files, mut folders) = (ChunkSet::new(), ChunkSet::new());
         self.files.retain(|file| files.insert(file.clone()));
         self.dirs.retain(|dir| folders.insert(dir.clone()));
     }

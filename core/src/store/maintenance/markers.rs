@@ -4,9 +4,10 @@
 //! Without its marker, a transaction would merge with its producer's next one and share its outcome.
 //! Where the outcome is unknown, the transaction is aborted, so aborted records never become visible.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
+
+use verdict_collections::ChunkMap;
 
 use crate::batch::BatchHeader;
 use crate::partition::Partition;
@@ -33,14 +34,14 @@ pub(super) struct TransactionRun {
 /// The transactions of one log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TransactionScan {
-    open: BTreeMap<ProducerId, TransactionRun>,
+    open: ChunkMap<ProducerId, TransactionRun>,
     /// The ended transactions that are affected.
     ended: Vec<TransactionRun>,
     /// The epoch and next sequence of each producer, and the number of ranges before its last batch.
-    sequences: BTreeMap<ProducerId, (ProducerEpoch, i32, usize)>,
+    sequences: ChunkMap<ProducerId, (ProducerEpoch, i32, usize)>,
     range_count: usize,
     /// The offset and decision of each producer's first marker after a range and before the next.
-    next_markers: BTreeMap<(ProducerId, usize), (Offset, TxnDecision)>,
+    next_markers: ChunkMap<(ProducerId, usize), (Offset, TxnDecision)>,
 }
 
 impl TransactionScan {

@@ -1,9 +1,9 @@
 //! Drives a store without a broker, performing each file operation at once.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use super::{MaintenanceError, PerformFileOp, perform, read};
 use crate::batch;
@@ -26,7 +26,7 @@ pub(super) struct OfflineStore<'a, 'f> {
     pub(super) files: &'a mut PerformFileOp<'f>,
     pub(super) store: Store,
     /// The partitions whose logs are online.
-    pub(super) partitions: BTreeMap<PartitionId, Partition>,
+    pub(super) partitions: ChunkMap<PartitionId, Partition>,
     /// The metadata, unless its log is unreadable.
     pub(super) metadata: Option<KafkaMetadata>,
     fault: Option<String>,
@@ -41,7 +41,7 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
         store.damage.accepts_loss = true;
         store.start();
         let mut open =
-            Self { files, store, partitions: BTreeMap::new(), metadata: None, fault: None };
+            Self { files, store, partitions: ChunkMap::new(), metadata: None, fault: None };
         open.run()?;
         let is_explained = open.store.damage().since(0).any(|it| it.impact >= Impact::Offline);
         match open.fault.take() {

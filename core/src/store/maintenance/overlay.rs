@@ -1,10 +1,10 @@
 //! A copy-on-write view of a data directory. It only reads from the directory.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::PerformFileOp;
 use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult};
@@ -24,9 +24,9 @@ struct ChangedFile {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Overlay {
     /// `None` stands for a removed file.
-    files: BTreeMap<FilePath, Option<ChangedFile>>,
+    files: ChunkMap<FilePath, Option<ChangedFile>>,
     /// The directories whose original files are all removed.
-    removed_dirs: BTreeSet<FilePath>,
+    removed_dirs: ChunkSet<FilePath>,
 }
 
 impl Overlay {
@@ -119,7 +119,7 @@ impl Overlay {
             FileOutcome::Names(names) if !self.removed_dirs.contains(dir) => {
                 names.into_iter().collect()
             }
-            _ => BTreeSet::new(),
+            _ => ChunkSet::new(),
         };
         for (path, file) in self.changed_in(dir) {
             match file {

@@ -7,12 +7,12 @@
 //! 4. Recovery renames the files into place and rebuilds the indexes and the producer state.
 //! 5. The transactions that no coordinator would end are aborted.
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use bytes::Bytes;
+use verdict_collections::ChunkSet;
 
 use super::markers::TransactionRun;
 use super::offline_store::OfflineStore;
@@ -91,11 +91,11 @@ impl RepairPlan {
             Impact::Recovered => format!("rebuild {}", damage.file),
             _ => format!("move the unreadable part of {} to the quarantine", damage.file),
         });
-        report.actions.extend(actions.collect::<BTreeSet<_>>());
+        report.actions.extend(actions.collect::<ChunkSet<_>>());
         let rescanned = survey.damaged_below_start.difference(&survey.unlisted);
         report.actions.extend(rescanned.map(|it| format!("rebuild the producer state of {it}")));
         let guessed = survey.damage.iter().filter(|damage| damage.problem == POSSIBLY_LOST);
-        let guessed: BTreeSet<_> = guessed
+        let guessed: ChunkSet<_> = guessed
             .filter_map(|it| Some((it.partition.as_ref()?, it.offsets.as_ref()?.end)))
             .collect();
         for log in &survey.logs {
@@ -171,7 +171,7 @@ impl RepairPlan {
             .try_for_each(|name| replace(files, name.into(), checkpoint.clone()))?;
         self.append_records(OfflineStore::open(files)?)?;
         let open = OfflineStore::open(files)?;
-        let planned: BTreeSet<_> =
+        let planned: ChunkSet<_> =
             self.report.unrepairable.iter().map(|it| it.partition.clone()).collect();
         let remaining = open
             .store

@@ -1,10 +1,10 @@
 //! Recovers a data directory and reads all of it, to find everything that is damaged.
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::markers::{TransactionRun, TransactionScan};
 use super::offline_store::{OfflineStore, is_in};
@@ -50,11 +50,11 @@ pub(super) struct Survey {
     pub(super) is_usable: bool,
     pub(super) logs: Vec<SurveyedLog>,
     /// The offline partitions that have no list of segments or whose records were not imported.
-    pub(super) unlisted: BTreeSet<TopicPartition>,
+    pub(super) unlisted: ChunkSet<TopicPartition>,
     /// The partitions that are offline only because of records that have since been deleted.
-    pub(super) damaged_below_start: BTreeSet<TopicPartition>,
+    pub(super) damaged_below_start: ChunkSet<TopicPartition>,
     /// The logs that are not in the metadata.
-    pub(super) strays: BTreeSet<PartitionId>,
+    pub(super) strays: ChunkSet<PartitionId>,
     pub(super) coordinator: TxnSummary,
     pub(super) has_damaged_coordinator: bool,
     pub(super) highest_producer_id: Option<ProducerId>,
@@ -197,7 +197,7 @@ impl Survey {
             };
             self.damage.push(Damage::new(file, problem, Impact::CannotStart));
         }
-        let has_ranges: BTreeSet<&TopicPartition> = self
+        let has_ranges: ChunkSet<&TopicPartition> = self
             .logs
             .iter()
             .filter(|log| !log.damaged.is_empty() || !log.restored.is_empty())
@@ -205,7 +205,7 @@ impl Survey {
             .collect();
         let offline = self.damage.iter().filter(|damage| damage.impact == Impact::Offline);
         // The lost turns may have deleted a log, whose files are then missing for a good reason.
-        let deleted: BTreeSet<_> =
+        let deleted: ChunkSet<_> =
             self.strays.iter().map(|id| &open.store.logs.by_id[id].topic).collect();
         for damage in offline {
             let Some(topic) = &damage.partition else { continue };
@@ -251,8 +251,7 @@ impl Survey {
 /// journal damage, and those that a more exact report repeats.
 fn without_repetitions(all: Vec<Damage>) -> Vec<Damage> {
     let key = |damage: &Damage| Some((damage.partition.clone()?, damage.offsets.clone()?));
-    let mut covered: alloc::collections::BTreeMap<TopicPartition, Vec<core::ops::Range<Offset>>> =
-        Default::default();
+    let mut covered: ChunkMap<TopicPartition, Vec<core::ops::Range<Offset>>> = Default::default();
     let mut kept = Vec::new();
     for damage in all {
         if let Some((partition, offsets)) = key(&damage).filter(|_| damage.impact.needs_operator())

@@ -11,9 +11,10 @@ mod remote;
 pub(crate) mod request;
 mod zero_copy;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use self::remote::RemoteReadStep;
 use self::request::{ReadBatches, ReadRequest};
@@ -34,7 +35,7 @@ const READ_BYTES_MAX: u64 = 4 << 20;
 /// The reads that are waiting for file I/O.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingReads {
-    pub(crate) pending: BTreeMap<ReadId, PendingRead>,
+    pub(crate) pending: ChunkMap<ReadId, PendingRead>,
     /// The last read id assigned.
     last_id: u64,
 }

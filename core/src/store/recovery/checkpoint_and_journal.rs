@@ -2,12 +2,13 @@
 //! the directories that neither mentions.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use bytes::{Bytes, BytesMut};
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::direct_writes::ReferenceChecker;
 use super::journal_damage::{GapDecision, GapHandler};
@@ -104,7 +105,7 @@ pub(crate) struct RecoveryState {
     /// The log of each unknown directory, according to its `partition.metadata`.
     pub(super) unknown_ids: Vec<(TopicPartition, Option<PartitionId>)>,
     /// The unknown directories that no journal entry or pending removal accounts for.
-    pub(super) unresolved: BTreeMap<String, Option<PartitionId>>,
+    pub(super) unresolved: ChunkMap<String, Option<PartitionId>>,
     /// The logs in unknown directories that are to be recovered.
     found: Vec<(TopicPartition, TopicId)>,
     logs: VecDeque<LogRecoveryPlan>,
@@ -227,7 +228,7 @@ impl RecoveryState {
         let logs = self.checkpoint.iter().flat_map(|image| &image.logs);
         let known = logs
             .map(|log| files::dir_name(&TopicPartition::new(log.topic.clone(), log.id.partition)));
-        let mut known: BTreeSet<String> = known.collect();
+        let mut known: ChunkSet<String> = known.collect();
         if self.checkpoint.is_some() {
             // Without a checkpoint the last turns of the journal may be missing, so a log created
             // in the journal may have more data in its directory.
@@ -293,7 +294,7 @@ impl RecoveryState {
             let problem = "and its copy are missing or corrupt, so every log is read in full";
             self.reports.push(Damage::new(files::CHECKPOINTS[0], problem, Impact::Recovered));
         }
-        let mut explained: BTreeSet<String> = created_dirs(&self.tail).collect();
+        let mut explained: ChunkSet<String> = created_dirs(&self.tail).collect();
         let image = self.checkpoint.take().unwrap_or_default();
         let (found, tail) = (core::mem::take(&mut self.found), core::mem::take(&mut self.tail));
         let (logs, removals) = plan::plan(image, found, tail, &mut self.references);

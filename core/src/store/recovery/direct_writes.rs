@@ -13,10 +13,11 @@
 //!   checkpoint's last segment are rewritten from the journal. Both are idempotent, so a crash
 //!   during recovery is safe.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use crate::io::{FileOp, FilePath, IoQueue};
 use crate::mark;
@@ -45,9 +46,9 @@ pub(crate) struct ReferenceChecker {
     /// The references left to check, each with the index of its frame. `None` until they are
     /// collected.
     to_check: Option<VecDeque<(usize, PartitionId, BatchReference)>>,
-    found: BTreeMap<PartitionId, Vec<CheckedReference>>,
+    found: ChunkMap<PartitionId, Vec<CheckedReference>>,
     /// Logs in which a referenced batch is missing.
-    corrupt: BTreeSet<PartitionId>,
+    corrupt: ChunkSet<PartitionId>,
 }
 
 /// The checked references of one log.
@@ -101,7 +102,7 @@ impl ReferenceChecker {
 
     /// Returns the segments that contain the referenced batches, and their directories.
     pub(crate) fn files(&self) -> SyncSet {
-        let (mut files, mut dirs) = (BTreeSet::new(), BTreeSet::new());
+        let (mut files, mut dirs) = (ChunkSet::new(), ChunkSet::new());
         for (id, blocks) in &self.found {
             for CheckedReference { at, .. } in blocks {
                 let dir = files::dir_name(&TopicPartition::new(at.topic.clone(), id.partition));
@@ -141,7 +142,7 @@ fn references_to_check(
     tail: &[JournalFrame],
     checkpoint: Option<&CheckpointImage>,
 ) -> VecDeque<(usize, PartitionId, BatchReference)> {
-    let mut ends: BTreeMap<PartitionId, Offset> = BTreeMap::new();
+    let mut ends: ChunkMap<PartitionId, Offset> = ChunkMap::new();
     for log in checkpoint.iter().flat_map(|image| &image.logs) {
         ends.insert(log.id, log.log_end);
     }
@@ -149,8 +150,8 @@ fn references_to_check(
         let frames = tail.iter().enumerate();
         frames.flat_map(|(frame, turn)| turn.entries.iter().map(move |entry| (frame, entry)))
     };
-    let mut deleted: BTreeSet<PartitionId> = BTreeSet::new();
-    let mut owners: BTreeMap<TopicPartition, TopicId> = BTreeMap::new();
+    let mut deleted: ChunkSet<PartitionId> = ChunkSet::new();
+    let mut owners: ChunkMap<TopicPartition, TopicId> = ChunkMap::new();
     for (_, entry) in entries() {
         match entry {
             JournalEntry::Delete { id } => {

@@ -9,12 +9,13 @@
 //! The rebuilt tail is made durable before any segment is truncated, because the segments may have
 //! the only copy of its batches.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
 use super::journal_gaps::JournalGap;
 use super::resumable_step::{StepInterrupt, StepResults};
@@ -54,11 +55,11 @@ impl UnreadLog {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct GapHandler {
     gaps: Vec<JournalGap>,
-    logs: BTreeMap<PartitionId, SalvagedLog>,
+    logs: ChunkMap<PartitionId, SalvagedLog>,
     unread: VecDeque<UnreadLog>,
     walks: VecDeque<(PartitionId, SegmentWalk)>,
     /// The topics of unknown directories that have not been seen in the metadata log.
-    foreign: BTreeSet<TopicId>,
+    foreign: ChunkSet<TopicId>,
     /// Whether the segments have too much data to be read at startup.
     skips_segments: bool,
 }
@@ -133,7 +134,7 @@ impl GapHandler {
     fn add(&mut self, unread: UnreadLog, topic: TopicPartition, end: Offset, is_unknown: bool) {
         self.logs.entry(unread.id).or_insert_with(|| {
             self.unread.push_back(unread);
-            SalvagedLog { topic, end, is_unknown, batches: BTreeMap::new() }
+            SalvagedLog { topic, end, is_unknown, batches: ChunkMap::new() }
         });
     }
 
@@ -303,7 +304,7 @@ impl GapHandler {
             }));
         }
         // The many partitions of the internal topics would hide the others.
-        reports.sort_by_key(|it| it.partition.as_ref().is_some_and(|it| it.topic.is_internal()));
+        reports.order_by_key(|it| it.partition.as_ref().is_some_and(|it| it.topic.is_internal()));
         reports
     }
 
@@ -344,7 +345,7 @@ impl GapHandler {
 }
 
 /// Removes the topics whose id occurs in a batch of the metadata log.
-fn remove_topics_in(batch: &LogBatch, topics: &mut BTreeSet<TopicId>) {
+fn remove_topics_in(batch: &LogBatch, topics: &mut ChunkSet<TopicId>) {
     if !topics.is_empty() {
         for id in batch.bytes().flat_map(|part| part.array_windows()) {
             topics.remove(&TopicId(u128::from_be_bytes(*id)));

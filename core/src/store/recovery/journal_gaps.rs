@@ -8,6 +8,7 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::IndirectSort;
 
 use super::journal_files::JournalFiles;
 use crate::store::journal::end_marker::WriteTrailer;
@@ -198,7 +199,7 @@ impl UnreachedFrames<'_> {
         // A misdirected write can put a copy of later frames into the gap before them.
         let all = runs.clone();
         runs.retain(|(file, run)| !all.iter().any(|it| it.0 == *file && is_copy_of(run, &it.1)));
-        runs.sort_by_key(|(_, run)| run.frames.first().map(|frame| frame.stamp.sequence));
+        runs.order_by_key(|(_, run)| run.frames.first().map(|frame| frame.stamp.sequence));
         // A failed write can be left at the end of the older file.
         let mut bound = u64::MAX;
         for (_, run) in runs.iter_mut().rev() {

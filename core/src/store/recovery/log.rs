@@ -5,12 +5,12 @@
 //! Files that no checkpoint describes are validated in [`super::without_checkpoint`].
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkSet, IndirectSort};
 
 use super::direct_writes;
 use super::direct_writes::LogSuffix;
@@ -106,7 +106,7 @@ pub(crate) struct LogRecovery {
     /// The image's log end offset, excluding those batches.
     image_end: Offset,
     /// The file names in the log's directory.
-    names: BTreeSet<String>,
+    names: ChunkSet<String>,
 }
 
 impl LogRecovery {
@@ -154,7 +154,7 @@ impl LogRecovery {
             tail: Vec::new(),
             corruption: plan.references.is_corrupt.then(|| String::from(REFERENCED_BATCH_MISSING)),
             journal: journal_range(&plan.entries),
-            names: BTreeSet::new(),
+            names: ChunkSet::new(),
             is_ambiguous: false,
             appended: JournalBatches::of(&plan.entries),
             is_wiped: is_new && !has_references,
@@ -247,7 +247,7 @@ impl LogRecovery {
             origin == LogOrigin::Checkpoint && !names.contains(files::PARTITION_METADATA);
         self.names = names;
         self.log.durable.snapshots = snapshots;
-        self.log.durable.snapshots.sort_unstable();
+        self.log.durable.snapshots.order_by(Ord::cmp);
         self.log.dir.state = match origin {
             LogOrigin::Journal => LogDirState::Bare,
             // Without a checkpoint, none of the log's files is known to be durable.

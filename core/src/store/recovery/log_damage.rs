@@ -1,9 +1,10 @@
 //! Handles and reports the damage that the recovery of one log finds.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkSet;
 
 use super::log::{LogRecovery, LogRecoveryStep};
 use super::plan::LogOrigin;
@@ -23,7 +24,7 @@ use crate::types::{Offset, PartitionId};
 pub(super) struct LogFindings {
     reports: Vec<Damage>,
     /// The segments that were inspected because the scan found an invalid batch.
-    pub(super) inspected: BTreeSet<usize>,
+    pub(super) inspected: ChunkSet<usize>,
     /// The bytes after the checkpointed end of the log, which recovery has removed.
     pub(super) removed_bytes: u64,
     /// Whether the indexes of the segment that is being loaded are missing or corrupt.

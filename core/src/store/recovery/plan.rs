@@ -1,8 +1,10 @@
 //! Builds the recovery plan of each log, before its files are read.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
 use super::direct_writes::LogReferences;
 use super::direct_writes::ReferenceChecker;
@@ -68,17 +70,17 @@ pub(crate) fn plan(
     tail: Vec<JournalFrame>,
     references: &mut ReferenceChecker,
 ) -> (VecDeque<LogRecoveryPlan>, Vec<FileRemoval>) {
-    let mut plans: BTreeMap<PartitionId, LogRecoveryPlan> = BTreeMap::new();
+    let mut plans: ChunkMap<PartitionId, LogRecoveryPlan> = ChunkMap::new();
     for log in image.logs {
         plans.insert(log.id, LogRecoveryPlan::new(LogOrigin::Checkpoint, log));
     }
-    let mut known: BTreeMap<String, TopicId> =
+    let mut known: ChunkMap<String, TopicId> =
         plans.values().map(|plan| (files::dir_name(&plan.topic), plan.id.topic_id)).collect();
-    let mut deleted: BTreeMap<String, BTreeSet<TopicId>> = BTreeMap::new();
+    let mut deleted: ChunkMap<String, ChunkSet<TopicId>> = ChunkMap::new();
     for (topic_id, dir) in image.removed {
         deleted.entry(dir).or_default().insert(topic_id);
     }
-    let mut on_disk = BTreeSet::new();
+    let mut on_disk = ChunkSet::new();
     for (topic, topic_id) in found {
         let id = PartitionId { topic_id, partition: topic.partition };
         let dir = files::dir_name(&topic);
@@ -131,7 +133,7 @@ pub(crate) fn plan(
     for plan in &mut logs {
         plan.references = references.take(plan.id);
     }
-    logs.sort_by_key(|plan| (rank(&plan.topic), plan.topic.clone(), plan.id));
+    logs.order_by_key(|plan| (rank(&plan.topic), plan.topic.clone(), plan.id));
     let removals = deleted
         .into_iter()
         .flat_map(|(dir, ids)| ids.into_iter().map(move |id| FileRemoval::dir(id, dir.clone())));

@@ -6,11 +6,11 @@
 //! frame headers add up to exactly the size of the gaps. The exception is a direct write, which
 //! precedes its turn and is not in the frame, so its size proves nothing.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::journal_gaps::JournalGap;
 use crate::store::journal::frame::{FrameStamp, HEADER_BYTES, JournalEntry, JournalFrame};
@@ -28,7 +28,7 @@ pub(super) struct SalvagedLog {
     pub(super) end: Offset,
     /// Whether neither the checkpoint nor a valid frame mentions the log.
     pub(super) is_unknown: bool,
-    pub(super) batches: BTreeMap<Offset, LogBatch>,
+    pub(super) batches: ChunkMap<Offset, LogBatch>,
 }
 
 /// The valid frames, the gaps between them, and the logs.
@@ -37,7 +37,7 @@ pub(super) struct SalvageInput<'a> {
     /// The frames before the first gap.
     pub(super) tail: &'a [JournalFrame],
     pub(super) gaps: &'a [JournalGap],
-    pub(super) logs: &'a BTreeMap<PartitionId, SalvagedLog>,
+    pub(super) logs: &'a ChunkMap<PartitionId, SalvagedLog>,
     /// Whether the gaps created the logs that only have a directory.
     pub(super) creates_unknown: bool,
     /// The most bytes that a gap of unknown extent can have had.
@@ -62,7 +62,7 @@ pub(super) struct RebuiltTail {
 #[derive(Clone, Debug)]
 struct MergedLog {
     end: Offset,
-    spare: BTreeMap<Offset, LogBatch>,
+    spare: ChunkMap<Offset, LogBatch>,
     /// Whether a batch after the last gap shows where the log continued.
     is_continued: bool,
     /// Whether the last batch was written directly, as all are then until the next checkpoint.
@@ -71,11 +71,11 @@ struct MergedLog {
 
 struct TailBuilder<'a> {
     input: SalvageInput<'a>,
-    logs: BTreeMap<PartitionId, MergedLog>,
+    logs: ChunkMap<PartitionId, MergedLog>,
     /// The bytes of the gaps that are accounted for.
     explained: u64,
     /// The log and base offset of each append whose entry header survives in a gap.
-    named: BTreeSet<(PartitionId, Offset)>,
+    named: ChunkSet<(PartitionId, Offset)>,
     /// Whether a batch may only happen to have the size of the entries that are lost.
     is_ambiguous: bool,
     result: RebuiltTail,
@@ -95,7 +95,7 @@ pub(super) fn rebuild(input: SalvageInput<'_>) -> RebuiltTail {
         input,
         logs,
         explained: 0,
-        named: BTreeSet::new(),
+        named: ChunkSet::new(),
         is_ambiguous: false,
         result: RebuiltTail::default(),
     };
@@ -305,9 +305,9 @@ fn appends_in(
 /// Returns the batches in the segments that none of the frames has.
 pub(super) fn batches_not_in<'a>(
     frames: &[JournalFrame],
-    logs: &'a BTreeMap<PartitionId, SalvagedLog>,
+    logs: &'a ChunkMap<PartitionId, SalvagedLog>,
 ) -> impl Iterator<Item = (&'a SalvagedLog, Vec<&'a LogBatch>)> {
-    let in_frames: BTreeSet<(PartitionId, Offset)> = frames
+    let in_frames: ChunkSet<(PartitionId, Offset)> = frames
         .iter()
         .flat_map(|frame| &frame.entries)
         .filter_map(|entry| match entry {
@@ -353,8 +353,8 @@ mod tests {
             ..JournalGap::default()
         };
         let topic = TopicPartition::new("t", 0);
-        let log = SalvagedLog { topic, end: 5, is_unknown: false, batches: BTreeMap::new() };
-        let (gaps, logs) = (&[gap], &BTreeMap::from([(id, log)]));
+        let log = SalvagedLog { topic, end: 5, is_unknown: false, batches: ChunkMap::new() };
+        let (gaps, logs) = (&[gap], &ChunkMap::from([(id, log)]));
         rebuild(SalvageInput {
             tail: &[],
             gaps,

@@ -1,10 +1,10 @@
 //! Loads a log's segments from its checkpoint entry and truncates their files to match it.
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::ChunkSet;
 
 use super::direct_writes::LogSuffix;
 use super::resumable_step::{StepInterrupt, StepResults};
@@ -64,7 +64,7 @@ pub(super) fn finish_interrupted_cleaning(
     steps: &mut StepResults,
     dir: &str,
     images: &[SegmentImage],
-) -> Result<BTreeSet<String>, StepInterrupt> {
+) -> Result<ChunkSet<String>, StepInterrupt> {
     let names = steps.list(dir)?;
     // A crashed process may have renamed the files without syncing the directory. Sync it now,
     // because later checkpoints do not record the cleaning run.
@@ -104,7 +104,7 @@ pub(super) struct LoadedSegment {
 pub(super) fn load_segment(
     steps: &mut StepResults,
     dir: &str,
-    names: &BTreeSet<String>,
+    names: &ChunkSet<String>,
     image: &SegmentImage,
     kept: u64,
 ) -> Result<LoadedSegment, StepInterrupt> {

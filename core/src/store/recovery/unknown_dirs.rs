@@ -5,10 +5,11 @@
 //! and are then durably renamed before the turn that creates the new log. Recovery can therefore
 //! assume that the directory of a log created in the journal belongs to that log.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::{FileOpPurpose, Store, StorePhase};
 use crate::damage::{Damage, Impact};
@@ -28,11 +29,11 @@ const STRAY_SUFFIX: &str = "-stray";
 pub(crate) struct UnknownDirs {
     /// Directories that must still be checked against the metadata, each with the log that its
     /// `partition.metadata` names.
-    pub(crate) unresolved: BTreeMap<String, Option<PartitionId>>,
-    dirs: BTreeSet<String>,
+    pub(crate) unresolved: ChunkMap<String, Option<PartitionId>>,
+    dirs: ChunkSet<String>,
     /// Directories to be replaced by a log that is in the metadata, but whose creation a power loss
     /// lost.
-    to_replace: BTreeSet<String>,
+    to_replace: ChunkSet<String>,
     /// The durability of the turns that recovery read.
     pub(super) durability: Durability,
     /// The directory that is being moved aside.
@@ -149,7 +150,7 @@ impl Store {
 pub(crate) fn unresolved(
     unknown: Vec<(TopicPartition, Option<PartitionId>)>,
     is_explained: impl Fn(&str) -> bool,
-) -> BTreeMap<String, Option<PartitionId>> {
+) -> ChunkMap<String, Option<PartitionId>> {
     let dirs = unknown.into_iter().map(|(topic, id)| (files::dir_name(&topic), id));
     dirs.filter(|(dir, _)| !is_explained(dir)).collect()
 }

@@ -1,8 +1,9 @@
 //! Tests that damage is reported, repaired from another copy if there is one, and not made worse.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use super::corruption::{segments, stopped};
 use super::world::{CONFIG, ModelChange, World};
@@ -23,7 +24,7 @@ fn impacts(world: &World) -> Vec<(Impact, Option<core::ops::Range<Offset>>)> {
     reports(world).into_iter().map(|damage| (damage.impact, damage.offsets)).collect()
 }
 
-fn contents(world: &World) -> BTreeMap<String, Vec<u8>> {
+fn contents(world: &World) -> ChunkMap<String, Vec<u8>> {
     world.disk.paths().map(|path| (path.clone(), world.disk.file(path).unwrap().to_vec())).collect()
 }
 

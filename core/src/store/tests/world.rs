@@ -1,11 +1,12 @@
 //! The test harness: a store driven like a node's, a disk that can fail, and a model of the
 //! expected contents.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use bytes::{Buf, Bytes};
+use verdict_collections::ChunkMap;
 
 use super::power_loss::PowerLossModel;
 use crate::clean::CleanPlan;
@@ -55,7 +56,7 @@ pub(super) struct LogContents {
     pub(super) batches: Vec<(Offset, Vec<u8>)>,
 }
 
-pub(super) type ModelState = BTreeMap<PartitionId, LogContents>;
+pub(super) type ModelState = ChunkMap<PartitionId, LogContents>;
 
 /// Returns the part of a batch that must never change: all its bytes, or for a marker only its
 /// decision and epoch, because cleaning adds a delete horizon to markers.
@@ -131,7 +132,7 @@ pub(super) struct World {
     pub(super) synced: Vec<FileOp>,
     /// Number of cleaning runs whose segments were installed, and number that completed.
     pub(super) cleanings: (u32, u32),
-    reads: BTreeMap<ReadId, Result<ReadBatches, StorageError>>,
+    reads: ChunkMap<ReadId, Result<ReadBatches, StorageError>>,
 }
 
 impl World {
@@ -157,7 +158,7 @@ impl World {
             ops_at_once: 0,
             synced: Vec::new(),
             cleanings: (0, 0),
-            reads: BTreeMap::new(),
+            reads: ChunkMap::new(),
         };
         world.store.start();
         world.settle();

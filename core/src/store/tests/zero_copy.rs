@@ -3,6 +3,8 @@
 
 use alloc::vec::Vec;
 
+use verdict_collections::ChunkSet;
+
 use super::world::{CONFIG, ModelChange, SEGMENT_BYTES, World};
 use crate::io::FileRegion;
 use crate::store::{ReadBatches, ReadOutcome, ReadRequest, StorageError, StoreConfig};
@@ -142,8 +144,7 @@ fn zero_copy_reads_name_the_correct_segment_file() {
                 region_of(&world, id, &found)
             })
             .collect();
-        let paths: alloc::collections::BTreeSet<_> =
-            regions.into_iter().map(|region| region.path).collect();
+        let paths: ChunkSet<_> = regions.into_iter().map(|region| region.path).collect();
         assert!(paths.len() > 40 * 160 / SEGMENT_BYTES as usize, "{paths:?}");
     }
 }

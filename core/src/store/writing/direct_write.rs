@@ -22,11 +22,11 @@
 //!   Internal topics never switch, because their batches are small. Neither does the metadata log,
 //!   whose copy is written with its segments.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::{FileOpPurpose, Store};
 use crate::io::{FileError, FileOp, FilePath, FileResult, IoQueue};
@@ -131,17 +131,17 @@ impl LogDirectWrites {
 /// Plans the direct writes of a group of turns.
 #[derive(Debug)]
 pub(crate) struct DirectWritePlanner<'a> {
-    logs: &'a BTreeMap<PartitionId, Log>,
+    logs: &'a ChunkMap<PartitionId, Log>,
     min_bytes: u64,
-    runs: BTreeMap<PartitionId, LogDirectWrites>,
+    runs: ChunkMap<PartitionId, LogDirectWrites>,
     /// A log could switch to direct writes after a checkpoint.
     needs_checkpoint: bool,
 }
 
 impl<'a> DirectWritePlanner<'a> {
     /// Creates a planner that treats batches of at least `min_bytes` as large.
-    pub(crate) const fn new(logs: &'a BTreeMap<PartitionId, Log>, min_bytes: u64) -> Self {
-        Self { logs, min_bytes, runs: BTreeMap::new(), needs_checkpoint: false }
+    pub(crate) const fn new(logs: &'a ChunkMap<PartitionId, Log>, min_bytes: u64) -> Self {
+        Self { logs, min_bytes, runs: ChunkMap::new(), needs_checkpoint: false }
     }
 
     /// Replaces the directly written batches in a group of turns with references.
@@ -215,11 +215,11 @@ fn allows_direct_writes(log: &Log) -> bool {
 pub(crate) struct DeferredJournalWrite {
     journal: FileOp,
     /// The logs being written, each with the last segment written to.
-    logs: BTreeMap<PartitionId, Offset>,
+    logs: ChunkMap<PartitionId, Offset>,
     /// The syncs of the segments, to be emitted after the writes.
     syncs: Vec<FileOp>,
     /// Directories with a new file, to be synced after the writes.
-    dirs: BTreeSet<FilePath>,
+    dirs: ChunkSet<FilePath>,
     /// The directory syncs have begun.
     pub(crate) syncs_dirs: bool,
     in_flight: usize,
@@ -262,7 +262,7 @@ impl Store {
     fn defer_journal_write(
         &mut self,
         journal: FileOp,
-        runs: BTreeMap<PartitionId, LogDirectWrites>,
+        runs: ChunkMap<PartitionId, LogDirectWrites>,
         sync: bool,
     ) {
         mark!(BatchesPlaced);
@@ -419,9 +419,9 @@ impl DeferredJournalWrite {
     const fn new(journal: FileOp) -> Self {
         Self {
             journal,
-            logs: BTreeMap::new(),
+            logs: ChunkMap::new(),
             syncs: Vec::new(),
-            dirs: BTreeSet::new(),
+            dirs: ChunkSet::new(),
             syncs_dirs: false,
             in_flight: 0,
             failed: None,

@@ -4,9 +4,11 @@
 //! still reference it. With `durability=os`, one sync precedes all the removals queued at that
 //! time.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
+
+use verdict_collections::ChunkMap;
 
 use super::{FileOpPurpose, Store};
 use crate::io::{FileOp, FilePath, FileResult};
@@ -23,7 +25,7 @@ use crate::types::{Offset, PartitionId, TopicId};
 pub(crate) struct RemovalQueue {
     pub(crate) queue: VecDeque<FileRemoval>,
     /// The directories in the queue, with the number of times that each occurs.
-    pub(crate) dirs: BTreeMap<String, u32>,
+    pub(crate) dirs: ChunkMap<String, u32>,
     /// The first removal, or the sync before it, is in flight.
     busy: bool,
     /// The first removal has failed and waits for the retry timer.

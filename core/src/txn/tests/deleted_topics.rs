@@ -1,6 +1,7 @@
 //! Tests recreating a topic while transactions include partitions of the deleted one.
 
 use TxnDecision::Abort;
+use verdict_collections::ChunkMap;
 
 use super::*;
 
@@ -12,7 +13,7 @@ impl TxnHarness {
 
     /// Returns the transaction's partitions, in memory and in the log.
     fn partitions(&self) -> (Vec<TopicPartition>, Vec<TopicPartition>) {
-        let of = |all: BTreeMap<Arc<str>, TransactionMetadata>| {
+        let of = |all: ChunkMap<Arc<str>, TransactionMetadata>| {
             all.get(ID).map_or(Vec::new(), |metadata| metadata.partitions.iter().cloned().collect())
         };
         (of(self.in_memory()), of(self.replayed()))

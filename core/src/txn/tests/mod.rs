@@ -11,13 +11,14 @@ mod properties;
 mod transitions;
 mod two_phase;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use super::metadata::TransactionMetadata;
 use super::*;
@@ -285,8 +286,8 @@ impl TxnHarness {
     }
 
     /// Returns the metadata of each id as replayed from the log.
-    fn replayed(&self) -> BTreeMap<Arc<str>, TransactionMetadata> {
-        let mut replayed = BTreeMap::new();
+    fn replayed(&self) -> ChunkMap<Arc<str>, TransactionMetadata> {
+        let mut replayed = ChunkMap::new();
         for (key, value) in &self.log {
             let id = decode_key(key).expect("key decodes");
             match value {
@@ -301,7 +302,7 @@ impl TxnHarness {
 
     /// Returns the in-memory metadata, with the tagged fields cleared for ids whose last record is
     /// version 0.
-    fn in_memory(&self) -> BTreeMap<Arc<str>, TransactionMetadata> {
+    fn in_memory(&self) -> ChunkMap<Arc<str>, TransactionMetadata> {
         let written = |id: &str| {
             let key = records::encode_key(id);
             self.log.iter().rev().find(|record| record.0 == key).and_then(|r| r.1.as_ref())

@@ -1,6 +1,7 @@
 //! Property test with arbitrary sequences of requests, timeouts, failures and crashes.
 
 use proptest::prelude::*;
+use verdict_collections::ChunkSet;
 
 use super::*;
 
@@ -208,7 +209,7 @@ proptest! {
         prop_assert!(world.txn.timers.is_empty());
         prop_assert!(world.init().is_ok(), "a new producer can initialise");
         // No request got more than one response.
-        let answered: BTreeSet<_> = world.replies.iter().map(|(to, _)| *to).collect();
+        let answered: ChunkSet<_> = world.replies.iter().map(|(to, _)| *to).collect();
         prop_assert_eq!(answered.len(), world.replies.len());
     }
 }

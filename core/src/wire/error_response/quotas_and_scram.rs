@@ -1,10 +1,10 @@
 //! Error responses for the client quota and SCRAM credential APIs.
 
-use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 
 use kacrab_protocol::generated::ErrorCode;
 use kacrab_protocol::{KafkaString, generated as kafka};
+use verdict_collections::ChunkSet;
 
 use crate::wire::{Request, Response};
 
@@ -48,7 +48,7 @@ pub(super) fn error_response(request: &Request, error: ErrorCode) -> Option<Resp
             use kafka::alter_user_scram_credentials_response as response;
             let deleted = request.deletions.iter().map(|one| &one.name);
             let altered = request.upsertions.iter().map(|one| &one.name);
-            let users: BTreeSet<&str> = deleted.chain(altered).map(KafkaString::as_str).collect();
+            let users: ChunkSet<&str> = deleted.chain(altered).map(KafkaString::as_str).collect();
             let results = users.into_iter().map(|user| {
                 response::AlterUserScramCredentialsResult::default()
                     .with_user(KafkaString::from(String::from(user)))

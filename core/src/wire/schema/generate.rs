@@ -6,6 +6,7 @@
 use alloc::vec::Vec;
 
 use bytes::BytesMut;
+use verdict_collections::IndirectSort;
 
 use super::definition::{SchemaField, SchemaFieldType};
 use super::find_schema;
@@ -181,7 +182,7 @@ impl<V: FieldValues> BodyWriter<'_, V> {
             .filter(|field| field.tag.is_some() && field.is_in(self.version))
             .filter(|_| values.random().one_in(2))
             .collect();
-        chosen.sort_by_key(|field| field.tag);
+        chosen.order_by_key(|field| field.tag);
         self.varint(FieldSpanKind::TagCount, chosen.len());
         for field in chosen {
             let outer = core::mem::take(&mut self.out);

@@ -1,7 +1,6 @@
 //! Opens the object store that a bucket URL names: S3, Google Cloud Storage, Azure Blob Storage or
 //! a local directory.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -12,6 +11,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{ClientConfigKey, Error, ObjectStore, RetryConfig};
+use verdict_collections::ChunkMap;
 
 use super::credentials::RenewingCredentials;
 
@@ -41,11 +41,11 @@ pub(super) enum OpenFailure {
 fn variables(override_prefix: Option<&str>) -> Vec<(String, String)> {
     let all = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let mut all: BTreeMap<String, String> = all.collect();
+    let mut all: ChunkMap<String, String> = all.collect();
     let overrides = all.iter().filter_map(|(name, value)| {
         Some((name.strip_prefix(override_prefix?)?.to_owned(), value.clone()))
     });
-    let overrides: BTreeMap<String, String> = overrides.collect();
+    let overrides: ChunkMap<String, String> = overrides.collect();
     // These variables would take precedence over an override, or do not fit its key.
     if overrides.keys().any(|name| name.starts_with("AWS_ENDPOINT")) {
         all.remove("AWS_ENDPOINT_URL_S3");

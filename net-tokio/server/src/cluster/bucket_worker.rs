@@ -4,7 +4,6 @@
 //! reported to the core, which retries as needed. The broker gives up only on a permanent error
 //! that occurs before it has joined the cluster and written to its journal.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -14,6 +13,7 @@ use futures_util::future::{AbortHandle, abortable};
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
+use verdict_collections::ChunkMap;
 use verdict_core::cluster::{
     BucketAction, BucketOp, BucketOutcome, BucketQueue, BucketTicket, ClusterInput, RequestCause,
     UnknownOutcome,
@@ -49,7 +49,7 @@ pub(super) struct BucketWorker {
     queue: BucketQueue,
     metrics: Arc<ServerMetrics>,
     health: BucketHealth,
-    requests: BTreeMap<BucketTicket, InFlightRequest>,
+    requests: ChunkMap<BucketTicket, InFlightRequest>,
     started_at: Instant,
 }
 
@@ -68,7 +68,7 @@ impl BucketWorker {
             logged_at: None,
             permanent_logged_at: None,
         };
-        Self { queue, metrics, health, requests: BTreeMap::new(), started_at: Instant::now() }
+        Self { queue, metrics, health, requests: ChunkMap::new(), started_at: Instant::now() }
     }
 
     /// Performs operations until the node is dropped.

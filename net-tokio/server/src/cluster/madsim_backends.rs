@@ -1,16 +1,16 @@
 //! Replaces the cloud and file backends in `madsim` builds, where the test provides the store.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use object_store::ObjectStore;
+use verdict_collections::ChunkMap;
 
 thread_local! {
     /// The stores by bucket URL. madsim runs each simulation on its own thread, so concurrent
     /// simulations do not share a store.
-    static STORES: RefCell<BTreeMap<String, Arc<dyn ObjectStore>>> = RefCell::default();
+    static STORES: RefCell<ChunkMap<String, Arc<dyn ObjectStore>>> = RefCell::default();
 }
 
 /// The reason why a store cannot be opened.

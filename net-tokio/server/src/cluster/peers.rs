@@ -4,7 +4,6 @@
 //! bucket. Each concurrent request therefore gets its own connection, which is kept open for reuse.
 //! Failed connection attempts are retried with exponential backoff.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use kacrab_protocol::KafkaString;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout};
 use verdict_client::{Client, ClientError};
+use verdict_collections::ChunkMap;
 use verdict_core::cluster::{BrokerRegistration, ClusterInput, NodeId, PeerError, PeerRequestId};
 use verdict_core::wire::{ApiVersionsRequest, Request, Response};
 
@@ -55,7 +55,7 @@ pub(super) async fn run(
     mut requests: mpsc::UnboundedReceiver<OutboundRequest>,
     submit: impl Fn(ClusterInput) -> bool,
 ) {
-    let mut pools: BTreeMap<NodeId, Arc<PeerPool>> = BTreeMap::new();
+    let mut pools: ChunkMap<NodeId, Arc<PeerPool>> = ChunkMap::new();
     let mut in_flight = FuturesUnordered::new();
     loop {
         tokio::select! {
@@ -77,7 +77,7 @@ pub(super) async fn run(
 /// Returns the connection pool for a broker. Drops the pools of brokers that have left the cluster
 /// or changed their address.
 fn pool_for(
-    pools: &mut BTreeMap<NodeId, Arc<PeerPool>>,
+    pools: &mut ChunkMap<NodeId, Arc<PeerPool>>,
     context: &PeerContext,
     to: NodeId,
 ) -> Option<Arc<PeerPool>> {
@@ -134,7 +134,7 @@ struct PeerPoolState {
 struct PeerConnection {
     client: Client,
     /// The broker's supported version range for each API key.
-    api_versions: BTreeMap<i16, (i16, i16)>,
+    api_versions: ChunkMap<i16, (i16, i16)>,
 }
 
 impl PeerPool {

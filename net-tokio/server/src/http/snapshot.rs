@@ -1,11 +1,11 @@
 //! A snapshot of the broker's state, from which the metrics and the console pages are rendered.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::timeout;
+use verdict_collections::{ChunkMap, IndirectSort};
 use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics, SharePartitionMetrics};
 use verdict_core::types::{Offset, TopicPartition};
 
@@ -34,7 +34,7 @@ pub(super) fn share_partitions<'a>(
 }
 
 fn group_lags(broker_metrics: &BrokerMetrics) -> Vec<GroupLag> {
-    let blocked: BTreeMap<&TopicPartition, Offset> = broker_metrics
+    let blocked: ChunkMap<&TopicPartition, Offset> = broker_metrics
         .held
         .iter()
         .map(|blocked| (&blocked.partition, blocked.last_stable_offset))
@@ -88,9 +88,9 @@ impl BrokerSnapshot {
     pub(super) async fn capture(shared: Arc<ConnectionContext>) -> Option<Arc<Self>> {
         let (mut broker_metrics, wall_ms) =
             timeout(NODE_TIMEOUT, shared.scan_metrics()).await.ok()??;
-        broker_metrics.group_figures.sort_by(|one, other| one.group.id.cmp(&other.group.id));
+        broker_metrics.group_figures.order_by(|one, other| one.group.id.cmp(&other.group.id));
         let shares = &mut broker_metrics.share.partitions;
-        shares.sort_by(|one, other| {
+        shares.order_by(|one, other| {
             (&one.group, &one.partition).cmp(&(&other.group, &other.partition))
         });
         shares.dedup_by(|one, other| one.group == other.group && one.partition == other.partition);

@@ -1,10 +1,11 @@
 //! Records the throughput of each topic over the last minutes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use verdict_collections::ChunkMap;
 use verdict_core::node::TopicTraffic;
 use verdict_core::types::TopicId;
 
@@ -23,11 +24,11 @@ pub(super) struct Throughput {
     pub(super) bytes_out: f64,
 }
 
-type Totals = BTreeMap<TopicId, TopicTraffic>;
+type Totals = ChunkMap<TopicId, TopicTraffic>;
 
 /// The throughput of the topics that had traffic in each interval, oldest first.
 #[derive(Clone, Default)]
-pub(super) struct ThroughputHistory(Arc<Mutex<VecDeque<BTreeMap<TopicId, Throughput>>>>);
+pub(super) struct ThroughputHistory(Arc<Mutex<VecDeque<ChunkMap<TopicId, Throughput>>>>);
 
 impl ThroughputHistory {
     /// Starts the task that samples the node.
@@ -74,7 +75,7 @@ impl ThroughputHistory {
             bytes_in: sum.bytes_in + one.bytes_in,
             bytes_out: sum.bytes_out + one.bytes_out,
         };
-        let of_interval = |topics: &BTreeMap<TopicId, Throughput>| match topic {
+        let of_interval = |topics: &ChunkMap<TopicId, Throughput>| match topic {
             Some(topic) => topics.get(&topic).copied().unwrap_or_default(),
             None => topics.values().fold(Throughput::default(), add),
         };

@@ -1,8 +1,8 @@
 //! Counts connections by the client software name and version from ApiVersions requests.
 
-use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use verdict_collections::ChunkMap;
 use verdict_core::wire::ApiVersionsRequest;
 
 /// The maximum number of distinct name and version pairs. Clients can send arbitrary values.
@@ -15,7 +15,7 @@ type ClientSoftware = (String, String);
 
 /// The number of open connections for each client software.
 #[derive(Default)]
-pub(crate) struct ClientSoftwareCounts(Mutex<BTreeMap<ClientSoftware, u64>>);
+pub(crate) struct ClientSoftwareCounts(Mutex<ChunkMap<ClientSoftware, u64>>);
 
 /// A guard that counts one connection until it is dropped.
 pub(crate) struct ClientSoftwareGuard<'a> {
@@ -24,7 +24,7 @@ pub(crate) struct ClientSoftwareGuard<'a> {
 }
 
 impl ClientSoftwareCounts {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ClientSoftware, u64>> {
+    fn lock(&self) -> MutexGuard<'_, ChunkMap<ClientSoftware, u64>> {
         // Each update changes a single count, so a poisoned lock still holds valid data.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,12 +1,12 @@
 //! Request latencies and errors by API, with the same stages as Kafka's `RequestMetrics`.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use verdict_collections::ChunkMap;
 use verdict_core::wire::{APIS, Response};
 
 use crate::metrics::histogram::{Histogram, HistogramSummary};
@@ -89,7 +89,7 @@ struct ApiEntry {
     max_version: i16,
     counters: OnceLock<Box<ApiCounters>>,
     /// The number of errors by error code. Responses without errors do not take the lock.
-    errors: Mutex<BTreeMap<i16, u64>>,
+    errors: Mutex<ChunkMap<i16, u64>>,
 }
 
 /// The request metrics of all APIs.
@@ -104,7 +104,7 @@ pub(crate) struct ApiSummary {
     /// The number of requests for each version that was used.
     pub(crate) versions: Vec<(usize, u64)>,
     /// The number of errors by error code.
-    pub(crate) errors: BTreeMap<i16, u64>,
+    pub(crate) errors: ChunkMap<i16, u64>,
 }
 
 impl RequestMetrics {

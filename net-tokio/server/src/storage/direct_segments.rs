@@ -4,12 +4,12 @@
 //! until its sync, because a descriptor that is opened later misses a write error that another
 //! thread's sync has already received.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 use verdict_core::io::FilePath;
 
 use super::disk::write_all_vectored_at;
@@ -20,7 +20,7 @@ const WRITE_OUT_BYTES: usize = 1 << 20;
 
 /// The segments that were written and not synced yet. The core limits their number.
 #[derive(Default)]
-pub(super) struct DirectSegments(BTreeMap<FilePath, Arc<File>>);
+pub(super) struct DirectSegments(ChunkMap<FilePath, Arc<File>>);
 
 /// A write to a segment.
 pub(super) struct SegmentWrite<'a> {

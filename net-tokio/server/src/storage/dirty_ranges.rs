@@ -4,9 +4,11 @@
 //! Files are written sequentially, so one range per file is enough. Bytes that are missed here are
 //! written by the next sync, which covers the whole file.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
+
+use verdict_collections::ChunkMap;
 
 /// Chunks end at multiples of this size. The last page of a file is not written back, because the
 /// next write could block on a page that is under write-back.
@@ -34,7 +36,7 @@ const fn round_down(position: u64) -> u64 {
 /// The ranges that have been written since their file's last sync and not yet written back.
 #[derive(Default)]
 pub(super) struct DirtyRanges {
-    files: BTreeMap<Arc<str>, DirtyRange>,
+    files: ChunkMap<Arc<str>, DirtyRange>,
     /// The files with at least one full chunk, in round-robin order. Some may have been removed
     /// since.
     due: VecDeque<Arc<str>>,

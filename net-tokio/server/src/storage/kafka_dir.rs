@@ -42,7 +42,8 @@ pub fn is_verdict_dir(root: &Path) -> bool {
 }
 
 fn has_verdict_files(root: &Path) -> bool {
-    VERDICT_FILES.iter().any(|name| root.join(name).exists())
+    // In Kafka's directory, `journal-0` can be a partition.
+    VERDICT_FILES.iter().any(|name| root.join(name).is_file())
 }
 
 /// Returns whether Apache Kafka has used the directory since Verdict shut down cleanly. Kafka

@@ -1,7 +1,7 @@
 //! The Java client's filter for read_committed fetches, which decides which records reach the
 //! application (`docs/protocol.md` §8.3).
 
-use std::collections::BTreeSet;
+use verdict_collections::ChunkSet;
 
 use super::{BatchKind, ObservedFetch};
 
@@ -24,7 +24,7 @@ pub fn deliver(fetch: &ObservedFetch) -> Vec<DeliveredRecord> {
     let mut aborted = fetch.aborted.clone();
     aborted.sort_by_key(|&(_, first)| first);
     let mut aborted = aborted.into_iter().peekable();
-    let mut dropping = BTreeSet::new();
+    let mut dropping = ChunkSet::new();
     let mut delivered = Vec::new();
     for batch in &fetch.batches {
         if fetch.committed {

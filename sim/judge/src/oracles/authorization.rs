@@ -3,7 +3,7 @@
 //!
 //! A permission is definite from the response to one ACL change until the next change is requested.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{Event, OpOutcome};
@@ -27,7 +27,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     // The client starts without permissions.
     let mut permissions = [PermissionState { is_granted: Some(false), since_us: 0 }; 2];
     let mut restricted_client = None;
-    let mut sent: BTreeMap<u64, u64> = BTreeMap::new();
+    let mut sent: ChunkMap<u64, u64> = ChunkMap::new();
     for entry in &index.history.entries {
         match entry.event {
             Event::Sent { app, .. } => drop(sent.insert(app, entry.at_us)),

@@ -2,14 +2,14 @@
 //! superseded by a newer committed record with the same key, and expired tombstones together with
 //! the records that they superseded.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::HistoryIndex;
 use crate::history::{ObservedBatch, OpOutcome, PartitionNumber, is_tombstone, key_of};
 
 /// The offset of the latest existing record for each partition and key.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LatestOffsets(BTreeMap<(PartitionNumber, u64), i64>);
+pub(super) struct LatestOffsets(ChunkMap<(PartitionNumber, u64), i64>);
 
 impl LatestOffsets {
     /// Adds an existing record.
@@ -34,7 +34,7 @@ pub(super) fn match_after_compaction(one: &ObservedBatch, other: &ObservedBatch)
     let same = one.identity() == other.identity();
     let emptied = one.is_emptied_marker() || other.is_emptied_marker();
     let moved = || {
-        let records: BTreeMap<i64, u64> = one.records().collect();
+        let records: ChunkMap<i64, u64> = one.records().collect();
         other.records().any(|(at, app)| records.get(&at).is_some_and(|known| *known != app))
     };
     one.base == other.base && one.last == other.last && (same || emptied) && !moved()

@@ -1,7 +1,7 @@
 //! O2: no record appears twice, either in the final log or across fetches of records that were
 //! deleted later.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{Event, ObservedBatch};
@@ -16,9 +16,9 @@ const RECORD_HAS_ONE_OFFSET: Invariant =
     Invariant::new(2, "Every fetch returns a record at the same offset.");
 
 pub(super) fn check(facts: &HistoryIndex<'_>, violations: &mut Violations) {
-    let mut locations: BTreeMap<u64, (u16, i64)> = BTreeMap::new();
+    let mut locations: ChunkMap<u64, (u16, i64)> = ChunkMap::new();
     for (&part, log) in &facts.logs {
-        let mut sequences = BTreeMap::new();
+        let mut sequences = ChunkMap::new();
         for batch in &log.batches {
             for (at, app) in batch.records() {
                 let delta = at - batch.base;
@@ -57,7 +57,7 @@ pub(super) fn check(facts: &HistoryIndex<'_>, violations: &mut Violations) {
         }
     }
     check_fetches(facts, violations);
-    let mut seen: BTreeMap<u64, i64> = BTreeMap::new();
+    let mut seen: ChunkMap<u64, i64> = ChunkMap::new();
     for (part, log) in &facts.logs {
         for &(offset, app) in &log.visible {
             if let Some(before) = seen.insert(app, offset) {
@@ -82,7 +82,7 @@ fn check_fetches(index: &HistoryIndex<'_>, violations: &mut Violations) {
     if index.damaged {
         return;
     }
-    let mut locations: BTreeMap<u64, (u16, i64)> = BTreeMap::new();
+    let mut locations: ChunkMap<u64, (u16, i64)> = ChunkMap::new();
     for (at_us, fetch) in index.fetches() {
         for (at, app) in fetch.batches.iter().flat_map(ObservedBatch::records) {
             let location = (fetch.part, at);

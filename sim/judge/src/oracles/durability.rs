@@ -1,6 +1,6 @@
 //! O1: no acknowledged record is lost.
 
-use std::collections::{BTreeMap, BTreeSet};
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::compaction::match_after_compaction;
 use super::explanation::batch_text;
@@ -44,7 +44,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     }
     check_fetched_batches_remain(index, violations);
     check_checkpoints_survive(index, violations);
-    let mut locations: BTreeMap<u64, (u16, i64)> = BTreeMap::new();
+    let mut locations: ChunkMap<u64, (u16, i64)> = ChunkMap::new();
     for (&part, log) in &index.logs {
         for batch in &log.batches {
             locations.extend(batch.records().map(|(at, app)| (app, (part, at))));
@@ -104,7 +104,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
 }
 
 fn check_commits_are_visible(index: &HistoryIndex<'_>, violations: &mut Violations) {
-    let visible: BTreeSet<u64> =
+    let visible: ChunkSet<u64> =
         index.logs.values().flat_map(|log| log.visible.iter().map(|&(_, app)| app)).collect();
     for (txn, known) in &index.txns {
         if known.ended != Some((true, OpOutcome::Ok)) {
@@ -219,7 +219,7 @@ fn check_compacted_log(
             }
         }
     }
-    let visible: BTreeSet<(i64, u64)> = log.visible.iter().copied().collect();
+    let visible: ChunkSet<(i64, u64)> = log.visible.iter().copied().collect();
     for seen in deliver(fetch).iter().filter(|seen| fetch.committed && seen.offset >= log.start) {
         let Seen { offset, app } = *seen;
         if !visible.contains(&(offset, app))

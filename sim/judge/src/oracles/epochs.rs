@@ -1,6 +1,6 @@
 //! O9: producer and coordinator epochs never decrease, and a transaction has one outcome.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::explanation::batch_text;
 use super::{HistoryIndex, Invariant, Report, Violations};
@@ -31,7 +31,7 @@ struct ProducerEpochs {
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for (part, log) in &index.logs {
-        let mut producers: BTreeMap<i64, ProducerEpochs> = BTreeMap::new();
+        let mut producers: ChunkMap<i64, ProducerEpochs> = ChunkMap::new();
         for batch in log.batches.iter().filter(|batch| batch.pid >= 0) {
             let seen = producers.entry(batch.pid).or_insert(ProducerEpochs {
                 epoch: batch.epoch,

@@ -1,6 +1,6 @@
 //! O10: once a new epoch is acknowledged, no later write from the fenced producer is accepted.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{Event, OpOutcome};
@@ -11,7 +11,7 @@ const FENCED_CANNOT_WRITE: Invariant = Invariant::new(
 );
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
-    let mut fences: BTreeMap<i64, Vec<(u64, i16)>> = BTreeMap::new();
+    let mut fences: ChunkMap<i64, Vec<(u64, i16)>> = ChunkMap::new();
     for entry in &index.history.entries {
         if let Event::Initialized { pid, epoch, .. } = entry.event {
             fences.entry(pid).or_default().push((entry.at_us, epoch));

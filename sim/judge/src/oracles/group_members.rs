@@ -1,7 +1,7 @@
 //! O11 for groups with members: a partition has one owner per generation, committed offsets never
 //! decrease, and each consumed record produces exactly one output record.
 
-use std::collections::{BTreeMap, BTreeSet};
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{Event, GroupProtocol, PartitionNumber};
@@ -38,12 +38,12 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
 /// Checks groups that use only the classic protocol: a partition has one owner per generation, and
 /// generations never decrease. A group that changes protocol restarts its generations, so
 /// [`super::group_partition_ownership`] checks it instead. Returns all groups that have members.
-fn check_owners(index: &HistoryIndex<'_>, violations: &mut Violations) -> BTreeSet<u16> {
+fn check_owners(index: &HistoryIndex<'_>, violations: &mut Violations) -> ChunkSet<u16> {
     let entries = &index.history.entries;
-    let consumers: BTreeSet<u16> =
+    let consumers: ChunkSet<u16> =
         entries.iter().filter_map(|entry| consumer_protocol_group(&entry.event)).collect();
-    let mut owned: BTreeMap<(u16, i32, PartitionNumber), u32> = BTreeMap::new();
-    let mut seen: BTreeMap<u16, Vec<(u64, i32)>> = BTreeMap::new();
+    let mut owned: ChunkMap<(u16, i32, PartitionNumber), u32> = ChunkMap::new();
+    let mut seen: ChunkMap<u16, Vec<(u64, i32)>> = ChunkMap::new();
     for entry in entries {
         let Event::Assigned { group, generation, owner, parts, asked_us } = &entry.event else {
             continue;
@@ -97,10 +97,10 @@ const fn consumer_protocol_group(event: &Event) -> Option<u16> {
 /// Checks that the committed offsets of a group with members never decrease.
 fn check_offsets_monotonic(
     index: &HistoryIndex<'_>,
-    groups: &BTreeSet<u16>,
+    groups: &ChunkSet<u16>,
     violations: &mut Violations,
 ) {
-    let mut seen: BTreeMap<(u16, PartitionNumber), Vec<(u64, i64)>> = BTreeMap::new();
+    let mut seen: ChunkMap<(u16, PartitionNumber), Vec<(u64, i64)>> = ChunkMap::new();
     for entry in &index.history.entries {
         let Event::OffsetSeen { group, part, offset, asked_us, .. } = entry.event else { continue };
         if !groups.contains(&group) {
@@ -133,15 +133,15 @@ fn check_exactly_once(index: &HistoryIndex<'_>, violations: &mut Violations) {
     if !index.has_logs() {
         return;
     }
-    let visible: BTreeMap<u64, (PartitionNumber, i64)> = index
+    let visible: ChunkMap<u64, (PartitionNumber, i64)> = index
         .logs
         .iter()
         .flat_map(|(&part, log)| log.visible.iter().map(move |&(at, app)| (app, (part, at))))
         .collect();
-    let mut outputs: BTreeMap<u16, BTreeMap<u64, Vec<u64>>> = BTreeMap::new();
+    let mut outputs: ChunkMap<u16, ChunkMap<u64, Vec<u64>>> = ChunkMap::new();
     // Input records whose output may have been visible before compaction removed it.
-    let mut cleaned: BTreeSet<(u16, u64)> = BTreeSet::new();
-    let mut ends: BTreeMap<(u16, PartitionNumber), i64> = BTreeMap::new();
+    let mut cleaned: ChunkSet<(u16, u64)> = ChunkSet::new();
+    let mut ends: ChunkMap<(u16, PartitionNumber), i64> = ChunkMap::new();
     for entry in &index.history.entries {
         match entry.event {
             Event::Derived { app, group, from } => {
@@ -200,8 +200,8 @@ fn check_exactly_once(index: &HistoryIndex<'_>, violations: &mut Violations) {
 fn check_outputs(
     index: &HistoryIndex<'_>,
     group: u16,
-    outputs: &BTreeMap<u64, Vec<u64>>,
-    visible: &BTreeMap<u64, (PartitionNumber, i64)>,
+    outputs: &ChunkMap<u64, Vec<u64>>,
+    visible: &ChunkMap<u64, (PartitionNumber, i64)>,
     violations: &mut Violations,
 ) {
     for (from, apps) in outputs {

@@ -1,6 +1,6 @@
 //! O11: a group's offsets are exactly those that were committed.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{ClientId, Event, HistoryEntry, OpOutcome, PartitionNumber, TxnNumber};
@@ -52,8 +52,8 @@ impl OffsetRead<'_> {
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     // In request order.
-    let mut commits: BTreeMap<(u16, PartitionNumber), Vec<OffsetCommit>> = BTreeMap::new();
-    let mut txn_ends: BTreeMap<TxnNumber, u64> = BTreeMap::new();
+    let mut commits: ChunkMap<(u16, PartitionNumber), Vec<OffsetCommit>> = ChunkMap::new();
+    let mut txn_ends: ChunkMap<TxnNumber, u64> = ChunkMap::new();
     for entry in &index.history.entries {
         match entry.event {
             Event::OffsetAsked { group, part, offset, txn, .. } => {
@@ -138,7 +138,7 @@ fn may_be_visible(index: &HistoryIndex<'_>, commit: &OffsetCommit, at_us: u64) -
 fn check_final_offset(
     index: &HistoryIndex<'_>,
     commits: &[OffsetCommit],
-    txn_ends: &BTreeMap<TxnNumber, u64>,
+    txn_ends: &ChunkMap<TxnNumber, u64>,
     read: &OffsetRead<'_>,
     violations: &mut Violations,
 ) {

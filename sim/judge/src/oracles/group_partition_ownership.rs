@@ -9,7 +9,7 @@
 //! JoinGroup until it gets a response, and replaces the current member (KIP-345). A delayed
 //! JoinGroup does the same, so the simulator records one again when the broker receives it.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{ClientId, Event, GroupProtocol, OpOutcome, PartitionNumber};
@@ -58,14 +58,14 @@ impl InFlightCommit {
 }
 
 /// The time of the response that first assigned each partition.
-type OwnedSince = BTreeMap<PartitionNumber, u64>;
+type OwnedSince = ChunkMap<PartitionNumber, u64>;
 
 /// Assignments by group and member.
-type MemberAssignments = BTreeMap<(u16, u32), MemberAssignment>;
+type MemberAssignments = ChunkMap<(u16, u32), MemberAssignment>;
 
 /// The client that last tried to join as each member with the classic protocol, until it receives
 /// an assignment.
-type JoiningClients = BTreeMap<(u16, u32), ClientId>;
+type JoiningClients = ChunkMap<(u16, u32), ClientId>;
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     if index.damaged {
@@ -73,7 +73,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     }
     let mut assignments = MemberAssignments::new();
     let mut joining = JoiningClients::new();
-    let mut joined_us = BTreeMap::new();
+    let mut joined_us = ChunkMap::new();
     let mut commits: Vec<InFlightCommit> = Vec::new();
     for entry in &index.history.entries {
         match entry.event {

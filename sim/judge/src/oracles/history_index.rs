@@ -1,6 +1,6 @@
 //! An index over a history, built once and shared by all oracles.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::compaction::LatestOffsets;
 use crate::history::{
@@ -68,13 +68,13 @@ impl FinalLog {
 #[derive(Debug)]
 pub struct HistoryIndex<'h> {
     pub(super) history: &'h History,
-    pub(super) apps: BTreeMap<u64, RecordInfo>,
-    pub(super) txns: BTreeMap<TxnNumber, TxnInfo>,
-    pub(super) logs: BTreeMap<PartitionNumber, FinalLog>,
+    pub(super) apps: ChunkMap<u64, RecordInfo>,
+    pub(super) txns: ChunkMap<TxnNumber, TxnInfo>,
+    pub(super) logs: ChunkMap<PartitionNumber, FinalLog>,
     /// For each partition, the time of each acknowledgement and the highest acknowledged end offset
     /// up to then.
-    acknowledged: BTreeMap<PartitionNumber, Vec<(u64, i64)>>,
-    first_sequences: BTreeMap<(i64, i16, PartitionNumber), i32>,
+    acknowledged: ChunkMap<PartitionNumber, Vec<(u64, i64)>>,
+    first_sequences: ChunkMap<(i64, i16, PartitionNumber), i32>,
     /// Whether durable data was destroyed. The broker may omit that data but must not return wrong
     /// data.
     pub(super) damaged: bool,
@@ -89,7 +89,7 @@ pub struct HistoryIndex<'h> {
     /// Whether tombstones may expire during the run.
     pub(super) tombstones_expire: bool,
     /// Tombstones that were sent, by partition and key.
-    pub(super) tombstones: BTreeMap<(PartitionNumber, u64), Vec<u64>>,
+    pub(super) tombstones: ChunkMap<(PartitionNumber, u64), Vec<u64>>,
     /// The latest offset of each key that is visible with read_committed at the end.
     pub(super) latest_offsets: LatestOffsets,
 }
@@ -100,11 +100,11 @@ impl<'h> HistoryIndex<'h> {
     pub fn of(history: &'h History) -> Self {
         let mut index = Self {
             history,
-            apps: BTreeMap::new(),
-            txns: BTreeMap::new(),
-            logs: BTreeMap::new(),
-            acknowledged: BTreeMap::new(),
-            first_sequences: BTreeMap::new(),
+            apps: ChunkMap::new(),
+            txns: ChunkMap::new(),
+            logs: ChunkMap::new(),
+            acknowledged: ChunkMap::new(),
+            first_sequences: ChunkMap::new(),
             damaged: false,
             records_corrupted: false,
             checkpoints_lost: false,
@@ -112,7 +112,7 @@ impl<'h> HistoryIndex<'h> {
             bounds_first: false,
             compacted: false,
             tombstones_expire: false,
-            tombstones: BTreeMap::new(),
+            tombstones: ChunkMap::new(),
             latest_offsets: LatestOffsets::default(),
         };
         for entry in &history.entries {
@@ -254,7 +254,7 @@ impl<'h> HistoryIndex<'h> {
 /// its next marker.
 fn spans(batches: &[ObservedBatch]) -> Vec<TxnSpan> {
     let mut spans: Vec<TxnSpan> = Vec::new();
-    let mut open: BTreeMap<i64, usize> = BTreeMap::new();
+    let mut open: ChunkMap<i64, usize> = ChunkMap::new();
     for (batch_index, batch) in batches.iter().enumerate() {
         match batch.kind {
             BatchKind::Plain => {}

@@ -1,6 +1,6 @@
 //! O6: the last stable offset.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::history_index::FinalLog;
 use super::{HistoryIndex, Invariant, Report, Violations};
@@ -37,7 +37,7 @@ const LSO_IS_OLDEST_OPEN: Invariant = Invariant::new(
 type HighestOffsets = (u64, i64, i64);
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
-    let mut seen: BTreeMap<(PartitionNumber, usize), Vec<HighestOffsets>> = BTreeMap::new();
+    let mut seen: ChunkMap<(PartitionNumber, usize), Vec<HighestOffsets>> = ChunkMap::new();
     for (at_us, fetch) in index.fetches() {
         if !index.bounds_first {
             check_bounds(at_us, fetch, violations);

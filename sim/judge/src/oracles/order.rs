@@ -1,6 +1,6 @@
 //! O3: a producer's records appear in each partition in send order, without gaps.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::{HistoryIndex, Invariant, Report, Violations};
 
@@ -14,8 +14,8 @@ const PRODUCER_EXPIRY_US: u64 = 16_000_000;
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for (part, log) in &index.logs {
-        let mut next: BTreeMap<(i64, i16), i32> = BTreeMap::new();
-        let mut sent: BTreeMap<i64, u64> = BTreeMap::new();
+        let mut next: ChunkMap<(i64, i16), i32> = ChunkMap::new();
+        let mut sent: ChunkMap<i64, u64> = ChunkMap::new();
         for batch in &log.batches {
             if batch.kind.is_marker() || batch.pid < 0 || batch.sequence < 0 {
                 continue;

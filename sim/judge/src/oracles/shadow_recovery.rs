@@ -1,7 +1,7 @@
 //! O12: a node started from only the durable data serves everything that was acknowledged or
 //! fetched.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::compaction::{LatestOffsets, match_after_compaction};
 use super::explanation::batch_text;
@@ -19,8 +19,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     if index.damaged {
         return;
     }
-    let mut seen: BTreeMap<PartitionNumber, BTreeMap<i64, &ObservedBatch>> = BTreeMap::new();
-    let mut acknowledged: BTreeMap<PartitionNumber, BTreeMap<i64, u64>> = BTreeMap::new();
+    let mut seen: ChunkMap<PartitionNumber, ChunkMap<i64, &ObservedBatch>> = ChunkMap::new();
+    let mut acknowledged: ChunkMap<PartitionNumber, ChunkMap<i64, u64>> = ChunkMap::new();
     for entry in &index.history.entries {
         match &entry.event {
             Event::Fetched(fetch) => {
@@ -34,7 +34,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             }
             Event::Recovered { part, log_start, batches } => {
                 let newest = LatestOffsets::of(*part, batches);
-                let recovered: BTreeMap<i64, &ObservedBatch> =
+                let recovered: ChunkMap<i64, &ObservedBatch> =
                     batches.iter().map(|batch| (batch.base, batch)).collect();
                 let fetched = seen.entry(*part).or_default().range(log_start..);
                 let differs = fetched.filter(|(base, batch)| {
@@ -106,7 +106,7 @@ fn fetch_of(part: PartitionNumber, base: i64) -> impl Fn(&Event) -> bool {
     }
 }
 
-fn record_at(batches: &BTreeMap<i64, &ObservedBatch>, offset: i64) -> Option<u64> {
+fn record_at(batches: &ChunkMap<i64, &ObservedBatch>, offset: i64) -> Option<u64> {
     let (_, batch) = batches.range(..=offset).next_back()?;
     batch.records().find_map(|(at, app)| (at == offset).then_some(app))
 }

@@ -1,6 +1,6 @@
 //! O26: a share group delivers each committed record until it is finished, to one member at a time.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{ClientId, Event, HistoryEntry, PartitionNumber, ShareEvent};
@@ -34,8 +34,8 @@ struct Fate<'h> {
 }
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
-    let mut fates = BTreeMap::<(PartitionNumber, i64), Fate<'_>>::new();
-    let mut lost = BTreeMap::<PartitionNumber, usize>::new();
+    let mut fates = ChunkMap::<(PartitionNumber, i64), Fate<'_>>::new();
+    let mut lost = ChunkMap::<PartitionNumber, usize>::new();
     let mut has_group = false;
     for entry in index.history.entries.iter().filter(|_| !index.damaged) {
         let Event::Share(event) = &entry.event else { continue };

@@ -11,7 +11,7 @@
 //!   the same client or a coordinator-initiated abort assigns a new producer id. The coordinator
 //!   oracle covers that case.
 
-use std::collections::{BTreeMap, BTreeSet};
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::explanation::error_name;
 use super::{HistoryIndex, Invariant, Report, Violations};
@@ -33,11 +33,11 @@ const INVALID_PRODUCER_ID_MAPPING: i16 = 49;
 #[derive(Default)]
 struct ProducerTracker {
     /// Unacknowledged records, by producer id, epoch and partition.
-    unacknowledged: BTreeMap<(i64, i16, PartitionNumber), BTreeSet<u64>>,
+    unacknowledged: ChunkMap<(i64, i16, PartitionNumber), ChunkSet<u64>>,
     /// The clients that use each transactional id.
-    users: BTreeMap<u32, BTreeSet<ClientId>>,
+    users: ChunkMap<u32, ChunkSet<ClientId>>,
     /// The transactional ids and producer ids whose epoch was moved close to exhaustion.
-    near_exhaustion: BTreeSet<(u32, i64)>,
+    near_exhaustion: ChunkSet<(u32, i64)>,
 }
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
@@ -92,7 +92,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 ..
             } => {
                 let before = tracker.unacknowledged.get(&(pid, epoch, part));
-                if before.and_then(BTreeSet::first).is_none_or(|&first| first >= app) {
+                if before.and_then(ChunkSet::first).is_none_or(|&first| first >= app) {
                     violations.add(NEXT_SEQUENCE_IS_ACCEPTED, || {
                         let sent_us = index.apps.get(&app).map_or(0, |known| known.sent_us);
                         Report::new(format!(

@@ -3,7 +3,7 @@
 //! A member that has been removed may still run its tasks, which is no fault of the broker. A member
 //! therefore counts as running a task only until the last heartbeat that succeeded.
 
-use std::collections::BTreeMap;
+use verdict_collections::ChunkMap;
 
 use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{ClientId, Event, HistoryEntry, RunningTask};
@@ -21,7 +21,7 @@ struct Run<'h> {
 }
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
-    let mut by_task = BTreeMap::<(u8, i32), BTreeMap<(u64, ClientId), Run<'_>>>::new();
+    let mut by_task = ChunkMap::<(u8, i32), ChunkMap<(u64, ClientId), Run<'_>>>::new();
     for entry in index.history.entries.iter().filter(|_| !index.damaged) {
         let Event::Streams(beat) = &entry.event else { continue };
         for &task in &beat.tasks {

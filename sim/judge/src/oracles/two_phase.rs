@@ -7,7 +7,7 @@
 //! at all. When InitProducerId keeps a transaction, that transaction must have begun and not yet
 //! ended.
 
-use std::collections::{BTreeMap, BTreeSet};
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{Event, OpOutcome, TxnNumber};
@@ -23,9 +23,9 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     if index.damaged {
         return;
     }
-    let mut decided: BTreeMap<TxnNumber, bool> = BTreeMap::new();
-    let mut ended: BTreeMap<TxnNumber, u64> = BTreeMap::new();
-    let mut ids: BTreeSet<u32> = BTreeSet::new();
+    let mut decided: ChunkMap<TxnNumber, bool> = ChunkMap::new();
+    let mut ended: ChunkMap<TxnNumber, u64> = ChunkMap::new();
+    let mut ids: ChunkSet<u32> = ChunkSet::new();
     for entry in &index.history.entries {
         match entry.event {
             Event::Decided { txn, commit } => {
@@ -64,11 +64,11 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
 /// Checks that the final logs match the decisions of the external databases.
 fn check_final_logs(
     index: &HistoryIndex<'_>,
-    decided: &BTreeMap<TxnNumber, bool>,
-    ids: &BTreeSet<u32>,
+    decided: &ChunkMap<TxnNumber, bool>,
+    ids: &ChunkSet<u32>,
     violations: &mut Violations,
 ) {
-    let visible: BTreeSet<u64> =
+    let visible: ChunkSet<u64> =
         index.logs.values().flat_map(|log| log.visible.iter().map(|&(_, app)| app)).collect();
     for (txn, known) in
         index.txns.iter().filter(|(_, of)| of.id.is_some_and(|id| ids.contains(&id)))

@@ -1,6 +1,6 @@
 //! O4, O5 and O7: the records that read_committed consumers see.
 
-use std::collections::{BTreeMap, BTreeSet};
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::explanation::batch_text;
 use super::history_index::{FinalLog, TxnSpan};
@@ -106,9 +106,9 @@ fn check_against_log(
     violations: &mut Violations,
 ) {
     let (Some(first), Some(last)) = (fetch.batches.first(), fetch.batches.last()) else { return };
-    let delivered: BTreeSet<i64> = deliver(fetch).iter().map(|seen| seen.offset).collect();
+    let delivered: ChunkSet<i64> = deliver(fetch).iter().map(|seen| seen.offset).collect();
     // The fetch may lack records of the final log, if a crash later undid their compaction.
-    let fetched: BTreeSet<(i64, u64)> =
+    let fetched: ChunkSet<(i64, u64)> =
         fetch.batches.iter().flat_map(ObservedBatch::records).collect();
     for span in &log.spans {
         if span.first > last.last {
@@ -219,7 +219,7 @@ fn check_atomicity(facts: &HistoryIndex<'_>, violations: &mut Violations) {
     if !facts.has_logs() || facts.damaged {
         return;
     }
-    let visible: BTreeSet<u64> =
+    let visible: ChunkSet<u64> =
         facts.logs.values().flat_map(|log| log.visible.iter().map(|&(_, app)| app)).collect();
     for (txn, known) in &facts.txns {
         let present = known.apps.iter().find(|app| visible.contains(app));
@@ -245,12 +245,12 @@ fn check_atomicity(facts: &HistoryIndex<'_>, violations: &mut Violations) {
             });
         }
     }
-    let mut decisions: BTreeMap<TxnNumber, (bool, i64)> = BTreeMap::new();
+    let mut decisions: ChunkMap<TxnNumber, (bool, i64)> = ChunkMap::new();
     for (&part, log) in &facts.logs {
         for span in &log.spans {
             let Some((offset, commit)) = span.marker else { continue };
             let apps = span.batches.iter().filter_map(|&batch_index| log.batches.get(batch_index));
-            let txns: BTreeSet<TxnNumber> = apps
+            let txns: ChunkSet<TxnNumber> = apps
                 .flat_map(|batch| &batch.apps)
                 .filter_map(|app| facts.apps.get(app)?.txn)
                 .collect();

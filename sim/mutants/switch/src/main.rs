@@ -72,8 +72,8 @@ fn build(list: &Path, has_tests: bool) -> Result<(), String> {
         tree.build(&tests)?;
         tree.executable(&tests, "verdict_core", &work.join("tests"))?;
         let conformance =
-            ["test", "--profile", "sim", "-p", "verdict-sim", "--test", "conformance", "--no-run"];
-        tree.executable(&conformance, "conformance", &work.join("conformance-tests"))?;
+            ["test", "--profile", "sim", "-p", "verdict-sim", "--test", "simulator", "--no-run"];
+        tree.executable(&conformance, "simulator", &work.join("conformance-tests"))?;
     }
     println!(
         "{} mutants, {} of them excluded (see target/mutants/left-out)",

@@ -152,7 +152,8 @@ impl MutantRunner {
             let own = format!("{own}::");
             let mut said = self.run_tests(&self.tests, *id, &[&own]).map_err(say)?;
             if said.succeeded {
-                said = self.run_tests(&self.conformance_tests, *id, &[]).map_err(say)?;
+                let filter = ["conformance::", "--include-ignored"];
+                said = self.run_tests(&self.conformance_tests, *id, &filter).map_err(say)?;
             }
             if said.succeeded {
                 said = self.run_tests(&self.tests, *id, &["--skip", &own]).map_err(say)?;

@@ -18,11 +18,10 @@ const ROUNDS_MAX: u32 = 40;
 /// Profile settings that compile thousands of mutants quickly and still run fast enough. The
 /// simulator is built incrementally, because work on an oracle rebuilds it often and the core only
 /// once.
-const QUICK: [&str; 5] = [
+const QUICK: [&str; 4] = [
+    "profile.sim.codegen-units=16",
     "profile.sim.package.verdict-core.opt-level=1",
-    "profile.sim.package.verdict-core.debug=false",
     "profile.sim.package.verdict-sim.opt-level=1",
-    "profile.sim.package.verdict-sim.debug=false",
     "profile.sim.package.verdict-sim.incremental=true",
 ];
 

@@ -1,8 +1,7 @@
 //! Builds the requests of consumer group members (KIP-848) and extracts values from the responses.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use kacrab_protocol::generated as k;
+use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::types::TopicId;
 use verdict_core::wire::{Request, Response};
 
@@ -13,7 +12,7 @@ use crate::clients::{SIDE_TOPIC, TOPIC, metadata};
 use crate::history::PartitionNumber;
 
 /// Partitions by topic ID.
-pub(super) type PartitionsByTopic = BTreeMap<TopicId, BTreeSet<i32>>;
+pub(super) type PartitionsByTopic = ChunkMap<TopicId, ChunkSet<i32>>;
 
 /// A member's subscription.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -71,7 +70,7 @@ pub(super) fn heartbeat(
     fields: HeartbeatFields<'_>,
 ) -> Request {
     let owned = fields.owned.map(|owned| {
-        let topic = |(id, partitions): (&TopicId, &BTreeSet<i32>)| {
+        let topic = |(id, partitions): (&TopicId, &ChunkSet<i32>)| {
             k::consumer_group_heartbeat_request::TopicPartitions {
                 topic_id: id.to_kafka(),
                 partitions: partitions.iter().copied().collect(),

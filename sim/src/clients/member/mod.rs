@@ -19,8 +19,7 @@ mod membership;
 mod script;
 mod transform;
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::io::ConnId;
 use verdict_core::types::TopicId;
 use verdict_core::wire::Response;
@@ -111,13 +110,13 @@ pub struct Member {
     /// earlier assignment.
     assignment: u64,
     /// The assigned partitions, each with the value of `assignment` when it was assigned.
-    parts: BTreeMap<PartitionNumber, u64>,
-    positions: BTreeMap<PartitionNumber, i64>,
-    drained: BTreeSet<PartitionNumber>,
+    parts: ChunkMap<PartitionNumber, u64>,
+    positions: ChunkMap<PartitionNumber, i64>,
+    drained: ChunkSet<PartitionNumber>,
     round: usize,
     coordinator_found: bool,
     identity: Option<ProducerIdAndEpoch>,
-    sequences: BTreeMap<PartitionNumber, i32>,
+    sequences: ChunkMap<PartitionNumber, i32>,
     transform_txn: Option<TransformTxn>,
     next_fetch_us: u64,
     asleep_until_us: u64,
@@ -159,13 +158,13 @@ impl Member {
             next_heartbeat_us: 0,
             work: ClientSession::new(client, 1),
             assignment: 0,
-            parts: BTreeMap::new(),
-            positions: BTreeMap::new(),
-            drained: BTreeSet::new(),
+            parts: ChunkMap::new(),
+            positions: ChunkMap::new(),
+            drained: ChunkSet::new(),
             round: 0,
             coordinator_found: false,
             identity: None,
-            sequences: BTreeMap::new(),
+            sequences: ChunkMap::new(),
             transform_txn: None,
             next_fetch_us: 0,
             asleep_until_us: 0,

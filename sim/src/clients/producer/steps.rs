@@ -1,5 +1,7 @@
 //! Executes a producer's operations.
 
+use std::collections::BTreeSet;
+
 use super::responses::NO_COORDINATOR_EPOCH;
 use super::{LivenessCheck, MAX_RESTARTS, OpenTransaction, Producer, ProducerCall, ProducerKind};
 use crate::client_requests as ask;
@@ -218,8 +220,8 @@ impl Producer {
         env.note(self.client, Event::Begun { txn, id });
         self.open = Some(OpenTransaction {
             txn,
-            parts: std::collections::BTreeSet::new(),
-            groups: std::collections::BTreeSet::new(),
+            parts: BTreeSet::new(),
+            groups: BTreeSet::new(),
             touched: false,
             failed: false,
         });

@@ -6,9 +6,8 @@
 //! With a journal bucket, a LIST consists of two requests, of which the first returns the journal
 //! objects. That is the only difference that a node can observe, so half of the LISTs work this way.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 use verdict_core::cluster::{
     BucketOp, BucketOutcome, BucketQueue, BucketResult, BucketTicket, ClusterInput, ObjectVersion,
     PartitionLeader, RequestCause, UnknownOutcome,
@@ -67,17 +66,17 @@ pub(crate) struct SimBucket {
     pub(crate) memory: in_memory::InMemoryBucket,
     invariants: BucketInvariants,
     /// Per broker: the time until which it cannot reach the bucket.
-    cut_until_us: BTreeMap<usize, u64>,
+    cut_until_us: ChunkMap<usize, u64>,
     /// The latency that is added in each direction.
     extra_latency_us: u64,
     /// The bandwidth of each broker in each direction, or `None` if it is unlimited.
     bytes_per_second: Option<u64>,
     has_latency_tail: bool,
-    transfers: BTreeMap<(usize, Direction), Vec<Transfer>>,
+    transfers: ChunkMap<(usize, Direction), Vec<Transfer>>,
     /// The requests that are on their way to the bucket, and that their broker still waits for.
-    awaited: BTreeSet<(BrokerIncarnation, BucketTicket)>,
+    awaited: ChunkSet<(BrokerIncarnation, BucketTicket)>,
     /// The journal objects that existed when a LIST was sent, if it is to return those.
-    listed_journals: BTreeMap<(BrokerIncarnation, BucketTicket), Vec<String>>,
+    listed_journals: ChunkMap<(BrokerIncarnation, BucketTicket), Vec<String>>,
     /// Whether the brokers hedge and time out requests. This starts with the first hung request or
     /// random fault, so that a scenario or a user can delay a request without cancelling it.
     pub(crate) needs_timers: bool,
@@ -152,7 +151,7 @@ impl SimBucket {
             (BucketOutcome::Keys(mut keys), Some(journal)) => {
                 keys.retain(|key| !BucketOp::is_journal_key(key));
                 keys.extend(journal);
-                keys.sort_unstable();
+                keys.order_by(Ord::cmp);
                 BucketOutcome::Keys(keys)
             }
             (outcome, _) => outcome,
@@ -423,7 +422,7 @@ impl Env {
         let Some(bucket) = &cluster.bucket else { return };
         let before = cluster.leaders();
         cluster.topics = bucket.topics();
-        let before: BTreeMap<PartitionId, PartitionLeader> = before.into_iter().collect();
+        let before: ChunkMap<PartitionId, PartitionLeader> = before.into_iter().collect();
         let moved = cluster
             .leaders()
             .into_iter()

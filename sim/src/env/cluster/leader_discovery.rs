@@ -2,8 +2,7 @@
 //! FindCoordinator for transactional ids and groups) and caches the result until a request to that
 //! broker fails.
 
-use std::collections::BTreeMap;
-
+use verdict_collections::ChunkMap;
 use verdict_core::io::ConnId;
 use verdict_core::types::PartitionId;
 use verdict_core::wire::{Request, Response};
@@ -33,10 +32,10 @@ struct LeaderLookup {
 pub(super) struct ClientRoutes {
     /// Whether clients query the brokers. Otherwise the world provides the leaders.
     uses_lookups: bool,
-    known: BTreeMap<(ClientId, PartitionId), usize>,
+    known: ChunkMap<(ClientId, PartitionId), usize>,
     /// The preferred read replicas, which take precedence for Fetch requests.
-    read_replicas: BTreeMap<(ClientId, PartitionId), usize>,
-    lookups: BTreeMap<(ClientId, PartitionId), LeaderLookup>,
+    read_replicas: ChunkMap<(ClientId, PartitionId), usize>,
+    lookups: ChunkMap<(ClientId, PartitionId), LeaderLookup>,
 }
 
 impl ClientRoutes {

@@ -4,8 +4,7 @@
 //! at that moment. These checks use the true time and the contents of the bucket, so they do not
 //! need that coincidence.
 
-use std::collections::BTreeMap;
-
+use verdict_collections::ChunkMap;
 use verdict_core::cluster::{MetadataObserver, PartitionLeader};
 use verdict_core::io::ConnId;
 use verdict_core::types::PartitionId;
@@ -31,12 +30,12 @@ struct LedRequest {
 pub(super) struct LeaseTracker {
     /// Per broker: the time without a journal object after which another broker may seal its
     /// journal.
-    timeouts_us: BTreeMap<usize, u64>,
+    timeouts_us: ChunkMap<usize, u64>,
     /// Per journal object: the earliest time at which its broker's lease can have expired.
-    expiries_us: BTreeMap<String, u64>,
+    expiries_us: ChunkMap<String, u64>,
     /// Per broker: the time at which it sent the newest of its journal objects that exist.
-    renewed_us: BTreeMap<usize, u64>,
-    requests: BTreeMap<(ConnId, u32), LedRequest>,
+    renewed_us: ChunkMap<usize, u64>,
+    requests: ChunkMap<(ConnId, u32), LedRequest>,
 }
 
 impl LeaseTracker {

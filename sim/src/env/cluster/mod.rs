@@ -18,9 +18,9 @@ mod peers;
 pub(crate) mod racks;
 mod stale_responses;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use verdict_collections::ChunkMap;
 use verdict_core::batch::StoredBatch;
 use verdict_core::cluster::{
     BrokerEndpoint, ClusterInput, ClusterPlacement, ConfirmId, LeaderAssignment, LogChange,
@@ -81,23 +81,23 @@ struct PeerRequest {
 pub(crate) struct SimCluster {
     pub(crate) size: usize,
     topics: Vec<PlacedTopic>,
-    logs: BTreeMap<PartitionId, SharedLog>,
+    logs: ChunkMap<PartitionId, SharedLog>,
     /// Per broker: the leader epochs of the partitions sent to its current incarnation.
-    sent_epochs: Vec<BTreeMap<PartitionId, i32>>,
+    sent_epochs: Vec<ChunkMap<PartitionId, i32>>,
     /// Per broker: the arrival times of the last messages to and from the store. Later messages
     /// arrive after them.
     store_arrivals_us: Vec<(u64, u64)>,
     next_producer_id: i64,
     next_conn: u64,
-    peers: BTreeMap<ConnId, PeerRequest>,
+    peers: ChunkMap<ConnId, PeerRequest>,
     /// Per broker: the leaders in its last update.
-    known_leaders: Vec<BTreeMap<PartitionId, PartitionLeader>>,
+    known_leaders: Vec<ChunkMap<PartitionId, PartitionLeader>>,
     /// The time until which a partition's new leader is hidden from a broker.
-    hidden_until_us: BTreeMap<(usize, PartitionId), u64>,
+    hidden_until_us: ChunkMap<(usize, PartitionId), u64>,
     /// Per broker: the time of its next leader update.
     next_update_us: Vec<Option<u64>>,
     /// The time until which messages from one broker to another are dropped.
-    cut_until_us: BTreeMap<(usize, usize), u64>,
+    cut_until_us: ChunkMap<(usize, usize), u64>,
     /// The older brokers that do not support WriteTxnMarkers v2.
     legacy_brokers: Vec<usize>,
     routes: ClientRoutes,
@@ -160,16 +160,16 @@ impl SimCluster {
         Self {
             size,
             topics,
-            logs: BTreeMap::new(),
-            sent_epochs: vec![BTreeMap::new(); size],
+            logs: ChunkMap::new(),
+            sent_epochs: vec![ChunkMap::new(); size],
             store_arrivals_us: vec![(0, 0); size],
             next_producer_id: 0,
             next_conn: FIRST_PEER_CONN,
-            peers: BTreeMap::new(),
-            known_leaders: vec![BTreeMap::new(); size],
-            hidden_until_us: BTreeMap::new(),
+            peers: ChunkMap::new(),
+            known_leaders: vec![ChunkMap::new(); size],
+            hidden_until_us: ChunkMap::new(),
             next_update_us: vec![None; size],
-            cut_until_us: BTreeMap::new(),
+            cut_until_us: ChunkMap::new(),
             legacy_brokers,
             routes: ClientRoutes::default(),
             rack_prefix: None,

@@ -4,8 +4,7 @@
 //! does not need to write. Clients cannot detect this, but oracles that check state known only to
 //! the current leader must.
 
-use std::collections::BTreeMap;
-
+use verdict_collections::ChunkMap;
 use verdict_core::io::ConnId;
 use verdict_core::types::PartitionId;
 use verdict_core::wire::Request;
@@ -31,15 +30,15 @@ type LeaderEpochs = [Option<i32>; 2];
 #[derive(Clone, Debug)]
 pub(super) struct StaleResponseTracker {
     /// Per broker: the leader epochs that its current incarnation has received.
-    received_epochs: Vec<BTreeMap<PartitionId, i32>>,
+    received_epochs: Vec<ChunkMap<PartitionId, i32>>,
     /// The basis of each request being handled, and the epochs when it started. `None` if the
     /// broker was already stale.
-    begun: BTreeMap<(ConnId, u32), (ResponseBasis, Option<LeaderEpochs>)>,
+    begun: ChunkMap<(ConnId, u32), (ResponseBasis, Option<LeaderEpochs>)>,
 }
 
 impl StaleResponseTracker {
     pub(super) fn new(size: usize) -> Self {
-        Self { received_epochs: vec![BTreeMap::new(); size], begun: BTreeMap::new() }
+        Self { received_epochs: vec![ChunkMap::new(); size], begun: ChunkMap::new() }
     }
 
     /// Clears the state of a broker that has restarted.

@@ -7,9 +7,10 @@ mod disk_damage;
 mod file_io;
 mod log_reader;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
+use verdict_collections::ChunkMap;
 use verdict_core::clean::CleanerJobResult;
 use verdict_core::cluster::BucketQueue;
 use verdict_core::config::{BrokerConfig, Durability};
@@ -120,10 +121,10 @@ pub(super) struct Broker {
     tick_at_us: Option<u64>,
     ticks_in_a_row: (u64, u32),
     paused_until_us: u64,
-    conns: BTreeMap<ConnId, BrokerConnection>,
+    conns: ChunkMap<ConnId, BrokerConnection>,
     /// The number of queued requests on all connections.
     queued_requests: usize,
-    requests: BTreeMap<RequestId, (ConnId, u32, &'static str)>,
+    requests: ChunkMap<RequestId, (ConnId, u32, &'static str)>,
     next_request: u64,
     inputs_until_crash: Option<u64>,
     /// The number of markers that compaction had emptied at the last check.
@@ -184,9 +185,9 @@ impl Broker {
             tick_at_us: None,
             ticks_in_a_row: (0, 0),
             paused_until_us: 0,
-            conns: BTreeMap::new(),
+            conns: ChunkMap::new(),
             queued_requests: 0,
-            requests: BTreeMap::new(),
+            requests: ChunkMap::new(),
             next_request: 1,
             inputs_until_crash: None,
             emptied_markers: 0,

@@ -1,9 +1,8 @@
 //! Classic groups: JoinGroup, SyncGroup, Heartbeat, LeaveGroup and the admin APIs.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use kacrab_protocol::generated as k;
+use verdict_collections::{ChunkMap, IndirectSort};
 use verdict_core::wire::{Request, Response};
 
 use super::harness::{RequestHandle, check_eq, check_that, request};
@@ -188,7 +187,7 @@ pub(crate) fn rebalance(
     }
     let mut members: Vec<_> =
         clients.iter().map(|client| (client.member.clone(), client)).collect();
-    members.sort_by(|a, b| a.0.cmp(&b.0));
+    members.order_by(|a, b| a.0.cmp(&b.0));
     let members: Vec<_> = members
         .into_iter()
         .map(|(member, client)| k::join_group_response::JoinGroupResponseMember {
@@ -199,7 +198,7 @@ pub(crate) fn rebalance(
         })
         .collect();
     for (client, mut actual) in clients.iter().zip(actual) {
-        actual.members.sort_by(|a, b| a.member_id.as_str().cmp(b.member_id.as_str()));
+        actual.members.order_by(|a, b| a.member_id.as_str().cmp(b.member_id.as_str()));
         let expected = k::JoinGroupResponseData {
             generation_id: generation,
             protocol_type: Some(text("exam")),
@@ -274,7 +273,7 @@ fn expected_description(
             ..Default::default()
         })
         .collect();
-    members.sort_by(|a, b| a.member_id.as_str().cmp(b.member_id.as_str()));
+    members.order_by(|a, b| a.member_id.as_str().cmp(b.member_id.as_str()));
     k::describe_groups_response::DescribedGroup {
         group_id: text(group),
         group_state: text("Stable"),
@@ -296,7 +295,7 @@ pub(super) fn describe(
         .groups
         .pop()
         .ok_or_else(|| CheckFailure("DescribeGroups response contains no group".to_owned()))?;
-    actual.members.sort_by(|a, b| a.member_id.as_str().cmp(b.member_id.as_str()));
+    actual.members.order_by(|a, b| a.member_id.as_str().cmp(b.member_id.as_str()));
     Ok(actual)
 }
 
@@ -485,7 +484,7 @@ fn check_rejections(harness: &mut BrokerHarness<'_>, clients: &[ClassicMember]) 
     let wrong_type = k::JoinGroupRequestData { protocol_type: text("alien"), ..clients[0].join() };
     harness.expect_code(9, Request::JoinGroup(wrong_type), INCONSISTENT_GROUP_PROTOCOL)?;
     let expected = clients.iter().map(|client| (client.member.clone(), client.assignment.clone()));
-    let expected: BTreeMap<String, Bytes> = expected.collect();
+    let expected: ChunkMap<String, Bytes> = expected.collect();
     for client in clients {
         let actual = request!(harness, 5, SyncGroup(client.sync(&[])));
         check_eq(

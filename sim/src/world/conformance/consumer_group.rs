@@ -1,9 +1,8 @@
 //! Consumer groups (KIP-848): assignments, epochs and the admin APIs.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use kacrab_protocol::generated as k;
 use kacrab_protocol::uuid::KafkaUuid;
+use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 use verdict_core::wire::Request;
 
 use super::classic_group::{delete_group, list_group};
@@ -18,7 +17,7 @@ use crate::clients::error_codes::{
 };
 
 /// An assignment: partitions by the index of their topic in the check's topic list.
-pub(crate) type TopicAssignment = BTreeMap<usize, BTreeSet<i32>>;
+pub(crate) type TopicAssignment = ChunkMap<usize, ChunkSet<i32>>;
 
 /// The name, id and partition count of a topic.
 pub(super) type TestTopic = (String, KafkaUuid, i32);
@@ -203,7 +202,7 @@ fn describe_assignment(
             ..Default::default()
         })
         .collect();
-    of_topics.sort_by(|a, b| a.topic_name.as_str().cmp(b.topic_name.as_str()));
+    of_topics.order_by(|a, b| a.topic_name.as_str().cmp(b.topic_name.as_str()));
     k::consumer_group_describe_response::Assignment {
         topic_partitions: of_topics,
         ..Default::default()
@@ -229,14 +228,14 @@ pub(crate) fn check_description(
         for assignment in [&mut member.assignment, &mut member.target_assignment] {
             assignment
                 .topic_partitions
-                .sort_by(|a, b| a.topic_name.as_str().cmp(b.topic_name.as_str()));
+                .order_by(|a, b| a.topic_name.as_str().cmp(b.topic_name.as_str()));
         }
     }
     let mut members: Vec<_> = clients
         .iter()
         .map(|client| {
             let mut names: Vec<_> = client.topics.iter().map(|at| text(&topics[*at].0)).collect();
-            names.sort_by(|a, b| a.as_str().cmp(b.as_str()));
+            names.order_by(|a, b| a.as_str().cmp(b.as_str()));
             k::consumer_group_describe_response::Member {
                 member_id: text(&client.member),
                 instance_id: client.instance.as_deref().map(text),
@@ -252,7 +251,7 @@ pub(crate) fn check_description(
             }
         })
         .collect();
-    members.sort_by(|a, b| a.member_id.as_str().cmp(b.member_id.as_str()));
+    members.order_by(|a, b| a.member_id.as_str().cmp(b.member_id.as_str()));
     let expected = k::consumer_group_describe_response::DescribedGroup {
         group_id: group,
         group_state: text(state),
@@ -267,7 +266,7 @@ pub(crate) fn check_description(
 }
 
 pub(crate) fn partition_count(client: &ConsumerMember) -> usize {
-    client.owned.values().map(BTreeSet::len).sum()
+    client.owned.values().map(ChunkSet::len).sum()
 }
 
 /// Checks that every partition of a subscribed topic is assigned to exactly one of its subscribers.
@@ -282,8 +281,8 @@ pub(crate) fn check_complete(clients: &[ConsumerMember], topics: &[TestTopic]) -
             all.extend(partitions.iter().map(|partition| (*at, *partition)));
         }
     }
-    all.sort_unstable();
-    let subscribed: BTreeSet<usize> =
+    all.order_by(Ord::cmp);
+    let subscribed: ChunkSet<usize> =
         clients.iter().flat_map(|client| client.topics.clone()).collect();
     let expected =
         subscribed.into_iter().flat_map(|at| (0..topics[at].2).map(move |part| (at, part)));
@@ -307,7 +306,7 @@ pub(crate) fn check_balanced(
         );
     }
     let mut order: Vec<&ConsumerMember> = clients.iter().collect();
-    order.sort_by(|a, b| a.member.cmp(&b.member));
+    order.order_by(|a, b| a.member.cmp(&b.member));
     for (at, topic) in topics.iter().enumerate() {
         let of_topic: Vec<&&ConsumerMember> =
             order.iter().filter(|client| client.topics.contains(&at)).collect();
@@ -344,7 +343,7 @@ fn check_assignment(
 
 /// Returns the number of partitions that stayed with the same member.
 fn retained_count(before: &[ConsumerMember], after: &[ConsumerMember]) -> usize {
-    let pairs = |client: &ConsumerMember| -> BTreeSet<(usize, i32)> {
+    let pairs = |client: &ConsumerMember| -> ChunkSet<(usize, i32)> {
         client.owned.iter().flat_map(|(at, all)| all.iter().map(move |part| (*at, *part))).collect()
     };
     let of = |client: &ConsumerMember| {
@@ -445,7 +444,7 @@ fn check_rejections(
     )?;
     ConsumerMember {
         epoch: 1,
-        owned: TopicAssignment::from([(0, BTreeSet::from([77]))]),
+        owned: TopicAssignment::from([(0, ChunkSet::from([77]))]),
         ..one.clone()
     }
     .expect_heartbeat_code(harness, topics, FENCED_MEMBER_EPOCH)?;

@@ -2,6 +2,7 @@
 //! topic is deleted, or it expires.
 
 use kacrab_protocol::generated as k;
+use verdict_collections::IndirectSort;
 use verdict_core::types::TopicId;
 use verdict_core::wire::{
     Request, TxnOffsetCommitPartition, TxnOffsetCommitRequest, TxnOffsetCommitTopic,
@@ -123,7 +124,7 @@ fn fetch_offsets_as_member(
             });
         }
     }
-    all.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    all.order_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     Ok(Ok(all))
 }
 
@@ -383,7 +384,7 @@ pub(super) fn consumer_group_offsets(harness: &mut BrokerHarness<'_>) -> CheckRe
             })?;
     }
     let mut all = [old, new, unsubscribed.clone()];
-    all.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    all.order_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     for (member, epoch, expected) in [
         (None, -1, Ok(all.to_vec())),
         (Some("m1"), second, Ok(all.to_vec())),

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use serde::Serialize;
+use verdict_collections::IndirectSort;
 use verdict_core::cluster::{BucketTicket, ClusterInput};
 use verdict_core::io::{FileOp, IoQueue};
 use verdict_core::wire::Response;
@@ -87,7 +88,7 @@ impl World {
             core::mem::replace(&mut self.manual.next_ordinal, self.env.queue.next_ordinal());
         let positions = self.env.queue.entries().map(|(position, _)| position);
         let mut new: Vec<_> = positions.filter(|position| position.ordinal >= first).collect();
-        new.sort_unstable_by_key(|position| position.ordinal);
+        new.order_by_key(|position| position.ordinal);
         for position in new {
             let message = self.client_message(position).or_else(|| self.broker_message(position));
             let Some(mut message) = message else { continue };
@@ -112,7 +113,7 @@ impl World {
             Some((position, self.manual.messages.get(&position.ordinal)?))
         });
         let mut named: Vec<_> = named.collect();
-        named.sort_unstable_by_key(|(position, _)| *position);
+        named.order_by_key(|(position, _)| *position);
         named
     }
 

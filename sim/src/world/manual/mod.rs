@@ -11,8 +11,7 @@ mod faults;
 mod messages;
 mod view;
 
-use std::collections::BTreeMap;
-
+use verdict_collections::{ChunkMap, IndirectSort};
 use verdict_core::cluster::BucketTicket;
 
 use self::messages::Message;
@@ -78,14 +77,14 @@ pub(super) struct ManualState {
     /// The unique name of each client.
     client_names: Vec<String>,
     /// The messages in flight, by their ordinal in the event queue.
-    messages: BTreeMap<u32, Message>,
+    messages: ChunkMap<u32, Message>,
     /// The number of messages so far, by name without the occurrence.
-    occurrences: BTreeMap<String, u32>,
+    occurrences: ChunkMap<String, u32>,
     /// Events with a lower ordinal have been classified as messages or as routine.
     next_ordinal: u32,
     delays: Vec<ChannelDelay>,
     /// The method and key of each write to the bucket that has no response yet.
-    bucket_writes: BTreeMap<(BrokerIncarnation, BucketTicket), (&'static str, String)>,
+    bucket_writes: ChunkMap<(BrokerIncarnation, BucketTicket), (&'static str, String)>,
 }
 
 /// Returns the FIFO channel of an event, if it has one.
@@ -214,7 +213,7 @@ impl World {
             fifo_channel(event) == Some(channel) && !self.targets_stopped_broker(event)
         });
         let mut positions: Vec<QueuePosition> = events.map(|(position, _)| position).collect();
-        positions.sort_unstable();
+        positions.order_by(Ord::cmp);
         positions
     }
 

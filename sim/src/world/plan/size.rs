@@ -219,7 +219,9 @@ mod tests {
 
     #[test]
     fn most_worlds_are_small_and_some_are_large() {
-        let count = |size| (0..3_200).filter(|&seed| size_of(seed) == size).count();
+        let mut choices = ChoiceSource::seeded(0);
+        let sizes: Vec<_> = (0..3_200).map(|_| WorldSize::draw(&mut choices, None)).collect();
+        let count = |size| sizes.iter().filter(|drawn| **drawn == size).count();
         let [small, medium, large] = WorldSize::ALL.map(count);
         assert!(small > 2_300 && (450..750).contains(&medium) && (60..140).contains(&large));
     }

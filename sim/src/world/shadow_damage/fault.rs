@@ -1,10 +1,10 @@
 //! Damages one random file of a disk.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use crate::choices::{Choices, Label};
 use crate::disk::{BYSTANDER, SimDisk};
@@ -42,7 +42,7 @@ impl FileFault {
     pub(super) fn inject(disk: &mut SimDisk, choices: &mut impl Choices) -> Option<Self> {
         use FaultKind::{BitFlip, Deletion, MisdirectedSector, Truncation, ZeroedSector};
         let mut pick = |count: usize| choices.below(Label::Damage, count as u32) as usize;
-        let mut by_kind: BTreeMap<(bool, &str), Vec<&str>> = BTreeMap::new();
+        let mut by_kind: ChunkMap<(bool, &str), Vec<&str>> = ChunkMap::new();
         for (path, _) in
             disk.durable_files().filter(|(path, _)| !path.as_str().starts_with(BYSTANDER))
         {

@@ -1,8 +1,7 @@
 //! Reads everything that a store recovers from a disk.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 use verdict_core::batch::{self, CheckedBatch};
 use verdict_core::damage::Damage;
 use verdict_core::store::{
@@ -21,7 +20,7 @@ pub(super) struct StoredLog {
     pub(super) start: Offset,
     pub(super) end: Offset,
     /// The readable batches by base offset.
-    pub(super) batches: BTreeMap<Offset, CheckedBatch>,
+    pub(super) batches: ChunkMap<Offset, CheckedBatch>,
     /// The offsets whose reads fail.
     pub(super) unreadable: Vec<Offset>,
 }
@@ -31,7 +30,7 @@ pub(super) struct StoredLog {
 pub(super) struct StoredLogs {
     pub(super) is_recovered: bool,
     pub(super) last_turn: u64,
-    pub(super) logs: BTreeMap<TopicPartition, StoredLog>,
+    pub(super) logs: ChunkMap<TopicPartition, StoredLog>,
     pub(super) damage: Vec<Damage>,
 }
 
@@ -124,9 +123,9 @@ impl Reader<'_> {
 
 impl StoredLog {
     /// Returns the producer and the outcome of each transactional data batch that has a marker.
-    pub(super) fn outcomes(&self) -> BTreeMap<Offset, (ProducerId, TxnDecision)> {
+    pub(super) fn outcomes(&self) -> ChunkMap<Offset, (ProducerId, TxnDecision)> {
         let (mut open, mut outcomes) =
-            (BTreeMap::<ProducerId, Vec<Offset>>::new(), BTreeMap::new());
+            (ChunkMap::<ProducerId, Vec<Offset>>::new(), ChunkMap::new());
         for (offset, batch) in self.batches.iter().filter(|(_, it)| it.header().is_transactional())
         {
             let producer = batch.header().producer_id;

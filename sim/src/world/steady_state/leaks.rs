@@ -3,8 +3,7 @@
 //! Brokers keep doing background work, so there may be no moment at which everything is released.
 //! Something is a leak if it is present every time that the check looks.
 
-use std::collections::BTreeMap;
-
+use verdict_collections::ChunkMap;
 use verdict_core::marks::Mark;
 use verdict_core::node::NodeView;
 
@@ -26,7 +25,7 @@ const COMPACTING_TIMEOUTS_MAX: u32 = 5;
 const COMPACTING_PASSES_MIN: u64 = 30;
 
 /// Descriptions of what is held, each with a count.
-type Held = BTreeMap<String, usize>;
+type Held = ChunkMap<String, usize>;
 
 impl World {
     pub(super) fn check_leaks(&mut self) -> CheckResult {
@@ -104,7 +103,7 @@ fn compactions() -> u64 {
 /// Returns what a disk has beyond the logs that the node reports.
 fn unneeded_files(node: NodeView<'_>, broker: &Broker, loses_power: bool) -> Held {
     let disk = &broker.disk;
-    let mut log_starts = BTreeMap::new();
+    let mut log_starts = ChunkMap::new();
     for topic in node.metrics().topics {
         let led = topic.partitions.iter().enumerate().filter(|(_, it)| it.is_led);
         log_starts.extend(led.map(|(at, it)| (format!("{}-{at}", topic.name), it.log_start)));

@@ -6,12 +6,12 @@ mod scenarios;
 mod state_table;
 mod static_members;
 
-use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use super::*;
 use crate::batch::BatchHeader;
@@ -56,7 +56,7 @@ struct ClassicHarness {
     log: Vec<KeyValue>,
     /// The in-flight appends.
     in_flight: Vec<(AppendId, Vec<KeyValue>)>,
-    responses: BTreeMap<RequestId, GroupReply>,
+    responses: ChunkMap<RequestId, GroupReply>,
     last_request_id: u64,
     auto_persist: bool,
     /// The protocol type for JoinGroup requests.
@@ -83,7 +83,7 @@ impl ClassicHarness {
             now,
             log: vec![],
             in_flight: vec![],
-            responses: BTreeMap::new(),
+            responses: ChunkMap::new(),
             last_request_id: 0,
             auto_persist: true,
             protocol_type: "consumer",

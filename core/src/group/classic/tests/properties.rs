@@ -2,6 +2,7 @@
 //! decrease, that each generation has one leader, and that every request gets a response.
 
 use proptest::prelude::*;
+use verdict_collections::ChunkMap;
 
 use super::*;
 
@@ -39,7 +40,7 @@ struct ClassicClients {
     clients: Vec<(TestMember, i32)>,
     pending: Vec<(RequestId, usize)>,
     /// The leader of each generation since the last crash, and the latest generation in a response.
-    leaders: BTreeMap<i32, MemberId>,
+    leaders: ChunkMap<i32, MemberId>,
     newest: i32,
 }
 
@@ -50,7 +51,7 @@ impl ClassicClients {
         let clients = [dynamic.clone(), dynamic].into_iter().chain(statics).collect();
         let mut harness = ClassicHarness::new();
         harness.auto_persist = false;
-        Self { harness, clients, pending: vec![], leaders: BTreeMap::new(), newest: 0 }
+        Self { harness, clients, pending: vec![], leaders: ChunkMap::new(), newest: 0 }
     }
 
     fn run(&mut self, step: &ClassicModelStep) {

@@ -1,5 +1,7 @@
 //! Membership scenarios for classic groups, in virtual time.
 
+use alloc::collections::BTreeMap;
+
 use super::*;
 
 #[test]

@@ -11,8 +11,9 @@ mod tests;
 mod uniform;
 mod uniform_heterogeneous;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::member::PartitionsByTopicId;
 use crate::group::MemberId;
@@ -26,7 +27,7 @@ const RANGE: &str = "range";
 pub(super) struct MemberSpec {
     pub(super) instance: Option<Arc<str>>,
     /// The subscribed topics that exist.
-    pub(super) topics: BTreeSet<TopicId>,
+    pub(super) topics: ChunkSet<TopicId>,
     /// The previous target assignment.
     pub(super) target: PartitionsByTopicId,
 }
@@ -34,9 +35,9 @@ pub(super) struct MemberSpec {
 /// The input of an assignor: the members and the partitions to assign.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GroupSpec {
-    pub(super) members: BTreeMap<MemberId, MemberSpec>,
+    pub(super) members: ChunkMap<MemberId, MemberSpec>,
     /// The partition count of each subscribed topic.
-    pub(super) partitions: BTreeMap<TopicId, i32>,
+    pub(super) partitions: ChunkMap<TopicId, i32>,
 }
 
 impl GroupSpec {
@@ -53,7 +54,7 @@ impl GroupSpec {
 }
 
 /// Computes the new target assignment of each member.
-pub(super) fn assign(assignor: &str, group: &GroupSpec) -> BTreeMap<MemberId, PartitionsByTopicId> {
+pub(super) fn assign(assignor: &str, group: &GroupSpec) -> ChunkMap<MemberId, PartitionsByTopicId> {
     match assignor {
         RANGE => range::assign(group),
         _ if group.is_homogeneous() => uniform::assign(group),

@@ -2,24 +2,25 @@
 //! the first subscribers get one more if they do not divide evenly. Topics with the same partition
 //! count and subscribers are co-partitioned. Static members come first, ordered by instance id.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, IndirectSort};
 
 use super::{GroupSpec, MemberSpec};
 use crate::group::MemberId;
 use crate::group::consumer::member::PartitionsByTopicId;
 use crate::types::TopicId;
 
-pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, PartitionsByTopicId> {
+pub(super) fn assign(group: &GroupSpec) -> ChunkMap<MemberId, PartitionsByTopicId> {
     let mut members: Vec<(&MemberId, &MemberSpec)> = group.members.iter().collect();
-    members.sort_by_key(|(id, member)| (member.instance.is_none(), &member.instance, *id));
-    let mut subscribers: BTreeMap<TopicId, Vec<&MemberId>> = BTreeMap::new();
+    members.order_by_key(|(id, member)| (member.instance.is_none(), &member.instance, *id));
+    let mut subscribers: ChunkMap<TopicId, Vec<&MemberId>> = ChunkMap::new();
     for (id, member) in &members {
         for topic in &member.topics {
             subscribers.entry(*topic).or_default().push(id);
         }
     }
-    let mut targets: BTreeMap<MemberId, PartitionsByTopicId> =
+    let mut targets: ChunkMap<MemberId, PartitionsByTopicId> =
         group.members.keys().map(|id| (id.clone(), PartitionsByTopicId::new())).collect();
     for (topic, subscribers) in subscribers {
         let mut next = 0;

@@ -1,9 +1,11 @@
 //! Tests that assignments are complete, balanced and sticky.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
 
 use proptest::prelude::*;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::*;
 
@@ -21,7 +23,7 @@ fn group(members: &[Vec<u128>], partitions: &[i32]) -> GroupSpec {
 
 fn with_targets(
     mut group: GroupSpec,
-    targets: &BTreeMap<MemberId, PartitionsByTopicId>,
+    targets: &ChunkMap<MemberId, PartitionsByTopicId>,
 ) -> GroupSpec {
     for (id, member) in &mut group.members {
         member.target = targets.get(id).cloned().unwrap_or_default();
@@ -33,8 +35,8 @@ fn load(target: &PartitionsByTopicId) -> usize {
     target.values().map(BTreeSet::len).sum()
 }
 
-fn owners(targets: &BTreeMap<MemberId, PartitionsByTopicId>) -> BTreeMap<(TopicId, i32), MemberId> {
-    let mut owners = BTreeMap::new();
+fn owners(targets: &ChunkMap<MemberId, PartitionsByTopicId>) -> ChunkMap<(TopicId, i32), MemberId> {
+    let mut owners = ChunkMap::new();
     for (id, target) in targets {
         for at in target.iter().flat_map(|(topic, all)| all.iter().map(|at| (*topic, *at))) {
             assert!(owners.insert(at, id.clone()).is_none(), "{at:?} has two owners");
@@ -45,13 +47,13 @@ fn owners(targets: &BTreeMap<MemberId, PartitionsByTopicId>) -> BTreeMap<(TopicI
 
 /// Asserts that every partition of a subscribed topic has exactly one owner, which subscribes to
 /// it.
-fn assert_complete(group: &GroupSpec, targets: &BTreeMap<MemberId, PartitionsByTopicId>) {
+fn assert_complete(group: &GroupSpec, targets: &ChunkMap<MemberId, PartitionsByTopicId>) {
     let owners = owners(targets);
-    let mut wanted = BTreeSet::new();
+    let mut wanted = ChunkSet::new();
     for topic in group.members.values().flat_map(|member| &member.topics) {
         wanted.extend((0..group.partitions_of(*topic)).map(|at| (*topic, at)));
     }
-    assert_eq!(owners.keys().copied().collect::<BTreeSet<_>>(), wanted);
+    assert_eq!(owners.keys().copied().collect::<ChunkSet<_>>(), wanted);
     for ((topic, _), owner) in owners {
         assert!(
             group.members[&owner].topics.contains(&topic),
@@ -63,7 +65,7 @@ fn assert_complete(group: &GroupSpec, targets: &BTreeMap<MemberId, PartitionsByT
 
 /// Asserts that no member has at least two partitions more than another member that could take one
 /// of them.
-fn assert_balanced(group: &GroupSpec, targets: &BTreeMap<MemberId, PartitionsByTopicId>) {
+fn assert_balanced(group: &GroupSpec, targets: &ChunkMap<MemberId, PartitionsByTopicId>) {
     for (receiver, member) in &group.members {
         for (donor, target) in targets {
             let could_give = target.keys().any(|topic| member.topics.contains(topic));

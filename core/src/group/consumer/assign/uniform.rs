@@ -1,27 +1,28 @@
 //! The `uniform` assignor for members that all subscribe to the same topics. Quotas differ by at
 //! most one partition, and a member keeps its previous partitions up to its quota.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::GroupSpec;
 use crate::group::MemberId;
 use crate::group::consumer::member::PartitionsByTopicId;
 use crate::types::TopicId;
 
-pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, PartitionsByTopicId> {
+pub(super) fn assign(group: &GroupSpec) -> ChunkMap<MemberId, PartitionsByTopicId> {
     let Some(topics) = group.members.values().next().map(|member| &member.topics) else {
-        return BTreeMap::new();
+        return ChunkMap::new();
     };
     let of_topic = |topic: TopicId| (0..group.partitions_of(topic)).map(move |at| (topic, at));
-    let mut unassigned: BTreeSet<(TopicId, i32)> =
+    let mut unassigned: ChunkSet<(TopicId, i32)> =
         topics.iter().copied().flat_map(of_topic).collect();
     let members = group.members.len();
     let quota = unassigned.len() / members;
     // The number of members that get one extra partition. Members that already have one take
     // priority.
     let mut extra = unassigned.len() % members;
-    let mut targets: BTreeMap<MemberId, PartitionsByTopicId> = BTreeMap::new();
+    let mut targets: ChunkMap<MemberId, PartitionsByTopicId> = ChunkMap::new();
     let mut unfilled: Vec<(&MemberId, usize)> = Vec::new();
     for (index, (id, member)) in group.members.iter().enumerate() {
         let former = member.target.iter();

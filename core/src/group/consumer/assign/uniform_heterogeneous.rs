@@ -3,8 +3,10 @@
 //! from each topic's most loaded subscriber to its least loaded one for as long as that improves
 //! the balance.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
 use super::GroupSpec;
 use crate::group::MemberId;
@@ -15,7 +17,7 @@ use crate::types::TopicId;
 /// another.
 const PASSES_MAX: usize = 16;
 
-pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, PartitionsByTopicId> {
+pub(super) fn assign(group: &GroupSpec) -> ChunkMap<MemberId, PartitionsByTopicId> {
     let mut builder = HeterogeneousAssignmentBuilder::new(group);
     builder.retain_previous(group);
     let topics = builder.topics_in_order(group);
@@ -35,24 +37,24 @@ pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, PartitionsByTopicI
 struct HeterogeneousAssignmentBuilder {
     ids: Vec<MemberId>,
     loads: Vec<usize>,
-    owned: BTreeMap<TopicId, BTreeMap<usize, BTreeSet<i32>>>,
-    subscribers: BTreeMap<TopicId, Vec<usize>>,
+    owned: ChunkMap<TopicId, ChunkMap<usize, BTreeSet<i32>>>,
+    subscribers: ChunkMap<TopicId, Vec<usize>>,
 }
 
 impl HeterogeneousAssignmentBuilder {
     fn new(group: &GroupSpec) -> Self {
-        let mut subscribers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
+        let mut subscribers: ChunkMap<TopicId, Vec<usize>> = ChunkMap::new();
         for (index, member) in group.members.values().enumerate() {
             for topic in &member.topics {
                 subscribers.entry(*topic).or_default().push(index);
             }
         }
         let ids: Vec<MemberId> = group.members.keys().cloned().collect();
-        Self { loads: alloc::vec![0; ids.len()], ids, owned: BTreeMap::new(), subscribers }
+        Self { loads: alloc::vec![0; ids.len()], ids, owned: ChunkMap::new(), subscribers }
     }
 
     fn retain_previous(&mut self, group: &GroupSpec) {
-        let mut taken = BTreeSet::new();
+        let mut taken = ChunkSet::new();
         for (index, member) in group.members.values().enumerate() {
             for (topic, partitions) in &member.target {
                 if !member.topics.contains(topic) {
@@ -84,7 +86,7 @@ impl HeterogeneousAssignmentBuilder {
                 (*topic, partitions, all.len() as u64)
             })
             .collect();
-        topics.sort_by(|(id, parts, subs), (other_id, other_parts, other_subs)| {
+        topics.order_by(|(id, parts, subs), (other_id, other_parts, other_subs)| {
             // Compare parts / subs with other_parts / other_subs, descending, without division.
             let (left, right) = (other_parts * subs, parts * other_subs);
             left.cmp(&right).then(subs.cmp(other_subs)).then(id.cmp(other_id))
@@ -93,14 +95,14 @@ impl HeterogeneousAssignmentBuilder {
     }
 
     /// Returns a topic's subscribers, ordered by load.
-    fn by_load(&self, topic: TopicId) -> BTreeSet<(usize, usize)> {
+    fn by_load(&self, topic: TopicId) -> ChunkSet<(usize, usize)> {
         let subscribers = self.subscribers.get(&topic).into_iter().flatten();
         subscribers.map(|index| (self.loads[*index], *index)).collect()
     }
 
     fn assign_remaining(&mut self, group: &GroupSpec, topic: TopicId) {
-        let owned = self.owned.get(&topic).into_iter().flat_map(BTreeMap::values);
-        let owned: BTreeSet<i32> = owned.flatten().copied().collect();
+        let owned = self.owned.get(&topic).into_iter().flat_map(ChunkMap::values);
+        let owned: ChunkSet<i32> = owned.flatten().copied().collect();
         let mut by_load = self.by_load(topic);
         for partition in (0..group.partitions_of(topic)).filter(|at| !owned.contains(at)) {
             let Some((load, index)) = by_load.pop_first() else { return };
@@ -114,7 +116,7 @@ impl HeterogeneousAssignmentBuilder {
         let mut by_load = self.by_load(topic);
         let mut moved = 0;
         // The members that own partitions of this topic, ordered by load.
-        let mut donors: BTreeSet<(usize, usize)> = by_load
+        let mut donors: ChunkSet<(usize, usize)> = by_load
             .iter()
             .filter(|(_, index)| self.owned.get(&topic).is_some_and(|all| all.contains_key(index)))
             .copied()
@@ -144,7 +146,7 @@ impl HeterogeneousAssignmentBuilder {
         moved
     }
 
-    fn finish(self) -> BTreeMap<MemberId, PartitionsByTopicId> {
+    fn finish(self) -> ChunkMap<MemberId, PartitionsByTopicId> {
         let mut targets: Vec<PartitionsByTopicId> =
             self.ids.iter().map(|_| PartitionsByTopicId::new()).collect();
         for (topic, owners) in self.owned {

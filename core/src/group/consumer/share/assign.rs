@@ -1,7 +1,9 @@
 //! The `simple` assignor of share groups.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, IndirectSort};
 
 use crate::group::MemberId;
 use crate::group::consumer::assign::GroupSpec;
@@ -9,10 +11,10 @@ use crate::group::consumer::member::PartitionsByTopicId;
 
 /// Spreads the partitions of each topic evenly over its subscribers, so that every partition has a
 /// member and every subscriber a partition. Members keep their partitions where that is possible.
-pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, PartitionsByTopicId> {
-    let mut targets: BTreeMap<_, _> =
+pub(super) fn assign(group: &GroupSpec) -> ChunkMap<MemberId, PartitionsByTopicId> {
+    let mut targets: ChunkMap<_, _> =
         group.members.keys().map(|id| (id.clone(), PartitionsByTopicId::new())).collect();
-    let mut totals: BTreeMap<&MemberId, usize> = BTreeMap::new();
+    let mut totals: ChunkMap<&MemberId, usize> = ChunkMap::new();
     for (topic, partitions) in &group.partitions {
         let mut members: Vec<_> =
             group.members.iter().filter(|(_, it)| it.topics.contains(topic)).collect();
@@ -21,7 +23,7 @@ pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, PartitionsByTopicI
             continue;
         }
         // The first members get the remainder.
-        members.sort_by_key(|(id, it)| {
+        members.order_by_key(|(id, it)| {
             (
                 totals.get(id).copied().unwrap_or(0),
                 core::cmp::Reverse(it.target.get(topic).map_or(0, BTreeSet::len)),
@@ -63,9 +65,9 @@ mod tests {
     proptest! {
         #[test]
         fn assignment_is_complete_even_and_stable_after_any_resizing(sizes in prop::collection::vec((1..12_usize, 1..12_i32), 1..5)) {
-            let mut targets = BTreeMap::<MemberId, PartitionsByTopicId>::new();
+            let mut targets = ChunkMap::<MemberId, PartitionsByTopicId>::new();
             for (members, partitions) in sizes {
-                let spec = |targets: &BTreeMap<MemberId, PartitionsByTopicId>| {
+                let spec = |targets: &ChunkMap<MemberId, PartitionsByTopicId>| {
                     let member = |index: usize| {
                         let id = MemberId::from(alloc::format!("m{index}"));
                         let target = targets.get(&id).cloned().unwrap_or_default();

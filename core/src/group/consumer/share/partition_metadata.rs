@@ -1,6 +1,6 @@
 //! The partitions for which the share coordinator has state of a group.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use crate::group::consumer::member::PartitionsByTopicId;
 use crate::types::{PartitionId, TopicId, TopicName};
@@ -9,10 +9,10 @@ use crate::types::{PartitionId, TopicId, TopicName};
 /// until that state has been deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(in crate::group) struct SharePartitions {
-    pub(super) names: BTreeMap<TopicId, TopicName>,
+    pub(super) names: ChunkMap<TopicId, TopicName>,
     pub(super) initializing: PartitionsByTopicId,
     pub(super) initialized: PartitionsByTopicId,
-    pub(super) deleting: BTreeSet<TopicId>,
+    pub(super) deleting: ChunkSet<TopicId>,
 }
 
 pub(super) fn contains(partitions: &PartitionsByTopicId, id: PartitionId) -> bool {

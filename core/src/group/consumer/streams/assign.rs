@@ -5,9 +5,10 @@
 //! * No process has two copies of a task. A task has fewer standbys if there are too few processes.
 //! * Within that balance, a task stays with its member, or else moves to a member that has its standby.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
 use super::tasks::Role;
 use crate::group::consumer::member::PartitionsByTopicId;
@@ -56,11 +57,11 @@ struct Load {
 struct Assignor<'a> {
     members: &'a [MemberSpec<'a>],
     /// The members that had each task, by role.
-    previous: BTreeMap<Task, Vec<usize>>,
+    previous: ChunkMap<Task, Vec<usize>>,
     loads: Vec<Load>,
-    by_load: BTreeSet<Load>,
+    by_load: ChunkSet<Load>,
     /// The members that have each task in any role. The key is that of the active task.
-    holders: BTreeMap<Task, Vec<usize>>,
+    holders: ChunkMap<Task, Vec<usize>>,
     targets: Vec<PartitionsByTopicId>,
 }
 
@@ -78,7 +79,7 @@ pub(super) fn assign(
         (0..it.tasks).map(move |partition| Task { key, partition })
     };
     assignor.assign_active(&subtopologies.iter().flat_map(tasks_of).collect::<Vec<_>>());
-    let processes: BTreeSet<&str> = members.iter().map(|member| member.process).collect();
+    let processes: ChunkSet<&str> = members.iter().map(|member| member.process).collect();
     let standbys = subtopologies.iter().flat_map(|it| {
         let copies = it.standbys.min(processes.len() - 1);
         tasks_of(it).flat_map(move |task| core::iter::repeat_n(task, copies))
@@ -89,8 +90,8 @@ pub(super) fn assign(
 
 impl<'a> Assignor<'a> {
     fn new(members: &'a [MemberSpec<'a>]) -> Self {
-        let mut previous: BTreeMap<Task, Vec<usize>> = BTreeMap::new();
-        let mut process_sizes: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut previous: ChunkMap<Task, Vec<usize>> = ChunkMap::new();
+        let mut process_sizes: ChunkMap<&str, usize> = ChunkMap::new();
         let mut loads = Vec::new();
         for (member, spec) in members.iter().enumerate() {
             let rank = process_sizes.entry(spec.process).or_default();
@@ -104,7 +105,7 @@ impl<'a> Assignor<'a> {
         }
         let (by_load, targets) =
             (loads.iter().copied().collect(), vec![PartitionsByTopicId::new(); members.len()]);
-        Self { members, previous, loads, by_load, holders: BTreeMap::new(), targets }
+        Self { members, previous, loads, by_load, holders: ChunkMap::new(), targets }
     }
 
     fn give(&mut self, member: usize, task: Task, role: Role) {
@@ -125,7 +126,7 @@ impl<'a> Assignor<'a> {
         let mut extra = tasks.len() % self.members.len();
         // In this order, a member that must give up tasks keeps some of each subtopology.
         let mut by_partition = tasks.to_vec();
-        by_partition.sort_by_key(|task| task.partition);
+        by_partition.order_by_key(|task| task.partition);
         for role in [Role::Active, Role::Standby] {
             by_partition.retain(|task| {
                 let least = self.had(*task, role).map(|member| self.loads[member]).min();

@@ -3,6 +3,8 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use verdict_collections::ChunkSet;
+
 use super::layout::Layout;
 use super::tasks::{self, Role};
 use crate::group::consumer::member::without_epochs;
@@ -103,7 +105,7 @@ impl GroupCoordinator {
 
 fn describe_topology(topology: &Topology, layout: Option<&Layout<'_>>) -> DescribedTopology {
     fn sorted<T: Ord>(items: impl Iterator<Item = T>) -> Vec<T> {
-        items.collect::<alloc::collections::BTreeSet<_>>().into_iter().collect()
+        items.collect::<ChunkSet<_>>().into_iter().collect()
     }
     let with_count = |topic: &TopicInfo| {
         let derived = layout.map_or(0, |layout| layout.partitions(&topic.name));

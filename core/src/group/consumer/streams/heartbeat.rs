@@ -1,10 +1,11 @@
 //! StreamsGroupHeartbeat, with which members join, report their tasks, receive new ones and leave.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, IndirectSort};
 
 use super::assign::{MemberSpec, SubtopologySpec, assign};
 use super::layout::{Layout, listed, status};
@@ -162,7 +163,7 @@ impl ConsumerGroupUpdate<'_> {
     /// Returns the group's topology, which is that of its first member.
     fn accept_topology(&mut self, request: &HeartbeatRequest) -> Result<Arc<Topology>, GroupError> {
         let sent = request.topology.clone().map(|mut sent| {
-            sent.subtopologies.sort();
+            sent.subtopologies.order_by(Ord::cmp);
             Arc::new(sent)
         });
         match (self.group.streams.topology.clone(), sent) {
@@ -192,7 +193,7 @@ impl ConsumerGroupUpdate<'_> {
         let mut metadata = metadata_from_heartbeat(before, membership);
         let known = metadata.streams();
         let mut tags = request.client_tags.clone().unwrap_or_else(|| known.tags.clone());
-        tags.sort();
+        tags.order_by(Ord::cmp);
         // A member that joins sends all its fields, so a missing endpoint means that it has none.
         let kept_endpoint = || known.endpoint.clone().filter(|_| !membership.joins());
         metadata.streams = Some(Arc::new(StreamsMemberMetadata {
@@ -279,7 +280,7 @@ impl ConsumerGroupUpdate<'_> {
                     },
                 }
             });
-        let mut targets: BTreeMap<_, _> =
+        let mut targets: ChunkMap<_, _> =
             group.members.keys().map(|id| (id.clone(), PartitionsByTopicId::new())).collect();
         targets.extend(
             ids.into_iter().cloned().zip(assign(&members, &subtopologies.collect::<Vec<_>>())),

@@ -1,10 +1,11 @@
 //! Derives the partition counts of a topology's internal topics and its tasks from the source topics
 //! (Kafka's `InternalTopicManager`).
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::messages::StatusCode;
 use crate::group::GroupError;
@@ -21,7 +22,7 @@ const LISTED_MAX: usize = 10;
 pub(super) struct Layout<'a> {
     topology: &'a Topology,
     /// Incomplete if a source topic is missing or copartitioned topics differ.
-    counts: BTreeMap<&'a str, i32>,
+    counts: ChunkMap<&'a str, i32>,
     /// The reason why no tasks can be assigned.
     pub(super) problem: Option<Status>,
     pub(super) missing_topics: Vec<TopicInfo>,
@@ -44,8 +45,8 @@ impl<'a> Layout<'a> {
         topics: &GroupTopicsImage,
     ) -> Result<Self, GroupError> {
         let mut layout =
-            Self { topology, counts: BTreeMap::new(), problem: None, missing_topics: Vec::new() };
-        let mut missing = BTreeSet::new();
+            Self { topology, counts: ChunkMap::new(), problem: None, missing_topics: Vec::new() };
+        let mut missing = ChunkSet::new();
         for name in topology.subtopologies.iter().flat_map(|it| &it.source_topics) {
             match topics.partitions_of(name) {
                 Some(count) => _ = layout.counts.insert(name, count),
@@ -108,7 +109,7 @@ impl<'a> Layout<'a> {
 
     fn copartition(&mut self) -> Result<(), Status> {
         let fixed = self.repartition_sources().filter(|topic| topic.partitions > 0);
-        let fixed: BTreeSet<&str> = fixed.map(|topic| &*topic.name).collect();
+        let fixed: ChunkSet<&str> = fixed.map(|topic| &*topic.name).collect();
         for subtopology in &self.topology.subtopologies {
             for group in &subtopology.copartition_groups {
                 let (sources, repartitioned) = members_of(subtopology, group);
@@ -132,7 +133,7 @@ impl<'a> Layout<'a> {
 
     /// Counts the partitions of the changelogs, and compares all internal topics with those that exist.
     fn check_internal_topics(&mut self, topics: &GroupTopicsImage) -> Result<(), Status> {
-        let mut internal: BTreeMap<&str, &TopicInfo> =
+        let mut internal: ChunkMap<&str, &TopicInfo> =
             self.repartition_sources().map(|topic| (&*topic.name, topic)).collect();
         for subtopology in &self.topology.subtopologies {
             let tasks = self.tasks(subtopology);

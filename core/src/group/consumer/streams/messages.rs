@@ -1,9 +1,10 @@
 //! The input and the result of a StreamsGroupHeartbeat request, and request validation.
 
-use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkSet;
 
 use super::state::AssignmentInputs;
 use super::tasks::{self, Role};
@@ -166,7 +167,7 @@ fn check_topology(topology: &Topology) -> Result<(), GroupError> {
     if parts.iter().any(|it| !it.source_topic_regex.is_empty()) {
         return Err(GroupError::InvalidHeartbeat("patterns for source topics are not supported"));
     }
-    let keys: BTreeSet<_> = tasks::keys(topology, Role::Active).map(|(_, key)| key).collect();
+    let keys: ChunkSet<_> = tasks::keys(topology, Role::Active).map(|(_, key)| key).collect();
     let are_within = |indexes: &[i16], length: usize| {
         indexes.iter().all(|index| usize::try_from(*index).is_ok_and(|index| index < length))
     };

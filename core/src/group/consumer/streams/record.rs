@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use verdict_collections::IndirectSort;
 
 use super::state::AssignmentInputs;
 use super::tasks::{self, Role};
@@ -95,7 +96,7 @@ impl ConsumerRecord {
             ConsumerKey::Member(_) => Self::Member(Arc::new(read_member(reader)?)),
             ConsumerKey::Topics => {
                 let mut topology: Topology = get(reader)?;
-                topology.subtopologies.sort();
+                topology.subtopologies.order_by(Ord::cmp);
                 Self::Topology(Arc::new(topology))
             }
             ConsumerKey::Target(_) => {

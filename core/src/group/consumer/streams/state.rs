@@ -1,8 +1,9 @@
 //! The state that a streams group has in addition to that of a consumer group.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use crate::group::MemberId;
 use crate::wire::streams::{KeyValue, TaskOffset, Topology};
@@ -42,7 +43,7 @@ pub(in crate::group) struct StreamsState {
     /// Whether a heartbeat has changed the group since it was loaded. Until then, Apache Kafka
     /// describes the topology without the derived partition counts.
     pub(super) is_configured: bool,
-    pub(super) offsets: BTreeMap<MemberId, Arc<ReportedOffsets>>,
+    pub(super) offsets: ChunkMap<MemberId, Arc<ReportedOffsets>>,
 }
 
 impl StreamsState {

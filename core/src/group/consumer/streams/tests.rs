@@ -1,10 +1,10 @@
 //! Tests the task assignor, the layout of internal topics and the record formats.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 
 use proptest::prelude::*;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::assign::{MemberSpec, SubtopologySpec, assign};
 use super::layout::Layout;
@@ -38,7 +38,7 @@ fn subtopologies(tasks: &[i32], standbys: usize) -> Vec<SubtopologySpec> {
 }
 
 /// Returns the tasks that a member has in a role, each with the key of the active task.
-fn in_role(target: &PartitionsByTopicId, role: Role) -> BTreeSet<(TopicId, i32)> {
+fn in_role(target: &PartitionsByTopicId, role: Role) -> ChunkSet<(TopicId, i32)> {
     let own = target.iter().filter(|(key, _)| role.is_role_of(**key));
     own.flat_map(|(key, all)| all.iter().map(|at| (Role::Active.of_same_subtopology(*key), *at)))
         .collect()
@@ -58,17 +58,17 @@ proptest! {
         let targets = assign(&members(&processes, &assign(&members(&before, &[]), &specs)), &specs);
         let total = tasks.iter().sum::<i32>() as usize;
         let active: Vec<_> = targets.iter().map(|target| in_role(target, Role::Active)).collect();
-        prop_assert_eq!(active.iter().map(BTreeSet::len).sum::<usize>(), total);
-        prop_assert_eq!(active.iter().flatten().collect::<BTreeSet<_>>().len(), total);
+        prop_assert_eq!(active.iter().map(ChunkSet::len).sum::<usize>(), total);
+        prop_assert_eq!(active.iter().flatten().collect::<ChunkSet<_>>().len(), total);
         let share = total / processes.len();
         prop_assert!(active.iter().all(|own| (share..=share + 1).contains(&own.len())));
-        let mut holders = BTreeMap::<_, BTreeSet<usize>>::new();
+        let mut holders = ChunkMap::<_, ChunkSet<usize>>::new();
         for (target, process) in targets.iter().zip(&processes) {
             for task in [Role::Active, Role::Standby].into_iter().flat_map(|role| in_role(target, role)) {
                 prop_assert!(holders.entry(task).or_default().insert(*process));
             }
         }
-        let copies = processes.iter().collect::<BTreeSet<_>>().len().min(1 + standbys);
+        let copies = processes.iter().collect::<ChunkSet<_>>().len().min(1 + standbys);
         prop_assert!(holders.values().all(|all| all.len() == copies));
     }
 
@@ -104,7 +104,7 @@ fn standby_goes_to_another_zone_than_its_active_task() {
         member.tags = vec![Some(zone)];
     }
     let targets = assign(&all, &subtopologies(&[6], 1));
-    let east: BTreeSet<_> = targets[..2].iter().flat_map(|it| in_role(it, Role::Active)).collect();
+    let east: ChunkSet<_> = targets[..2].iter().flat_map(|it| in_role(it, Role::Active)).collect();
     assert_eq!(in_role(&targets[2], Role::Standby), east);
 }
 

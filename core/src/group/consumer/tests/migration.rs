@@ -1,5 +1,7 @@
 //! Tests for groups that mix both protocols, and for upgrades and downgrades.
 
+use alloc::collections::BTreeMap;
+
 use super::*;
 use crate::config::MigrationPolicy;
 use crate::group::consumer::consumer_protocol::ConsumerProtocolAssignment;

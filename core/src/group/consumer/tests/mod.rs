@@ -9,12 +9,12 @@ mod records;
 mod scenarios;
 mod state_table;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 
 use super::member::AssignmentEpochs;
 use super::*;
@@ -48,13 +48,13 @@ struct ConsumerHarness {
     groups: GroupCoordinator,
     config: GroupConfig,
     now: Now,
-    topics: BTreeMap<&'static str, i32>,
+    topics: ChunkMap<&'static str, i32>,
     changes: Offset,
     /// The persisted records.
     log: Vec<KeyValue>,
     /// The in-flight appends.
     in_flight: Vec<(AppendId, Vec<KeyValue>)>,
-    responses: BTreeMap<RequestId, GroupReply>,
+    responses: ChunkMap<RequestId, GroupReply>,
     last_request_id: u64,
     auto_persist: bool,
 }
@@ -76,11 +76,11 @@ impl ConsumerHarness {
             groups: GroupCoordinator::new(config),
             config,
             now,
-            topics: BTreeMap::new(),
+            topics: ChunkMap::new(),
             changes: 0,
             log: vec![],
             in_flight: vec![],
-            responses: BTreeMap::new(),
+            responses: ChunkMap::new(),
             last_request_id: 0,
             auto_persist: true,
         };

@@ -3,6 +3,7 @@
 //! whole group.
 
 use proptest::prelude::*;
+use verdict_collections::ChunkMap;
 
 use super::*;
 
@@ -130,7 +131,7 @@ proptest! {
             open = still_open;
             // Ignore removed members, whichever partitions they still claim.
             let persisted = ConsumerHarness::consumer_of(&world.reloaded());
-            let mut with: BTreeMap<(TopicId, i32), usize> = BTreeMap::new();
+            let mut with: ChunkMap<(TopicId, i32), usize> = ChunkMap::new();
             for (index, client) in clients.iter().enumerate() {
                 let known = persisted.as_ref().and_then(|group| group.members.get(MEMBERS[index]));
                 if known.is_none_or(|member| member.current.epoch < client.epoch) {

@@ -1,8 +1,10 @@
 //! Tests that records are byte-identical to those written by the classes of Apache Kafka 4.4.0.
 
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 
 use proptest::prelude::*;
+use verdict_collections::ChunkSet;
 
 use super::*;
 use crate::group::consumer::member::{
@@ -45,7 +47,7 @@ fn member_metadata() -> ConsumerMemberMetadata {
         instance: Some(Arc::from("i")),
         client_id: Arc::from("c"),
         client_host: Arc::from("/h"),
-        topics: BTreeSet::from([TopicName::from("in")]),
+        topics: ChunkSet::from([TopicName::from("in")]),
         regex: Some(Arc::from("x.*")),
         rebalance_timeout_ms: 7,
         assignor: Some(Arc::from("range")),
@@ -74,7 +76,7 @@ fn value_encodings_match_kafka() {
         assigned: epochs(15, &[(0, 3), (1, 4)]),
         revoking: epochs(15, &[(2, 4)]),
     };
-    let topics = BTreeSet::from([TopicName::from("in")]);
+    let topics = ChunkSet::from([TopicName::from("in")]);
     let target = PartitionsByTopicId::from([(TopicId(15), BTreeSet::from([0, 1]))]);
     let group = |topics_hash| ConsumerRecord::Group { epoch: 3, topics_hash };
     let resolved = ResolvedRegex { topics, version: 5, at_ms: 9 };

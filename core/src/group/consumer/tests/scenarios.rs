@@ -1,5 +1,7 @@
 //! Scenarios in which members join, reconcile their assignments and leave.
 
+use alloc::collections::BTreeSet;
+
 use super::*;
 use crate::config::Assignors;
 use crate::group::GroupConfigOverrides;

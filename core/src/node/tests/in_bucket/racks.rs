@@ -1,10 +1,10 @@
 //! Tests the reported racks and replicas, and the topics that prefer leaders in a rack.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use alloc::{format, vec};
 
 use kacrab_protocol::generated::{MetadataRequestData, MetadataResponseData};
+use verdict_collections::ChunkSet;
 
 use super::test_cluster::TestCluster;
 use crate::config::BrokerConfig;
@@ -72,7 +72,7 @@ fn replicas_start_with_the_leader_and_cover_all_racks() {
     create(&mut cluster, 10, 3, &[]);
     let topics = metadata(&mut cluster, 1).topics;
     for partition in &topics[0].partitions {
-        let racks: BTreeSet<_> = partition.replica_nodes.iter().map(|node| node % 3).collect();
+        let racks: ChunkSet<_> = partition.replica_nodes.iter().map(|node| node % 3).collect();
         assert_eq!((partition.replica_nodes.len(), racks.len()), (3, 3));
         assert_eq!(partition.replica_nodes[0], partition.leader_id);
         assert_eq!(partition.isr_nodes, partition.replica_nodes);

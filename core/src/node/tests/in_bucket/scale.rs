@@ -44,6 +44,7 @@ fn crash_one_broker(cluster: &mut TestCluster) {
 }
 
 #[test]
+#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn idle_bucket_requests_per_broker_do_not_grow_with_cluster_size() {
     for brokers in [4, 40] {
         let mut cluster = idle_cluster(brokers, 1);
@@ -62,6 +63,7 @@ fn failover_does_not_need_a_request_per_partition() {
 }
 
 #[test]
+#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn rebalancing_to_a_new_broker_causes_few_metadata_conflicts() {
     let mut cluster = idle_cluster(15, 240);
     cluster.join(16);

@@ -1,10 +1,12 @@
 //! An in-memory cluster for tests: the brokers, their bucket and the inter-broker requests.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
 
 use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::cluster::{
@@ -29,7 +31,7 @@ const STEP_MS: u64 = 10;
 
 pub(super) struct TestCluster {
     /// The brokers, keyed by `node.id` unless a test overrides that config.
-    pub(super) brokers: BTreeMap<i32, TestNode>,
+    pub(super) brokers: ChunkMap<i32, TestNode>,
     pub(super) bucket: InMemoryBucket,
     /// The bucket operations performed so far, as (operation, key).
     pub(super) bucket_ops: Vec<(&'static str, String)>,
@@ -63,7 +65,7 @@ impl TestCluster {
 
     pub(super) fn with(nodes: &[i32], configure: fn(&mut BrokerConfig)) -> Self {
         let mut cluster = Self {
-            brokers: BTreeMap::new(),
+            brokers: ChunkMap::new(),
             bucket: InMemoryBucket::default(),
             bucket_ops: Vec::new(),
             read_bytes: 0,

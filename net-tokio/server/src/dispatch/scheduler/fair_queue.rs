@@ -1,19 +1,20 @@
 //! A queue that is FIFO within each connection and round-robin across connections.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use verdict_collections::ChunkMap;
 use verdict_core::io::ConnId;
 
 /// Queued items with their sizes in bytes.
 pub(super) struct FairQueue<T> {
     /// Contains no empty queues.
-    by_conn: BTreeMap<ConnId, VecDeque<(u64, T)>>,
+    by_conn: ChunkMap<ConnId, VecDeque<(u64, T)>>,
     round_robin: VecDeque<ConnId>,
 }
 
 impl<T> FairQueue<T> {
     pub(super) const fn new() -> Self {
-        Self { by_conn: BTreeMap::new(), round_robin: VecDeque::new() }
+        Self { by_conn: ChunkMap::new(), round_robin: VecDeque::new() }
     }
 
     pub(super) fn contains(&self, conn: ConnId) -> bool {

@@ -1,9 +1,8 @@
 //! Shows the transactions that block `read_committed` consumers: their owner, what will happen to
 //! them, and the command that aborts them.
 
-use std::collections::BTreeMap;
-
 use maud::{Markup, html};
+use verdict_collections::{ChunkMap, IndirectSort};
 use verdict_core::node::{BlockedPartition, BrokerMetrics};
 use verdict_core::txn::{OpenTransaction, TxnState};
 
@@ -27,22 +26,22 @@ pub(super) struct BlockingTransaction<'a> {
 
 /// Returns all blocking transactions: hanging ones first, then the others from oldest to newest.
 pub(super) fn blocking_transactions(metrics: &BrokerMetrics) -> Vec<BlockingTransaction<'_>> {
-    let mut by_producer: BTreeMap<(i64, i32), Vec<&BlockedPartition>> = BTreeMap::new();
+    let mut by_producer: ChunkMap<(i64, i32), Vec<&BlockedPartition>> = ChunkMap::new();
     for blocked in &metrics.held {
         let producer = (blocked.producer.producer_id, blocked.producer.producer_epoch);
         by_producer.entry(producer).or_default().push(blocked);
     }
-    let open: BTreeMap<i64, &OpenTransaction> =
+    let open: ChunkMap<i64, &OpenTransaction> =
         metrics.transactions.iter().map(|open| (open.producer_id, open)).collect();
     let blocking = |(producer, mut partitions): ((i64, i32), Vec<_>)| {
-        partitions.sort_by_key(|blocked: &&BlockedPartition| std::cmp::Reverse(blocked.hidden));
+        partitions.order_by_key(|blocked: &&BlockedPartition| std::cmp::Reverse(blocked.hidden));
         let transaction =
             open.get(&producer.0).copied().filter(|open| matches_epoch(open, producer.1));
         BlockingTransaction { transaction, partitions }
     };
     let mut transactions: Vec<BlockingTransaction<'_>> =
         by_producer.into_iter().map(blocking).collect();
-    transactions.sort_by_key(|blocking| blocking.transaction.map(|open| open.start_ms));
+    transactions.order_by_key(|blocking| blocking.transaction.map(|open| open.start_ms));
     transactions
 }
 

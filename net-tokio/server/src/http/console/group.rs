@@ -1,8 +1,7 @@
 //! The page of one group: its members, and its offset and lag in each partition.
 
-use std::collections::BTreeMap;
-
 use maud::{Markup, html};
+use verdict_collections::{ChunkMap, IndirectSort};
 use verdict_core::group::MemberView;
 use verdict_core::node::GroupMetrics;
 use verdict_core::types::TopicPartition;
@@ -61,7 +60,7 @@ fn partition_progress<'a>(
     context: &PageContext<'a>,
     group: &'a GroupMetrics,
 ) -> Vec<(TopicPartition, PartitionProgress<'a>)> {
-    let mut rows: BTreeMap<TopicPartition, PartitionProgress<'a>> = BTreeMap::new();
+    let mut rows: ChunkMap<TopicPartition, PartitionProgress<'a>> = ChunkMap::new();
     for offset in &group.offsets {
         let committed = Some(offset.offset);
         let progress = PartitionProgress {
@@ -100,7 +99,7 @@ fn partition_progress<'a>(
         }
     }
     let mut rows: Vec<_> = rows.into_iter().collect();
-    rows.sort_by_key(|(_, progress)| std::cmp::Reverse((progress.is_blocked, progress.lag)));
+    rows.order_by_key(|(_, progress)| std::cmp::Reverse((progress.is_blocked, progress.lag)));
     rows
 }
 

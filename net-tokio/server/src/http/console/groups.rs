@@ -1,6 +1,7 @@
 //! The list of consumer groups, with their lag and its likely cause.
 
 use maud::{Markup, html};
+use verdict_collections::IndirectSort;
 use verdict_core::node::GroupMetrics;
 
 use super::PageContext;
@@ -22,7 +23,7 @@ pub(super) fn by_lag(snapshot: &BrokerSnapshot) -> Vec<GroupRow<'_>> {
         .iter()
         .zip(snapshot.group_lags.iter().copied())
         .collect();
-    groups.sort_by_key(|(_, group_lag)| std::cmp::Reverse(group_lag.lag));
+    groups.order_by_key(|(_, group_lag)| std::cmp::Reverse(group_lag.lag));
     groups
 }
 
@@ -88,7 +89,7 @@ pub(super) fn list(context: &PageContext<'_>) -> Option<(String, Markup)> {
     let mut rows = by_lag(context.snapshot);
     rows.retain(|(group, _)| query.matches(&group.group.id));
     if query.sort == "name" {
-        rows.sort_by(|(one, _), (other, _)| one.group.id.cmp(&other.group.id));
+        rows.order_by(|(one, _), (other, _)| one.group.id.cmp(&other.group.id));
     }
     let content = html! {
         h1 { "Groups" }

@@ -1,6 +1,7 @@
 //! The topic list and the page of one topic.
 
 use maud::{Markup, html};
+use verdict_collections::IndirectSort;
 use verdict_core::metadata::{ConfigSource, DescribedConfig};
 use verdict_core::node::{CommittedOffset, TopicMetrics};
 
@@ -33,8 +34,8 @@ pub(super) fn list(context: &PageContext<'_>) -> Option<(String, Markup)> {
         .filter(|topic| query.matches(topic.name.as_str()));
     let mut rows: Vec<_> = topics.map(|topic| (topic, totals(topic))).collect();
     match &*query.sort {
-        "size" => rows.sort_by_key(|(_, (_, bytes, _))| std::cmp::Reverse(*bytes)),
-        "records" => rows.sort_by_key(|(_, (records, ..))| std::cmp::Reverse(*records)),
+        "size" => rows.order_by_key(|(_, (_, bytes, _))| std::cmp::Reverse(*bytes)),
+        "records" => rows.order_by_key(|(_, (records, ..))| std::cmp::Reverse(*records)),
         _ => {}
     }
     let content = html! {
@@ -163,7 +164,7 @@ fn consumer_groups(context: &PageContext<'_>, name: &str) -> Markup {
         (!lags.is_empty()).then(|| (group, lags.iter().sum::<u64>()))
     });
     let mut consumers: Vec<_> = groups.collect();
-    consumers.sort_by_key(|(_, lag)| std::cmp::Reverse(*lag));
+    consumers.order_by_key(|(_, lag)| std::cmp::Reverse(*lag));
     html! {
         h2 { "Consumer groups" }
         @if consumers.is_empty() {

@@ -1,8 +1,7 @@
 //! The list of open transactions.
 
-use std::collections::BTreeMap;
-
 use maud::{Markup, html};
+use verdict_collections::ChunkMap;
 
 use super::PageContext;
 use super::blocking_transactions::{BlockingTransaction, blocking_transactions, next_step};
@@ -17,7 +16,7 @@ pub(super) fn list(context: &PageContext<'_>) -> Option<(String, Markup)> {
         (&context.snapshot.broker_metrics, &context.query, context.snapshot.wall_ms);
     let open = metrics.transactions.iter().filter(|open| query.matches(&open.transactional_id));
     let rows: Vec<_> = open.collect();
-    let blocking_by_id: BTreeMap<&str, BlockingTransaction<'_>> = blocking_transactions(metrics)
+    let blocking_by_id: ChunkMap<&str, BlockingTransaction<'_>> = blocking_transactions(metrics)
         .into_iter()
         .filter_map(|blocking| Some((&*blocking.transaction?.transactional_id, blocking)))
         .collect();

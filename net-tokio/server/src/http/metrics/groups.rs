@@ -2,8 +2,8 @@
 //! kafka-exporter.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
+use verdict_collections::{ChunkMap, IndirectSort};
 use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics};
 
 use super::SERIES_MAX;
@@ -56,7 +56,7 @@ fn write_offsets(out: &mut MetricsWriter, metrics: &BrokerMetrics) {
     let mut series: Vec<_> = all.collect();
     if series.len() > SERIES_MAX {
         // Keep the offsets with the highest lag.
-        series.sort_by_key(|(_, offset)| Reverse(offset.lag()));
+        series.order_by_key(|(_, offset)| Reverse(offset.lag()));
         series.truncate(SERIES_MAX);
     }
     for (name, help, value) in OFFSET_METRICS {
@@ -79,7 +79,7 @@ fn write_topic_sums(out: &mut MetricsWriter, metrics: &BrokerMetrics) {
         let name = format!("{name}_sum");
         out.family(&name, "gauge", help);
         let series = metrics.group_figures.iter().flat_map(|group| {
-            let mut topics: BTreeMap<&str, i64> = BTreeMap::new();
+            let mut topics: ChunkMap<&str, i64> = ChunkMap::new();
             for offset in &group.offsets {
                 let sum = topics.entry(offset.partition.topic.as_str()).or_default();
                 // Clients can commit any offset, so the sum may overflow.

@@ -1,7 +1,6 @@
 //! Failed authentications and certificate expiry.
 
-use std::collections::BTreeMap;
-
+use verdict_collections::ChunkMap;
 use verdict_transport::tls::ListenerTls;
 
 use crate::http::exposition::MetricsWriter;
@@ -18,7 +17,7 @@ pub(super) fn write(out: &mut MetricsWriter, metrics: &ServerMetrics, states: &L
     out.family(name, "gauge", "Time at which a certificate that the listener presents expires.");
     for listener in &states.listeners {
         // Several certificates can have the same subject, but a series must be unique.
-        let mut earliest = BTreeMap::new();
+        let mut earliest = ChunkMap::new();
         for expiry in listener.security.tls.iter().flat_map(ListenerTls::expiries) {
             let time = earliest.entry(expiry.subject).or_insert(expiry.not_after_s);
             *time = expiry.not_after_s.min(*time);

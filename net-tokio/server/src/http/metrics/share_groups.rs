@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use verdict_collections::IndirectSort;
 use verdict_core::node::{ShareMetrics, SharePartitionMetrics};
 
 use super::SERIES_MAX;
@@ -43,7 +44,7 @@ pub(super) fn write(out: &mut MetricsWriter, share: &ShareMetrics) {
 
     let mut series: Vec<_> = share.partitions.iter().collect();
     if series.len() > SERIES_MAX {
-        series.sort_by_key(|it| Reverse(it.lag()));
+        series.order_by_key(|it| Reverse(it.lag()));
         series.truncate(SERIES_MAX);
     }
     for (name, help, value) in PARTITION_METRICS {

@@ -3,10 +3,10 @@
 //! A derivation takes milliseconds, and all workers of a job connect with the same token. The cache
 //! does not decide whether a token is valid: every authentication checks that with the node.
 
-use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use base64::Engine;
+use verdict_collections::ChunkMap;
 use verdict_core::access::{ScramCredential, ScramMechanism};
 use verdict_transport::base64_engines::LENIENT;
 
@@ -15,7 +15,7 @@ const CREDENTIALS_MAX: usize = 10_000;
 
 /// The credentials by token id and mechanism. The HMAC of an id is fixed while the broker runs.
 #[derive(Default)]
-pub(super) struct TokenCredentialCache(Mutex<BTreeMap<(String, ScramMechanism), ScramCredential>>);
+pub(super) struct TokenCredentialCache(Mutex<ChunkMap<(String, ScramMechanism), ScramCredential>>);
 
 impl TokenCredentialCache {
     /// Returns the credential of a token, whose password is its HMAC in Base64.

@@ -6,10 +6,11 @@ mod slots;
 #[cfg(all(test, not(madsim)))]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use verdict_collections::ChunkMap;
 
 use self::rates::ConnectionRates;
 use self::slots::SlotLimit;
@@ -26,7 +27,7 @@ pub(crate) struct ConnectionQuotas {
 #[derive(Debug)]
 struct QuotaState {
     limits: ConnectionLimits,
-    by_ip: BTreeMap<IpAddr, usize>,
+    by_ip: ChunkMap<IpAddr, usize>,
     rates: ConnectionRates,
 }
 
@@ -56,7 +57,7 @@ impl ConnectionQuotas {
     pub(crate) fn new(limits: ConnectionLimits) -> Self {
         let listener_slots = limits.listeners.iter().map(|(max, _)| SlotLimit::new(*max)).collect();
         let all = SlotLimit::new(limits.max_connections);
-        let state = QuotaState { limits, by_ip: BTreeMap::new(), rates: ConnectionRates::new() };
+        let state = QuotaState { limits, by_ip: ChunkMap::new(), rates: ConnectionRates::new() };
         Self { broker_slots: all, listener_slots, state: Arc::new(Mutex::new(state)) }
     }
 

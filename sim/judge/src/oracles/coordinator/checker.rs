@@ -1,6 +1,6 @@
 //! Replays the history of one transactional id while tracking all of its possible states.
 
-use std::collections::{BTreeMap, BTreeSet};
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::id_history::{IdEvent, IdHistory};
 use super::report::UnexplainedResponse;
@@ -14,7 +14,7 @@ const MAX_STATES: usize = 300;
 
 /// The possible states of an id, each with the earliest possible start time of its transaction.
 /// `None` while the states are unknown.
-type PossibleStates = Option<BTreeMap<CoordinatorState, u64>>;
+type PossibleStates = Option<ChunkMap<CoordinatorState, u64>>;
 
 /// The linearizability checker for one transactional id.
 pub(super) struct LinearizabilityChecker<'c> {
@@ -24,9 +24,9 @@ pub(super) struct LinearizabilityChecker<'c> {
     history: &'c IdHistory,
     states: PossibleStates,
     /// Requests that may still be applied.
-    live: BTreeSet<usize>,
+    live: ChunkSet<usize>,
     /// Failed requests whose writes may reappear when the node restarts.
-    dormant: BTreeSet<usize>,
+    dormant: ChunkSet<usize>,
     jumped_us: Option<u64>,
     /// The last clock jump before the node started serving. Transaction ages are derived from the
     /// wall clock only at startup.
@@ -53,9 +53,9 @@ impl<'c> LinearizabilityChecker<'c> {
             levels,
             is_clustered,
             history,
-            states: Some(BTreeMap::from([(CoordinatorState::unknown(), 0)])),
-            live: BTreeSet::new(),
-            dormant: BTreeSet::new(),
+            states: Some(ChunkMap::from([(CoordinatorState::unknown(), 0)])),
+            live: ChunkSet::new(),
+            dormant: ChunkSet::new(),
             jumped_us: None,
             effective_jump_us: None,
             newest: 0,
@@ -130,7 +130,7 @@ impl<'c> LinearizabilityChecker<'c> {
         if succeeded || request.effect() != RequestEffect::Unknown {
             self.live.remove(&position);
         } else if !request.is_data() {
-            self.forget(&BTreeSet::from([position]));
+            self.forget(&ChunkSet::from([position]));
             self.dormant.insert(position);
         }
         if succeeded && !request.is_data() {
@@ -152,7 +152,7 @@ impl<'c> LinearizabilityChecker<'c> {
         }
         let params = &self.history.requests[position].params;
         let state = CoordinatorState::initialized(reply.pid, reply.epoch, params.pid, params.epoch);
-        self.states = Some(BTreeMap::from([(state, 0)]));
+        self.states = Some(ChunkMap::from([(state, 0)]));
     }
 
     /// Extends the states with every transition that may have happened by `at_us`.
@@ -210,12 +210,12 @@ impl<'c> LinearizabilityChecker<'c> {
         let request = &self.history.requests[position];
         if request.effect() == RequestEffect::Unknown && self.live.contains(&position) {
             self.expand_states(at_us);
-            self.forget(&BTreeSet::from([position]));
+            self.forget(&ChunkSet::from([position]));
         }
     }
 
     /// Removes these requests from the live set.
-    fn forget(&mut self, over: &BTreeSet<usize>) {
+    fn forget(&mut self, over: &ChunkSet<usize>) {
         self.live.retain(|position| !over.contains(position));
         let inits =
             over.iter().filter(|&&position| self.history.requests[position].is_bare_init()).count();
@@ -234,9 +234,9 @@ impl<'c> LinearizabilityChecker<'c> {
     /// then and cannot arrive late were either applied earlier or never will be.
     fn retire_abandoned(&mut self, sent_us: u64) {
         let requests = &self.history.requests;
-        let known = self.states.iter().flat_map(BTreeMap::keys);
+        let known = self.states.iter().flat_map(ChunkMap::keys);
         let oldest = known.map(|state| (state.pid, state.epoch)).min();
-        let newest_pid = self.states.iter().flat_map(BTreeMap::keys).map(|state| state.pid).max();
+        let newest_pid = self.states.iter().flat_map(ChunkMap::keys).map(|state| state.pid).max();
         let is_over = |request: &TrackedRequest| {
             // The request's epoch has been fenced.
             let fenced = oldest.is_some_and(|(pid, epoch)| {
@@ -257,7 +257,7 @@ impl<'c> LinearizabilityChecker<'c> {
     fn reachable_states(
         &self,
         now_us: u64,
-        known: BTreeMap<CoordinatorState, u64>,
+        known: ChunkMap<CoordinatorState, u64>,
     ) -> PossibleStates {
         let mut all = known.clone();
         let mut todo: Vec<(CoordinatorState, u64)> = known.into_iter().collect();
@@ -386,8 +386,8 @@ impl<'c> LinearizabilityChecker<'c> {
 /// Merges equal states, keeping the earliest start time of each.
 fn earliest(
     states: impl Iterator<Item = (CoordinatorState, u64)>,
-) -> BTreeMap<CoordinatorState, u64> {
-    let mut all = BTreeMap::new();
+) -> ChunkMap<CoordinatorState, u64> {
+    let mut all = ChunkMap::new();
     for (state, since) in states {
         let known = all.entry(state).or_insert(since);
         *known = since.min(*known);

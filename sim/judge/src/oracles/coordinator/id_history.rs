@@ -1,6 +1,6 @@
 //! Splits the history by transactional id.
 
-use std::collections::{BTreeMap, BTreeSet};
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::HistoryIndex;
 use super::request::TrackedRequest;
@@ -31,13 +31,13 @@ pub(super) struct IdHistory {
 }
 
 /// Returns the history of each transactional id.
-pub(super) fn split_by_id(index: &HistoryIndex<'_>) -> BTreeMap<u32, IdHistory> {
-    let mut histories: BTreeMap<u32, IdHistory> = BTreeMap::new();
-    let mut positions: BTreeMap<u64, (u32, usize)> = BTreeMap::new();
+pub(super) fn split_by_id(index: &HistoryIndex<'_>) -> ChunkMap<u32, IdHistory> {
+    let mut histories: ChunkMap<u32, IdHistory> = ChunkMap::new();
+    let mut positions: ChunkMap<u64, (u32, usize)> = ChunkMap::new();
     // The producer ids and partitions for which an operator sent markers.
-    let mut marked: BTreeSet<(i64, PartitionNumber)> = BTreeSet::new();
+    let mut marked: ChunkSet<(i64, PartitionNumber)> = ChunkSet::new();
     // The requests that each client sent on its current connection.
-    let mut sent: BTreeMap<ClientId, (u64, Vec<(u32, usize)>)> = BTreeMap::new();
+    let mut sent: ChunkMap<ClientId, (u64, Vec<(u32, usize)>)> = ChunkMap::new();
     for entry in &index.history.entries {
         let at_us = entry.at_us;
         match &entry.event {
@@ -105,7 +105,7 @@ pub(super) fn split_by_id(index: &HistoryIndex<'_>) -> BTreeMap<u32, IdHistory> 
 }
 
 /// Adds a broker-wide event to the history of every id.
-fn push_to_all(histories: &mut BTreeMap<u32, IdHistory>, at_us: u64, step: IdEvent) {
+fn push_to_all(histories: &mut ChunkMap<u32, IdHistory>, at_us: u64, step: IdEvent) {
     histories.values_mut().for_each(|id_history| id_history.steps.push((at_us, step)));
 }
 
@@ -120,7 +120,7 @@ const fn was_written(params: &RequestParams, code: i16) -> bool {
 fn may_be_invalidated_by_marker(
     params: &RequestParams,
     code: i16,
-    marked: &BTreeSet<(i64, PartitionNumber)>,
+    marked: &ChunkSet<(i64, PartitionNumber)>,
 ) -> bool {
     let TxnRequestKind::Produce { part: Some(part), adds: false } = params.kind else {
         return false;

@@ -1,6 +1,6 @@
 //! Describes a response that no possible coordinator state explains.
 
-use std::collections::BTreeSet;
+use verdict_collections::ChunkSet;
 
 use super::id_history::IdHistory;
 use super::request::TrackedRequest;
@@ -35,8 +35,8 @@ impl UnexplainedResponse<'_> {
             request.params.epoch,
             request.sent_us
         );
-        let expected: BTreeSet<String> = self.states.iter().map(|it| self.expected(it)).collect();
-        let numbers: BTreeSet<u64> = self.history.requests.iter().map(|it| it.number).collect();
+        let expected: ChunkSet<String> = self.states.iter().map(|it| self.expected(it)).collect();
+        let numbers: ChunkSet<u64> = self.history.requests.iter().map(|it| it.number).collect();
         let number = request.number;
         Report::new(summary)
             .expected(format!("for example {}", Vec::from_iter(expected).join("; ")))
@@ -50,7 +50,7 @@ impl UnexplainedResponse<'_> {
     /// Describes the responses that the model allows in one state.
     fn expected(&self, state: &CoordinatorState) -> String {
         let outcomes = state.outcomes(&self.request.params, false, self.levels);
-        let replies: BTreeSet<String> =
+        let replies: ChunkSet<String> =
             outcomes.into_iter().map(|(_, it)| reply_text(it)).collect();
         let phase = match state.phase {
             TxnPhase::Unknown => "unused",

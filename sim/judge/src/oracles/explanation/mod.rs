@@ -8,7 +8,8 @@ mod event_text;
 mod related_events;
 
 use core::fmt::Write as _;
-use std::collections::BTreeSet;
+
+use verdict_collections::ChunkSet;
 
 use self::event_text::event_text;
 pub(super) use self::event_text::{batch_text, error_name, request_text};
@@ -142,7 +143,7 @@ impl Report {
 /// Lists the clients of these events, each with the records that it sent.
 fn concerned(entries: &[&HistoryEntry]) -> Option<String> {
     let of_clients = entries.iter().filter(|entry| is_client_event(&entry.event));
-    let clients: BTreeSet<_> = of_clients.map(|entry| entry.client).collect();
+    let clients: ChunkSet<_> = of_clients.map(|entry| entry.client).collect();
     let describe = |client| {
         let sent = entries.iter().filter_map(|entry| match entry.event {
             Event::Sent { app, .. } if entry.client == client => Some(format!("record {app}")),

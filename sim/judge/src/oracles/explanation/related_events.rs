@@ -1,6 +1,6 @@
 //! Selects the few events of a history that relate to a violation.
 
-use std::collections::BTreeSet;
+use verdict_collections::ChunkSet;
 
 use crate::history::{Event, HistoryEntry, PartitionNumber, TxnNumber};
 use crate::oracles::HistoryIndex;
@@ -22,7 +22,7 @@ pub(super) fn related_events<'h>(
     index: &HistoryIndex<'h>,
     subjects: &[Subject],
 ) -> Vec<&'h HistoryEntry> {
-    let mut selection = Selection { index, positions: BTreeSet::new() };
+    let mut selection = Selection { index, positions: ChunkSet::new() };
     for subject in subjects {
         match *subject {
             Subject::Record(app) => selection.add_record(app),
@@ -69,7 +69,7 @@ pub(super) const fn is_disruption(event: &Event) -> bool {
 
 struct Selection<'i, 'h> {
     index: &'i HistoryIndex<'h>,
-    positions: BTreeSet<usize>,
+    positions: ChunkSet<usize>,
 }
 
 impl Selection<'_, '_> {

@@ -1,8 +1,9 @@
 //! A single clustered broker on an in-memory bucket, with I/O that completes immediately.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use kacrab_protocol::generated as k;
+use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::batch::{self, parse_marker};
 use verdict_core::cluster::{ClusterInput, ClusterOutput};
 use verdict_core::config::BrokerConfig;
@@ -28,7 +29,7 @@ const TIMEOUT_MS: u64 = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct PartitionRead {
     /// The payload of every visible batch, by offset.
-    pub(super) visible: BTreeMap<Offset, bytes::Bytes>,
+    pub(super) visible: ChunkMap<Offset, bytes::Bytes>,
     /// The high watermark; `None` if the read ended with an error.
     pub(super) end: Option<Offset>,
 }
@@ -173,7 +174,7 @@ impl BucketBroker {
                 return Ok(PartitionRead { end: Some(next), ..read });
             }
             let mut pending = result.aborted_transactions.clone().unwrap_or_default();
-            let (mut aborted, from) = (BTreeSet::new(), next);
+            let (mut aborted, from) = (ChunkSet::new(), next);
             for batch in batch::batches(batch::join(&response.records[0][0])) {
                 let batch = batch.map_err(|it| CheckFailure(format!("invalid batch: {it:?}")))?;
                 let header = batch.header();

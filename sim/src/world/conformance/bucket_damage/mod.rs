@@ -9,9 +9,8 @@
 mod broker;
 mod workload;
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 use verdict_core::cluster::maintenance::{self, MaintenanceError};
 use verdict_core::damage::{Damage, RepairReport};
 use verdict_core::in_memory::InMemoryBucket;
@@ -90,7 +89,7 @@ fn run_step(env: &mut Env, workload: &mut Workload, broker: &mut BucketBroker) -
 /// Damages a random object. The kind is chosen first, because most objects are journal objects.
 fn damage(env: &mut Env, bucket: &mut InMemoryBucket) -> CheckResult<DamagedObject> {
     check_eq("damage in an intact bucket", find_damage(bucket)?, Vec::new())?;
-    let mut kinds: BTreeMap<usize, Vec<&String>> = BTreeMap::new();
+    let mut kinds: ChunkMap<usize, Vec<&String>> = ChunkMap::new();
     for key in bucket.objects.keys() {
         let parts = [
             "/journal/",

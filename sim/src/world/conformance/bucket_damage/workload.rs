@@ -1,9 +1,8 @@
 //! Writes plain and transactional records, and remembers what consumers must see.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use kacrab_protocol::generated as k;
+use verdict_collections::ChunkMap;
 use verdict_core::batch::BatchHeader;
 use verdict_core::types::{Offset, ProducerId};
 use verdict_core::wire::{Request, Response};
@@ -39,8 +38,8 @@ struct Producer {
 /// The clients' state and the acknowledged batches.
 #[derive(Debug, Default)]
 pub(super) struct Workload {
-    pub(super) written: [BTreeMap<Offset, WrittenBatch>; PARTITIONS],
-    producers: BTreeMap<u32, Producer>,
+    pub(super) written: [ChunkMap<Offset, WrittenBatch>; PARTITIONS],
+    producers: ChunkMap<u32, Producer>,
     records: u64,
 }
 
@@ -153,7 +152,7 @@ impl Workload {
             Response::EndTxn(it) if it.error_code == 0 => Some(it.producer_epoch),
             _ => None,
         })?;
-        for written in self.written.iter_mut().flat_map(BTreeMap::values_mut) {
+        for written in self.written.iter_mut().flat_map(ChunkMap::values_mut) {
             written.is_visible |=
                 committed && written.transaction == Some((producer.id, producer.epoch));
         }

@@ -1,8 +1,7 @@
 //! Derives producer state from a log's batches, in Apache Kafka's file formats.
 
-use std::collections::BTreeMap;
-
 use bytes::BufMut;
+use verdict_collections::ChunkMap;
 
 use super::ParsedBatch;
 
@@ -30,7 +29,7 @@ const NEW: ModelProducer = ModelProducer {
 
 /// The producer state derived from all batches of a log.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ProducerModel(BTreeMap<i64, ModelProducer>);
+pub(crate) struct ProducerModel(ChunkMap<i64, ModelProducer>);
 
 /// Returns whether a marker is an abort, and its coordinator epoch. Returns `None` for other
 /// batches.

@@ -4,6 +4,7 @@ pub(super) mod static_members;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kacrab_protocol::generated as k;
+use verdict_collections::IndirectSort;
 use verdict_core::wire::Request;
 
 use super::classic_group::list_group;
@@ -119,7 +120,7 @@ fn describe_members(
         (member.member_type, member.member_epoch, rack, count)
     });
     let mut summaries: Vec<_> = summaries.collect();
-    summaries.sort();
+    summaries.order_by(Ord::cmp);
     Ok(summaries)
 }
 

@@ -1,7 +1,6 @@
 //! Drives a store on a simulated disk, in place of a node.
 
-use std::collections::BTreeMap;
-
+use verdict_collections::ChunkMap;
 use verdict_core::io::{FileError, FileOp, IoQueue};
 use verdict_core::store::{
     ReadBatches, ReadId, RecoveredLog, StorageError, Store, StoreConfig, StoreEvent, TurnId,
@@ -30,12 +29,12 @@ pub(super) struct CompactionBounds {
 /// The events and I/O of a store since it started.
 #[derive(Debug, Default)]
 pub(crate) struct StoreIncarnation {
-    pub(crate) recovered_logs: BTreeMap<PartitionId, RecoveredLog>,
+    pub(crate) recovered_logs: ChunkMap<PartitionId, RecoveredLog>,
     pub(crate) fatal_errors: Vec<String>,
     pub(crate) io_audit: IoAudit,
     pub(super) is_recovered: bool,
     pub(super) is_stopped: bool,
-    pub(super) reads: BTreeMap<ReadId, Result<ReadBatches, StorageError>>,
+    pub(super) reads: ChunkMap<ReadId, Result<ReadBatches, StorageError>>,
     /// Whether the last compaction completed successfully.
     pub(super) cleaned: Option<bool>,
     /// Whether an operation has failed, and whether one that makes data durable has.
@@ -57,7 +56,7 @@ pub(crate) struct StoreHarness<'e> {
     pub(super) config: StoreConfig,
     pub(super) segment_bytes: u32,
     pub(super) model: LogModel,
-    pub(super) cleaned: BTreeMap<PartitionId, CompactionBounds>,
+    pub(super) cleaned: ChunkMap<PartitionId, CompactionBounds>,
     /// The last persisted turn, which the next start must recover.
     pub(super) acked_turn: Option<TurnId>,
     /// A counter for topic ids and record contents.
@@ -85,7 +84,7 @@ impl<'e> StoreHarness<'e> {
             config,
             segment_bytes: u32::MAX,
             model: LogModel::default(),
-            cleaned: BTreeMap::new(),
+            cleaned: ChunkMap::new(),
             acked_turn: None,
             counter: 0,
             adopted: None,

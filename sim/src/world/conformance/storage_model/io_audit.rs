@@ -1,9 +1,8 @@
 //! Audits the file operations of a store: they must respect its configuration, and none may be
 //! redundant.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
+use verdict_collections::ChunkSet;
 use verdict_core::io::{FileOp, FilePath, IoQueue};
 use verdict_core::store::export::JOURNAL_STATE_FILE;
 use verdict_core::store::{Durability, StoreConfig};
@@ -29,9 +28,9 @@ pub(crate) struct IoAudit {
     /// The last file in a log directory that was modified or synced.
     pub(crate) touched: Option<FilePath>,
     /// The files written since the store was last idle.
-    written: BTreeSet<FilePath>,
+    written: ChunkSet<FilePath>,
     /// The segments with a direct write that must be synced before the next journal write.
-    unsynced: BTreeSet<FilePath>,
+    unsynced: ChunkSet<FilePath>,
 }
 
 impl IoAudit {

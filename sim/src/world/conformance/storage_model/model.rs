@@ -1,9 +1,9 @@
 //! A model of the contents of the logs after each turn.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use verdict_collections::ChunkMap;
 use verdict_core::partition::AbortedTxn;
 use verdict_core::store::{LogSnapshot, TurnId};
 use verdict_core::types::{PartitionId, TopicPartition};
@@ -20,7 +20,7 @@ pub(super) struct ModelLog {
 }
 
 /// The models of all logs.
-pub(super) type ModelLogs = BTreeMap<PartitionId, Rc<ModelLog>>;
+pub(super) type ModelLogs = ChunkMap<PartitionId, Rc<ModelLog>>;
 
 /// The compacted topic. Its logs have no transaction markers.
 pub(super) const COMPACTED: &str = "compacted";
@@ -82,9 +82,9 @@ pub(super) struct LogModel {
     pub(super) persisted: ModelLogs,
     /// The logs as recovered at the start of the incarnation.
     initial: ModelLogs,
-    turns: BTreeMap<TurnId, ModelLogs>,
+    turns: ChunkMap<TurnId, ModelLogs>,
     /// Failed turns, which may be recovered after a crash unless they have been overwritten.
-    failed: BTreeMap<TurnId, ModelLogs>,
+    failed: ChunkMap<TurnId, ModelLogs>,
 }
 
 impl LogModel {

@@ -139,6 +139,7 @@ impl HistoryRecorder {
             }
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         }
+        tracing::warn!("no transaction committed within a minute, so no commit can be checked");
     }
 }
 

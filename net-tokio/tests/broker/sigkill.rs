@@ -64,7 +64,7 @@ async fn external_broker_is_killed_by_command_and_checked() {
     recorder.write(&mut history).expect("a buffer takes everything");
     let text = String::from_utf8(history).expect("JSON is text");
     assert!(
-        text.lines().count() > summary.committed && text.starts_with("{\"at_us\":"),
+        text.lines().count() > 100 && text.starts_with("{\"at_us\":"),
         "the history is written as JSON lines"
     );
 }

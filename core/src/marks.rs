@@ -561,6 +561,9 @@ marks! {
     // metadata log
     /// A snapshot of the metadata log was persisted, and replaces the records before it.
     MetadataSnapshotTaken = "metadata.snapshot.taken",
+    // recovery
+    /// Without a checkpoint, a closed segment contradicted the journal, which had all later batches.
+    RecoverySegmentsSuperseded = "store.recovery.segments_superseded",
 }
 
 impl Mark {

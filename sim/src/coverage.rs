@@ -39,6 +39,9 @@ pub const fn reached_by(mark: Mark) -> ReachedBy {
         Mark::FetchReadAgain => ReachedBy::Scenario(
             "it needs a segment deletion during a Fetch's read of another partition",
         ),
+        Mark::RecoverySegmentsSuperseded => ReachedBy::Scenario(
+            "it needs the loss of both checkpoints while a closed segment contradicts the journal",
+        ),
         _ => ReachedBy::RandomWorlds,
     }
 }

@@ -456,9 +456,9 @@ impl LogRecovery {
                         && (appended.supersedes(&block, gaps.cleaned_to)
                             || next_base.is_some_and(|next| block.end() > next)) =>
                 {
-                    // This batch is from a failed turn. If the journal's references or another
-                    // segment continue in its place, it is unclear which files belong to the log.
-                    self.is_ambiguous = next_base.is_some() || appended.has_references;
+                    // This batch is from a failed turn. If data that the journal lacks continues in
+                    // its place, it is unclear which files belong to the log.
+                    self.is_ambiguous = appended.has_references || !self.journal_has_all_after(at);
                     break BatchDecodeError::Corrupt;
                 }
                 Ok(block) if gaps.admit(block.header.base_offset, lowest) => {

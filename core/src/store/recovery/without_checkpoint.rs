@@ -53,6 +53,25 @@ impl LogRecovery {
         allowed
     }
 
+    /// Returns whether the journal has enough batches to write the segments after `at` again.
+    pub(super) fn journal_has_all_after(&self, at: usize) -> bool {
+        let Some(next) = self.log.segments.get(at + 1) else { return true };
+        let Some((_, end)) = self.journal else { return false };
+        let later = next.base..end;
+        let sizes = self.plan.entries.iter().map(|entry| match entry {
+            JournalEntry::Append { block, .. } if later.contains(&block.header.base_offset) => {
+                block.size()
+            }
+            _ => 0,
+        });
+        let segment_bytes: u64 = self.sizes[at + 1..].iter().sum();
+        let has_all = self.log.active().base <= end && sizes.sum::<u64>() >= segment_bytes;
+        if has_all {
+            mark!(RecoverySegmentsSuperseded);
+        }
+        has_all
+    }
+
     /// Returns the end offset of the last batch that the journal only references, or 0 if there is
     /// none.
     pub(super) fn referenced_end(&self) -> Offset {

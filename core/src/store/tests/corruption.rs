@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::world::{CONFIG, ModelChange, World};
 use crate::io::{FileError, FileOp, FilePath, IoQueue};
 use crate::store::files::{CLEANED_TO, JOURNAL, LEADER_EPOCHS, format_offset_file};
+use crate::store::testing::batch;
 use crate::store::{Durability, StorageError, StoreConfig};
 use crate::types::PartitionId;
 
@@ -203,6 +204,42 @@ fn without_checkpoint_segment_lost_in_cleaned_range_is_refilled_from_journal() {
     world.restart();
     world.recover();
     assert_eq!(world.read_all(id).unwrap().len(), 100);
+}
+
+/// Builds a log of two segments and no checkpoint, whose first batch is valid but differs from the
+/// journal's.
+fn with_superseded_batch() -> (World, PartitionId) {
+    let mut world = World::new(StoreConfig { write_behind_bytes: 0, ..CONFIG });
+    let id = world.create(1, "t");
+    for _ in 0..16 {
+        world.append(id, 1, &[1; 60]);
+        world.settle();
+    }
+    assert_eq!(segments(&world).len(), 2);
+    let other: Vec<u8> = batch(0, 1, &[2; 60]).bytes().flatten().copied().collect();
+    world.disk.corrupt(&segments(&world)[0], |bytes| bytes[..other.len()].copy_from_slice(&other));
+    world.lose_checkpoints();
+    (world, id)
+}
+
+#[test]
+fn without_checkpoint_superseded_batch_in_closed_segment_is_replaced_from_journal() {
+    let (mut world, id) = with_superseded_batch();
+    world.restart();
+    world.recover();
+    assert_eq!(world.read_all(id).unwrap().len(), 16);
+}
+
+#[test]
+fn without_checkpoint_superseded_batch_does_not_remove_batches_that_journal_lacks() {
+    let (mut world, _) = with_superseded_batch();
+    let last = segments(&world).remove(1);
+    world.disk.corrupt(&last, |bytes| bytes.extend(batch(16, 1, &[3; 60]).bytes().flatten()));
+    let before = world.disk.file(&last).unwrap().to_vec();
+    world.restart();
+    world.settle();
+    assert!(!world.ready);
+    assert_eq!(world.disk.file(&last), Some(&before[..]));
 }
 
 /// Cleans a log up to the directory sync that follows the removal of the replaced files.

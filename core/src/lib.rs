@@ -48,6 +48,7 @@ mod error_codes;
 pub mod group;
 mod id_generator;
 pub mod in_memory;
+mod invariants;
 pub mod io;
 pub mod marks;
 pub mod metadata;

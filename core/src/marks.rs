@@ -564,6 +564,45 @@ marks! {
     // recovery
     /// Without a checkpoint, a closed segment contradicted the journal, which had all later batches.
     RecoverySegmentsSuperseded = "store.recovery.segments_superseded",
+    // share groups
+    /// The log start offset passed the start offset of a share partition.
+    ShareRecordsDeleted = "share.records.deleted",
+    /// Records near the delivery limit were acquired without any others.
+    ShareDeliveryThrottled = "share.delivery.throttled",
+    /// A member renewed an acquisition lock.
+    ShareLockRenewed = "share.lock.renewed",
+    /// An operation of the share coordinator waited for an append to the same state.
+    ShareOperationQueued = "share.state.queued",
+    /// The share coordinator lost a partition while an append was in flight.
+    ShareCoordinatorResigned = "share.state.resigned",
+    /// The share coordinator stored an update as a snapshot.
+    ShareUpdateAsSnapshot = "share.state.snapshot",
+    /// A broker lost the leadership of a share partition that was in use.
+    ShareLeadershipLost = "share.leadership.lost",
+    /// A leader dropped a share partition after an error from the share coordinator.
+    SharePartitionFailed = "share.partition.failed",
+    /// A broker retried a request that it had sent for a share group.
+    ShareCallRetried = "api.share.call_retried",
+    /// A request had the wrong share session epoch.
+    ShareSessionEpochRejected = "api.share.session.epoch",
+    /// A member opened a share session while its previous one still had partitions.
+    ShareSessionReplaced = "api.share.session.replaced",
+    // streams groups
+    /// The assignment of tasks waited for the initial rebalance delay.
+    StreamsAssignmentDelayed = "group.streams.assignment_delayed",
+    /// A topic of the topology was missing or had the wrong partition count.
+    StreamsTopicsNotReady = "group.streams.not_ready",
+    /// An unchanged assignment was sent again, because the member may have lost a response.
+    StreamsTasksResent = "group.streams.tasks_resent",
+    /// A member left a streams group.
+    StreamsMemberLeft = "group.streams.member_left",
+    /// A change to the topics or the group configs bumped the epoch of a streams group.
+    StreamsInputsChanged = "group.streams.inputs_changed",
+    // fetch sessions
+    /// A fetch session was not created, because no other could be evicted.
+    FetchSessionCacheFull = "api.fetch.session.cache_full",
+    /// An incremental Fetch removed a partition from its session.
+    FetchSessionPartitionRemoved = "api.fetch.session.partition_removed",
 }
 
 impl Mark {

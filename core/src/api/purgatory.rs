@@ -13,6 +13,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use super::context::RequestContext;
 use super::delayed_request_state::DelayedRequest;
 use super::metadata_wait::MetadataWaiter;
+use crate::broker::BrokerTimerQueue;
 use crate::io::{ConnId, RequestId};
 use crate::outstanding::OutstandingWork;
 use crate::store::ReadId;
@@ -135,5 +136,21 @@ impl Purgatory {
         work.add("fetch watchers", self.watchers.len());
         work.add("requests waiting for a read", self.reads.len());
         work.add("requests waiting for metadata", self.metadata_waiters.len());
+    }
+
+    pub(super) fn check_invariants(&self, timers: &BrokerTimerQueue) {
+        assert_eq!(self.connections.len(), self.requests.len(), "requests indexed by connection");
+        let mut memory_bytes = 0;
+        for (&id, (context, delayed)) in &self.requests {
+            assert!(self.connections.contains(&(context.conn, id)), "{id:?} is not indexed");
+            memory_bytes += delayed.memory_bytes();
+            if let DelayedRequest::Fetch(fetch) = delayed {
+                fetch.check_invariants(id, &self.watchers, timers);
+            }
+        }
+        assert_eq!(self.memory_bytes, memory_bytes, "bytes reserved by fetches");
+        for (_, id) in &self.watchers {
+            assert!(self.requests.contains_key(id), "a completed request watches a partition");
+        }
     }
 }

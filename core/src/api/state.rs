@@ -13,6 +13,7 @@ use super::share::ShareApiState;
 use super::topic_stats::BrokerTopicStats;
 use crate::access::{Authorizer, Principal, RequestPrincipal};
 use crate::broker;
+use crate::broker::BrokerTimerQueue;
 use crate::config::{AuthorizerClass, BrokerConfig, LogLevels};
 use crate::io::{ConnId, RequestId};
 use crate::outstanding::OutstandingWork;
@@ -171,6 +172,12 @@ impl ApiState {
         self.purgatory.count_outstanding(work);
         self.followers.count_outstanding(work);
         self.share.count_outstanding(work);
+    }
+
+    pub(crate) fn check_invariants(&self, timers: &BrokerTimerQueue) {
+        self.purgatory.check_invariants(timers);
+        self.fetch_sessions.check_invariants();
+        self.share.check_invariants(timers);
     }
 }
 

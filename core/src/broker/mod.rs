@@ -52,14 +52,14 @@ use self::metadata_snapshot::SnapshotState;
 pub(crate) use self::on_persisted::OnPersisted;
 pub(crate) use self::partitions::OpenPartitions;
 use self::phase::{BootState, BrokerPhase, LogLoad};
-pub(crate) use self::timers::BrokerTimer;
-use self::timers::BrokerTimerQueue;
+pub(crate) use self::timers::{BrokerTimer, BrokerTimerQueue};
 use crate::config::BrokerConfig;
 use crate::group::GroupCoordinator;
 use crate::id_generator::IdGenerator;
 use crate::io::Output;
 use crate::metadata::MetadataImage;
 use crate::outstanding::OutstandingWork;
+use crate::partition::Partition;
 use crate::share::ShareCoordinator;
 use crate::store::{ReadId, Store, TurnId};
 use crate::time::{Now, Timestamp};
@@ -268,5 +268,14 @@ impl<L: EventSink> Broker<L> {
         self.store.count_outstanding(work);
         self.partitions.values().for_each(|partition| partition.count_outstanding(work));
         self.cluster.iter().for_each(|cluster| cluster.count_outstanding(work));
+    }
+
+    pub(crate) fn check_invariants(&self) {
+        assert!(self.open_turn.is_empty(), "actions wait for a turn that has not ended");
+        assert!(self.unpersisted.iter().is_sorted_by(|a, b| a.0 <= b.0), "turns are out of order");
+        self.partitions.values().for_each(Partition::check_invariants);
+        self.txn.check_invariants();
+        self.group.check_invariants();
+        self.store.check_invariants();
     }
 }

@@ -90,4 +90,8 @@ impl BrokerTimerQueue {
             work.add(kind, 1);
         }
     }
+
+    pub(crate) fn has_deadline(&self, at: Timestamp, id: RequestId) -> bool {
+        self.due.contains(&(at, BrokerTimer::Deadline(id)))
+    }
 }

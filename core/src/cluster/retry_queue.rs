@@ -85,6 +85,22 @@ impl<P> RetryQueue<P> {
     pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
         work.add("bucket operations being retried", self.open.len());
     }
+
+    /// Returns the number of operations with a matching purpose.
+    pub(super) fn count(&self, matches: fn(&P) -> bool) -> usize {
+        self.open.values().filter(|entry| matches(&entry.purpose)).count()
+    }
+
+    pub(super) fn check_invariants(&self, is_in_flight: impl Fn(u64) -> bool) {
+        for number in self.open.keys() {
+            let is_scheduled = self.due.iter().any(|(_, due)| due == number);
+            assert_ne!(
+                is_scheduled,
+                is_in_flight(*number),
+                "an operation needs exactly one attempt"
+            );
+        }
+    }
 }
 
 #[cfg(test)]

@@ -28,6 +28,7 @@ mod fetch;
 pub mod fuzz;
 mod ids;
 mod inspect;
+mod invariants;
 mod metadata_record;
 #[cfg(test)]
 mod model_tests;

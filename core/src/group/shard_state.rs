@@ -224,6 +224,24 @@ impl GroupShard {
             );
         }
     }
+
+    pub(super) fn check_invariants(&self) {
+        let mut indexed = 0;
+        for (id, group) in &self.groups {
+            for (tp, producers) in &group.pending_producers {
+                let key = (id.clone(), tp.clone());
+                let has_offset =
+                    |producer| self.pending.get(producer).is_some_and(|it| it.contains_key(&key));
+                assert!(
+                    !producers.is_empty() && producers.iter().all(has_offset),
+                    "{key:?} stays unstable"
+                );
+                indexed += producers.len();
+            }
+        }
+        let pending: usize = self.pending.values().map(ChunkMap::len).sum();
+        assert_eq!(indexed, pending, "a pending transactional offset is not indexed");
+    }
 }
 
 /// Replays one batch of a partition that is being loaded.

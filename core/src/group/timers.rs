@@ -71,4 +71,13 @@ impl GroupTimers {
     pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
         work.add("group timers", self.due.len());
     }
+
+    pub(super) fn is_set(
+        &self,
+        at: Option<Timestamp>,
+        group: &GroupId,
+        key: GroupTimerKey,
+    ) -> bool {
+        at.is_some_and(|at| self.due.contains(&(at, group.clone(), key)))
+    }
 }

@@ -390,4 +390,19 @@ impl<'a> NodeView<'a> {
     pub fn is_serving(&self) -> bool {
         self.broker.is_serving()
     }
+
+    /// Checks the node's internal consistency, for tests. This visits all of its state. Call it only
+    /// after [`Node::poll_output`] has returned `None`.
+    ///
+    /// # Panics
+    ///
+    /// If an invariant is violated.
+    #[doc(hidden)]
+    pub fn check_invariants(&self) {
+        self.broker.check_invariants();
+        self.broker.clients.check_invariants(&self.broker.timers);
+        if let Some(cluster) = self.cluster {
+            cluster.membership.check_invariants();
+        }
+    }
 }

@@ -106,6 +106,17 @@ impl AbortedIndex {
         found.sort_unstable_by_key(|entry| (entry.first_offset, entry.last_offset));
         found
     }
+
+    pub(super) fn check_invariants(&self, log_end: Offset) {
+        let mut next_marker = log_end;
+        for entry in self.entries.iter().rev() {
+            assert!(
+                (entry.first_offset..next_marker).contains(&entry.last_offset),
+                "{entry:?} is out of order"
+            );
+            next_marker = entry.last_offset;
+        }
+    }
 }
 
 #[cfg(test)]

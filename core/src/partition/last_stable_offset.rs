@@ -7,6 +7,7 @@ use alloc::collections::VecDeque;
 
 use verdict_collections::ChunkMap;
 
+use super::producers::ProducerStateEntry;
 use crate::types::{Offset, ProducerId};
 
 /// A completed transaction whose marker is not below the high watermark.
@@ -72,5 +73,34 @@ impl UnstableTransactions {
     pub(super) fn first_unstable(&self) -> Option<Offset> {
         let completed = self.unreplicated.iter().map(|done| done.first_offset).min();
         self.oldest_open().into_iter().chain(completed).min()
+    }
+
+    pub(super) fn check_invariants(
+        &self,
+        producers: &ChunkMap<ProducerId, ProducerStateEntry>,
+        unpersisted: core::ops::Range<Offset>,
+    ) {
+        let mut open = 0;
+        for (id, entry) in producers {
+            if let Some(first) = entry.current_txn_first_offset {
+                assert_eq!(
+                    self.ongoing.get(&first),
+                    Some(id),
+                    "an open transaction is not indexed"
+                );
+                open += 1;
+            }
+        }
+        assert_eq!(
+            self.ongoing.len(),
+            open,
+            "an ended transaction holds back the last stable offset"
+        );
+        for done in &self.unreplicated {
+            assert!(
+                unpersisted.contains(&done.last_offset),
+                "the marker of {done:?} is not in flight"
+            );
+        }
     }
 }

@@ -226,6 +226,28 @@ impl Partition {
             (self.last_stable_offset() < self.high_watermark).into(),
         );
     }
+
+    pub(crate) fn check_invariants(&self) {
+        let offsets = [self.deleted_to, self.log_start, self.high_watermark, self.log_end];
+        assert!(offsets.is_sorted(), "{}: offsets are out of order: {offsets:?}", self.topic);
+        let mut end = self.high_watermark;
+        for undo in &self.undo {
+            assert!(undo.last_offset >= end, "an undo record is obsolete or out of order");
+            end = undo.last_offset.saturating_add(1);
+        }
+        assert_eq!(end, self.log_end, "the undo records do not end at the log end offset");
+        for entry in self.producers.values() {
+            let offsets = entry.window.batches().iter().map(|batch| batch.last_offset);
+            assert!(
+                offsets.chain([end]).is_sorted_by(|a, b| a < b),
+                "a retained batch is not in the log"
+            );
+        }
+        let epochs = self.leader_epochs();
+        assert!(epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1), "leader epochs: {epochs:?}");
+        self.transactions.check_invariants(&self.producers, self.high_watermark..end);
+        self.aborted.check_invariants(end);
+    }
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use super::records::ShareRecord;
 use super::{ShareError, ShareKey, ShareState, StateOperation, StateUpdate};
 use crate::codec::RecordDecodeError;
 use crate::error::ErrorCode;
+use crate::invariants::impossible;
 use crate::io::RequestId;
 use crate::outstanding::OutstandingWork;
 use crate::types::{Offset, PartitionId, partition_for};
@@ -148,6 +149,7 @@ impl ShareCoordinator {
     pub(crate) fn resign(&mut self, partition: i32) {
         let shard = self.shards.remove(&partition).unwrap_or_default();
         for InFlight { replies, waiting, .. } in shard.in_flight.into_values() {
+            crate::mark!(ShareCoordinatorResigned);
             for to in
                 replies.iter().map(|(to, _)| *to).chain(waiting.iter().filter_map(|(to, _)| *to))
             {
@@ -183,8 +185,11 @@ impl ShareCoordinator {
         key: ShareKey,
         operations: Vec<(Option<StateReplyTo>, StateOperation)>,
     ) {
-        let Some(shard) = self.shards.get_mut(&partition) else { return };
+        let Some(shard) = self.shards.get_mut(&partition) else {
+            return impossible("the shard is not loaded");
+        };
         if let Some(in_flight) = shard.in_flight.get_mut(&key) {
+            crate::mark!(ShareOperationQueued);
             return in_flight.waiting.extend(operations);
         }
         let (mut stored, mut next) = (shard.stored.get(&key).cloned(), InFlight::default());
@@ -321,6 +326,7 @@ fn plan(
                     update,
                 }));
             }
+            crate::mark!(ShareUpdateAsSnapshot);
             let mut state = stored.state.clone();
             state.apply(&update);
             Ok(snapshot(state))

@@ -145,6 +145,7 @@ impl SharePartition {
     /// Drops the state of the records that the log no longer has.
     pub(crate) fn truncate(&mut self, log_start: Offset) {
         if log_start > self.start {
+            crate::mark!(ShareRecordsDeleted);
             (self.start, self.is_dirty) = (log_start, true);
             self.records.remove_below(log_start);
             self.advance();
@@ -228,6 +229,7 @@ impl SharePartition {
                     _ => acquired.push(Acquired { offsets, count }),
                 }
                 if throttled.is_some() {
+                    crate::mark!(ShareDeliveryThrottled);
                     return acquired;
                 }
             }
@@ -290,6 +292,7 @@ impl SharePartition {
             }
         }
         for (offsets, count) in renewals {
+            crate::mark!(ShareLockRenewed);
             self.records.set(
                 offsets,
                 Delivery { status: Status::Acquired { member: member.clone(), deadline }, count },
@@ -416,5 +419,26 @@ impl SharePartition {
             _ => None,
         });
         deadlines.min()
+    }
+
+    pub(crate) fn check_invariants(&self, writes_in_flight: usize) {
+        let mut end = self.start;
+        for (offsets, Delivery { status, count }) in self.records.iter() {
+            assert!(
+                end <= offsets.start && !offsets.is_empty(),
+                "{offsets:?} does not follow {end}"
+            );
+            end = offsets.end;
+            match status {
+                Status::Settled(state) => assert!(
+                    offsets.start > self.start || !state.is_final(),
+                    "the start offset has not advanced"
+                ),
+                Status::Acquired { .. } => assert!(*count > 0, "a delivery was not counted"),
+                Status::Writing(_) => {
+                    assert!(writes_in_flight > 0, "{offsets:?} is not being written");
+                }
+            }
+        }
     }
 }

@@ -15,6 +15,7 @@ use super::log::block::LogBatch;
 use super::log::damaged::OtherCopy;
 use super::log::walk::{DamagedRange, SegmentPart, SegmentSpan, SegmentWalk};
 use crate::damage::{Damage, Impact};
+use crate::invariants::impossible;
 use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, IoQueue};
 use crate::mark;
 use crate::types::{Offset, TopicPartition};
@@ -89,7 +90,10 @@ impl SegmentInspection {
     /// Handles the result of the operation from [`SegmentInspection::next_op`]. Fails only if the
     /// segment cannot be read.
     pub(crate) fn on_result(&mut self, result: FileResult) -> Result<(), FileError> {
-        let Some((purpose, op)) = self.queue.pop_front() else { return Ok(()) };
+        let Some((purpose, op)) = self.queue.pop_front() else {
+            impossible("the inspection has no operation in flight");
+            return Ok(());
+        };
         let bytes = match &result {
             Ok(FileOutcome::Bytes(bytes)) => bytes.clone(),
             Err(FileError::Io) if purpose == InspectionOp::ReadSegment => {

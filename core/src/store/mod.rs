@@ -52,6 +52,7 @@ mod files;
 pub mod fuzz;
 pub mod import;
 mod inspection;
+mod invariants;
 mod journal;
 mod journal_growth;
 mod log;

@@ -22,6 +22,7 @@ use super::{
     AppendId, InitProducerIdResult, LogAppendError, TransactionalId, TxnCoordinator, TxnEffect,
     TxnError, TxnReply, TxnReplyTo, TxnState, records,
 };
+use crate::invariants::impossible;
 use crate::mark;
 use crate::time::Now;
 
@@ -39,7 +40,9 @@ impl TxnCoordinator {
             Some(records::encode_value(&target, self.config.transaction_version)),
         );
         let what = TxnAppendPurpose::Transition { id: id.clone(), then: continuation };
-        let Some(append) = self.emit_append(partition, vec![record], what) else { return };
+        let Some(append) = self.emit_append(partition, vec![record], what) else {
+            return impossible("the shard is not loaded");
+        };
         if let Some(pending) = self.shards.get_mut(&partition).and_then(|s| s.pending_mut(id)) {
             *pending = Some(PendingTransition::Appending { target, append });
         }
@@ -114,7 +117,9 @@ impl TxnCoordinator {
         continuation: Continuation,
         result: Result<(), LogAppendError>,
     ) {
-        let Some(shard) = self.shards.get_mut(&partition) else { return };
+        let Some(shard) = self.shards.get_mut(&partition) else {
+            return impossible("the shard is not loaded");
+        };
         let Some(pending) = shard.pending_mut(txn) else {
             return self.respond_with_error(continuation, TxnError::NotCoordinator);
         };
@@ -159,7 +164,7 @@ impl TxnCoordinator {
         continuation: Continuation,
     ) {
         let Some(entry) = self.shards.get(&partition).and_then(|shard| shard.get(txn)) else {
-            return;
+            return impossible("the transactional id has no entry");
         };
         let metadata = &entry.metadata;
         match continuation {

@@ -15,6 +15,7 @@ use verdict_collections::IndirectSort;
 use super::in_flight::{RetryTimer, TxnAppendPurpose};
 use super::shard::PendingTransition;
 use super::{TransactionalId, TxnCoordinator, records};
+use crate::invariants::impossible;
 use crate::mark;
 use crate::time::Now;
 use crate::types::{TopicName, TopicPartition};
@@ -38,14 +39,18 @@ impl TxnCoordinator {
 
     /// After loading, removes the partitions of topics that were recreated during the load.
     pub(super) fn remove_recreated_topics(&mut self, partition: i32) {
-        let Some(shard) = self.shards.get_mut(&partition) else { return };
+        let Some(shard) = self.shards.get_mut(&partition) else {
+            return impossible("the shard is not loaded");
+        };
         for topic in core::mem::take(&mut shard.recreated) {
             self.remove_topic_from_shard(partition, &topic);
         }
     }
 
     fn remove_topic_from_shard(&mut self, partition: i32, topic: &TopicName) {
-        let Some(shard) = self.shards.get_mut(&partition) else { return };
+        let Some(shard) = self.shards.get_mut(&partition) else {
+            return impossible("the shard is not loaded");
+        };
         let mut found: Vec<(TransactionalId, Vec<TopicPartition>)> = Vec::new();
         for (id, entry) in shard.busy() {
             let pending = match &entry.pending {
@@ -72,7 +77,9 @@ impl TxnCoordinator {
         id: &TransactionalId,
         deleted: Vec<TopicPartition>,
     ) {
-        let Some(shard) = self.shards.get_mut(&partition) else { return };
+        let Some(shard) = self.shards.get_mut(&partition) else {
+            return impossible("the shard is not loaded");
+        };
         let outstanding: Vec<_> = match shard.get(id).and_then(|entry| entry.pending.as_ref()) {
             // The in-flight record contains the partitions, so remove them once it succeeds or
             // fails.
@@ -94,7 +101,9 @@ impl TxnCoordinator {
 
     /// Applies the removals that [`remove_partitions`](Self::remove_partitions) deferred until the end of a transition.
     pub(super) fn apply_deferred_removals(&mut self, partition: i32, id: &TransactionalId) {
-        let Some(shard) = self.shards.get_mut(&partition) else { return };
+        let Some(shard) = self.shards.get_mut(&partition) else {
+            return impossible("the shard is not loaded");
+        };
         if shard.apply_deferred_removals(id) {
             self.rewrite_metadata(partition, id);
         }
@@ -103,7 +112,7 @@ impl TxnCoordinator {
     /// Rewrites the current metadata to the log. No response waits for this.
     fn rewrite_metadata(&mut self, partition: i32, id: &TransactionalId) {
         let Some(entry) = self.shards.get(&partition).and_then(|shard| shard.get(id)) else {
-            return;
+            return impossible("the transactional id has no entry");
         };
         let value = records::encode_value(&entry.metadata, self.config.transaction_version);
         let record = (records::encode_key(id), Some(value));

@@ -6,6 +6,7 @@ use alloc::sync::Arc;
 use super::in_flight::{Continuation, EndInitiator};
 use super::metadata::{EXHAUSTED_EPOCH, ProducerIdAndEpoch, TV2, TransactionMetadata};
 use super::{TransactionalId, TxnCoordinator, TxnError, TxnReply, TxnReplyTo, TxnState};
+use crate::invariants::impossible;
 use crate::io::RequestId;
 use crate::mark;
 use crate::time::Now;
@@ -163,7 +164,7 @@ impl TxnCoordinator {
         initiator: EndInitiator,
     ) {
         let Some(entry) = self.shards.get(&partition).and_then(|shard| shard.get(id)) else {
-            return;
+            return impossible("the transactional id has no entry");
         };
         mark!(TxnPreparePersisted);
         let complete = entry.metadata.prepare_complete(now.wall_ms);

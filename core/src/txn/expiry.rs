@@ -10,6 +10,7 @@ use super::in_flight::TxnAppendPurpose;
 use super::shard::PendingTransition;
 use super::{AppendId, TransactionalId, TxnCoordinator, TxnState, records};
 use crate::batch::split_tombstones;
+use crate::invariants::impossible;
 use crate::mark;
 use crate::time::Now;
 
@@ -52,8 +53,12 @@ impl TxnCoordinator {
     fn append_tombstones(&mut self, partition: i32, ids: Vec<TransactionalId>) {
         let tombstones = ids.iter().map(|id| (records::encode_key(id), None)).collect();
         let what = TxnAppendPurpose::Tombstones(ids.clone());
-        let Some(append) = self.emit_append(partition, tombstones, what) else { return };
-        let Some(shard) = self.shards.get_mut(&partition) else { return };
+        let Some(append) = self.emit_append(partition, tombstones, what) else {
+            return impossible("the shard is not loaded");
+        };
+        let Some(shard) = self.shards.get_mut(&partition) else {
+            return impossible("the shard is not loaded");
+        };
         for id in &ids {
             if let Some(entry) = shard.get(id) {
                 TxnState::Dead.assert_may_follow(entry.metadata.state);
@@ -71,7 +76,9 @@ impl TxnCoordinator {
         ids: &[TransactionalId],
         persisted: bool,
     ) {
-        let Some(shard) = self.shards.get_mut(&partition) else { return };
+        let Some(shard) = self.shards.get_mut(&partition) else {
+            return impossible("the shard is not loaded");
+        };
         for id in ids {
             let Some(pending) = shard.pending_mut(id) else { continue };
             if *pending != Some(PendingTransition::Expiring { append }) {

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use super::records::{self, TxnRecordError};
 use super::shard::TxnShard;
 use super::{TransactionalId, TxnCoordinator, TxnState};
+use crate::invariants::impossible;
 use crate::mark;
 use crate::time::Now;
 
@@ -66,7 +67,9 @@ impl TxnCoordinator {
         };
         shard.loading = false;
         self.remove_recreated_topics(partition);
-        let Some(shard) = self.shards.get(&partition) else { return };
+        let Some(shard) = self.shards.get(&partition) else {
+            return impossible("the shard is not loaded");
+        };
         let decided: Vec<(TransactionalId, _)> = shard
             .entries()
             .filter(|(_, entry)| entry.metadata.state.is_prepared())

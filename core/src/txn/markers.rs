@@ -14,6 +14,7 @@ use super::metadata::TransactionMetadata;
 use super::shard::PendingTransition;
 use super::{AppendId, MarkerToken, TransactionalId, TxnCoordinator, TxnEffect};
 use crate::error::ErrorCode;
+use crate::invariants::impossible;
 use crate::mark;
 use crate::time::Now;
 use crate::types::{TopicPartition, TxnMarker};
@@ -41,7 +42,7 @@ impl TxnCoordinator {
         complete: TransactionMetadata,
     ) {
         let Some(entry) = self.shards.get(&partition).and_then(|shard| shard.get(id)) else {
-            return;
+            return impossible("the transactional id has no entry");
         };
         if entry.metadata.partitions.is_empty() {
             return self.append_transition(
@@ -73,9 +74,15 @@ impl TxnCoordinator {
     }
 
     fn emit_marker(&mut self, token: MarkerToken) {
-        let Some(task) = self.markers.get(&token) else { return };
-        let Some(shard) = self.shards.get(&task.partition) else { return };
-        let Some(metadata) = shard.get(&task.id).map(|entry| &entry.metadata) else { return };
+        let Some(task) = self.markers.get(&token) else {
+            return impossible("the marker is not outstanding");
+        };
+        let Some(shard) = self.shards.get(&task.partition) else {
+            return impossible("the shard is not loaded");
+        };
+        let Some(metadata) = shard.get(&task.id).map(|entry| &entry.metadata) else {
+            return impossible("the transactional id has no entry");
+        };
         let decision = metadata
             .decision()
             .expect("protocol 6.1: markers are sent only in PrepareCommit or PrepareAbort");
@@ -112,7 +119,9 @@ impl TxnCoordinator {
     }
 
     pub(super) fn marker_written(&mut self, task: &MarkerTask) {
-        let Some(shard) = self.shards.get_mut(&task.partition) else { return };
+        let Some(shard) = self.shards.get_mut(&task.partition) else {
+            return impossible("the shard is not loaded");
+        };
         if !shard.marker_written(&task.id, &task.to) {
             return;
         }
@@ -170,8 +179,12 @@ impl TxnCoordinator {
         failed: AppendId,
         attempts: u32,
     ) {
-        let Some(shard) = self.shards.get_mut(&partition) else { return };
-        let Some(pending) = shard.pending_mut(id) else { return };
+        let Some(shard) = self.shards.get_mut(&partition) else {
+            return impossible("the shard is not loaded");
+        };
+        let Some(pending) = shard.pending_mut(id) else {
+            return impossible("the transactional id has no entry");
+        };
         if let Some(PendingTransition::Appending { target, append }) = pending
             && *append == failed
         {

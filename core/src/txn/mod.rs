@@ -25,6 +25,7 @@ mod expiry;
 pub mod fuzz;
 mod in_flight;
 mod init_producer_id;
+mod invariants;
 mod leadership;
 mod list;
 mod markers;

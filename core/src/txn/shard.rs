@@ -10,6 +10,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::metadata::TransactionMetadata;
 use super::{AppendId, MarkerToken};
+use crate::invariants::impossible;
 use crate::outstanding::OutstandingWork;
 use crate::time::{Now, Timestamp};
 use crate::types::{TopicName, TopicPartition};
@@ -161,8 +162,12 @@ impl TxnShard {
     /// Records that a partition's marker was written, and returns whether it was the last one. The
     /// sweep indexes do not depend on the partitions, so this bypasses [`put`](Self::put).
     pub(crate) fn marker_written(&mut self, id: &str, partition: &TopicPartition) -> bool {
-        let Some(entry) = self.entries.get_mut(id) else { return false };
+        let Some(entry) = self.entries.get_mut(id) else {
+            impossible("the transactional id has no entry");
+            return false;
+        };
         let Some(PendingTransition::Markers { owed: outstanding, .. }) = &mut entry.pending else {
+            impossible("the transaction waits for no marker");
             return false;
         };
         outstanding.remove(partition);
@@ -172,7 +177,9 @@ impl TxnShard {
 
     /// Removes partitions from an id's transaction. The sweep indexes do not depend on them.
     pub(crate) fn remove_partitions(&mut self, id: &str, partitions: &[TopicPartition]) {
-        let Some(entry) = self.entries.get_mut(id) else { return };
+        let Some(entry) = self.entries.get_mut(id) else {
+            return impossible("the transactional id has no entry");
+        };
         entry.metadata.partitions.retain(|to| !partitions.contains(to));
     }
 
@@ -186,7 +193,10 @@ impl TxnShard {
     /// Applies the removals deferred by [`defer_removal`](Self::defer_removal). Returns whether any
     /// partition was removed.
     pub(crate) fn apply_deferred_removals(&mut self, id: &str) -> bool {
-        let Some(entry) = self.entries.get_mut(id) else { return false };
+        let Some(entry) = self.entries.get_mut(id) else {
+            impossible("the transactional id has no entry");
+            return false;
+        };
         let removed = core::mem::take(&mut entry.deferred_removals);
         let before = entry.metadata.partitions.len();
         entry.metadata.partitions.retain(|to| !removed.contains(to));
@@ -220,6 +230,34 @@ impl TxnShard {
             "stale entries in the index of idle transactional ids",
             self.idle.len().saturating_sub(self.entries.len()),
         );
+    }
+
+    pub(super) fn check_invariants(&self) {
+        let mut deadlines = 0;
+        let mut idle = 0;
+        for (id, TxnEntry { metadata, pending, due_ms, .. }) in &self.entries {
+            assert_eq!(
+                due_ms.is_some(),
+                metadata.remaining_timeout_ms(0).is_some(),
+                "deadline of {id}"
+            );
+            if let Some(due_ms) = *due_ms {
+                assert!(self.deadlines.contains(&(due_ms, id.clone())), "{id} never times out");
+                deadlines += 1;
+            }
+            if metadata.state.expires() {
+                assert!(
+                    self.idle.contains(&(metadata.last_update_ms, id.clone())),
+                    "{id} never expires"
+                );
+                idle += 1;
+            }
+            if pending.is_some() || !metadata.partitions.is_empty() {
+                assert!(self.busy.contains(id), "a topic deletion would not find {id}");
+            }
+        }
+        assert_eq!(self.deadlines.len(), deadlines, "the index of deadlines has stale entries");
+        assert_eq!(self.idle.len(), idle, "the index of idle ids has stale entries");
     }
 }
 

@@ -15,6 +15,7 @@ use crate::broker::BrokerTimer;
 use crate::cluster::NodeId;
 use crate::cluster::follower_protocol::{FollowerRequest, FollowerResponse, LocateResult};
 use crate::error::ErrorCode;
+use crate::invariants::impossible;
 use crate::io::RequestId;
 use crate::mark;
 use crate::types::PartitionId;
@@ -56,8 +57,10 @@ pub(in crate::api) fn on_response(
 }
 
 fn on_located(broker: &mut ApiBroker, leader: NodeId, results: Vec<LocateResult>) {
-    let Some(followed) = broker.clients.followers.leaders.get_mut(&leader) else { return };
-    let Some(request) = followed.locate.take() else { return };
+    let Some(followed) = broker.clients.followers.leaders.get_mut(&leader) else {
+        return impossible("the leader is not followed");
+    };
+    let Some(request) = followed.locate.take() else { return impossible("no query is in flight") };
     for ((_, query), result) in request.queries.iter().zip(&results) {
         if let Ok(located) = result
             && !request.changed.contains(&query.partition)
@@ -73,7 +76,9 @@ fn on_located(broker: &mut ApiBroker, leader: NodeId, results: Vec<LocateResult>
 }
 
 fn on_changed(broker: &mut ApiBroker, leader: NodeId, changed: &[PartitionId]) {
-    let Some(followed) = broker.clients.followers.leaders.get_mut(&leader) else { return };
+    let Some(followed) = broker.clients.followers.leaders.get_mut(&leader) else {
+        return impossible("the leader is not followed");
+    };
     followed.poll = None;
     if followed.locate.is_none() && broker.now.at.ms_since(followed.used_at) > IDLE_MS {
         return unfollow(broker, leader);

@@ -6,12 +6,15 @@ use alloc::vec::Vec;
 use kacrab_protocol::generated::fetch_response::PartitionData;
 
 use super::follower_state::FollowedPartition;
+use crate::broker::BrokerTimerQueue;
 use crate::cluster::NodeId;
 use crate::error::ErrorCode;
 use crate::io::FileRegion;
+use crate::io::RequestId;
 use crate::store::ReadBatches;
 use crate::time::Timestamp;
 use crate::types::{IsolationLevel, Offset, PartitionId, TopicId, TopicName};
+use verdict_collections::ChunkSet;
 
 /// An in-flight Fetch request.
 #[derive(Clone, Debug)]
@@ -97,4 +100,22 @@ pub(super) enum FetchSessionMode {
     Create,
     /// An incremental fetch. The session must still be at this epoch when the response is built.
     Incremental { id: i32, epoch: i32 },
+}
+
+impl DelayedFetch {
+    pub(in crate::api) fn check_invariants(
+        &self,
+        id: RequestId,
+        watchers: &ChunkSet<(PartitionId, RequestId)>,
+        timers: &BrokerTimerQueue,
+    ) {
+        assert!(
+            self.pending_reads > 0 || timers.has_deadline(self.deadline, id),
+            "a Fetch has no timer"
+        );
+        assert!(self.watched.is_sorted_by_key(|it| it.0), "watched partitions are out of order");
+        for &(partition, ..) in &self.watched {
+            assert!(watchers.contains(&(partition, id)), "an append would not wake a Fetch");
+        }
+    }
 }

@@ -15,6 +15,7 @@ use verdict_collections::{ChunkMap, ChunkSet, Entry};
 
 use crate::error::ErrorCode;
 use crate::id_generator::IdGenerator;
+use crate::invariants::impossible;
 use crate::io::{ConnId, RequestId};
 use crate::mark;
 use crate::metadata::NAME_BYTES_MAX;
@@ -192,6 +193,7 @@ impl FetchSessionCache {
         }
         let size = session.partitions.len();
         if !self.try_evict(now_ms, limits, size) {
+            mark!(FetchSessionCacheFull);
             return 0;
         }
         let id = self.new_id();
@@ -209,7 +211,10 @@ impl FetchSessionCache {
             return false;
         }
         while self.sessions.len() >= slots || self.partitions + size > PARTITIONS_MAX {
-            let Some(&(used_ms, oldest)) = self.by_last_use.first() else { return false };
+            let Some(&(used_ms, oldest)) = self.by_last_use.first() else {
+                impossible("a full cache has no session");
+                return false;
+            };
             let unused = now_ms.saturating_sub(used_ms) > eviction_ms;
             let smaller = || {
                 let old = self
@@ -274,6 +279,7 @@ impl FetchSessionCache {
             }
         }
         for key in forgotten {
+            mark!(FetchSessionPartitionRemoved);
             session.wake_key(id, &key, &mut self.idle);
             if let Some(position) = session.positions.remove(&key) {
                 session.partitions.remove(&position);
@@ -374,6 +380,37 @@ impl FetchSessionCache {
             session.idle.insert(position, (partition, entry));
         }
         must_send
+    }
+
+    pub(in crate::api) fn check_invariants(&self) {
+        let mut partitions = 0;
+        let mut idle = 0;
+        for (&id, session) in &self.sessions {
+            assert!(
+                self.by_last_use.contains(&(session.last_used_ms, id)),
+                "{id} cannot be evicted"
+            );
+            assert_eq!(session.positions.len(), session.partitions.len() + session.idle.len());
+            for (key, position) in &session.positions {
+                let entry = session
+                    .partitions
+                    .get(position)
+                    .or_else(|| Some(&session.idle.get(position)?.1));
+                assert!(entry.is_some_and(|it| it.0 == *key), "{key:?} is not at its position");
+            }
+            for (position, (partition, _)) in &session.idle {
+                assert_eq!(
+                    self.idle.get(&(*partition, id)),
+                    Some(position),
+                    "a partition stays idle"
+                );
+            }
+            partitions += session.positions.len();
+            idle += session.idle.len();
+        }
+        assert_eq!(self.by_last_use.len(), self.sessions.len(), "sessions indexed by last use");
+        assert_eq!(self.partitions, partitions, "partitions in fetch sessions");
+        assert_eq!(self.idle.len(), idle, "idle partitions in fetch sessions");
     }
 }
 

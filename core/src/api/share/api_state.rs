@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::counters::ShareCounters;
+use crate::broker::BrokerTimerQueue;
 use crate::error::ErrorCode;
 use crate::group::{GroupId, MemberId};
 use crate::io::{ConnId, RequestId};
@@ -45,6 +46,46 @@ impl ShareApiState {
         work.add("share partitions in use", self.partitions.len() + self.partition_ids.len());
         work.add("share group requests between brokers", self.calls.len());
         work.add("share group changes", self.tasks.len() + self.changing.len());
+    }
+
+    pub(in crate::api) fn check_invariants(&self, timers: &BrokerTimerQueue) {
+        let indexed: usize = self.partition_ids.values().map(ChunkMap::len).sum();
+        assert_eq!(indexed, self.partitions.len(), "indexed share partitions");
+        for (id, state) in &self.partitions {
+            assert_eq!(
+                self.partition_id(&state.key),
+                Some(*id),
+                "a share partition is not indexed"
+            );
+            let mut writes = 0;
+            let mut loads = 0;
+            for call in self.calls.values() {
+                match &call.purpose {
+                    Purpose::Write { id: of, .. } if of == id => writes += 1,
+                    Purpose::Load(of) | Purpose::FindStart(of) | Purpose::StoreStart(of, _)
+                        if of == id =>
+                    {
+                        loads += 1;
+                    }
+                    _ => {}
+                }
+            }
+            assert_eq!(state.writes, writes, "writes of a share partition");
+            assert_eq!(usize::from(state.is_loading), loads, "loads of a share partition");
+            let Some(delivery) = &state.delivery else { continue };
+            delivery.check_invariants(writes);
+            if let Some(deadline) = delivery.next_deadline() {
+                let expires =
+                    state.timer.is_some_and(|at| at <= deadline && timers.has_deadline(at, *id));
+                assert!(expires, "an acquisition lock has no timer");
+            }
+        }
+        for group in &self.changing {
+            assert!(
+                self.tasks.values().any(|task| task.group == *group),
+                "no task changes {group}"
+            );
+        }
     }
 }
 

@@ -131,6 +131,7 @@ pub(super) fn finish_attempt(
     });
     if let Some(code) = result.as_ref().err().filter(|code| RETRIABLE.contains(code)) {
         if broker.now.at < call.deadline {
+            crate::mark!(ShareCallRetried);
             broker.timers.set(broker.now.at.after_ms(call.retry_ms), BrokerTimer::Deadline(id));
             call.retry_ms = RETRY_MS_MAX.min(2 * call.retry_ms);
             broker.clients.share.calls.insert(id, call);

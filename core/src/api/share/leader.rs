@@ -11,6 +11,7 @@ use crate::api::state::ApiBroker;
 use crate::broker::BrokerTimer;
 use crate::error::ErrorCode;
 use crate::group::MemberId;
+use crate::invariants::impossible;
 use crate::io::RequestId;
 use crate::mark;
 use crate::share::{ShareConfig, ShareKey, SharePartition, StateBatch, StateOperation};
@@ -85,8 +86,12 @@ pub(super) fn write(
     changes: Vec<StateBatch>,
     waiter: Option<(RequestId, PartitionId)>,
 ) {
-    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
-    let Some(delivery) = &mut state.delivery else { return };
+    let Some(state) = broker.clients.share.partitions.get_mut(&id) else {
+        return impossible("the share partition is not in use");
+    };
+    let Some(delivery) = &mut state.delivery else {
+        return impossible("the share partition is not loaded");
+    };
     let update = delivery.update(state.leader_epoch, &changes);
     state.writes += 1;
     let (key, operation) =

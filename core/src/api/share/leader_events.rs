@@ -7,6 +7,7 @@ use super::calls::{self, CallResult};
 use super::{acknowledge, fetch, leader};
 use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
+use crate::invariants::impossible;
 use crate::io::RequestId;
 use crate::partition::Partition;
 use crate::share::{OffsetReset, SharePartition, StateBatch, StateOperation};
@@ -81,7 +82,9 @@ pub(super) fn on_start_found(broker: &mut ApiBroker, id: RequestId, result: Call
 /// Stores the first start offset. Another leader would otherwise choose a later one, and skip records
 /// that were delivered but not acknowledged.
 fn store_start(broker: &mut ApiBroker, id: RequestId, start: Offset) {
-    let Some(state) = broker.clients.share.partitions.get(&id) else { return };
+    let Some(state) = broker.clients.share.partitions.get(&id) else {
+        return impossible("the share partition is not in use");
+    };
     let update = SharePartition::new(start, []).update(state.leader_epoch, &[]);
     let operation = StateOperation::Write { state_epoch: state.state_epoch, update };
     calls::to_coordinator(broker, state.key.clone(), operation, Purpose::StoreStart(id, start));
@@ -101,7 +104,9 @@ pub(super) fn on_start_stored(
 }
 
 fn on_ready(broker: &mut ApiBroker, id: RequestId) {
-    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    let Some(state) = broker.clients.share.partitions.get_mut(&id) else {
+        return impossible("the share partition is not in use");
+    };
     state.is_loading = false;
     let partition = state.key.partition;
     leader::settle(broker, id);
@@ -134,6 +139,7 @@ fn fail(broker: &mut ApiBroker, id: RequestId, code: ErrorCode) {
     let topic =
         broker.meta.topic_by_id(key.partition.topic_id).map_or("(deleted)", |it| it.name.as_str());
     tracing::warn!(%group, topic, partition, error = ?code, "the share coordinator rejected the state of a share partition");
+    crate::mark!(SharePartitionFailed);
     fetch::fail_partition(broker, &key, client_code(code));
 }
 
@@ -146,6 +152,7 @@ pub(super) fn drop_if_deposed(broker: &mut ApiBroker, partition: PartitionId) {
     let deposed: Vec<_> =
         ids.filter(|id| share.partitions.get(id).map(|it| it.leader_epoch) != epoch).collect();
     for id in deposed {
+        crate::mark!(ShareLeadershipLost);
         leader::remove(broker, id);
     }
 }

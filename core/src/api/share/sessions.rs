@@ -49,6 +49,7 @@ pub(super) fn advance(
     if epoch != OPEN {
         let session = sessions.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
         if epoch != CLOSE && epoch != session.epoch {
+            mark!(ShareSessionEpochRejected);
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
         (session.epoch, session.request) = (session.epoch.checked_add(1).unwrap_or(1), context.id);
@@ -68,6 +69,7 @@ pub(super) fn advance(
     for partition in
         sessions.insert(key.clone(), session).into_iter().flat_map(|old| old.partitions)
     {
+        mark!(ShareSessionReplaced);
         forget(broker, key, partition);
     }
     Ok(())

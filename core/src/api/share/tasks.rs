@@ -14,6 +14,7 @@ use super::offsets;
 use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{GroupError, GroupId, ShareChange};
+use crate::invariants::impossible;
 use crate::io::RequestId;
 use crate::share::{ShareKey, StateOperation};
 use crate::types::{Offset, PartitionId, SHARE_GROUP_STATE_TOPIC, TopicId, TopicPartition};
@@ -113,7 +114,9 @@ pub(super) fn describe(
 }
 
 fn call_all(broker: &mut ApiBroker, id: RequestId, operations: Vec<(PartitionId, StateOperation)>) {
-    let Some(task) = broker.clients.share.tasks.get_mut(&id) else { return };
+    let Some(task) = broker.clients.share.tasks.get_mut(&id) else {
+        return impossible("the task has ended");
+    };
     (task.pending, task.has_called) = (operations.len(), true);
     let group = task.group.clone();
     if operations.is_empty() {
@@ -183,7 +186,9 @@ pub(super) fn on_result(
 }
 
 fn on_all_results(broker: &mut ApiBroker, id: RequestId) {
-    let Some(task) = broker.clients.share.tasks.get(&id) else { return };
+    let Some(task) = broker.clients.share.tasks.get(&id) else {
+        return impossible("the task has ended");
+    };
     let succeeded: Vec<_> = task
         .results
         .iter()
@@ -213,7 +218,9 @@ impl Task {
 }
 
 fn finish(broker: &mut ApiBroker, id: RequestId, result: Result<(), GroupError>) {
-    let Some(task) = broker.clients.share.tasks.remove(&id) else { return };
+    let Some(task) = broker.clients.share.tasks.remove(&id) else {
+        return impossible("the task has ended");
+    };
     if !matches!(task.kind, TaskKind::Describe) {
         broker.clients.share.changing.remove(&task.group);
     }

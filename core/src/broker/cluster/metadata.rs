@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::broker::on_persisted::PersistFailure;
 use crate::broker::{Broker, EventSink, OnPersisted};
 use crate::cluster::ProposalId;
+use crate::invariants::impossible;
 use crate::types::Offset;
 
 /// A proposed metadata change.
@@ -24,7 +25,9 @@ pub(super) struct MetadataProposal {
 impl<L: EventSink> Broker<L> {
     /// Proposes a metadata change.
     pub(in crate::broker) fn propose(&mut self, records: Vec<Bytes>) {
-        let Some(cluster) = &mut self.cluster else { return };
+        let Some(cluster) = &mut self.cluster else {
+            return impossible("the broker is not in a cluster");
+        };
         let id = ProposalId(cluster.next_proposal);
         cluster.next_proposal += 1;
         cluster.proposals.push(MetadataProposal {

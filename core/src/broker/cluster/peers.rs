@@ -22,6 +22,7 @@ use crate::broker::{Broker, EventSink, MarkerReply, Message, VerifyRequest};
 use crate::cluster::follower_protocol::{self, FollowerRequest};
 use crate::cluster::{ClusterOutput, NodeId, PeerError, PeerRequestId};
 use crate::error::ErrorCode;
+use crate::invariants::impossible;
 use crate::io::{Output, RequestId};
 use crate::mark;
 use crate::txn::{MarkerToken, VerifyId};
@@ -157,7 +158,9 @@ impl<L: EventSink> Broker<L> {
     }
 
     fn send_markers(&mut self, to: NodeId, markers: Vec<PeerMarker>) {
-        let Some(cluster) = &self.cluster else { return };
+        let Some(cluster) = &self.cluster else {
+            return impossible("the broker is not in a cluster");
+        };
         let old = cluster.peers.without_markers_v2.contains(&to);
         let version = if old { MARKERS_V1 } else { MARKERS_V2 };
         let request = Request::WriteTxnMarkers(markers_request(&markers, version));
@@ -195,7 +198,9 @@ impl<L: EventSink> Broker<L> {
     }
 
     fn send_request(&mut self, to: NodeId, version: i16, request: Request, pending: PeerRequest) {
-        let Some(cluster) = &mut self.cluster else { return };
+        let Some(cluster) = &mut self.cluster else {
+            return impossible("the broker is not in a cluster");
+        };
         let id = PeerRequestId(cluster.peers.next);
         cluster.peers.next += 1;
         cluster.peers.channels.entry(pending.channel()).or_default().0 += 1;

@@ -12,12 +12,15 @@ use alloc::vec::Vec;
 
 use crate::broker::{Broker, EventSink, MarkerReply, Message, OnPersisted};
 use crate::cluster::ConfirmId;
+use crate::invariants::impossible;
 use crate::txn;
 
 impl<L: EventSink> Broker<L> {
     /// Lets the coordinator proceed past a turn that has been sequenced in the journal.
     pub(super) fn on_turn_sequenced(&mut self, id: ConfirmId) {
-        let Some(cluster) = &mut self.cluster else { return };
+        let Some(cluster) = &mut self.cluster else {
+            return impossible("the broker is not in a cluster");
+        };
         let Ok(at) = cluster.unconfirmed.binary_search_by_key(&id, |turn| turn.id) else { return };
         let turn = &mut cluster.unconfirmed[at];
         for action in &mut turn.waiting {

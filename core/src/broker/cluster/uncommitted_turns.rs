@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use super::state::UnconfirmedTurn;
 use crate::broker::{Broker, EventSink, OnPersisted};
 use crate::cluster::{ClusterOutput, ConfirmId};
+use crate::invariants::impossible;
 use crate::io::Output;
 use crate::mark;
 use crate::store::TurnId;
@@ -19,7 +20,9 @@ impl<L: EventSink> Broker<L> {
         waiting: Vec<OnPersisted>,
     ) {
         self.apply_log_start_offsets(&waiting);
-        let Some(cluster) = &mut self.cluster else { return };
+        let Some(cluster) = &mut self.cluster else {
+            return impossible("the broker is not in a cluster");
+        };
         let mut changes = Vec::new();
         if cluster.closed_changes.front().is_some_and(|(of, _)| *of == turn)
             && let Some((_, of_turn)) = cluster.closed_changes.pop_front()

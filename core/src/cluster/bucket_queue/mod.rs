@@ -30,6 +30,7 @@ pub use self::partial_read::ObjectVersion;
 use self::partial_read::PartialRead;
 use super::bucket::{BucketOp, BucketResult, BucketTicket};
 use crate::config::BrokerConfig;
+use crate::invariants::impossible;
 use crate::mark;
 use crate::time::Timestamp;
 
@@ -293,7 +294,9 @@ impl BucketQueue {
     /// Sends a copy of a request if the budget allows. The operation gets another chance
     /// when it is overdue.
     fn hedge(&mut self, now: Timestamp, ticket: BucketTicket) {
-        let Some(running) = self.running.get_mut(&ticket) else { return };
+        let Some(running) = self.running.get_mut(&ticket) else {
+            return impossible("the operation is not running");
+        };
         let overdue_at = running.started_at.after_ms(running.overdue_ms);
         let is_overdue = overdue_at <= now;
         let is_granted = self.classes[running.class as usize].hedging.try_spend(is_overdue);
@@ -309,7 +312,9 @@ impl BucketQueue {
     }
 
     fn send(&mut self, ticket: BucketTicket, cause: RequestCause) {
-        let Some(running) = self.running.get_mut(&ticket) else { return };
+        let Some(running) = self.running.get_mut(&ticket) else {
+            return impossible("the operation is not running");
+        };
         self.last_request += 1;
         let request = BucketTicket(self.last_request);
         let op = match &running.received {

@@ -7,6 +7,7 @@ use super::concurrency::TransferLimit;
 use super::partial_read::{ObjectVersion, PartialRead};
 use super::{BucketAction, BucketQueue, RunningOp};
 use crate::cluster::{BucketOp, BucketOutcome, BucketResult, BucketTicket, UnknownOutcome};
+use crate::invariants::impossible;
 use crate::time::Timestamp;
 
 /// The number of times that timeouts double the timeout of the next attempt.
@@ -38,7 +39,9 @@ impl BucketQueue {
         let Some(&ticket) = self.requests.get(&request) else { return };
         // The first request to deliver data wins.
         self.cancel_requests(ticket, Some(request), false);
-        let Some(running) = self.running.get_mut(&ticket) else { return };
+        let Some(running) = self.running.get_mut(&ticket) else {
+            return impossible("the operation is not running");
+        };
         let (_, read) =
             running.received.get_or_insert_with(|| (now, PartialRead::new(&running.op, version)));
         if read.version != version {
@@ -55,7 +58,9 @@ impl BucketQueue {
     /// Handles the end of a request. The result of a cancelled request is ignored.
     pub fn on_result(&mut self, now: Timestamp, request: BucketTicket, result: BucketResult) {
         let Some(ticket) = self.requests.remove(&request) else { return };
-        let Some(running) = self.running.get_mut(&ticket) else { return };
+        let Some(running) = self.running.get_mut(&ticket) else {
+            return impossible("the operation is not running");
+        };
         running.requests.retain(|other| *other != request);
         match (result, &mut running.received) {
             (Ok(BucketOutcome::Bytes(rest)), Some((_, read))) => {
@@ -85,7 +90,9 @@ impl BucketQueue {
 
     /// Cancels the requests of an operation that has made no progress.
     pub(super) fn expire(&mut self, now: Timestamp, ticket: BucketTicket) {
-        let Some(running) = self.running.get_mut(&ticket) else { return };
+        let Some(running) = self.running.get_mut(&ticket) else {
+            return impossible("the operation is not running");
+        };
         let timeouts = &mut self.classes[running.class as usize].timeouts;
         if timeouts.len() >= TIMED_OUT_KEYS_MAX {
             timeouts.pop_first();
@@ -102,7 +109,9 @@ impl BucketQueue {
 
     /// Waits for the other requests of an operation, resumes it, or finishes it.
     fn on_request_ended(&mut self, now: Timestamp, ticket: BucketTicket) {
-        let Some(running) = self.running.get_mut(&ticket) else { return };
+        let Some(running) = self.running.get_mut(&ticket) else {
+            return impossible("the operation is not running");
+        };
         if !running.requests.is_empty() {
             return;
         }
@@ -127,7 +136,9 @@ impl BucketQueue {
         except: Option<BucketTicket>,
         has_timed_out: bool,
     ) {
-        let Some(running) = self.running.get_mut(&ticket) else { return };
+        let Some(running) = self.running.get_mut(&ticket) else {
+            return impossible("the operation is not running");
+        };
         for request in running.requests.extract_if(.., |request| Some(*request) != except) {
             self.requests.remove(&request);
             self.actions.push_back(BucketAction::Cancel { request, has_timed_out });
@@ -136,7 +147,9 @@ impl BucketQueue {
 
     fn finish(&mut self, now: Timestamp, ticket: BucketTicket, result: BucketResult) {
         self.cancel_requests(ticket, None, false);
-        let Some(running) = self.running.remove(&ticket) else { return };
+        let Some(running) = self.running.remove(&ticket) else {
+            return impossible("the operation is not running");
+        };
         let has_succeeded = matches!(&result, Ok(outcome) if *outcome != BucketOutcome::Exists);
         if has_succeeded {
             self.record_latency(now, &running);

@@ -328,6 +328,22 @@ impl BucketJournal {
         }
         (None, committed)
     }
+
+    pub(crate) fn check_invariants(&self, is_in_flight: impl Fn(u64) -> bool) {
+        assert!(
+            self.uncommitted.keys().copied().eq(self.committed()..self.next),
+            "journal has a gap"
+        );
+        assert!(self.uncommitted.len() <= UNCOMMITTED_MAX, "too many uncommitted objects");
+        assert_eq!(self.open.bytes, self.open.changes.iter().map(changes::size_of).sum::<usize>());
+        if self.sealed_at.is_some() {
+            return;
+        }
+        for (number, object) in &self.uncommitted {
+            let is_being_written = object.retry_at.is_some() || is_in_flight(*number);
+            assert_ne!(object.is_written, is_being_written, "PUT of journal object {number}");
+        }
+    }
 }
 
 #[cfg(test)]

@@ -21,7 +21,9 @@ use super::{Membership, RetriedOpKind};
 use crate::cluster::logs::checkpoint::{BucketCheckpoint, CheckpointContext};
 use crate::cluster::logs::shared_registry::SharedObjectRegistry;
 use crate::cluster::metadata::entry::MetadataEntry;
+use crate::cluster::retry_queue::RetryQueue;
 use crate::cluster::{BucketOp, BucketOutcome, Leadership, MembershipEvent, keys};
+use crate::invariants::impossible;
 use crate::mark;
 use crate::outstanding::OutstandingWork;
 use crate::partition::Partition;
@@ -86,6 +88,15 @@ impl BucketCheckpointer {
             self.orphan_scans.len() + usize::from(self.is_listing),
         );
         work.add("bucket checkpoints in progress", self.checkpoint.is_some().into());
+    }
+
+    pub(super) fn check_invariants(&self, retries: &RetryQueue<RetriedOpKind>) {
+        let deletes = retries.count(|kind| matches!(kind, RetriedOpKind::DeleteGarbage));
+        assert_eq!(self.deleting, deletes, "DELETE slots in use");
+        let lists = retries.count(|kind| matches!(kind, RetriedOpKind::ListOrphans(_)));
+        assert_eq!(usize::from(self.is_listing), lists, "scans for orphaned objects");
+        let puts = retries.count(|kind| matches!(kind, RetriedOpKind::Checkpoint));
+        assert!(puts == 0 || self.checkpoint.is_some(), "a checkpoint has ended before its PUTs");
     }
 }
 
@@ -156,7 +167,9 @@ impl Membership {
     }
 
     fn begin_checkpoint(&mut self, open: &OpenPartitionMap) {
-        let (Some(journal), checkpointer) = (&self.journal, &self.checkpointer) else { return };
+        let (Some(journal), checkpointer) = (&self.journal, &self.checkpointer) else {
+            return impossible("the broker has no journal");
+        };
         let (incarnation, covers) = (journal.incarnation(), journal.end());
         let releases_other_journals =
             checkpointer.needs_other_journals && self.takeovers.is_empty();

@@ -17,7 +17,9 @@ use super::{Membership, RetriedOpKind};
 use crate::cluster::chain::envelope::{self, BucketObjectKind};
 use crate::cluster::chain::evidence::UNCOMMITTED_MAX;
 use crate::cluster::metadata::entry::{FORMAT_2, MetadataEntry};
+use crate::cluster::retry_queue::RetryQueue;
 use crate::cluster::{BucketOp, BucketOutcome, keys};
+use crate::invariants::impossible;
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 
@@ -52,6 +54,11 @@ impl GarbageCollector {
     pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
         work.add("garbage collection slots in use", self.in_flight);
         work.add("prefixes being garbage collected", self.marked.len() + self.due.len());
+    }
+
+    pub(super) fn check_invariants(&self, retries: &RetryQueue<RetriedOpKind>) {
+        let in_flight = retries.count(|kind| matches!(kind, RetriedOpKind::Gc(_)));
+        assert_eq!(self.in_flight, in_flight, "garbage collection slots in use");
     }
 }
 
@@ -130,7 +137,9 @@ impl Membership {
         if let (keys::SHARED, BucketOutcome::Keys(listed)) = (key.as_str(), &mut outcome) {
             listed.retain(|key| self.is_shared_garbage(key));
         }
-        let Some(GcPrefix { possible_seals, ops, .. }) = self.gc.due.last_mut() else { return };
+        let Some(GcPrefix { possible_seals, ops, .. }) = self.gc.due.last_mut() else {
+            return impossible("no prefix is being deleted");
+        };
         match outcome {
             BucketOutcome::Keys(keys) => ops.extend(keys.into_iter().map(|key| {
                 if possible_seals.contains(&key) {

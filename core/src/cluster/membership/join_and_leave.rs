@@ -14,6 +14,7 @@ use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::chain::journal::{BucketJournal, PendingTurn};
 use crate::cluster::metadata::entry::{FORMAT, MetadataEntry};
 use crate::cluster::{Incarnation, MembershipEvent, keys};
+use crate::invariants::impossible;
 use crate::mark;
 use crate::time::{Now, Timestamp};
 
@@ -152,7 +153,9 @@ impl Membership {
 
     /// Records the seal of the previous incarnation and joins.
     pub(super) fn on_predecessor_sealed(&mut self, end: u64) {
-        let MembershipPhase::SealingPredecessor(incarnation, _) = self.phase else { return };
+        let MembershipPhase::SealingPredecessor(incarnation, _) = self.phase else {
+            return impossible("no predecessor is being sealed");
+        };
         self.metadata.submit(MetadataEntry::End { incarnation, end });
         self.metadata.submit(MetadataEntry::Join {
             member: self.config.member.clone(),
@@ -236,7 +239,9 @@ impl Membership {
     fn continue_leaving(&mut self, now: Timestamp) {
         let Some(journal) = &mut self.journal else { return };
         let incarnation = journal.incarnation();
-        let MembershipPhase::Leaving(seal) = &mut self.phase else { return };
+        let MembershipPhase::Leaving(seal) = &mut self.phase else {
+            return impossible("the broker is not leaving");
+        };
         if seal.is_none() && journal.is_idle() && journal.sealed_at().is_none() {
             let (nonce, end) = (journal.next_nonce(), journal.close());
             let own = self.config.member.id;

@@ -365,4 +365,25 @@ impl Membership {
         self.handover.count_outstanding(work);
         self.reachability.count_outstanding(work);
     }
+
+    pub(crate) fn check_invariants(&self) {
+        let is_in_flight = |kind: BucketOpKind| self.in_flight.values().any(|it| *it == kind);
+        self.retries.check_invariants(|number| is_in_flight(BucketOpKind::RetriedOpKind(number)));
+        self.gc.check_invariants(&self.retries);
+        self.checkpointer.check_invariants(&self.retries);
+        let is_joined = matches!(self.phase, MembershipPhase::Joined);
+        assert!(is_joined == self.journal.is_some() || self.phase.is_leaving(), "{:?}", self.phase);
+        if let Some(journal) = &self.journal {
+            let own = journal.incarnation();
+            journal.check_invariants(|number| is_in_flight(BucketOpKind::Journal(own, number)));
+            assert!(!self.detectors.contains_key(&own), "the broker monitors itself");
+        } else {
+            let work = self.retries.count(RetriedOpKind::ends_with_incarnation);
+            assert_eq!(
+                work + self.logs.len() + self.takeovers.len(),
+                0,
+                "work of an ended incarnation"
+            );
+        }
+    }
 }

@@ -9,7 +9,7 @@ use crate::cluster::logs::{repack, rewrite, takeover};
 use crate::cluster::{Incarnation, Leadership};
 
 /// The purpose of a bucket operation.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) enum BucketOpKind {
     Probe,
     DeleteProbe(String),

@@ -19,6 +19,7 @@ use crate::codec::STRING_BYTES_MAX;
 use crate::group::{
     AppendPurpose, GroupCoordinator, GroupError, GroupReply, GroupState, ShardState,
 };
+use crate::invariants::impossible;
 use crate::io::RequestId;
 use crate::time::Now;
 
@@ -45,7 +46,9 @@ impl GroupCoordinator {
             return self.reject_join(to, &join.member, GroupError::InconsistentProtocol);
         }
         let id = self.id_for(&join);
-        let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition) else { return };
+        let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition) else {
+            return impossible("the shard is not loaded");
+        };
         let created = shard.create(&group, now.wall_ms);
         let is_unused = self.with_classic_group(now, partition, &group, |classic, ctx| {
             classic.join(ctx, to, join, id);
@@ -213,7 +216,9 @@ impl ClassicGroup {
         if let Err(error) = self.check_member(&id, join.instance.as_deref()) {
             return ctx.reject_join(to, &id, error);
         }
-        let Some(member) = self.members.get(&id) else { return };
+        let Some(member) = self.members.get(&id) else {
+            return impossible("the member does not exist");
+        };
         let unchanged = member.protocols == join.protocols;
         let needs_rebalance = match self.state {
             GroupState::PreparingRebalance => true,
@@ -277,7 +282,9 @@ impl ClassicGroup {
         join: &JoinGroup,
     ) {
         self.set_protocols(id, join.protocols.clone());
-        let Some(member) = self.members.get_mut(id) else { return };
+        let Some(member) = self.members.get_mut(id) else {
+            return impossible("the member does not exist");
+        };
         member.rebalance_timeout_ms = join.rebalance_timeout_ms;
         member.session_timeout_ms = join.session_timeout_ms;
         match member.join.replace(to) {

@@ -11,7 +11,9 @@ use super::{GroupContext, GroupTimerKey, JoinProtocol, JoinReply, JoinedMember, 
 use crate::codec::RecordReader;
 use crate::group::ids::CONSUMER;
 use crate::group::metadata_record::{GroupMetadata, MemberMetadata};
-use crate::group::{GroupError, GroupState};
+use crate::group::timers::GroupTimers;
+use crate::group::{GroupError, GroupId, GroupState};
+use crate::invariants::impossible;
 use crate::time::Timestamp;
 use crate::types::{TopicName, java_hash_map_index};
 
@@ -198,7 +200,9 @@ impl ClassicGroup {
 
     /// Replaces the protocols that a member supports.
     pub(super) fn set_protocols(&mut self, id: &MemberId, protocols: Vec<JoinProtocol>) {
-        let Some(member) = self.members.get_mut(id) else { return };
+        let Some(member) = self.members.get_mut(id) else {
+            return impossible("the member does not exist");
+        };
         let before = core::mem::replace(&mut member.protocols, protocols.clone());
         self.remove_supported(&before);
         self.add_supported(&protocols);
@@ -324,6 +328,49 @@ impl ClassicGroup {
             topics.extend(subscribed_topics(&member.metadata(Some(protocol)))?);
         }
         Some(topics)
+    }
+
+    pub(in crate::group) fn check_invariants(&self, group: &GroupId, timers: &GroupTimers) {
+        let is_preparing = self.state == GroupState::PreparingRebalance;
+        assert_eq!(
+            is_preparing,
+            timers.is_set(self.join_at, group, GroupTimerKey::Join),
+            "join timer"
+        );
+        assert!(is_preparing || self.members.is_empty() == (self.state == GroupState::Empty));
+        let mut derived = Self::default();
+        for (id, member) in &self.members {
+            derived.add_supported(&member.protocols);
+            derived.joins_waiting += usize::from(member.join.is_some());
+            derived.static_members.extend(member.instance.clone().map(|it| (it, id.clone())));
+            let has_timer =
+                timers.is_set(member.session_at, group, GroupTimerKey::Session(id.clone()));
+            assert!(has_timer || !member.expires_on_session_timeout(), "{id} never times out");
+            assert!(
+                member.join.is_none() || is_preparing,
+                "the JoinGroup of {id} gets no response"
+            );
+            let is_completing = self.state == GroupState::CompletingRebalance;
+            assert!(
+                member.sync.is_none() || is_completing,
+                "the SyncGroup of {id} gets no response"
+            );
+        }
+        assert_eq!(self.supported, derived.supported, "supported protocols");
+        assert_eq!(self.joins_waiting, derived.joins_waiting, "pending JoinGroup requests");
+        assert_eq!(self.static_members, derived.static_members, "static members");
+        for id in self.leader.iter().chain(&self.pending_syncs) {
+            assert!(
+                self.members.contains_key(id),
+                "group {group} waits for the former member {id}"
+            );
+        }
+        for (id, at) in &self.pending_joins {
+            assert!(
+                timers.is_set(*at, group, GroupTimerKey::Session(id.clone())),
+                "{id} stays pending"
+            );
+        }
     }
 }
 

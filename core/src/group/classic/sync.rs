@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::state::ClassicGroup;
 use super::{GroupContext, MemberId, SyncGroup, SyncReply};
 use crate::group::{AppendPurpose, GroupCoordinator, GroupError, GroupId, GroupReply, GroupState};
+use crate::invariants::impossible;
 use crate::io::RequestId;
 use crate::time::Now;
 
@@ -102,7 +103,9 @@ impl ClassicGroup {
 
     fn wait_for_assignment(&mut self, ctx: &mut GroupContext<'_>, to: RequestId, id: &MemberId) {
         self.mark_synced(ctx, id);
-        let Some(member) = self.members.get_mut(id) else { return };
+        let Some(member) = self.members.get_mut(id) else {
+            return impossible("the member does not exist");
+        };
         if let Some(older) = member.sync.replace(to) {
             crate::mark!(GroupSyncTwice);
             ctx.reply_sync(older, Err(GroupError::RebalanceInProgress));

@@ -11,6 +11,7 @@ use super::member::{AssignmentEpochs, LEAVE_GROUP_STATIC_MEMBER_EPOCH};
 use super::record::{ConsumerKey, ConsumerRecord};
 use super::update::{ConsumerGroupUpdate, GroupUpdateResult, LeavingMemberIds};
 use crate::group::{GroupError, GroupReply, MemberId};
+use crate::invariants::impossible;
 
 impl ConsumerGroupUpdate<'_> {
     /// Handles a heartbeat with member epoch -1 or -2.
@@ -53,7 +54,9 @@ impl ConsumerGroupUpdate<'_> {
     /// expires. Their assignment epochs are reset to 0, so that they are valid in whichever epoch
     /// it returns.
     fn leave_static(&mut self, id: &MemberId) {
-        let Some(member) = self.group.members.get(id) else { return };
+        let Some(member) = self.group.members.get(id) else {
+            return impossible("the member does not exist");
+        };
         let mut current = member.current.clone();
         current.epoch = LEAVE_GROUP_STATIC_MEMBER_EPOCH;
         current.revoking = AssignmentEpochs::new();

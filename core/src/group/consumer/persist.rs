@@ -16,6 +16,7 @@ use crate::group::{
     AppendId, AppendPurpose, GroupCoordinator, GroupError, GroupId, GroupRecord, GroupRecordValue,
     GroupReply, InFlightAppend, MemberId, ShardState, active_group_mut,
 };
+use crate::invariants::impossible;
 use crate::io::RequestId;
 use crate::time::Now;
 
@@ -51,9 +52,13 @@ impl GroupCoordinator {
         finished: FinishedGroupUpdate,
         response: Option<(RequestId, GroupReply)>,
     ) {
-        let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition) else { return };
+        let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition) else {
+            return impossible("the shard is not loaded");
+        };
         shard.create(id, now.wall_ms);
-        let Some(found) = shard.group_mut(id) else { return };
+        let Some(found) = shard.group_mut(id) else {
+            return impossible("the group does not exist");
+        };
         let FinishedGroupUpdate { group, topics_version, downgraded, entries } = finished;
         let before = found.consumer.take();
         let before_classic = downgraded.as_ref().map(|_| Box::new(found.classic.clone()));
@@ -111,7 +116,9 @@ impl GroupCoordinator {
         response: Option<(RequestId, GroupReply)>,
     ) {
         let Some((to, reply)) = response else { return };
-        let Some(ShardState::Active(shard)) = self.shards.get(&partition) else { return };
+        let Some(ShardState::Active(shard)) = self.shards.get(&partition) else {
+            return impossible("the shard is not loaded");
+        };
         let last = shard.group(id).and_then(|found| found.rollback.as_ref()).map(|one| one.last);
         let in_flight = last.and_then(|last| self.in_flight.get_mut(&last));
         match in_flight.map(|in_flight| &mut in_flight.purpose) {
@@ -133,9 +140,15 @@ impl GroupCoordinator {
         entries: &[GroupRecord],
         outcome: Result<(), GroupError>,
     ) {
-        let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition) else { return };
-        let Some(found) = shard.group_mut(id) else { return };
-        let Some(base) = &mut found.rollback else { return };
+        let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition) else {
+            return impossible("the shard is not loaded");
+        };
+        let Some(found) = shard.group_mut(id) else {
+            return impossible("the group does not exist");
+        };
+        let Some(base) = &mut found.rollback else {
+            return impossible("the group has no update in flight");
+        };
         base.in_flight = base.in_flight.saturating_sub(1);
         if outcome.is_err() {
             crate::mark!(ConsumerDecisionTakenBack);
@@ -151,8 +164,12 @@ impl GroupCoordinator {
 
     /// Rolls back a failed update. Later updates fail as well; earlier ones may still be persisted.
     fn roll_back(&mut self, now: Now, partition: i32, id: &GroupId, failed: AppendId) {
-        let Some(found) = active_group_mut(&mut self.shards, partition, id) else { return };
-        let Some(mut base) = found.rollback.take() else { return };
+        let Some(found) = active_group_mut(&mut self.shards, partition, id) else {
+            return impossible("the group does not exist");
+        };
+        let Some(mut base) = found.rollback.take() else {
+            return impossible("the group has no update in flight");
+        };
         let RollbackState { consumer, classic: restored, .. } = {
             let mut before = (*base).clone();
             for (append, in_flight) in &self.in_flight {

@@ -367,4 +367,39 @@ impl ConsumerGroup {
         keys.extend([ConsumerKey::Topics, ConsumerKey::Group]);
         keys
     }
+
+    pub(in crate::group) fn check_invariants(&self) {
+        assert!(self.target_epoch <= self.epoch, "the target assignment is ahead of the group");
+        let mut counts = SubscriptionCounts::default();
+        let mut static_members = 0;
+        for (id, member) in &self.members {
+            counts.add(&member.metadata);
+            assert!(member.current.epoch <= self.epoch, "{id} is ahead of its group");
+            if let Some(instance) = &member.metadata.instance {
+                assert_eq!(self.static_member(instance), Some(id), "member of instance {instance}");
+                static_members += 1;
+            }
+            for (key, at) in member.current.owned_partitions() {
+                let is_exclusive = match self.kind {
+                    GroupKind::Consumer => true,
+                    GroupKind::Share => false,
+                    GroupKind::Streams => Role::Active.is_role_of(key),
+                };
+                assert!(
+                    !is_exclusive || self.owner(key, at) == Some(id),
+                    "{id} is not the only owner"
+                );
+            }
+        }
+        assert_eq!(self.counts, counts, "subscription counts");
+        assert_eq!(self.static_members.len(), static_members, "static members");
+        for (&(key, at), id) in &self.owners {
+            let epoch = self.members.get(id).and_then(|it| it.current.assignment_epoch(key, at));
+            assert!(epoch.is_some(), "{id} blocks a partition that it has released");
+        }
+        assert!(
+            self.targets.keys().all(|id| self.members.contains_key(id)),
+            "a former member has a target"
+        );
+    }
 }

@@ -34,6 +34,7 @@ pub(crate) struct TestNode {
     disconnected: ChunkSet<RequestId>,
     /// Number of responses that contained file regions.
     pub(crate) zero_copy_responses: usize,
+    idle_count: u64,
     pub(crate) faults: Vec<String>,
     pub(crate) ready: bool,
     pub(crate) stopped: bool,
@@ -117,6 +118,7 @@ impl TestNode {
             silent: ChunkSet::new(),
             disconnected: ChunkSet::new(),
             zero_copy_responses: 0,
+            idle_count: 0,
             faults: Vec::new(),
             ready: false,
             stopped: false,
@@ -215,6 +217,11 @@ impl TestNode {
                     Output::Cluster(output) => self.cluster_outputs.push(output),
                 }
             }
+        }
+        // Long tests have large states, which are too slow to check every time.
+        self.idle_count += 1;
+        if self.idle_count <= 100 || self.idle_count.is_multiple_of(100) {
+            self.inner.view().check_invariants();
         }
     }
 

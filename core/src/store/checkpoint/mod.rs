@@ -26,6 +26,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use self::log_files::CheckpointedLog;
 use super::{FileOpPurpose, Store};
+use crate::invariants::impossible;
 use crate::io::{FileError, FileOp, FilePath, FileResult, IoQueue, Ticket};
 use crate::mark;
 use crate::store::config::Durability;
@@ -261,7 +262,9 @@ impl Store {
     }
 
     fn request_snapshots(&mut self) {
-        let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
+        let Some(checkpoint) = self.checkpoints.current.as_mut() else {
+            return impossible("no checkpoint is in progress");
+        };
         // With a small journal, capture logs one after another, as happens when there are many
         // logs.
         let in_progress_max = LOGS_IN_PROGRESS_MAX.min(checkpoint.sync_files_max);
@@ -281,7 +284,9 @@ impl Store {
     /// is encoded before the sync begins: a log deleted later is still listed in it, and the
     /// deletion follows in the journal.
     fn sync_logs(&mut self) {
-        let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
+        let Some(checkpoint) = self.checkpoints.current.as_mut() else {
+            return impossible("no checkpoint is in progress");
+        };
         let busy = !checkpoint.awaiting_snapshot.is_empty()
             || !checkpoint.waiting.is_empty()
             || !checkpoint.in_flight.is_empty();
@@ -354,7 +359,9 @@ impl Store {
     }
 
     fn checkpoint_failed(&mut self, now: Timestamp, target: CheckpointOpTarget, error: FileError) {
-        let Some(checkpoint) = self.checkpoints.current.take() else { return };
+        let Some(checkpoint) = self.checkpoints.current.take() else {
+            return impossible("no checkpoint is in progress");
+        };
 
         let is_fatal = match target {
             CheckpointOpTarget::Log(..) => false,
@@ -377,7 +384,9 @@ impl Store {
     }
 
     fn checkpoint_durable(&mut self, now: Timestamp) {
-        let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
+        let Some(checkpoint) = self.checkpoints.current.as_mut() else {
+            return impossible("no checkpoint is in progress");
+        };
         mark!(CheckpointDone);
         self.checkpoints.last_at = now;
         self.journal.checkpointed(checkpoint.sequence);
@@ -395,8 +404,12 @@ impl Store {
     /// Marks the logs' files as durable and removes snapshots that no checkpoint references.
     fn remove_old_snapshots(&mut self) {
         loop {
-            let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
-            let CheckpointStage::Cleanup(at) = &mut checkpoint.stage else { return };
+            let Some(checkpoint) = self.checkpoints.current.as_mut() else {
+                return impossible("no checkpoint is in progress");
+            };
+            let CheckpointStage::Cleanup(at) = &mut checkpoint.stage else {
+                return impossible("the checkpoint is not durable");
+            };
             if checkpoint.in_flight.len() >= OPS_IN_FLIGHT_MAX {
                 return;
             }
@@ -424,7 +437,9 @@ impl Store {
     }
 
     fn end_checkpoint(&mut self) {
-        let Some(checkpoint) = self.checkpoints.current.take() else { return };
+        let Some(checkpoint) = self.checkpoints.current.take() else {
+            return impossible("no checkpoint is in progress");
+        };
         // A log described late in the checkpoint is clean although it includes later turns. Only
         // another checkpoint releases those turns from the journal.
         self.checkpoints.root_dirty |= self.journal.persisted() > checkpoint.sequence;

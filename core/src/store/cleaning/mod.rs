@@ -24,6 +24,7 @@ use bytes::Bytes;
 
 use super::{FileOpPurpose, Store};
 use crate::clean::{CleanPlan, Cleaner, CleanerJob, CleanerJobResult};
+use crate::invariants::impossible;
 use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, Ticket};
 use crate::mark;
 use crate::partition::AbortedTxn;
@@ -342,7 +343,9 @@ impl Store {
     }
 
     fn emit_job(&mut self, cleaning: &mut CleaningRun, bytes: Bytes) {
-        let Some(cleaner) = cleaning.cleaner.take() else { return };
+        let Some(cleaner) = cleaning.cleaner.take() else {
+            return impossible("another job has the cleaner");
+        };
         let job = match cleaning.stage {
             CleaningStage::Collect => CleanerJob::collect(cleaner, bytes),
             _ => CleanerJob::filter(cleaner, bytes),

@@ -493,6 +493,25 @@ impl Journal {
             }
         }
     }
+
+    pub(crate) fn check_invariants(&self, writes_in_flight: usize) {
+        assert_eq!(
+            usize::from(self.writing.is_some()),
+            writes_in_flight,
+            "journal writes in flight"
+        );
+        let waiting_bytes: u64 = self.waiting.iter().map(|turn| turn.bytes).sum();
+        assert_eq!(self.waiting_bytes, waiting_bytes, "size of the queued turns");
+        let open_bytes: u64 = self.open.iter().map(JournalEntry::size).sum();
+        assert_eq!(self.open_bytes, frame::HEADER_BYTES + open_bytes, "size of the open turn");
+        let turns = self.writing.iter().flatten().chain(&self.waiting).map(|turn| turn.sequence);
+        let turns = [self.persisted].into_iter().chain(turns).chain([self.next_turn]);
+        assert!(turns.is_sorted_by(|a, b| a < b), "the journal's turns are out of order");
+        assert!(self.pending_failure.is_none() || self.is_busy(), "a failed turn is not reported");
+        for file in self.files.iter().filter(|file| file.needed) {
+            assert!(file.generation <= self.generation, "the next generation would be reused");
+        }
+    }
 }
 
 #[cfg(test)]

@@ -86,6 +86,15 @@ impl BatchCache {
         }
         None
     }
+
+    pub(crate) fn check_invariants(&self, logs: &ChunkMap<PartitionId, Log>) {
+        let batches = logs.values().flat_map(|log| &log.recent.batches);
+        assert_eq!(
+            self.bytes,
+            batches.map(|batch| cost(&batch.block)).sum::<u64>(),
+            "cached bytes"
+        );
+    }
 }
 
 /// Shrinks a log's batch queue. Otherwise a log that was busy once would keep megabytes of capacity

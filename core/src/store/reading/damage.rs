@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use super::PendingRead;
 use super::request::ReadRequest;
 use crate::damage::{Damage, DamageLog, Impact};
+use crate::invariants::impossible;
 use crate::io::{FileError, FilePath, FileResult};
 use crate::mark;
 use crate::store::events::{ReadId, ReadOutcome, StorageError};
@@ -152,7 +153,9 @@ impl Store {
     }
 
     pub(crate) fn inspection_op_done(&mut self, result: FileResult) {
-        let Some(first) = self.damage.inspections.front_mut() else { return };
+        let Some(first) = self.damage.inspections.front_mut() else {
+            return impossible("no inspection is in progress");
+        };
         if let Err(error) = first.inspection.on_result(result)
             && let Some(failed) = self.damage.inspections.pop_front()
         {
@@ -178,7 +181,9 @@ impl Store {
                 self.emit(FileOpPurpose::Inspection, op);
                 return;
             }
-            let Some(done) = self.damage.inspections.pop_front() else { return };
+            let Some(done) = self.damage.inspections.pop_front() else {
+                return impossible("no inspection is in progress");
+            };
             if is_current {
                 self.record_inspection(done.id, &done.inspection);
             }

@@ -9,6 +9,7 @@ use super::journal_damage::{GapHandler, decode_rebuilt, encode_rebuilt, write_qu
 use super::journal_gaps::UnreachedFrames;
 use super::resumable_step::StepInterrupt;
 use crate::damage::{Damage, Impact};
+use crate::invariants::impossible;
 use crate::io::{FileOp, FilePath, IoQueue};
 use crate::mark;
 use crate::store::config::{Durability, StoreConfig};
@@ -199,7 +200,10 @@ impl RecoveryState {
         config: &StoreConfig,
         accepts_loss: bool,
     ) -> Result<(), StepInterrupt> {
-        let RecoveryStep::Gaps(handler) = &mut self.step else { return Ok(()) };
+        let RecoveryStep::Gaps(handler) = &mut self.step else {
+            impossible("recovery is at another step");
+            return Ok(());
+        };
         if !handler.read(&mut self.results, config.scan_chunk_bytes)? {
             return Ok(());
         }
@@ -216,7 +220,10 @@ impl RecoveryState {
     }
 
     pub(super) fn save_gaps(&mut self) -> Result<(), StepInterrupt> {
-        let RecoveryStep::SaveGaps(decision) = &mut self.step else { return Ok(()) };
+        let RecoveryStep::SaveGaps(decision) = &mut self.step else {
+            impossible("recovery is at another step");
+            return Ok(());
+        };
         let checkpoint = self.checkpoint.as_ref().expect("gaps are only kept with a checkpoint");
         let unsaved = self.results.run(|steps| {
             // Once the rebuilt journal exists, a later recovery would not see the gaps again.

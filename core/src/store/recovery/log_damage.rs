@@ -10,6 +10,7 @@ use super::log::{LogRecovery, LogRecoveryStep};
 use super::plan::LogOrigin;
 use super::resumable_step::{StepInterrupt, StepResults};
 use crate::damage::{Damage, Impact};
+use crate::invariants::impossible;
 use crate::io::{FileOp, FilePath, IoQueue};
 use crate::store::config::StoreConfig;
 use crate::store::files::{self, LogFileKind};
@@ -55,6 +56,7 @@ impl LogRecovery {
     pub(super) fn inspect(&mut self, steps: &mut StepResults) -> Result<(), StepInterrupt> {
         let LogRecoveryStep::Inspect { inspection, segment: at, is_scanning } = &mut self.step
         else {
+            impossible("recovery is at another step");
             return Ok(());
         };
         if let Some(op) = inspection.next_op() {

@@ -52,6 +52,7 @@ use self::recovered::BatchSummary;
 use self::resumable_step::{StepInterrupt, StepResults};
 use super::{FileOpPurpose, Store};
 use crate::damage::{Damage, Impact};
+use crate::invariants::impossible;
 use crate::io::{FileOp, FilePath, FileResult, IoQueue};
 use crate::mark;
 use crate::store::config::Durability;
@@ -83,7 +84,9 @@ impl Store {
     pub(crate) fn recover(&mut self) {
         while matches!(self.phase, StorePhase::Recovering(_)) {
             let phase = core::mem::replace(&mut self.phase, StorePhase::New);
-            let StorePhase::Recovering(mut recovery) = phase else { return };
+            let StorePhase::Recovering(mut recovery) = phase else {
+                return impossible("the store is not recovering");
+            };
             let result = self.recovery_step(&mut recovery);
             recovery.reports.drain(..).for_each(|damage| self.damage.log.report(damage));
             match result {

@@ -350,6 +350,7 @@ impl World {
         self.poll();
         self.flush();
         while (0..3).any(|lane| self.step(lane, None)) {}
+        self.store.check_invariants();
     }
 
     pub(super) fn advance_time(&mut self, ms: u64) {

@@ -29,6 +29,7 @@ use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::{FileOpPurpose, Store};
+use crate::invariants::impossible;
 use crate::io::{FileError, FileOp, FilePath, FileResult, IoQueue};
 use crate::mark;
 use crate::store::config::Durability;
@@ -303,7 +304,9 @@ impl Store {
 
     /// Handles the result of a direct write or of a sync that precedes a journal write.
     pub(crate) fn direct_write_done(&mut self, now: Timestamp, result: &FileResult) {
-        let Some(deferred) = self.writing.deferred.as_mut() else { return };
+        let Some(deferred) = self.writing.deferred.as_mut() else {
+            return impossible("no journal write is deferred");
+        };
         deferred.in_flight = deferred.in_flight.saturating_sub(1);
         if let Err(error) = *result {
             // If several operations fail, prefer an error other than `NoSpace`, because it is more
@@ -325,7 +328,9 @@ impl Store {
             }
             return;
         }
-        let Some(deferred) = self.writing.deferred.take() else { return };
+        let Some(deferred) = self.writing.deferred.take() else {
+            return impossible("no journal write is deferred");
+        };
         for (id, segment) in &deferred.logs {
             let Some(log) = self.logs.by_id.get_mut(id) else { continue };
             log.recent.busy = false;

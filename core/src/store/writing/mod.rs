@@ -18,6 +18,7 @@ use bytes::Bytes;
 use self::direct_write::DeferredJournalWrite;
 use self::removals::FileRemoval;
 use super::{FileOpPurpose, Store};
+use crate::invariants::impossible;
 use crate::io::{FileOp, FilePath, FileResult, IoQueue};
 use crate::mark;
 use crate::store::files::{self, LogFileKind};
@@ -95,7 +96,9 @@ impl Store {
             if self.writing.in_flight >= WRITES_IN_FLIGHT_MAX {
                 return;
             }
-            let Some(id) = self.writing.queue.pop_front() else { return };
+            let Some(id) = self.writing.queue.pop_front() else {
+                return impossible("the write queue is empty");
+            };
             let Some(log) = self.logs.by_id.get_mut(&id) else { continue };
             log.recent.queued = false;
             let occupied = self.removals.dirs.contains_key(&log.dir.name);

@@ -564,6 +564,9 @@ impl Broker {
             let restart_us = env.outage_us(Label::RestartDelay, 10_000, 2_000_000);
             return self.crash(env, restart_us);
         }
+        if self.inputs.is_multiple_of(16) {
+            self.node.iter().for_each(|node| node.view().check_invariants());
+        }
         self.track_turns(env);
         self.due = self.node.as_ref().and_then(Node::next_timeout);
         if let Some(due) = self.due {

@@ -66,6 +66,7 @@ impl ConsumerGroupUpdate<'_> {
         beat: &StreamsHeartbeat<'_>,
     ) -> Result<StreamsHeartbeatReply, GroupError> {
         self.remove_leaving(&beat.membership())?;
+        crate::mark!(StreamsMemberLeft);
         self.remember(beat.request);
         let (member_id, member_epoch) = (beat.request.member_id.clone(), beat.request.member_epoch);
         let response = HeartbeatResponse { member_id, member_epoch, ..Default::default() };
@@ -91,6 +92,9 @@ impl ConsumerGroupUpdate<'_> {
         let before = before.unwrap_or_default();
         self.remember(request);
 
+        if layout.problem.is_some() {
+            crate::mark!(StreamsTopicsNotReady);
+        }
         let validated_epoch = if layout.problem.is_none() { topology.epoch } else { -1 };
         self.put_streams_epoch(is_member_changed, &settings.inputs(validated_epoch));
         let delay = self.assign_tasks(&topology, &layout, settings);
@@ -135,6 +139,9 @@ impl ConsumerGroupUpdate<'_> {
             ..Default::default()
         };
         if is_changed || may_have_lost_response(&membership, &before.current) {
+            if !is_changed {
+                crate::mark!(StreamsTasksResent);
+            }
             let lists = tasks::to_lists(&topology, &without_epochs(&member.current.assigned));
             response.active_tasks = Some(lists.active_tasks);
             response.standby_tasks = Some(lists.standby_tasks);
@@ -151,6 +158,7 @@ impl ConsumerGroupUpdate<'_> {
                 inputs,
             );
         } else if *inputs != self.group.streams.inputs {
+            crate::mark!(StreamsInputsChanged);
             self.put_epoch_with(
                 Some(format_args!("the topics or the group configs changed")),
                 inputs,
@@ -245,6 +253,7 @@ impl ConsumerGroupUpdate<'_> {
             return None;
         }
         if self.group.streams.assign_from.is_some_and(|from| self.now.at < from) {
+            crate::mark!(StreamsAssignmentDelayed);
             return Some(status(
                 StatusCode::AssignmentDelayed,
                 "The assignment waits for the initial rebalance delay.".into(),

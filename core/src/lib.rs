@@ -69,4 +69,6 @@ pub mod wire;
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::root::*;
+#[doc(hidden)]
+pub use crate::share::ShareRecordType;
 pub use crate::share::share_state_leader_epoch;

@@ -76,7 +76,8 @@ impl<L: EventSink> Broker<L> {
                     .expect("the broker decodes its own records");
             }
         }
-        let groups = live.into_groups();
+        // Deleted topics must not make the snapshot too large for a small journal.
+        let groups = live.into_groups(self.store.max_turn_bytes() / 16);
         let live_bytes: u64 = groups.iter().map(|group| size(group)).sum();
         if live_bytes > self.snapshot.log_bytes / 2 {
             return self.end_metadata_snapshot();

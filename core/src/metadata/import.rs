@@ -12,11 +12,15 @@ use bytes::Bytes;
 
 use super::assignment::PARTITION_CHANGE;
 use super::records::{MetadataRecord, PartitionRecord, RegisterBrokerRecord};
+use super::recreated_topics::RecreatedTopics;
 use super::{CLUSTER_ID_CONFIG, RESOURCE_TYPE_BROKER, RESOURCE_TYPE_TOPIC, SUPPORTED_FEATURES};
 use crate::access::AccessRecord;
+use crate::batch::BatchBuilder;
 use crate::codec::{RecordDecodeError, RecordReader};
 use crate::types::{ProducerId, TopicId, TopicName};
 
+/// The maximum size of a batch of metadata records. Kafka's controller accepts eight times as much.
+const BATCH_BYTES: usize = 1 << 20;
 const BEGIN_TRANSACTION: u32 = 23;
 const END_TRANSACTION: u32 = 24;
 const ABORT_TRANSACTION: u32 = 25;
@@ -57,6 +61,7 @@ pub struct KafkaMetadata {
     node_id: i32,
     passthrough: Vec<Bytes>,
     token_ids: BTreeSet<Arc<str>>,
+    recreated: RecreatedTopics,
     /// The records of an open metadata transaction, which are applied atomically when it ends.
     pending: Option<Vec<Bytes>>,
 }
@@ -94,6 +99,7 @@ impl KafkaMetadata {
             MetadataRecord::Topic { name, id } => {
                 let (partitions, configs) = (BTreeMap::new(), BTreeMap::new());
                 self.by_name.insert(name.clone(), id);
+                self.recreated.on_created(&name, id);
                 self.topics.insert(id, KafkaTopic { name, partitions, configs });
             }
             MetadataRecord::Partition(PartitionRecord {
@@ -110,7 +116,11 @@ impl KafkaMetadata {
             MetadataRecord::Config { resource_type, resource, name, value } => {
                 self.configure(resource_type, resource, name, value);
             }
-            MetadataRecord::RemoveTopic { id } => drop(self.topics.remove(&id)),
+            MetadataRecord::RemoveTopic { id } => {
+                if let Some(topic) = self.topics.remove(&id) {
+                    self.recreated.deleted_last(&topic.name, id);
+                }
+            }
             MetadataRecord::FeatureLevel { name, level } => drop(self.features.insert(name, level)),
             MetadataRecord::ProducerIds { next, .. } => {
                 self.next_producer_id = self.next_producer_id.max(next);
@@ -227,15 +237,17 @@ impl KafkaMetadata {
         self.features.iter().find(too_new).map(|(name, level)| (&**name, *level))
     }
 
+    /// Omits the deleted topics from [`Self::records`]. Apache Kafka has no use for them.
+    pub fn forget_deleted_topics(&mut self) {
+        self.recreated = RecreatedTopics::new();
+    }
+
     /// Returns the records of an equivalent metadata log for a single node. `leader_epoch` is the
     /// highest epoch in any imported log, and the node's epochs start above it.
     #[must_use]
     pub fn records(&self, node_id: i32, cluster_id: &str, leader_epoch: i32) -> Vec<Bytes> {
-        let level = self
-            .features
-            .get(SUPPORTED_FEATURES[0].name)
-            .copied()
-            .unwrap_or(SUPPORTED_FEATURES[0].max);
+        let version = SUPPORTED_FEATURES[0];
+        let level = self.features.get(version.name).copied().unwrap_or(version.max);
         let mut records: Vec<MetadataRecord> = Vec::new();
         // `metadata.version` comes first, as in every metadata log, because it determines how to
         // read the rest.
@@ -273,6 +285,7 @@ impl KafkaMetadata {
             log_dirs: Vec::new(),
         }));
         for (id, topic) in &self.topics {
+            records.extend(self.recreated.records_before(&topic.name, *id));
             records.push(MetadataRecord::Topic { name: topic.name.clone(), id: *id });
             let resource: Arc<str> = Arc::from(topic.name.as_str());
             for (name, value) in &topic.configs {
@@ -289,6 +302,7 @@ impl KafkaMetadata {
                 }));
             }
         }
+        records.extend(self.recreated.deletions().flatten());
         if self.next_producer_id > 0 {
             records.push(MetadataRecord::ProducerIds {
                 broker_id: node_id,
@@ -302,4 +316,25 @@ impl KafkaMetadata {
             .chain(self.passthrough.iter().cloned())
             .collect()
     }
+}
+
+/// Returns the first segment of a metadata log with these records.
+#[must_use]
+pub fn metadata_segment(records: &[Bytes], leader_epoch: i32, now_ms: i64) -> Bytes {
+    let mut segment = Vec::new();
+    let mut offset = 0;
+    let mut put = |batch: BatchBuilder| {
+        let stored = batch.build().store_at(offset, leader_epoch.max(0), None);
+        offset = stored.last_offset() + 1;
+        segment.extend_from_slice(&stored.to_bytes());
+    };
+    let mut batch = BatchBuilder::new(now_ms);
+    for record in records {
+        if batch.size() + record.len() > BATCH_BYTES {
+            put(core::mem::replace(&mut batch, BatchBuilder::new(now_ms)));
+        }
+        batch.push(None, Some(record), &[]);
+    }
+    put(batch);
+    segment.into()
 }

@@ -10,9 +10,11 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use verdict_collections::ChunkMap;
 
-use super::RESOURCE_TYPE_TOPIC;
 use super::records::MetadataRecord;
+use super::recreated_topics::RecreatedTopics;
+use super::{RESOURCE_TYPE_TOPIC, SUPPORTED_FEATURES};
 use crate::access::{AccessRecord, ScramMechanism};
+use crate::batch::{self, CheckedBatch};
 use crate::codec::RecordDecodeError;
 use crate::quota::QuotaEntity;
 use crate::types::{Offset, TopicId, TopicName};
@@ -56,6 +58,16 @@ pub(crate) struct LiveRecords {
     ids: ChunkMap<TopicName, TopicId>,
     /// The records that this release does not interpret, in log order.
     others: Vec<LogRecord>,
+    /// Empty in a `CompactedLog`, which keeps the original records of the deletions.
+    recreated: RecreatedTopics,
+}
+
+/// Returns whether a batch is the first of a log or of a snapshot. No other sets the metadata version.
+pub(crate) fn starts_snapshot(batch: &CheckedBatch) -> bool {
+    batch::records(batch).flatten().filter_map(|record| record.value).any(|value| {
+        matches!(MetadataRecord::decode(&value),
+            Ok(MetadataRecord::FeatureLevel { name, .. }) if *name == *SUPPORTED_FEATURES[0].name)
+    })
 }
 
 fn put<K: Ord>(records: &mut ChunkMap<K, LogRecord>, key: K, record: Option<LogRecord>) {
@@ -80,8 +92,18 @@ fn access_key(record: AccessRecord) -> (RecordKey, bool) {
 impl LiveRecords {
     /// Applies the next record of a log whose snapshot gets new offsets.
     pub(crate) fn apply(&mut self, record: &[u8]) -> Result<(), RecordDecodeError> {
+        let decoded = MetadataRecord::decode(record)?;
+        match &decoded {
+            MetadataRecord::Topic { name, id } => self.recreated.on_created(name, *id),
+            MetadataRecord::RemoveTopic { id } => {
+                if let Some(topic) = self.topics.get(id) {
+                    self.recreated.deleted_last(&topic.name, *id);
+                }
+            }
+            _ => {}
+        }
         // A slice would keep the whole buffer of the read in memory.
-        self.apply_decoded(MetadataRecord::decode(record)?, (0, Bytes::copy_from_slice(record)));
+        self.apply_decoded(decoded, (0, Bytes::copy_from_slice(record)));
         Ok(())
     }
 
@@ -149,12 +171,25 @@ impl LiveRecords {
 
     /// Returns the records in groups that must not be split across batches. Replaying the creation of
     /// a topic without the rest of its group would remove its partitions.
-    pub(crate) fn into_groups(self) -> Vec<Vec<Bytes>> {
-        let topic = |it: TopicRecords| it.records().map(|(_, bytes)| bytes.clone()).collect();
+    ///
+    /// The names of the latest deleted topics are included up to `deleted_bytes_max`.
+    pub(crate) fn into_groups(self, deleted_bytes_max: u64) -> Vec<Vec<Bytes>> {
+        let topic = |(id, it): (&TopicId, &TopicRecords)| {
+            let before = self.recreated.records_before(&it.name, *id).map(|it| it.encode());
+            before.chain(it.records().map(|(_, bytes)| bytes.clone())).collect()
+        };
+        let mut deleted: Vec<Vec<Bytes>> =
+            self.recreated.deletions().map(|pair| pair.map(|it| it.encode()).into()).collect();
+        let mut bytes = 0;
+        let last_omitted = deleted.iter().rposition(|pair| {
+            bytes += pair.iter().map(|record| record.len() as u64).sum::<u64>();
+            bytes > deleted_bytes_max
+        });
+        deleted.drain(..last_omitted.map_or(0, |at| at + 1));
         let keyed = self.keyed.into_values().map(|(_, bytes)| vec![bytes]);
         let others: Vec<_> = self.others.into_iter().map(|(_, bytes)| bytes).collect();
         let others = (!others.is_empty()).then_some(others);
-        keyed.chain(self.topics.into_values().map(topic)).chain(others).collect()
+        keyed.chain(self.topics.iter().map(topic)).chain(deleted).chain(others).collect()
     }
 }
 
@@ -295,6 +330,14 @@ mod tests {
         )
     }
 
+    #[test]
+    fn snapshot_keeps_the_latest_deletions_that_fit() {
+        let log = log(&[0, 0, 1, 1, 2, 2].map(|key| (0, key, true)));
+        let mut live = LiveRecords::default();
+        log.iter().for_each(|record| live.apply(record).unwrap());
+        assert_eq!(live.into_groups(log[2..].concat().len() as u64).concat(), log[2..]);
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(200))]
         #[test]
@@ -304,7 +347,7 @@ mod tests {
         ) {
             let (log, mut live) = (log(&steps), LiveRecords::default());
             log.iter().for_each(|record| live.apply(record).unwrap());
-            let snapshot = live.into_groups().concat();
+            let snapshot = live.into_groups(u64::MAX).concat();
             prop_assert_eq!(state(snapshot.iter()), state(log.iter()));
             prop_assert_eq!(state(log.iter().skip(start).chain(&snapshot)), state(log.iter()));
         }

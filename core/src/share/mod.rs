@@ -26,6 +26,6 @@ pub(crate) use self::error::ShareError;
 pub(crate) use self::partition::{
     AcknowledgeType, Acknowledgement, AcquireLimits, Acquired, LogBatch, SharePartition,
 };
-pub use self::records::share_state_leader_epoch;
 pub(crate) use self::records::{ShareKey, fuzz_records};
+pub use self::records::{ShareRecordType, share_state_leader_epoch};
 pub(crate) use self::state::{DeliveryState, ShareState, StateBatch, StateOperation, StateUpdate};

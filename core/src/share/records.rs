@@ -62,6 +62,29 @@ pub fn share_state_leader_epoch(key: &[u8], value: Option<&[u8]>) -> Option<i32>
     }
 }
 
+/// The type of a record of the share state topic. The simulator matches it exhaustively.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShareRecordType {
+    /// The whole state of a share partition.
+    Snapshot,
+    /// A change since the last snapshot.
+    Update,
+    /// The deletion of the state.
+    Tombstone,
+}
+
+impl ShareRecordType {
+    /// Returns the type of a record, if it can be decoded.
+    #[must_use]
+    pub fn of(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
+        Some(match ShareRecord::decode(key, value).ok()?.1 {
+            ShareRecord::Snapshot { .. } => Self::Snapshot,
+            ShareRecord::Update { .. } => Self::Update,
+            ShareRecord::Tombstone => Self::Tombstone,
+        })
+    }
+}
+
 impl ShareRecord {
     /// Returns the key and the value. The group id has at most 32767 bytes.
     pub(super) fn encode(&self, key: &ShareKey, now_ms: i64) -> (Bytes, Option<Bytes>) {

@@ -54,6 +54,11 @@ pub use self::response::{
 };
 pub use self::response_code::{code_name, code_of};
 pub use self::schema::SchemaError;
+#[doc(hidden)]
+pub use self::schema::{
+    definition::{MessageSchema, SchemaField, SchemaFieldType},
+    schemas_of,
+};
 pub use self::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
 #[deprecated]
 #[doc(hidden)]

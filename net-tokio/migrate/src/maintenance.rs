@@ -70,6 +70,14 @@ pub fn repair(
     }
 }
 
+/// Moves the journal of a restored directory into its segments, which an export or an upload needs.
+/// The restore is complete without that, so a failure is only logged.
+pub(crate) fn recover_restored(root: &Path) {
+    if let Err(error) = with_files(root, maintenance::recover) {
+        tracing::warn!(%error, "failed to recover the restored directory; a broker recovers it when it starts");
+    }
+}
+
 fn with_files<T>(
     root: &Path,
     work: impl FnOnce(&mut PerformFileOp<'_>) -> Result<T, MaintenanceError>,

@@ -1,7 +1,7 @@
 //! Reads and copies the metadata chain.
 
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -129,10 +129,7 @@ impl MetadataCopy {
         let (number, key) = (self.state.next(), keys::metadata(self.state.next()));
         let object = valid_or_copy(bucket, number, object)?
             .ok_or_else(|| SourceProblem::new(&key, "is missing or corrupt", 0))?;
-        let entries = entry::decode(&object.content).map_err(|error| error.to_string());
-        let applied = entries
-            .and_then(|it| self.state.apply(object.writer, it).map_err(|error| error.to_string()));
-        if let Err(error) = applied {
+        if let Err(error) = object.apply_to(&mut self.state) {
             let problem = SourceProblem::new(key, format!("cannot be applied: {error}"), 0);
             return Err(BackupError::DamagedSource(problem).into());
         }

@@ -78,9 +78,7 @@ fn read_metadata(
 fn apply(state: &mut ClusterMetadata, bytes: Bytes) -> Result<(), BackupError> {
     let key = &keys::metadata(state.next());
     let object = VerifiedObject::new(bytes, state.next()).map_err(|it| unreadable(key, &it))?;
-    let entries = entry::decode(&object.content).map_err(|it| unreadable(key, &it))?;
-    state.apply(object.writer, entries).map_err(|it| unreadable(key, &it))?;
-    Ok(())
+    object.apply_to(state).map_err(|it| unreadable(key, &it))
 }
 
 fn unreadable(key: &str, error: &dyn core::fmt::Display) -> BackupError {

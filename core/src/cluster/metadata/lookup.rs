@@ -7,9 +7,12 @@ use alloc::string::String;
 
 use bytes::Bytes;
 
+use super::brokers_and_leaders::{ClusterMetadata, UnsupportedBucketFormat};
+use super::entry;
 use crate::cluster::chain::envelope::{BucketObjectKind, MISSING, ObjectError};
 use crate::cluster::chain::evidence;
 use crate::cluster::{BucketOp, Incarnation, keys};
+use crate::codec::RecordDecodeError;
 use crate::damage::{Damage, Impact};
 
 /// A metadata object whose checksum has been verified.
@@ -28,6 +31,21 @@ impl VerifiedObject {
         let (header, content) = evidence::unpack_at(&bytes, number, &[BucketObjectKind::Metadata])?;
         Ok(Self { bytes, writer: header.writer, content })
     }
+
+    /// Applies the object to the state after its predecessor.
+    pub(crate) fn apply_to(&self, state: &mut ClusterMetadata) -> Result<(), ApplyError> {
+        state.apply(self.writer, entry::decode(&self.content)?)?;
+        Ok(())
+    }
+}
+
+/// The reason why this release cannot apply an intact metadata object.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ApplyError {
+    #[error(transparent)]
+    Decode(#[from] RecordDecodeError),
+    #[error(transparent)]
+    Format(#[from] UnsupportedBucketFormat),
 }
 
 /// The next read of a lookup.

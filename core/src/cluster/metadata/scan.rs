@@ -11,7 +11,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::brokers_and_leaders::ClusterMetadata;
 use super::lookup::{self, VerifiedObject};
-use super::{bundle, entry, snapshot};
+use super::{bundle, snapshot};
 use crate::batch::join;
 use crate::cluster::chain::envelope::{self, BucketObjectKind, MISSING, ObjectError, ObjectHeader};
 use crate::cluster::chain::evidence;
@@ -150,9 +150,8 @@ impl MetadataScan {
     fn compare_snapshots(&mut self) {
         let (mut state, mut different) = (self.base.clone(), Vec::new());
         for object in &self.objects {
-            let entries = entry::decode(&object.content).ok();
             // The caller reports an object that cannot be applied.
-            if entries.is_none_or(|entries| state.apply(object.writer, entries).is_err()) {
+            if object.apply_to(&mut state).is_err() {
                 break;
             }
             if self.snapshots.get(&state.next()).is_some_and(|snapshot| *snapshot != state) {

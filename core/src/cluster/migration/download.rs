@@ -11,8 +11,6 @@ use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::image::BucketLogImage;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
-use crate::cluster::metadata::entry;
-use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::metadata::scan::MetadataScan;
 use crate::cluster::{BucketOp, BucketOutcome, Leadership, NodeId, keys};
 use crate::damage::Damage;
@@ -144,10 +142,9 @@ fn read_metadata<E: From<BucketDownloadError>>(
         return Err(damaged(damage).into());
     }
     let (mut state, mut metadata) = (scan.base, KafkaMetadata::default());
-    for VerifiedObject { writer, content, .. } in scan.objects {
+    for object in scan.objects {
         let key = keys::metadata(state.next());
-        let entries = entry::decode(&content).map_err(unreadable(&key))?;
-        state.apply(writer, entries).map_err(unreadable(&key))?;
+        object.apply_to(&mut state).map_err(unreadable(&key))?;
     }
     let next = state.next_producer_id();
     let producer_ids = MetadataRecord::ProducerIds { broker_id: 0, broker_epoch: 0, next };

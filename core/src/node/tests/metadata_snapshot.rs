@@ -5,7 +5,11 @@ use alloc::vec::Vec;
 
 use super::requests::{create_topics, delete_topics};
 use crate::io::Input;
+use crate::metadata::{IdGenerator, MetadataImage, MetadataImageConfig};
 use crate::node::testing::TestNode;
+use crate::store::export::{self, JOURNAL_FILES};
+use crate::store::import::CHECKPOINT_FILES;
+use crate::store::maintenance::{read_metadata, recover, repair};
 use crate::types::PartitionId;
 
 /// More file operations than a snapshot and a shutdown need.
@@ -28,6 +32,11 @@ impl TestNode {
             assert_eq!(self.delete_topic("temporary"), 0);
             self.pass_ms(1);
         }
+    }
+
+    fn is_recreated(&self, name: &str) -> bool {
+        let meta = &self.inner.broker.meta;
+        meta.is_successor(meta.topic(name).unwrap().id)
     }
 
     fn metadata_segments(&self) -> Vec<String> {
@@ -107,4 +116,61 @@ fn damaged_snapshot_is_restored_from_its_copy() {
         });
     });
     node.assert_kept_topic_is_whole();
+}
+
+/// Returns a node that has deleted two topics, recreated one of them and then taken a snapshot.
+fn after_deletions_and_snapshot() -> TestNode {
+    let mut node = start().restart();
+    for name in ["deleted", "recreated"] {
+        node.topic(name, 1);
+        assert_eq!(node.delete_topic(name), 0);
+    }
+    node.topic("recreated", 1);
+    node.churn(50);
+    node
+}
+
+#[test]
+fn snapshot_remembers_deleted_and_recreated_topics() {
+    let mut node = after_deletions_and_snapshot().restart();
+    node.topic("deleted", 1);
+    assert_eq!(
+        ["deleted", "recreated", "kept"].map(|it| node.is_recreated(it)),
+        [true, true, false]
+    );
+}
+
+#[test]
+fn converted_snapshot_has_the_topics_and_remembers_the_recreated_ones() {
+    let mut node = after_deletions_and_snapshot();
+    node.input(Input::Stop);
+    let metadata = read_metadata(&mut |op| node.files.perform(op)).unwrap().unwrap();
+    let mut image = MetadataImage::new(MetadataImageConfig::default(), IdGenerator::new(0));
+    for (offset, record) in (0..).zip(metadata.records(1, metadata.cluster_id(), 0)) {
+        image.replay(offset, &record).unwrap();
+    }
+    assert!(image.topics().eq(node.inner.broker.meta.topics()));
+    assert!(image.is_successor(image.topic("recreated").unwrap().id));
+}
+
+#[test]
+fn lost_journal_is_repaired_after_a_snapshot() {
+    let mut files = after_deletions_and_snapshot().files.clone();
+    JOURNAL_FILES.iter().for_each(|name| files.remove_all(name));
+    let report = repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    assert_eq!(report.unrepairable, []);
+    TestNode::on_files(|disk| *disk = files).assert_kept_topic_is_whole();
+}
+
+#[test]
+fn directory_can_be_exported_after_an_offline_recovery() {
+    let mut node = start();
+    let is_exportable = |node: &TestNode| {
+        let read = |name| node.files.get(name).cloned().unwrap_or_default().into();
+        export::logs(&CHECKPOINT_FILES.map(read), JOURNAL_FILES.map(read).into()).is_ok()
+    };
+    assert!(!is_exportable(&node));
+    recover(&mut |op| node.files.perform(op)).unwrap();
+    assert!(is_exportable(&node));
+    node.crash().assert_kept_topic_is_whole();
 }

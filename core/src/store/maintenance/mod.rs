@@ -11,10 +11,12 @@ mod survey;
 
 use alloc::string::String;
 
+use self::offline_store::OfflineStore;
 use self::overlay::Overlay;
 use self::survey::Survey;
 use crate::damage::{CheckReport, Progress, RepairReport};
 use crate::io::{FileError, FileOp, FileOutcome, FileResult};
+use crate::metadata::import::KafkaMetadata;
 
 /// Performs a file operation in the data directory.
 pub type PerformFileOp<'a> = dyn FnMut(FileOp) -> FileResult + 'a;
@@ -39,6 +41,9 @@ pub enum MaintenanceError {
     /// Recovery failed for a reason other than damage.
     #[error("{0}")]
     Recovery(String),
+    /// Damage prevents the recovery.
+    #[error("it is damaged: run `verdict check`")]
+    NeedsRepair,
 }
 
 /// Performs an operation that must succeed.
@@ -96,4 +101,28 @@ pub fn repair(
         plan.apply(files)?;
     }
     Ok(plan.report)
+}
+
+/// Returns the metadata with which a broker would start, or `None` if damage prevents the start.
+/// Only reads from `files`.
+///
+/// # Errors
+/// Fails if the directory cannot be read.
+pub fn read_metadata(
+    files: &mut PerformFileOp<'_>,
+) -> Result<Option<KafkaMetadata>, MaintenanceError> {
+    let mut overlay = Overlay::default();
+    Ok(OfflineStore::open_without_loss(&mut |op| overlay.perform(files, op))?.metadata)
+}
+
+/// Recovers a data directory as a broker does, and leaves it as after a clean shutdown.
+///
+/// # Errors
+/// Fails if the directory cannot be read or written, or if it needs a repair.
+pub fn recover(files: &mut PerformFileOp<'_>) -> Result<(), MaintenanceError> {
+    let open = OfflineStore::open_without_loss(files)?;
+    if !open.is_usable() {
+        return Err(MaintenanceError::NeedsRepair);
+    }
+    open.close()
 }

@@ -36,9 +36,23 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
     /// Recovers a data directory. Turns that cannot be rebuilt are skipped. If the metadata cannot
     /// be recovered, no checkpoint is written.
     pub(super) fn open(files: &'a mut PerformFileOp<'f>) -> Result<Self, MaintenanceError> {
+        Self::recover(files, true)
+    }
+
+    /// Recovers a data directory, unless that would skip turns.
+    pub(super) fn open_without_loss(
+        files: &'a mut PerformFileOp<'f>,
+    ) -> Result<Self, MaintenanceError> {
+        Self::recover(files, false)
+    }
+
+    fn recover(
+        files: &'a mut PerformFileOp<'f>,
+        accepts_loss: bool,
+    ) -> Result<Self, MaintenanceError> {
         let journal_bytes = journal_bytes(files)?;
         let mut store = Store::new(StoreConfig { journal_bytes, ..StoreConfig::default() });
-        store.damage.accepts_loss = true;
+        store.damage.accepts_loss = accepts_loss;
         store.start();
         let mut open =
             Self { files, store, partitions: ChunkMap::new(), metadata: None, fault: None };
@@ -161,7 +175,13 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
         id: PartitionId,
         visit: &mut dyn FnMut(Option<&Bytes>, Option<&Bytes>),
     ) -> Result<(), MaintenanceError> {
+        let Some(log) = self.store.logs.by_id.get(&id) else { return Ok(()) };
+        let log_start = log.log_start;
         let mut visit_batch = |block: &crate::store::log::block::LogBatch| {
+            // A broker also loads a log from its start offset.
+            if block.end() <= log_start {
+                return;
+            }
             let parts: alloc::vec::Vec<Bytes> = block.bytes().cloned().collect();
             for checked in
                 batch::batches(batch::join(&parts)).flatten().filter(|it| !it.header().is_control())
@@ -171,7 +191,6 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
                     .for_each(|it| visit(it.key.as_ref(), it.value.as_ref()));
             }
         };
-        let Some(log) = self.store.logs.by_id.get(&id) else { return Ok(()) };
         let unwritten = log.recent.batches.range(log.recent.batches.len() - log.recent.unwritten..);
         let unwritten: alloc::vec::Vec<_> = unwritten.map(|cached| cached.block.clone()).collect();
         for span in self.spans(id) {

@@ -170,15 +170,16 @@ impl Store {
     }
 
     /// Returns the log's largest timestamp (ms) and the last offset of the first batch that has it.
+    /// If that offset is below the log start offset, the caller must search from the start.
     #[must_use]
     pub fn max_timestamp(&self, id: PartitionId) -> Option<(i64, Offset)> {
         let log = self.logs.by_id.get(&id)?;
         let remote = log.remote_files().map(|file| (file.max_timestamp, file.max_timestamp_offset));
         let local = log.segments.iter().map(|s| (s.max_timestamp, s.max_timestamp_offset));
-        // A remote file may still contain records below the log start offset.
-        let remote = remote.filter(|(_, offset)| *offset >= log.log_start);
-        let local = local.filter(|(_, offset)| *offset >= 0 && !log.is_remote(*offset));
-        remote.chain(local).rev().max_by_key(|(timestamp, _)| *timestamp)
+        // A segment whose largest timestamp is deleted may still have the largest remaining one.
+        let local = local.filter(|(_, offset)| *offset < log.log_start || !log.is_remote(*offset));
+        let all = remote.chain(local).filter(|(_, offset)| *offset >= 0);
+        all.rev().max_by_key(|(timestamp, _)| *timestamp)
     }
 
     fn emit_read(&mut self, read_id: ReadId, mut read: PendingRead) {

@@ -22,7 +22,7 @@ use super::resumable_step::{StepInterrupt, StepResults};
 use super::salvage::{self, RebuiltTail, SalvageInput, SalvagedLog};
 use crate::damage::{Damage, Impact};
 use crate::io::{FileError, FileOp, FilePath, IoQueue};
-use crate::mark;
+use crate::metadata::starts_snapshot;
 use crate::store::files::checkpoint::CheckpointImage;
 use crate::store::files::{self, LogFileKind};
 use crate::store::journal::frame::{
@@ -31,6 +31,7 @@ use crate::store::journal::frame::{
 use crate::store::log::block::LogBatch;
 use crate::store::log::walk::{SegmentPart, SegmentSpan, SegmentWalk};
 use crate::types::{Offset, PartitionId, TopicId, TopicPartition};
+use crate::{batch, mark};
 
 const METADATA: PartitionId = PartitionId::METADATA;
 const PARTITION_METADATA_BYTES_MAX: u32 = 1024;
@@ -62,6 +63,12 @@ pub(super) struct GapHandler {
     foreign: ChunkSet<TopicId>,
     /// Whether the segments have too much data to be read at startup.
     skips_segments: bool,
+    /// The start offset of the metadata log in the checkpoint.
+    metadata_start: Offset,
+    /// The base offset of the metadata log's first segment file.
+    first_metadata_segment: Offset,
+    /// Whether that segment starts with a snapshot, which has replaced the earlier segments.
+    has_snapshot: bool,
 }
 
 /// The outcome for the journal.
@@ -84,6 +91,9 @@ impl GapHandler {
     ) -> Self {
         let mut handler = Self::default();
         for log in &checkpoint.logs {
+            if log.id == METADATA {
+                handler.metadata_start = log.log_start;
+            }
             let topic = TopicPartition::new(log.topic.clone(), log.id.partition);
             let last = log.segments.last().map_or((0, 0), |segment| (segment.base, segment.size));
             handler.add(
@@ -169,6 +179,13 @@ impl GapHandler {
                 if let SegmentPart::Batch(batch) = part {
                     if *id == METADATA {
                         remove_topics_in(&batch, &mut self.foreign);
+                        let base = batch.header.base_offset;
+                        if base == self.first_metadata_segment && base > self.metadata_start {
+                            let parts: Vec<Bytes> = batch.bytes().cloned().collect();
+                            self.has_snapshot = batch::batches(batch::join(&parts))
+                                .flatten()
+                                .any(|it| starts_snapshot(&it));
+                        }
                     }
                     if batch.header.base_offset >= log.end {
                         log.batches.insert(batch.header.base_offset, batch);
@@ -183,10 +200,13 @@ impl GapHandler {
             return Ok(true);
         };
         let log = &self.logs[&unread.id];
-        let walks = steps.run(|steps| match self.owns_dir(steps, unread.id)? {
-            true => walks_after(steps, log, unread),
-            false => Ok(Vec::new()),
+        let (first, walks) = steps.run(|steps| match self.owns_dir(steps, unread.id)? {
+            true => walks_after(steps, log, unread, self.metadata_start),
+            false => Ok((0, Vec::new())),
         })?;
+        if unread.id == METADATA {
+            self.first_metadata_segment = first;
+        }
         self.walks.extend(walks.into_iter().map(|walk| (unread.id, walk)));
         self.unread.pop_front();
         Ok(false)
@@ -261,7 +281,8 @@ impl GapHandler {
                 count
             }
             None if damaged > 0 => {
-                let rebuilt = attempt(self.gaps.len(), true);
+                let mut rebuilt = attempt(self.gaps.len(), true);
+                self.start_at_snapshot(&mut rebuilt);
                 decision.reports = self.losses(&rebuilt);
                 if !accepts_loss {
                     return decision;
@@ -285,6 +306,18 @@ impl GapHandler {
         };
         self.quarantine(tail, kept, &mut decision);
         decision
+    }
+
+    /// Restores the lost entry that moved the start of the metadata log to a snapshot.
+    fn start_at_snapshot(&self, rebuilt: &mut RebuiltTail) {
+        if self.has_snapshot
+            && let Some(last) = rebuilt.frames.last_mut()
+        {
+            let offset = self.first_metadata_segment;
+            last.entries.push(JournalEntry::LogStart { id: METADATA, offset });
+            let metadata = &self.logs[&METADATA].topic;
+            rebuilt.lost.retain(|(topic, lost)| topic != metadata || lost.end > offset);
+        }
     }
 
     fn losses(&self, rebuilt: &RebuiltTail) -> Vec<Damage> {
@@ -378,15 +411,24 @@ impl JournalGap {
     }
 }
 
-/// Returns walks over everything in a log's segment files that the checkpoint does not include.
+/// Returns the base offset of a log's first segment file, and walks over everything in the files
+/// that the checkpoint does not include.
 fn walks_after(
     steps: &mut StepResults,
     log: &SalvagedLog,
     from: &UnreadLog,
-) -> Result<Vec<SegmentWalk>, StepInterrupt> {
+    metadata_start: Offset,
+) -> Result<(Offset, Vec<SegmentWalk>), StepInterrupt> {
     let (dir, mut walks) = (files::dir_name(&log.topic), Vec::new());
-    for name in steps.list(&dir)? {
-        let Some((LogFileKind::Log, base)) = LogFileKind::parse(&name) else { continue };
+    let names = steps.list(&dir)?;
+    let bases = names.iter().filter_map(|name| match LogFileKind::parse(name)? {
+        (LogFileKind::Log, base) => Some(base),
+        _ => None,
+    });
+    let first = bases.clone().min().unwrap_or(0);
+    let may_have_snapshot = from.id == METADATA && first > metadata_start;
+    let from = if may_have_snapshot { &UnreadLog::from_start(METADATA) } else { from };
+    for base in bases {
         if base >= from.segment {
             let path = LogFileKind::Log.path(&dir, base);
             let size = steps.length(&path)?.unwrap_or(0);
@@ -402,7 +444,7 @@ fn walks_after(
             ));
         }
     }
-    Ok(walks)
+    Ok((first, walks))
 }
 
 /// Writes files to the quarantine directory. A full disk does not prevent the start, so it results

@@ -6,7 +6,8 @@ use kacrab_protocol::generated::ApiKey;
 pub(super) const MAX: i16 = i16::MAX;
 
 /// The type of a field.
-pub(in crate::wire) enum SchemaFieldType {
+#[derive(Debug)]
+pub enum SchemaFieldType {
     /// A fixed number of bytes.
     Fixed(usize),
     /// A string.
@@ -20,21 +21,30 @@ pub(in crate::wire) enum SchemaFieldType {
 }
 
 /// One field of a schema.
-pub(in crate::wire) struct SchemaField {
-    pub(super) name: &'static str,
-    pub(super) kind: SchemaFieldType,
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct SchemaField {
+    /// The name in snake case.
+    pub name: &'static str,
+    /// The type.
+    pub kind: SchemaFieldType,
     pub(super) first: i16,
     pub(super) last: i16,
-    pub(super) null_from: i16,
-    pub(super) tag: Option<u32>,
+    /// The first version in which the field is nullable.
+    pub null_from: i16,
+    /// The tag of a tagged field.
+    pub tag: Option<u32>,
 }
 
 /// The schema of one message.
-pub(in crate::wire) struct MessageSchema {
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct MessageSchema {
     pub(super) key: i16,
     /// The first flexible version.
-    pub(super) flexible: i16,
-    pub(super) fields: &'static [SchemaField],
+    pub flexible: i16,
+    /// The fields in wire order.
+    pub fields: &'static [SchemaField],
 }
 
 impl MessageSchema {
@@ -79,7 +89,9 @@ impl SchemaField {
         Self { tag: Some(tag), ..self }
     }
 
-    pub(super) const fn is_in(&self, version: i16) -> bool {
+    /// Returns whether a version has the field.
+    #[must_use]
+    pub const fn is_in(&self, version: i16) -> bool {
         self.first <= version && version <= self.last
     }
 }

@@ -35,6 +35,12 @@ fn find_schema(schemas: Schemas, key: i16) -> Option<&'static MessageSchema> {
     schemas.into_iter().flatten().find(|schema| schema.key == key)
 }
 
+/// Returns the schemas of the request and the response of an API, for the simulator.
+#[must_use]
+pub fn schemas_of(key: i16) -> Option<(&'static MessageSchema, &'static MessageSchema)> {
+    find_schema(REQUESTS, key).zip(find_schema(RESPONSES, key))
+}
+
 /// A mismatch between a message body and its schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum SchemaError {

@@ -200,6 +200,7 @@ impl BackupStore {
                     let mut files = PlainFiles::open(target.root())?;
                     restore(Storage::Directory(&mut |op| files.perform(op)))?;
                     target.commit()?;
+                    crate::maintenance::recover_restored(root);
                 }
                 (DataLocation::Bucket(url), StorageKind::Bucket) => {
                     with_bucket(url, BucketRole::NewCluster(None), |bucket| {

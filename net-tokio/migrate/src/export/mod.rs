@@ -91,6 +91,7 @@ impl Exporter {
             return Err(ExportFailure::NotEmpty(self.target.clone()));
         }
         source.metadata.node_id = self.node_id.unwrap_or(source.metadata.node_id);
+        source.metadata.kafka.forget_deleted_topics();
         let OfflineDataDir { metadata, logs, leader_epoch, .. } = &source;
         for log in logs {
             self.copy_log(log, &names)?;

@@ -6,8 +6,9 @@ use std::{fs, io};
 use bytes::Bytes;
 use verdict_core::store::export::{ExportedFile, ExportedLog, JOURNAL_FILES, logs};
 use verdict_core::store::import::CHECKPOINT_FILES;
+use verdict_core::store::maintenance::read_metadata;
 use verdict_core::types::METADATA_TOPIC;
-use verdict_server::storage::DataDir;
+use verdict_server::storage::{DataDir, DiskFiles, FileSystem};
 
 use super::ExportFailure;
 use crate::import::{ImportFailure, MigratedMetadata};
@@ -19,21 +20,28 @@ pub(crate) struct OfflineDataDir {
     pub(crate) logs: Vec<ExportedLog>,
     /// The highest leader epoch of any log.
     pub(crate) leader_epoch: i32,
-    _dir: DataDir,
+    _files: DiskFiles,
 }
 
 impl OfflineDataDir {
     /// Locks a Verdict data directory and reads its checkpoint, journal and metadata.
     pub(crate) fn open(root: &Path) -> Result<Self, ExportFailure> {
-        let dir = DataDir::open(root)?;
+        let files = DiskFiles::new(DataDir::open(root)?);
         let mut logs = read_logs(root)?;
         if let Some(damaged) = logs.iter().find(|log| log.is_damaged) {
             return Err(ExportFailure::Damaged(damaged.topic.to_string()));
         }
         let leader_epoch = logs.iter().map(|log| log.leader_epoch).max().unwrap_or(0);
         logs.retain(|log| log.topic.topic.as_str() != METADATA_TOPIC);
-        let metadata = MigratedMetadata::read_verdict(&root.join(format!("{METADATA_TOPIC}-0")))?;
-        Ok(Self { metadata, logs, leader_epoch, _dir: dir })
+        let kafka = read_metadata(&mut |op| files.perform(op))
+            .map_err(|error| ImportFailure::io(root)(io::Error::other(error)))?
+            .ok_or_else(|| ExportFailure::Damaged(format!("{METADATA_TOPIC}-0")))?;
+        let metadata = MigratedMetadata {
+            node_id: kafka.node_id(),
+            cluster_id: kafka.cluster_id().to_owned(),
+            kafka,
+        };
+        Ok(Self { metadata, logs, leader_epoch, _files: files })
     }
 }
 

@@ -20,13 +20,6 @@ pub(crate) struct MigratedMetadata {
 }
 
 impl MigratedMetadata {
-    /// Reads the metadata log of a Verdict data directory.
-    pub(crate) fn read_verdict(metadata_dir: &Path) -> Result<Self, ImportFailure> {
-        let (_, kafka) = read_metadata_dir(metadata_dir, true)?;
-        let (node_id, cluster_id) = (kafka.node_id(), kafka.cluster_id().to_owned());
-        Ok(Self { kafka, node_id, cluster_id })
-    }
-
     /// Reads the cluster metadata from the source directories. If several have a metadata log, uses
     /// the one with the highest end offset.
     pub(super) fn read(dirs: &[KafkaLogDir]) -> Result<Self, ImportFailure> {

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
 
-use verdict_core::batch::BatchBuilder;
+use verdict_core::metadata::import::metadata_segment;
 use verdict_core::store::import::{ImportedLog, KafkaLog, describe, folder_name, log_name};
 use verdict_core::types::{METADATA_TOPIC, PartitionId, TopicPartition};
 use verdict_server::platform::platform;
@@ -14,9 +14,6 @@ use verdict_transport::clock::wall_ms;
 use super::error::ImportFailure;
 use super::metadata::MigratedMetadata;
 use super::partition_dir::DiskPartitionDir;
-
-/// The maximum size of a batch of metadata records. Kafka's controller accepts eight times as much.
-const BATCH_BYTES: usize = 1 << 20;
 
 /// Writes the generated files of a log to its partition directory, which must exist.
 pub(crate) fn write_files(root: &Path, log: &ImportedLog) -> Result<(), ImportFailure> {
@@ -39,22 +36,9 @@ pub(crate) fn write_metadata_log(
     let dir = DiskPartitionDir::new(root, &topic);
     fs::create_dir(dir.path()).map_err(ImportFailure::io(dir.path()))?;
     let path = dir.path().join(log_name(0));
-    let now_ms = wall_ms();
-    let mut file = File::create(&path).map_err(ImportFailure::io(&path))?;
     let records = metadata.kafka.records(metadata.node_id, &metadata.cluster_id, leader_epoch);
-    let (mut batch, mut offset) = (BatchBuilder::new(now_ms), 0);
-    let mut put = |batch: BatchBuilder| -> Result<(), ImportFailure> {
-        let stored = batch.build().store_at(offset, leader_epoch.max(0), None);
-        offset = stored.last_offset() + 1;
-        file.write_all(&stored.to_bytes()).map_err(ImportFailure::io(&path))
-    };
-    for record in &records {
-        if batch.size() + record.len() > BATCH_BYTES {
-            put(std::mem::replace(&mut batch, BatchBuilder::new(now_ms)))?;
-        }
-        batch.push(None, Some(record), &[]);
-    }
-    put(batch)?;
+    fs::write(&path, metadata_segment(&records, leader_epoch, wall_ms()))
+        .map_err(ImportFailure::io(&path))?;
     let log = KafkaLog {
         id: PartitionId::METADATA,
         topic,

@@ -165,3 +165,11 @@ fn print_timestamp_lookup_bytes() {
         }
     }
 }
+
+#[test]
+fn largest_timestamp_is_found_in_a_segment_whose_former_largest_is_deleted() {
+    let mut cluster = remote_log(false);
+    cluster.call(1, 2, delete_records("t-0", NEWEST + 1));
+    let expected = (NEWEST + 1..RECORDS).max_by_key(|offset| timestamp_of(*offset));
+    assert_eq!(Some(look_up(&mut cluster, "t-0", MAX_TIMESTAMP).0), expected);
+}

@@ -30,7 +30,7 @@ use verdict_core::marks::Mark;
 use verdict_core::wire::Response;
 
 use self::broker::{Broker, BrokerMode};
-pub use self::conformance::FAULT_FREE_CHECKS;
+pub use self::conformance::{FAULT_FREE_CHECKS, STATE_SURVIVES_CHECK};
 pub use self::plan::removals::PlanRemovals;
 use self::plan::restart_config::{of_broker, restart_overrides};
 pub use self::plan::size::{Seed, WorldOverrides, WorldSize};

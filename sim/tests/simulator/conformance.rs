@@ -1,11 +1,11 @@
-//! Runs the conformance and storage checks that inject no faults. The seeds vary their inputs.
+//! Runs the conformance and storage checks outside random worlds. The seeds vary their inputs.
 
 use verdict_sim::choices::ChoiceSource;
 use verdict_sim::clients::{Client, ConformanceClient};
 use verdict_sim::env::scripted_faults::ScriptedFaults;
 use verdict_sim::explore::run_world;
 use verdict_sim::trace::Trace;
-use verdict_sim::world::{FAULT_FREE_CHECKS, Plan, World, base_properties};
+use verdict_sim::world::{FAULT_FREE_CHECKS, Plan, STATE_SURVIVES_CHECK, World, base_properties};
 
 fn assert_passes(check: u32, seeds: u64) {
     for seed in 0..seeds {
@@ -45,4 +45,9 @@ fn store_matches_its_model() {
 #[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn import_rebuilds_the_state_of_a_kafka_log() {
     assert_passes(FAULT_FREE_CHECKS[4], 300);
+}
+
+#[test]
+fn state_survives_restarts_and_offline_tools() {
+    assert_passes(STATE_SURVIVES_CHECK, 20);
 }

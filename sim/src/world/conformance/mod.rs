@@ -26,6 +26,8 @@ mod metrics;
 mod offsets;
 mod record_validation;
 mod request_helpers;
+mod single_broker;
+mod state_survives;
 mod storage_model;
 mod transactions;
 
@@ -91,14 +93,18 @@ type ComponentCheck = fn(&mut Env) -> CheckResult;
 /// The number of the first component check.
 const FIRST_COMPONENT_CHECK: u32 = 1_000;
 
+/// The number of the check "state survives".
+pub const STATE_SURVIVES_CHECK: u32 = FIRST_COMPONENT_CHECK + 6;
+
 /// All component checks, with their weights for random selection.
-const COMPONENT_CHECKS: [(&str, ComponentCheck, usize); 6] = [
+const COMPONENT_CHECKS: [(&str, ComponentCheck, usize); 7] = [
     ("storage model without faults", storage_model::without_faults, 0),
     ("storage model with faults", storage_model::with_faults, 3),
     ("storage recovery without checkpoints", storage_model::without_checkpoints, 3),
     ("storage recovery with lost journal frames", storage_model::lost_frames, 1),
     ("import of an Apache Kafka log", imports::import_log, 0),
     ("damage in a bucket", bucket_damage::damage_one_object, 1),
+    ("state survives", state_survives::random_sequence, 4),
 ];
 
 /// The broker's configuration during checks: low limits, and expiration times of up to a day.

@@ -6,7 +6,6 @@
 //! * After a repair the check is clean, every missing record has been named, no aborted record is
 //!   visible, and no offset is assigned again.
 
-mod broker;
 mod workload;
 
 use bytes::Bytes;
@@ -16,9 +15,9 @@ use verdict_core::damage::{Damage, RepairReport};
 use verdict_core::in_memory::InMemoryBucket;
 use verdict_core::types::TopicPartition;
 
-use self::broker::{BucketBroker, LEASE_MS, TOPIC};
 use self::workload::{PARTITIONS, Workload, WrittenBatch};
 use super::harness::{check_eq, check_that};
+use super::single_broker::{LEASE_MS, SingleBroker, TOPIC};
 use super::{CheckFailure, CheckResult};
 use crate::choices::{Choices, Label};
 use crate::world::Env;
@@ -55,7 +54,7 @@ pub(super) fn damage_one_object(env: &mut Env) -> CheckResult {
         (Workload::default(), InMemoryBucket::default(), None);
     let runs = 1 + pick(env, 2) as u32;
     for run in 0..runs {
-        let mut broker = BucketBroker::start(bucket, run)?;
+        let mut broker = SingleBroker::start(bucket, run)?;
         if run == 0 {
             Workload::create_topic(&mut broker)?;
         }
@@ -76,7 +75,7 @@ pub(super) fn damage_one_object(env: &mut Env) -> CheckResult {
     })
 }
 
-fn run_step(env: &mut Env, workload: &mut Workload, broker: &mut BucketBroker) -> CheckResult {
+fn run_step(env: &mut Env, workload: &mut Workload, broker: &mut SingleBroker) -> CheckResult {
     let name = pick(env, PRODUCERS as usize) as u32;
     match pick(env, 12) {
         0..=3 => workload.write(broker, None, pick(env, PARTITIONS)).map(drop),
@@ -131,7 +130,7 @@ fn check_recovery(
     bucket: InMemoryBucket,
     damaged: &DamagedObject,
 ) -> CheckResult {
-    let mut broker = BucketBroker::start(bucket, RECOVERY_RUN)?;
+    let mut broker = SingleBroker::start(bucket, RECOVERY_RUN)?;
     let is_whole = check_served_or_reported(&workload, &mut broker)?;
     let has_copy = ["metadata/", "snapshots/"].iter().any(|it| damaged.key.starts_with(it));
     check_that("the copy replaces a metadata object", is_whole || !has_copy)?;
@@ -145,7 +144,7 @@ fn check_recovery(
         )?;
         let mut restored = bucket.clone();
         restored.objects.insert(damaged.key.clone(), damaged.original.clone());
-        let mut broker = BucketBroker::start(restored, RECOVERY_RUN + 1)?;
+        let mut broker = SingleBroker::start(restored, RECOVERY_RUN + 1)?;
         let is_whole = check_served_or_reported(&workload, &mut broker)?;
         check_that("putting the object back restores everything", is_whole)?;
     }
@@ -153,7 +152,7 @@ fn check_recovery(
 }
 
 /// Returns whether all partitions are served completely.
-fn check_served_or_reported(workload: &Workload, broker: &mut BucketBroker) -> CheckResult<bool> {
+fn check_served_or_reported(workload: &Workload, broker: &mut SingleBroker) -> CheckResult<bool> {
     let mut is_whole = true;
     for (partition, written) in (0..).zip(&workload.written) {
         let read = broker.read(partition)?;
@@ -192,7 +191,7 @@ fn check_repair(mut workload: Workload, mut bucket: InMemoryBucket) -> CheckResu
     if report.actions.is_empty() {
         return Ok(());
     }
-    let mut broker = BucketBroker::start(bucket, RECOVERY_RUN + 2)?;
+    let mut broker = SingleBroker::start(bucket, RECOVERY_RUN + 2)?;
     for partition in 0..PARTITIONS {
         let last = workload.written[partition].keys().next_back().copied();
         let offset = workload.write(&mut broker, None, partition)?;
@@ -204,7 +203,7 @@ fn check_repair(mut workload: Workload, mut bucket: InMemoryBucket) -> CheckResu
 
 fn check_losses_are_named(
     workload: &Workload,
-    broker: &mut BucketBroker,
+    broker: &mut SingleBroker,
     partition: usize,
     report: &RepairReport,
 ) -> CheckResult {

@@ -8,8 +8,8 @@ use verdict_core::types::{Offset, ProducerId};
 use verdict_core::wire::{Request, Response};
 
 use super::super::request_helpers::{TopicPartitionRef, produce_bytes};
+use super::super::single_broker::{SingleBroker, TOPIC};
 use super::super::{CheckFailure, CheckResult};
-use super::broker::{BucketBroker, TOPIC};
 use crate::clients::records::{BatchProducer, padded};
 use crate::clients::text;
 
@@ -45,7 +45,7 @@ pub(super) struct Workload {
 
 /// Sends a request until `extract` accepts the response, because coordinators load asynchronously.
 fn retry<T>(
-    broker: &mut BucketBroker,
+    broker: &mut SingleBroker,
     version: i16,
     request: &Request,
     extract: impl Fn(&Response) -> Option<T>,
@@ -61,7 +61,7 @@ fn retry<T>(
 }
 
 impl Workload {
-    pub(super) fn create_topic(broker: &mut BucketBroker) -> CheckResult {
+    pub(super) fn create_topic(broker: &mut SingleBroker) -> CheckResult {
         let topic = k::create_topics_request::CreatableTopic {
             name: text(TOPIC),
             num_partitions: PARTITIONS as i32,
@@ -77,7 +77,7 @@ impl Workload {
         broker.request(4, Request::FindCoordinator(request)).map(drop)
     }
 
-    fn producer(&mut self, broker: &mut BucketBroker, name: u32) -> CheckResult<Producer> {
+    fn producer(&mut self, broker: &mut SingleBroker, name: u32) -> CheckResult<Producer> {
         if let Some(producer) = self.producers.get(&name) {
             return Ok(*producer);
         }
@@ -102,7 +102,7 @@ impl Workload {
     /// offset.
     pub(super) fn write(
         &mut self,
-        broker: &mut BucketBroker,
+        broker: &mut SingleBroker,
         name: Option<u32>,
         partition: usize,
     ) -> CheckResult<Offset> {
@@ -135,7 +135,7 @@ impl Workload {
     /// Ends the transaction of the named producer, if it has one.
     pub(super) fn end(
         &mut self,
-        broker: &mut BucketBroker,
+        broker: &mut SingleBroker,
         name: u32,
         committed: bool,
     ) -> CheckResult {

@@ -1,6 +1,7 @@
-//! A single clustered broker on an in-memory bucket, with I/O that completes immediately.
+//! A single broker on an in-memory bucket or directory, with I/O that completes immediately.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use kacrab_protocol::generated as k;
 use verdict_collections::{ChunkMap, ChunkSet};
@@ -16,8 +17,8 @@ use verdict_core::time::{Now, Timestamp};
 use verdict_core::types::{Offset, TopicPartition, TxnDecision};
 use verdict_core::wire::{Request, Response};
 
-use super::super::harness::check_that;
-use super::super::{CheckFailure, CheckResult};
+use super::harness::check_that;
+use super::{CheckFailure, CheckResult};
 use crate::clients::text;
 
 pub(super) const TOPIC: &str = "damaged";
@@ -35,10 +36,10 @@ pub(super) struct PartitionRead {
 }
 
 /// A broker process and its bucket.
-pub(super) struct BucketBroker {
+pub(super) struct SingleBroker {
     pub(super) bucket: InMemoryBucket,
-    node: Node,
-    files: InMemoryFiles,
+    pub(super) node: Node,
+    pub(super) files: InMemoryFiles,
     pub(super) now: Now,
     faults: Vec<String>,
     is_ready: bool,
@@ -47,7 +48,7 @@ pub(super) struct BucketBroker {
     requests: u64,
 }
 
-impl BucketBroker {
+impl SingleBroker {
     /// Starts a broker with an empty data directory. `run` must differ between starts.
     pub(super) fn start(bucket: InMemoryBucket, run: u32) -> CheckResult<Self> {
         let config = BrokerConfig {
@@ -59,11 +60,22 @@ impl BucketBroker {
             entropy: u128::from(run + 1) << 64,
             ..in_memory::small()
         };
+        let now = Now { at: Timestamp(1), wall_ms: 1_000_000 + 100_000 * i64::from(run) };
+        Self::start_node(Node::in_bucket(config), InMemoryFiles::default(), bucket, now)
+    }
+
+    /// Starts a standalone or clustered node.
+    pub(super) fn start_node(
+        node: Node,
+        files: InMemoryFiles,
+        bucket: InMemoryBucket,
+        now: Now,
+    ) -> CheckResult<Self> {
         let mut broker = Self {
             bucket,
-            node: Node::in_bucket(config),
-            files: InMemoryFiles::default(),
-            now: Now { at: Timestamp(1), wall_ms: 1_000_000 + 100_000 * i64::from(run) },
+            node,
+            files,
+            now,
             faults: Vec::new(),
             is_ready: false,
             is_stopped: false,
@@ -79,10 +91,14 @@ impl BucketBroker {
 
     /// Stops the broker cleanly and returns its bucket.
     pub(super) fn stop(mut self) -> CheckResult<InMemoryBucket> {
+        self.shut_down()?;
+        Ok(self.bucket)
+    }
+
+    pub(super) fn shut_down(&mut self) -> CheckResult {
         self.input(Input::Stop);
         self.run_until(TIMEOUT_MS, |broker| broker.is_stopped)?;
-        check_that("the broker stops", self.is_stopped)?;
-        Ok(self.bucket)
+        check_that("the broker stops", self.is_stopped)
     }
 
     /// Kills the broker and returns its bucket. It writes a heartbeat first, because the loss of
@@ -96,7 +112,7 @@ impl BucketBroker {
         self.node.view().damage().since(0)
     }
 
-    fn input(&mut self, input: Input) {
+    pub(super) fn input(&mut self, input: Input) {
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
             self.node.handle(self.now, input);
@@ -150,8 +166,18 @@ impl BucketBroker {
     }
 
     pub(super) fn request(&mut self, version: i16, request: Request) -> CheckResult<Response> {
+        self.request_from(ConnId(1), "damage".into(), version, request)
+    }
+
+    pub(super) fn request_from(
+        &mut self,
+        conn: ConnId,
+        client_id: Arc<str>,
+        version: i16,
+        request: Request,
+    ) -> CheckResult<Response> {
         self.requests += 1;
-        let (id, conn, client_id) = (RequestId(self.requests), ConnId(1), "damage".into());
+        let id = RequestId(self.requests);
         self.input(Input::Request { id, conn, version, client_id, request });
         self.run_until(TIMEOUT_MS, |broker| broker.response.is_some())?;
         self.response.take().ok_or_else(|| CheckFailure("a request got no response".into()))

@@ -18,6 +18,7 @@ const SLOTS: usize = 512;
 thread_local! {
     static COUNTS: [Cell<u64>; SLOTS] = const { [const { Cell::new(0) }; SLOTS] };
     static TOTAL: Cell<u64> = const { Cell::new(0) };
+    static DISTINCT: Cell<u64> = const { Cell::new(0) };
     /// The number of the current event, and (next) of the event that first hit each mark.
     static EVENT: Cell<u64> = const { Cell::new(0) };
     static FIRST_HITS: [Cell<u64>; SLOTS] = const { [const { Cell::new(0) }; SLOTS] };
@@ -43,6 +44,11 @@ pub fn count(mark: Mark) -> u64 {
 #[must_use]
 pub fn total() -> u64 {
     TOTAL.get()
+}
+
+/// Returns a number that increases whenever a run hits a mark for the first time.
+pub(crate) fn distinct() -> u64 {
+    DISTINCT.get()
 }
 
 /// Sets the number of the event that is being processed, or 0 outside of the work phase.
@@ -126,6 +132,7 @@ impl Subscriber for MarkCounter {
             COUNTS.with(|counts| {
                 let count = &counts[mark as usize % SLOTS];
                 if count.replace(count.get() + 1) == 0 {
+                    DISTINCT.set(DISTINCT.get() + 1);
                     FIRST_HITS.with(|hits| hits[mark as usize % SLOTS].set(EVENT.get()));
                 }
             });

@@ -134,7 +134,8 @@ impl<L: EventSink> Broker<L> {
             boot: BootState::default(),
             meta,
             partitions: OpenPartitions::default(),
-            txn: TxnCoordinator::new(component_configs::txn(&config)),
+            txn: TxnCoordinator::new(component_configs::txn(&config))
+                .with_first_epoch(config.first_producer_epoch),
             group: GroupCoordinator::new(component_configs::group(&config)),
             share: ShareCoordinator::new(
                 config.share_coordinator_state_topic_num_partitions,

@@ -72,6 +72,9 @@ macro_rules! properties {
             /// The number of metadata objects between two snapshots in a bucket, or 0 for the
             /// default. Lets short simulator runs write snapshots.
             pub metadata_snapshot_interval: u64,
+            /// The first epoch of a new transactional id. Lets short simulator runs exhaust epochs.
+            #[doc(hidden)]
+            pub first_producer_epoch: i16,
             /// Whether the driver handles [`Output::Recompress`](crate::io::Output::Recompress). If
             /// not, the node recompresses batches itself.
             pub offloads_recompression: bool,
@@ -102,6 +105,7 @@ macro_rules! properties {
                     entropy: 0,
                     segment_bytes_max: 0,
                     metadata_snapshot_interval: 0,
+                    first_producer_epoch: 0,
                     offloads_recompression: false,
                     listen_address: String::new(),
                     given: alloc::collections::BTreeSet::new(),

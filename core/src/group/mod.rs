@@ -439,6 +439,7 @@ impl GroupCoordinator {
         if let Some(shard_state) = self.shards.get_mut(&partition)
             && let ShardState::Loading(shard) = shard_state
         {
+            shard.finish_loading();
             *shard_state = ShardState::Active(core::mem::take(shard));
             self.start_sessions(now, partition);
         }

@@ -65,6 +65,13 @@ impl GroupShard {
         self.groups.get(group)
     }
 
+    /// Rebuilds what depends on the order of the loaded records, which compaction leaves incomplete.
+    pub(super) fn finish_loading(&mut self) {
+        for consumer in self.groups.values_mut().filter_map(|group| group.consumer.as_mut()) {
+            Arc::make_mut(consumer).reindex_members();
+        }
+    }
+
     pub(super) fn group_mut(&mut self, group: &str) -> Option<&mut Group> {
         self.groups.get_mut(group)
     }

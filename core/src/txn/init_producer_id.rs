@@ -113,8 +113,9 @@ impl TxnCoordinator {
         };
         let (partition, shard) = self.active_shard(&id)?;
         if shard.get(&id).is_none() {
-            let metadata =
+            let mut metadata =
                 TransactionMetadata::new(self.take_producer_id()?, timeout_ms, now.wall_ms);
+            metadata.producer_epoch = self.first_epoch - 1;
             if let Some(shard) = self.shards.get_mut(&partition) {
                 shard.put(now, &id, metadata);
             }

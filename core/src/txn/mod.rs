@@ -183,6 +183,8 @@ pub struct TxnCoordinator {
     replaceable: bool,
     /// Whether responses are sent only while this node holds a valid lease.
     is_leased: bool,
+    /// The epoch that a new transactional id gets.
+    first_epoch: i16,
     shards: ChunkMap<i32, TxnShard>,
     pids: ProducerIdManager,
     effects: VecDeque<TxnEffect>,
@@ -204,6 +206,7 @@ impl TxnCoordinator {
             config,
             replaceable: false,
             is_leased: false,
+            first_epoch: 0,
             shards: ChunkMap::new(),
             pids: ProducerIdManager::default(),
             effects: VecDeque::new(),
@@ -216,6 +219,12 @@ impl TxnCoordinator {
             next_token: 0,
             next_generation: 0,
         }
+    }
+
+    /// Makes new transactional ids start at this epoch, so that a simulation can exhaust it.
+    pub(crate) const fn with_first_epoch(mut self, epoch: i16) -> Self {
+        self.first_epoch = epoch;
+        self
     }
 
     /// Returns the configuration.

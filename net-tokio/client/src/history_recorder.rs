@@ -72,6 +72,12 @@ impl HistoryRecorder {
         if violations.is_empty() { Ok(summary(&shared.history)) } else { Err(violations) }
     }
 
+    /// Returns what the oracles can check in the history, and whether it has enough evidence.
+    #[must_use]
+    pub fn assess(&self) -> oracles::Assessment {
+        oracles::assess_history(&self.shared().history)
+    }
+
     /// Writes the history as JSON lines, the format that `verdict-sim check` reads.
     ///
     /// # Errors

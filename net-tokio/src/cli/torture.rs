@@ -112,6 +112,7 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
     let written = history.map_or(Ok(()), |file| recorder.write(BufWriter::new(file)));
     match result {
         Ok(report) => {
+            report_evidence(&recorder)?;
             let mut stdout = std::io::stdout();
             // A closed stdout must not change the exit code.
             let _ = writeln!(stdout, "{report}");
@@ -128,5 +129,18 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
                 error => Err(CliError::new(code, error)),
             }
         }
+    }
+}
+
+/// Prints what the oracles checked, and fails if that is too little.
+fn report_evidence(recorder: &HistoryRecorder) -> Result<(), CliError> {
+    let assessment = recorder.assess();
+    // Scripts read the report from stdout.
+    let _ = writeln!(std::io::stderr(), "{}", assessment.account);
+    match assessment.incomplete {
+        Some(reason) => {
+            Err(CliError::new(EXIT_FAILURE, format!("the test is incomplete: {reason}")))
+        }
+        None => Ok(()),
     }
 }

@@ -157,6 +157,7 @@ pub async fn run_recorded(
             workload::wait_for_broker(&target).await?;
         }
         tokio::time::sleep(uptime(round, torture.life_ms)).await;
+        recorder.note(0, Event::Crashed);
         broker.kill_and_restart().await?;
     }
     workload::wait_for_broker(&target).await?;

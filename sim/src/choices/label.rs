@@ -234,6 +234,16 @@ labels! {
     DirectIo: Config = "disk.direct_io",
     /// Whether a LIST sees the journal objects at an earlier time, as with a journal bucket.
     JournalBucket: Schedule = "bucket.journal_listed_first",
+    /// Whether faults follow the progress of the clients, and how.
+    Pacing: Config = "config.pacing",
+    /// Whether messages pass through the wire format.
+    Encoding: Config = "config.encoding",
+    /// A node crashes at a step of a transaction, or on a code path that is new in this run.
+    CrashAtMark: Fault = "crash.at_mark",
+    /// A group member outlasts its session before it commits offsets.
+    MemberStalls: Fault = "client.member_stalls",
+    /// A consumer seeks, or looks up an offset.
+    Read: Workload = "client.read",
 }
 
 impl Label {

@@ -7,6 +7,7 @@
 
 mod choice_log;
 mod label;
+mod pacing;
 mod profile;
 mod source;
 mod timed_faults;
@@ -14,6 +15,7 @@ mod timed_faults;
 pub(crate) use self::choice_log::DrawPoints;
 pub use self::choice_log::{ChoiceLog, ChoiceLogError};
 pub use self::label::Label;
+pub(crate) use self::pacing::Pacing;
 pub use self::profile::{Fault, FaultProfile};
 pub(crate) use self::source::BranchPoint;
 pub use self::source::{Choice, ChoiceSource, ChoiceStream, OwnerChoices};

@@ -3,7 +3,7 @@
 //! This is swarm testing: every seed enables a random subset of the faults, with random rates. A
 //! fault that is always enabled would hide bugs that appear only without it.
 
-use super::{Choices, Label};
+use super::{Choices, Label, Pacing};
 
 macro_rules! faults {
     ($($(#[$doc:meta])* $name:ident = $text:literal, most $most:literal;)*) => {
@@ -137,6 +137,30 @@ impl Fault {
         )
     }
 
+    /// Returns whether the fault can keep clients from committing for a while.
+    const fn starts_outage(self) -> bool {
+        matches!(
+            self,
+            Self::Crash
+                | Self::CrashAgain
+                | Self::Stopped
+                | Self::NodePaused
+                | Self::ClientDies
+                | Self::ClientPaused
+                | Self::RequestDelayed
+                | Self::ResponseDelayed
+                | Self::WriteFails
+                | Self::SyncFails
+                | Self::DiskFull
+                | Self::DiskStalls
+                | Self::LeaderMoves
+                | Self::PeerDelayed
+                | Self::PeersCut
+                | Self::BucketCut
+                | Self::BucketFails
+        )
+    }
+
     /// Returns the upper limit for a rate that is scaled up. The limit for crashes is lower,
     /// because a node that crashes constantly makes no progress.
     const fn max_scaled_rate(self) -> u32 {
@@ -183,13 +207,16 @@ impl Fault {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FaultProfile {
     rates: [u32; Fault::ALL.len()],
+    pub(crate) pacing: Pacing,
+    /// Whether no outage starts now, so that the clients can recover from the previous ones.
+    pub(crate) suspends_outages: bool,
 }
 
 impl FaultProfile {
     /// Returns a profile without faults.
     #[must_use]
     pub const fn no_faults() -> Self {
-        Self { rates: [0; Fault::ALL.len()] }
+        Self { rates: [0; Fault::ALL.len()], pacing: Pacing::NONE, suspends_outages: false }
     }
 
     /// Draws a subset of faults and a rate for each.
@@ -218,7 +245,7 @@ impl FaultProfile {
     /// Returns the rate of a fault, per 10,000.
     #[must_use]
     pub const fn rate(&self, fault: Fault) -> u32 {
-        self.rates[fault as usize]
+        if self.suspends_outages && fault.starts_outage() { 0 } else { self.rates[fault as usize] }
     }
 
     /// Sets the rate of a fault, per 10,000.
@@ -230,7 +257,7 @@ impl FaultProfile {
     /// operations.
     pub fn intensify(&mut self, times: u32) {
         for &fault in Fault::ALL.iter().filter(|fault| fault.is_per_operation()) {
-            let rate = self.rate(fault);
+            let rate = self.rates[fault as usize];
             self.set(fault, rate.max((rate * times).min(fault.max_scaled_rate())));
         }
     }

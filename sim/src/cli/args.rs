@@ -123,6 +123,9 @@ pub(super) enum Command {
     },
     /// Fails if a coverage mark was hit by none of the given explorations and replays.
     Coverage {
+        /// Also fail if too few explored worlds did useful work or gave an oracle something to check.
+        #[arg(long)]
+        minimums: bool,
         /// Files written by `--json`.
         #[arg(required = true)]
         files: Vec<PathBuf>,
@@ -177,7 +180,7 @@ pub(super) struct ExploreArgs {
     /// Generate only worlds of this size: small, medium or large.
     #[arg(long, value_parser = parse_size)]
     pub(super) size: Option<WorldSize>,
-    /// Run only the seeds that generate a cluster, about one in eight.
+    /// Run only the seeds that generate a cluster, about one in five.
     #[arg(long, conflicts_with = "os")]
     pub(super) clusters: bool,
     /// Run only single-broker worlds, all with durability=os.

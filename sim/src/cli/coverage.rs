@@ -5,6 +5,8 @@ use std::process::ExitCode;
 
 use verdict_core::marks::Mark;
 use verdict_sim::coverage::{ReachedBy, reached_by};
+use verdict_sim::history::Exemption;
+use verdict_sim::oracles::Account;
 use verdict_sim::{say, stdout};
 
 use super::results::{Results, Status};
@@ -28,7 +30,44 @@ fn read(path: &Path) -> Result<Results, ReadError> {
     }
 }
 
-pub(super) fn check_coverage(files: &[PathBuf]) -> ExitCode {
+/// The least share of the explored worlds, in percent, that must give each oracle something to
+/// check, starting with O1. O22 applies only to scenarios.
+const CHECKED_PERCENT_MIN: [u64; 29] = [
+    95, 95, 95, 95, 55, 95, 75, 95, 95, 15, 50, 30, 95, 95, 12, 90, 40, 95, 3, 30, 7, 0, 40, 6, 15,
+    10, 7, 10, 90,
+];
+/// The largest share of the explored worlds, in percent, whose final logs may go unchecked.
+const DESTROYED_PERCENT_MAX: u64 = 1;
+
+/// Describes each share of the explored worlds that is out of its bounds.
+fn shortfalls(all: &[Results]) -> Vec<String> {
+    let mut problems = Vec::new();
+    let mut require = |what: &str, percent: u64, least: u64| {
+        if percent < least {
+            problems.push(format!("{percent}% of the worlds {what}, expected at least {least}%"));
+        }
+    };
+    let mut total = Account::default();
+    for Results { account, .. } in all.iter().filter(|results| results.command != "replay") {
+        require("commit under faults", account.percent(account.commits.runs), 85);
+        require("recover from PrepareCommit", account.percent(account.recoveries.runs), 30);
+        require("fence a zombie member", account.percent(account.fenced_members.runs), 15);
+        total.add(account);
+    }
+    for (index, least) in CHECKED_PERCENT_MIN.into_iter().enumerate() {
+        let runs = total.checked.get(index).copied().unwrap_or(0);
+        require(&format!("are checked by O{}", index + 1), total.percent(runs), least);
+    }
+    let destroyed = total.exemptions.get(&Exemption::DataDestroyed).copied().unwrap_or(0);
+    require(
+        "keep their data",
+        total.percent(total.runs.saturating_sub(destroyed)),
+        100 - DESTROYED_PERCENT_MAX,
+    );
+    problems
+}
+
+pub(super) fn check_coverage(files: &[PathBuf], checks_minimums: bool) -> ExitCode {
     let mut all = Vec::new();
     for path in files {
         match read(path) {
@@ -49,7 +88,10 @@ pub(super) fn check_coverage(files: &[PathBuf]) -> ExitCode {
     let unhit: Vec<Mark> = Mark::ALL.iter().copied().filter(|mark| !is_hit(mark)).collect();
     let is_exempt = |mark| matches!(reached_by(mark), ReachedBy::NoWorld(_));
     let missed = unhit.iter().filter(|&&mark| !is_exempt(mark)).count();
-    stdout::found((missed > 0).into());
+    let shortfalls = if checks_minimums { shortfalls(&all) } else { Vec::new() };
+    let code = u8::from(missed > 0 || !shortfalls.is_empty());
+    stdout::found(code);
+    shortfalls.iter().for_each(|shortfall| say!("FAILED {shortfall}"));
     for &mark in &unhit {
         match reached_by(mark) {
             ReachedBy::NoWorld(reason) => say!("not required: {}: {reason}", mark.name()),
@@ -59,7 +101,7 @@ pub(super) fn check_coverage(files: &[PathBuf]) -> ExitCode {
     let runs = all.iter().map(|results| results.runs).fold(0, u64::saturating_add);
     say!("{runs} runs hit {} of {} marks", Mark::ALL.len() - unhit.len(), Mark::ALL.len());
     if missed == 0 {
-        return ExitCode::SUCCESS;
+        return ExitCode::from(code);
     }
     say!(
         "FAILED {missed} required marks were never hit. Write a scenario for each, or find a seed \

@@ -111,6 +111,7 @@ fn results_of(
 ) -> Results {
     let mut results = Results::new(command);
     results.add_runs(summary.seeds, &summary.marks);
+    results.account.add(&summary.account);
     results.add_case(whole);
     for &(number, ref failure) in &summary.failures {
         let case = TestCase::new(format!("seed {number}"), Duration::ZERO, Some(failure.into()));
@@ -159,6 +160,7 @@ pub(super) fn run_nightly(args: &NightlyArgs) -> Result<u8, WriteError> {
         sample: 100,
     };
     let (night, took) = timed(|| nightly.run(&stop_flag()));
+    say!("{}", night.summary.account);
     let problem = (night.exit_code != 0)
         .then(|| Problem::new("nightly", night.complaints.join("\n"), night.exit_code));
     let whole = TestCase::new(format!("nightly --from {}", args.from), took, problem);
@@ -181,5 +183,6 @@ fn report(summary: &ExplorationSummary, took: Duration, jobs: usize) {
         say!("{mb} MB resident");
     }
     say!("hash {:016x}", summary.hash);
+    say!("{}", summary.account);
     say!("{} failing seeds", summary.failures.len());
 }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use verdict_sim::explore::{RunFailure, history_of};
 use verdict_sim::history::History;
-use verdict_sim::oracles::explain_history;
+use verdict_sim::oracles::{Assessment, assess_history};
 use verdict_sim::world::Seed;
 use verdict_sim::{say, stdout};
 
@@ -38,16 +38,19 @@ pub(super) fn check_history_file(file: &Path) -> ExitCode {
             ExitCode::FAILURE
         }
         Ok(history) => {
-            let found = explain_history(&history);
+            let Assessment { violations: found, incomplete, account, .. } =
+                assess_history(&history);
             let failure = (!found.is_empty()).then(|| RunFailure::Violations(found.clone()));
-            stdout::found(failure.as_ref().map_or(0, RunFailure::exit_code));
+            let code =
+                failure.as_ref().map_or_else(|| incomplete.is_some().into(), RunFailure::exit_code);
+            stdout::found(code);
             failure.iter().for_each(|failure| say!("{failure}"));
+            say!("{account}");
             say!("{} events, {} violations", history.entries.len(), found.len());
-            if found.is_empty() {
-                ExitCode::SUCCESS
-            } else {
-                ExitCode::from(RunFailure::Violations(found).exit_code())
+            if let Some(reason) = incomplete {
+                say!("INCOMPLETE: {reason}");
             }
+            ExitCode::from(code)
         }
     }
 }

@@ -52,7 +52,7 @@ pub(crate) fn main() -> ExitCode {
         Command::Replay { files, trace, page, results } => {
             exit_code(replay(&files, trace, page.as_deref(), &results))
         }
-        Command::Coverage { files } => check_coverage(&files),
+        Command::Coverage { files, minimums } => check_coverage(&files, minimums),
         Command::Shrink { file, time_limit_s, to } => {
             shrink_file(&file, Duration::from_secs(time_limit_s), to)
         }

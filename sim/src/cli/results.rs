@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use verdict_core::marks::Mark;
 use verdict_sim::explore::RunFailure;
+use verdict_sim::oracles::Account;
 use verdict_sim::save::commit;
 use verdict_sim::stdout::worst;
 
@@ -94,6 +95,8 @@ pub(super) struct Results {
     pub(super) cases: Vec<TestCase>,
     /// The number of hits of each coverage mark.
     pub(super) marks: BTreeMap<String, u64>,
+    #[serde(default)]
+    pub(super) account: Account,
 }
 
 impl Results {
@@ -105,6 +108,7 @@ impl Results {
             runs: 0,
             cases: Vec::new(),
             marks: BTreeMap::new(),
+            account: Account::default(),
         }
     }
 

@@ -115,6 +115,7 @@ pub(super) fn replay(
                 say!("{}: {}", path.display(), scenario.title);
                 let mut run = scenario.run(make_trace(trace, page));
                 results.add_runs(1, &run.marks);
+                results.account.add(&run.account);
                 let written = write_page(page, &scenario.title, command.clone(), &mut run);
                 for difference in scenario.differences(&results.commit, &run) {
                     say!("  note: {difference}");
@@ -135,7 +136,11 @@ pub(super) fn replay(
         let case = TestCase::new(path.display().to_string(), took, problem);
         results.add_case(case.with_command(format!("{command} --trace")));
     }
-    Ok(result_files.finish(&results))
+    let code = result_files.finish(&results);
+    if results.runs > 0 {
+        say!("{}", results.account);
+    }
+    Ok(code)
 }
 
 /// Returns the reason why a run does not meet the expectations of its file.

@@ -64,6 +64,8 @@ pub struct FetchSessionConsumer {
     suspended: bool,
     /// The end offset of each partition, as read by the auditor.
     ends: Option<Vec<i64>>,
+    /// Drawn at the first fetch.
+    has_small_limit: Option<bool>,
 }
 
 impl FetchSessionConsumer {
@@ -82,6 +84,7 @@ impl FetchSessionConsumer {
             empty_fetches: 0,
             suspended: false,
             ends: None,
+            has_small_limit: None,
         }
     }
 
@@ -173,7 +176,13 @@ impl FetchSessionConsumer {
                 }
             }
         }
-        let max = 300 + env.choices.of(self.client).below(Label::Count, 6_000) as i32;
+        let mut max = 300 + env.choices.of(self.client).below(Label::Count, 6_000) as i32;
+        // With room for one batch per response, the partitions must take turns.
+        let draw = || env.choices.of(self.client).below(Label::Read, 2) == 1;
+        let has_small_limit = *self.has_small_limit.get_or_insert_with(draw);
+        if has_small_limit && self.ends.is_none() {
+            max = 100;
+        }
         let at = (self.id, self.epoch);
         let (session_id, session_epoch) = at;
         let request = fetch_in_session(

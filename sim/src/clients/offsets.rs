@@ -13,7 +13,6 @@ use crate::client_requests::find_coordinator;
 use crate::client_requests::offset_commit;
 use crate::client_requests::offset_fetch;
 use crate::env::Env;
-use crate::env::stable_offsets::StableRead;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
 
 #[derive(Clone, Copy, Debug)]
@@ -137,18 +136,13 @@ impl OffsetClient {
                 let group = self.group;
                 let offset = fetched_offset(&response).unwrap_or(-1);
                 let asked_us = call.asked_us;
-                if stable && !env.is_response_stale() {
-                    env.stable_reads.push(StableRead {
-                        group,
-                        part,
-                        sent_us: asked_us,
-                        received_us: env.now_us,
-                    });
-                }
                 env.note(
                     self.client,
                     Event::OffsetSeen { group, part, offset, asked_us, is_final: false },
                 );
+                if stable {
+                    env.note(self.client, Event::StableRead);
+                }
             }
         }
         let think_us = env.choices.of(self.client).between(Label::Think, 20, 400) * 1_000;

@@ -21,6 +21,8 @@ enum ReaderCall {
     Earliest(PartitionNumber),
     /// Looks up the latest offset.
     Latest(PartitionNumber),
+    /// Looks up an offset by timestamp, and continues from there.
+    Seek(PartitionNumber),
 }
 
 /// A consumer that fetches one partition per request.
@@ -86,12 +88,37 @@ impl SimpleConsumer {
             let request = list_end(TOPIC, part, self.committed);
             return self.session.call(env, ReaderCall::Latest(part), 7, request);
         }
+        // The readers of a scenario only read forward.
+        let varies = env.profile.pacing.is_enabled();
+        if varies && env.choices.of(self.client).below(Label::Read, 6) == 5 {
+            let request = super::list(TOPIC, part, self.draw_timestamp(env), self.committed);
+            return self.session.call(env, ReaderCall::Seek(part), 7, request);
+        }
         let max = 200 + env.choices.of(self.client).below(Label::Count, 4_000) as i32;
         let mut request = fetch(part, self.positions[self.part], self.committed, 200, max);
         if let (Request::Fetch(fetch), Some(rack)) = (&mut request, env.rack_of(self.client)) {
             fetch.rack_id = rack.into();
         }
+        if varies && let Request::Fetch(fetch) = &mut request {
+            match env.choices.of(self.client).below(Label::Read, 10) {
+                7 => fetch.min_bytes = 150,
+                8 => fetch.max_bytes = 50,
+                9 => fetch.topics[0].partitions[0].partition_max_bytes = max / 16,
+                _ => {}
+            }
+        }
         self.session.call(env, ReaderCall::Fetch(part), 12, request);
+    }
+
+    /// Draws the timestamp of some record, one just after it, or the request for the highest one.
+    fn draw_timestamp(&self, env: &mut Env) -> i64 {
+        let entries = &env.history.entries;
+        let skipped = env.choices.of(self.client).below(Label::Read, entries.len() as u32);
+        let sent =
+            entries[skipped as usize..].iter().find(|it| matches!(it.event, Event::Sent { .. }));
+        let Some(sent) = sent else { return -3 };
+        let age_ms = (env.now_us / 1_000 - sent.at_us / 1_000) as i64;
+        env.wall_ms() - age_ms + i64::from(env.choices.of(self.client).below(Label::Read, 2))
     }
 
     pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
@@ -106,8 +133,10 @@ impl SimpleConsumer {
         response: Response,
     ) {
         let Some((index, call)) = self.session.take(conn, corr) else { return };
-        let (ReaderCall::Fetch(part) | ReaderCall::Earliest(part) | ReaderCall::Latest(part)) =
-            call.kind;
+        let (ReaderCall::Fetch(part)
+        | ReaderCall::Earliest(part)
+        | ReaderCall::Latest(part)
+        | ReaderCall::Seek(part)) = call.kind;
         let at = usize::from(part);
         match code_of(&response) {
             NONE => {}
@@ -121,11 +150,12 @@ impl SimpleConsumer {
             self.positions[at] = listed_offset(&response).unwrap_or(0).max(self.positions[at]);
             return self.wake(env);
         }
+        if let ReaderCall::Seek(_) = call.kind {
+            self.positions[at] = listed_offset(&response).unwrap_or(0).max(0);
+            return self.schedule_next(env);
+        }
         if let ReaderCall::Latest(_) = call.kind {
-            // In a cluster, a deposed leader may return a stale offset.
-            if let Some(offset) = listed_offset(&response)
-                && !env.is_response_stale()
-            {
+            if let Some(offset) = listed_offset(&response) {
                 let (committed, asked_us) = (self.committed, call.asked_us);
                 env.note(self.client, Event::Listed { part, committed, offset, asked_us });
             }

@@ -3,7 +3,7 @@
 
 use verdict_core::io::FilePath;
 
-use super::{SimDisk, edit_records, unknown_dir};
+use super::{SimDisk, edit_records};
 use crate::choices::{ChoiceSource, Choices, Label};
 use crate::client_requests::TOPIC;
 use crate::history::PartitionNumber;
@@ -74,30 +74,6 @@ impl SimDisk {
         });
     }
 
-    /// Flips a bit in a partition's records, or makes the records of the offsets log unreadable.
-    /// The node must be down.
-    pub fn rot(&mut self, choices: &mut ChoiceSource) -> Option<FilePath> {
-        self.write_back();
-        if choices.below(Label::Damage, 3) == 2 {
-            self.edit("__consumer_offsets-", |record| {
-                let version = record.value.first_chunk_mut::<2>();
-                version.map(|version| *version = 99_i16.to_be_bytes()).is_some()
-            });
-            return Some(FilePath::from("__consumer_offsets"));
-        }
-        let paths: Vec<FilePath> = self
-            .durable
-            .files
-            .keys()
-            .filter(|path| path.as_str().ends_with(".log") && !unknown_dir::contains(path))
-            .cloned()
-            .collect();
-        let path = paths.get(choices.below(Label::Damage, paths.len() as u32) as usize)?.clone();
-        let contents = self.inodes.get_mut(&self.durable.files.get(&path)?.0)?;
-        contents.flip_bit(choices);
-        Some(path)
-    }
-
     /// Deletes the checkpoint file, its copy or both (always both if a log has a gap). The node
     /// must be down. Returns whether the last remaining one was deleted: they may also be deleted
     /// one at a time, without a start in between that would recreate them.
@@ -112,6 +88,11 @@ impl SimDisk {
         };
         let lost = self.lose(gone);
         lost && names.iter().all(|path| !self.durable.files.contains_key(path))
+    }
+
+    /// Returns whether a checkpoint file would survive a power loss.
+    pub(crate) fn has_checkpoint(&self) -> bool {
+        CHECKPOINTS.iter().any(|name| self.durable.files.contains_key(&FilePath::from(*name)))
     }
 
     /// Deletes both checkpoint files. The node must be down.

@@ -9,6 +9,7 @@
 //! * Operations in one I/O queue complete in order, each with a random latency.
 //! * A sync in the sync queue covers the data written before it was submitted, and nothing later.
 
+mod corruption;
 mod damage;
 mod dir_entries;
 mod edit_records;
@@ -74,9 +75,10 @@ pub struct SimDisk {
     /// Whether a sync has failed since the last power loss.
     sync_failed: bool,
     /// Whether the disk has a directory that does not belong to the node.
-    has_unknown_dir: bool,
+    pub(crate) has_unknown_dir: bool,
     /// The segments in which the simulator has changed records.
     edited: Vec<FilePath>,
+    corruption: Option<corruption::Corruption>,
     /// Whether the last crash lost bytes of a segment of the workload topic but kept a later
     /// segment.
     has_hole: bool,

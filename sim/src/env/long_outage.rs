@@ -10,7 +10,7 @@ const SHORTEST_US: u64 = 5_000_000;
 /// The long outage of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum LongOutage {
-    /// The workload has not started.
+    /// The workload has not started, or a paced world has no commit yet.
     #[default]
     NotAllowed,
     /// The next outage may become the long one.
@@ -41,6 +41,13 @@ impl Env {
             self.trace.line(self.now_us, "world", &text);
         }
         Some(us)
+    }
+
+    /// Draws the time for which a broker is down. In a paced world, most transactions outlast it.
+    pub(crate) fn restart_delay_us(&mut self) -> u64 {
+        let is_short =
+            self.profile.pacing.is_enabled() && self.choices.below(Label::RestartDelay, 5) < 4;
+        self.outage_us(Label::RestartDelay, 10_000, if is_short { 100_000 } else { 2_000_000 })
     }
 
     /// Draws the duration of an outage, which is usually in the given range.

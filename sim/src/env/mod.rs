@@ -5,9 +5,10 @@ pub(crate) mod event_queue;
 pub(crate) mod external_database;
 pub(crate) mod long_outage;
 pub(crate) mod observations;
+pub(crate) mod reads;
 pub mod scripted_faults;
+mod settings;
 pub(crate) mod snapshot;
-pub(crate) mod stable_offsets;
 pub(crate) mod txn_requests;
 
 use verdict_collections::ChunkMap;
@@ -22,12 +23,11 @@ use self::external_database::ExternalDatabases;
 use self::long_outage::LongOutage;
 use self::observations::Observations;
 use self::scripted_faults::{FaultAction, ScriptedFaults};
-use self::stable_offsets::StableRead;
 use self::txn_requests::TxnRequests;
 use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
 use crate::client_requests::RequestKey;
 use crate::client_requests::is_safe_when_late;
-use crate::history::{ClientId, Event, History, PartitionNumber, TxnNumber};
+use crate::history::{ClientId, Event, Exemption, History, PartitionNumber, TxnNumber};
 use crate::timeline::ApiResponse;
 use crate::timeline::display::api_name;
 use crate::trace::{Trace, TraceEventKind, mix};
@@ -103,7 +103,11 @@ pub struct Env {
     /// Whether the wall clock of a clustered broker has jumped.
     pub(crate) clocks_differ: bool,
     pub(crate) long_outage: LongOutage,
-    pub(crate) stable_reads: Vec<StableRead>,
+    pub(crate) reads: reads::ReadModel,
+    /// Whether requests and responses pass through the wire format.
+    pub(crate) encodes_messages: bool,
+    /// The checks and exemptions that the history already has.
+    noted_once: Vec<Event>,
     /// The time by which all wall clocks have been advanced together.
     pub(crate) skipped_ms: i64,
     /// The first producer id that wrote to each private partition.
@@ -147,7 +151,9 @@ impl Env {
             clocks_differ: false,
             long_outage: LongOutage::default(),
             skipped_ms: 0,
-            stable_reads: Vec::new(),
+            reads: reads::ReadModel::default(),
+            encodes_messages: false,
+            noted_once: Vec::new(),
             paused: ChunkMap::new(),
             topic_created: false,
             forgets_producers: false,
@@ -344,7 +350,8 @@ impl Env {
     }
 
     /// Simulates a global power loss: the clients crash and all messages in flight are lost.
-    pub(crate) const fn lose_power(&mut self) {
+    pub(crate) fn lose_power(&mut self) {
+        self.reads.lose_power();
         self.power_lost = true;
         self.first_conn = self.next_conn;
     }
@@ -594,8 +601,16 @@ impl Env {
     pub fn note(&mut self, client: ClientId, mut event: Event) {
         match &mut event {
             Event::Fetched(fetch) => fetch.broker = self.responding_broker,
-            // An assignment from a stale coordinator is not binding.
-            Event::Assigned { .. } | Event::Held { .. } if self.response_is_stale => return,
+            Event::Assigned { .. }
+            | Event::Held { .. }
+            | Event::OffsetSeen { .. }
+            | Event::StableRead
+            | Event::Listed { .. }
+            | Event::Refused { .. }
+                if self.exempts(Exemption::StaleLeader, self.response_is_stale) =>
+            {
+                return;
+            }
             _ => {}
         }
         self.observations.on_event(&event);

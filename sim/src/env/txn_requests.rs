@@ -1,8 +1,7 @@
 //! Records transactional requests and their responses in the history.
 //!
-//! Nothing is recorded in worlds where transactional ids expire, because an observer cannot know
-//! the coordinator's state there. In a cluster a former coordinator may respond from stale state,
-//! and such responses are flagged.
+//! In a cluster without a bucket, a former coordinator may respond from stale state. Such responses
+//! are flagged.
 
 use kacrab_protocol::generated::{EndTxnResponseData, InitProducerIdResponseData};
 use verdict_collections::{ChunkMap, ChunkSet};
@@ -12,6 +11,10 @@ use verdict_core::wire::{Request, Response, code_of};
 
 use crate::client_requests::RequestKey;
 use crate::client_requests::TOPIC;
+use crate::clients::error_codes::{
+    FENCED_INSTANCE_ID, ILLEGAL_GENERATION, INVALID_PRODUCER_EPOCH, PRODUCER_FENCED,
+    STALE_MEMBER_EPOCH, UNKNOWN_MEMBER_ID,
+};
 use crate::disk::AgedEpochs;
 use crate::env::Env;
 use crate::history::{ClientId, Event, PartitionNumber, TxnRequestKind};
@@ -98,9 +101,7 @@ impl Env {
         is_duplicate: bool,
     ) {
         let RequestKey { conn, corr } = key;
-        if self.forgets_ids() {
-            return;
-        }
+
         let Some((id, pid, epoch, ask)) = txn_fields(request, version) else { return };
         let Some(&id) = self.txn_requests.ids.get(id) else { return };
         self.txn_requests.outstanding.insert((conn, corr));
@@ -197,6 +198,13 @@ impl Env {
         let (request, code) = (attempt_number(conn, corr), code_of(response));
         if code == 0 {
             self.txn_requests.begun.remove(&(conn, corr));
+        }
+        let member = matches!(
+            code,
+            ILLEGAL_GENERATION | UNKNOWN_MEMBER_ID | STALE_MEMBER_EPOCH | FENCED_INSTANCE_ID
+        );
+        if member || matches!(code, INVALID_PRODUCER_EPOCH | PRODUCER_FENCED) {
+            self.history.push(self.now_us, client, Event::Fenced { member });
         }
         let of_old = self.is_response_stale();
         let event = Event::TxnAnswered { request, code, pid, epoch, of_old };

@@ -20,6 +20,7 @@ pub(crate) use self::run::{drive_world, panic_message};
 #[doc(hidden)]
 pub use crate::compat::explore::*;
 use crate::coverage::{ReachedBy, reached_by};
+use crate::oracles::Account;
 use crate::trace::{Trace, mix};
 use crate::world::{Seed, WorldOverrides};
 
@@ -77,11 +78,14 @@ pub struct ExplorationSummary {
     /// The sum of the seeds' hashes, each mixed with its seed. A sum is independent of the order of
     /// the runs and needs no storage per seed.
     pub hash: u64,
+    /// What the runs exercised and the oracles checked.
+    pub account: Account,
 }
 
 impl ExplorationSummary {
     fn add(&mut self, seed: u64, run: &RunResult) {
         self.seeds += 1;
+        self.account.add(&run.account);
         self.inputs += run.inputs;
         self.operations += run.operations;
         self.lives += run.lives;

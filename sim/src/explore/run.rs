@@ -12,7 +12,7 @@ use crate::clients::Client;
 use crate::env::scripted_faults::ScriptedFaults;
 use crate::history::History;
 use crate::marks;
-use crate::oracles::{Violation, explain_history};
+use crate::oracles::{Account, Assessment, Violation, assess_history};
 use crate::trace::{Trace, hash_bytes};
 use crate::world::{Plan, PlanRemovals, RunOutcome, Seed, World, WorldOverrides};
 
@@ -130,6 +130,8 @@ pub struct RunResult {
     pub story: Option<Box<Timeline>>,
     /// The choice log, if one was recorded.
     pub recording: Option<ChoiceLog>,
+    /// What the run exercised and the oracles checked.
+    pub account: Account,
 }
 
 /// Runs one seed.
@@ -250,8 +252,9 @@ pub(crate) fn panic_message(panic: &(dyn core::any::Any + Send)) -> String {
 }
 
 fn finished(mut outcome: RunOutcome, marks: Vec<u64>) -> RunResult {
-    let violations = explain_history(&outcome.history);
+    let Assessment { violations, account, .. } = assess_history(&outcome.history);
     RunResult {
+        account,
         failure: (!violations.is_empty()).then_some(RunFailure::Violations(violations)),
         hash: outcome.trace.hash(),
         inputs: outcome.inputs,
@@ -279,6 +282,7 @@ fn failed(failure: RunFailure, marks: Vec<u64>) -> RunResult {
         lines: Vec::new(),
         story: None,
         recording: None,
+        account: Account::default(),
     }
 }
 

@@ -209,6 +209,9 @@ impl Scenario {
                 drive(world);
                 failed = ScenarioOutcome::of(world).failures(&self.checks);
                 is_cut_short = world.observations().is_cut_short;
+                if !self.checks.is_empty() {
+                    world.note_checked(CHECKS_ORACLE);
+                }
             },
         );
         if is_cut_short {

@@ -19,7 +19,10 @@ use super::{RunPhase, World, shadow_recovery};
 use crate::choices::{Choices, Label};
 use crate::disk::SimDisk;
 use crate::env::cluster::bucket::SimBucket;
-use crate::history::{BatchKind, Event, HistoryEntry, ObservedBatch, OpOutcome, TxnNumber};
+use crate::history::{
+    BatchKind, Event, Exemption, HistoryEntry, ObservedBatch, OpOutcome, TxnNumber, is_tombstone,
+    key_of,
+};
 use crate::marks;
 
 /// One in this many worlds takes backups.
@@ -121,6 +124,9 @@ impl World {
         self.env.trace_line(0, || format!("the backup ends: {result:?}"));
         let is_slow = self.env.now_us - at_us > ops.get() * SLOW_OP_US;
         let was_paused = self.brokers.iter().any(|broker| broker.paused_until_us() > at_us);
+        // A broker that starts during a pause does not know of it.
+        let has_restart =
+            self.env.history.entries[began_at..].iter().any(|it| it.event == Event::Crashed);
         let leases_ms = self.brokers.iter().map(|broker| broker.config().verdict_lease_ms);
         let is_pause_short = leases_ms.min() < Some(RELIABLE_PAUSE_LEASE_MS_MIN);
         let stayed_healthy = was_healthy
@@ -132,29 +138,42 @@ impl World {
             Ok(events) => events,
             // Until recovery has run, a directory can have the torn writes and damage of a crash.
             Err(BackupError::DamagedSource(_)) if !self.env.has_bucket() && !stayed_healthy => {
+                self.env.exempts(Exemption::BackupOfDamagedSource, true);
                 return;
             }
             // A pause lasts at most a third of the lease, which a slow bucket or backup can use up, and a
             // paused broker misses it. The backup then fails with an error that says so.
             Err(BackupError::SourceTooBusy(_))
                 if self.env.bucket().is_some_and(|bucket| {
-                    bucket.is_slow() || is_slow || was_paused || is_pause_short
+                    bucket.is_slow() || is_slow || was_paused || has_restart || is_pause_short
                 }) =>
             {
+                self.env.exempts(Exemption::BackupOfBusySource, true);
                 return;
             }
             // A broker deletes or replaces files only after a checkpoint.
             Err(BackupError::SourceTooBusy(_))
                 if !self.env.has_bucket() && checkpoints >= ATTEMPTS_MAX =>
             {
+                self.env.exempts(Exemption::BackupOfBusySource, true);
                 return;
             }
             Err(error) => vec![Event::Unrecovered { reason: format!("backup: {error}") }],
         };
+        // The results are recorded at the start of the backup, before this damage.
+        let is_damage = |it: &HistoryEntry| {
+            matches!(it.event, Event::Corrupted { .. } | Event::Damaged { records: true })
+        };
+        let was_damaged = self.env.history.entries[began_at..].iter().any(is_damage);
+        if self.env.exempts(Exemption::CorruptLog, was_damaged) {
+            return;
+        }
         let partial = find_partial_transaction(&self.env.history.entries, &events);
         let events = events.into_iter().chain(partial.map(|reason| Event::Unrecovered { reason }));
         let entries = events.map(|event| HistoryEntry { at_us, client: 0, event });
+        let count = self.env.history.entries.len();
         self.env.history.entries.splice(began_at..began_at, entries);
+        self.progress.skip_entries(self.env.history.entries.len() - count);
     }
 
     /// Takes a backup, deletes the older ones, and returns its number. Counts its bucket operations.
@@ -252,9 +271,13 @@ fn find_partial_transaction(history: &[HistoryEntry], restored: &[Event]) -> Opt
         }
     }
     let (mut sent, mut missing) = (ChunkMap::new(), ChunkMap::<TxnNumber, u64>::new());
+    let mut is_compacted = false;
     for entry in history {
         match entry.event {
-            Event::Compacts { .. } | Event::Damaged { .. } => return None,
+            Event::Compacts { .. } => is_compacted = true,
+            // Compaction keeps every record that has a key of its own.
+            Event::Sent { app, .. }
+                if is_compacted && (is_tombstone(app) || key_of(app) <= app) => {}
             Event::Sent { app, part, txn: Some(txn), .. } => drop(sent.insert(app, (txn, part))),
             Event::SendEnded { app, outcome: OpOutcome::Ok, offset: Some(offset) }
                 if !present.contains(&app) =>

@@ -20,6 +20,10 @@ impl World {
         &self.env.observations
     }
 
+    pub(crate) fn note_checked(&mut self, oracle: u8) {
+        self.env.note_checked(oracle);
+    }
+
     pub(crate) const fn observed_history(&self) -> &History {
         &self.env.history
     }

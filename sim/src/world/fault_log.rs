@@ -51,7 +51,10 @@ impl World {
     fn log_drawn_faults(&self, log: &mut FaultLog, seen: &mut ChunkMap<ChoiceStream, usize>) {
         let streams = self.env.choices.recording().into_iter().flat_map(ChoiceLog::lanes);
         for (stream, choices) in streams {
-            let stops_broker = matches!(stream.0, Label::Crash | Label::CrashAgain | Label::Stop);
+            let stops_broker = matches!(
+                stream.0,
+                Label::Crash | Label::CrashAgain | Label::CrashAtMark | Label::Stop
+            );
             if stream.0.is_fault() && !stops_broker {
                 let new = &choices[seen.insert(stream, choices.len()).unwrap_or(0)..];
                 let fired = new.iter().filter(|choice| choice.picked > 0);

@@ -21,6 +21,7 @@ mod lasting_faults;
 pub(crate) mod manual;
 mod plan;
 mod power_loss;
+mod progress;
 mod shadow_damage;
 mod shadow_recovery;
 mod steady_state;
@@ -37,7 +38,7 @@ pub use self::plan::size::{Seed, WorldOverrides, WorldSize};
 pub use self::plan::{BrokerPlan, Plan, SWEEP_MS, base_properties, broker_config};
 use self::steady_state::SteadyStateChecks;
 pub(crate) use self::stepper::CrashPoint;
-use crate::choices::{ChoiceSource, FaultProfile};
+use crate::choices::{ChoiceSource, Choices, FaultProfile, Label};
 use crate::client_requests::RequestKey;
 use crate::clients::{Auditor, Client};
 #[deprecated]
@@ -126,6 +127,7 @@ pub struct World {
     delayed_channels: Vec<stepper::EventChannel>,
     /// The state of a run that is driven by hand.
     manual: manual::ManualState,
+    progress: progress::Progress,
     proving: usize,
     work_us: u64,
     intensity: u32,
@@ -139,6 +141,8 @@ const SLACK_US: u64 = 60_000_000;
 
 /// The maximum number of events in a run. Exceeding it indicates a livelock.
 const MAX_EVENTS: u64 = 3_000_000;
+/// One in this many paced worlds passes its messages through the wire format, which is slower.
+const WORLDS_PER_ENCODED: u32 = 8;
 
 impl World {
     /// Creates a world from a plan.
@@ -195,13 +199,7 @@ impl World {
             .with_idle_factor(plan.leisure)
             .with_cluster(cluster)
             .with_restricted_client(restricted_client.map(|at| at as ClientId));
-        env.note_level(config.transaction_version);
-        if matches!(role, BrokerMode::Clustered | BrokerMode::InBucket) {
-            env.history.push(0, 0, Event::Members);
-        }
-        if let Some(tombstones_expire) = plan.compacts {
-            env.history.push(0, 0, Event::Compacts { tombstones_expire });
-        }
+        env.set_up_oracles(&config);
         Ok(Self {
             env,
             brokers,
@@ -215,6 +213,7 @@ impl World {
             steady_state,
             delayed_channels: Vec::new(),
             manual: manual::ManualState::default(),
+            progress: progress::Progress::default(),
             proving: 0,
             work_us: plan.work_us,
             intensity: plan.intensity,
@@ -232,7 +231,10 @@ impl World {
 
     fn run_to_end(&mut self) {
         while self.step() {}
-        self.env.check_stable_reads();
+        self.env.encodes_messages = false;
+        if let Err(what) = core::mem::take(&mut self.env.reads).finish(&self.env.history) {
+            self.env.note(0, Event::Misanswered { what: format!("read: {what}") });
+        }
         self.check_steady_state();
         self.run_conformance_checks();
         self.check_unknown_dirs();
@@ -241,6 +243,9 @@ impl World {
 
     fn start(&mut self) {
         marks::install();
+        self.env.encodes_messages = self.env.profile.pacing.is_enabled()
+            && self.env.choices.below(Label::Encoding, WORLDS_PER_ENCODED) == 1;
+        self.pace_faults();
         self.env.trace.update_timeline(|timeline| {
             let roles: Vec<_> = self.clients.iter().map(Client::role).collect();
             timeline.begin(&roles, self.brokers.len(), self.env.parts);
@@ -283,6 +288,9 @@ impl World {
     /// Checks at the end of the run that no broker modified the unknown directory on its disk.
     fn check_unknown_dirs(&mut self) {
         for broker in &self.brokers {
+            if broker.disk.has_unknown_dir {
+                self.env.note_checked(17);
+            }
             if let Some(damage) = broker.disk.unknown_dir_damage() {
                 let what = format!("b{}: {damage}", broker.index);
                 self.env.note(0, Event::Trespassed { what });
@@ -488,6 +496,7 @@ impl World {
 
     /// Enters the next phase if the current one is complete.
     fn advance(&mut self) {
+        self.pace_faults();
         if self.phase == RunPhase::Work && self.follow_long_outage() {
             return;
         }
@@ -498,7 +507,9 @@ impl World {
                 // Faults can delay the creation until the time for the workload is used up.
                 self.work_us = self.work_us.max(now_us + self.work_us / 2);
                 self.env.profile.intensify(self.intensity);
-                self.env.long_outage = LongOutage::Allowed;
+                if !self.env.profile.pacing.is_enabled() {
+                    self.env.long_outage = LongOutage::Allowed;
+                }
                 if self.env.loses_power {
                     // The clients rely on the topic, so make it durable before they start.
                     self.brokers[0].write_back();
@@ -515,7 +526,7 @@ impl World {
             RunPhase::Create if now_us > self.work_us + SLACK_US / 2 => {
                 self.env.profile = FaultProfile::no_faults();
             }
-            RunPhase::Work if now_us > self.work_us || self.producers_done() => self.wind_down(),
+            RunPhase::Work if self.is_work_done() => self.wind_down(),
             RunPhase::WindDown if self.producers_done() => {
                 if self.observe_end() {
                     self.enter(RunPhase::Prove);
@@ -549,6 +560,9 @@ impl World {
     }
 
     fn enter(&mut self, phase: RunPhase) {
+        if phase == RunPhase::Over {
+            self.env.note_checked(18);
+        }
         if phase == RunPhase::Over && marks::count(Mark::OwnRecordsTooLarge) > 0 {
             self.env.history.push(self.env.now_us, 0, Event::Overlarge);
         }
@@ -615,6 +629,7 @@ impl World {
             }
         }
         self.enter(RunPhase::Audit);
+        self.env.reads.is_audited = true;
         for client in &mut self.clients {
             if let Client::Follower(follower) = client {
                 follower.hold();

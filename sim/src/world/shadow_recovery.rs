@@ -130,6 +130,17 @@ pub(super) fn check_garbage_collection(
     bucket: SimBucket,
     wall_ms: i64,
 ) -> SimBucket {
+    let mut bucket = collect_garbage(config, bucket, wall_ms);
+    // The shutdown itself can leave a shared object behind, which the next broker must delete.
+    if bucket_invariants::has_unreferenced_shared_object(&bucket.memory) {
+        let config = BrokerConfig { entropy: config.entropy.rotate_left(32), ..config.clone() };
+        bucket = collect_garbage(&config, bucket, wall_ms);
+    }
+    bucket_invariants::assert_no_garbage(&bucket.memory);
+    bucket
+}
+
+fn collect_garbage(config: &BrokerConfig, bucket: SimBucket, wall_ms: i64) -> SimBucket {
     // Other brokers may have a longer lease, which delays the takeover and the cleanup.
     let lease_ms = config.verdict_lease_ms.max(bucket.longest_lease_ms());
     let config = BrokerConfig {
@@ -159,7 +170,7 @@ pub(super) fn check_garbage_collection(
     shadow.handle(Input::Stop);
     // A turn may still be waiting for its PUT.
     shadow.sleep(1_000 * lease_ms);
-    bucket_invariants::assert_no_garbage(&shadow.bucket.memory);
+
     shadow.bucket
 }
 

@@ -18,3 +18,13 @@ fn history_round_trips_through_json_lines() {
     assert!(read.entries.len() > 100);
     assert_eq!(read.entries, history.entries);
 }
+
+#[test]
+fn fault_model_lists_every_exemption() {
+    let page = include_str!("../../../docs/fault-model.md");
+    for exemption in verdict_sim::history::Exemption::ALL {
+        let row =
+            format!("| `{}` | {} | {} |", exemption.name(), exemption.scope(), exemption.reason());
+        assert!(page.contains(&row), "docs/fault-model.md lacks this row:\n{row}");
+    }
+}

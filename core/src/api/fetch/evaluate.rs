@@ -387,9 +387,24 @@ pub(crate) fn on_read_done(
         }
     }
     if fetch.pending_reads == 0 {
+        drop_excess_records(&mut fetch);
         return finish(broker, context, fetch);
     }
     broker.clients.purgatory.insert(context, DelayedRequest::Fetch(fetch));
+}
+
+/// Keeps a response within `max_bytes`. Its first batch may exceed its partition's limit, which is
+/// unknown until the file has been read.
+fn drop_excess_records(fetch: &mut DelayedFetch) {
+    let max_bytes = non_negative(fetch.max_bytes) as usize;
+    let mut total = 0;
+    for part in fetch.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        if total > 0 && total + part.batches.bytes() > max_bytes {
+            part.batches = ReadBatches::default();
+            part.data.aborted_transactions.iter_mut().for_each(Vec::clear);
+        }
+        total += part.batches.bytes();
+    }
 }
 
 /// Rechecks the fetches that wait on a partition after its high watermark or last stable offset has

@@ -166,6 +166,7 @@ fn look_up(
             start,
             bound,
             end: high_watermark,
+            has_skipped: next > start,
             target,
         })
     };
@@ -231,6 +232,10 @@ pub(super) fn on_read_done(
 ) {
     if let (_, ListOffsetsPartitionStatus::Scanning(scan)) = &mut list.parts[part] {
         let outcome = match result {
+            // "Not found" would make a consumer skip to the end of the log.
+            _ if !broker.partitions.contains_key(&scan.id) => {
+                Some(Err(ErrorCode::NotLeaderOrFollower))
+            }
             Ok(found) => search_batches(broker, scan, &found.parts),
             Err(_) => Some(Err(ErrorCode::KafkaStorageError)),
         };
@@ -253,6 +258,13 @@ fn search_batches(
         let Ok(batch) = batch else { return Some(Err(ErrorCode::CorruptMessage)) };
         scan.next = batch.header().last_offset() + 1;
         match search_batch(&batch, scan) {
+            // A batch that compaction has emptied keeps its timestamp in the index, so the largest
+            // remaining one may be anywhere.
+            Ok(None) if scan.has_skipped && matches!(scan.target, ScanTarget::Largest(None)) => {
+                scan.has_skipped = false;
+                scan.next = scan.start;
+                return None;
+            }
             Ok(None) => {}
             Ok(Some((timestamp, offset))) => {
                 return Some(Ok(found_if_visible(broker, scan, timestamp, offset)));

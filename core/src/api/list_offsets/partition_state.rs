@@ -28,6 +28,8 @@ pub(super) struct TimestampAndOffset {
 /// A scan over the records, starting at the offset given by the time index.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TimestampScan {
+    /// Whether an index let the scan begin after the log start offset.
+    pub(super) has_skipped: bool,
     pub(super) id: PartitionId,
     pub(super) next: Offset,
     /// The log start offset. Deleted records below it are skipped, although their batch may still

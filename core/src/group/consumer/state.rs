@@ -199,6 +199,14 @@ impl ConsumerGroup {
         self.members.insert(id.clone(), Arc::new(member));
     }
 
+    /// Indexes the loaded members again. In a compacted log, a member can appear to keep a partition
+    /// that another one has received, and its next record then removes the other's entry.
+    pub(in crate::group) fn reindex_members(&mut self) {
+        for (id, member) in self.members.clone() {
+            self.put_member(&id, Arc::unwrap_or_clone(member));
+        }
+    }
+
     fn remove_member(&mut self, id: &MemberId) {
         self.unindex_member(id);
         self.members.remove(id);

@@ -55,17 +55,26 @@ impl LogRecovery {
 
     /// Returns whether the journal has enough batches to write the segments after `at` again.
     pub(super) fn journal_has_all_after(&self, at: usize) -> bool {
-        let Some(next) = self.log.segments.get(at + 1) else { return true };
+        if at + 1 == self.log.segments.len() {
+            return true;
+        }
         let Some((_, end)) = self.journal else { return false };
-        let later = next.base..end;
-        let sizes = self.plan.entries.iter().map(|entry| match entry {
-            JournalEntry::Append { block, .. } if later.contains(&block.header.base_offset) => {
-                block.size()
-            }
-            _ => 0,
+        let journal_bytes_from = |base| -> u64 {
+            let sizes = self.plan.entries.iter().map(|entry| match entry {
+                JournalEntry::Append { block, .. }
+                    if (base..end).contains(&block.header.base_offset) =>
+                {
+                    block.size()
+                }
+                _ => 0,
+            });
+            sizes.sum()
+        };
+        // An interrupted recovery can leave overlapping segments, so each is compared by itself.
+        let mut later = self.log.segments.iter().zip(&self.sizes).skip(at + 1);
+        let has_all = later.all(|(segment, size)| {
+            segment.base <= end && journal_bytes_from(segment.base) >= *size
         });
-        let segment_bytes: u64 = self.sizes[at + 1..].iter().sum();
-        let has_all = self.log.active().base <= end && sizes.sum::<u64>() >= segment_bytes;
         if has_all {
             mark!(RecoverySegmentsSuperseded);
         }

@@ -19,6 +19,7 @@
 //!   partition from start to end at both isolation levels. These fetches are marked as final.
 
 mod batches;
+mod exemption;
 mod json;
 mod keys;
 mod power_loss;
@@ -29,6 +30,7 @@ mod streams;
 use serde::{Deserialize, Serialize};
 
 pub use self::batches::{BatchKind, ObservedBatch, parse_batches};
+pub use self::exemption::Exemption;
 pub use self::json::HistoryParseError;
 pub use self::keys::{is_tombstone, key_of};
 pub use self::read_committed_filter::DeliveredRecord;
@@ -152,8 +154,7 @@ pub enum Event {
         /// The record's offset, if the outcome is `Ok` and the response included it.
         offset: Option<i64>,
     },
-    /// A request was rejected because of its producer id or sequence number. Must not be recorded
-    /// if the broker is configured to expire the producer or its transactional id.
+    /// A request was rejected because of its producer id or sequence number.
     Refused {
         /// The error code: 45, 46 and 59 concern sequence numbers, 49 concerns the producer id.
         code: i16,
@@ -472,8 +473,8 @@ pub enum Event {
         /// Whether all data that a checkpoint had made durable survived.
         keeps_durable: bool,
     },
-    /// Durable data was destroyed. The broker may omit the lost data but must never return wrong
-    /// data in its place.
+    /// Records of unknown logs were destroyed, or both checkpoint files were. The broker may omit
+    /// lost records but must never return wrong data in their place.
     Damaged {
         /// True if records were damaged, false if both checkpoint files were.
         records: bool,
@@ -501,6 +502,61 @@ pub enum Event {
     Stuck {
         /// A description of the operation.
         reason: String,
+    },
+    /// A client sent DeleteRecords. The request may take effect at any later time.
+    DeletionRequested {
+        /// The partition.
+        part: PartitionNumber,
+        /// The new log start offset. -1 covers the records that have been sent so far, so such a
+        /// request is recorded again when it ends.
+        offset: i64,
+    },
+    /// Retention may delete the oldest records of a partition from now on.
+    Retention {
+        /// The partition.
+        part: PartitionNumber,
+        /// The time after its send from which a record may be deleted: `retention.ms`, less the
+        /// time by which the broker's clock is ahead of the record's timestamp.
+        ms: Option<u64>,
+        /// The number of offsets that remain: `retention.bytes` divided by the size of the largest
+        /// batch with one record.
+        min_offsets: Option<i64>,
+    },
+    /// The broker's settings for producers. Without this event nothing expires, and epochs start
+    /// at 0.
+    ProducerSettings {
+        /// `producer.id.expiration.ms`.
+        producer_expiration_ms: u64,
+        /// `transactional.id.expiration.ms`.
+        id_expiration_ms: u64,
+        /// The first epoch of a new transactional id.
+        first_epoch: i16,
+    },
+    /// The only copy of a batch became unreadable.
+    Corrupted {
+        /// Its partition, or `None` if it belongs to another topic.
+        part: Option<PartitionNumber>,
+    },
+    /// The original contents of all corrupted files were put back.
+    Restored,
+    /// The preceding [`Event::OffsetSeen`] was requested with `require_stable`.
+    StableRead,
+    /// A request of a zombie was rejected.
+    Fenced {
+        /// True if the cause was its group membership, false if it was its producer epoch.
+        member: bool,
+    },
+    /// A coordinator found a transaction in PrepareCommit when it loaded its log.
+    CommitRecovered,
+    /// The harness has evaluated an oracle that needs more than the history.
+    Checked {
+        /// The oracle's number.
+        oracle: u8,
+    },
+    /// The harness has applied an exemption. This event is only counted, and excuses nothing.
+    Exempted {
+        /// The exemption.
+        exemption: Exemption,
     },
 }
 

@@ -55,6 +55,12 @@ fn surviving_part(event: &Event) -> Option<Event> {
         | Event::Trespassed { .. }
         | Event::Unrecovered { .. }
         | Event::PowerLost { .. }
+        | Event::Retention { .. }
+        | Event::ProducerSettings { .. }
+        | Event::Corrupted { .. }
+        | Event::Restored
+        | Event::Checked { .. }
+        | Event::Exempted { .. }
         | Event::Healed
         | Event::Stuck { .. } => Some(event.clone()),
         _ => None,

@@ -6,7 +6,7 @@
 use verdict_collections::ChunkMap;
 
 use super::{HistoryIndex, Invariant, Report, Violations};
-use crate::history::{Event, OpOutcome};
+use crate::history::{Event, Exemption, OpOutcome};
 
 const ACLS_DECIDE: Invariant =
     Invariant::new(19, "A read or write is served if and only if the ACLs allow it.");
@@ -41,7 +41,10 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 restricted_client = Some(entry.client);
                 let permission = permissions[usize::from(write)];
                 let verb = if write { "write" } else { "read" };
-                if permission.since_us <= asked_us && permission.is_granted == Some(refused) {
+                let is_changing = permission.since_us > asked_us || permission.is_granted.is_none();
+                if !index.exempts(Exemption::AclChangeInFlight, is_changing)
+                    && permission.is_granted == Some(refused)
+                {
                     let told = if refused {
                         "was denied although the permission was granted"
                     } else {

@@ -5,7 +5,7 @@
 use verdict_collections::ChunkMap;
 
 use super::HistoryIndex;
-use crate::history::{ObservedBatch, OpOutcome, PartitionNumber, is_tombstone, key_of};
+use crate::history::{Exemption, ObservedBatch, OpOutcome, PartitionNumber, is_tombstone, key_of};
 
 /// The offset of the latest existing record for each partition and key.
 #[derive(Clone, Debug, Default)]
@@ -49,12 +49,15 @@ impl HistoryIndex<'_> {
         at: Option<i64>,
         newest: &LatestOffsets,
     ) -> bool {
+        self.exempts(Exemption::Compacted, self.is_removable(app, at, newest))
+    }
+
+    fn is_removable(&self, app: u64, at: Option<i64>, newest: &LatestOffsets) -> bool {
         let (Some(known), true) = (self.apps.get(&app), self.compacted) else { return false };
-        let txn = known.txn.map(|txn| self.txns.get(&txn).and_then(|txn| txn.ended));
-        if txn.is_some_and(|ended| ended != Some((true, OpOutcome::Ok))) {
+        if known.txn.and_then(|txn| self.txns.get(&txn)).is_some_and(|txn| !txn.is_committed) {
             return true;
         }
-        let at = at.or(known.offset).unwrap_or(-1);
+        let at = at.or(known.offset).or(known.fetched_offset).unwrap_or(-1);
         let key = (known.part, key_of(app));
         if newest.0.get(&key).is_some_and(|&newer| newer > at) {
             return true;

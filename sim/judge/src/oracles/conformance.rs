@@ -3,8 +3,8 @@
 //!
 //! O21: damage is reported and not made worse, and `check`, `repair` and `backup` do what they say.
 //!
-//! O23 to O25: nothing leaks, exactly the idle state expires, and leases hold. A part of O11 is
-//! also reported here.
+//! O23 to O25: nothing leaks, exactly the idle state expires, and leases hold. O28 and O29: state
+//! survives, and reads agree with a model.
 //!
 //! The simulator checks these rules itself and records each violation. The first word of the
 //! description selects the oracle.
@@ -23,7 +23,7 @@ const DAMAGE_IS_HANDLED: Invariant = Invariant::new(
      complete.",
 );
 
-const PENDING_OFFSET_IS_UNSTABLE: Invariant = Invariant::new(
+pub(super) const PENDING_OFFSET_IS_UNSTABLE: Invariant = Invariant::new(
     11,
     "OffsetFetch with require_stable returns no offset while a transactional offset is pending.",
 );
@@ -42,18 +42,38 @@ const LEASE_HOLDS: Invariant = Invariant::new(
      over.",
 );
 
+const STATE_SURVIVES: Invariant = Invariant::new(
+    28,
+    "The describe APIs return what was set, also after a restart, snapshot, takeover, restore, \
+     import or conversion.",
+);
+const READS_AGREE: Invariant =
+    Invariant::new(29, "Every read agrees with a model of the log, and no waiting reader starves.");
+
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for entry in &index.history.entries {
         if let Event::Misanswered { what } = &entry.event {
-            let invariant = match what.split([' ', ':']).next() {
-                Some("offsets") => PENDING_OFFSET_IS_UNSTABLE,
-                Some("leak") => NOTHING_LEAKS,
-                Some("expiration") => IDLE_STATE_EXPIRES,
-                Some("lease") => LEASE_HOLDS,
-                _ if what.starts_with("damage") || what.starts_with("backup") => DAMAGE_IS_HANDLED,
-                _ => RESPONSES_CONFORM,
-            };
-            violations.add(invariant, || Report::new(what.clone()).entry(entry));
+            violations.add(invariant_of(what), || Report::new(what.clone()).entry(entry));
         }
+    }
+}
+
+/// Returns the oracle that reports an [`Event::Misanswered`] whose description starts with `name`.
+#[doc(hidden)]
+#[must_use]
+pub fn oracle_of_check(name: &str) -> u8 {
+    invariant_of(name).oracle
+}
+
+fn invariant_of(description: &str) -> Invariant {
+    match description.split([' ', ':']).next() {
+        Some("offsets") => PENDING_OFFSET_IS_UNSTABLE,
+        Some("leak") => NOTHING_LEAKS,
+        Some("expiration") => IDLE_STATE_EXPIRES,
+        Some("lease") => LEASE_HOLDS,
+        Some("state") => STATE_SURVIVES,
+        Some("read") => READS_AGREE,
+        Some("damage" | "backup") => DAMAGE_IS_HANDLED,
+        _ => RESPONSES_CONFORM,
     }
 }

@@ -79,11 +79,8 @@ pub(super) fn check(facts: &HistoryIndex<'_>, violations: &mut Violations) {
 /// Checks that a record is never fetched at two different offsets. Producer state outlives deleted
 /// records, so a retry is still deduplicated (KIP-360).
 fn check_fetches(index: &HistoryIndex<'_>, violations: &mut Violations) {
-    if index.damaged {
-        return;
-    }
     let mut locations: ChunkMap<u64, (u16, i64)> = ChunkMap::new();
-    for (at_us, fetch) in index.fetches() {
+    for (at_us, fetch) in index.fetches().filter(|(at_us, _)| index.is_intact_at(*at_us)) {
         for (at, app) in fetch.batches.iter().flat_map(ObservedBatch::records) {
             let location = (fetch.part, at);
             let (part, before) = *locations.entry(app).or_insert(location);

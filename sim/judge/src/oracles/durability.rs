@@ -39,7 +39,7 @@ const FETCH_HAS_NO_GAP: Invariant =
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     check_no_gaps(index, violations);
-    if !index.has_logs() || index.damaged {
+    if !index.has_logs() {
         return;
     }
     check_fetched_batches_remain(index, violations);
@@ -52,7 +52,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     }
     for (&app, known) in &index.apps {
         let location = locations.get(&app);
-        let start = index.logs.get(&known.part).map_or(0, |log| log.start);
+        let start = index.readable_from(known.part);
         match (known.outcome, location, known.offset) {
             (OpOutcome::Ok, None, at) if index.may_be_compacted(app, at, &index.latest_offsets) => {
             }
@@ -112,7 +112,7 @@ fn check_commits_are_visible(index: &HistoryIndex<'_>, violations: &mut Violatio
         }
         for app in &known.apps {
             let Some(record) = index.apps.get(app) else { continue };
-            let start = index.logs.get(&record.part).map_or(0, |log| log.start);
+            let start = index.readable_from(record.part);
             let gone = record.offset.map_or(start > 0, |offset| offset < start);
             let cleaned = index.may_be_compacted(*app, record.offset, &index.latest_offsets);
             if record.outcome == OpOutcome::Ok && !visible.contains(app) && !gone && !cleaned {

@@ -4,7 +4,7 @@ use verdict_collections::ChunkMap;
 
 use super::explanation::batch_text;
 use super::{HistoryIndex, Invariant, Report, Violations};
-use crate::history::BatchKind;
+use crate::history::{BatchKind, Exemption};
 
 const PRODUCER_EPOCH_NEVER_DECREASES: Invariant =
     Invariant::new(9, "A producer's epoch never decreases within a partition.");
@@ -74,9 +74,9 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             seen.coordinator_epoch = seen.coordinator_epoch.max(batch.coordinator_epoch);
             // On a compacted topic, data between the two markers may have been removed.
             if let Some((epoch, kind)) = seen.marker
-                && !index.compacted
                 && epoch == batch.epoch
                 && kind != batch.kind
+                && !index.exempts(Exemption::Compacted, index.compacted)
             {
                 violations.add(EPOCH_HAS_ONE_DECISION, || {
                     Report::new(format!(

@@ -18,13 +18,17 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
         }
     }
     for (app, known) in &index.apps {
-        if known.txn.is_none() || known.outcome != OpOutcome::Ok {
+        if known.txn.is_none() {
             continue;
         }
         let fence = fences.get(&known.pid).and_then(|fences| {
             fences.iter().find(|&&(at, epoch)| at < known.sent_us && epoch > known.epoch)
         });
         if let Some(&(at, epoch)) = fence {
+            index.has_zombie_writes.set(true);
+            if known.outcome != OpOutcome::Ok {
+                continue;
+            }
             let producer = known.pid;
             let is_init = move |event: &Event| match *event {
                 Event::Initialized { pid, .. } => pid == producer,

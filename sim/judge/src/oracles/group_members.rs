@@ -4,7 +4,7 @@
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::{HistoryIndex, Invariant, Report, Violations};
-use crate::history::{Event, GroupProtocol, PartitionNumber};
+use crate::history::{Event, Exemption, GroupProtocol, PartitionNumber};
 
 const ONE_OWNER_PER_GENERATION: Invariant =
     Invariant::new(11, "A generation assigns each partition to one member.");
@@ -27,9 +27,6 @@ const OUTPUTS_MATCH_OFFSET: Invariant = Invariant::new(
 );
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
-    if index.damaged {
-        return;
-    }
     let groups = check_owners(index, violations);
     check_offsets_monotonic(index, &groups, violations);
     check_exactly_once(index, violations);
@@ -39,7 +36,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
 /// generations never decrease. A group that changes protocol restarts its generations, so
 /// [`super::group_partition_ownership`] checks it instead. Returns all groups that have members.
 fn check_owners(index: &HistoryIndex<'_>, violations: &mut Violations) -> ChunkSet<u16> {
-    let entries = &index.history.entries;
+    let entries = index.intact;
     let consumers: ChunkSet<u16> =
         entries.iter().filter_map(|entry| consumer_protocol_group(&entry.event)).collect();
     let mut owned: ChunkMap<(u16, i32, PartitionNumber), u32> = ChunkMap::new();
@@ -48,7 +45,7 @@ fn check_owners(index: &HistoryIndex<'_>, violations: &mut Violations) -> ChunkS
         let Event::Assigned { group, generation, owner, parts, asked_us } = &entry.event else {
             continue;
         };
-        if consumers.contains(group) {
+        if index.exempts(Exemption::MixedProtocols, consumers.contains(group)) {
             continue;
         }
         for part in parts {
@@ -101,7 +98,7 @@ fn check_offsets_monotonic(
     violations: &mut Violations,
 ) {
     let mut seen: ChunkMap<(u16, PartitionNumber), Vec<(u64, i64)>> = ChunkMap::new();
-    for entry in &index.history.entries {
+    for entry in index.intact {
         let Event::OffsetSeen { group, part, offset, asked_us, .. } = entry.event else { continue };
         if !groups.contains(&group) {
             continue;
@@ -142,7 +139,7 @@ fn check_exactly_once(index: &HistoryIndex<'_>, violations: &mut Violations) {
     // Input records whose output may have been visible before compaction removed it.
     let mut cleaned: ChunkSet<(u16, u64)> = ChunkSet::new();
     let mut ends: ChunkMap<(u16, PartitionNumber), i64> = ChunkMap::new();
-    for entry in &index.history.entries {
+    for entry in index.intact {
         match entry.event {
             Event::Derived { app, group, from } => {
                 let of = outputs.entry(group).or_default().entry(from).or_default();

@@ -13,7 +13,7 @@ const OFFSET_COMMIT_SUCCEEDED: Invariant = Invariant::new(
      committed.",
 );
 const LATEST_OFFSET_IS_KEPT: Invariant =
-    Invariant::new(11, "A group's final offset is that of its latest acknowledged commit.");
+    Invariant::new(11, "OffsetFetch returns no offset that an acknowledged commit has replaced.");
 
 #[derive(Clone, Copy)]
 struct OffsetCommit {
@@ -31,6 +31,8 @@ struct OffsetRead<'h> {
     part: PartitionNumber,
     offset: i64,
     asked_us: u64,
+    /// Whether the read waits for the markers of committed transactions.
+    is_stable: bool,
     entry: &'h HistoryEntry,
 }
 
@@ -54,7 +56,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     // In request order.
     let mut commits: ChunkMap<(u16, PartitionNumber), Vec<OffsetCommit>> = ChunkMap::new();
     let mut txn_ends: ChunkMap<TxnNumber, u64> = ChunkMap::new();
-    for entry in &index.history.entries {
+    let mut entries = index.history.entries.iter().peekable();
+    while let Some(entry) = entries.next() {
         match entry.event {
             Event::OffsetAsked { group, part, offset, txn, .. } => {
                 commits.entry((group, part)).or_default().push(OffsetCommit {
@@ -81,10 +84,21 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             }
             Event::OffsetSeen { group, part, offset, asked_us, is_final } => {
                 let of = commits.get(&(group, part)).map_or(&[][..], Vec::as_slice);
-                let read = OffsetRead { group, part, offset, asked_us, entry };
+                let is_stable = entries.next_if(|next| next.event == Event::StableRead).is_some();
+                let read = OffsetRead {
+                    group,
+                    part,
+                    offset,
+                    asked_us,
+                    is_stable: is_stable || is_final,
+                    entry,
+                };
                 check_fetched_offset(index, of, &read, violations);
-                if is_final && !index.damaged {
-                    check_final_offset(index, of, &txn_ends, &read, violations);
+                if index.is_intact_at(entry.at_us) {
+                    check_latest_offset(index, of, &txn_ends, &read, violations);
+                    if is_stable {
+                        check_nothing_pending(index, of, &read, violations);
+                    }
                 }
             }
             _ => {}
@@ -134,8 +148,31 @@ fn may_be_visible(index: &HistoryIndex<'_>, commit: &OffsetCommit, at_us: u64) -
     commit.outcome != OpOutcome::Failed && decided
 }
 
-/// Checks that the final offset is not older than the latest acknowledged commit.
-fn check_final_offset(
+/// Checks that a read with `require_stable` did not succeed while an offset was pending (KIP-447).
+/// Only a transaction that committed is known to have been open until its client ended it.
+fn check_nothing_pending(
+    index: &HistoryIndex<'_>,
+    commits: &[OffsetCommit],
+    read: &OffsetRead<'_>,
+    violations: &mut Violations,
+) {
+    let pending = commits.iter().find(|commit| {
+        let txn = commit.txn.and_then(|txn| index.txns.get(&txn));
+        commit.outcome == OpOutcome::Ok
+            && commit.ended_us < read.asked_us
+            && txn
+                .is_some_and(|txn| txn.is_committed && txn.commit_asked_us > Some(read.entry.at_us))
+    });
+    if let Some(commit) = pending {
+        violations.add(super::conformance::PENDING_OFFSET_IS_UNSTABLE, || {
+            read.report(&format!("offset {} was pending", commit.offset), Some(commit))
+                .expected("UNSTABLE_OFFSET_COMMIT")
+        });
+    }
+}
+
+/// Checks that a fetched offset is not older than the latest acknowledged commit.
+fn check_latest_offset(
     index: &HistoryIndex<'_>,
     commits: &[OffsetCommit],
     txn_ends: &ChunkMap<TxnNumber, u64>,
@@ -153,7 +190,8 @@ fn check_final_offset(
     let seen_ended = candidates.map(end_of).max().unwrap_or(0);
     for commit in commits.iter().filter(|commit| commit.offset != offset) {
         let committed = commit.txn.is_none_or(|txn| {
-            index.txns.get(&txn).and_then(|known| known.ended) == Some((true, OpOutcome::Ok))
+            read.is_stable
+                && index.txns.get(&txn).and_then(|known| known.ended) == Some((true, OpOutcome::Ok))
         });
         // The commit of the fetched offset must have ended before this one started. Otherwise they
         // were concurrent.

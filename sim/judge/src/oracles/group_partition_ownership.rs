@@ -12,7 +12,7 @@
 use verdict_collections::ChunkMap;
 
 use super::{HistoryIndex, Invariant, Report, Violations};
-use crate::history::{ClientId, Event, GroupProtocol, OpOutcome, PartitionNumber};
+use crate::history::{ClientId, Event, Exemption, GroupProtocol, OpOutcome, PartitionNumber};
 
 const MEMBER_EPOCH_NEVER_DECREASES: Invariant =
     Invariant::new(11, "The epoch of a group member never decreases.");
@@ -68,14 +68,11 @@ type MemberAssignments = ChunkMap<(u16, u32), MemberAssignment>;
 type JoiningClients = ChunkMap<(u16, u32), ClientId>;
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
-    if index.damaged {
-        return;
-    }
     let mut assignments = MemberAssignments::new();
     let mut joining = JoiningClients::new();
     let mut joined_us = ChunkMap::new();
     let mut commits: Vec<InFlightCommit> = Vec::new();
-    for entry in &index.history.entries {
+    for entry in index.intact {
         match entry.event {
             Event::LetGo { group, owner, ref kept, protocol } => {
                 if protocol == GroupProtocol::Classic {
@@ -110,7 +107,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                     .filter(|other_client| **other_client != entry.client);
                 let is_replaced = joined_us.get(&(group, owner)).is_some_and(|us| *us > asked_us);
                 let mut since = OwnedSince::new();
-                if other_client.is_none() && !is_replaced {
+                if !index.exempts(Exemption::StaticRejoin, other_client.is_some() || is_replaced) {
                     joining.remove(&(group, owner));
                     since = owned_since(before.as_ref(), parts, entry.at_us);
                 }

@@ -1,11 +1,13 @@
 //! An index over a history, built once and shared by all oracles.
 
+use core::cell::Cell;
+
 use verdict_collections::ChunkMap;
 
 use super::compaction::LatestOffsets;
 use crate::history::{
-    BatchKind, Event, History, ObservedBatch, ObservedFetch, OpOutcome, PartitionNumber, TxnNumber,
-    deliver, is_tombstone, key_of,
+    BatchKind, Event, Exemption, History, HistoryEntry, ObservedBatch, ObservedFetch, OpOutcome,
+    PartitionNumber, TxnNumber, deliver, is_tombstone, key_of,
 };
 
 /// The recorded state of one record.
@@ -18,6 +20,8 @@ pub(super) struct RecordInfo {
     pub(super) sent_us: u64,
     pub(super) outcome: OpOutcome,
     pub(super) offset: Option<i64>,
+    /// The offset at which a consumer first fetched it.
+    pub(super) fetched_offset: Option<i64>,
 }
 
 /// The recorded state of one transaction.
@@ -29,6 +33,8 @@ pub(super) struct TxnInfo {
     /// The result of EndTxn: whether it was a commit, and the outcome.
     pub(super) ended: Option<(bool, OpOutcome)>,
     pub(super) apps: Vec<u64>,
+    /// Whether its commit was acknowledged or decided, or read_committed returned a record of it.
+    pub(super) is_committed: bool,
 }
 
 /// The extent of a transaction in one partition's log.
@@ -64,6 +70,14 @@ impl FinalLog {
     }
 }
 
+/// A period in which a log had an unreadable batch.
+#[derive(Clone, Copy, Debug)]
+struct Corruption {
+    part: Option<PartitionNumber>,
+    from_us: u64,
+    until_us: u64,
+}
+
 /// The history and its indexes.
 #[derive(Debug)]
 pub struct HistoryIndex<'h> {
@@ -75,13 +89,22 @@ pub struct HistoryIndex<'h> {
     /// up to then.
     acknowledged: ChunkMap<PartitionNumber, Vec<(u64, i64)>>,
     first_sequences: ChunkMap<(i64, i16, PartitionNumber), i32>,
-    /// Whether durable data was destroyed. The broker may omit that data but must not return wrong
-    /// data.
-    pub(super) damaged: bool,
-    records_corrupted: bool,
+    /// The events before data of unknown extent was destroyed.
+    pub(super) intact: &'h [HistoryEntry],
+    /// The deletion requests and retention settings.
+    pub(super) deletions: Vec<&'h HistoryEntry>,
+    corruptions: Vec<Corruption>,
+    /// One bit for each exemption that an oracle has applied.
+    applied: Cell<u64>,
+    /// Whether O10 found a record that a producer sent after it had been fenced.
+    pub(super) has_zombie_writes: Cell<bool>,
+    pub(super) producer_expiration_us: u64,
+    id_expiration_us: u64,
+    pub(super) first_epoch: i16,
+    first_clock_jump_us: u64,
+    destroyed_us: u64,
     checkpoints_lost: bool,
-    /// Whether more than one broker served fetches.
-    pub(super) several_brokers: bool,
+
     /// Whether the offsets in a Fetch response may be older than its records.
     pub(super) bounds_first: bool,
     /// Whether the topic is compacted.
@@ -105,10 +128,18 @@ impl<'h> HistoryIndex<'h> {
             logs: ChunkMap::new(),
             acknowledged: ChunkMap::new(),
             first_sequences: ChunkMap::new(),
-            damaged: false,
-            records_corrupted: false,
+            intact: &history.entries,
+            deletions: Vec::new(),
+            corruptions: Vec::new(),
+            applied: Cell::new(0),
+            has_zombie_writes: Cell::new(false),
+            producer_expiration_us: u64::MAX,
+            id_expiration_us: u64::MAX,
+            first_epoch: 0,
+            first_clock_jump_us: u64::MAX,
+            destroyed_us: u64::MAX,
             checkpoints_lost: false,
-            several_brokers: false,
+
             bounds_first: false,
             compacted: false,
             tombstones_expire: false,
@@ -117,11 +148,17 @@ impl<'h> HistoryIndex<'h> {
         };
         for entry in &history.entries {
             index.add_event(entry.at_us, &entry.event);
+            index.add_harness_event(entry);
         }
-        if index.damaged {
-            // The final read may have stopped at the damage, so it proves nothing.
+        // The final read may have stopped at the damage, so it proves nothing.
+        if index.exempts(Exemption::DataDestroyed, index.destroyed_us < u64::MAX) {
+            let count = history.entries.partition_point(|entry| entry.at_us < index.destroyed_us);
+            index.intact = &history.entries[..count];
             index.logs.clear();
         }
+        let mut logs = core::mem::take(&mut index.logs);
+        logs.retain(|part, _| !index.stays_corrupt(*part));
+        index.logs = logs;
         for (&part, log) in &mut index.logs {
             log.spans = spans(&log.batches);
             for &(offset, app) in &log.visible {
@@ -129,6 +166,50 @@ impl<'h> HistoryIndex<'h> {
             }
         }
         index
+    }
+
+    /// Counts an exemption if it applies, and returns whether it does.
+    pub(super) fn exempts(&self, exemption: Exemption, applies: bool) -> bool {
+        self.applied.set(self.applied.get() | u64::from(applies) << exemption as u32);
+        applies
+    }
+
+    pub(super) fn has_applied(&self, exemption: Exemption) -> bool {
+        self.applied.get() & 1 << exemption as u32 != 0
+    }
+
+    /// Returns whether no data of unknown extent had been destroyed at this time.
+    pub(super) const fn is_intact_at(&self, at_us: u64) -> bool {
+        at_us < self.destroyed_us
+    }
+
+    /// Returns whether some log had an unreadable batch at this time.
+    pub(super) fn is_corrupt_at(&self, at_us: u64) -> bool {
+        let is_active = |it: &Corruption| (it.from_us..it.until_us).contains(&at_us);
+        self.exempts(Exemption::CorruptLog, self.corruptions.iter().any(is_active))
+    }
+
+    fn stays_corrupt(&self, part: PartitionNumber) -> bool {
+        let remains = |it: &Corruption| it.part == Some(part) && it.until_us == u64::MAX;
+        self.exempts(Exemption::CorruptLog, self.corruptions.iter().any(remains))
+    }
+
+    /// Returns the offset from which the final read must have returned a partition's records.
+    pub(super) fn readable_from(&self, part: PartitionNumber) -> i64 {
+        match self.logs.get(&part) {
+            Some(log) => log.start,
+            // The final read does not get past a corrupt log.
+            None if self.is_corrupt_at(u64::MAX - 1) => i64::MAX,
+            None => 0,
+        }
+    }
+
+    /// Returns whether a transactional id that was last known to change at `since_us` may be gone.
+    pub(super) fn id_may_have_expired(&self, since_us: u64, now_us: u64) -> bool {
+        // The history does not say how far a clock jumped. No harness moves it by an hour.
+        let skew_us = if self.first_clock_jump_us <= now_us { 3_600_000_000 } else { 1_000 };
+        let age_us = now_us.saturating_sub(since_us).saturating_add(skew_us);
+        self.exempts(Exemption::TransactionalIdExpired, age_us >= self.id_expiration_us)
     }
 
     /// Returns the fetches, each with the time of its response.
@@ -170,8 +251,8 @@ impl<'h> HistoryIndex<'h> {
     /// Returns whether recovery may have truncated a log. Without a checkpoint or a snapshot that
     /// proves otherwise, corruption in the last segment is indistinguishable from a torn write
     /// (`docs/manual/known-limits.md`).
-    pub(super) const fn may_be_truncated(&self) -> bool {
-        self.records_corrupted && self.checkpoints_lost
+    pub(super) const fn may_be_truncated(&self, at_us: u64) -> bool {
+        !self.is_intact_at(at_us) && self.checkpoints_lost
     }
 
     /// Returns whether the final logs are available.
@@ -184,8 +265,16 @@ impl<'h> HistoryIndex<'h> {
             &Event::Sent { app, part, txn, pid, epoch, sequence } => {
                 self.first_sequences.entry((pid, epoch, part)).or_insert(sequence);
                 let outcome = OpOutcome::Maybe;
-                let known =
-                    RecordInfo { part, txn, pid, epoch, sent_us: at_us, outcome, offset: None };
+                let known = RecordInfo {
+                    part,
+                    txn,
+                    pid,
+                    epoch,
+                    sent_us: at_us,
+                    outcome,
+                    offset: None,
+                    fetched_offset: None,
+                };
                 self.apps.insert(app, known);
                 if is_tombstone(app) {
                     self.tombstones.entry((part, key_of(app))).or_default().push(app);
@@ -209,25 +298,60 @@ impl<'h> HistoryIndex<'h> {
                 self.txns.entry(txn).or_default().commit_asked_us = Some(at_us);
             }
             &Event::Ended { txn, commit, outcome } => {
-                self.txns.entry(txn).or_default().ended = Some((commit, outcome));
+                let known = self.txns.entry(txn).or_default();
+                known.ended = Some((commit, outcome));
+                known.is_committed |= commit && outcome == OpOutcome::Ok;
             }
-            &Event::Damaged { records } => {
-                self.damaged = true;
-                let lost =
-                    if records { &mut self.records_corrupted } else { &mut self.checkpoints_lost };
-                *lost = true;
+            &Event::Decided { txn, commit } => {
+                self.txns.entry(txn).or_default().is_committed |= commit;
             }
             Event::BoundsFirst => self.bounds_first = true,
             &Event::Compacts { tombstones_expire } => {
                 (self.compacted, self.tombstones_expire) = (true, tombstones_expire);
             }
             Event::Fetched(fetch) => {
-                self.several_brokers |= fetch.broker > 0;
+                self.add_fetched_records(fetch);
                 if fetch.is_final {
                     self.add_final_fetch(at_us, fetch);
                 }
             }
             _ => {}
+        }
+    }
+
+    fn add_harness_event(&mut self, entry: &'h HistoryEntry) {
+        let at_us = entry.at_us;
+        match entry.event {
+            Event::Damaged { records: true } => self.destroyed_us = self.destroyed_us.min(at_us),
+            Event::Damaged { records: false } => self.checkpoints_lost = true,
+            Event::Corrupted { part } => {
+                self.corruptions.push(Corruption { part, from_us: at_us, until_us: u64::MAX });
+            }
+            Event::Restored => {
+                self.corruptions.iter_mut().for_each(|it| it.until_us = it.until_us.min(at_us));
+            }
+            Event::DeletionRequested { .. } | Event::Retention { .. } => self.deletions.push(entry),
+            Event::ProducerSettings { producer_expiration_ms, id_expiration_ms, first_epoch } => {
+                self.producer_expiration_us = producer_expiration_ms.saturating_mul(1_000);
+                self.id_expiration_us = id_expiration_ms.saturating_mul(1_000);
+                self.first_epoch = first_epoch.max(0);
+            }
+            Event::ClockJumped => self.first_clock_jump_us = self.first_clock_jump_us.min(at_us),
+            Event::Exempted { exemption } => _ = self.exempts(exemption, true),
+            _ => {}
+        }
+    }
+
+    fn add_fetched_records(&mut self, fetch: &ObservedFetch) {
+        for (offset, app) in fetch.batches.iter().flat_map(ObservedBatch::records) {
+            if let Some(record) = self.apps.get_mut(&app) {
+                record.fetched_offset.get_or_insert(offset);
+            }
+        }
+        if fetch.committed {
+            for txn in deliver(fetch).iter().filter_map(|seen| self.apps.get(&seen.app)?.txn) {
+                self.txns.entry(txn).or_default().is_committed = true;
+            }
         }
     }
 

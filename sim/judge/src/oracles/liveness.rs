@@ -11,11 +11,10 @@ const TRANSACTIONS_END: Invariant =
     Invariant::new(14, "After faults stop, every transaction is committed or aborted.");
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
-    if index.damaged {
-        return;
-    }
-    for entry in &index.history.entries {
-        if let Event::Stuck { reason } = &entry.event {
+    for entry in index.intact {
+        if let Event::Stuck { reason } = &entry.event
+            && !index.is_corrupt_at(entry.at_us)
+        {
             violations.add(CLIENTS_MAKE_PROGRESS, || {
                 Report::new(reason.clone())
                     .expected("all clients finish")

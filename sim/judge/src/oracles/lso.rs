@@ -4,7 +4,7 @@ use verdict_collections::ChunkMap;
 
 use super::history_index::FinalLog;
 use super::{HistoryIndex, Invariant, Report, Violations};
-use crate::history::{Event, HistoryEntry, ObservedFetch, PartitionNumber};
+use crate::history::{Event, Exemption, HistoryEntry, ObservedFetch, PartitionNumber};
 
 const LSO_NEVER_DECREASES: Invariant = Invariant::new(
     6,
@@ -39,14 +39,14 @@ type HighestOffsets = (u64, i64, i64);
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     let mut seen: ChunkMap<(PartitionNumber, usize), Vec<HighestOffsets>> = ChunkMap::new();
     for (at_us, fetch) in index.fetches() {
-        if !index.bounds_first {
+        if !index.exempts(Exemption::BoundsFirst, index.bounds_first) {
             check_bounds(at_us, fetch, violations);
         }
         let before = seen.entry((fetch.part, fetch.broker)).or_default();
         // Responses that arrived before this request was sent are a lower bound.
         let known = before.partition_point(|&(at, _, _)| at <= fetch.asked_us);
         let (_, stable, watermark) = known.checked_sub(1).map_or((0, -1, -1), |i| before[i]);
-        let is_intact = !index.may_be_truncated();
+        let is_intact = !index.may_be_truncated(at_us);
         if is_intact && fetch.last_stable < stable {
             violations.add(LSO_NEVER_DECREASES, || {
                 Report::new(format!(
@@ -204,7 +204,9 @@ fn check_against_log(
     // Transactions below the final log start offset are no longer known.
     let deleted = log.start > 0 && fetch.last_stable <= log.start.max(fetch.log_start);
     // A compacted log does not contain every transaction that was written.
-    let deleted = deleted || index.compacted;
+    let is_removed =
+        log.batch_at(fetch.last_stable).is_none_or(|it| it.apps.is_empty() && !it.kind.is_marker());
+    let deleted = deleted || (index.compacted && is_removed);
     // An unconfirmed deletion advances the log start offset for reads, but not the last stable
     // offset. The deletion may be lost, in which case the final log starts at its earlier offset.
     let pending = open.is_some_and(|span| fetch.last_stable >= span.first);

@@ -38,7 +38,10 @@
 //! | O25 | leases | a broker with a bucket serves a partition only while no other broker can have taken over |
 //! | O26 | share-groups | a share group delivers each committed record until it is finished, to one member at a time |
 //! | O27 | streams-groups | a task is active in one member at a time, and a process has one copy of it |
+//! | O28 | state-survival | the describe APIs return what was set, also after a restart, snapshot, takeover, restore, import or conversion |
+//! | O29 | reads | every read agrees with a model of the log, and no waiting reader starves |
 
+mod account;
 mod authorization;
 mod compaction;
 mod conformance;
@@ -47,6 +50,7 @@ mod decision;
 mod duplicates;
 mod durability;
 mod epochs;
+mod evidence;
 mod explanation;
 mod fence;
 mod file_regions;
@@ -57,6 +61,7 @@ mod history_index;
 mod internal_records;
 mod leader_epochs;
 mod liveness;
+mod log_start;
 mod lso;
 mod order;
 mod shadow_recovery;
@@ -74,12 +79,15 @@ mod visibility;
 
 use core::fmt;
 
+pub use self::account::{Account, Occurrences};
+pub use self::conformance::oracle_of_check;
+pub use self::evidence::Incomplete;
 use self::explanation::{INVARIANT_LABEL, Invariant, OBSERVED_LABEL, Report};
 pub use self::history_index::HistoryIndex;
-use crate::history::History;
+use crate::history::{Exemption, History};
 
 /// The names of the oracles, starting with O1.
-const NAMES: [&str; 27] = [
+const NAMES: [&str; 29] = [
     "durability",
     "duplicates",
     "ordering",
@@ -107,6 +115,8 @@ const NAMES: [&str; 27] = [
     "leases",
     "share-groups",
     "streams-groups",
+    "state-survival",
+    "reads",
 ];
 
 /// A violated guarantee.
@@ -179,24 +189,44 @@ impl Violations {
 /// Checks a history with all oracles and returns the violations, each described in one line.
 #[must_use]
 pub fn check_history(history: &History) -> Vec<Violation> {
-    run_oracles(history, |_, report, _| report.summary)
+    run_oracles(history, |_, report, _| report.summary).violations
 }
 
 /// Like [`check_history`], but each description continues with the invariant, the expected and
 /// observed values, the clients and records concerned, and the events that led to the violation.
 #[must_use]
 pub fn explain_history(history: &History) -> Vec<Violation> {
+    assess_history(history).violations
+}
+
+/// The result of checking a history.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Assessment {
+    /// The violations, as [`explain_history`] returns them.
+    pub violations: Vec<Violation>,
+    /// Set if the history has too little evidence to pass.
+    pub incomplete: Option<Incomplete>,
+    /// What the history exercised and the oracles checked.
+    pub account: Account,
+}
+
+/// Like [`explain_history`], but also returns how much was checked.
+#[must_use]
+pub fn assess_history(history: &History) -> Assessment {
     run_oracles(history, |invariant, report, index| report.explain(invariant, index))
 }
 
 fn run_oracles(
     history: &History,
     describe: fn(Invariant, Report, &HistoryIndex<'_>) -> String,
-) -> Vec<Violation> {
+) -> Assessment {
     let without_losses = history.without_losses();
     let index = HistoryIndex::of(without_losses.as_ref().unwrap_or(history));
     let mut violations = Violations::default();
+    index.exempts(Exemption::PowerLoss, without_losses.is_some());
     durability::check(&index, &mut violations);
+    log_start::check(&index, &mut violations);
     duplicates::check(&index, &mut violations);
     order::check(&index, &mut violations);
     visibility::check(&index, &mut violations);
@@ -224,5 +254,9 @@ fn run_oracles(
         oracle: invariant.oracle,
         what: describe(invariant, report, &index),
     };
-    violations.0.into_iter().map(to_violation).collect()
+    Assessment {
+        violations: violations.0.into_iter().map(to_violation).collect(),
+        incomplete: evidence::missing(&index),
+        account: Account::of(&index),
+    }
 }

@@ -3,14 +3,10 @@
 use verdict_collections::ChunkMap;
 
 use super::{HistoryIndex, Invariant, Report, Violations};
+use crate::history::Exemption;
 
 const SEQUENCES_ARE_CONSECUTIVE: Invariant =
     Invariant::new(3, "A producer's records appear in each partition in send order, without gaps.");
-
-/// The idle time, in microseconds, after which some worlds expire a producer. The broker then
-/// accepts any sequence as the first, including the second of several in-flight batches if writing
-/// the first failed. Apache Kafka does the same.
-const PRODUCER_EXPIRY_US: u64 = 16_000_000;
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for (part, log) in &index.logs {
@@ -35,8 +31,13 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             let before_us = sent_us.and_then(|sent_us| sent.insert(batch.pid, sent_us));
             let idle_us = sent_us.zip(before_us).map_or(0, |(now, then)| now.saturating_sub(then));
             // Compaction removes aborted batches. The remaining ones are still in order.
-            let may_have_gap = index.compacted || idle_us > PRODUCER_EXPIRY_US;
-            let fits = ahead == 0 || (may_have_gap && ahead < i32::MAX / 2);
+            // An expired producer may continue with the second of several batches in flight.
+            let may_have_gap = || {
+                index.exempts(Exemption::Compacted, index.compacted)
+                    || index
+                        .exempts(Exemption::ProducerExpired, idle_us > index.producer_expiration_us)
+            };
+            let fits = ahead == 0 || (ahead < i32::MAX / 2 && may_have_gap());
             if !fits {
                 violations.add(SEQUENCES_ARE_CONSECUTIVE, || {
                     Report::new(format!(

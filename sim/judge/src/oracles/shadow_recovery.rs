@@ -16,12 +16,9 @@ const RECOVERY_SUCCEEDS: Invariant =
     Invariant::new(12, "A node that starts from only the durable data serves every partition.");
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
-    if index.damaged {
-        return;
-    }
     let mut seen: ChunkMap<PartitionNumber, ChunkMap<i64, &ObservedBatch>> = ChunkMap::new();
     let mut acknowledged: ChunkMap<PartitionNumber, ChunkMap<i64, u64>> = ChunkMap::new();
-    for entry in &index.history.entries {
+    for entry in index.intact {
         match &entry.event {
             Event::Fetched(fetch) => {
                 let of = seen.entry(fetch.part).or_default();
@@ -66,7 +63,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                     });
                 }
             }
-            Event::Unrecovered { reason } => {
+            Event::Unrecovered { reason } if !index.is_corrupt_at(entry.at_us) => {
                 violations.add(RECOVERY_SUCCEEDS, || {
                     Report::new(format!("at {} us recovery failed: {reason}", entry.at_us))
                         .entry(entry)

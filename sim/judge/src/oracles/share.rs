@@ -3,7 +3,7 @@
 use verdict_collections::ChunkMap;
 
 use super::{HistoryIndex, Invariant, Report, Violations};
-use crate::history::{ClientId, Event, HistoryEntry, PartitionNumber, ShareEvent};
+use crate::history::{ClientId, Event, Exemption, HistoryEntry, PartitionNumber, ShareEvent};
 
 const FINISHED_STAYS_FINISHED: Invariant =
     Invariant::new(26, "A record that was accepted or rejected is never delivered again.");
@@ -37,7 +37,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     let mut fates = ChunkMap::<(PartitionNumber, i64), Fate<'_>>::new();
     let mut lost = ChunkMap::<PartitionNumber, usize>::new();
     let mut has_group = false;
-    for entry in index.history.entries.iter().filter(|_| !index.damaged) {
+    for entry in index.intact {
         let Event::Share(event) = &entry.event else { continue };
         has_group = true;
         match event {
@@ -59,7 +59,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 for offset in held {
                     let fate = fates.entry((part, *offset)).or_default();
                     // An acknowledgement below the start offset succeeds although it has no effect.
-                    if fate.may_be_exhausted(lost.get(&part)) {
+                    if fate.may_be_exhausted(index, lost.get(&part)) {
                         continue;
                     }
                     if let Some(other) = fate.other_holder(entry.client, asked_us)
@@ -81,7 +81,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for (part, log) in index.logs.iter().filter(|_| has_group && !is_stuck) {
         let is_skipped = |offset: &&i64| {
             let fate = fates.entry((*part, **offset)).or_default();
-            fate.finishing.is_empty() && !fate.may_be_exhausted(lost.get(part))
+            fate.finishing.is_empty() && !fate.may_be_exhausted(index, lost.get(part))
         };
         if let Some(offset) = log.visible.iter().map(|(offset, _)| offset).find(is_skipped) {
             let summary = format!(
@@ -147,9 +147,11 @@ fn check_delivery(
 
 impl<'h> Fate<'h> {
     /// Returns whether the record may have reached its delivery limit, given the lost fetches.
-    fn may_be_exhausted(&self, lost: Option<&usize>) -> bool {
+    fn may_be_exhausted(&self, index: &HistoryIndex<'_>, lost: Option<&usize>) -> bool {
         let most = self.deliveries.iter().map(|it| it.count).max().unwrap_or(0);
-        usize::from(most.unsigned_abs()) + lost.copied().unwrap_or(0) >= DELIVERY_LIMIT as usize
+        let with_lost = usize::from(most.unsigned_abs()) + lost.copied().unwrap_or(0);
+        most >= DELIVERY_LIMIT
+            || index.exempts(Exemption::LostShareFetch, with_lost >= DELIVERY_LIMIT as usize)
     }
 
     /// Returns a delivery to another member between the last delivery to `member` and its successful

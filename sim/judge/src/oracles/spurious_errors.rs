@@ -15,7 +15,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::explanation::error_name;
 use super::{HistoryIndex, Invariant, Report, Violations};
-use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
+use crate::history::{ClientId, Event, Exemption, OpOutcome, PartitionNumber};
 
 const ID_MAPS_TO_ITS_PRODUCER: Invariant = Invariant::new(
     13,
@@ -40,17 +40,38 @@ struct ProducerTracker {
     near_exhaustion: ChunkSet<(u32, i64)>,
 }
 
-pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
-    if index.damaged {
-        return;
+impl ProducerTracker {
+    /// Returns whether a transactional id may no longer map to this producer.
+    fn may_be_remapped(&self, index: &HistoryIndex<'_>, id: u32, pid: i64, epoch: i16) -> bool {
+        let is_exhausted = epoch >= i16::MAX - 2
+            || index.first_epoch > 0
+            || self.near_exhaustion.contains(&(id, pid));
+        let is_shared = self.users.get(&id).is_some_and(|users| users.len() > 1);
+        index.exempts(Exemption::EpochExhausted, is_exhausted)
+            || index.exempts(Exemption::SharedTransactionalId, is_shared)
     }
+}
+
+/// Returns whether a partition may reject the sequence of a record although all earlier records
+/// were acknowledged.
+fn may_reject_sequence(index: &HistoryIndex<'_>, app: u64, code: i16, now_us: u64) -> bool {
+    let Some(record) = index.apps.get(&app) else { return false };
+    let mut earlier = index.apps.range(..app).map(|(_, earlier)| earlier);
+    let previous = earlier.rfind(|it| it.pid == record.pid && it.part == record.part);
+    let idle_us = now_us.saturating_sub(previous.unwrap_or(record).sent_us);
+    let reuses_epoch = previous.is_some_and(|it| it.epoch == record.epoch && it.txn != record.txn);
+    index.exempts(Exemption::ProducerExpired, idle_us >= index.producer_expiration_us)
+        || index.exempts(Exemption::LateClassicRetry, code == 45 && reuses_epoch)
+}
+
+pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     let mut tracker = ProducerTracker::default();
-    for entry in &index.history.entries {
+    for entry in index.intact {
         if let Event::Begun { id, .. } | Event::Initialized { id, .. } = &entry.event {
             tracker.users.entry(*id).or_default().insert(entry.client);
         }
     }
-    for entry in &index.history.entries {
+    for entry in index.intact {
         match entry.event {
             Event::Sent { app, part, pid, epoch, .. } => {
                 tracker.unacknowledged.entry((pid, epoch, part)).or_default().insert(app);
@@ -68,9 +89,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             // Near epoch exhaustion, aborting a transaction changes the producer id.
             Event::Refused {
                 code: INVALID_PRODUCER_ID_MAPPING, id: Some(id), pid, epoch, ..
-            } if epoch < i16::MAX - 2
-                && !tracker.near_exhaustion.contains(&(id, pid))
-                && tracker.users.get(&id).is_none_or(|users| users.len() <= 1) =>
+            } if !index.id_may_have_expired(0, entry.at_us)
+                && !tracker.may_be_remapped(index, id, pid, epoch) =>
             {
                 violations.add(ID_MAPS_TO_ITS_PRODUCER, || {
                     Report::new(format!(
@@ -92,7 +112,9 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 ..
             } => {
                 let before = tracker.unacknowledged.get(&(pid, epoch, part));
-                if before.and_then(ChunkSet::first).is_none_or(|&first| first >= app) {
+                if before.and_then(ChunkSet::first).is_none_or(|&first| first >= app)
+                    && !may_reject_sequence(index, app, code, entry.at_us)
+                {
                     violations.add(NEXT_SEQUENCE_IS_ACCEPTED, || {
                         let sent_us = index.apps.get(&app).map_or(0, |known| known.sent_us);
                         Report::new(format!(

@@ -22,7 +22,7 @@ struct Run<'h> {
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     let mut by_task = ChunkMap::<(u8, i32), ChunkMap<(u64, ClientId), Run<'_>>>::new();
-    for entry in index.history.entries.iter().filter(|_| !index.damaged) {
+    for entry in index.intact {
         let Event::Streams(beat) = &entry.event else { continue };
         for &task in &beat.tasks {
             let run = Run { task, process: beat.process, until_us: beat.asked_us, entry };

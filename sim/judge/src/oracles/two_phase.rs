@@ -20,13 +20,10 @@ const UNCOMMITTED_IS_HIDDEN: Invariant =
     Invariant::new(15, "A transaction that the external database did not commit is not visible.");
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
-    if index.damaged {
-        return;
-    }
     let mut decided: ChunkMap<TxnNumber, bool> = ChunkMap::new();
     let mut ended: ChunkMap<TxnNumber, u64> = ChunkMap::new();
     let mut ids: ChunkSet<u32> = ChunkSet::new();
-    for entry in &index.history.entries {
+    for entry in index.intact {
         match entry.event {
             Event::Decided { txn, commit } => {
                 ids.extend(index.txns.get(&txn).and_then(|known| known.id));
@@ -110,7 +107,7 @@ fn check_final_logs(
 /// Returns whether a record may be below the log start offset.
 fn is_deleted(index: &HistoryIndex<'_>, app: u64) -> bool {
     index.apps.get(&app).is_some_and(|record| {
-        let start = index.logs.get(&record.part).map_or(0, |log| log.start);
+        let start = index.readable_from(record.part);
         record.offset.map_or(start > 0, |offset| offset < start)
     })
 }

@@ -216,7 +216,7 @@ impl FetchedBatch<'_> {
 
 /// Checks O5: at the end, either all or none of a transaction is visible.
 fn check_atomicity(facts: &HistoryIndex<'_>, violations: &mut Violations) {
-    if !facts.has_logs() || facts.damaged {
+    if !facts.has_logs() {
         return;
     }
     let visible: ChunkSet<u64> =
@@ -227,7 +227,7 @@ fn check_atomicity(facts: &HistoryIndex<'_>, violations: &mut Violations) {
             !visible.contains(app)
                 && !facts.may_be_compacted(**app, None, &facts.latest_offsets)
                 && facts.apps.get(app).is_some_and(|record| {
-                    let start = facts.logs.get(&record.part).map_or(0, |log| log.start);
+                    let start = facts.readable_from(record.part);
                     record.outcome == OpOutcome::Ok
                         && record.offset.map_or(start == 0, |offset| offset >= start)
                 })

@@ -262,6 +262,7 @@ impl Member {
         let offset = fetched_offset(response).unwrap_or(-1);
         let (group, is_final) = (self.plan.group, false);
         env.note(self.client, Event::OffsetSeen { group, part, offset, asked_us, is_final });
+        env.note(self.client, Event::StableRead);
         if !self.is_assigned(part, of) {
             return;
         }
@@ -382,6 +383,27 @@ impl Member {
             TxnStep::End(commit) => return self.on_txn_ended(commit, response),
         };
         self.set_step(next);
+        if next == TxnStep::Offsets {
+            self.maybe_stall(env);
+        }
+    }
+
+    /// May make the member a zombie: it stops until its session has expired, and then commits.
+    fn maybe_stall(&mut self, env: &mut Env) {
+        let rate = env.profile.pacing.member_stalls;
+        if !env.choices.of(self.client).chance(Label::MemberStalls, rate) {
+            return;
+        }
+        // The group should also get some work done.
+        env.profile.pacing.member_stalls = rate / 2;
+        let session_ms = match self.protocol {
+            GroupProtocol::Classic => self.plan.timeouts.session_ms,
+            GroupProtocol::Consumer => self.plan.consumer_session_ms,
+        };
+        let ms =
+            session_ms as u64 + env.choices.of(self.client).between(Label::ClientPause, 50, 800);
+        env.mark(self.client, verdict_page::StepKind::Fault, || format!("stalls for {ms} ms"));
+        self.sleep(env, ms);
     }
 
     /// Updates the position and the producer epoch after the transaction has ended.

@@ -27,7 +27,7 @@ use super::producer_ops::ClientOp;
 use crate::choices::{Choices, Label};
 use crate::client_requests::ProducerIdAndEpoch;
 use crate::env::Env;
-use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
+use crate::history::{ClientId, Event, Exemption, OpOutcome, PartitionNumber, TxnNumber};
 
 /// The kind of producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -348,7 +348,7 @@ impl Producer {
     /// Starts the liveness check, in which one more write must succeed. Producers are checked one
     /// at a time, because two with the same transactional ID would fence each other.
     pub fn start_liveness_check(&mut self, env: &mut Env) {
-        if self.unsupported_version {
+        if env.exempts(Exemption::UnsupportedVersion, self.unsupported_version) {
             return env.wake(self.client, env.now_us);
         }
         self.liveness = LivenessCheck::Waiting;
@@ -422,24 +422,10 @@ impl Producer {
         self.step(env);
     }
 
-    /// Records a rejection for O13, unless producer state or transactional IDs expire in this
-    /// world.
+    /// Records a rejection for O13.
     fn record_rejection(&self, env: &mut Env, kind: &ProducerCall, code: i16) {
         let Some(ProducerIdAndEpoch { pid, epoch }) = self.identity else { return };
-        if !matches!(code, OUT_OF_ORDER_SEQUENCE_NUMBER | 46 | 49 | 59)
-            || env.forgets_producers()
-            || env.forgets_ids()
-        {
-            return;
-        }
-        // A late retry can block the first batch of the next transaction, as in Apache Kafka 4.4.0.
-        if code == OUT_OF_ORDER_SEQUENCE_NUMBER && self.kind == ProducerKind::Classic {
-            return;
-        }
-        // A deposed coordinator that has not been notified yet does not know newer IDs. A deposed
-        // leader does not know the batches that its successor accepted, and rejects a sequence
-        // above 0 if its own log is empty. Neither accepts a write.
-        if env.is_response_stale() {
+        if !matches!(code, OUT_OF_ORDER_SEQUENCE_NUMBER | 46 | 49 | 59) {
             return;
         }
         let batch = match kind {

@@ -125,6 +125,11 @@ impl SimBucket {
         self.invariants.garbage(&self.memory)
     }
 
+    /// Returns whether the bucket has an object that is exempt from [`Self::garbage`].
+    pub(crate) fn has_late_objects(&self) -> bool {
+        self.invariants.late.iter().any(|key| self.memory.objects.contains_key(key))
+    }
+
     /// Performs an operation.
     pub(crate) fn perform(&mut self, op: BucketOp) -> BucketOutcome {
         if let BucketOp::Delete { key } = &op {

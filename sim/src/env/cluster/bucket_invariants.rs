@@ -21,7 +21,7 @@ pub(super) struct BucketInvariants {
     seals: BTreeSet<String>,
     /// The objects that were created after their writer had given up on the PUT or had been
     /// replaced. They may appear after the cleanup, and then stay until the next takeover.
-    late: BTreeSet<String>,
+    pub(super) late: BTreeSet<String>,
     /// The shared objects that have been deleted.
     deleted_shared: BTreeSet<String>,
 }
@@ -179,6 +179,11 @@ pub(super) fn assert_valid_snapshot(bucket: &InMemoryBucket, op: &BucketOp) {
 
 fn log_prefix(id: PartitionId) -> String {
     format!("segments/{:032x}/{}", id.topic_id.0, id.partition)
+}
+
+pub(crate) fn has_unreferenced_shared_object(bucket: &InMemoryBucket) -> bool {
+    let needed = BucketInvariants::of_existing(bucket).observer.pieces(|op| bucket.peek(&op));
+    bucket.with_prefix(SHARED).any(|(key, _)| !needed.contains(key))
 }
 
 /// Asserts that the bucket holds exactly the remote segments that the logs refer to. Called after a

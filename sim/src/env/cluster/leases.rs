@@ -13,7 +13,7 @@ use verdict_core::wire::{Request, Response, code_of};
 use super::SimCluster;
 use crate::client_requests::{RequestKey, SIDE_TOPIC};
 use crate::env::Env;
-use crate::history::Event;
+use crate::history::{Event, Exemption};
 
 /// A request that a broker may serve only as the leader of a partition.
 #[derive(Clone, Copy, Debug)]
@@ -23,6 +23,7 @@ struct LedRequest {
     /// The true leader when the request arrived.
     leader: Option<PartitionLeader>,
     arrived_us: u64,
+    is_heartbeat: bool,
 }
 
 /// The true leases of the brokers, and the requests that depend on them.
@@ -93,25 +94,19 @@ impl SimCluster {
         request: &Request,
         now_us: u64,
     ) {
-        // As in Kafka, a Heartbeat succeeds while the coordinator is loading.
-        if matches!(request, Request::Heartbeat(_)) {
-            return;
-        }
+        let is_heartbeat = matches!(request, Request::Heartbeat(_));
         let Some(partition) = self.target(request) else { return };
         // A follower needs its own lease, but not the leadership.
         let leader = self.leader(partition).filter(|_| !self.may_follow(broker, request));
-        let request = LedRequest { broker, partition, leader, arrived_us: now_us };
+        let request = LedRequest { broker, partition, leader, arrived_us: now_us, is_heartbeat };
         self.leases.requests.insert((key.conn, key.corr), request);
     }
 
     /// Returns the reason why a broker had no right to serve a request, if there is one.
     fn lease_violation(&self, request: LedRequest) -> Option<String> {
-        let LedRequest { broker, partition, leader, arrived_us } = request;
+        let LedRequest { broker, partition, leader, arrived_us, .. } = request;
         let topic = self.topic_of(partition);
-        // A broker may not know yet that this topic has been deleted or recreated.
-        if topic == SIDE_TOPIC || topic.is_empty() {
-            return None;
-        }
+
         let name = || format!("{topic}-{}", partition.partition);
         let is_other = |it: &PartitionLeader| it.epoch >= 0 && it.node != broker as i32 + 1;
         if let Some(other) = leader.filter(|it| is_other(it) && leader == self.leader(partition)) {
@@ -138,8 +133,16 @@ impl Env {
     pub(crate) fn check_lease(&mut self, key: RequestKey, api: &str, response: &Response) {
         let Some(cluster) = &mut self.cluster else { return };
         let Some(request) = cluster.leases.requests.remove(&(key.conn, key.corr)) else { return };
-        if code_of(response) == 0
-            && let Some(reason) = cluster.lease_violation(request)
+        if code_of(response) != 0 {
+            return;
+        }
+        let violation = cluster.lease_violation(request);
+        // A broker may not know yet that the side topic has been deleted or recreated.
+        let is_exempt =
+            request.is_heartbeat || [SIDE_TOPIC, ""].contains(&cluster.topic_of(request.partition));
+        self.note_checked(25);
+        if let Some(reason) = violation
+            && !self.exempts(Exemption::UncheckedLease, is_exempt)
         {
             let what = format!("lease: b{} served a {api} request, but {reason}", request.broker);
             self.note(0, Event::Misanswered { what });
@@ -159,7 +162,13 @@ mod tests {
         cluster.set_lease(broker, 1_000);
         let partition = cluster.partition_named(TOPIC, 0).unwrap();
         let leader = cluster.leader(partition);
-        cluster.lease_violation(LedRequest { broker, partition, leader, arrived_us })
+        cluster.lease_violation(LedRequest {
+            is_heartbeat: false,
+            broker,
+            partition,
+            leader,
+            arrived_us,
+        })
     }
 
     #[test]

@@ -93,7 +93,7 @@ impl Broker {
         }
     }
 
-    fn pause(&mut self, env: &mut Env) {
+    pub(super) fn pause(&mut self, env: &mut Env) {
         let us = env.outage_us(Label::NodePause, 10_000, 3_000_000);
         let may_suspend = us >= SUSPENSION_US_MIN && env.profile.rate(Fault::ClockDrift) > 0;
         if may_suspend && env.choices.below(Label::ClockDrift, 2) == 1 {
@@ -108,7 +108,10 @@ impl Broker {
         self.trace_heading(env, StepKind::Fault, || format!("wall clock jumps by {by_ms} ms"));
         env.trace.event(env.now_us, TraceEventKind::Clock, [by_ms.cast_unsigned(), 0, 0, 0]);
         self.wall_jump_ms += by_ms;
-        self.highest_jump_ms = self.highest_jump_ms.max(self.wall_jump_ms);
+        if self.wall_jump_ms > self.highest_jump_ms {
+            self.highest_jump_ms = self.wall_jump_ms;
+            env.note_retention(&self.config, self.wall_jump_ms.unsigned_abs());
+        }
         env.clocks_differ |= self.is_clustered();
         env.history.push(env.now_us, 0, Event::ClockJumped);
     }

@@ -8,6 +8,7 @@ use super::Broker;
 use crate::choices::{Choices, Fault, Label};
 use crate::disk::SimDisk;
 use crate::env::Env;
+use crate::history::Event;
 use crate::marks;
 
 /// A point at which an operation is only partly durable.
@@ -19,7 +20,74 @@ pub(super) enum CrashWindow {
     DirEntryChanged,
 }
 
+/// The marks after which a transaction is decided but not complete.
+const TRANSACTION_STEPS: [Mark; 3] =
+    [Mark::TxnPreparePersisted, Mark::TxnRecoveryPrepareCommit, Mark::TxnRecoveryPrepareAbort];
+
+/// The coverage marks that a broker has already reacted to.
+#[derive(Clone, Copy)]
+pub(super) struct MarkCounts {
+    total: u64,
+    distinct: u64,
+    transaction_steps: u64,
+    recovered_commits: u64,
+    rotations: u64,
+}
+
+impl MarkCounts {
+    pub(super) fn now() -> Self {
+        Self {
+            total: marks::total(),
+            distinct: marks::distinct(),
+            transaction_steps: TRANSACTION_STEPS.into_iter().map(marks::count).sum(),
+            recovered_commits: marks::count(Mark::TxnRecoveryPrepareCommit),
+            rotations: marks::count(Mark::TxnPidRotated),
+        }
+    }
+
+    pub(super) fn skip(&mut self) {
+        if self.total != marks::total() {
+            *self = Self::now();
+        }
+    }
+}
+
 impl Broker {
+    /// Reacts to the marks that the node has just hit. Returns the number of outputs after which it
+    /// crashes, if it does.
+    pub(super) fn follow_marks(&mut self, env: &mut Env, seen: &mut MarkCounts) -> Option<u32> {
+        if seen.total == marks::total() {
+            return None;
+        }
+        let before = core::mem::replace(seen, MarkCounts::now());
+        for _ in before.recovered_commits..seen.recovered_commits {
+            env.history.push(env.now_us, 0, Event::CommitRecovered);
+        }
+        if seen.rotations > before.rotations {
+            self.maybe_crash_on_epoch_exhaustion(env);
+        }
+        let pacing = &mut env.profile.pacing;
+        let rate = if seen.transaction_steps > before.transaction_steps {
+            &mut pacing.transaction_crashes
+        } else if seen.distinct > before.distinct && !env.profile.suspends_outages {
+            &mut pacing.new_path_crashes
+        } else {
+            return None;
+        };
+        if !env.choices.chance(Label::CrashAtMark, *rate) {
+            return None;
+        }
+        // Recovery repeats the step, and must get past it eventually.
+        *rate -= *rate / 4;
+        match env.choices.below(Label::CrashOutput, 8) {
+            outputs @ 0..5 => return Some(outputs / 2),
+            // A coordinator that resumes after its replacement sends its markers late.
+            5 if self.is_clustered() && self.paused_until_us <= env.now_us => self.pause(env),
+            _ => self.inputs_until_crash = Some(env.choices.between(Label::CrashInputs, 1, 6)),
+        }
+        None
+    }
+
     /// May schedule another crash shortly after a restart.
     pub(super) fn schedule_repeat_crash(&mut self, env: &mut Env) {
         self.inputs_until_crash = None;
@@ -30,10 +98,9 @@ impl Broker {
     }
 
     /// Usually schedules a crash while the transaction with a producer's last epoch ends, since
-    /// epoch exhaustion happens only once per id. Applies only if epochs were advanced and crashes
-    /// are enabled.
-    pub(super) fn maybe_crash_on_epoch_exhaustion(&mut self, env: &mut Env) {
-        let can_crash = env.has_aged_epochs && env.profile.rate(Fault::Crash) > 0;
+    /// epoch exhaustion happens only once per id. Applies only if crashes are enabled.
+    fn maybe_crash_on_epoch_exhaustion(&mut self, env: &mut Env) {
+        let can_crash = env.profile.rate(Fault::Crash) > 0;
         if can_crash
             && self.inputs_until_crash.is_none()
             && env.choices.below(Label::CrashInputs, 4) > 0

@@ -5,7 +5,9 @@ use verdict_page::StepKind;
 
 use super::{Broker, ShutdownState};
 use crate::choices::{Choices, Fault, Label};
+use crate::clients::TOPIC;
 use crate::env::Env;
+
 use crate::env::scripted_faults::{DiskDamage, FaultAction};
 use crate::history::Event;
 use crate::marks;
@@ -50,7 +52,8 @@ impl Broker {
         let rate = env.profile.rate(Fault::CheckpointLost);
         let rate =
             if self.disk.has_hole() { rate.max(env.checkpoint_loss_rate_with_hole) } else { rate };
-        if env.choices.chance(Label::CheckpointLost, rate) {
+        // Without a checkpoint, recovery replays the whole journal, which has the unedited epochs.
+        if !env.has_aged_epochs && env.choices.chance(Label::CheckpointLost, rate) {
             let both = self.disk.lose_checkpoints(&mut env.choices);
             let what = if both { "both checkpoint files are" } else { "one checkpoint file is" };
             self.trace_notable(env, StepKind::Fault, || format!("disk fault: {what} lost"));
@@ -68,9 +71,28 @@ impl Broker {
             if self.is_clustered() {
                 self.has_rot = true;
             } else {
-                env.history.push(env.now_us, 0, Event::Damaged { records: true });
+                let dir = path.as_str().split('/').next().unwrap_or_default();
+                let part =
+                    dir.strip_prefix(TOPIC).and_then(|it| it.strip_prefix('-')?.parse().ok());
+                env.history.push(env.now_us, 0, Event::Corrupted { part });
             }
             env.profile.set(Fault::Rot, 0);
+        }
+        if !self.is_clustered() && !self.disk.has_checkpoint() && env.has_lasting_damage() {
+            env.note_destroyed();
+        }
+    }
+
+    /// Handles a fatal error. Recovery without a checkpoint may fail if batches were written directly
+    /// or a compaction was interrupted (`docs/fault-model.md`).
+    pub(super) fn note_failed_recovery(&self, env: &mut Env) {
+        if self.ready || self.disk.has_checkpoint() || !env.has_lost_checkpoints() {
+            return;
+        }
+        let is_compacting =
+            self.disk.durable_files().any(|(path, _)| path.as_str().ends_with(".cleaned"));
+        if is_compacting || marks::count(Mark::BatchesPlaced) > 0 {
+            env.note_destroyed();
         }
     }
 
@@ -83,10 +105,11 @@ impl Broker {
             return;
         }
         self.shadow_damages += 1;
-        if let Err(what) =
-            shadow_damage::check(&self.incarnation_config(), &self.disk, self.wall_ms(env), seed)
+        match shadow_damage::check(&self.incarnation_config(), &self.disk, self.wall_ms(env), seed)
         {
-            env.history.push(env.now_us, 0, Event::Misanswered { what });
+            Ok(None) => env.note_checked(21),
+            Ok(Some(exemption)) => _ = env.exempts(exemption, true),
+            Err(what) => env.history.push(env.now_us, 0, Event::Misanswered { what }),
         }
     }
 
@@ -102,7 +125,7 @@ impl Broker {
             // Unsynced segments can be lost in any order. The journal still has their data.
             DiskDamage::LoseSegment(part, nth) => self.disk.lose_segment(part, nth),
             DiskDamage::Rot(part) => {
-                env.history.push(env.now_us, 0, Event::Damaged { records: true });
+                env.history.push(env.now_us, 0, Event::Corrupted { part: Some(part) });
                 self.disk.rot_segment(part, &mut env.choices)
             }
         }

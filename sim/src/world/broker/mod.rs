@@ -4,8 +4,10 @@ mod clock;
 mod cluster_io;
 mod crashes;
 mod disk_damage;
+mod encoding;
 mod file_io;
 mod log_reader;
+mod requests;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,7 +17,6 @@ use verdict_core::clean::CleanerJobResult;
 use verdict_core::cluster::BucketQueue;
 use verdict_core::config::{BrokerConfig, Durability};
 use verdict_core::io::{ConnId, FileError, FileOp, Input, IoQueue, Output, RequestId, Ticket};
-use verdict_core::marks::Mark;
 use verdict_core::node::Node;
 use verdict_core::partition::{RecompressionJob, RecompressionResult};
 use verdict_core::time::{Now, Timestamp};
@@ -24,13 +25,12 @@ use verdict_core::wire::Request;
 use verdict_page::StepKind;
 
 use self::clock::MonotonicClock;
-use self::crashes::CrashWindow;
+use self::crashes::{CrashWindow, MarkCounts};
+use self::requests::ActiveRequest;
 use super::plan::set_property;
 use super::power_loss::TurnTracker;
-use super::{file_regions, shadow_recovery};
+use super::shadow_recovery;
 use crate::choices::{Choices, Fault, Label};
-use crate::client_requests::RequestKey;
-use crate::client_requests::is_safe_when_late;
 use crate::disk::{SimDisk, op_name, op_path};
 use crate::env::Env;
 use crate::env::cluster::racks::rack_name;
@@ -39,8 +39,7 @@ use crate::env::scripted_faults::{FaultAction, FiredFault};
 use crate::env::snapshot::Snapshot;
 use crate::history::Event;
 use crate::marks;
-use crate::timeline::display::{api_name, response_hash_inputs};
-use crate::trace::{TraceEventKind, hash_bytes};
+use crate::trace::TraceEventKind;
 
 /// The restart delay of a broker that stays down until it is restarted by hand.
 pub(super) const NO_RESTART: u64 = u64::MAX;
@@ -124,7 +123,9 @@ pub(super) struct Broker {
     conns: ChunkMap<ConnId, BrokerConnection>,
     /// The number of queued requests on all connections.
     queued_requests: usize,
-    requests: ChunkMap<RequestId, (ConnId, u32, &'static str)>,
+    requests: ChunkMap<RequestId, ActiveRequest>,
+    /// Whether the current input is a timer.
+    handles_tick: bool,
     next_request: u64,
     inputs_until_crash: Option<u64>,
     /// The number of markers that compaction had emptied at the last check.
@@ -188,6 +189,7 @@ impl Broker {
             conns: ChunkMap::new(),
             queued_requests: 0,
             requests: ChunkMap::new(),
+            handles_tick: false,
             next_request: 1,
             inputs_until_crash: None,
             emptied_markers: 0,
@@ -324,8 +326,14 @@ impl Broker {
             env.history.push(env.now_us, 0, Event::ClockJumped);
         }
         self.disk.fill_until(0);
-        if self.fatal_error.is_some() {
+        let is_corrupt = self.disk.is_corrupt() && !self.is_clustered();
+        if self.fatal_error.is_some() || is_corrupt {
             self.crash(env, 10_000);
+        }
+        if is_corrupt {
+            self.trace_line(env, || "the corrupt file is replaced with its original".to_owned());
+            self.disk.undo_corruption();
+            env.history.push(env.now_us, 0, Event::Restored);
         }
     }
 
@@ -373,78 +381,6 @@ impl Broker {
         let restart = ScheduledEvent::Restart { broker: self.index, incarnation: self.incarnation };
         if restart_after_us != NO_RESTART {
             env.queue.push(env.now_us + restart_after_us.max(1), restart);
-        }
-    }
-
-    pub(super) fn arrive(
-        &mut self,
-        env: &mut Env,
-        conn: ConnId,
-        corr: u32,
-        version: i16,
-        request: Box<Request>,
-    ) {
-        let late_produce = matches!(&*request, Request::Produce(produce)
-            if env.forgets_producers || env.is_private(produce));
-        if env.is_dead(conn) {
-            return env.note_lost(conn, corr);
-        }
-        if env.was_reset(conn) && (late_produce || !is_safe_when_late(&request, version)) {
-            return env.note_lost(conn, corr);
-        }
-        if self.node.is_none() {
-            env.note_lost(conn, corr);
-            return env.break_link(conn);
-        }
-        env.trace
-            .update_timeline(|timeline| timeline.mark_arrived(env.now_us, (conn, corr, false)));
-        env.records_deleted |= matches!(&*request, Request::DeleteRecords(_));
-        let connection = self.conns.entry(conn).or_default();
-        if connection.in_flight.is_some() {
-            connection.queued.push_back((corr, version, request));
-            self.queued_requests += 1;
-        } else {
-            self.dispatch_request(env, conn, corr, version, request);
-        }
-    }
-
-    fn dispatch_request(
-        &mut self,
-        env: &mut Env,
-        conn: ConnId,
-        corr: u32,
-        version: i16,
-        request: Box<Request>,
-    ) {
-        let id = RequestId(self.next_request);
-        self.next_request += 1;
-        let api = api_name(&request);
-        env.note_begun(self.index, RequestKey { conn, corr }, &request);
-        self.requests.insert(id, (conn, corr, api));
-        self.conns.entry(conn).or_default().in_flight = Some(id);
-        self.trace_line(env, || {
-            let details = crate::timeline::display::request_text(&request);
-            format!("< {api} v{version} from connection {}{details}", conn.0)
-        });
-        env.trace.event(
-            env.now_us,
-            TraceEventKind::Input,
-            [1, conn.0, corr.into(), hash_bytes(api.as_bytes())],
-        );
-        if let Some(principal) = env.principal(conn) {
-            self.handle(env, Input::LoggedIn { conn, principal });
-        }
-        let client_id = Arc::clone(env.peer_client_id(conn).unwrap_or(&self.client_id));
-        self.handle(env, Input::Request { id, conn, version, client_id, request: *request });
-    }
-
-    pub(super) fn conn_closed(&mut self, env: &mut Env, conn: ConnId) {
-        env.remove_link(conn);
-        if let Some(closed) = self.conns.remove(&conn) {
-            self.queued_requests -= closed.queued.len();
-            closed.queued.iter().for_each(|(corr, ..)| env.note_lost(conn, *corr));
-            self.requests.retain(|_, (of, ..)| *of != conn);
-            self.handle(env, Input::ConnectionClosed { conn });
         }
     }
 
@@ -532,21 +468,20 @@ impl Broker {
         self.maybe_crash_after_compaction(env);
         let mut outputs_until_crash = self.draw_crash_point(env);
         let now = self.now(env);
-        let rotated = marks::count(Mark::TxnPidRotated);
+        let mut marks_seen = MarkCounts::now();
+        self.handles_tick = matches!(input, Input::Tick);
         if let Some(node) = &mut self.node {
             node.handle(now, input);
         }
         self.update_timeline(env, now);
-        if marks::count(Mark::TxnPidRotated) > rotated {
-            self.maybe_crash_on_epoch_exhaustion(env);
-        }
         loop {
+            outputs_until_crash = outputs_until_crash.or(self.follow_marks(env, &mut marks_seen));
             if let Some(FaultAction::Crash(restart_us)) = self.scripted_fault_at_mark(env) {
                 return self.crash(env, restart_us);
             }
             if let Some(left) = &mut outputs_until_crash {
                 if *left == 0 {
-                    let restart_us = env.outage_us(Label::RestartDelay, 10_000, 2_000_000);
+                    let restart_us = env.restart_delay_us();
                     return self.crash(env, restart_us);
                 }
                 *left -= 1;
@@ -555,13 +490,16 @@ impl Broker {
                 break;
             };
             self.update_timeline(env, now);
+            outputs_until_crash = outputs_until_crash.or(self.follow_marks(env, &mut marks_seen));
             self.output(env, output);
+            // An output can cause further inputs, which follow their own marks.
+            marks_seen.skip();
             if self.node.is_none() {
                 return;
             }
         }
-        if outputs_until_crash.is_some() {
-            let restart_us = env.outage_us(Label::RestartDelay, 10_000, 2_000_000);
+        if outputs_until_crash.or(self.follow_marks(env, &mut marks_seen)).is_some() {
+            let restart_us = env.restart_delay_us();
             return self.crash(env, restart_us);
         }
         if self.inputs.is_multiple_of(16) {
@@ -611,7 +549,7 @@ impl Broker {
         // records that are edited on disk while the node is down.
         let is_clean = self.ready && self.fatal_error.is_none() && !self.journal_failed;
         self.stopping = if is_clean { ShutdownState::Done } else { ShutdownState::NotRequested };
-        let restart_us = env.outage_us(Label::RestartDelay, 10_000, 2_000_000);
+        let restart_us = env.restart_delay_us();
         self.crash(env, restart_us);
     }
 
@@ -643,26 +581,12 @@ impl Broker {
 
     fn output(&mut self, env: &mut Env, output: Output) {
         match output {
-            Output::Respond { id, mut response } => {
-                let (code, number) = response_hash_inputs(&response);
-                let numbers = [id.0, code.cast_unsigned().into(), number.cast_unsigned(), 1];
-                env.trace.event(env.now_us, TraceEventKind::Output, numbers);
-                if let Err(what) = file_regions::read_regions(&mut response, &self.disk) {
-                    env.history.push(env.now_us, 0, Event::Misnamed { what });
-                }
-                if let Some((conn, corr, api)) = self.finish(id) {
-                    self.trace_line(env, || {
-                        let details = crate::timeline::display::response_text(&response);
-                        format!("> {api} code {code} to connection {}{details}", conn.0)
-                    });
-                    env.respond(conn, corr, api, response);
-                }
-            }
+            Output::Respond { id, response } => self.respond(env, id, response),
             Output::Silent { id } => {
                 self.finish(id);
             }
             Output::Disconnect { id, reason } => {
-                if let Some((conn, ..)) = self.finish(id) {
+                if let Some(ActiveRequest { conn, .. }) = self.finish(id) {
                     self.trace_line(env, || format!("closes connection {}: {reason}", conn.0));
                     env.break_link(conn);
                 }
@@ -704,43 +628,13 @@ impl Broker {
                     [2, self.incarnation.into(), 0, 0],
                 );
                 self.fatal_error = Some(reason);
+                self.note_failed_recovery(env);
                 let kill =
                     ScheduledEvent::Kill { broker: self.index, incarnation: self.incarnation };
                 let after = env.choices.between(Label::RestartDelay, 100_000, 2_000_000);
                 env.queue.push(env.now_us + after, kill);
             }
             Output::Stopped => self.stopped(env),
-        }
-    }
-
-    /// Completes a request, which lets its connection pass the next one to the node.
-    fn finish(&mut self, id: RequestId) -> Option<(ConnId, u32, &'static str)> {
-        let done = self.requests.remove(&id)?;
-        if let Some(connection) = self.conns.get_mut(&done.0) {
-            connection.in_flight = None;
-        }
-        Some(done)
-    }
-
-    fn next_requests(&mut self, env: &mut Env) {
-        if self.queued_requests == 0 {
-            return;
-        }
-        let next = self.conns.iter_mut().find_map(|(&conn, connection)| {
-            if connection.in_flight.is_some() {
-                return None;
-            }
-            connection.queued.pop_front().map(|waiting| (conn, waiting))
-        });
-        if let Some((conn, waiting)) = next {
-            self.queued_requests -= 1;
-            // The client may have abandoned the request while it was queued.
-            if env.was_reset(conn) && !is_safe_when_late(&waiting.2, waiting.1) {
-                env.note_lost(conn, waiting.0);
-                return self.next_requests(env);
-            }
-            let (corr, version, request) = waiting;
-            self.dispatch_request(env, conn, corr, version, request);
         }
     }
 

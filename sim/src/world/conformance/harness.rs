@@ -16,7 +16,7 @@ use crate::clients::error_codes::{
 use crate::clients::{Client, find_coordinator};
 use crate::disk::MigrationMethod;
 use crate::env::event_queue::ScheduledEvent;
-use crate::history::{ClientId, Event};
+use crate::history::ClientId;
 use crate::world::World;
 
 /// Sends a request and returns the body of its response: `request!(harness, 9, JoinGroup(data))`.
@@ -175,12 +175,8 @@ impl<'w> BrokerHarness<'w> {
         }
     }
 
-    /// Shuts the broker down and verifies its files, unless a fault has damaged them.
+    /// Shuts the broker down and verifies its files.
     pub(super) fn tear_down(&mut self) -> CheckResult {
-        let mut events = self.world.env.history.entries.iter().map(|entry| &entry.event);
-        if events.any(|event| matches!(event, Event::Damaged { .. })) {
-            return Ok(());
-        }
         let metrics = self.metrics();
         self.stop()?;
         let disk = &self.world.brokers[0].disk;

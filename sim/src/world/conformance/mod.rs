@@ -108,7 +108,8 @@ const COMPONENT_CHECKS: [(&str, ComponentCheck, usize); 7] = [
 ];
 
 /// The broker's configuration during checks: low limits, and expiration times of up to a day.
-pub(super) const CHECK_CONFIG: [(&str, &str); 22] = [
+pub(super) const CHECK_CONFIG: [(&str, &str); 23] = [
+    ("sim.first.producer.epoch", "0"),
     ("group.initial.rebalance.delay.ms", "200"),
     ("group.min.session.timeout.ms", "300"),
     ("group.max.session.timeout.ms", "60000"),
@@ -171,16 +172,17 @@ impl World {
 
     fn run_broker_checks(&mut self, client: ClientId, checks: &[u32]) -> CheckResult {
         // A broker whose records were destroyed keeps a partition or a coordinator offline.
-        let mut events = self.env.history.entries.iter().map(|entry| &entry.event);
+
         if checks.is_empty() {
             return Ok(());
         }
-        if events.any(|it| matches!(it, Event::Damaged { records: true })) {
+        if self.env.has_lasting_damage() {
             let text =
                 || "conformance checks are skipped, because records were destroyed".to_owned();
             self.env.trace_line(0, text);
             return Ok(());
         }
+        self.env.note_checked(20);
         let mut harness = BrokerHarness::new(self, client);
         harness.set_up()?;
         for check in checks {
@@ -197,6 +199,7 @@ impl World {
             let (name, check, _) =
                 COMPONENT_CHECKS[(check - FIRST_COMPONENT_CHECK) as usize % COMPONENT_CHECKS.len()];
             self.env.trace_line(client, || format!("conformance check: {name}"));
+            self.env.note_checked(crate::oracles::oracle_of_check(name));
             crate::marks::without_counting(|| check(&mut self.env))
                 .map_err(|CheckFailure(what)| CheckFailure(format!("{name}: {what}")))
         })

@@ -19,8 +19,16 @@ pub(super) struct GroupPlan {
 }
 
 impl GroupPlan {
-    /// Chooses the coordinator's configuration, the number of members and their protocol.
-    pub(super) fn draw(choices: &mut ChoiceSource, set: &mut impl FnMut(&str, String)) -> Self {
+    /// Chooses whether there is a group, the coordinator's configuration, the number of members and
+    /// their protocol.
+    pub(super) fn draw(
+        choices: &mut ChoiceSource,
+        is_paced: bool,
+        set: &mut impl FnMut(&str, String),
+    ) -> Option<Self> {
+        if !matches!(choices.below(Label::Size, if is_paced { 7 } else { 3 }), 2..5) {
+            return None;
+        }
         let members = 2 + choices.below(Label::Size, 3);
         set("group.min.session.timeout.ms", "300".to_owned());
         let delay_ms = [0, 200, 700][choices.below(Label::Property, 3) as usize];
@@ -38,9 +46,10 @@ impl GroupPlan {
         };
         let mut consumer_session_ms = 0;
         if protocol != Some(GroupProtocol::Classic) {
-            consumer_session_ms = draw_consumer_config(choices, members, set);
+            consumer_session_ms = draw_timeout_ms(choices, is_paced);
+            draw_consumer_config(choices, members, consumer_session_ms, set);
         }
-        Self { members, restart_max_size: later_size, protocol, consumer_session_ms }
+        Some(Self { members, restart_max_size: later_size, protocol, consumer_session_ms })
     }
 
     /// Adds the members, which consume the shared partitions. Returns the number of output
@@ -64,18 +73,20 @@ impl GroupPlan {
                 instances += 1;
             }
             let v2 = params.version == 2 && choices.below(Label::ClientKind, 3) != 2;
-            let rebalance_ms = 400 + choices.below(Label::Size, 2_600) as i32;
-            let join_version = [9, 9, 9, 6, 3];
+            let rebalance_ms = draw_timeout_ms(choices, params.is_paced);
+            // Version 5 is the first with an instance id.
+            let join_version = [9, 9, 9, 6, if is_static { 5 } else { 3 }];
             let plan = MemberPlan {
                 group: params.groups,
                 inputs: params.parts,
                 outputs: (first, outputs),
                 kind: if v2 { ProducerKind::V2 } else { ProducerKind::Classic },
                 id: (format!("member-{member}"), 1_000 + member),
-                timeout_ms: params.timeout_ms,
+                // A zombie's transaction must still be open for the group to reject its commit.
+                timeout_ms: params.timeout_ms + if params.is_paced { 2_000 } else { 0 },
                 instance: is_static.then_some(instances),
                 timeouts: MemberTimeouts {
-                    session_ms: 400 + choices.below(Label::Size, 2_600) as i32,
+                    session_ms: draw_timeout_ms(choices, params.is_paced),
                     rebalance_ms,
                 },
                 join_version: join_version[choices.below(Label::ClientKind, 5) as usize],
@@ -101,14 +112,18 @@ impl GroupPlan {
     }
 }
 
-/// Chooses the configuration for consumer groups (KIP-848) and returns
-/// `group.consumer.session.timeout.ms`.
+/// Chooses a session or rebalance timeout. A paced world waits for these, so they are shorter.
+fn draw_timeout_ms(choices: &mut impl Choices, is_paced: bool) -> i32 {
+    400 + choices.below(Label::Size, if is_paced { 900 } else { 2_600 }) as i32
+}
+
+/// Chooses the configuration for consumer groups (KIP-848).
 fn draw_consumer_config(
     choices: &mut ChoiceSource,
     members: u32,
+    session_ms: i32,
     set: &mut impl FnMut(&str, String),
-) -> i32 {
-    let session_ms = 400 + choices.below(Label::Size, 2_600) as i32;
+) {
     let heartbeats_per_session = [3, 5, 8][choices.below(Label::Property, 3) as usize];
     set("group.consumer.min.session.timeout.ms", "300".to_owned());
     set("group.consumer.session.timeout.ms", session_ms.to_string());
@@ -126,5 +141,4 @@ fn draw_consumer_config(
         _ => "bidirectional",
     };
     set("group.consumer.migration.policy", policy.to_owned());
-    session_ms
 }

@@ -1,5 +1,6 @@
 //! Generates the plan of a world: broker configuration, clients and their steps, and fault rates.
 
+mod clients;
 mod group;
 mod os_durability;
 pub(crate) mod removals;
@@ -15,11 +16,10 @@ use self::restart_config::{draw_restart_overrides, is_override};
 use self::size::{SizeRanges, WorldOverrides, WorldSize, draw_in_range};
 use self::two_phase::{draw_levels, draw_two_phase};
 use super::conformance;
-use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
+use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label, Pacing};
 use crate::clients::{
-    AclAdmin, AdminClient, Client, ClientOp, FetchSessionConsumer, OffsetClient, Producer,
-    ProducerKind, RestrictedClient, ShareConsumer, SimpleConsumer, StreamsMember, TxnWorkload,
-    draw_sends, draw_transactions, insert_sleep, share_consumer, streams_member,
+    AclAdmin, Client, ClientOp, RestrictedClient, ShareConsumer, StreamsMember, insert_sleep,
+    share_consumer, streams_member,
 };
 use crate::env::cluster::SimCluster;
 use crate::history::{ClientId, PartitionNumber};
@@ -48,8 +48,7 @@ pub struct Plan {
     /// Whether producer epochs are advanced to near exhaustion at the first clean shutdown.
     pub ages_epochs: bool,
     /// The probability, out of 10,000, that the checkpoint is lost when a crash leaves a hole in a
-    /// log. The oracles can check little after that, so it is 0 in large worlds, where holes are
-    /// frequent.
+    /// log. It is 0 in large worlds, where holes are frequent.
     pub holes_rot: u32,
     /// `Some` if the clients' topic is compacted. The value is whether tombstones expire within the
     /// run.
@@ -120,9 +119,11 @@ pub struct BrokerPlan {
 }
 
 impl BrokerPlan {
-    /// Chooses a cluster for one seed in eight, and otherwise a single broker.
+    /// Chooses a single broker, or rarely a cluster without a bucket, which the server does not have.
     fn draw(choices: &mut ChoiceSource, profile: &mut FaultProfile) -> Self {
-        let count = match choices.below(Label::Brokers, 16) {
+        let count = match choices
+            .below(Label::Brokers, if profile.pacing.is_enabled() { 80 } else { 16 })
+        {
             14 => 2,
             15 => 3,
             _ => return Self { count: 1, ..Self::default() },
@@ -139,7 +140,7 @@ impl BrokerPlan {
         Self { count: count as usize, of_old, first_leader, asked, bucket: false }
     }
 
-    /// In one world in ten, unless `given` decides it, replaces these brokers with one to three
+    /// In one world in five, unless `given` decides it, replaces these brokers with one to three
     /// that store their logs in a bucket.
     fn or_in_bucket(
         self,
@@ -154,7 +155,7 @@ impl BrokerPlan {
                 choices.decide(Label::Bucket, 10, if bucket_choice { 9 } else { 0 })
             }
         };
-        if bucket_choice < 9 {
+        if bucket_choice < if profile.pacing.is_enabled() { 8 } else { 9 } {
             return self;
         }
         let count = 1 + choices.below(Label::Bucket, 3) as usize;
@@ -233,6 +234,9 @@ pub(super) fn set_property(
         // segments roll within a short run.
         "sim.journal.bytes" => config.verdict_journal_bytes = number()?,
         "sim.metadata.snapshot.interval" => config.metadata_snapshot_interval = number()?,
+        "sim.first.producer.epoch" => {
+            config.first_producer_epoch = number()?.min(i16::MAX as u64 - 1) as i16;
+        }
         "sim.segment.bytes.max" => config.segment_bytes_max = number()? as _,
         "sim.segment.bytes" => config.log_segment_bytes = number()? as _,
         _ => config.set_exact(key, value).map_err(|error| format!("{key}={value}: {error}"))?,
@@ -248,24 +252,24 @@ impl Plan {
         let size = WorldSize::draw(choices, overrides.size);
         let scale = size.scale();
         let mut profile = FaultProfile::draw(choices);
+        profile.pacing = Pacing::draw(choices, size == WorldSize::Large);
         let parts = draw_in_range(choices, Label::Size, scale.parts) as PartitionNumber;
         let groups = draw_in_range(choices, Label::Size, scale.groups) as u16;
         let timeout_ms = draw_in_range(choices, Label::Size, scale.timeout_ms) as i32;
         let mut properties = base_properties();
         let mut set = |key: &str, value: String| properties.push((key.to_owned(), value));
         draw_store(choices, &scale, &mut set);
-        let txn = TransactionPlan::draw(choices, &mut profile, &mut set);
+        let mut txn = TransactionPlan::draw(choices, &mut profile, &mut set);
         let brokers = BrokerPlan::draw(choices, &mut profile);
         let brokers = brokers.or_in_bucket(choices, overrides, &mut profile, &mut set);
+        txn.draw_first_epoch(choices, brokers.bucket, &mut set);
         let standalone = brokers.count == 1 && !brokers.bucket;
         let loses_power =
             draw_durability(choices, overrides.os, standalone, &mut profile, &mut set);
-        let group =
-            (choices.below(Label::Size, 3) == 2).then(|| GroupPlan::draw(choices, &mut set));
+        let group = GroupPlan::draw(choices, profile.pacing.is_enabled(), &mut set);
         let later_group_size = group.as_ref().and_then(|group| group.restart_max_size);
         let pipeline = group.is_some();
         draw_deletion(choices, !pipeline && (standalone || brokers.bucket), &mut set);
-        let sleeps = txn.forgets_producers && size != WorldSize::Large;
         let params = WorldParams {
             group,
             parts,
@@ -276,9 +280,10 @@ impl Plan {
             standalone,
             loses_power,
             scale,
-            sleeps,
+            sleeps: txn.forgets_producers && size != WorldSize::Large,
+            is_paced: profile.pacing.is_enabled(),
         };
-        let (mut clients, parts) = draw_clients(choices, &params);
+        let (mut clients, parts) = clients::draw_clients(choices, &params);
         let compacts = draw_later_features(choices, &params, &mut properties, &mut clients);
         let intensity = size.draw_intensity(choices);
         let work_ms = draw_in_range(choices, Label::WorldSize, scale.work_ms);
@@ -380,6 +385,25 @@ impl TransactionPlan {
         }
         let ages_epochs = draw_epoch_exhaustion(choices, profile);
         Self { version, forgets_producers, expires_ids, ages_epochs }
+    }
+
+    /// May let the epochs start near exhaustion, instead of editing them in the stored log. That also
+    /// works with a bucket and with power loss.
+    fn draw_first_epoch(
+        &mut self,
+        choices: &mut ChoiceSource,
+        has_bucket: bool,
+        set: &mut impl FnMut(&str, String),
+    ) {
+        // A producer whose id has expired would be fenced by the epoch of its new id.
+        if !self.ages_epochs || self.expires_ids {
+            return;
+        }
+        let remaining = choices.below(Label::Pacing, if has_bucket { 6 } else { 8 });
+        if (1..6).contains(&remaining) {
+            self.ages_epochs = false;
+            set("sim.first.producer.epoch", (i16::MAX as u32 - remaining).to_string());
+        }
     }
 }
 
@@ -579,6 +603,8 @@ pub(super) struct WorldParams {
     /// Whether a producer sleeps until its state expires, in a world that would otherwise end
     /// before that.
     sleeps: bool,
+    /// Whether the faults follow the progress of the clients.
+    is_paced: bool,
 }
 
 impl WorldParams {
@@ -588,111 +614,6 @@ impl WorldParams {
         if self.sleeps && client == 1 {
             insert_sleep(choices, ops, 16_500);
         }
-    }
-}
-
-/// Returns the clients and the total number of partitions, including those private to one client.
-fn draw_clients(
-    choices: &mut ChoiceSource,
-    params: &WorldParams,
-) -> (Vec<Client>, PartitionNumber) {
-    let &WorldParams { parts: common, groups, timeout_ms, version, long_ids, .. } = params;
-    let mut parts = common;
-    let mut clients = Vec::new();
-    let scale = &params.scale;
-    let producers = draw_in_range(choices, Label::Size, scale.producers);
-    let mut ids = 0_u32;
-    for _ in 0..producers {
-        let client = clients.len() as ClientId + 1;
-        let choices = &mut choices.of(client);
-        let kind = match choices.below(Label::ClientKind, 5) {
-            // A client almost always detects an older transaction version through ApiVersions.
-            0 | 1 if version == 2 || choices.below(Label::ClientKind, 8) == 7 => ProducerKind::V2,
-            0..=3 => ProducerKind::Classic,
-            _ => ProducerKind::Idempotent,
-        };
-        if kind == ProducerKind::Idempotent {
-            let count = u64::from(draw_in_range(choices, Label::Count, scale.sends));
-            let own = (choices.below(Label::Target, 2) == 1).then_some(parts);
-            parts += PartitionNumber::from(own.is_some());
-            let high = version < 2 || choices.below(Label::Size, 3) == 2;
-            let mut ops = draw_sends(choices, common, own, count, high);
-            params.put_sleep(choices, client, &mut ops);
-            let producer = Producer::new(client, kind, None, timeout_ms, ops)
-                .with_own_partition(own)
-                .with_high_sequences(high)
-                .with_back_off(draw_back_off(choices))
-                .with_produce_timeout(draw_produce_timeout(choices));
-            clients.push(Client::Producer(Box::new(producer)));
-            continue;
-        }
-        // Some producers share their transactional id with the previous transactional producer.
-        let odds = scale.shared_ids;
-        let shared = ids > 0 && choices.below(Label::ClientKind, odds) + 1 == odds;
-        ids += u32::from(!shared);
-        let length = if long_ids { 9_000 } else { 0 };
-        let id = (format!("id-{ids}{}", "x".repeat(length)), ids);
-        let count = u64::from(draw_in_range(choices, Label::Count, scale.transactions));
-        let own = (choices.below(Label::Target, 4) == 3).then_some(parts);
-        parts += PartitionNumber::from(own.is_some());
-        let v2 = kind == ProducerKind::V2;
-        let (long, late_markers) = ((scale.long.min, scale.long.span), scale.late_markers);
-        let races = !params.standalone;
-        let workload =
-            TxnWorkload { parts: common, groups, count, late_markers, races, long, v2, own };
-        let mut ops = draw_transactions(choices, workload);
-        params.put_sleep(choices, client, &mut ops);
-        let producer = Producer::new(client, kind, Some(id), timeout_ms, ops)
-            .with_own_partition(own)
-            .with_delivery_timeout(draw_delivery_timeout(choices))
-            .with_old_produce(choices.below(Label::ClientKind, 3) == 2)
-            .with_unsupported_version(version < 2 && kind == ProducerKind::V2)
-            .with_produce_timeout(draw_produce_timeout(choices));
-        clients.push(Client::Producer(Box::new(producer)));
-    }
-    if let Some(group) = &params.group {
-        parts += group.draw_members(choices, params, parts, &mut clients);
-    }
-    draw_readers(choices, params, parts, &mut clients);
-    for group in 0..groups {
-        let client = clients.len() as ClientId + 1;
-        let commits = choices.of(client).below(Label::ClientKind, 2) == 1;
-        clients.push(Client::Offsets(OffsetClient::new(client, group, commits, common)));
-    }
-    draw_admin(choices, params, &mut clients);
-    (clients, parts)
-}
-
-/// Adds an admin client to half of the worlds.
-fn draw_admin(choices: &mut ChoiceSource, params: &WorldParams, clients: &mut Vec<Client>) {
-    if choices.below(Label::ClientKind, 2) == 1 {
-        let client = clients.len() as ClientId + 1;
-        let trims = choices.of(client).below(Label::ClientKind, 4) == 3;
-        let often =
-            trims && params.group.is_none() && choices.of(client).below(Label::ClientKind, 2) == 1;
-        clients.push(Client::Admin(
-            AdminClient::new(client, params.parts, trims).with_frequent_trims(often),
-        ));
-    }
-}
-
-/// Adds one consumer for each isolation level, with or without a fetch session.
-fn draw_readers(
-    choices: &mut ChoiceSource,
-    params: &WorldParams,
-    parts: PartitionNumber,
-    clients: &mut Vec<Client>,
-) {
-    let scale = &params.scale;
-    for committed in [true, false] {
-        let client = clients.len() as ClientId + 1;
-        let pace_ms = u64::from(draw_in_range(&mut choices.of(client), Label::Size, scale.pace_ms));
-        let follows = choices.of(client).below(Label::ClientKind, 3) == 2 && params.standalone;
-        clients.push(if follows {
-            Client::Follower(Box::new(FetchSessionConsumer::new(client, committed, parts, pace_ms)))
-        } else {
-            Client::Reader(SimpleConsumer::new(client, committed, parts, pace_ms))
-        });
     }
 }
 
@@ -748,20 +669,4 @@ fn draw_deletion(choices: &mut ChoiceSource, allowed: bool, set: &mut impl FnMut
         set("max.incremental.fetch.session.cache.slots", "1".to_owned());
         set("verdict.fetch.session.eviction.ms", "500".to_owned());
     }
-}
-
-/// Chooses a delivery timeout that is sometimes short enough for a batch to arrive after its
-/// transaction has ended.
-fn draw_delivery_timeout(choices: &mut impl Choices) -> u64 {
-    [12_000_000, 1_100_000][choices.below(Label::Property, 2) as usize]
-}
-
-/// Chooses a backoff that is sometimes long enough for checkpoints, restarts and deletions to
-/// happen before a retry.
-fn draw_back_off(choices: &mut impl Choices) -> u64 {
-    [30_000, 30_000, 700_000][choices.below(Label::Property, 3) as usize]
-}
-
-fn draw_produce_timeout(choices: &mut impl Choices) -> i32 {
-    [5_000, 5_000, 5_000, 60][choices.below(Label::Property, 4) as usize]
 }

@@ -26,8 +26,11 @@ use self::stored_logs::{StoredLog, StoredLogs};
 use super::shadow_recovery;
 use crate::choices::ChoiceSource;
 use crate::disk::SimDisk;
+use crate::history::Exemption;
 
 type RuleResult = Result<(), String>;
+/// The violated rule, or else the reason why not all rules were checked.
+type ExperimentResult = Result<Option<Exemption>, String>;
 
 fn ensure(holds: bool, violation: impl FnOnce() -> String) -> RuleResult {
     if holds { Ok(()) } else { Err(violation()) }
@@ -49,7 +52,12 @@ struct Experiment<'a> {
 }
 
 /// Damages a copy of the disk and returns the violated rule, if any.
-pub(super) fn check(config: &BrokerConfig, disk: &SimDisk, wall_ms: i64, seed: u64) -> RuleResult {
+pub(super) fn check(
+    config: &BrokerConfig,
+    disk: &SimDisk,
+    wall_ms: i64,
+    seed: u64,
+) -> ExperimentResult {
     let (mut disk, is_synced) = (disk.clone(), config.verdict_durability == Durability::Fsync);
     let crash = if is_synced && seed.is_multiple_of(2) { SimDisk::crash } else { SimDisk::kill };
     crash(&mut disk, &mut ChoiceSource::all_default());
@@ -66,22 +74,23 @@ pub(super) fn check(config: &BrokerConfig, disk: &SimDisk, wall_ms: i64, seed: u
     let is_whole =
         reference.is_recovered && reference.damage.is_empty() && !reference.logs.is_empty();
     if !is_whole || CHECKPOINT_FILES.iter().any(|name| disk.bytes(name).is_empty()) {
-        return Ok(());
+        return Ok(Some(Exemption::SecondFault));
     }
     let last_write = last_write(&disk, reference.last_turn);
     // A failed write of the journal state is a fault too.
     let state = disk.bytes(JOURNAL_STATE_FILE).get(4..12);
     if last_write.is_some_and(|(file, start)| disk.bytes(file).get(start + 12..start + 20) > state)
     {
-        return Ok(());
+        return Ok(Some(Exemption::SecondFault));
     }
     let original = disk.clone();
     let Some(fault) = FileFault::inject(&mut disk, &mut ChoiceSource::seeded(seed)) else {
-        return Ok(());
+        // The fault has changed no byte.
+        return Ok(Some(Exemption::UndetectableDamage));
     };
     // The journal has these records as they were before the simulator edited them.
     if disk.is_edited(&fault.path) {
-        return Ok(());
+        return Ok(Some(Exemption::SecondFault));
     }
     if CHECKPOINT_FILES.contains(&fault.path.as_str()) {
         undo_compactions(&mut reference, &original, &fault.path, store_config);
@@ -105,7 +114,8 @@ pub(super) fn check(config: &BrokerConfig, disk: &SimDisk, wall_ms: i64, seed: u
         Err(violation) if !has_offline_log(original) => {
             Err(format!("damage to a copy of the disk ({}): {violation}", experiment.fault))
         }
-        _ => Ok(()),
+        Err(_) => Ok(Some(Exemption::SecondFault)),
+        passed => passed,
     }
 }
 
@@ -159,7 +169,7 @@ fn has_offline_log(mut disk: SimDisk) -> bool {
 }
 
 impl Experiment<'_> {
-    fn run(&self, disk: &SimDisk) -> RuleResult {
+    fn run(&self, disk: &SimDisk) -> ExperimentResult {
         let mut recovered = disk.clone();
         let found = StoredLogs::read_in_place(&mut recovered, self.store_config);
         let needs_operator = found.damage.iter().any(|it| it.impact.needs_operator());
@@ -175,7 +185,7 @@ impl Experiment<'_> {
                 "recovery failed and changed files".into()
             })?;
         } else if self.is_undetectable() || self.has_discarded(&found) {
-            return Ok(());
+            return Ok(Some(Exemption::UndetectableDamage));
         } else {
             self.check_served(&found)?;
         }
@@ -300,7 +310,7 @@ impl Experiment<'_> {
         })
     }
 
-    fn check_tools(&self, disk: &SimDisk, needs_operator: bool) -> RuleResult {
+    fn check_tools(&self, disk: &SimDisk, needs_operator: bool) -> ExperimentResult {
         let mut disk = disk.clone();
         let before = read_only(&mut disk, |files| maintenance::check(files, &mut |_| {}))?;
         ensure(
@@ -310,16 +320,17 @@ impl Experiment<'_> {
             || "check found no damage".into(),
         )?;
         let plan = read_only(&mut disk, |files| maintenance::repair(files, false, &mut |_| {}))?;
-        if before.damage.is_empty()
-            || plan.unrepairable.iter().any(|it| it.problem.contains("unknown outcome"))
-        {
-            return Ok(());
+        if before.damage.is_empty() {
+            return Ok(None);
+        }
+        if plan.unrepairable.iter().any(|it| it.problem.contains("unknown outcome")) {
+            return Ok(Some(Exemption::UnrepairableDamage));
         }
         // The first turn of a new broker may have been the only copy of its metadata.
         if disk.bytes("__cluster_metadata-0/00000000000000000000.log").is_empty()
             && self.fault.is_in_journal()
         {
-            return Ok(());
+            return Ok(Some(Exemption::UnrepairableDamage));
         }
         ensure(plan.unrepairable.is_empty(), || {
             format!("not repairable: {:?}", plan.unrepairable)
@@ -343,7 +354,8 @@ impl Experiment<'_> {
             }
         }
         let (_, is_ready) = shadow_recovery::start_and_stop(self.config, disk, self.wall_ms);
-        ensure(is_ready, || "the broker does not start after the repair".into())
+        ensure(is_ready, || "the broker does not start after the repair".into())?;
+        Ok(None)
     }
 }
 

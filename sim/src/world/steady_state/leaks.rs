@@ -9,6 +9,8 @@ use verdict_core::node::NodeView;
 
 use super::{CheckResult, TIMEOUT_US};
 use crate::disk::BYSTANDER;
+use crate::env::cluster::bucket::SimBucket;
+use crate::history::Exemption;
 use crate::marks;
 use crate::world::World;
 use crate::world::broker::Broker;
@@ -27,6 +29,14 @@ const COMPACTING_PASSES_MIN: u64 = 30;
 /// Descriptions of what is held, each with a count.
 type Held = ChunkMap<String, usize>;
 
+/// What the faults of a run may have left on a disk.
+#[derive(Clone, Copy, Default)]
+struct Leftovers {
+    directories: bool,
+    snapshots: bool,
+    indexes: bool,
+}
+
 impl World {
     pub(super) fn check_leaks(&mut self) -> CheckResult {
         let has_started = |world: &Self| match world
@@ -39,7 +49,13 @@ impl World {
         };
         self.eventually(has_started)?;
         self.await_release(Self::held_in_memory)?;
-        self.await_release(Self::held_in_storage)
+        self.await_release(Self::held_in_storage)?;
+        let has_files = self.working_nodes().any(|(index, node)| {
+            !unneeded_files(node, &self.brokers[index], Leftovers::default()).is_empty()
+        });
+        let has_objects = self.env.bucket().is_some_and(SimBucket::has_late_objects);
+        self.env.exempts(Exemption::CrashLeftovers, has_files || has_objects);
+        Ok(())
     }
 
     /// Waits until nothing is held, and waits longer while compaction continues.
@@ -85,8 +101,13 @@ impl World {
     fn held_in_storage(&self) -> Held {
         let mut held = Held::new();
         for (index, node) in self.working_nodes() {
-            let files =
-                unneeded_files(node, &self.brokers[index], self.env.loses_power).into_iter();
+            let broker = &self.brokers[index];
+            let allowed = Leftovers {
+                directories: self.env.loses_power,
+                indexes: self.env.has_lost_checkpoints(),
+                snapshots: broker.incarnation > 1,
+            };
+            let files = unneeded_files(node, broker, allowed).into_iter();
             held.extend(files.map(|(what, count)| (format!("b{index} has {what}"), count)));
         }
         let garbage = self.env.bucket().into_iter().flat_map(|bucket| bucket.garbage());
@@ -101,7 +122,7 @@ fn compactions() -> u64 {
 }
 
 /// Returns what a disk has beyond the logs that the node reports.
-fn unneeded_files(node: NodeView<'_>, broker: &Broker, loses_power: bool) -> Held {
+fn unneeded_files(node: NodeView<'_>, broker: &Broker, allowed: Leftovers) -> Held {
     let disk = &broker.disk;
     let mut log_starts = ChunkMap::new();
     for topic in node.metrics().topics {
@@ -116,7 +137,7 @@ fn unneeded_files(node: NodeView<'_>, broker: &Broker, loses_power: bool) -> Hel
         let files = disk.copy_dir(dir).0;
         let Some(&log_start) = log_starts.get(dir) else {
             // A power loss can discard the turn that created a log. Its directory is then unknown.
-            if !loses_power {
+            if !allowed.directories {
                 held.insert(format!("files in {dir}, which is not one of its logs"), files.len());
             }
             continue;
@@ -130,13 +151,13 @@ fn unneeded_files(node: NodeView<'_>, broker: &Broker, loses_power: bool) -> Hel
             !bytes.is_empty() && !files.contains_key(&format!("{base}.log"))
         });
         // A crash can undo the removal of a snapshot, which then stays until the log changes.
-        let snapshots_max = if broker.incarnation == 1 { SNAPSHOTS_MAX } else { usize::MAX };
+        let snapshots_max = if allowed.snapshots { usize::MAX } else { SNAPSHOTS_MAX };
         let surplus = [
             (
                 "segments below the log start offset",
                 ends.filter(|end: &i64| *end <= log_start).count(),
             ),
-            ("indexes without a segment", indexes.count()),
+            ("indexes without a segment", if allowed.indexes { 0 } else { indexes.count() }),
             ("temporary files of the log cleaner", of_kind(".cleaned").count()),
             (
                 "obsolete producer snapshots",

@@ -38,9 +38,7 @@ impl World {
     /// Runs this world's checks, unless the run is stuck or durable data was destroyed.
     pub(super) fn check_steady_state(&mut self) {
         let SteadyStateChecks { days, leaks } = self.steady_state;
-        let mut events = self.env.history.entries.iter().map(|entry| &entry.event);
-        if !(days || leaks) || self.is_stuck || events.any(|it| matches!(it, Event::Damaged { .. }))
-        {
+        if !(days || leaks) || self.is_stuck || self.env.has_lasting_damage() {
             return;
         }
         self.enter(RunPhase::SteadyState);
@@ -49,10 +47,12 @@ impl World {
         let began_at = self.env.history.entries.len();
         let mut result = Ok(());
         if days {
+            self.env.note_checked(24);
             result = self.let_days_pass().map_err(|what| format!("expiration: {what}"));
         }
         self.stop_clients(|_| false);
         if leaks && result.is_ok() {
+            self.env.note_checked(23);
             result = self.check_leaks().map_err(|what| format!("leak: {what}"));
         }
         // The other oracles compare the history with the final read, which is out of date now.
@@ -60,7 +60,11 @@ impl World {
         self.env.history.entries.extend(later.filter(|entry| {
             matches!(
                 entry.event,
-                Event::Stuck { .. } | Event::Misnamed { .. } | Event::Misanswered { .. }
+                Event::Stuck { .. }
+                    | Event::Checked { .. }
+                    | Event::Exempted { .. }
+                    | Event::Misnamed { .. }
+                    | Event::Misanswered { .. }
             )
         }));
         if let Err(what) = result {

@@ -6,8 +6,8 @@ use super::id_history::{IdEvent, IdHistory};
 use super::report::UnexplainedResponse;
 use super::request::{RequestEffect, TrackedRequest};
 use super::state::{CoordinatorState, TxnPhase, TxnReply, TxnVersionLevels};
-use crate::history::TxnRequestKind;
-use crate::oracles::Report;
+use crate::history::{Exemption, TxnRequestKind};
+use crate::oracles::{HistoryIndex, Report};
 
 /// The maximum number of possible states to track.
 const MAX_STATES: usize = 300;
@@ -18,6 +18,9 @@ type PossibleStates = Option<ChunkMap<CoordinatorState, u64>>;
 
 /// The linearizability checker for one transactional id.
 pub(super) struct LinearizabilityChecker<'c> {
+    index: &'c HistoryIndex<'c>,
+    /// When the last request was sent that is known to have written a record for this id.
+    written_us: u64,
     levels: TxnVersionLevels,
     /// Whether the coordinator runs in a cluster.
     is_clustered: bool,
@@ -40,6 +43,7 @@ pub(super) struct LinearizabilityChecker<'c> {
 
 impl<'c> LinearizabilityChecker<'c> {
     pub(super) fn new(
+        index: &'c HistoryIndex<'c>,
         history: &'c IdHistory,
         levels: TxnVersionLevels,
         is_clustered: bool,
@@ -49,11 +53,15 @@ impl<'c> LinearizabilityChecker<'c> {
             _ => None,
         };
         let timeout_ms = history.requests.iter().filter_map(timeout).min().unwrap_or(0);
+        let mut unused = CoordinatorState::unknown();
+        unused.epoch = index.first_epoch - 1;
         Self {
+            index,
+            written_us: history.requests.first().map_or(0, |request| request.sent_us),
             levels,
             is_clustered,
             history,
-            states: Some(ChunkMap::from([(CoordinatorState::unknown(), 0)])),
+            states: Some(ChunkMap::from([(unused, 0)])),
             live: ChunkSet::new(),
             dormant: ChunkSet::new(),
             jumped_us: None,
@@ -106,6 +114,9 @@ impl<'c> LinearizabilityChecker<'c> {
         let (_, reply) = request.response?;
         self.expand_states(at_us);
         let succeeded = reply.code == 0;
+        if succeeded && request.is_bare_init() {
+            self.written_us = request.sent_us;
+        }
         if let Some(known) = core::mem::take(&mut self.states) {
             let before: Vec<CoordinatorState> = known.keys().take(3).cloned().collect();
             let fits = |(mut state, since): (CoordinatorState, u64)| match request.effect() {
@@ -158,7 +169,10 @@ impl<'c> LinearizabilityChecker<'c> {
     /// Extends the states with every transition that may have happened by `at_us`.
     fn expand_states(&mut self, at_us: u64) {
         if let Some(known) = core::mem::take(&mut self.states) {
-            self.states = self.reachable_states(at_us, known);
+            if !self.index.id_may_have_expired(self.written_us, at_us) {
+                self.states = self.reachable_states(at_us, known);
+                self.index.exempts(Exemption::TooManyStates, self.states.is_none());
+            }
             if self.states.is_none() {
                 self.unknown_since_us = at_us;
             }
@@ -176,7 +190,7 @@ impl<'c> LinearizabilityChecker<'c> {
         let moved = earliest(moved);
         // The tracked states may be incomplete, so a mismatch makes them unknown instead of being a
         // violation.
-        if moved.is_empty() {
+        if self.index.exempts(Exemption::EditedEpoch, moved.is_empty()) {
             self.unknown_since_us = at_us;
         } else {
             self.states = Some(moved);
@@ -315,7 +329,7 @@ impl<'c> LinearizabilityChecker<'c> {
 
     fn is_due(&self, now_us: u64, since: u64) -> bool {
         now_us >= since + self.timeout_us
-            || self.effective_jump_us.is_some_and(|jumped| jumped >= since)
+            || self.index.exempts(Exemption::ClockJump, self.effective_jump_us >= Some(since))
     }
 
     /// Returns the states after a request whose response is known.

@@ -5,7 +5,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use super::HistoryIndex;
 use super::request::TrackedRequest;
 use super::state::{INVALID_TXN_STATE, RequestParams, TxnReply};
-use crate::history::{ClientId, Event, PartitionNumber, TxnRequestKind};
+use crate::history::{ClientId, Event, Exemption, PartitionNumber, TxnRequestKind};
 
 /// The substitute for a response that proves nothing: NOT_COORDINATOR.
 const UNKNOWN_OUTCOME: TxnReply = TxnReply { code: 16, pid: -1, epoch: -1 };
@@ -38,7 +38,7 @@ pub(super) fn split_by_id(index: &HistoryIndex<'_>) -> ChunkMap<u32, IdHistory> 
     let mut marked: ChunkSet<(i64, PartitionNumber)> = ChunkSet::new();
     // The requests that each client sent on its current connection.
     let mut sent: ChunkMap<ClientId, (u64, Vec<(u32, usize)>)> = ChunkMap::new();
-    for entry in &index.history.entries {
+    for entry in index.intact {
         let at_us = entry.at_us;
         match &entry.event {
             &Event::TxnAsked { request, conn, id, pid, epoch, ref ask } => {
@@ -75,9 +75,10 @@ pub(super) fn split_by_id(index: &HistoryIndex<'_>) -> ChunkMap<u32, IdHistory> 
                 let Some(id_history) = histories.get_mut(&id) else { continue };
                 let request = &mut id_history.requests[position];
                 let reply = TxnReply { code, pid, epoch };
-                let is_stale = of_old && !was_written(&request.params, code);
-                let is_definite =
-                    !is_stale && !may_be_invalidated_by_marker(&request.params, code, &marked);
+                let is_stale = index
+                    .exempts(Exemption::StaleLeader, of_old && !was_written(&request.params, code));
+                let is_marked = may_be_invalidated_by_marker(&request.params, code, &marked);
+                let is_definite = !is_stale && !index.exempts(Exemption::OperatorMarker, is_marked);
                 request.stale_reply = (is_stale && code == 0).then_some(reply);
                 request.response = Some((at_us, if is_definite { reply } else { UNKNOWN_OUTCOME }));
                 id_history.steps.push((at_us, IdEvent::ResponseReceived(position)));

@@ -45,13 +45,10 @@ const RESPONSES_ARE_LINEARIZABLE: Invariant = Invariant::new(
 );
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
-    if index.damaged {
-        return;
-    }
     let levels = levels(index);
     let is_clustered = index.history.entries.iter().any(|entry| entry.event == Event::Members);
     for (id, id_history) in split_by_id(index) {
-        let checker = LinearizabilityChecker::new(&id_history, levels, is_clustered);
+        let checker = LinearizabilityChecker::new(index, &id_history, levels, is_clustered);
         if let Some(mut report) = checker.first_violation() {
             report.summary = format!("transactional id {id}: {}", report.summary);
             violations.add(RESPONSES_ARE_LINEARIZABLE, || report);

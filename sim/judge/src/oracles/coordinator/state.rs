@@ -240,9 +240,9 @@ impl CoordinatorState {
     fn init(&self, request: &RequestParams, levels: TxnVersionLevels) -> Transitions {
         let expected = (request.pid >= 0).then_some((request.pid, request.epoch));
         if self.phase == TxnPhase::Unknown {
-            let next =
-                Self { phase: TxnPhase::Empty, pid: UNREVEALED_PID, epoch: 0, ..self.clone() };
-            return vec![(Some(next), TxnReply { code: OK, pid: UNREVEALED_PID, epoch: 0 })];
+            let epoch = self.epoch + 1;
+            let next = Self { phase: TxnPhase::Empty, pid: UNREVEALED_PID, epoch, ..self.clone() };
+            return vec![(Some(next), TxnReply { code: OK, pid: UNREVEALED_PID, epoch })];
         }
         let may_resume = |(pid, epoch)| {
             pid == self.pid || (pid == self.previous_pid && epoch >= EXHAUSTED_EPOCH)

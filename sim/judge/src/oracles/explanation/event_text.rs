@@ -242,6 +242,7 @@ fn harness_text(event: &Event) -> String {
         Event::Served => "a broker starts serving".to_owned(),
         Event::ClockJumped => "a broker's wall clock jumps".to_owned(),
         Event::Damaged { .. } => "durable data is destroyed".to_owned(),
+        Event::Corrupted { .. } => "a batch is corrupted".to_owned(),
         Event::Healed => "fault injection stops".to_owned(),
         Event::Stuck { .. } => "the harness stops waiting".to_owned(),
         Event::Unrecovered { .. }

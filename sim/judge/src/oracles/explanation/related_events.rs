@@ -63,7 +63,11 @@ fn first_offset(
 pub(super) const fn is_disruption(event: &Event) -> bool {
     matches!(
         event,
-        Event::Crashed | Event::PowerLost { .. } | Event::Damaged { .. } | Event::ClockJumped
+        Event::Crashed
+            | Event::PowerLost { .. }
+            | Event::Damaged { .. }
+            | Event::Corrupted { .. }
+            | Event::ClockJumped
     )
 }
 

@@ -7,6 +7,7 @@ use crate::history::{
 };
 
 mod compaction;
+mod exemptions;
 mod explanations;
 mod leader_epochs;
 mod share;

@@ -1,0 +1,169 @@
+//! The list of all cases in which an oracle accepts what it would otherwise report.
+
+use serde::{Deserialize, Serialize};
+
+macro_rules! exemptions {
+    ($($name:ident = $text:literal { scope: $scope:literal, reason: $reason:literal })*) => {
+        /// A case in which an oracle accepts what it would otherwise report.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[non_exhaustive]
+        pub enum Exemption {
+            $(#[doc = $scope] #[serde(rename = $text)] $name,)*
+        }
+
+        impl Exemption {
+            /// All exemptions, in the order of their discriminants.
+            pub const ALL: &'static [Self] = &[$(Self::$name,)*];
+
+            /// Returns the name used in reports and histories.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self { $(Self::$name => $text,)* }
+            }
+
+            /// Returns what is not reported.
+            #[must_use]
+            pub const fn scope(self) -> &'static str {
+                match self { $(Self::$name => $scope,)* }
+            }
+
+            /// Returns the rule of the fault model or the protocol that allows it.
+            #[must_use]
+            pub const fn reason(self) -> &'static str {
+                match self { $(Self::$name => $reason,)* }
+            }
+        }
+    };
+}
+
+exemptions! {
+    Deleted = "deleted" {
+        scope: "Records are missing below the offset of an earlier DeleteRecords request.",
+        reason: "A client asked for it."
+    }
+    Retention = "retention" {
+        scope: "The oldest records are missing, and exceed a recorded retention setting.",
+        reason: "The topic's configuration asks for it."
+    }
+    Compacted = "compacted" {
+        scope: "A compacted log lacks a superseded record, an expired tombstone, or a record of a \
+                transaction that is not known to have committed. Sequences and epochs have gaps.",
+        reason: "Compaction keeps only the latest committed record of a key."
+    }
+    PowerLoss = "power-loss" {
+        scope: "Observations between the last surviving turn and a power loss are void.",
+        reason: "`durability=os` guarantees only a prefix of the turns."
+    }
+    CorruptLog = "corrupt-log" {
+        scope: "While a log is corrupt, it has no final read, and clients and recovery may fail.",
+        reason: "The only copy is unreadable, and transactions wait for their markers in it."
+    }
+    DataDestroyed = "data-destroyed" {
+        scope: "After data of unknown extent is destroyed, only received records are checked.",
+        reason: "Without a checkpoint, recovery cannot tell corruption from a torn write, and may \
+                 fail on direct writes or an interrupted compaction."
+    }
+    ProducerExpired = "producer-expired" {
+        scope: "A producer that was idle in a partition for `producer.id.expiration.ms` has a \
+                sequence gap there, or is rejected.",
+        reason: "The partition no longer has the producer's state (KAFKA-7190)."
+    }
+    TransactionalIdExpired = "transactional-id-expired" {
+        scope: "From `transactional.id.expiration.ms` after an InitProducerId until the next one, \
+                the coordinator's responses for that id are not checked.",
+        reason: "A client cannot observe when the id expires."
+    }
+    EpochExhausted = "epoch-exhausted" {
+        scope: "A producer near its last epoch gets INVALID_PRODUCER_ID_MAPPING. The model of the \
+                coordinator still checks that response.",
+        reason: "An abort then assigns a new producer id."
+    }
+    SharedTransactionalId = "shared-transactional-id" {
+        scope: "The same error reaches a producer whose transactional id another client uses.",
+        reason: "The other client may have received a new producer id."
+    }
+    LateClassicRetry = "late-classic-retry" {
+        scope: "The first batch of a transaction in a partition gets OUT_OF_ORDER_SEQUENCE_NUMBER, \
+                and an earlier transaction wrote there with the same epoch.",
+        reason: "A late retry of the earlier batch takes its place in the verification, as in \
+                 Apache Kafka."
+    }
+    TooManyStates = "too-many-states" {
+        scope: "A transactional id with over 300 possible states is not checked until its next \
+                InitProducerId.",
+        reason: "This limit of the checker bounds the time of a run."
+    }
+    EditedEpoch = "edited-epoch" {
+        scope: "The same applies after the harness has edited an epoch that fits no known state.",
+        reason: "The edit is not a request, so it has no order relative to requests."
+    }
+    ClockJump = "clock-jump" {
+        scope: "A transaction that was open during a clock jump and a restart times out early.",
+        reason: "After a restart, its age is derived from the wall clock."
+    }
+    OperatorMarker = "operator-marker" {
+        scope: "A classic batch gets INVALID_TXN_STATE after an operator's marker for its producer \
+                and partition.",
+        reason: "A marker ends the verification of a batch."
+    }
+    StaleLeader = "stale-leader" {
+        scope: "In a cluster without a bucket, a replaced leader responds from its old state.",
+        reason: "That mode has no leases."
+    }
+    BoundsFirst = "bounds-first" {
+        scope: "In a history with `bounds_first`, records may pass the offsets of their response.",
+        reason: "Apache Kafka reads the offsets before the records."
+    }
+    MixedProtocols = "mixed-protocols" {
+        scope: "Generations are not compared in a group that also uses the consumer protocol. \
+                Ownership is still checked.",
+        reason: "Generations restart when an empty group changes its protocol."
+    }
+    StaticRejoin = "static-rejoin" {
+        scope: "A static member does not count as an owner while another client joins in its place.",
+        reason: "The new instance replaces it without notice (KIP-345)."
+    }
+    AclChangeInFlight = "acl-change-in-flight" {
+        scope: "A request that overlaps a change of its permission may be served or denied.",
+        reason: "Either order is correct."
+    }
+    LostShareFetch = "lost-share-fetch" {
+        scope: "Each ShareFetch without a response counts as a delivery of its partition's records.",
+        reason: "It may have acquired them."
+    }
+    UnsupportedVersion = "unsupported-version" {
+        scope: "A producer that needs a higher `transaction.version` makes no progress.",
+        reason: "The broker must reject it."
+    }
+    UncheckedLease = "unchecked-lease" {
+        scope: "A broker serves a Heartbeat, or the topic that the workload recreates, although \
+                another broker is the leader.",
+        reason: "A loading coordinator accepts heartbeats, and a name may refer to a deleted topic."
+    }
+    BackupOfDamagedSource = "backup-of-damaged-source" {
+        scope: "A backup reports damage in a directory whose broker crashed or failed meanwhile.",
+        reason: "Torn writes remain until recovery has run."
+    }
+    BackupOfBusySource = "backup-of-busy-source" {
+        scope: "A backup gives up after 100 checkpoints, or with a slow bucket, a paused or restarted \
+                broker or a lease below 1 s.",
+        reason: "A backup pauses the journals for at most a third of the lease."
+    }
+    SecondFault = "second-fault" {
+        scope: "The rules for damage are not checked on a disk that already has a fault or an edit.",
+        reason: "They apply to a single fault."
+    }
+    UndetectableDamage = "undetectable-damage" {
+        scope: "Damage to a field without a checksum or to the last journal write loses data.",
+        reason: "The format cannot reveal it."
+    }
+    UnrepairableDamage = "unrepairable-damage" {
+        scope: "`repair` gives up on a lost decision or on the loss of all metadata.",
+        reason: "No copy remains."
+    }
+    CrashLeftovers = "crash-leftovers" {
+        scope: "Extra producer snapshots remain after a crash, a directory after a power loss with \
+                `os`, indexes after the loss of both checkpoints, or an object after a late PUT.",
+        reason: "The broker has no record of them."
+    }
+}

@@ -1,0 +1,123 @@
+//! O1 for the log start offset: it advances only as far as a recorded deletion or retention setting
+//! allows. The other oracles rely on this when they ignore records below it.
+
+use verdict_collections::ChunkMap;
+
+use super::explanation::{Invariant, Report};
+use super::{HistoryIndex, Violations};
+use crate::history::{Event, Exemption, HistoryEntry, OpOutcome, PartitionNumber};
+
+const ONLY_REQUESTED_DELETIONS: Invariant = Invariant::new(
+    1,
+    "The log start offset passes a record only after DeleteRecords, or when retention allows it.",
+);
+
+/// Record timestamps and the broker's clock are each rounded to a millisecond.
+const ROUNDING_US: u64 = 2_000;
+
+/// What may be gone from a partition at some time.
+#[derive(Default)]
+struct Deletable {
+    below_offset: i64,
+    /// The time of the last request to delete up to the high watermark.
+    all_until_us: Option<u64>,
+    retention_ms: Option<u64>,
+    min_offsets: Option<i64>,
+}
+
+impl Deletable {
+    fn at(index: &HistoryIndex<'_>, partition: PartitionNumber, now_us: u64) -> Self {
+        let mut deletable = Self::default();
+        for entry in index.deletions.iter().filter(|entry| entry.at_us <= now_us) {
+            match entry.event {
+                Event::DeletionRequested { part, offset } if part == partition => {
+                    deletable.below_offset = deletable.below_offset.max(offset);
+                    if offset == -1 {
+                        deletable.all_until_us = Some(entry.at_us);
+                    }
+                }
+                Event::Retention { part, ms, min_offsets } if part == partition => {
+                    deletable.retention_ms = deletable.retention_ms.into_iter().chain(ms).min();
+                    deletable.min_offsets =
+                        deletable.min_offsets.into_iter().chain(min_offsets).min();
+                }
+                _ => {}
+            }
+        }
+        deletable
+    }
+}
+
+/// A log start offset that a broker reported.
+struct ReportedStart<'h> {
+    part: PartitionNumber,
+    offset: i64,
+    end: i64,
+    /// The latest time at which the broker can have read it.
+    by_us: u64,
+    entry: &'h HistoryEntry,
+}
+
+pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
+    let last_us = index.history.entries.last().map_or(0, |entry| entry.at_us);
+    let mut checked = ChunkMap::new();
+    for entry in index.intact {
+        let start = match &entry.event {
+            Event::Fetched(fetch) => ReportedStart {
+                part: fetch.part,
+                offset: fetch.log_start,
+                end: fetch.high_watermark,
+                by_us: entry.at_us,
+                entry,
+            },
+            // A backup is recorded when it begins, and its copy is read later.
+            &Event::Recovered { part, log_start, ref batches } => {
+                let end = batches.last().map_or(log_start, |batch| batch.last + 1);
+                ReportedStart { part, offset: log_start, end, by_us: last_us, entry }
+            }
+            _ => continue,
+        };
+        let highest = checked.entry((start.part, start.by_us == last_us)).or_insert(0);
+        if start.offset > *highest {
+            *highest = start.offset;
+            check_start(index, &start, violations);
+        }
+    }
+}
+
+fn check_start(index: &HistoryIndex<'_>, start: &ReportedStart<'_>, violations: &mut Violations) {
+    let part = start.part;
+    let deletable = Deletable::at(index, part, start.by_us);
+    // Retention also counts the records above the high watermark.
+    let end = index.logs.get(&part).map_or(i64::MAX, |log| log.end).max(start.end);
+    for (&app, record) in index.apps.iter().filter(|(_, record)| record.part == part) {
+        let offset = match record.offset.or(record.fetched_offset) {
+            Some(offset) if offset < start.offset => offset,
+            // No response has shown where this record is, so assume that it was the first.
+            None if record.outcome == OpOutcome::Ok && index.deletions.is_empty() => 0,
+            _ => continue,
+        };
+        let is_deleted = offset < deletable.below_offset
+            || deletable.all_until_us.is_some_and(|until_us| record.sent_us <= until_us);
+        let age_ms = start.by_us.saturating_sub(record.sent_us).saturating_add(ROUNDING_US) / 1_000;
+        let is_expired = deletable.retention_ms.is_some_and(|ms| age_ms >= ms)
+            || deletable.min_offsets.is_some_and(|kept| end.saturating_sub(offset) > kept);
+        if index.exempts(Exemption::Deleted, is_deleted)
+            || index.exempts(Exemption::Retention, is_expired)
+            || index.may_be_compacted(app, Some(offset), &index.latest_offsets)
+        {
+            continue;
+        }
+        return violations.add(ONLY_REQUESTED_DELETIONS, || {
+            Report::new(format!(
+                "partition {part} starts at offset {}, but no recorded deletion or retention \
+                 setting explains the loss of record {app}",
+                start.offset
+            ))
+            .expected(format!("a log start offset of at most {offset}"))
+            .observed(start.offset.to_string())
+            .records([app])
+            .entry(start.entry)
+        });
+    }
+}

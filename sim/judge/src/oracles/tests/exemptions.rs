@@ -1,0 +1,131 @@
+//! Tests that an exemption is counted where it applies, and that a violation next to it is reported.
+
+use super::*;
+
+#[track_caller]
+fn assert_exempt(history: &HistoryBuilder, exemption: Exemption) {
+    history.assert_passes();
+    assert!(assess_history(&history.history).account.exemptions.contains_key(&exemption));
+}
+
+/// Returns a history in which the log start offset passes the only record after `event`.
+fn emptied_after(event: Event) -> HistoryBuilder {
+    let mut builder = HistoryBuilder::new()
+        .sent(1, 0, None, 7, 0)
+        .acked(1, 0)
+        .then(event)
+        .final_read(0, &[], &[]);
+    for entry in &mut builder.history.entries {
+        if let Event::Fetched(fetch) = &mut entry.event {
+            (fetch.from, fetch.log_start, fetch.last_stable, fetch.high_watermark) = (1, 1, 1, 1);
+        }
+    }
+    builder
+}
+
+#[test]
+fn log_start_offset_alone_excuses_no_loss() {
+    emptied_after(Event::Healed).assert_violates(1);
+}
+
+#[test]
+fn deletion_excuses_only_its_partition_and_offsets() {
+    let deleted = |part, offset| emptied_after(Event::DeletionRequested { part, offset });
+    assert_exempt(&deleted(0, 1), Exemption::Deleted);
+    deleted(0, 0).assert_violates(1);
+    deleted(1, 1).assert_violates(1);
+}
+
+#[test]
+fn retention_excuses_only_records_beyond_its_limits() {
+    let retained = |ms, min_offsets| emptied_after(Event::Retention { part: 0, ms, min_offsets });
+    assert_exempt(&retained(Some(3), None), Exemption::Retention);
+    assert_exempt(&retained(None, Some(0)), Exemption::Retention);
+    retained(Some(7), Some(1)).assert_violates(1);
+}
+
+#[test]
+fn corruption_excuses_only_its_partition_until_it_is_restored() {
+    let corrupted = |part| {
+        let sent = HistoryBuilder::new().sent(1, 0, None, 7, 0).acked(1, 0);
+        sent.then(Event::Corrupted { part: Some(part) })
+    };
+    assert_exempt(&corrupted(0).final_read(0, &[], &[]), Exemption::CorruptLog);
+    corrupted(1).final_read(0, &[], &[]).assert_violates(1);
+    corrupted(0).then(Event::Restored).final_read(0, &[], &[]).assert_violates(1);
+}
+
+#[test]
+fn destroyed_data_excuses_nothing_that_happened_before() {
+    let failure = || Event::Unrecovered { reason: "no start".to_owned() };
+    let damage = || Event::Damaged { records: true };
+    assert_exempt(&HistoryBuilder::new().then(damage()).then(failure()), Exemption::DataDestroyed);
+    HistoryBuilder::new().then(failure()).then(damage()).assert_violates(12);
+}
+
+#[test]
+fn lost_checkpoints_do_not_excuse_a_broker_that_never_starts() {
+    let stuck = Event::Stuck { reason: "no start".to_owned() };
+    HistoryBuilder::new().then(Event::Damaged { records: false }).then(stuck).assert_violates(14);
+}
+
+/// Returns a history in which the second batch of a producer is rejected for its sequence.
+fn second_batch_rejected(producer_expiration_ms: u64, txn: u32) -> HistoryBuilder {
+    HistoryBuilder::new()
+        .then(Event::ProducerSettings {
+            producer_expiration_ms,
+            id_expiration_ms: 1 << 40,
+            first_epoch: 0,
+        })
+        .sent(1, 0, Some(1), 7, 0)
+        .acked(1, 0)
+        .sent(2, 0, Some(txn), 7, 0)
+        .then(Event::Refused { code: 45, id: None, pid: 7, epoch: 0, batch: Some((2, 0)) })
+}
+
+#[test]
+fn producer_may_be_rejected_only_after_its_expiration() {
+    assert_exempt(&second_batch_rejected(3, 1), Exemption::ProducerExpired);
+    second_batch_rejected(4, 1).assert_violates(13);
+}
+
+#[test]
+fn late_retry_excuses_only_the_first_batch_of_a_transaction() {
+    assert_exempt(&second_batch_rejected(100, 2), Exemption::LateClassicRetry);
+    second_batch_rejected(100, 1).assert_violates(13);
+}
+
+#[test]
+fn stable_read_of_a_pending_offset_is_reported() {
+    let read = || {
+        HistoryBuilder::new()
+            .then(Event::OffsetAsked { group: 0, part: 0, offset: 5, txn: Some(1), owner: None })
+            .then(Event::OffsetEnded { group: 0, part: 0, offset: 5, outcome: OpOutcome::Ok })
+            .then(Event::OffsetSeen {
+                group: 0,
+                part: 0,
+                offset: -1,
+                asked_us: 2_500,
+                is_final: false,
+            })
+    };
+    read().committed(1).assert_passes();
+    read().then(Event::StableRead).aborted(1).assert_passes();
+    read().then(Event::StableRead).committed(1).assert_violates(11);
+}
+
+#[test]
+fn history_is_incomplete_until_every_partition_has_been_read() {
+    let incomplete = |builder: &HistoryBuilder| assess_history(&builder.history).incomplete;
+    let log = |app| [data(0, 7, 0, 0, &[app]), marker(1, 7, 1, true)];
+    assert_eq!(incomplete(&HistoryBuilder::new()), Some(Incomplete::NoRecords));
+    let partly_read = committed_transaction().final_read(0, &log(1), &[]);
+    assert_eq!(incomplete(&partly_read), Some(Incomplete::NoFinalRead(1)));
+    assert_eq!(incomplete(&partly_read.final_read(1, &log(2), &[])), None);
+}
+
+#[test]
+fn commits_after_the_faults_are_not_counted() {
+    let builder = committed_transaction().then(Event::Healed).committed(2);
+    assert_eq!(assess_history(&builder.history).account.commits.total, 1);
+}

@@ -1,0 +1,111 @@
+//! Checks ListOffsets responses.
+
+use kacrab_protocol::generated::list_offsets_response::ListOffsetsPartitionResponse;
+use verdict_collections::ChunkMap;
+
+use super::{KnownOffsets, ReadModel, ReadResult, check_not_behind};
+use crate::env::EPOCH_MS;
+use crate::history::{DeliveredRecord, Event, History, deliver, is_tombstone, key_of};
+
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+
+/// A lookup by timestamp, with its result.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Lookup {
+    partition: i32,
+    requested: i64,
+    /// The offset up to which the lookup must have seen the log.
+    bound: i64,
+    offset: i64,
+    timestamp: i64,
+}
+
+impl Lookup {
+    /// Returns whether the result is possible in a log that has this record.
+    const fn agrees_with(self, offset: i64, timestamp: i64) -> bool {
+        if offset == self.offset {
+            timestamp == self.timestamp && timestamp >= self.requested
+        } else if offset >= self.bound {
+            true
+        } else if self.requested == MAX_TIMESTAMP {
+            // The record with the highest timestamp may not be readable yet.
+            self.offset < 0 || timestamp <= self.timestamp
+        } else {
+            timestamp < self.requested || (0 <= self.offset && self.offset < offset)
+        }
+    }
+}
+
+impl ReadModel {
+    pub(super) fn on_listed(
+        &mut self,
+        known: KnownOffsets,
+        requested: i64,
+        isolation_level: i8,
+        data: &ListOffsetsPartitionResponse,
+    ) -> ReadResult {
+        let &ListOffsetsPartitionResponse { partition_index: partition, offset, timestamp, .. } =
+            data;
+        let bound = known.bound(isolation_level);
+        match requested {
+            LATEST => {
+                let now = &mut self.known[partition as usize];
+                now.end = now.end.max(offset);
+                if isolation_level == 1 {
+                    now.stable = now.stable.max(offset);
+                }
+                check_not_behind("the latest offset", partition, offset, bound)
+            }
+            EARLIEST => check_not_behind("the earliest offset", partition, offset, known.start),
+            0.. if (0..known.start).contains(&offset) => Err(format!(
+                "ListOffsets returned the deleted offset {offset} of partition {partition}"
+            )),
+            _ if self.is_audited => Ok(()),
+            _ => {
+                self.lookups.push(Lookup { partition, requested, bound, offset, timestamp });
+                Ok(())
+            }
+        }
+    }
+
+    /// Checks the lookups by timestamp against the records that remain at the end of the run.
+    pub(crate) fn finish(self, history: &History) -> ReadResult {
+        // A simulated client stamps a record with the time at which it first sends it.
+        let mut timestamps = ChunkMap::new();
+        for entry in &history.entries {
+            match &entry.event {
+                Event::Sent { app, .. } => {
+                    timestamps.insert(*app, EPOCH_MS + (entry.at_us / 1_000) as i64);
+                }
+                Event::Fetched(fetch) if fetch.is_final && fetch.committed == self.is_compacted => {
+                    for DeliveredRecord { offset, app } in deliver(fetch) {
+                        // A crash can bring back a record that compaction had removed during the lookup.
+                        let is_removable =
+                            self.is_compacted && (is_tombstone(app) || key_of(app) <= app);
+                        if is_removable || offset < fetch.log_start {
+                            continue;
+                        }
+                        let timestamp = timestamps.get(&app).copied().unwrap_or(-1);
+                        self.check_record(fetch.part.into(), offset, timestamp)?;
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn check_record(&self, partition: i32, offset: i64, timestamp: i64) -> ReadResult {
+        let mut lookups = self.lookups.iter().filter(|it| it.partition == partition);
+        let Some(wrong) = lookups.find(|it| !it.agrees_with(offset, timestamp)) else {
+            return Ok(());
+        };
+        Err(format!(
+            "ListOffsets for timestamp {} in partition {partition} returned offset {} with \
+             timestamp {}, but offset {offset} has timestamp {timestamp}",
+            wrong.requested, wrong.offset, wrong.timestamp
+        ))
+    }
+}

@@ -1,0 +1,94 @@
+//! Records what the oracles need to know about a world: its settings, and the checks and exemptions
+//! of the simulator itself.
+
+use verdict_core::config::BrokerConfig;
+
+use super::Env;
+use super::reads::ReadModel;
+use crate::history::{Event, Exemption};
+
+/// The size of the largest batch with one record that a simulated client writes to the main topic.
+const BYTES_PER_OFFSET_MAX: i64 = 90;
+/// No workload lasts this long.
+const DAY_MS: i64 = 86_400_000;
+
+impl Env {
+    /// Derives the settings of the oracles from those of the brokers.
+    pub(crate) fn set_up_oracles(&mut self, config: &BrokerConfig) {
+        let settings = Event::ProducerSettings {
+            producer_expiration_ms: config.producer_id_expiration_ms as u64,
+            id_expiration_ms: config.transactional_id_expiration_ms as u64,
+            first_epoch: config.first_producer_epoch,
+        };
+        self.history.push(0, 0, settings);
+        self.note_level(config.transaction_version);
+        self.note_retention(config, 0);
+        if self.is_cluster() {
+            self.history.push(0, 0, Event::Members);
+        }
+        let is_compacted = config.log_cleanup_policy.compact;
+        if is_compacted {
+            let tombstones_expire = config.log_cleaner_delete_retention_ms < DAY_MS;
+            self.history.push(0, 0, Event::Compacts { tombstones_expire });
+        }
+        // Without a bucket, a replaced leader serves its old log.
+        if !self.is_cluster() || self.has_bucket() {
+            self.reads = ReadModel::new(self.parts.into(), is_compacted);
+        }
+    }
+
+    /// Records the retention settings of a broker whose wall clock is `ahead_ms` fast.
+    pub(crate) fn note_retention(&mut self, config: &BrokerConfig, ahead_ms: u64) {
+        let retention_ms = u64::try_from(config.effective_log_retention_ms()).ok();
+        let ms = retention_ms.map(|ms| ms.saturating_sub(ahead_ms));
+        let bytes = config.log_retention_bytes;
+        let min_offsets = (bytes >= 0).then_some(bytes / BYTES_PER_OFFSET_MAX);
+        for part in 0..self.parts {
+            self.history.push(self.now_us, 0, Event::Retention { part, ms, min_offsets });
+        }
+    }
+
+    /// Records that the simulator has evaluated an oracle in this run.
+    pub(crate) fn note_checked(&mut self, oracle: u8) {
+        self.note_once(Event::Checked { oracle });
+    }
+
+    /// Counts an exemption if it applies, and returns whether it does.
+    pub(crate) fn exempts(&mut self, exemption: Exemption, applies: bool) -> bool {
+        if applies {
+            self.note_once(Event::Exempted { exemption });
+        }
+        applies
+    }
+
+    fn note_once(&mut self, event: Event) {
+        if !self.noted_once.contains(&event) {
+            self.noted_once.push(event.clone());
+            self.history.push(self.now_us, 0, event);
+        }
+    }
+
+    pub(crate) fn has_lost_checkpoints(&self) -> bool {
+        self.history.entries.iter().any(|it| matches!(it.event, Event::Damaged { records: false }))
+    }
+
+    /// Records that the fault model no longer guarantees any particular record.
+    pub(crate) fn note_destroyed(&mut self) {
+        self.history.push(self.now_us, 0, Event::Damaged { records: true });
+        self.reads = ReadModel::default();
+    }
+
+    /// Returns whether records were destroyed or a log is still corrupt.
+    pub(crate) fn has_lasting_damage(&self) -> bool {
+        let mut is_corrupt = false;
+        for entry in &self.history.entries {
+            match entry.event {
+                Event::Damaged { records: true } => return true,
+                Event::Corrupted { .. } => is_corrupt = true,
+                Event::Restored => is_corrupt = false,
+                _ => {}
+            }
+        }
+        is_corrupt
+    }
+}

@@ -1,0 +1,189 @@
+//! A broker's side of its connections: passes requests to the node, and responses to the network.
+
+use std::sync::Arc;
+
+use verdict_core::io::{ConnId, Input, RequestId};
+use verdict_core::wire::{Request, Response};
+
+use super::{Broker, encoding};
+use crate::client_requests::{RequestKey, TOPIC, is_safe_when_late};
+use crate::env::Env;
+use crate::env::reads::{PendingRead, ResponseContext};
+use crate::history::{Event, PartitionNumber};
+use crate::timeline::display::{api_name, response_hash_inputs};
+use crate::trace::{TraceEventKind, hash_bytes};
+use crate::world::file_regions;
+
+/// A request that the node is handling.
+#[derive(Clone, Debug)]
+pub(super) struct ActiveRequest {
+    pub(super) conn: ConnId,
+    corr: u32,
+    api: &'static str,
+    api_key: i16,
+    version: i16,
+    read: Option<PendingRead>,
+}
+
+/// Records a DeleteRecords request when the node receives it, which is when it takes its offset.
+fn note_deletion(env: &mut Env, request: &Request) {
+    let Request::DeleteRecords(delete) = request else { return };
+    let topics = delete.topics.iter().filter(|topic| topic.name.as_str() == TOPIC);
+    for partition in topics.flat_map(|topic| &topic.partitions) {
+        let part = partition.partition_index as PartitionNumber;
+        env.history.push(
+            env.now_us,
+            0,
+            Event::DeletionRequested { part, offset: partition.offset },
+        );
+    }
+}
+
+impl Broker {
+    pub(in crate::world) fn arrive(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        corr: u32,
+        version: i16,
+        request: Box<Request>,
+    ) {
+        let late_produce = matches!(&*request, Request::Produce(produce)
+            if env.forgets_producers || env.is_private(produce));
+        if env.is_dead(conn) {
+            return env.note_lost(conn, corr);
+        }
+        if env.was_reset(conn) && (late_produce || !is_safe_when_late(&request, version)) {
+            return env.note_lost(conn, corr);
+        }
+        if self.node.is_none() {
+            env.note_lost(conn, corr);
+            return env.break_link(conn);
+        }
+        env.trace
+            .update_timeline(|timeline| timeline.mark_arrived(env.now_us, (conn, corr, false)));
+        env.records_deleted |= matches!(&*request, Request::DeleteRecords(_));
+        let connection = self.conns.entry(conn).or_default();
+        if connection.in_flight.is_some() {
+            connection.queued.push_back((corr, version, request));
+            self.queued_requests += 1;
+        } else {
+            self.dispatch_request(env, conn, corr, version, request);
+        }
+    }
+
+    fn dispatch_request(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        corr: u32,
+        mut version: i16,
+        mut request: Box<Request>,
+    ) {
+        let id = RequestId(self.next_request);
+        self.next_request += 1;
+        let api = api_name(&request);
+        env.note_begun(self.index, RequestKey { conn, corr }, &request);
+        note_deletion(env, &request);
+        // The fetches of a follower are not those of a consumer.
+        let read = match env.peer_client_id(conn) {
+            None => env.reads.on_request(&request, env.now_us),
+            Some(_) => None,
+        };
+        if env.encodes_messages
+            && let Some(node) = &self.node
+        {
+            if read.is_some() {
+                version = encoding::use_topic_id(&mut request, version, node.view());
+            }
+            *request = encoding::transmit_request(&request, version);
+        }
+        self.requests
+            .insert(id, ActiveRequest { conn, corr, api, api_key: request.key(), version, read });
+        self.conns.entry(conn).or_default().in_flight = Some(id);
+        self.trace_line(env, || {
+            let details = crate::timeline::display::request_text(&request);
+            format!("< {api} v{version} from connection {}{details}", conn.0)
+        });
+        env.trace.event(
+            env.now_us,
+            TraceEventKind::Input,
+            [1, conn.0, corr.into(), hash_bytes(api.as_bytes())],
+        );
+        if let Some(principal) = env.principal(conn) {
+            self.handle(env, Input::LoggedIn { conn, principal });
+        }
+        let client_id = Arc::clone(env.peer_client_id(conn).unwrap_or(&self.client_id));
+        self.handle(env, Input::Request { id, conn, version, client_id, request: *request });
+    }
+
+    pub(in crate::world) fn conn_closed(&mut self, env: &mut Env, conn: ConnId) {
+        env.remove_link(conn);
+        if let Some(closed) = self.conns.remove(&conn) {
+            self.queued_requests -= closed.queued.len();
+            closed.queued.iter().for_each(|(corr, ..)| env.note_lost(conn, *corr));
+            self.requests.retain(|_, request| request.conn != conn);
+            self.handle(env, Input::ConnectionClosed { conn });
+        }
+    }
+
+    /// Completes a request, which lets its connection pass the next one to the node.
+    pub(super) fn finish(&mut self, id: RequestId) -> Option<ActiveRequest> {
+        let done = self.requests.remove(&id)?;
+        if let Some(connection) = self.conns.get_mut(&done.conn) {
+            connection.in_flight = None;
+        }
+        Some(done)
+    }
+
+    pub(super) fn next_requests(&mut self, env: &mut Env) {
+        if self.queued_requests == 0 {
+            return;
+        }
+        let next = self.conns.iter_mut().find_map(|(&conn, connection)| {
+            if connection.in_flight.is_some() {
+                return None;
+            }
+            connection.queued.pop_front().map(|waiting| (conn, waiting))
+        });
+        if let Some((conn, waiting)) = next {
+            self.queued_requests -= 1;
+            // The client may have abandoned the request while it was queued.
+            if env.was_reset(conn) && !is_safe_when_late(&waiting.2, waiting.1) {
+                env.note_lost(conn, waiting.0);
+                return self.next_requests(env);
+            }
+            let (corr, version, request) = waiting;
+            self.dispatch_request(env, conn, corr, version, request);
+        }
+    }
+
+    pub(super) fn respond(&mut self, env: &mut Env, id: RequestId, mut response: Response) {
+        let (code, number) = response_hash_inputs(&response);
+        let numbers = [id.0, code.cast_unsigned().into(), number.cast_unsigned(), 1];
+        env.trace.event(env.now_us, TraceEventKind::Output, numbers);
+        if !response.files().is_empty() {
+            env.note_checked(16);
+        }
+        if let Err(what) = file_regions::read_regions(&mut response, &self.disk) {
+            env.history.push(env.now_us, 0, Event::Misnamed { what });
+        }
+        let Some(request) = self.finish(id) else { return };
+        let ActiveRequest { conn, corr, api, .. } = request;
+        if env.encodes_messages && response.files().is_empty() {
+            response = encoding::transmit_response(&response, request.api_key, request.version);
+        }
+        self.trace_line(env, || {
+            let details = crate::timeline::display::response_text(&response);
+            format!("> {api} code {code} to connection {}{details}", conn.0)
+        });
+        if let Some(read) = &request.read {
+            env.note_checked(29);
+            let context = ResponseContext { now_us: env.now_us, is_timeout: self.handles_tick };
+            if let Err(what) = env.reads.on_response(read, &response, context) {
+                env.note(0, Event::Misanswered { what: format!("read: {what}") });
+            }
+        }
+        env.respond(conn, corr, api, response);
+    }
+}

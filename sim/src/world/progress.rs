@@ -1,0 +1,100 @@
+//! Schedules the faults of a paced world by the progress of its clients.
+//!
+//! Faults at fixed rates leave many worlds without a commit, and then the oracles have nothing to
+//! check. After a few crashes or some time without a commit, a paced world therefore starts no new
+//! outage until the next commit. Lost and duplicate messages, and crashes within transactions,
+//! continue.
+
+use super::{RunPhase, World};
+use crate::clients::Client;
+use crate::env::long_outage::LongOutage;
+use crate::history::{Event, OpOutcome, ShareEvent};
+
+/// The time without a commit after which the clients get time to recover.
+const STALLED_US: u64 = 1_500_000;
+/// The time by which the work phase may exceed its planned duration.
+const OVERTIME_US: u64 = 10_000_000;
+/// The number of successful requests that a share group, a streams group or a restricted client
+/// should have before the faults stop.
+const BACKGROUND_REQUESTS: u32 = 12;
+
+/// What the clients have achieved under faults.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Progress {
+    /// The number of history entries that have been counted.
+    entries: usize,
+    commits: u32,
+    member_commits: u32,
+    fenced_members: u32,
+    background_requests: u32,
+    crashes_since_commit: u32,
+    last_commit_us: u64,
+}
+
+impl Progress {
+    /// Accounts for entries that were inserted among those already counted.
+    pub(super) const fn skip_entries(&mut self, count: usize) {
+        self.entries += count;
+    }
+}
+
+impl World {
+    /// Counts the new events, and suspends or resumes the outages.
+    pub(super) fn pace_faults(&mut self) {
+        let pacing = self.env.profile.pacing;
+        if !pacing.is_enabled() {
+            return;
+        }
+        let progress = &mut self.progress;
+        for entry in self.env.history.entries.iter().skip(progress.entries) {
+            match entry.event {
+                Event::Ended { commit: true, outcome: OpOutcome::Ok, .. } => {
+                    let client = &self.clients[usize::from(entry.client)];
+                    progress.commits += 1;
+                    progress.member_commits += u32::from(matches!(client, Client::Member(_)));
+                    progress.crashes_since_commit = 0;
+                    progress.last_commit_us = entry.at_us;
+                }
+                Event::Crashed => progress.crashes_since_commit += 1,
+                Event::Fenced { member: true } => progress.fenced_members += 1,
+                Event::Share(ShareEvent::Acknowledged { .. })
+                | Event::Streams(_)
+                | Event::Tried { .. } => progress.background_requests += 1,
+                _ => {}
+            }
+        }
+        progress.entries = self.env.history.entries.len();
+        self.env.profile.suspends_outages = (pacing.starts_calm && progress.commits == 0)
+            || progress.crashes_since_commit >= pacing.crashes_in_a_row
+            || self.env.now_us > progress.last_commit_us + STALLED_US;
+        if progress.commits > 0 && self.env.long_outage == LongOutage::NotAllowed {
+            self.env.long_outage = LongOutage::Allowed;
+        }
+    }
+
+    /// Returns whether the faults should stop.
+    pub(super) fn is_work_done(&self) -> bool {
+        debug_assert_eq!(self.phase, RunPhase::Work);
+        let pacing = self.env.profile.pacing;
+        let is_late = self.env.now_us > self.work_us;
+        if !pacing.is_enabled() {
+            return is_late || self.producers_done();
+        }
+        let progress = &self.progress;
+        let needs_time = |client: &Client| match client {
+            Client::Member(_) => {
+                let awaits_zombie = pacing.member_stalls > 0 && progress.fenced_members == 0;
+                progress.member_commits == 0 || (!is_late && awaits_zombie)
+            }
+            Client::Share(_) | Client::Streams(_) | Client::Guest(_) => {
+                !is_late && progress.background_requests < BACKGROUND_REQUESTS
+            }
+            _ => false,
+        };
+        // Producer state expires only after a long sleep.
+        let has_enough = (progress.commits >= pacing.commits && !self.env.forgets_producers)
+            || self.producers_done();
+        self.env.now_us > self.work_us + OVERTIME_US
+            || (has_enough && !self.clients.iter().any(needs_time))
+    }
+}

@@ -51,6 +51,23 @@ fn every_long_scenario_has_its_expected_result() {
 }
 
 #[test]
+fn cluster_scenarios_without_stale_leaders_hold_with_a_bucket() {
+    for name in [
+        "commit-across-brokers",
+        "coordinator-moves-after-prepare-commit",
+        "marker-response-lost",
+        "mixed-versions",
+    ] {
+        let path = format!("{}/../scenarios/cluster-{name}.toml", env!("CARGO_MANIFEST_DIR"));
+        let text = std::fs::read_to_string(path).expect("the scenario is readable");
+        let (head, tail) = text.split_once("[cluster]\n").expect("the scenario has a cluster");
+        let scenario =
+            Scenario::parse(&format!("{head}[cluster]\nbucket = true\n{tail}")).expect("valid");
+        assert_eq!(scenario.complaint(&scenario.run(Trace::quiet())), None, "{name}");
+    }
+}
+
+#[test]
 fn every_scenario_states_its_outcome() {
     for path in files("scenarios") {
         let text = std::fs::read_to_string(&path).expect("the scenario is readable");

@@ -77,7 +77,7 @@ fn target(from: &str, path: &str, names: &ImportedNames) -> Option<String> {
         base.pop();
     }
     let mut known = base.join("::");
-    for part in parts {
+    for part in parts.filter(|part| *part != "self") {
         let next = if known.is_empty() { part.to_owned() } else { format!("{known}::{part}") };
         if names.contains_key(&next) {
             known = next;

@@ -3,7 +3,7 @@
 //! In a cluster without a bucket, a former coordinator may respond from stale state. Such responses
 //! are flagged.
 
-use kacrab_protocol::generated::{EndTxnResponseData, InitProducerIdResponseData};
+use kacrab_protocol::generated::{EndTxnResponseData, ErrorCode, InitProducerIdResponseData};
 use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::io::ConnId;
 use verdict_core::types::PartitionId;
@@ -11,10 +11,7 @@ use verdict_core::wire::{Request, Response, code_of};
 
 use crate::client_requests::RequestKey;
 use crate::client_requests::TOPIC;
-use crate::clients::error_codes::{
-    FENCED_INSTANCE_ID, ILLEGAL_GENERATION, INVALID_PRODUCER_EPOCH, PRODUCER_FENCED,
-    STALE_MEMBER_EPOCH, UNKNOWN_MEMBER_ID,
-};
+
 use crate::disk::AgedEpochs;
 use crate::env::Env;
 use crate::history::{ClientId, Event, PartitionNumber, TxnRequestKind};
@@ -199,11 +196,15 @@ impl Env {
         if code == 0 {
             self.txn_requests.begun.remove(&(conn, corr));
         }
+        let error = ErrorCode::from(code);
         let member = matches!(
-            code,
-            ILLEGAL_GENERATION | UNKNOWN_MEMBER_ID | STALE_MEMBER_EPOCH | FENCED_INSTANCE_ID
+            error,
+            ErrorCode::IllegalGeneration
+                | ErrorCode::UnknownMemberId
+                | ErrorCode::StaleMemberEpoch
+                | ErrorCode::FencedInstanceId
         );
-        if member || matches!(code, INVALID_PRODUCER_EPOCH | PRODUCER_FENCED) {
+        if member || matches!(error, ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced) {
             self.history.push(self.now_us, client, Event::Fenced { member });
         }
         let of_old = self.is_response_stale();

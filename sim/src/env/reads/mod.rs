@@ -15,7 +15,7 @@ use verdict_core::wire::{Request, Response};
 
 use self::fetch::FetchSession;
 use self::lookups::Lookup;
-use crate::clients::TOPIC;
+use crate::client_requests::TOPIC;
 
 /// The description of a read that disagrees with the model.
 type ReadResult = Result<(), String>;

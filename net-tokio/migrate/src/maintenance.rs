@@ -74,7 +74,7 @@ pub fn repair(
 /// The restore is complete without that, so a failure is only logged.
 pub(crate) fn recover_restored(root: &Path) {
     if let Err(error) = with_files(root, maintenance::recover) {
-        tracing::warn!(%error, "failed to recover the restored directory; a broker recovers it when it starts");
+        tracing::warn!(%error, "failed to recover the restored directory; run `verdict check` before you use it");
     }
 }
 

@@ -295,6 +295,8 @@ marks! {
     CleaningRenameRetried = "store.cleaning.rename_retried",
     /// Recovery finished swapping in cleaned segments.
     RecoveryCleaningEnded = "store.recovery.cleaning_ended",
+    /// The obsolete frames in both journal files were overwritten with zeros.
+    JournalErased = "store.journal.erased",
     /// A read restarted because its file had been replaced.
     ReadBegunAgain = "store.read.begun_again",
     /// A batch read from a segment file was corrupt and was not served.

@@ -29,13 +29,13 @@ impl<L: EventSink> Broker<L> {
         self.timers.set(at, BrokerTimer::Clean);
     }
 
-    /// Starts cleaning the eligible logs with the highest dirty ratios, one for each idle thread.
+    /// Starts cleaning the eligible logs with the highest dirty ratios, as many as the store takes.
     pub(super) fn clean_next(&mut self) {
         self.cleaning_at = None;
         self.enforce_compacted_retention();
         // With a bucket, compaction rewrites the remote segments; local segments are only a cache.
-        let idle = self.config.cleaner_threads().saturating_sub(self.store.cleaning_count());
-        if idle > 0 && !self.is_in_bucket() {
+        self.store.set_cleaner_threads(self.config.cleaner_threads());
+        if self.store.has_room_for_cleaning() && !self.is_in_bucket() {
             let mut eligible: Vec<_> = self
                 .partitions
                 .compacted()
@@ -43,7 +43,10 @@ impl<L: EventSink> Broker<L> {
                 .filter_map(|partition| self.dirty_ratio(partition))
                 .collect();
             eligible.order_by_key(|(dirty, id, _)| (core::cmp::Reverse(*dirty), *id));
-            for (_, id, cleanable) in eligible.into_iter().take(idle) {
+            for (_, id, cleanable) in eligible {
+                if !self.store.has_room_for_cleaning() {
+                    break;
+                }
                 self.clean(id, cleanable);
             }
         }

@@ -94,7 +94,7 @@ impl<L: EventSink> Broker<L> {
                 for record in records {
                     if let Some(value) = &record.value {
                         self.meta.replay(offset_of(record), value).ok()?;
-                        self.snapshot.log_bytes += value.len() as u64;
+                        self.snapshot.add(value);
                     }
                 }
             }

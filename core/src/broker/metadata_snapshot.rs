@@ -14,6 +14,7 @@ use super::{Broker, BrokerTimer, EventSink, OnPersisted};
 use crate::batch::BatchBuilder;
 use crate::mark;
 use crate::metadata::LiveRecords;
+use crate::metadata::may_concern_secret;
 use crate::partition::{AppendOrigin, Partition};
 use crate::types::{Offset, PartitionId};
 
@@ -24,12 +25,25 @@ const BATCH_BYTES: usize = 256 << 10;
 #[derive(Clone, Debug, Default)]
 pub(super) struct SnapshotState {
     /// The size of the log from its start offset.
-    pub(super) log_bytes: u64,
+    log_bytes: u64,
     /// The size of the log after the last attempt.
     attempted_bytes: u64,
     /// The records read so far, from the start of an attempt until its snapshot is appended.
     pub(super) live: Option<LiveRecords>,
     is_running: bool,
+    /// The number of records with a secret in the log, and (next field) at the last attempt.
+    secrets: usize,
+    attempted_secrets: usize,
+    /// The number of those records in the snapshot that is being written.
+    live_secrets: usize,
+}
+
+impl SnapshotState {
+    /// Accounts for a record in the log.
+    pub(super) fn add(&mut self, record: &[u8]) {
+        self.log_bytes += record.len() as u64;
+        self.secrets += usize::from(may_concern_secret(record));
+    }
 }
 
 fn size(records: &[Bytes]) -> u64 {
@@ -40,7 +54,7 @@ impl<L: EventSink> Broker<L> {
     /// Accounts for persisted records, and schedules a snapshot if one is due.
     pub(super) fn metadata_log_grew(&mut self, records: &[Bytes]) {
         let state = &mut self.snapshot;
-        state.log_bytes += size(records);
+        records.iter().for_each(|record| state.add(record));
         // Waiting until the log has doubled keeps the cost per record constant.
         let growth =
             self.config.metadata_log_max_record_bytes_between_snapshots.max(state.attempted_bytes);
@@ -50,6 +64,18 @@ impl<L: EventSink> Broker<L> {
         {
             state.is_running = true;
             // The rest of this turn may have more metadata, which a timer does not overtake.
+            self.timers.set(self.now.at, BrokerTimer::MetadataSnapshot);
+        }
+    }
+
+    /// Schedules a snapshot if the log may have a secret that was replaced or deleted.
+    pub(super) fn erase_obsolete_secrets(&mut self) {
+        let state = &mut self.snapshot;
+        if self.cluster.is_none()
+            && !state.is_running
+            && state.secrets > state.attempted_secrets.max(1)
+        {
+            state.is_running = true;
             self.timers.set(self.now.at, BrokerTimer::MetadataSnapshot);
         }
     }
@@ -79,7 +105,9 @@ impl<L: EventSink> Broker<L> {
         // Deleted topics must not make the snapshot too large for a small journal.
         let groups = live.into_groups(self.store.max_turn_bytes() / 16);
         let live_bytes: u64 = groups.iter().map(|group| size(group)).sum();
-        if live_bytes > self.snapshot.log_bytes / 2 {
+        let secrets = groups.iter().flatten().filter(|record| may_concern_secret(record)).count();
+        if live_bytes > self.snapshot.log_bytes / 2 && secrets >= self.snapshot.secrets {
+            self.snapshot.attempted_secrets = self.snapshot.secrets;
             return self.end_metadata_snapshot();
         }
         let mut batches: Vec<BatchBuilder> = Vec::new();
@@ -96,6 +124,7 @@ impl<L: EventSink> Broker<L> {
                 &"it needs more than half of a journal file; increase verdict.journal.bytes",
             );
         }
+        self.snapshot.live_secrets = secrets;
         let start = self.partitions.get(&PartitionId::METADATA).map_or(0, Partition::log_end);
         self.store.roll_at_next_append(PartitionId::METADATA);
         for batch in batches {
@@ -118,7 +147,10 @@ impl<L: EventSink> Broker<L> {
             replaced_bytes = self.snapshot.log_bytes,
             "replaced the metadata log with a snapshot"
         );
-        (self.metadata_end, self.snapshot.log_bytes) = (end, bytes);
+        self.metadata_end = end;
+        self.snapshot.log_bytes = bytes;
+        self.snapshot.secrets = self.snapshot.live_secrets;
+        self.snapshot.attempted_secrets = self.snapshot.live_secrets;
         self.move_log_start(PartitionId::METADATA, start);
         self.when_persisted(OnPersisted::LogStart {
             partition: PartitionId::METADATA,
@@ -134,8 +166,8 @@ impl<L: EventSink> Broker<L> {
     }
 
     pub(super) fn end_metadata_snapshot(&mut self) {
-        let log_bytes = self.snapshot.log_bytes;
-        self.snapshot =
-            SnapshotState { log_bytes, attempted_bytes: log_bytes, live: None, is_running: false };
+        self.snapshot.attempted_bytes = self.snapshot.log_bytes;
+        self.snapshot.live = None;
+        self.snapshot.is_running = false;
     }
 }

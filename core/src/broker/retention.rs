@@ -7,6 +7,7 @@ use super::{Broker, BrokerTimer, EventSink, OnPersisted};
 use crate::mark;
 use crate::partition::{LogConfig, Partition};
 use crate::types::PartitionId;
+use crate::types::SHARE_GROUP_STATE_TOPIC;
 
 /// The number of logs checked per tick. The next tick continues with the rest.
 const LOGS_PER_TICK: usize = 500;
@@ -30,7 +31,10 @@ impl<L: EventSink> Broker<L> {
         {
             last = Some(*id);
             checked += 1;
-            if partition.config().deleted && *id != PartitionId::METADATA {
+            // Only a snapshot makes the older records of these logs obsolete.
+            let has_snapshots = *id == PartitionId::METADATA
+                || partition.topic().topic.as_str() == SHARE_GROUP_STATE_TOPIC;
+            if partition.config().deleted && !has_snapshots {
                 due.push(*id);
             }
         }
@@ -40,6 +44,8 @@ impl<L: EventSink> Broker<L> {
         if checked == LOGS_PER_TICK {
             self.timers.set(self.now.at.after_ms(PAUSE_MS), BrokerTimer::Retention(last));
         } else {
+            self.erase_obsolete_secrets();
+            self.store.erase_journal_if_due(self.now.at);
             self.schedule_retention();
         }
     }

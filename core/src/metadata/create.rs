@@ -357,7 +357,7 @@ impl MetadataImage {
     /// (`docs/protocol.md` §9.2).
     #[must_use]
     pub fn transaction_state_spec(&self, partitions: i32, segment_bytes: i32) -> TopicSpec {
-        let segment_bytes = alloc::format!("{segment_bytes}");
+        let segment_bytes = alloc::format!("{}", segment_bytes.max(SEGMENT_BYTES_MIN));
         internal_topic(
             TRANSACTION_STATE_TOPIC,
             partitions,
@@ -374,7 +374,7 @@ impl MetadataImage {
     /// Returns the spec of `__consumer_offsets`, with the configs that Kafka uses.
     #[must_use]
     pub fn consumer_offsets_spec(&self, partitions: i32, segment_bytes: i32) -> TopicSpec {
-        let segment_bytes = alloc::format!("{segment_bytes}");
+        let segment_bytes = alloc::format!("{}", segment_bytes.max(SEGMENT_BYTES_MIN));
         internal_topic(
             CONSUMER_OFFSETS_TOPIC,
             partitions,
@@ -388,7 +388,7 @@ impl MetadataImage {
 
     /// Returns the spec of `__share_group_state`, with the configs that Kafka uses.
     pub(crate) fn share_group_state_spec(partitions: i32, segment_bytes: i32) -> TopicSpec {
-        let segment_bytes = alloc::format!("{segment_bytes}");
+        let segment_bytes = alloc::format!("{}", segment_bytes.max(SEGMENT_BYTES_MIN));
         let configs = [
             ("cleanup.policy", "delete"),
             ("compression.type", "producer"),
@@ -399,6 +399,9 @@ impl MetadataImage {
         internal_topic(crate::types::SHARE_GROUP_STATE_TOPIC, partitions, &configs)
     }
 }
+
+/// The least `segment.bytes` of a topic. The broker properties for internal topics allow less.
+const SEGMENT_BYTES_MIN: i32 = 1 << 20;
 
 fn internal_topic(name: &str, partitions: i32, configs: &[(&str, &str)]) -> TopicSpec {
     let owned = |(name, value): &(&str, &str)| (String::from(*name), Some(String::from(*value)));

@@ -57,6 +57,16 @@ impl GroupConfigKey {
     }
 }
 
+const fn offload(name: &'static str) -> GroupConfigKey {
+    let values = Values::Text { type_id: BOOLEAN, default: "true", is_valid: is_boolean };
+    GroupConfigKey {
+        name,
+        broker_synonym: "",
+        values,
+        doc: "Has no effect: the coordinator computes assignments itself.",
+    }
+}
+
 fn is_boolean(text: &str) -> bool {
     ["true", "false"].iter().any(|value| text.eq_ignore_ascii_case(value))
 }
@@ -76,13 +86,14 @@ macro_rules! bounded {
 }
 
 /// All group configs, sorted by name.
-pub const GROUP_CONFIGS: [GroupConfigKey; 24] = [
+pub const GROUP_CONFIGS: [GroupConfigKey; 27] = [
     bounded!(
         "consumer.assignment.interval.ms",
         group_consumer_min_assignment_interval_ms,
         group_consumer_max_assignment_interval_ms,
         "Minimum interval between two assignment computations for the group, in ms."
     ),
+    offload("consumer.assignor.offload.enable"),
     bounded!(
         "consumer.heartbeat.interval.ms",
         group_consumer_min_heartbeat_interval_ms,
@@ -120,6 +131,7 @@ pub const GROUP_CONFIGS: [GroupConfigKey; 24] = [
         group_share_max_assignment_interval_ms,
         "Minimum interval between two assignment computations for the group, in ms."
     ),
+    offload("share.assignor.offload.enable"),
     GroupConfigKey {
         name: "share.auto.offset.reset",
         broker_synonym: "",
@@ -202,6 +214,7 @@ pub const GROUP_CONFIGS: [GroupConfigKey; 24] = [
         },
         doc: "The task assignor.",
     },
+    offload("streams.assignor.offload.enable"),
     bounded!(
         "streams.heartbeat.interval.ms",
         group_streams_min_heartbeat_interval_ms,

@@ -70,6 +70,20 @@ pub(crate) fn starts_snapshot(batch: &CheckedBatch) -> bool {
     })
 }
 
+/// Returns whether a record sets or removes a SCRAM credential or a broker config, which can be a
+/// password or a private key.
+pub(crate) fn may_concern_secret(record: &[u8]) -> bool {
+    match MetadataRecord::decode(record) {
+        Ok(MetadataRecord::Access(
+            AccessRecord::Scram { .. } | AccessRecord::RemoveScram { .. },
+        )) => true,
+        Ok(MetadataRecord::Config { name, .. }) => {
+            ["password", "jaas.config", "keystore.key"].iter().any(|end| name.ends_with(end))
+        }
+        _ => false,
+    }
+}
+
 fn put<K: Ord>(records: &mut ChunkMap<K, LogRecord>, key: K, record: Option<LogRecord>) {
     match record {
         Some(record) => records.insert(key, record),

@@ -5,6 +5,7 @@
 //! | `files` | file names, and the formats of the small files |
 //! | `log` | in-memory state of one log: segments, cached batches, durability |
 //! | `journal` | encodes turns as frames and writes them to the two journal files |
+//! | `journal_erasure` | overwrites the journal's copies of deleted records |
 //! | `writing` | writes batches to segment files and deletes obsolete files |
 //! | `checkpoint` | syncs segments so that a journal file can be reused |
 //! | `reading` | serves reads |
@@ -54,6 +55,7 @@ pub mod import;
 mod inspection;
 mod invariants;
 mod journal;
+mod journal_erasure;
 mod journal_growth;
 mod log;
 pub mod maintenance;
@@ -83,6 +85,7 @@ use self::cleaning::CleaningState;
 pub use self::config::{Durability, StoreConfig};
 pub use self::events::{LogSnapshot, ReadId, ReadOutcome, StorageError, StoreEvent, TurnId};
 use self::journal::Journal;
+use self::journal_erasure::JournalErasure;
 pub(crate) use self::journal_growth::GrowthLimits;
 use self::journal_growth::JournalGrowth;
 use self::log::registry::LogRegistry;
@@ -125,6 +128,7 @@ enum FileOpPurpose {
     /// The write of the journal state for a new generation.
     JournalState,
     JournalGrowth,
+    JournalErasure,
     Recovery,
     /// The rename that moves an unknown directory aside.
     SetAside,
@@ -170,6 +174,7 @@ pub struct Store {
     faulted: bool,
     journal: Journal,
     growth: JournalGrowth,
+    erasure: JournalErasure,
     logs: LogRegistry,
     writing: WritebackState,
     removals: RemovalQueue,
@@ -196,6 +201,7 @@ impl Store {
             faulted: false,
             journal,
             growth: JournalGrowth::default(),
+            erasure: JournalErasure::default(),
             logs: LogRegistry::new(config.cache_bytes),
             writing: WritebackState::default(),
             removals: RemovalQueue::default(),
@@ -242,6 +248,7 @@ impl Store {
     /// Emits a journal write for the queued turns, unless one is in flight. Call this after the
     /// node has processed an input.
     pub fn flush(&mut self) {
+        self.continue_erasure();
         self.write_journal();
         self.pump();
     }
@@ -308,6 +315,7 @@ impl Store {
             Some(FileOpPurpose::SetAsideSync) => self.set_aside_done(now.at, true, &result),
             Some(FileOpPurpose::JournalState) => self.journal.state_written(result.is_ok()),
             Some(FileOpPurpose::JournalGrowth) => self.growth_step_done(&result),
+            Some(FileOpPurpose::JournalErasure) => self.erasure_op_done(&result),
             Some(FileOpPurpose::MetadataCopy) => self.writing.copy_error = result.err(),
             Some(FileOpPurpose::Cleanup) | None => {}
         }
@@ -380,7 +388,7 @@ impl Store {
         mark!(StoreSyncFailed);
         self.faulted = true;
         self.checkpoints.current = None;
-        self.cleanings.runs.clear();
+        self.cleanings = CleaningState::default();
         self.journal.fail_fatally(StorageError::Faulted);
         self.report_failed_turns();
         self.out.events.push_back(StoreEvent::Fault(reason));
@@ -414,7 +422,7 @@ impl Store {
         work.add("logs queued for writeback", self.writing.queue.len());
         work.add("writeback slots in use", self.writing.in_flight as usize);
         work.add("checkpoints in progress", self.checkpoints.current.is_some().into());
-        work.add("log cleanings in progress", self.cleaning_count());
+        work.add("log cleanings in progress", self.cleanings.count());
         work.add("storage retry timers", self.retries.at.is_some().into());
     }
 }

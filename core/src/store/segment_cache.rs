@@ -93,6 +93,7 @@ impl Store {
             log.limits.roll_next = false;
         }
         mark!(CopyDropped);
+        self.erasure.note_deletion();
         let segment = log.segments.remove(0);
         log.cleaned.replaced = log.cleaned.replaced.wrapping_add(1);
         self.removals.queue.extend(FileRemoval::segment(log, segment.base));

@@ -209,6 +209,7 @@ impl Store {
             JournalEntry::Delete { id } => self.drop_log(id),
             JournalEntry::LogStart { id, offset } => {
                 let Some(log) = self.logs.by_id.get_mut(&id) else { return };
+                self.erasure.note_deletion();
                 let below = log.move_start(offset);
                 for segment in below {
                     self.removals.queue.extend(FileRemoval::segment(log, segment.base));
@@ -221,6 +222,9 @@ impl Store {
                 if waits {
                     self.write_now(id);
                     self.discard_deleted_batches(id);
+                }
+                if id == PartitionId::METADATA {
+                    self.remove_obsolete_metadata_copies();
                 }
                 self.checkpoints.dirty.insert(id);
             }
@@ -247,6 +251,7 @@ impl Store {
             damage.impact == Impact::Unreadable || (is_deleted && damage.impact == Impact::Offline)
         });
         self.cancel_cleaning(id);
+        self.erasure.note_deletion();
         self.checkpoints.dirty.remove(&id);
         if let Some(checkpoint) = &mut self.checkpoints.current {
             checkpoint.forget(id);
@@ -258,6 +263,7 @@ impl Store {
     pub(super) fn report_failed_turns(&mut self) {
         if let Some((from, error)) = self.journal.take_failed() {
             self.out.events.push_back(StoreEvent::TurnsFailed { from, error });
+            self.erasure_turn_failed();
         }
     }
 }

@@ -97,8 +97,12 @@ impl<L: EventSink> Broker<L> {
                 self.become_leader(lead, remote_prefix);
             }
             MembershipEvent::SegmentsUploaded(all) => {
+                // An eviction visits every log, and a compaction adds nothing that it could evict.
+                let has_flush = all.iter().any(|stored| stored.aborted.is_none());
                 all.into_iter().for_each(|stored| self.on_segments_uploaded(stored));
-                self.store.evict_segments_to_fit(self.config.verdict_bucket_cache_bytes);
+                if has_flush {
+                    self.store.evict_segments_to_fit(self.config.verdict_bucket_cache_bytes);
+                }
             }
             MembershipEvent::Sealed => {
                 let imports = self.cluster.iter().flat_map(|cluster| cluster.leader_loads.keys());

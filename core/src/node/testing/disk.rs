@@ -38,6 +38,8 @@ pub(crate) struct TestDisk {
     held: VecDeque<(Ticket, FileOp)>,
     /// Number of changes performed so far.
     pub(crate) changes: u32,
+    /// The number of checkpoints that were written.
+    pub(crate) checkpoints: u32,
 }
 
 const fn is_change(op: &FileOp) -> bool {
@@ -157,6 +159,9 @@ impl TestDisk {
                 *left -= 1;
             }
         }
+        self.checkpoints += u32::from(
+            matches!(&op, FileOp::Rename { target, .. } if target.as_str() == "verdict-checkpoint"),
+        );
         Some(self.stored.perform(op))
     }
 

@@ -254,3 +254,20 @@ fn log_cleaner_threads_limits_the_logs_that_are_compacted_at_once() {
         }
     }
 }
+
+/// Returns the number of checkpoints with which a node compacts this many partitions.
+fn checkpoints_to_compact(partitions: i32) -> u32 {
+    let mut node = TestNode::open_with(frequent_cleaning);
+    node.topic_with("t", partitions, &COMPACT);
+    let logs: Vec<_> = (0..partitions).map(|index| alloc::format!("t-{index}")).collect();
+    logs.iter().for_each(|log| node.fill(log, "a", 0..10));
+    let before = node.files.checkpoints;
+    node.pass_ms(1_500);
+    assert!(logs.iter().all(|log| node.contents(COMMITTED, log).len() < 10));
+    node.files.checkpoints - before
+}
+
+#[test]
+fn compactions_share_their_two_checkpoints() {
+    assert_eq!([1, 10, 100].map(checkpoints_to_compact), [2; 3]);
+}

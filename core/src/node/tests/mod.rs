@@ -22,6 +22,7 @@ mod internal_topics;
 mod last_stable_offset;
 mod leaks;
 mod log_cleaning;
+mod long_life;
 mod lost_while_loading;
 mod marker_ordering;
 mod metadata_snapshot;

@@ -1,5 +1,5 @@
 //! Replaces a log's closed segments with cleaned ones. The runs of different logs are
-//! independent, but may share a checkpoint.
+//! independent, but share their checkpoints ([`schedule`]).
 //!
 //! ```text
 //! two passes ─► .cleaned files, synced ─► in memory ─► checkpoint ─► renamed, synced ─► checkpoint
@@ -14,6 +14,7 @@
 //! files were replaced is restarted, so its data and transaction index are always consistent.
 
 mod chunks;
+mod schedule;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -35,18 +36,7 @@ use crate::store::log::segment::Segment;
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId};
 
-/// The cleaning runs in progress and their queued jobs.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct CleaningState {
-    /// At most one run for each log.
-    pub(crate) runs: Vec<CleaningRun>,
-    /// Number of runs begun since startup.
-    pub(crate) begun: u64,
-    /// Set once a checkpoint is durable after startup, so that no checkpoint refers to a run from
-    /// before the restart.
-    pub(crate) allowed: bool,
-    pub(crate) jobs: VecDeque<(Ticket, CleanerJob)>,
-}
+pub(crate) use self::schedule::CleaningState;
 
 /// The cleanable range of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,22 +148,21 @@ impl Store {
     /// Returns whether any log is being cleaned.
     #[must_use]
     pub const fn is_cleaning(&self) -> bool {
-        !self.cleanings.runs.is_empty()
+        self.cleanings.count() > 0
     }
 
-    /// Returns the number of logs that are being cleaned.
-    pub(crate) const fn cleaning_count(&self) -> usize {
-        self.cleanings.runs.len()
+    /// Limits the number of logs that are copied at once.
+    pub(crate) const fn set_cleaner_threads(&mut self, threads: usize) {
+        self.cleanings.threads = threads;
+    }
+
+    /// Returns whether another log can join the cleaning runs in progress.
+    pub(crate) fn has_room_for_cleaning(&self) -> bool {
+        self.cleanings.has_room()
     }
 
     pub(crate) fn is_cleaning_log(&self, id: PartitionId) -> bool {
-        self.cleanings.runs.iter().any(|run| run.id == id)
-    }
-
-    /// Removes a run. The caller puts it back unless it ends.
-    fn take_run(&mut self, is_match: impl Fn(&CleaningRun) -> bool) -> Option<CleaningRun> {
-        let at = self.cleanings.runs.iter().position(is_match)?;
-        Some(self.cleanings.runs.swap_remove(at))
+        self.cleanings.has_log(id)
     }
 
     /// Begins cleaning a log below [`CleanPlan::end`], which must come from [`Store::cleanable`].
@@ -195,7 +184,7 @@ impl Store {
         if self.is_cleaning() {
             mark!(CleaningConcurrent);
         }
-        self.cleanings.runs.push(CleaningRun {
+        self.cleanings.enqueue(CleaningRun {
             number: self.cleanings.begun,
             id,
             dir: log.dir.name.clone(),
@@ -222,7 +211,7 @@ impl Store {
 
     /// Returns whether a file operation or a job is in flight.
     pub(crate) fn awaits_driver(&self) -> bool {
-        !self.out.in_flight.is_empty() || self.cleanings.runs.iter().any(|run| run.job.is_some())
+        !self.out.in_flight.is_empty() || self.cleanings.active.iter().any(|run| run.job.is_some())
     }
 
     /// Returns the next job to run.
@@ -232,7 +221,7 @@ impl Store {
 
     /// Handles the result of a job.
     pub fn job_done(&mut self, ticket: Ticket, done: CleanerJobResult) {
-        if let Some(mut cleaning) = self.take_run(|it| it.job == Some(ticket)) {
+        if let Some(mut cleaning) = self.cleanings.take_active(|it| it.job == Some(ticket)) {
             cleaning.job = None;
             cleaning.cleaner = Some(done.cleaner);
             let taken = done
@@ -241,7 +230,7 @@ impl Store {
                 .and_then(|chunk| cleaning.on_chunk_done(chunk, self.config.index_interval_bytes));
             let (id, source) = (cleaning.id, cleaning.sources.get(cleaning.source_index).copied());
             if taken.is_ok() {
-                self.cleanings.runs.push(cleaning);
+                self.cleanings.active.push(cleaning);
             } else {
                 mark!(CleaningFoundDamage);
                 if let Some(log) = self.logs.by_id.get_mut(&id) {
@@ -258,67 +247,66 @@ impl Store {
 
     /// Advances the cleaning runs as far as possible.
     pub(crate) fn run_cleaning(&mut self) {
-        // A run that has been advanced goes to the end, behind those that are still to be visited.
-        for at in (0..self.cleanings.runs.len()).rev() {
-            let mut cleaning = self.cleanings.runs.swap_remove(at);
-            let is_interrupted = self.stopping && cleaning.stage < CleaningStage::Commit;
-            if !is_interrupted && self.advance_run(&mut cleaning) {
-                self.cleanings.runs.push(cleaning);
-            } else {
+        if !self.is_cleaning() {
+            return;
+        }
+        if self.stopping {
+            for cleaning in self.cleanings.take_all(|run| run.stage < CleaningStage::Commit) {
                 self.abandon_cleaning(&cleaning);
             }
         }
+        if self.retries.at.is_some() {
+            return;
+        }
+        while let Some(cleaning) = self.cleanings.take_runnable() {
+            self.advance_run(cleaning);
+        }
+        if self.checkpoints.current.is_some() {
+            return;
+        }
+        for mut cleaning in core::mem::take(&mut self.cleanings.written) {
+            if cleaning.stage == CleaningStage::Rename {
+                self.files_renamed(cleaning.id);
+                cleaning.stage = CleaningStage::AwaitFinalCheckpoint;
+            } else if self.install(&mut cleaning) {
+                cleaning.stage = CleaningStage::Commit;
+            } else {
+                self.abandon_cleaning(&cleaning);
+                continue;
+            }
+            self.cleanings.awaiting_checkpoint.push(cleaning);
+        }
+        if self.cleanings.needs_checkpoint() {
+            self.request_checkpoint();
+        }
     }
 
-    /// Advances a run until it has to wait. Returns `false` if it must be abandoned.
-    fn advance_run(&mut self, cleaning: &mut CleaningRun) -> bool {
-        loop {
-            if cleaning.busy || cleaning.job.is_some() || self.retries.at.is_some() {
-                return true;
-            }
-            if let Some(op) = cleaning.queue.front() {
-                let op = op.clone();
-                if cleaning.stage == CleaningStage::Rename {
-                    self.read_from_final_path(cleaning, &op);
-                }
-                cleaning.busy = true;
-                self.emit(FileOpPurpose::Cleaning(cleaning.number), op);
-                return true;
-            }
-            let waits = match cleaning.stage {
-                CleaningStage::Collect | CleaningStage::Filter => {
-                    cleaning.next_chunk(self.config.scan_chunk_bytes);
-                    false
-                }
-                CleaningStage::Install if self.checkpoints.current.is_some() => true,
-                CleaningStage::Install => {
-                    if !self.install(cleaning) {
-                        return false;
-                    }
-                    cleaning.stage = CleaningStage::Commit;
-                    true
-                }
-                CleaningStage::Commit => true,
-                CleaningStage::Rename if self.checkpoints.current.is_some() => true,
-                CleaningStage::Rename => {
-                    self.files_renamed(cleaning.id);
-                    cleaning.stage = CleaningStage::AwaitFinalCheckpoint;
-                    true
-                }
-                CleaningStage::AwaitFinalCheckpoint => true,
-            };
-            if waits {
-                return true;
-            }
+    /// Starts the next file operation of a run, if its stage has one.
+    fn advance_run(&mut self, mut cleaning: CleaningRun) {
+        while cleaning.queue.is_empty() && cleaning.stage < CleaningStage::Install {
+            cleaning.next_chunk(self.config.scan_chunk_bytes);
         }
+        let Some(op) = cleaning.queue.front().cloned() else {
+            // The next run needs the memory of the offset map.
+            cleaning.cleaner = None;
+            return self.cleanings.written.push(cleaning);
+        };
+        if cleaning.stage == CleaningStage::Rename {
+            self.read_from_final_path(&cleaning, &op);
+        }
+        cleaning.busy = true;
+        self.emit(FileOpPurpose::Cleaning(cleaning.number), op);
+        self.cleanings.active.push(cleaning);
     }
 
     /// Handles the result of a file operation of a cleaning run.
     pub(crate) fn cleaning_op_done(&mut self, now: Timestamp, number: u64, result: FileResult) {
-        let Some(mut cleaning) = self.take_run(|it| it.number == number) else { return };
+        let Some(mut cleaning) = self.cleanings.take_active(|it| it.number == number) else {
+            return;
+        };
         cleaning.busy = false;
         let Some(op) = cleaning.queue.pop_front() else {
-            return self.cleanings.runs.push(cleaning);
+            return self.cleanings.active.push(cleaning);
         };
         match (result, cleaning.stage) {
             (Ok(FileOutcome::Bytes(bytes)), CleaningStage::Collect | CleaningStage::Filter) => {
@@ -339,7 +327,7 @@ impl Store {
             }
             (Err(_), _) => return self.abandon_cleaning(&cleaning),
         }
-        self.cleanings.runs.push(cleaning);
+        self.cleanings.active.push(cleaning);
     }
 
     fn emit_job(&mut self, cleaning: &mut CleaningRun, bytes: Bytes) {
@@ -366,20 +354,30 @@ impl Store {
                 self.emit(FileOpPurpose::Cleanup, FileOp::Remove { path });
             }
         }
-        self.out.events.push_back(StoreEvent::CleaningEnded { id: cleaning.id, done: false });
+        self.end_cleaning(cleaning.id, false);
+    }
+
+    fn end_cleaning(&mut self, id: PartitionId, done: bool) {
+        self.cleanings.end(id);
+        self.out.events.push_back(StoreEvent::CleaningEnded { id, done });
     }
 
     /// Ends the run if its log was deleted. Results of operations in flight are ignored.
     pub(crate) fn cancel_cleaning(&mut self, id: PartitionId) {
-        if self.take_run(|cleaning| cleaning.id == id).is_some() {
-            self.out.events.push_back(StoreEvent::CleaningEnded { id, done: false });
+        if self.is_cleaning_log(id) {
+            self.cleanings.take_all(|cleaning| cleaning.id == id);
+            self.end_cleaning(id, false);
         }
     }
 
     /// Returns the segment files that a cleaning has replaced in memory but not yet in a durable
     /// checkpoint. Recovery still resolves the journal's references against them.
     pub(crate) fn replaced_segments(&self) -> impl Iterator<Item = FilePath> {
-        let installed = self.cleanings.runs.iter().filter(|it| it.stage == CleaningStage::Commit);
+        let installed = self
+            .cleanings
+            .awaiting_checkpoint
+            .iter()
+            .filter(|it| it.stage == CleaningStage::Commit);
         installed.flat_map(|cleaning| {
             cleaning.sources.iter().map(|source| LogFileKind::Log.path(&cleaning.dir, source.base))
         })
@@ -416,7 +414,6 @@ impl Store {
             end: cleaning.end,
             aborted: core::mem::take(&mut cleaning.aborted),
         });
-        self.request_checkpoint();
         true
     }
 
@@ -424,15 +421,16 @@ impl Store {
     /// and ends the runs whose rename it records.
     pub(crate) fn cleaning_checkpointed(&mut self) {
         self.cleanings.allowed = true;
-        while let Some(cleaning) =
-            self.take_run(|it| it.stage == CleaningStage::AwaitFinalCheckpoint)
-        {
-            mark!(CleaningDone);
-            self.out.events.push_back(StoreEvent::CleaningEnded { id: cleaning.id, done: true });
+        for mut cleaning in core::mem::take(&mut self.cleanings.awaiting_checkpoint) {
+            if cleaning.stage == CleaningStage::Commit {
+                cleaning.begin_rename();
+                self.cleanings.to_rename.push(cleaning);
+            } else {
+                mark!(CleaningDone);
+                self.erasure.note_deletion();
+                self.end_cleaning(cleaning.id, true);
+            }
         }
-        let committed =
-            self.cleanings.runs.iter_mut().filter(|it| it.stage == CleaningStage::Commit);
-        committed.for_each(CleaningRun::begin_rename);
     }
 
     /// Switches reads to the final file name. Operations in one I/O queue are ordered, so later
@@ -469,7 +467,6 @@ impl Store {
             }
             self.checkpoints.dirty.insert(id);
         }
-        self.request_checkpoint();
     }
 }
 

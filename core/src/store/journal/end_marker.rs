@@ -14,7 +14,7 @@ use crate::store::files::JOURNAL_STATE;
 
 const TRAILER_MAGIC: [u8; 4] = *b"VJT2";
 const STATE_MAGIC: [u8; 4] = *b"VJH2";
-const TRAILER_BYTES: u64 = 48;
+pub(super) const TRAILER_BYTES: u64 = 48;
 const SECTOR_BYTES: u64 = 4096;
 /// The sector size for journals below the smallest configurable size, which only tests use.
 const SMALL_SECTOR_BYTES: u64 = 512;
@@ -96,6 +96,9 @@ pub(crate) struct JournalState {
     pub(crate) syncs: bool,
     /// Whether the broker has shut down and a checkpoint covers every turn.
     pub(crate) is_clean: bool,
+    /// Whether a batch in a segment proves that its turn was synced, because there are no direct
+    /// writes.
+    pub(crate) precedes_segments: bool,
 }
 
 impl JournalState {
@@ -108,7 +111,10 @@ impl JournalState {
             out.put_u64(field);
         }
         out.put_u8(
-            u8::from(self.active == 1) | u8::from(self.syncs) << 1 | u8::from(self.is_clean) << 2,
+            u8::from(self.active == 1)
+                | u8::from(self.syncs) << 1
+                | u8::from(self.is_clean) << 2
+                | u8::from(self.precedes_segments) << 3,
         );
         with_crc(out)
     }
@@ -123,8 +129,15 @@ impl JournalState {
         let mut fields = checked(bytes.get(..Self::BYTES as usize)?, STATE_MAGIC)?;
         let [generation, previous, journal_bytes] = [(); 3].map(|()| fields.get_u64());
         let flags = fields.get_u8();
-        let (active, syncs, is_clean) = (usize::from(flags & 1), flags & 2 != 0, flags & 4 != 0);
-        Some(Self { generation, previous, journal_bytes, active, syncs, is_clean })
+        Some(Self {
+            generation,
+            previous,
+            journal_bytes,
+            active: usize::from(flags & 1),
+            syncs: flags & 2 != 0,
+            is_clean: flags & 4 != 0,
+            precedes_segments: flags & 8 != 0,
+        })
     }
 }
 
@@ -159,6 +172,7 @@ mod tests {
     #[test]
     fn state_with_any_bit_flipped_is_rejected() {
         let state = JournalState {
+            precedes_segments: true,
             generation: 5,
             previous: 6,
             journal_bytes: 7,

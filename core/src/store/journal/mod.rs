@@ -89,6 +89,10 @@ pub(crate) struct Journal {
     files: [JournalFile; 2],
     active: usize,
     generation: u64,
+    /// A file of this or an older generation is replaced as soon as possible.
+    retired_generation: u64,
+    /// Whether every batch in a segment after the checkpoint has been synced in the journal first.
+    precedes_segments: bool,
     /// Set once recovery's checkpoint is durable, so that both files may be overwritten.
     ready: bool,
     next_turn: u64,
@@ -134,6 +138,8 @@ impl Journal {
             files: [JournalFile::default(); 2],
             active: 1,
             generation: 0,
+            retired_generation: 0,
+            precedes_segments: !allows_references,
             ready: false,
             next_turn: 1,
             persisted: 0,
@@ -189,6 +195,8 @@ impl Journal {
     pub(crate) fn resume(&mut self) -> bool {
         let Some(files) = self.resumable.take().filter(|_| !self.ready) else { return false };
         self.has_stale_state = true;
+        // Without a checkpoint, a power loss can bring back what recovery has truncated.
+        self.precedes_segments = false;
         if !files[self.active].needed {
             self.checkpointed(self.persisted);
             return true;
@@ -207,7 +215,16 @@ impl Journal {
     pub(crate) const fn state(&self, is_clean: bool) -> JournalState {
         let previous = if is_clean { self.persisted } else { self.files[self.active].previous };
         let Self { generation, active, syncs, file_bytes: journal_bytes, .. } = *self;
-        JournalState { generation, previous, journal_bytes, active, syncs, is_clean }
+        let precedes_segments = syncs && self.precedes_segments;
+        JournalState {
+            generation,
+            previous,
+            journal_bytes,
+            active,
+            syncs,
+            is_clean,
+            precedes_segments,
+        }
     }
 
     /// Repeats a failed write of the state with the next write. With an outdated state, recovery would
@@ -348,7 +365,8 @@ impl Journal {
         let active = self.files[self.active];
         let fits = active.end.saturating_add(bytes) <= self.file_bytes;
         // After a checkpoint covers the active file, switch even if it still has space.
-        if fits && (active.needed || active.end == 0) && active.generation > 0 {
+        if fits && (active.needed || active.end == 0) && active.generation > 0 && !self.can_renew()
+        {
             return Some(false);
         }
         let other = 1 - self.active;
@@ -363,6 +381,50 @@ impl Journal {
         };
         self.active = other;
         Some(true)
+    }
+
+    /// Makes both files begin a new generation as soon as checkpoints allow it.
+    pub(crate) const fn retire_generations(&mut self) {
+        self.retired_generation = self.generation;
+    }
+
+    pub(crate) fn has_retired_frames(&self) -> bool {
+        self.files.iter().any(|file| file.generation <= self.retired_generation)
+    }
+
+    /// Returns whether the next write can replace a retired file.
+    const fn can_renew(&self) -> bool {
+        let other = &self.files[1 - self.active];
+        self.retired_generation > 0
+            && other.generation <= self.retired_generation
+            && !other.needed
+            && self.files[self.active].end > 0
+    }
+
+    /// Queues an empty turn if the replacement of a retired file waits for a write. Returns whether
+    /// it did.
+    pub(crate) fn queue_turn_for_renewal(&mut self) -> bool {
+        let is_idle =
+            self.ready && !self.is_busy() && self.open.is_empty() && self.pending_failure.is_none();
+        if !is_idle || !(self.can_renew() || self.files[self.active].end == 0) {
+            return false;
+        }
+        let bytes = frame::HEADER_BYTES;
+        self.waiting.push_back(EndedTurn { sequence: self.next_turn, entries: Vec::new(), bytes });
+        self.waiting_bytes += bytes;
+        self.next_turn += 1;
+        true
+    }
+
+    /// Returns the position after the frames and the trailer of a file's current generation.
+    pub(crate) const fn used_bytes(&self, file: usize) -> u64 {
+        let is_written = file == self.active && self.writing.is_some();
+        let end = if is_written { self.writing_end } else { self.files[file].end };
+        if self.syncs {
+            end_marker::trailer_position(end, self.file_bytes) + end_marker::TRAILER_BYTES
+        } else {
+            end
+        }
     }
 
     /// Returns whether turns are waiting for a checkpoint to free a file.

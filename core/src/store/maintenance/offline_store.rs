@@ -78,14 +78,14 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
             if let Some(event) = self.store.poll_event() {
                 self.on_event(event)?;
             } else if let Some((ticket, op)) = self.store.poll_op() {
-                let result = match perform(self.files, op) {
-                    Err(MaintenanceError::File {
-                        error: error @ FileError::NotFound,
-                        operation: "Read",
-                        ..
-                    }) => Err(error),
-                    other => Ok(other?),
-                };
+                let is_read = matches!(op, FileOp::Read { .. });
+                let result =
+                    match perform(self.files, op) {
+                        Err(MaintenanceError::File {
+                            error: error @ FileError::NotFound, ..
+                        }) if is_read => Err(error),
+                        other => Ok(other?),
+                    };
                 self.store.done(Now::default(), ticket, result);
             } else {
                 return Ok(());

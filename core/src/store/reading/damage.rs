@@ -34,6 +34,14 @@ pub(crate) struct DamageState {
     pub(crate) has_rebuilt_journal: bool,
 }
 
+/// Why a segment could not be read.
+#[derive(Clone, Copy)]
+enum ReadProblem {
+    Corrupt,
+    Missing,
+    Io,
+}
+
 #[derive(Clone, Debug)]
 struct PendingInspection {
     id: PartitionId,
@@ -72,7 +80,7 @@ impl Store {
         let span = log.and_then(|log| log.span_at(read.segment, read.remote_path.is_some()));
         match span.filter(|_| !read.is_repeated) {
             Some(span) => self.inspect(read.id, span, Some((read_id, read.request))),
-            None => self.on_failed_read(read_id, read, StorageError::Corrupt, "is corrupt"),
+            None => self.on_failed_read(read_id, read, StorageError::Corrupt, ReadProblem::Corrupt),
         }
     }
 
@@ -87,9 +95,9 @@ impl Store {
             }
             (FileError::NotFound, None) => self.on_corrupt_read(read_id, read),
             (FileError::NotFound, Some(_)) => {
-                self.on_failed_read(read_id, read, error.into(), "is missing");
+                self.on_failed_read(read_id, read, error.into(), ReadProblem::Missing);
             }
-            _ => self.on_failed_read(read_id, read, error.into(), "returned an I/O error"),
+            _ => self.on_failed_read(read_id, read, error.into(), ReadProblem::Io),
         }
     }
 
@@ -98,14 +106,17 @@ impl Store {
         id: ReadId,
         read: &PendingRead,
         error: StorageError,
-        problem: &str,
+        problem: ReadProblem,
     ) {
         if let Some(log) = self.logs.by_id.get(&read.id)
             && let Some(span) = log.span_at(read.segment, read.remote_path.is_some())
         {
-            let damage = Damage::new(span.path.display_name(), problem, Impact::Unreadable);
-            let start =
-                if problem == "is missing" { span.offsets.start } else { read.request.offset };
+            let (text, start) = match problem {
+                ReadProblem::Corrupt => ("is corrupt", read.request.offset),
+                ReadProblem::Missing => ("is missing", span.offsets.start),
+                ReadProblem::Io => ("returned an I/O error", read.request.offset),
+            };
+            let damage = Damage::new(span.path.display_name(), text, Impact::Unreadable);
             self.damage
                 .log
                 .report(damage.in_partition(&log.topic).at_offsets(start..span.offsets.end));

@@ -13,7 +13,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use super::direct_writes::ReferenceChecker;
 use super::journal_damage::{GapDecision, GapHandler};
 use super::journal_files::JournalFiles;
-use super::journal_gaps::JournalGap;
+use super::journal_gaps::MissingTurns;
 use super::log::LogRecovery;
 use super::plan::{self, LogOrigin, LogRecoveryPlan};
 use super::resumable_step::{StepInterrupt, StepResults};
@@ -88,7 +88,7 @@ pub(crate) struct RecoveryState {
     pub(super) has_other_checkpoint: bool,
     pub(super) journal: JournalFiles,
     /// The gaps in the journal, until the directories that they may have created are known.
-    pub(super) gaps: Vec<JournalGap>,
+    pub(super) gaps: MissingTurns,
     /// The turns after the checkpoint.
     pub(super) tail: Vec<JournalFrame>,
     /// Whether those turns come from a rebuilt journal, and (next field) whether its file exists.

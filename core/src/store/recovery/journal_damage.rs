@@ -6,6 +6,9 @@
 //! | cannot, but a crash explains them | the journal ends there; the rest goes to the quarantine |
 //! | cannot, and had been synced | recovery fails and changes nothing, unless the operator accepts the loss |
 //!
+//! Without direct writes, a batch reaches its segment only after its turn was synced. A crash then
+//! cannot explain a gap that would leave such a batch without its turn.
+//!
 //! The rebuilt tail is made durable before any segment is truncated, because the segments may have
 //! the only copy of its batches.
 
@@ -17,7 +20,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
-use super::journal_gaps::JournalGap;
+use super::journal_gaps::{JournalGap, MissingTurns};
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::salvage::{self, RebuiltTail, SalvageInput, SalvagedLog};
 use crate::damage::{Damage, Impact};
@@ -56,6 +59,7 @@ impl UnreadLog {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct GapHandler {
     gaps: Vec<JournalGap>,
+    open_end: Option<JournalGap>,
     logs: ChunkMap<PartitionId, SalvagedLog>,
     unread: VecDeque<UnreadLog>,
     walks: VecDeque<(PartitionId, SegmentWalk)>,
@@ -84,7 +88,7 @@ pub(super) struct GapDecision {
 impl GapHandler {
     /// Prepares to read the segments of the logs in the checkpoint, the frames and `dirs`.
     pub(super) fn new(
-        gaps: Vec<JournalGap>,
+        MissingTurns { gaps, open_end }: MissingTurns,
         tail: &[JournalFrame],
         checkpoint: &CheckpointImage,
         dirs: &[(TopicPartition, Option<PartitionId>)],
@@ -121,7 +125,7 @@ impl GapHandler {
             }
         }
         handler.look_for_unknown_topics(entries);
-        Self { gaps, ..handler }
+        Self { gaps, open_end, ..handler }
     }
 
     /// Prepares the search of the metadata log for the topics of the unknown directories. A topic
@@ -226,6 +230,26 @@ impl GapHandler {
 
     /// Decides the outcome once the segments have been read.
     pub(super) fn decide(
+        &mut self,
+        tail: &[JournalFrame],
+        journal_bytes: u64,
+        direct_bytes_min: u64,
+        accepts_loss: bool,
+    ) -> GapDecision {
+        let decision = self.decide_by_gaps(tail, journal_bytes, direct_bytes_min, accepts_loss);
+        let Some(open_end) = self.open_end.take() else { return decision };
+        let is_damaged = decision.reports.iter().any(|it| it.impact == Impact::CannotStart);
+        let kept = decision.rebuilt.as_deref().unwrap_or(tail);
+        if is_damaged || salvage::batches_not_in(kept, &self.logs).next().is_none() {
+            return decision;
+        }
+        self.gaps.pop_if(|last| last.is_single_frame);
+        self.gaps.iter_mut().for_each(|gap| gap.is_damage = !gap.is_covered);
+        self.gaps.push(open_end);
+        self.decide_by_gaps(tail, journal_bytes, direct_bytes_min, accepts_loss)
+    }
+
+    fn decide_by_gaps(
         &self,
         tail: &[JournalFrame],
         journal_bytes: u64,
@@ -248,7 +272,7 @@ impl GapHandler {
         let covered_from =
             |at: usize| self.gaps[at..].iter().take_while(|gap| gap.is_covered).count();
         let covered = covered_from(0);
-        let counts = [self.gaps.len(), self.gaps.len() - 1, damaged.max(covered)]
+        let counts = [self.gaps.len(), self.gaps.len().saturating_sub(1), damaged.max(covered)]
             .into_iter()
             // No turn is missing in a covered gap, so the journal cannot end there.
             .map(|count| count + covered_from(count))

@@ -37,6 +37,8 @@ pub(super) struct JournalFileContents {
     pub(super) later: FoundFrames,
     /// The length of the file, if it is shorter than when it was written and its end is unproven.
     pub(super) truncated_to: Option<u64>,
+    /// Whether nothing shows that the file ends after its leading frames.
+    pub(super) is_end_unproven: bool,
 }
 
 impl JournalFileContents {
@@ -194,5 +196,6 @@ impl JournalFiles {
             contents.truncated_to = (is_short && !ends_in_zeros).then_some(self.read_bytes);
         }
         contents.rest = rest;
+        contents.is_end_unproven = true;
     }
 }

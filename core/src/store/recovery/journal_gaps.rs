@@ -3,7 +3,8 @@
 //!
 //! A turn was certainly persisted if a later write says so: the first frame of a write, a trailer
 //! and the journal state all name the last turn that had been synced. Only turns after the highest
-//! of these can be missing because of a crash.
+//! of these can be missing because of a crash, unless the segments have their batches
+//! ([`super::journal_damage`]).
 
 use alloc::vec::Vec;
 
@@ -40,6 +41,20 @@ pub(super) struct JournalGap {
     pub(super) frames: Vec<JournalFrame>,
 }
 
+/// What is or may be missing from the journal.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct MissingTurns {
+    pub(super) gaps: Vec<JournalGap>,
+    /// The gap after the last valid frame, in case the segments prove that it had synced turns.
+    pub(super) open_end: Option<JournalGap>,
+}
+
+impl MissingTurns {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.gaps.is_empty() && self.open_end.is_none()
+    }
+}
+
 /// The position after the last frame that has been accounted for.
 #[derive(Clone, Copy, Debug)]
 struct JournalCursor {
@@ -65,7 +80,7 @@ pub(super) struct UnreachedFrames<'a> {
 
 impl UnreachedFrames<'_> {
     /// Returns the gaps in order.
-    pub(super) fn gaps(mut self) -> Vec<JournalGap> {
+    pub(super) fn gaps(mut self) -> MissingTurns {
         let trailers = self.journal.contents.iter().flat_map(|file| &file.later.trailers);
         let trailer = trailers.max_by_key(|it| (it.generation, it.last)).copied();
         let runs = self.runs(trailer);
@@ -101,23 +116,29 @@ impl UnreachedFrames<'_> {
         }
         let after = self.last.max(cursor.turn);
         let truncated = (0..2).find(|file| self.journal.contents[*file].truncated_to.is_some());
+        let lost_end = |file| JournalGap {
+            file,
+            position: if file == cursor.file { cursor.position } else { 0 },
+            after,
+            through: synced.max(after + 1),
+            is_damage: true,
+            ..JournalGap::default()
+        };
+        let mut open_end = None;
         if synced > after || truncated.is_some() {
-            let file = truncated.unwrap_or(cursor.file);
-            let position = if file == cursor.file { cursor.position } else { 0 };
-            let through = synced.max(after + 1);
-            gaps.push(JournalGap {
-                file,
-                position,
-                after,
-                through,
-                is_damage: true,
-                ..JournalGap::default()
-            });
+            gaps.push(lost_end(truncated.unwrap_or(cursor.file)));
         } else {
             gaps.extend(self.torn_frame(cursor, after));
+            if let Some(state) = self.journal.state
+                && state.precedes_segments
+                && self.has_checkpoint
+                && self.journal.contents[state.active].is_end_unproven
+            {
+                open_end = Some(lost_end(state.active));
+            }
         }
         gaps.iter_mut().for_each(|gap| gap.may_precede_lost_turns = !self.was_synced);
-        gaps
+        MissingTurns { gaps, open_end }
     }
 
     /// Returns the gap for an invalid frame that would follow turn `after`, if there is one.

@@ -86,12 +86,17 @@ impl RecoveryState {
         let was_synced = self.journal.state.map_or(durability == Durability::Fsync, |it| it.syncs);
         let has_checkpoint = self.checkpoint.is_some();
         let journal = &self.journal;
-        let gaps =
+        let missing =
             UnreachedFrames { journal, last, begun, newer, was_synced, has_checkpoint }.gaps();
+        let gaps = &missing.gaps;
         if gaps.is_empty() {
             self.report_missing_files();
-        } else if has_checkpoint {
-            self.gaps = gaps;
+        }
+        if missing.is_empty() {
+            return Ok(());
+        }
+        if has_checkpoint {
+            self.gaps = missing;
             self.find_unknown();
         } else if let Some(gap) = gaps.iter().find(|gap| gap.is_damage) {
             let damage = gap.report("and there is no checkpoint", Impact::CannotStart);

@@ -220,7 +220,9 @@ impl LogRecovery {
                 let Some((kind, offset)) = LogFileKind::parse(name) else { continue };
                 let is_known = match kind {
                     LogFileKind::Snapshot => offset <= end,
-                    _ => is_from_files || images.iter().any(|image| image.base == offset),
+                    // A crash can leave the indexes of a segment that was removed.
+                    _ if is_from_files => names.contains(LogFileKind::Log.path(dir, offset).name()),
+                    _ => images.iter().any(|image| image.base == offset),
                 };
                 if !is_known && kind == LogFileKind::Log && offset > last_base {
                     removed_bytes += steps.length(&kind.path(dir, offset))?.unwrap_or(0);
@@ -239,13 +241,7 @@ impl LogRecovery {
             Ok((names, snapshots, found, removed_bytes))
         })?;
         self.findings.removed_bytes = removed_bytes;
-        if names.contains(files::NOT_IMPORTED) {
-            let reason = "the log's records are in a directory that was not imported";
-            self.corruption.get_or_insert_with(|| String::from(reason));
-        }
-        self.findings.lacks_partition_metadata =
-            origin == LogOrigin::Checkpoint && !names.contains(files::PARTITION_METADATA);
-        self.names = names;
+        self.set_names(names);
         self.log.durable.snapshots = snapshots;
         self.log.durable.snapshots.order_by(Ord::cmp);
         self.log.dir.state = match origin {
@@ -269,6 +265,17 @@ impl LogRecovery {
         self.plan.image.segments = images;
         self.step = LogRecoveryStep::Segment(0);
         Ok(())
+    }
+
+    /// Records the files of the log's directory, and what their presence says about the log.
+    fn set_names(&mut self, names: ChunkSet<String>) {
+        if names.contains(files::NOT_IMPORTED) {
+            let reason = "the log's records are in a directory that was not imported";
+            self.corruption.get_or_insert_with(|| String::from(reason));
+        }
+        self.findings.lacks_partition_metadata =
+            self.plan.origin == LogOrigin::Checkpoint && !names.contains(files::PARTITION_METADATA);
+        self.names = names;
     }
 
     /// Returns the base offset of the log's first batch in the journal. From there on, the journal

@@ -60,7 +60,6 @@ use crate::store::events::{StorageError, StoreEvent};
 use crate::store::files;
 use crate::store::journal::end_marker::{JournalState, file_length};
 use crate::store::journal::frame::JournalEntry;
-use crate::store::writing::removals::FileRemoval;
 use crate::time::Timestamp;
 use crate::types::{PartitionId, TopicPartition};
 
@@ -92,7 +91,12 @@ impl Store {
             match result {
                 Ok(true) => {
                     self.phase = StorePhase::Running;
-                    self.remove_obsolete_metadata_copies(&recovery.names);
+                    self.removals.metadata_copies = recovery
+                        .names
+                        .iter()
+                        .filter_map(|name| files::parse_metadata_copy(name))
+                        .collect();
+                    self.remove_obsolete_metadata_copies();
                     self.removals.durable_count = self.removals.queue.len();
                     self.checkpoints.root_dirty = true;
                     self.out.events.push_back(StoreEvent::Recovered);
@@ -122,17 +126,6 @@ impl Store {
                 }
             }
         }
-    }
-
-    /// Removes the copies of metadata segments that no longer exist. A crash can leave them behind.
-    fn remove_obsolete_metadata_copies(&mut self, names: &[String]) {
-        let Some(log) = self.logs.by_id.get(&PartitionId::METADATA).filter(|log| !log.offline)
-        else {
-            return;
-        };
-        let bases = names.iter().filter_map(|name| files::parse_metadata_copy(name));
-        let obsolete = bases.filter(|base| *base < log.log_start && log.index_of(*base).is_none());
-        self.removals.queue.extend(obsolete.map(files::metadata_copy).map(FileRemoval::file));
     }
 
     /// Handles the result of a file operation of recovery.

@@ -516,3 +516,18 @@ fn damage_to_a_checkpointed_turn_does_not_discard_later_direct_writes() {
     assert_eq!(world.store.log_range(id), Some((0, 6)));
     assert_eq!(impacts(&world), [(Impact::Recovered, None)]);
 }
+
+#[test]
+fn zeroed_end_of_the_journal_is_damage_if_a_segment_has_its_batches() {
+    let (world, _) = with_journal(0);
+    for from in position_of(&world, 3)..position_of(&world, 4) {
+        let (mut world, _) = with_journal(0);
+        world.disk.corrupt("journal-0", |bytes| bytes[from..].fill(0));
+        let before = contents(&world);
+        world.restart();
+        world.settle();
+        assert!(!world.ready, "from byte {from}");
+        assert_eq!(reports(&world)[0].impact, Impact::CannotStart);
+        assert_eq!(contents(&world), before);
+    }
+}

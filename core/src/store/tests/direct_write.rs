@@ -512,3 +512,13 @@ fn without_checkpoint_recovery_never_removes_only_copy_of_direct_batch() {
         assert!(world.disk.file("t-0/00000000000000000001.log").is_some(), "{is_gone}");
     }
 }
+
+#[test]
+fn direct_write_is_not_confirmed_after_another_sync_has_failed() {
+    let (mut world, id) = checkpointed_log(LARGE);
+    world.append(id, 1, &[7; 1000]);
+    world.flush();
+    world.store.faulted = true;
+    writes(&mut world);
+    assert_eq!(world.confirmed[&id].end, 0);
+}

@@ -317,6 +317,10 @@ impl Store {
         if deferred.in_flight > 0 {
             return;
         }
+        // The kernel reports a lost write only once, so another sync may have received its error.
+        if self.faulted {
+            deferred.failed.get_or_insert(FileError::Io);
+        }
         if deferred.failed.is_none() && !(deferred.syncs.is_empty() && deferred.dirs.is_empty()) {
             let mut syncs = core::mem::take(&mut deferred.syncs);
             let dirs = core::mem::take(&mut deferred.dirs);

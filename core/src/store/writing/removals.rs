@@ -7,6 +7,7 @@
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use verdict_collections::ChunkMap;
 
@@ -26,6 +27,8 @@ pub(crate) struct RemovalQueue {
     pub(crate) queue: VecDeque<FileRemoval>,
     /// The directories in the queue, with the number of times that each occurs.
     pub(crate) dirs: ChunkMap<String, u32>,
+    /// The base offsets of the copies of metadata segments that recovery found.
+    pub(crate) metadata_copies: Vec<Offset>,
     /// The first removal, or the sync before it, is in flight.
     busy: bool,
     /// The first removal has failed and waits for the retry timer.
@@ -72,6 +75,18 @@ impl Store {
             *count = count.saturating_add(1);
         }
         self.removals.queue.push_back(removal);
+    }
+
+    /// Removes the copies of metadata segments that no longer exist. A crash can leave them behind,
+    /// and recovery can choose other segment boundaries.
+    pub(crate) fn remove_obsolete_metadata_copies(&mut self) {
+        let Some(log) = self.logs.by_id.get(&PartitionId::METADATA).filter(|log| !log.offline)
+        else {
+            return;
+        };
+        let deleted = self.removals.metadata_copies.extract_if(.., |base| *base < log.log_start);
+        let obsolete = deleted.filter(|base| log.index_of(*base).is_none());
+        self.removals.queue.extend(obsolete.map(files::metadata_copy).map(FileRemoval::file));
     }
 
     /// Emits the next removal, or the sync that must precede it.

@@ -1,0 +1,82 @@
+//! Tests that a standalone broker with a steady workload does not grow with its age.
+
+use alloc::format;
+use alloc::vec::Vec;
+use core::num::NonZeroUsize;
+
+use super::requests::{COMMIT, TV2};
+use crate::backup::testing::{TestObserver, bucket_io};
+use crate::backup::{self, BackupOptions, Storage};
+use crate::cluster::BucketOp;
+use crate::in_memory::InMemoryBucket;
+use crate::node::testing::TestNode;
+
+const DAY_MS: i64 = 86_400_000;
+const JOURNAL_BYTES: u64 = 128 << 10;
+
+/// Uses new producers, transactional ids and groups, and replaces the topic of a week ago.
+fn work_for_a_day(node: &mut TestNode, day: usize) {
+    let topic = format!("day-{}", day % 7);
+    node.delete_topic(&topic);
+    node.topic(&topic, 1);
+    for client in 0..3 {
+        let id = format!("client-{day:03}-{client}");
+        let producer = node.init_with_retries(&id);
+        node.write_as(TV2, &id, "t-0", producer, 0, 5).unwrap();
+        node.write_as(TV2, &id, &format!("{topic}-0"), producer, 0, 5).unwrap();
+        assert_eq!(node.txn_offset(5, &id, producer, &id, "t-0", 1), 0);
+        node.end(5, &id, producer, COMMIT).unwrap();
+    }
+    node.pass_ms(1_000);
+    node.now.wall_ms += DAY_MS;
+    node.now.at = node.now.at.after_ms(DAY_MS.unsigned_abs());
+    node.pass_ms(130_000);
+}
+
+/// Takes a backup, keeps those of a week, and returns the number of requests.
+fn back_up(node: &mut TestNode, backups: &mut InMemoryBucket) -> usize {
+    let mut requests = 0;
+    let mut target = |ops: Vec<BucketOp>| {
+        requests += ops.len();
+        bucket_io(backups)(ops)
+    };
+    let options = BackupOptions::new(node.wall_ms(), 7);
+    let source = Storage::Directory(&mut |op| node.files.perform(op));
+    backup::create(source, &mut target, options, &mut TestObserver::default()).unwrap();
+    backup::prune(&mut target, NonZeroUsize::new(7).unwrap()).unwrap();
+    requests
+}
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run test` runs it"]
+fn a_year_of_churn_costs_no_more_than_the_second_month() {
+    let mut node = TestNode::open_with(|config| {
+        config.verdict_journal_bytes = JOURNAL_BYTES;
+        config.metadata_log_max_record_bytes_between_snapshots = 2_000;
+    });
+    node.topic("t", 1);
+    let mut backups = InMemoryBucket::default();
+    let mut days = Vec::new();
+    for day in 0..365 {
+        work_for_a_day(&mut node, day);
+        let mut paths = node.files.paths("");
+        paths.retain(|path| !path.starts_with("journal-"));
+        days.push([
+            ("size of the state in memory", format!("{:?}", node.inner).len()),
+            ("files", paths.len()),
+            ("stored bytes", paths.iter().map(|path| node.files.length(path)).sum()),
+            ("backup requests", back_up(&mut node, &mut backups)),
+            ("backup bytes", backups.objects.values().map(bytes::Bytes::len).sum()),
+        ]);
+        node = match day % 60 {
+            29 => node.restart(),
+            59 => node.crash(),
+            _ => node,
+        };
+    }
+    for (index, (name, _)) in days[0].iter().enumerate() {
+        let [early, late] = [30, 335]
+            .map(|first| days[first..first + 30].iter().map(|day| day[index].1).max().unwrap());
+        assert!(late * 5 <= early * 6, "{name} grew from {early} to {late}");
+    }
+}

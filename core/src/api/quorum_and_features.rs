@@ -24,6 +24,7 @@ use super::reported_controller;
 use super::state::ApiBroker;
 use crate::cluster::BrokerEndpoint;
 use crate::error::ErrorCode;
+use crate::metadata::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use crate::metadata::{SUPPORTED_FEATURES, TRANSACTION_VERSION};
 use crate::types::{METADATA_TOPIC, PartitionId};
 use crate::wire::{Request, Response};
@@ -198,6 +199,12 @@ fn plan(
              to either safe or unsafe downgrade."
         )),
         _ if name == TRANSACTION_VERSION => Ok(Some(broker.meta.plan_feature(name, level))),
+        // An imported cluster may lack these. Disabling one would strand its groups.
+        (core::cmp::Ordering::Greater, _)
+            if [GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION].contains(&name) =>
+        {
+            Ok(Some(broker.meta.plan_feature(name, level)))
+        }
         // The other features select which record formats may be written, and this broker writes
         // only one set of formats.
         _ => Err(alloc::format!("{head} The level of this feature is fixed.")),

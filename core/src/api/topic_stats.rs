@@ -24,19 +24,35 @@ pub struct TopicTraffic {
     pub failed_fetches: u64,
 }
 
+impl TopicTraffic {
+    fn add(&mut self, other: &Self) {
+        self.messages_in += other.messages_in;
+        self.bytes_in += other.bytes_in;
+        self.bytes_out += other.bytes_out;
+        self.produces += other.produces;
+        self.failed_produces += other.failed_produces;
+        self.fetches += other.fetches;
+        self.failed_fetches += other.failed_fetches;
+    }
+}
+
 /// The counters of all topics.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct BrokerTopicStats(ChunkMap<TopicId, TopicTraffic>);
+pub(crate) struct BrokerTopicStats {
+    topics: ChunkMap<TopicId, TopicTraffic>,
+    /// The sum over the deleted topics, if there are any.
+    deleted: Option<TopicTraffic>,
+}
 
 impl BrokerTopicStats {
     pub(crate) const fn new() -> Self {
-        Self(ChunkMap::new())
+        Self { topics: ChunkMap::new(), deleted: None }
     }
 
     /// Counts a produce to one partition. `written` holds the records and bytes, or `None` if it
     /// was rejected.
     pub(super) fn record_produce(&mut self, topic: TopicId, written: Option<(u64, u64)>) {
-        let counters = self.0.entry(topic).or_default();
+        let counters = self.topics.entry(topic).or_default();
         counters.produces += 1;
         match written {
             Some((messages, bytes)) => {
@@ -49,7 +65,7 @@ impl BrokerTopicStats {
 
     /// Adds the fetch counters of one response.
     pub(super) fn record_fetch(&mut self, topic: TopicId, read: &TopicTraffic) {
-        let counters = self.0.entry(topic).or_default();
+        let counters = self.topics.entry(topic).or_default();
         counters.fetches += read.fetches;
         counters.bytes_out += read.bytes_out;
         counters.failed_fetches += read.failed_fetches;
@@ -57,18 +73,31 @@ impl BrokerTopicStats {
 
     /// Returns the counters of a topic.
     pub(crate) fn get(&self, topic: TopicId) -> TopicTraffic {
-        self.0.get(&topic).copied().unwrap_or_default()
+        self.topics.get(&topic).copied().unwrap_or_default()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (TopicId, TopicTraffic)> {
-        self.0.iter().map(|(topic, traffic)| (*topic, *traffic))
+        self.topics.iter().map(|(topic, traffic)| (*topic, *traffic))
+    }
+
+    /// Returns the sum over all topics, including deleted ones.
+    pub(crate) fn total(&self) -> TopicTraffic {
+        let mut total = self.deleted.unwrap_or_default();
+        self.topics.values().for_each(|traffic| total.add(traffic));
+        total
     }
 
     /// Removes the counters of deleted topics.
     pub(super) fn remove_deleted(&mut self, meta: &MetadataImage) {
         // Scan only when there are more counters than topics, which implies a deleted topic.
-        if self.0.len() > meta.topic_count() {
-            self.0.retain(|id, _| meta.topic_by_id(*id).is_some());
+        if self.topics.len() > meta.topic_count() {
+            self.topics.retain(|id, traffic| {
+                let exists = meta.topic_by_id(*id).is_some();
+                if !exists {
+                    self.deleted.get_or_insert_default().add(traffic);
+                }
+                exists
+            });
         }
     }
 }

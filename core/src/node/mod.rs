@@ -271,6 +271,12 @@ impl<'a> NodeView<'a> {
         self.broker.clients.topic_stats.iter()
     }
 
+    /// Returns the traffic of all topics since the start, including that of deleted topics.
+    #[must_use]
+    pub fn total_traffic(&self) -> TopicTraffic {
+        self.broker.clients.topic_stats.total()
+    }
+
     /// Returns the log levels that the driver should apply.
     #[must_use]
     pub const fn log_levels(&self) -> &'a LogLevels {

@@ -142,8 +142,14 @@ impl SharePartition {
         found.map_or_else(|| self.end(), |(offsets, _)| offsets.start)
     }
 
-    /// Drops the state of the records that the log no longer has.
+    /// Drops the state of the records that the log no longer has, up to the first that still needs a
+    /// dead letter.
     pub(crate) fn truncate(&mut self, log_start: Offset) {
+        let state = DeliveryState::Archiving;
+        let archiving = self.records.iter().find(|(_, it)| {
+            it.status == Status::Settled(state) || it.status == Status::Writing(state)
+        });
+        let log_start = archiving.map_or(log_start, |(offsets, _)| offsets.start.min(log_start));
         if log_start > self.start {
             crate::mark!(ShareRecordsDeleted);
             (self.start, self.is_dirty) = (log_start, true);
@@ -397,11 +403,14 @@ impl SharePartition {
         })
     }
 
-    /// Archives all records that wait for the dead-letter queue.
-    pub(crate) fn abandon_dead_letters(&mut self) {
+    /// Archives all records that wait for the dead-letter queue, and returns their number.
+    pub(crate) fn abandon_dead_letters(&mut self) -> u64 {
+        let mut records = 0;
         while let Some(batch) = self.next_dead_letters() {
+            records += length(&batch.offsets).unsigned_abs();
             self.dead_letters_written(batch);
         }
+        records
     }
 
     /// Archives records that are in the dead-letter queue. The next update stores that.

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::counters::ShareCounters;
+use super::dead_letter_batch::LetterContents;
 use crate::broker::BrokerTimerQueue;
 use crate::error::ErrorCode;
 use crate::group::{GroupId, MemberId};
@@ -26,6 +27,8 @@ pub(in crate::api) struct ShareApiState {
     pub(super) tasks: ChunkMap<RequestId, Task>,
     /// The groups whose state a task changes. Each has at most one such task.
     pub(super) changing: ChunkSet<GroupId>,
+    /// The groups whose stored state has been checked since the broker started.
+    pub(super) verified: ChunkSet<GroupId>,
     pub(super) last_id: u64,
     pub(super) counters: ShareCounters,
 }
@@ -118,7 +121,10 @@ pub(super) struct LeaderState {
     pub(super) members: ChunkSet<MemberId>,
     pub(super) writes: usize,
     pub(super) is_writing_dead_letters: bool,
-    /// The time at which a failed read for the dead-letter queue is repeated.
+    /// The time from which a fetch first compares the state epoch with the stored one.
+    pub(super) check_at: Timestamp,
+    pub(super) dead_letter_contents: LetterContents,
+    /// The time before which no dead letter is written.
     pub(super) dead_letter_retry: Option<Timestamp>,
     pub(super) timer: Option<Timestamp>,
     /// The size of a record in the last read, from which the next read is sized.
@@ -157,6 +163,8 @@ pub(super) struct Call {
 pub(super) enum TaskKind {
     /// Creates the state of partitions, so that they can be assigned.
     Initialize,
+    /// Creates the state of assigned partitions again if a repair has removed it.
+    Verify,
     /// Sets start offsets.
     Alter(Vec<(PartitionId, Offset)>),
     Delete(Vec<TopicId>),

@@ -19,16 +19,13 @@ use crate::wire::{Request, Response};
 const RETRY_MS_MIN: u64 = 10;
 const RETRY_MS_MAX: u64 = 500;
 
-/// The errors that mean that the destination has moved or is not ready.
-const RETRIABLE: [ErrorCode; 7] = [
-    ErrorCode::CoordinatorLoadInProgress,
-    ErrorCode::CoordinatorNotAvailable,
-    ErrorCode::KafkaStorageError,
-    ErrorCode::NetworkException,
-    ErrorCode::NotCoordinator,
-    ErrorCode::NotLeaderOrFollower,
-    ErrorCode::RequestTimedOut,
-];
+/// Returns whether the same request can succeed later. The protocol also calls the excluded errors
+/// retriable, but only with new metadata, so the caller handles them.
+fn is_worth_repeating(code: ErrorCode) -> bool {
+    use ErrorCode::{FencedLeaderEpoch, UnknownTopicId, UnknownTopicOrPartition};
+    code.is_retriable()
+        && !matches!(code, FencedLeaderEpoch | UnknownTopicId | UnknownTopicOrPartition)
+}
 
 /// The result of a call. A destination that stays unavailable yields `COORDINATOR_NOT_AVAILABLE`.
 pub(super) type CallResult = Result<Response, ErrorCode>;
@@ -129,7 +126,7 @@ pub(super) fn finish_attempt(
         response.for_each_error(|code| error = Some(ErrorCode::from(code)));
         error.map_or(Ok(*response), Err)
     });
-    if let Some(code) = result.as_ref().err().filter(|code| RETRIABLE.contains(code)) {
+    if let Some(code) = result.as_ref().err().filter(|code| is_worth_repeating(**code)) {
         if broker.now.at < call.deadline {
             crate::mark!(ShareCallRetried);
             broker.timers.set(broker.now.at.after_ms(call.retry_ms), BrokerTimer::Deadline(id));

@@ -16,6 +16,8 @@ pub struct ShareCounters {
     pub renewed: u64,
     /// Records whose locks have expired.
     pub expired: u64,
+    /// Records that were archived although their dead letters could not be written.
+    pub lost_dead_letters: u64,
 }
 
 impl ShareCounters {

@@ -88,9 +88,9 @@ pub(in crate::api) fn fetch(
         let free = FetchResponse::max_bytes_for(
             limit.saturating_sub(broker.clients.purgatory.memory_bytes),
         );
-        let max_bytes =
-            data.max_bytes.min(broker.config.fetch_max_bytes).min(free).max(1).unsigned_abs()
-                as usize;
+        // A longer throttle time could outlast the locks of the records.
+        let allowed = broker.config.fetch_max_bytes.min(broker.max_fetch_bytes(&context));
+        let max_bytes = data.max_bytes.min(allowed).min(free).max(1).unsigned_abs() as usize;
         request.fetch = Some(FetchProgress {
             deadline: broker.now.at.after_ms(u64::try_from(data.max_wait_ms).unwrap_or(0)),
             min_bytes: usize::try_from(data.min_bytes).unwrap_or(0).min(max_bytes),
@@ -265,13 +265,9 @@ fn visit(
         return Ok(());
     };
     if delivery.start() < log.log_start() {
-        if let Some(lost) =
-            delivery.next_dead_letters().filter(|it| it.offsets.start < log.log_start())
-        {
-            tracing::warn!(group = %state.key.group, partition = %log.topic(), from = lost.offsets.start, log_start = log.log_start(), "records were deleted before their dead letters were written");
-        }
         delivery.truncate(log.log_start());
-        fetch.is_stale = true;
+        // Otherwise the completion of a dead letter resumes the fetch.
+        fetch.is_stale |= delivery.start() >= log.log_start();
         leader::settle(broker, id);
         return Ok(());
     }

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use verdict_collections::ChunkSet;
 
 use super::api_state::{LeaderState, Purpose};
+use super::dead_letter_batch::LetterContents;
 use super::{calls, dead_letters};
 use crate::api::state::ApiBroker;
 use crate::broker::BrokerTimer;
@@ -40,15 +41,16 @@ pub(super) fn attach(
         members: ChunkSet::new(),
         writes: 0,
         is_writing_dead_letters: false,
+        check_at: broker.now.at,
+        dead_letter_contents: LetterContents::Records,
         dead_letter_retry: None,
         timer: None,
         record_bytes: 1_024,
     });
-    // The group's offset may have been set while it was empty, so each new member checks the state epoch.
-    if !state.members.contains(member)
-        && state.members.insert(member.clone())
-        && !core::mem::replace(&mut state.is_loading, true)
-    {
+    // The group's offset may have been set while it was empty, and a session can outlast that.
+    let is_new_member = state.members.insert(member.clone());
+    if (is_new_member || state.check_at <= broker.now.at) && !state.is_loading {
+        state.is_loading = true;
         calls::to_coordinator(
             broker,
             key.clone(),

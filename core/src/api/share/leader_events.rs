@@ -14,6 +14,9 @@ use crate::share::{OffsetReset, SharePartition, StateBatch, StateOperation};
 use crate::types::{Offset, PartitionId};
 use crate::wire::Response;
 
+/// The time for which a response of the share coordinator vouches for the state epoch.
+const EPOCH_CHECK_INTERVAL_MS: u64 = 2_000;
+
 pub(super) fn on_loaded(broker: &mut ApiBroker, id: RequestId, result: CallResult) {
     let stored = result.and_then(|response| match response {
         Response::ReadShareGroupState(mut data) => data
@@ -108,6 +111,7 @@ fn on_ready(broker: &mut ApiBroker, id: RequestId) {
         return impossible("the share partition is not in use");
     };
     state.is_loading = false;
+    state.check_at = broker.now.at.after_ms(EPOCH_CHECK_INTERVAL_MS);
     let partition = state.key.partition;
     leader::settle(broker, id);
     fetch::wake(broker, partition);
@@ -172,6 +176,9 @@ pub(super) fn on_written(
         let config = broker.share_config(&key.group);
         let state = broker.clients.share.partitions.get_mut(&id).expect("it was just found");
         state.writes -= 1;
+        if result.is_ok() {
+            state.check_at = broker.now.at.after_ms(EPOCH_CHECK_INTERVAL_MS);
+        }
         state.delivery.iter_mut().for_each(|it| it.written(changes, result.is_ok(), &config));
         leader::settle(broker, id);
         fetch::wake(broker, key.partition);

@@ -7,6 +7,7 @@ mod acknowledge;
 mod api_state;
 mod calls;
 mod counters;
+mod dead_letter_batch;
 mod dead_letters;
 mod delayed;
 pub(super) mod fetch;
@@ -62,7 +63,12 @@ pub(super) fn handle(broker: &mut ApiBroker, context: &RequestContext, request: 
 
 pub(super) fn on_timer(broker: &mut ApiBroker, id: RequestId) {
     calls::send(broker, id);
+    let state = broker.clients.share.partitions.get(&id);
+    let retried = state.filter(|it| it.dead_letter_retry.is_some()).map(|it| it.key.partition);
     leader::on_timer(broker, id);
+    if let Some(partition) = retried {
+        fetch::wake(broker, partition);
+    }
 }
 
 /// Handles new records in a partition, a new log start offset, or the loss of the partition.

@@ -50,11 +50,48 @@ pub(super) fn needs_empty_group(broker: &ApiBroker, group: &GroupId) -> bool {
 
 /// Initializes the partitions that the group waits for, if there are any.
 pub(super) fn initialize(broker: &mut ApiBroker, group: &GroupId) {
-    let Some(wanted) = broker.group.share_initialization(group) else { return };
+    let Some(wanted) = broker.group.share_initialization(group) else {
+        return verify(broker, group);
+    };
     if broker.clients.share.changing.insert(group.clone()) {
         let id = create(broker, group, TaskKind::Initialize, None);
         call_all(broker, id, initializations(&wanted.starts, wanted.state_epoch));
     }
+}
+
+/// Checks once that the initialized partitions of a group have state. A repair needs a restart.
+fn verify(broker: &mut ApiBroker, group: &GroupId) {
+    let share = &mut broker.clients.share;
+    if share.verified.contains(group) || share.changing.contains(group) {
+        return;
+    }
+    let mut partitions = broker.group.initialized_share_partitions(group);
+    partitions.retain(|id| broker.meta.has_partition(*id));
+    if partitions.is_empty() || !broker.group.has_share_members(group) {
+        return;
+    }
+    share.changing.insert(group.clone());
+    let id = create(broker, group, TaskKind::Verify, None);
+    call_all(
+        broker,
+        id,
+        partitions.into_iter().map(|it| (it, StateOperation::Summarize)).collect(),
+    );
+}
+
+/// Creates the lost state of a partition. Any existing state has a higher epoch, and is kept.
+fn replace_lost_state(broker: &mut ApiBroker, id: RequestId, key: ShareKey) {
+    let topic =
+        broker.meta.topic_by_id(key.partition.topic_id).map_or("(deleted)", |it| it.name.as_str());
+    tracing::error!(group = %key.group, topic, partition = key.partition.partition,
+        "the state of a share partition is lost; delivering its records again from the log start offset");
+    let purpose = Purpose::Task(id, key.partition);
+    calls::to_coordinator(
+        broker,
+        key,
+        StateOperation::Initialize { state_epoch: 0, start: 0 },
+        purpose,
+    );
 }
 
 fn initializations(
@@ -79,7 +116,7 @@ pub(super) fn change(
             ShareChange::Alter(starts.iter().map(|(partition, _)| *partition).collect())
         }
         TaskKind::Delete(topics) => ShareChange::Delete(topics.clone()),
-        TaskKind::Initialize | TaskKind::Describe => {
+        TaskKind::Initialize | TaskKind::Verify | TaskKind::Describe => {
             unreachable!("these tasks have their own functions")
         }
     };
@@ -165,6 +202,13 @@ pub(super) fn on_result(
         // A deleted group of the same name has left state behind, which this group takes over.
         Err(ErrorCode::FencedStateEpoch) if matches!(task.kind, TaskKind::Initialize) => {}
         Err(code) => entry.error = Some(code),
+        Ok(Response::ReadShareGroupStateSummary(data)) if matches!(task.kind, TaskKind::Verify) => {
+            let mut summaries = data.results.iter().flat_map(|topic| &topic.partitions);
+            if summaries.any(|it| it.state_epoch == 0 && it.start_offset < 0) {
+                let key = ShareKey { group: task.group.clone(), partition };
+                return replace_lost_state(broker, id, key);
+            }
+        }
         Ok(Response::ReadShareGroupStateSummary(data)) => {
             if let Some(summary) = data.results.first().and_then(|topic| topic.partitions.first()) {
                 (entry.start, entry.leader_epoch, entry.complete) =
@@ -223,6 +267,19 @@ fn finish(broker: &mut ApiBroker, id: RequestId, result: Result<(), GroupError>)
     };
     if !matches!(task.kind, TaskKind::Describe) {
         broker.clients.share.changing.remove(&task.group);
+    }
+    let share = &mut broker.clients.share;
+    match task.kind {
+        TaskKind::Verify if task.results.values().all(|it| it.error.is_none()) => {
+            share.verified.insert(task.group.clone());
+        }
+        TaskKind::Alter(_) | TaskKind::Delete(_) => {
+            share.verified.remove(&task.group);
+            // The leaders on other brokers notice the change at their next regular check.
+            let of_group = share.partitions.values_mut().filter(|it| it.key.group == task.group);
+            of_group.for_each(|state| state.check_at = broker.now.at);
+        }
+        _ => {}
     }
     offsets::on_task_done(broker, &task, result);
 }

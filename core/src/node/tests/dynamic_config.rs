@@ -423,7 +423,7 @@ fn created_partitions_are_writable_immediately_and_after_a_crash() {
 }
 
 #[test]
-fn update_features_changes_only_transaction_version() {
+fn update_features_lowers_only_transaction_version() {
     let mut node = TestNode::open();
     let mut move_to = |feature: &str, max_version_level, upgrade_type| {
         let update = FeatureUpdateKey {

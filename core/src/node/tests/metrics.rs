@@ -125,3 +125,15 @@ fn consumer_lag_is_measured_to_the_high_watermark() {
     let offsets = &node.inner.view().metrics().group_figures;
     assert!(offsets.iter().all(|group| group.offsets.is_empty()), "{offsets:?}");
 }
+
+#[test]
+fn total_traffic_includes_deleted_topics() {
+    let mut node = TestNode::open();
+    for _ in 0..5 {
+        node.topic("t", 1);
+        node.plain("t-0", 3);
+        node.delete_topic("t");
+    }
+    assert!(node.inner.view().topic_traffic().count() < 5);
+    assert_eq!(node.inner.view().total_traffic().messages_in, 15);
+}

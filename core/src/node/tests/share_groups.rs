@@ -270,6 +270,25 @@ fn dead_letter_waits_until_its_record_can_be_read() {
 }
 
 #[test]
+fn dead_letters_are_split_to_fit_their_topic_or_counted_as_lost() {
+    for (limit, written) in [("400", 3), ("70", 0)] {
+        let mut node = start(&[EARLIEST, ("errors.deadletterqueue.topic.name", "dlq.t")]);
+        node.topic_with(
+            "dlq.t",
+            1,
+            &[("errors.deadletterqueue.group.enable", "true"), ("max.message.bytes", limit)],
+        );
+        node.share_fetch(1);
+        assert_eq!(node.share_acknowledge(1, 0, &[REJECT; 3]), 0);
+        assert_eq!(node.ends("dlq.t-0").0, written);
+        assert_eq!(
+            node.inner.view().metrics().share.counters.lost_dead_letters.cast_signed(),
+            3 - written
+        );
+    }
+}
+
+#[test]
 fn corrupt_record_gets_a_dead_letter_without_contents() {
     let mut node = start_with_dead_letter_copies();
     let flip_last_bit = |mut bytes: Vec<u8>| {

@@ -59,6 +59,13 @@ impl GroupCoordinator {
             .collect())
     }
 
+    pub(crate) fn initialized_share_partitions(&self, id: &str) -> Vec<PartitionId> {
+        self.newest_share_group(id)
+            .iter()
+            .flat_map(|group| ids(&group.share_partitions.initialized))
+            .collect()
+    }
+
     /// Returns the partitions that must be initialized before they can be assigned, if there are any.
     pub(crate) fn share_initialization(&self, id: &str) -> Option<ShareInitialization> {
         let (found, group) = self.share_group(id).ok()??;

@@ -80,6 +80,7 @@ pub fn create(
     if let Storage::Directory(files) = &mut source {
         ensure_data_directory(files)?;
     }
+    let existing = list_pieces(writer.target)?;
     if let Some(&previous) = earlier.last() {
         let id = identify_source(&mut source, &mut writer)?;
         let search = search_target(writer.target, &earlier, &id)?;
@@ -94,13 +95,15 @@ pub fn create(
         }
         if search.own == Some(previous) && !options.is_full {
             let manifest = read_manifest(writer.target, previous)?;
-            let existing = list_pieces(writer.target)?;
             if manifest.pieces.iter().any(|piece| !existing.contains(&piece.id)) {
                 warnings
                     .push(format!("backup {previous} has missing pieces and cannot be restored"));
             }
             writer.build_on(manifest, &existing);
         }
+    }
+    if !options.is_full {
+        writer.resume(&existing)?;
     }
     let (kind, (attempt, attempts)) = match source {
         Storage::Directory(files) => {

@@ -1,19 +1,15 @@
 //! The callbacks through which backup and restore perform I/O.
 
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use super::error::BackupError;
+use crate::cluster::resolve_rejected_put;
 use crate::cluster::{BucketOp, BucketOutcome};
 use crate::damage::Progress;
 use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult};
-
-/// The number of times that a conditional PUT is sent if it is rejected although the object does
-/// not exist.
-const PUT_ATTEMPTS: u32 = 8;
 
 /// Performs an operation on a data directory.
 pub type FileIo<'a> = dyn FnMut(FileOp) -> FileResult + 'a;
@@ -94,32 +90,20 @@ pub(crate) struct NewObject {
 /// Creates objects. Returns those whose keys already exist with different contents.
 pub(crate) fn create_all(
     bucket: &mut BucketIo<'_>,
-    mut objects: Vec<NewObject>,
+    objects: Vec<NewObject>,
 ) -> Result<Vec<NewObject>, BackupError> {
+    let put = |NewObject { key, data }| BucketOp::Create { key, data };
+    let outcomes = perform_all(bucket, objects.iter().cloned().map(put))?;
+    let perform = &mut |op| Ok(bucket(Vec::from([op]))?.remove(0));
     let mut conflicts = Vec::new();
-    for _ in 0..PUT_ATTEMPTS {
-        let puts = objects.iter().cloned();
-        let puts = puts.map(|NewObject { key, data }| BucketOp::Create { key, data });
-        let outcomes = perform_all(bucket, puts)?;
-        let rejected = objects.into_iter().zip(outcomes);
-        let rejected: Vec<_> =
-            rejected.filter(|(_, it)| *it != BucketOutcome::Done).map(|(it, _)| it).collect();
-        let existing = get_all(bucket, rejected.iter().map(|object| object.key.clone()))?;
-        objects = Vec::new();
-        for (object, existing) in rejected.into_iter().zip(existing) {
-            match existing {
-                None => objects.push(object),
-                Some(bytes) if bytes != object.data.concat() => conflicts.push(object),
-                Some(_) => {}
-            }
+    for (object, _) in
+        objects.into_iter().zip(outcomes).filter(|(_, it)| *it != BucketOutcome::Done)
+    {
+        if !resolve_rejected_put(perform, &put(object.clone())).map_err(BackupError::Bucket)? {
+            conflicts.push(object);
         }
     }
-    match objects.first() {
-        None => Ok(conflicts),
-        Some(NewObject { key, .. }) => Err(BackupError::Bucket(format!(
-            "failed to create {key}: the conditional PUT was rejected, but the object does not exist"
-        ))),
-    }
+    Ok(conflicts)
 }
 
 pub(crate) fn perform_file_op(

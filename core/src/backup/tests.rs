@@ -76,6 +76,37 @@ fn interrupted_backup_is_not_listed_and_its_corrupt_pieces_are_replaced() {
 }
 
 #[test]
+fn interrupted_backup_does_not_upload_its_pieces_again() {
+    let mut files = machine().restarted().files;
+    let mut backups = TestBackups::default();
+    let mut run = |puts_max: usize| {
+        let mut puts = Vec::new();
+        let mut target = |ops: Vec<BucketOp>| {
+            for op in &ops {
+                if let BucketOp::Create { key, .. } = op
+                    && key.starts_with("pieces/")
+                {
+                    if puts.len() == puts_max {
+                        return Err(String::from("unreachable"));
+                    }
+                    puts.push(key.clone());
+                }
+            }
+            bucket_io(&mut backups.0)(ops)
+        };
+        let source = Storage::Directory(&mut |op| files.perform(op));
+        let options = BackupOptions { piece_bytes: 64, ..TestBackups::OPTIONS };
+        let result = create(source, &mut target, options, &mut TestObserver::default());
+        assert_eq!(result.is_ok(), puts_max == usize::MAX);
+        puts
+    };
+    let first = run(4);
+    assert!(run(usize::MAX).iter().all(|key| !first.contains(key)));
+    assert_eq!(backups.verify(1), Ok(()));
+    assert_eq!(backups.0.with_prefix("incomplete-pieces").count(), 0);
+}
+
+#[test]
 fn slower_of_two_concurrent_backups_fails() {
     let (backups, mut files) = (RefCell::new(TestBackups::default()), machine().files);
     let mut other = Some(machine().restarted().files);

@@ -7,14 +7,21 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
+use super::StorageKind;
 use super::error::{BackupError, CopyError, SourceProblem};
 use super::io::{BucketIo, NewObject, Observer, create_all, perform_all};
+use super::io::{get_all, list_keys};
 use super::manifest::{Chunk, FileEntry, Manifest, Piece, PieceId, digest, total_bytes};
 use crate::cluster::BucketOp;
 use crate::damage::Progress;
 
 /// The number of pieces that are uploaded together.
 const UPLOADS_MAX: usize = 4;
+
+/// The number of backups that may share a piece with unused chunks, which can be deleted records.
+const PARTLY_USED_BACKUPS_MAX: u64 = 7;
+/// The prefix of the objects that list the pieces of an incomplete backup, as manifests without files.
+const UPLOADS: &str = "incomplete-pieces";
 
 /// The result of one attempt to copy the source. It is a consistent copy if there are no problems.
 #[derive(Debug, Default)]
@@ -91,13 +98,13 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
     }
 
     /// Reuses the files and the pieces of the previous backup. The chunks of a piece that is mostly
-    /// unused are copied again, so that the piece can eventually be deleted.
+    /// unused, or old and partly unused, are copied again, so that the piece can be deleted.
     pub(super) fn build_on(&mut self, previous: Manifest, existing: &ChunkSet<PieceId>) {
         for piece in previous.pieces {
             let chunks = piece.chunks.iter().map(|(chunk, _)| chunk);
-            if existing.contains(&piece.id)
-                && 2 * total_bytes(chunks.clone()) >= piece.length.into()
-            {
+            let is_old = self.number.saturating_sub(piece.id.backup) >= PARTLY_USED_BACKUPS_MAX;
+            let used_min = if is_old { piece.length } else { piece.length.div_ceil(2) };
+            if existing.contains(&piece.id) && total_bytes(chunks.clone()) >= used_min.into() {
                 self.stored.extend(chunks);
                 self.pieces.push(piece);
             }
@@ -105,6 +112,37 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
         let files = previous.files.into_iter();
         self.files =
             files.map(|entry| (entry.path.clone(), KnownFile { entry, is_own: false })).collect();
+    }
+
+    /// Reuses the pieces that interrupted runs of this backup have uploaded.
+    pub(super) fn resume(&mut self, existing: &ChunkSet<PieceId>) -> Result<(), BackupError> {
+        let keys = list_keys(self.target, UPLOADS)?;
+        let lists = get_all(self.target, keys)?.into_iter().flatten();
+        for piece in
+            lists.filter_map(|bytes| Manifest::decode(&bytes).ok()).flat_map(|it| it.pieces)
+        {
+            let is_new = piece.chunks.iter().all(|(chunk, _)| !self.has(*chunk));
+            if piece.id.backup == self.number && existing.contains(&piece.id) && is_new {
+                self.stored.extend(piece.chunks.iter().map(|(chunk, _)| chunk));
+                self.pieces.push(piece);
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists the pieces of the last upload for [`Self::resume`].
+    fn record_upload(&mut self) -> Result<(), BackupError> {
+        let pieces = self.pieces[self.pieces.len() - UPLOADS_MAX..].to_vec();
+        let bytes = Manifest {
+            kind: StorageKind::Directory,
+            started_ms: 0,
+            partitions: 0,
+            pieces,
+            files: Vec::new(),
+        }
+        .encode();
+        let key = alloc::format!("{UPLOADS}/{:032x}", digest(&bytes));
+        create_all(self.target, Vec::from([NewObject { key, data: Vec::from([bytes]) }])).map(drop)
     }
 
     /// Returns the last copy of a file, if it has this version.
@@ -160,6 +198,7 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
         }
         if self.uploads.len() >= UPLOADS_MAX {
             self.upload()?;
+            self.record_upload()?;
         }
         Ok(chunk)
     }
@@ -214,6 +253,8 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
             self.close_piece();
         }
         self.upload()?;
+        let lists = list_keys(self.target, UPLOADS)?.into_iter();
+        perform_all(self.target, lists.map(|key| BucketOp::Delete { key }))?;
         let mut pieces = core::mem::take(&mut self.pieces);
         pieces.retain_mut(|piece| {
             piece.chunks.retain(|(chunk, _)| used.contains(chunk));

@@ -50,6 +50,44 @@ pub enum BucketOp {
     },
 }
 
+/// Sends the conditional PUT of an offline tool. Returns whether the key then has these contents, and
+/// not those of another writer.
+///
+/// # Errors
+/// Fails if an operation fails, or if the bucket keeps rejecting the PUT of an absent object.
+#[doc(hidden)]
+pub fn create_object(
+    perform: &mut dyn FnMut(BucketOp) -> Result<BucketOutcome, String>,
+    put: &BucketOp,
+) -> Result<bool, String> {
+    if perform(put.clone())? == BucketOutcome::Done {
+        Ok(true)
+    } else {
+        resolve_rejected_put(perform, put)
+    }
+}
+
+/// Like [`create_object`], after the first PUT was rejected. That also happens to a retry of a PUT
+/// that has succeeded, and to concurrent PUTs of which neither does.
+pub(crate) fn resolve_rejected_put(
+    perform: &mut dyn FnMut(BucketOp) -> Result<BucketOutcome, String>,
+    put: &BucketOp,
+) -> Result<bool, String> {
+    const RETRIES_MAX: u32 = 7;
+    let BucketOp::Create { key, data } = put else { unreachable!("the operation is a PUT") };
+    for _ in 0..RETRIES_MAX {
+        if let Some(existing) = perform(BucketOp::Get { key: key.clone() })?.into_bytes() {
+            return Ok(existing == data.concat());
+        }
+        if perform(put.clone())? == BucketOutcome::Done {
+            return Ok(true);
+        }
+    }
+    Err(alloc::format!(
+        "failed to create {key}: the conditional PUT was rejected, but the object does not exist"
+    ))
+}
+
 impl BucketOp {
     /// Returns an operation that checks whether an object exists by reading its first byte.
     #[must_use]

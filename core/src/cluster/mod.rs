@@ -40,7 +40,10 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-pub use self::bucket::{BucketOp, BucketOutcome, BucketResult, BucketTicket, UnknownOutcome};
+pub(crate) use self::bucket::resolve_rejected_put;
+pub use self::bucket::{
+    BucketOp, BucketOutcome, BucketResult, BucketTicket, UnknownOutcome, create_object,
+};
 pub use self::bucket_queue::{BucketAction, BucketQueue, ObjectVersion, RequestCause};
 pub use self::keys::PROBES;
 pub(crate) use self::logs::log_state::LogStateSnapshot;

@@ -10,8 +10,13 @@ use super::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 
+/// The attempts after which a DELETE ends with [`BucketOutcome::Exists`]. An object that cannot be
+/// deleted would otherwise keep its slot from all others.
+const DELETE_ATTEMPTS_MAX: u32 = 4;
+
 #[derive(Clone, Debug)]
 struct RetryEntry<P> {
+    attempts: u32,
     purpose: P,
     op: BucketOp,
     /// Whether the outcome of the PUT is unknown, so that the next attempt is a GET of the key.
@@ -36,7 +41,13 @@ impl<P> RetryQueue<P> {
         self.last += 1;
         self.open.insert(
             self.last,
-            RetryEntry { purpose, op, verify_by_get: false, backoff: Backoff::default() },
+            RetryEntry {
+                attempts: 0,
+                purpose,
+                op,
+                verify_by_get: false,
+                backoff: Backoff::default(),
+            },
         );
         self.due.insert((Timestamp::default(), self.last));
     }
@@ -69,7 +80,14 @@ impl<P> RetryQueue<P> {
     ) -> Option<(P, BucketOutcome)> {
         let entry = self.open.get_mut(&number)?;
         let is_put = matches!(entry.op, BucketOp::Create { .. });
+        entry.attempts = entry.attempts.saturating_add(1);
         let outcome = match result {
+            Err(_)
+                if matches!(entry.op, BucketOp::Delete { .. })
+                    && entry.attempts == DELETE_ATTEMPTS_MAX =>
+            {
+                BucketOutcome::Exists
+            }
             Ok(outcome) if !is_put => outcome,
             Ok(BucketOutcome::Done | BucketOutcome::Bytes(_)) => BucketOutcome::Done,
             // `Exists` is also returned when two PUTs of one key conflict and neither succeeds.

@@ -71,11 +71,8 @@ pub fn repair(
 }
 
 /// Moves the journal of a restored directory into its segments, which an export or an upload needs.
-/// The restore is complete without that, so a failure is only logged.
-pub(crate) fn recover_restored(root: &Path) {
-    if let Err(error) = with_files(root, maintenance::recover) {
-        tracing::warn!(%error, "failed to recover the restored directory; run `verdict check` before you use it");
-    }
+pub(crate) fn recover_restored(root: &Path) -> Result<(), MaintenanceFailure> {
+    with_files(root, maintenance::recover).map(drop)
 }
 
 fn with_files<T>(

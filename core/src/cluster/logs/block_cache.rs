@@ -1,7 +1,9 @@
 //! Reads of remote segments, for consumers and for loading coordinators.
 //!
-//! A segment is read in blocks, which are cached because readers request ranges that are too small
-//! to justify a GET, and often repeat them. The blocks after each read are prefetched.
+//! Readers request ranges that are too small to justify a GET, so the cache downloads whole blocks,
+//! prefetches the next ones, and holds them until their reader has passed them. If there are more
+//! readers than that has room for, the others download only what they request. Evicting a held
+//! block wastes its download, which is limited to a fraction of the bytes that are read.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -9,44 +11,42 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use bytes::Bytes;
-use verdict_collections::ChunkMap;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use crate::batch::join;
 use crate::cluster::{BucketOp, BucketOutcome};
 use crate::outstanding::OutstandingWork;
 use crate::paths_and_regions::ObjectRange;
 
-/// The maximum number of cached blocks.
-const BLOCKS_MAX: usize = 64;
+/// The capacity, in blocks of the full size.
+const BLOCKS_MAX: u64 = 64;
 /// The number of blocks prefetched for one reader.
 const PREFETCH_BLOCKS: u64 = 8;
-/// The maximum number of prefetched blocks across all readers. More would evict each other before
-/// being read.
-const PREFETCH_BLOCKS_MAX: usize = BLOCKS_MAX / 2;
 /// The number of prefetches that one read may start, so that the first partitions of a Fetch leave
 /// some to the others.
 const PREFETCHES_PER_READ: usize = 2;
-/// The number of later reads for which a block is expected to be read again.
+/// The number of bytes that must be read for each held byte that is given up.
+const BYTES_PER_WASTED_BYTE: u64 = 16;
+/// The number of later reads after which the reader of a held block may be gone.
 const RETAINED_READS: u64 = 256;
 
-/// A block of an object. Blocks are aligned to the start of the range that is being read.
+/// The start of a block. The blocks of an object do not overlap.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BlockId {
     key: Arc<str>,
     position: u64,
-    length: u32,
 }
 
 #[derive(Clone, Debug)]
 struct CachedBlock {
+    end: u64,
+    /// What the block counts against the capacity. The minimum limits the number of blocks.
+    cost: u64,
     bytes: Option<Bytes>,
     /// The reads that are waiting for the block.
     waiting: Vec<u64>,
-    /// The sequence number of the last read that used or prefetched the block, plus
-    /// [`RETAINED_READS`] if its reader has not passed it. The block with the lowest is evicted.
-    needed_until: u64,
-    /// Whether the block was prefetched and no read has requested it yet.
-    is_prefetched: bool,
+    /// The sequence number of the last read that used or prefetched the block.
+    used_at: u64,
 }
 
 /// A read that is waiting for blocks.
@@ -63,6 +63,14 @@ struct PendingBlockRead {
 pub(crate) struct RemoteBlockCache {
     block_bytes: u64,
     blocks: ChunkMap<BlockId, CachedBlock>,
+    /// The blocks that a reader is expected to need, by their last use.
+    held: ChunkSet<(u64, BlockId)>,
+    /// The other downloaded blocks, by their last use.
+    evictable: ChunkSet<(u64, BlockId)>,
+    held_bytes: u64,
+    total_bytes: u64,
+    /// The bytes that were read and have not paid for a held block that was given up.
+    credit: u64,
     reads: ChunkMap<u64, PendingBlockRead>,
     count: u64,
     ops: VecDeque<(BlockId, BucketOp)>,
@@ -72,78 +80,142 @@ pub(crate) struct RemoteBlockCache {
 impl RemoteBlockCache {
     /// Creates a cache with a capacity of about `bytes`.
     pub(crate) fn new(bytes: u64) -> Self {
-        Self { block_bytes: (bytes / BLOCKS_MAX as u64).clamp(1, 8 << 20), ..Self::default() }
+        Self { block_bytes: (bytes / BLOCKS_MAX).clamp(1, 8 << 20), ..Self::default() }
+    }
+
+    const fn capacity(&self) -> u64 {
+        self.block_bytes * BLOCKS_MAX
     }
 
     /// Starts a read of `range`, which is relative to the start of `file`. Nothing outside `file` is
     /// fetched. `ticket` is the caller's id for the read.
     pub(crate) fn begin(&mut self, ticket: u64, file: ObjectRange<'_>, range: Range<u64>) {
-        let range = range.start..range.end.min(file.bytes);
+        let range = file.position + range.start..file.position + range.end.min(file.bytes);
         if range.is_empty() {
             return self.completed.push_back((ticket, Some(Bytes::new())));
         }
+        let file_end = file.position + file.bytes;
+        let mut next = BlockId { key: file.key.into(), position: range.start };
         self.count += 1;
-        let (key, block_bytes) = (Arc::<str>::from(file.key), self.block_bytes);
-        let block_id = |index: u64| {
-            let length = block_bytes.min(file.bytes - index * block_bytes);
-            let length = u32::try_from(length).expect("a block is at most 8 MiB");
-            BlockId { key: key.clone(), position: file.position + index * block_bytes, length }
-        };
-        let (first, end) = (range.start / block_bytes, range.end.div_ceil(block_bytes));
+        self.credit =
+            (self.credit + range.end - range.start).min(self.capacity() * BYTES_PER_WASTED_BYTE);
+        self.release_passed(&next, file.position);
         // The next read begins with the batch that this one has cut off.
-        let passed = range.end.saturating_sub(block_bytes / 8) / block_bytes;
-        let passed = if range.end == file.bytes { end } else { passed };
-        let range = file.position + range.start..file.position + range.end;
+        let passed = if range.end == file_end {
+            file_end
+        } else {
+            range.end.saturating_sub(self.block_bytes / 8)
+        };
+        let mut ids = Vec::new();
+        while next.position < range.end {
+            let has_room = self.make_room(self.capacity() * 7 / 8);
+            let id = self.block_at(&next).unwrap_or_else(|| {
+                self.fetch(next.clone(), if has_room { file_end } else { range.end })
+            });
+            next.position = self.blocks[&id].end;
+            let may_hold = has_room || self.held.contains(&(self.blocks[&id].used_at, id.clone()));
+            self.set_held(&id, may_hold && next.position > passed);
+            ids.push(id);
+        }
         self.reads.insert(
             ticket,
-            PendingBlockRead { range, parts: ChunkMap::new(), blocks: end - first },
+            PendingBlockRead { range, parts: ChunkMap::new(), blocks: ids.len() as u64 },
         );
-        let count = self.count;
-        if let Some(block) = first.checked_sub(1).and_then(|it| self.blocks.get_mut(&block_id(it)))
-        {
-            block.needed_until = block.needed_until.min(count);
-        }
-        for index in first..end {
-            let id = block_id(index);
-            let position = id.position;
-            let block = self.get_or_fetch(id);
-            block.is_prefetched = false;
-            if index < passed {
-                block.needed_until = count;
-            }
+        for id in ids {
+            let block = self.blocks.get_mut(&id).expect("only a download evicts a block");
             match block.bytes.clone() {
-                Some(bytes) => self.deliver(ticket, position, &bytes),
+                Some(bytes) => self.deliver(ticket, id.position, &bytes),
                 None => block.waiting.push(ticket),
             }
         }
-        let until = file.bytes.div_ceil(block_bytes).min(end + PREFETCH_BLOCKS);
-        self.prefetch((end..until).map(block_id));
+        self.prefetch(next, file_end);
     }
 
-    /// Fetches the first of these blocks, as far as that evicts no block that a reader needs.
-    fn prefetch(&mut self, ids: impl Iterator<Item = BlockId>) {
-        let needed = || self.blocks.values().filter(|block| block.needed_until > self.count);
-        let prefetched = needed().filter(|block| block.is_prefetched).count();
-        let mut room = PREFETCHES_PER_READ
-            .min(PREFETCH_BLOCKS_MAX.saturating_sub(prefetched))
-            .min(BLOCKS_MAX.saturating_sub(needed().count()));
-        for id in ids {
-            let is_new = !self.blocks.contains_key(&id);
-            let Some(left) = room.checked_sub(is_new.into()) else { return };
-            room = left;
-            self.get_or_fetch(id);
+    /// Returns the block that contains a position.
+    fn block_at(&self, at: &BlockId) -> Option<BlockId> {
+        let (id, block) = self.blocks.range(..=at).next_back()?;
+        (id.key == at.key && block.end > at.position).then(|| id.clone())
+    }
+
+    /// Releases the block of a file that precedes the one in which a read begins.
+    fn release_passed(&mut self, start: &BlockId, file_start: u64) {
+        let mut before = self.block_at(start).unwrap_or_else(|| start.clone());
+        if before.position > file_start {
+            before.position -= 1;
+            if let Some(id) = self.block_at(&before) {
+                self.set_held(&id, false);
+            }
         }
     }
 
-    fn get_or_fetch(&mut self, id: BlockId) -> &mut CachedBlock {
-        let block = self.blocks.entry(id).or_insert_with_key(|id| {
-            let BlockId { position, length, .. } = *id;
-            let op = BucketOp::Read { key: (*id.key).into(), position, length };
-            self.ops.push_back((id.clone(), op));
-            CachedBlock { bytes: None, waiting: Vec::new(), needed_until: 0, is_prefetched: true }
-        });
-        block.needed_until = self.count + RETAINED_READS;
-        block
+    fn prefetch(&mut self, mut next: BlockId, file_end: u64) {
+        let until = file_end.min(next.position + PREFETCH_BLOCKS * self.block_bytes);
+        let mut started = 0;
+        while next.position < until && started < PREFETCHES_PER_READ {
+            let id = match self.block_at(&next) {
+                Some(id) => id,
+                None if self.make_room(self.capacity() / 2) => {
+                    started += 1;
+                    let id = self.fetch(next.clone(), file_end);
+                    self.set_held(&id, true);
+                    id
+                }
+                None => return,
+            };
+            next.position = self.blocks[&id].end;
+        }
+    }
+
+    /// Returns whether another block can be held within `limit`, after giving up old ones.
+    fn make_room(&mut self, limit: u64) -> bool {
+        while self.held_bytes + self.block_bytes > limit {
+            let (used_at, oldest) = self.held.first().cloned().expect("the limit exceeds a block");
+            let price = self.blocks[&oldest].cost * BYTES_PER_WASTED_BYTE;
+            if used_at + RETAINED_READS > self.count || price > self.credit {
+                return false;
+            }
+            self.credit -= price;
+            self.set_held(&oldest, false);
+        }
+        true
+    }
+
+    /// Starts to download a block, which ends at `limit` at the latest.
+    fn fetch(&mut self, id: BlockId, limit: u64) -> BlockId {
+        let following = self.blocks.range(&id..).next().filter(|(next, _)| next.key == id.key);
+        let end = following
+            .map_or(limit, |(next, _)| next.position.min(limit))
+            .min(id.position + self.block_bytes);
+        let length = u32::try_from(end - id.position).expect("a block is at most 8 MiB");
+        self.ops.push_back((
+            id.clone(),
+            BucketOp::Read { key: (*id.key).into(), position: id.position, length },
+        ));
+        let cost = u64::from(length).max(self.block_bytes / 64);
+        self.total_bytes += cost;
+        self.blocks.insert(
+            id.clone(),
+            CachedBlock { end, cost, bytes: None, waiting: Vec::new(), used_at: 0 },
+        );
+        id
+    }
+
+    /// Records a use of a block.
+    fn set_held(&mut self, id: &BlockId, is_held: bool) {
+        let block = self.blocks.get_mut(id).expect("the block exists");
+        let mut entry = (block.used_at, id.clone());
+        self.evictable.remove(&entry);
+        if self.held.remove(&entry) {
+            self.held_bytes -= block.cost;
+        }
+        block.used_at = self.count;
+        entry.0 = self.count;
+        if is_held {
+            self.held_bytes += block.cost;
+            self.held.insert(entry);
+        } else if block.bytes.is_some() {
+            self.evictable.insert(entry);
+        }
     }
 
     /// Delivers the relevant part of the block at `block_position` to a read.
@@ -161,13 +233,8 @@ impl RemoteBlockCache {
         }
     }
 
-    fn evict(&mut self) {
-        let cached = || self.blocks.iter().filter(|(_, block)| block.bytes.is_some());
-        if cached().count() > BLOCKS_MAX
-            && let Some((id, _)) = cached().min_by_key(|(_, block)| block.needed_until)
-        {
-            self.blocks.remove(&id.clone());
-        }
+    fn remove(&mut self, id: &BlockId) {
+        self.total_bytes -= self.blocks.remove(id).expect("the block exists").cost;
     }
 
     /// Returns the next operation.
@@ -177,16 +244,24 @@ impl RemoteBlockCache {
 
     /// Handles the outcome of a block read.
     pub(crate) fn on_result(&mut self, id: &BlockId, outcome: BucketOutcome) {
-        let Some(block) = self.blocks.get_mut(id) else { return };
+        let block = self.blocks.get_mut(id).expect("a block stays until it is downloaded");
         let waiting = core::mem::take(&mut block.waiting);
         if let BucketOutcome::Bytes(bytes) = outcome {
             block.bytes = Some(bytes.clone());
+            let is_held = self.held.contains(&(block.used_at, id.clone()));
+            self.set_held(id, is_held);
             waiting.into_iter().for_each(|ticket| self.deliver(ticket, id.position, &bytes));
-            return self.evict();
+        } else {
+            self.set_held(id, false);
+            self.remove(id);
+            let failed = waiting.into_iter().filter(|ticket| self.reads.remove(ticket).is_some());
+            self.completed.extend(failed.map(|ticket| (ticket, None)));
         }
-        self.blocks.remove(id);
-        let failed = waiting.into_iter().filter(|ticket| self.reads.remove(ticket).is_some());
-        self.completed.extend(failed.map(|ticket| (ticket, None)));
+        while self.total_bytes > self.capacity()
+            && let Some((_, oldest)) = self.evictable.pop_first()
+        {
+            self.remove(&oldest);
+        }
     }
 
     /// Returns a completed read with its bytes, or with `None` if the object no longer exists.
@@ -199,8 +274,8 @@ impl RemoteBlockCache {
         work.add("remote segment reads", self.reads.len());
         work.add("remote blocks being fetched", fetching.count());
         work.add(
-            "remote blocks above the cache limit",
-            self.blocks.len().saturating_sub(BLOCKS_MAX),
+            "cached bytes above the limit",
+            self.total_bytes.saturating_sub(self.capacity()) as usize,
         );
     }
 }
@@ -232,7 +307,7 @@ mod tests {
             let [from, to] =
                 [range.start, range.end].map(|at| usize::try_from(at.min(BYTES)).unwrap());
             assert_eq!(reads.poll_completed(), Some((7, Some(object.slice(from..to)))));
-            assert!(reads.blocks.len() <= BLOCKS_MAX);
+            assert!(reads.total_bytes <= reads.capacity());
         }
         (requests, waits)
     }
@@ -243,23 +318,31 @@ mod tests {
     }
 
     #[test]
-    fn consumer_of_many_partitions_fetches_each_block_about_once() {
-        const BLOCK: u64 = 100;
-        for partitions in [4, 16, 48] {
-            let (mut cache, mut requests) = (RemoteBlockCache::new(64 * BLOCK), 0);
+    fn consumer_of_many_partitions_downloads_each_byte_about_once() {
+        const BLOCK: u64 = 1_000;
+        for (partitions, read_bytes, blocks) in
+            [(4, 1_000, 30), (48, 1_000, 30), (150, 125, 3), (2_000, 125, 1)]
+        {
+            let mut cache = RemoteBlockCache::new(64 * BLOCK);
+            let mut downloaded = 0;
             let keys: Vec<_> = (0..partitions).map(|at| alloc::format!("{at}")).collect();
             // Each read ends in an incomplete batch, with which the next one begins.
-            for position in (0..30 * BLOCK).step_by(94) {
+            for position in (0..blocks * BLOCK).step_by(read_bytes * 15 / 16) {
                 for (ticket, key) in (0..).zip(&keys) {
-                    let file = ObjectRange { key, position: 0, bytes: 30 * BLOCK, index_bytes: 0 };
-                    cache.begin(ticket, file, position..position + BLOCK);
+                    let file =
+                        ObjectRange { key, position: 0, bytes: blocks * BLOCK, index_bytes: 0 };
+                    cache.begin(ticket, file, position..position + read_bytes as u64);
                 }
-                while let Some((id, _)) = cache.poll_op() {
-                    requests += 1;
-                    cache.on_result(&id, BucketOutcome::Bytes(alloc::vec![0; 100].into()));
+                while let Some((id, BucketOp::Read { length, .. })) = cache.poll_op() {
+                    downloaded += u64::from(length);
+                    cache.on_result(
+                        &id,
+                        BucketOutcome::Bytes(alloc::vec![0; length as usize].into()),
+                    );
                 }
             }
-            assert!(requests <= partitions * 33, "{requests} GETs for {partitions} partitions");
+            let percent = 100 * downloaded / (partitions * blocks * BLOCK);
+            assert!(percent <= 115, "{percent}% of {partitions} partitions");
         }
     }
 

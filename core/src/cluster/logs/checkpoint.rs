@@ -139,11 +139,25 @@ impl TailWriter<'_> {
             prefix.end,
             policy.index_interval_bytes(),
         );
+        let deleted = image.deleted_tail_batches();
+        let segment_ms = self.context.open.get(&id).map_or(i64::MAX, |log| log.config().segment_ms);
+        let mut since_ms = None;
         for (at, batch) in tail.iter().enumerate() {
             builder.add(batch);
-            if (at + 1 == tail.len() || builder.bytes() >= bytes_max)
-                && let Some((mut segment, data)) =
-                    builder.finish().filter(|(it, _)| it.end > *log_start)
+            let first_ms = *since_ms.get_or_insert(batch.header().max_timestamp);
+            // Retention deletes whole segments. A segment of deleted batches is never written.
+            let is_too_late = |next: &crate::batch::StoredBatch| {
+                first_ms >= 0 && next.header().max_timestamp.saturating_sub(first_ms) > segment_ms
+            };
+            if at + 1 != deleted
+                && builder.bytes() < bytes_max
+                && !tail.get(at + 1).is_none_or(is_too_late)
+            {
+                continue;
+            }
+            since_ms = None;
+            if let Some((mut segment, data)) =
+                builder.finish().filter(|(it, _)| it.end > *log_start)
             {
                 segment.ensure_retention_time(policy.now_ms);
                 if is_shared {

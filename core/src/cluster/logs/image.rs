@@ -115,9 +115,9 @@ impl BucketLogImage {
         }
     }
 
-    /// Returns whether the tail is non-empty and entirely below the log start offset.
-    pub(crate) fn is_tail_deleted(&self) -> bool {
-        !self.tail.is_empty() && self.end() <= self.log_start
+    /// Returns the number of batches in the tail that are below the log start offset.
+    pub(crate) fn deleted_tail_batches(&self) -> usize {
+        self.tail.partition_point(|batch| batch.last_offset() < self.log_start)
     }
 
     /// Drops the segments that are entirely below the log start offset.

@@ -89,6 +89,8 @@ pub(crate) struct JournalReader {
     suspected: Option<(Option<u64>, String)>,
     /// The number of a seal that an earlier round has found to belong to another journal.
     misplaced_seal: Option<u64>,
+    /// A corrupt object after the seal, while no other has confirmed that seal.
+    unconfirmed_seal: Option<Damage>,
     retry_at: Timestamp,
     backoff: Backoff,
     /// The number of restarts. Results from earlier rounds are ignored.
@@ -113,6 +115,7 @@ impl JournalReader {
             committed: 0,
             suspected: None,
             misplaced_seal: None,
+            unconfirmed_seal: None,
             retry_at: Timestamp::default(),
             backoff: Backoff::default(),
             round: 0,
@@ -239,14 +242,38 @@ impl JournalReader {
     }
 
     fn on_object_after_seal(&mut self, now: Timestamp, number: u64, bytes: Option<Bytes>) {
-        let header = bytes.and_then(|bytes| Some(evidence::unpack_journal(&bytes, number).ok()?.0));
+        let header = match bytes.map(|bytes| evidence::unpack_journal(&bytes, number)) {
+            None => None,
+            Some(Ok((header, _))) => Some(header),
+            // No writer gets this far ahead of an object that it has not committed.
+            Some(Err(_)) if number > self.next + UNCOMMITTED_MAX as u64 => {
+                self.misplaced_seal = Some(self.next);
+                return self.restart(now);
+            }
+            Some(Err(error)) => {
+                let problem = format!(
+                    "{}, so it cannot confirm that the journal ends at the seal in object {}",
+                    error.problem(),
+                    self.next
+                );
+                self.unconfirmed_seal = Some(Damage::new(
+                    keys::journal(self.incarnation, number),
+                    problem,
+                    Impact::Discarded,
+                ));
+                None
+            }
+        };
         let own = header.filter(|header| header.writer == self.incarnation);
         match own.and_then(|header| JournalEvidence::decode(header.nonce, number)) {
             Some(evidence) if evidence.committed > self.next => {
                 self.misplaced_seal = Some(self.next);
                 self.restart(now);
             }
-            Some(_) => self.step = JournalReaderStep::Request(JournalReadTarget::ValidateSeal),
+            Some(_) => {
+                self.unconfirmed_seal = None;
+                self.step = JournalReaderStep::Request(JournalReadTarget::ValidateSeal);
+            }
             // The journals of earlier releases have no evidence, so the search is bounded.
             None => self.examine_seal(number.min(self.next + UNCOMMITTED_MAX as u64)),
         }
@@ -389,6 +416,6 @@ impl JournalReader {
     /// Returns all damage that was found.
     pub(crate) fn damage(&self) -> impl Iterator<Item = &Damage> {
         let checkpoints = self.bad_checkpoints.iter().map(|(_, damage)| damage);
-        checkpoints.chain(self.gaps.iter().map(|gap| &gap.damage))
+        checkpoints.chain(self.gaps.iter().map(|gap| &gap.damage)).chain(&self.unconfirmed_seal)
     }
 }

@@ -73,7 +73,11 @@ impl SizePolicy {
         let since_ms = first.modified_ms.unwrap_or(first.first_timestamp);
         let span_ms = last.retention_time().unwrap_or(-1).saturating_sub(since_ms);
         let is_clean = |end| end <= image.prefix.clean_end;
-        span_ms <= log.config().segment_ms && is_clean(last.end) == is_clean(first.end)
+        // Deleted records would stay for as long as the later ones.
+        let has_deleted = first.base < image.log_start && first.end < last.end;
+        !has_deleted
+            && span_ms <= log.config().segment_ms
+            && is_clean(last.end) == is_clean(first.end)
     }
 
     /// Returns the bytes that checkpoints may spend on inlining a tail before it is flushed to a
@@ -124,7 +128,7 @@ impl SizePolicy {
         let needs_time = log.is_some_and(|it| it.config().deleted && it.config().retention_ms >= 0)
             && !image.tail.is_empty()
             && image.tail.iter().all(|batch| batch.header().max_timestamp < 0);
-        image.is_tail_deleted()
+        image.deleted_tail_batches() > 0
             || needs_time
             || compacted.is_some_and(|(log, first)| {
                 self.is_closed(log, image.tail_bytes(), first.header().max_timestamp)

@@ -170,8 +170,14 @@ impl Takeover {
         for (leadership, spans) in core::mem::take(&mut self.wanted) {
             let log = AssembledLog::new(leadership.partition, &spans, &self.readers);
             for damage in spans.iter().flat_map(|span| self.readers[&span.incarnation].damage()) {
-                let recovered = Damage { impact: Impact::Recovered, ..damage.clone() };
-                self.harmless.insert(damage.file.clone(), (leadership, recovered));
+                // It is unknown which logs a discarded object had records of.
+                let impact = if damage.impact == Impact::Discarded {
+                    Impact::Discarded
+                } else {
+                    Impact::Recovered
+                };
+                self.harmless
+                    .insert(damage.file.clone(), (leadership, Damage { impact, ..damage.clone() }));
             }
             self.read.insert(leadership, (spans, log));
         }

@@ -132,10 +132,11 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
     /// Creates an object. Fails if the key holds other bytes.
     pub(super) fn create(&mut self, key: &str, bytes: &Bytes) -> Result<(), MaintenanceError> {
         let put = BucketOp::Create { key: key.into(), data: vec![bytes.clone()] };
-        if self.perform(put)? == BucketOutcome::Done || self.get(key)?.as_ref() == Some(bytes) {
-            return Ok(());
+        match super::super::create_object(self.perform, &put) {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(MaintenanceError::Conflict(key.into())),
+            Err(error) => Err(MaintenanceError::Bucket(error)),
         }
-        Err(MaintenanceError::Conflict(key.into()))
     }
 
     /// Announces that this many more bytes of segments will be read.

@@ -91,7 +91,7 @@ impl BucketCheckpointer {
     }
 
     pub(super) fn check_invariants(&self, retries: &RetryQueue<RetriedOpKind>) {
-        let deletes = retries.count(|kind| matches!(kind, RetriedOpKind::DeleteGarbage));
+        let deletes = retries.count(|kind| matches!(kind, RetriedOpKind::DeleteGarbage(_)));
         assert_eq!(self.deleting, deletes, "DELETE slots in use");
         let lists = retries.count(|kind| matches!(kind, RetriedOpKind::ListOrphans(_)));
         assert_eq!(usize::from(self.is_listing), lists, "scans for orphaned objects");
@@ -126,7 +126,7 @@ impl Membership {
                 checkpointer.garbage.pop_front_if(|it| it.after_commit < committed && it.at <= now)
         {
             checkpointer.deleting += 1;
-            self.retries.push(RetriedOpKind::DeleteGarbage, BucketOp::Delete { key });
+            self.retries.push(RetriedOpKind::DeleteGarbage(key.clone()), BucketOp::Delete { key });
         }
         if !checkpointer.is_listing
             && let Some((_, leadership)) =
@@ -244,7 +244,11 @@ impl Membership {
         }
     }
 
-    pub(super) const fn garbage_deleted(&mut self) {
+    pub(super) fn garbage_deleted(&mut self, now: Timestamp, key: String, outcome: &BucketOutcome) {
+        if *outcome == BucketOutcome::Exists {
+            let at = now.after_ms(self.config.lease_ms / 2);
+            self.checkpointer.garbage.push_back(PendingDelete { key, after_commit: 0, at });
+        }
         self.checkpointer.deleting -= 1;
     }
 

@@ -59,6 +59,9 @@ impl Membership {
                              those of other brokers may; run `verdict check`"
                         );
                     }
+                    Some(_) if damage.impact == Impact::Discarded => {
+                        events.push(MembershipEvent::Damage(damage));
+                    }
                     Some(partition) if is_damaged(leadership) => {
                         events.push(MembershipEvent::Damage(damage.in_partition(&partition)));
                         reports.offline.insert(leadership, partition);

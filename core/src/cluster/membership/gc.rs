@@ -34,6 +34,8 @@ struct GcPrefix {
     /// Keys that may hold a seal, and so must be read before they are deleted.
     possible_seals: ChunkSet<String>,
     ops: Vec<BucketOp>,
+    /// Whether an object could not be deleted. The next round then tries again.
+    has_failed: bool,
 }
 
 /// The garbage collection state of a broker.
@@ -89,7 +91,9 @@ impl Membership {
         }
         let gc = &mut self.gc;
         if let Some(prefix) = gc.due.pop_if(|prefix| prefix.ops.is_empty() && gc.in_flight == 0) {
-            gc.done.push(prefix.entry);
+            if !prefix.has_failed {
+                gc.done.push(prefix.entry);
+            }
             if gc.due.is_empty() {
                 gc.done.drain(..).for_each(|entry| self.metadata.submit(entry));
                 gc.check_at = now.after_ms(self.config.lease_ms);
@@ -111,12 +115,14 @@ impl Membership {
             GcPrefix {
                 entry: MetadataEntry::IncarnationCollected { incarnation },
                 possible_seals,
+                has_failed: false,
                 ops: list(keys::incarnation(incarnation)),
             }
         });
         let topics = self.state.removed().iter().map(|&id| GcPrefix {
             entry: MetadataEntry::TopicCollected { id },
             possible_seals: ChunkSet::new(),
+            has_failed: false,
             ops: list(keys::topic(id)),
         });
         incarnations.chain(topics).collect()
@@ -137,7 +143,7 @@ impl Membership {
         if let (keys::SHARED, BucketOutcome::Keys(listed)) = (key.as_str(), &mut outcome) {
             listed.retain(|key| self.is_shared_garbage(key));
         }
-        let Some(GcPrefix { possible_seals, ops, .. }) = self.gc.due.last_mut() else {
+        let Some(GcPrefix { possible_seals, ops, has_failed, .. }) = self.gc.due.last_mut() else {
             return impossible("no prefix is being deleted");
         };
         match outcome {
@@ -148,6 +154,10 @@ impl Membership {
                     BucketOp::Delete { key }
                 }
             })),
+            BucketOutcome::Exists if !*has_failed => {
+                *has_failed = true;
+                tracing::warn!(key, "failed to delete an object; trying again in the next round");
+            }
             BucketOutcome::Bytes(bytes) if !may_be_seal(&bytes) => {
                 ops.push(BucketOp::Delete { key });
             }

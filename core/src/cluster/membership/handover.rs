@@ -7,17 +7,24 @@
 use verdict_collections::ChunkMap;
 
 use super::Membership;
+use super::checkpointing::OpenPartitionMap;
 use crate::cluster::metadata::balance::{self, LeaderRacks, PartitionLoads};
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{Leadership, MembershipEvent, NodeId};
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
+use crate::types::CONSUMER_OFFSETS_TOPIC;
 use crate::types::PartitionId;
 
 /// The fixed load, in bytes, added for each batch, because small batches also cost work.
 const BATCH_WEIGHT_BYTES: u64 = 512;
 /// The load is evaluated once every this many leases.
 const LOAD_CHECK_LEASES: u64 = 5;
+
+/// The time for which librdkafka's producer caches a group coordinator.
+const COORDINATOR_CACHE_MS: i64 = 15_000;
+/// The longest time for which a broker that is shutting down redirects such producers.
+const REDIRECT_MS_MAX: u64 = 3_000;
 
 /// The handover state of an incarnation.
 #[derive(Clone, Debug, Default)]
@@ -73,6 +80,31 @@ impl Membership {
         }
     }
 
+    /// Leaves the cluster, but first moves the groups that commit offsets in transactions, and stays
+    /// until their busy producers have received `NOT_COORDINATOR`. librdkafka hangs if a coordinator
+    /// in its cache disappears from Metadata responses (confluentinc/librdkafka#5511).
+    pub(crate) fn begin_shutdown(&mut self, open: &OpenPartitionMap) {
+        let since_ms = self.now.wall_ms.saturating_sub(COORDINATOR_CACHE_MS);
+        let cached = open.values().filter(|log| {
+            log.topic().topic.as_str() == CONSUMER_OFFSETS_TOPIC
+                && self.leads(Leadership::new(log.id(), log.leader_epoch()))
+                && log.producers().any(|it| it.last_timestamp_ms > since_ms)
+        });
+        let others = self
+            .state
+            .members()
+            .keys()
+            .copied()
+            .filter(|node| *node != self.config.member.id && self.state.can_lead(*node));
+        let moves: ChunkMap<_, _> =
+            cached.map(crate::partition::Partition::id).zip(others.cycle()).collect();
+        if moves.is_empty() {
+            return self.leave();
+        }
+        self.hand_over(moves);
+        self.leave_at = Some(self.now.at.after_ms(REDIRECT_MS_MAX.min(self.config.lease_ms)));
+    }
+
     fn hand_over(&mut self, to: impl IntoIterator<Item = (PartitionId, NodeId)>) {
         let Some(journal) = &self.journal else { return };
         self.handover.to.extend(to);
@@ -84,7 +116,8 @@ impl Membership {
     pub(super) fn balance_at(&self) -> Option<Timestamp> {
         let Handover { to, balance_at, load_check_at: weigh_at, .. } = &self.handover;
         let is_taking_over = self.takeovers.values().any(|takeover| !takeover.is_blocked());
-        let is_stable = to.is_empty() && !is_taking_over && self.metadata.is_idle();
+        let is_stable =
+            self.leave_at.is_none() && to.is_empty() && !is_taking_over && self.metadata.is_idle();
         (is_stable && matches!(self.phase, super::MembershipPhase::Joined))
             .then(|| balance_at.map_or(*weigh_at, |at| at.min(*weigh_at)))
     }

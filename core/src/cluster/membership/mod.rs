@@ -152,6 +152,8 @@ pub(crate) struct Membership {
     joins: JoinHistory,
     /// The time at which to retry the operation of the current phase.
     retry_at: Timestamp,
+    /// The time at which a broker that is shutting down begins to leave.
+    leave_at: Option<Timestamp>,
     /// Whether another process has joined with the same node id.
     is_replaced: bool,
     in_flight: ChunkMap<BucketTicket, BucketOpKind>,
@@ -192,6 +194,7 @@ impl Membership {
             joined_as: None,
             joins: JoinHistory::default(),
             retry_at: Timestamp::default(),
+            leave_at: None,
             is_replaced: false,
             in_flight: ChunkMap::new(),
             retries: RetryQueue::new(),
@@ -307,7 +310,8 @@ impl Membership {
 
     /// Begins a graceful leave, which ends this incarnation and passes its partitions to other
     /// brokers.
-    pub(crate) fn leave(&mut self) {
+    fn leave(&mut self) {
+        self.leave_at = None;
         self.metadata.retain(|entry| !matches!(entry, MetadataEntry::Join { .. }));
         self.retry_at = Timestamp::default();
         if let MembershipPhase::Probing(probe) = &self.phase {

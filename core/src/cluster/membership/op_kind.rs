@@ -43,7 +43,7 @@ pub(super) enum RetriedOpKind {
     Checkpoint,
     Rewrite(Leadership, rewrite::RewriteOpKind),
     Repack(u64, repack::RepackOpKind),
-    DeleteGarbage,
+    DeleteGarbage(String),
     ListOrphans(Leadership),
 }
 

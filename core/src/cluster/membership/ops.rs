@@ -33,6 +33,9 @@ impl Membership {
         if matches!(self.phase, MembershipPhase::BucketUnusable) {
             return;
         }
+        if self.leave_at.is_some_and(|at| at <= now || self.journal.is_none()) {
+            self.leave();
+        }
         self.advance(now);
         // A broker that is writing its own seal ends the incarnation when that PUT completes.
         if self.journal.as_ref().is_some_and(|journal| journal.sealed_at().is_some())
@@ -134,6 +137,7 @@ impl Membership {
         let detectors = self.detectors.values().filter_map(super::FailureDetector::next_timeout);
         let others = [
             of_phase,
+            self.leave_at,
             self.probe_cleanup.next_timeout(),
             metadata,
             journal,
@@ -249,7 +253,7 @@ impl Membership {
                 self.on_rewrite_result(leadership, part, outcome);
             }
             RetriedOpKind::Repack(job, part) => self.on_repack_result(job, part, outcome),
-            RetriedOpKind::DeleteGarbage => self.garbage_deleted(),
+            RetriedOpKind::DeleteGarbage(key) => self.garbage_deleted(now, key, &outcome),
             RetriedOpKind::ListOrphans(leadership) => {
                 self.on_log_prefix_listed(leadership, outcome);
             }

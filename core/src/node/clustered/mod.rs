@@ -122,7 +122,7 @@ impl ClusterRuntime {
             // Hand over the partitions before stopping.
             Input::Stop if !self.stopping => {
                 self.stopping = true;
-                membership.leave();
+                membership.begin_shutdown(&broker.partitions);
             }
             other => return Some(other),
         }

@@ -15,6 +15,7 @@ use verdict_transport::clock::wall_ms;
 use verdict_transport::entropy::entropy;
 
 use self::plain_files::PlainFiles;
+use crate::bucket::local_path;
 use crate::bucket::{BucketRole, MigrationError, RetryingBucket};
 use crate::import::{ImportFailure, TargetDir, is_inside};
 
@@ -40,6 +41,9 @@ pub enum BackupFailure {
     /// The backups and the data are in the same place.
     #[error("{0} and {1} overlap: backups must be stored outside the data")]
     Overlap(String, String),
+    /// All files were restored, but a broker could not start from them.
+    #[error("the backup was copied, but its recovery failed: {0}")]
+    Unrecoverable(crate::maintenance::MaintenanceFailure),
 }
 
 /// The data of a broker or a cluster.
@@ -200,7 +204,8 @@ impl BackupStore {
                     let mut files = PlainFiles::open(target.root())?;
                     restore(Storage::Directory(&mut |op| files.perform(op)))?;
                     target.commit()?;
-                    crate::maintenance::recover_restored(root);
+                    crate::maintenance::recover_restored(root)
+                        .map_err(BackupFailure::Unrecoverable)?;
                 }
                 (DataLocation::Bucket(url), StorageKind::Bucket) => {
                     with_bucket(url, BucketRole::NewCluster(None), |bucket| {
@@ -232,12 +237,6 @@ impl BackupStore {
         }
         Ok(())
     }
-}
-
-/// Returns the directory that a bucket URL refers to, if it is local.
-fn local_path(url: &str) -> Option<&Path> {
-    let (scheme, path) = url.split_once("://").unwrap_or(("file", url));
-    (scheme == "file").then(|| Path::new(path))
 }
 
 /// Checks a directory before it is opened as a bucket, which would create it.

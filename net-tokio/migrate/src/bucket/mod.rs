@@ -8,6 +8,7 @@ mod download;
 
 mod upload;
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,9 +25,11 @@ use crate::import::ImportFailure;
 
 /// The timeout for a bucket request that makes no progress.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// The maximum number of attempts per operation. The backoff starts at [`INITIAL_BACKOFF`] and doubles after
-/// each attempt.
-const MAX_ATTEMPTS: u32 = 8;
+/// The attempts per operation until the bucket has responded once, so that a wrong URL fails soon.
+const FIRST_ATTEMPTS_MAX: u32 = 8;
+/// The attempts from then on. They outlast an outage of ten minutes.
+const ATTEMPTS_MAX: u32 = 100;
+const BACKOFF_DOUBLINGS_MAX: u32 = 6;
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum number of concurrent requests.
 const IN_FLIGHT_MAX: usize = 32;
@@ -63,27 +66,31 @@ pub(crate) enum BucketRole<'a> {
 pub(crate) struct RetryingBucket {
     bucket: BucketClient,
     runtime: Runtime,
+    attempts_max: Cell<u32>,
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a migration runs before the server starts, so it may block its thread"
-)]
 impl RetryingBucket {
     pub(crate) fn open(name: &str, role: BucketRole<'_>) -> Result<Self, MigrationError> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| MigrationError::Bucket(error.to_string()))?;
         let invalid = |error: OpenBucketError| MigrationError::Bucket(error.to_string());
+        let attempts_max = Cell::new(FIRST_ATTEMPTS_MAX);
         let (journal, is_writer) = match role {
             BucketRole::Backups => {
-                return Ok(Self { bucket: BucketClient::open(name).map_err(invalid)?, runtime });
+                return Ok(Self {
+                    bucket: BucketClient::open(name).map_err(invalid)?,
+                    runtime,
+                    attempts_max,
+                });
             }
             BucketRole::Cluster => (None, false),
             BucketRole::NewCluster(journal) => (journal, true),
         };
         let bucket = BucketClient::open_cluster(name, journal).map_err(invalid)?;
-        runtime.block_on(with_retries(|| bucket.verify_layout(is_writer, REQUEST_TIMEOUT)))?;
-        Ok(Self { bucket, runtime })
+        runtime.block_on(with_retries(FIRST_ATTEMPTS_MAX, || {
+            bucket.verify_layout(is_writer, REQUEST_TIMEOUT)
+        }))?;
+        Ok(Self { bucket, runtime, attempts_max })
     }
 
     fn error(&self, reason: impl std::fmt::Display) -> MigrationError {
@@ -104,7 +111,13 @@ impl RetryingBucket {
     }
 
     async fn perform_with_retries(&self, op: BucketOp) -> Result<BucketOutcome, MigrationError> {
-        with_retries(|| self.bucket.perform(op.clone(), REQUEST_TIMEOUT)).await
+        let attempt = || self.bucket.perform(op.clone(), REQUEST_TIMEOUT);
+        let outcome = with_retries(self.attempts_max.get(), attempt).await?;
+        // A directory has no outages, and a full disk should be reported soon.
+        if local_path(self.bucket.name()).is_none() {
+            self.attempts_max.set(ATTEMPTS_MAX);
+        }
+        Ok(outcome)
     }
 
     fn read(&self, op: &BucketOp) -> Result<Option<Bytes>, MigrationError> {
@@ -114,32 +127,36 @@ impl RetryingBucket {
     /// Sends a conditional PUT and returns once the key exists, regardless of which writer created
     /// it.
     fn put_if_absent(&self, op: &BucketOp) -> Result<(), MigrationError> {
-        let probe = BucketOp::look_for(op.key().to_owned());
-        for _ in 0..MAX_ATTEMPTS {
-            if self.perform(op)? == BucketOutcome::Done || self.read(&probe)?.is_some() {
-                return Ok(());
-            }
-            std::thread::sleep(INITIAL_BACKOFF);
-        }
-        Err(self.error(format_args!(
-            "failed to create {}: the conditional PUT was rejected, but the object does not exist",
-            op.key()
-        )))
+        let perform = &mut |op| self.perform(&op).map_err(|error| error.to_string());
+        verdict_core::cluster::create_object(perform, op).map(drop).map_err(MigrationError::Bucket)
     }
 }
 
 async fn with_retries<T, F: Future<Output = Result<T, BucketError>>>(
+    attempts_max: u32,
     attempt: impl Fn() -> F,
 ) -> Result<T, MigrationError> {
     let mut failures = 0;
     loop {
         match attempt().await {
             Ok(value) => return Ok(value),
-            Err(error) if error.is_permanent() || failures + 1 == MAX_ATTEMPTS => {
+            Err(error) if error.is_permanent() || failures + 1 == attempts_max => {
                 return Err(MigrationError::Bucket(format!("bucket {}: {error}", error.bucket())));
             }
-            Err(_) => tokio::time::sleep(INITIAL_BACKOFF * (1 << failures)).await,
+            Err(error) => {
+                if failures == FIRST_ATTEMPTS_MAX {
+                    tracing::warn!(bucket = error.bucket(), %error, "the bucket is unavailable; retrying");
+                }
+                tokio::time::sleep(INITIAL_BACKOFF * (1 << failures.min(BACKOFF_DOUBLINGS_MAX)))
+                    .await;
+            }
         }
         failures += 1;
     }
+}
+
+/// Returns the directory that a bucket URL refers to, if it is local.
+pub(crate) fn local_path(url: &str) -> Option<&std::path::Path> {
+    let (scheme, path) = url.split_once("://").unwrap_or(("file", url));
+    (scheme == "file").then(|| path.as_ref())
 }

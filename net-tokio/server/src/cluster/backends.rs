@@ -79,9 +79,19 @@ impl CloudConfig<'_> {
         RetryConfig { max_retries: 0, ..RetryConfig::default() }
     }
 
+    /// Returns whether the bucket is in S3 Express One Zone, whose names have this suffix. The library
+    /// then requests a session from Amazon, whatever the endpoint is.
+    fn is_s3_express(&self) -> bool {
+        let mut endpoints =
+            self.variables.iter().filter(|(name, _)| name.starts_with("aws_endpoint"));
+        self.url.ends_with("--x-s3")
+            && endpoints.all(|(_, url)| {
+                url.split('/').nth(2).is_some_and(|host| host.ends_with(".amazonaws.com"))
+            })
+    }
+
     fn s3(&self) -> Result<Arc<dyn ObjectStore>, OpenFailure> {
-        // The name of every S3 Express One Zone bucket has this suffix.
-        let builder = AmazonS3Builder::new().with_s3_express(self.url.ends_with("--x-s3"));
+        let builder = AmazonS3Builder::new().with_s3_express(self.is_s3_express());
         let mut builder = (self.options("aws_"))
             .fold(builder, |builder, (key, value)| builder.with_config(key, value))
             .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), CLIENT_TIMEOUT)
@@ -163,4 +173,26 @@ pub(super) fn open_store(
         return Ok(store);
     }
     Ok(Arc::new(PrefixStore::new(store, Path::parse(prefix)?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_does_not_select_s3_express_at_another_provider() {
+        let is_express = |endpoint: Option<&str>| {
+            CloudConfig {
+                url: "s3://journal--euc1-az1--x-s3".to_owned(),
+                variables: endpoint
+                    .map(|url| ("aws_endpoint".to_owned(), url.to_owned()))
+                    .into_iter()
+                    .collect(),
+                are_credentials_rejected: &Arc::default(),
+            }
+            .is_s3_express()
+        };
+        assert!(is_express(None));
+        assert!(!is_express(Some("http://127.0.0.1:9000")));
+    }
 }

@@ -10,6 +10,8 @@ mod bucket_error;
 mod bucket_worker;
 #[cfg(not(madsim))]
 mod credentials;
+#[cfg(not(madsim))]
+mod directory_writer;
 mod inter_broker_config;
 mod journal_bucket;
 mod peers;

@@ -35,6 +35,8 @@ pub(super) struct Store {
     /// The URL or the path.
     pub(super) name: String,
     store: Arc<dyn ObjectStore>,
+    #[cfg(not(madsim))]
+    directory: Option<Arc<super::directory_writer::DirectoryWriter>>,
     /// Makes the credential provider discard its cache.
     are_credentials_rejected: Arc<AtomicBool>,
 }
@@ -53,7 +55,13 @@ impl Store {
     pub(super) fn open(name: &str, variable_prefix: Option<&str>) -> Result<Self, OpenFailure> {
         let are_credentials_rejected = Arc::default();
         let store = open_store(name, variable_prefix, &are_credentials_rejected)?;
-        Ok(Self { name: name.to_owned(), store, are_credentials_rejected })
+        Ok(Self {
+            name: name.to_owned(),
+            store,
+            #[cfg(not(madsim))]
+            directory: super::directory_writer::DirectoryWriter::of(name),
+            are_credentials_rejected,
+        })
     }
 
     /// Performs an operation, which may go without progress for `timeout`.
@@ -122,6 +130,16 @@ impl Store {
         let key = Path::from(format!("{prefix}{}", op.key()));
         match *op {
             BucketOp::Create { ref data, .. } => {
+                #[cfg(not(madsim))]
+                if let Some(directory) = &self.directory {
+                    let created = Arc::clone(directory).create(key.into(), data.clone()).await;
+                    return created.map_err(|error| {
+                        self.failure(
+                            "PUT",
+                            &Error::Generic { store: "LocalFileSystem", source: error.into() },
+                        )
+                    });
+                }
                 let data = PutPayload::from_iter(data.iter().cloned());
                 match self.store.put_opts(&key, data, PutMode::Create.into()).await {
                     Ok(_) => Ok(BucketOutcome::Done),

@@ -123,6 +123,18 @@ fn seal_of_another_journal_in_place_of_a_committed_object_is_corrupt() {
 }
 
 #[test]
+fn seal_that_only_corrupt_objects_follow_is_reported() {
+    let (mut cluster, objects) = journaled();
+    let number = objects[2].rsplit('/').next().unwrap().parse().unwrap();
+    cluster.bucket.objects.insert(objects[2].clone(), seal_by_another_broker(number));
+    for key in cluster.keys("/journal/").iter().filter(|key| **key > objects[2]) {
+        cluster.corrupt(key);
+    }
+    cluster.restart(1);
+    assert!(cluster.damage(1).iter().any(|it| it.impact != Impact::Recovered));
+}
+
+#[test]
 fn journal_object_under_another_key_is_corrupt() {
     let (mut cluster, objects) = journaled();
     let heartbeat = cluster.bucket.objects[&cluster.keys("/journal/")[0]].clone();

@@ -317,3 +317,40 @@ fn download_reads_only_the_batches_of_each_log() {
         assert!(remote.chain(log.tail.iter().map(|it| it.header().base_offset)).eq(0..6));
     }
 }
+
+#[test]
+fn object_that_cannot_be_deleted_does_not_stop_the_collection_of_others() {
+    let mut cluster = filled(1);
+    let stuck = cluster.keys("/checkpoint/").pop().unwrap();
+    cluster.undeletable = Some(stuck.clone());
+    cluster.call(1, 5, delete_topics("t"));
+    for _ in 0..2 {
+        cluster.restart(1);
+        cluster.pass_ms(SETTLE_MS);
+    }
+    let later = cluster.last_journal_object();
+    cluster.restart(1);
+    cluster.pass_ms(2 * SETTLE_MS);
+    assert!(cluster.bucket.objects.contains_key(&stuck));
+    assert!(!cluster.bucket.objects.contains_key(&later));
+    cluster.undeletable = None;
+    cluster.pass_ms(2 * SETTLE_MS);
+    assert!(!cluster.bucket.objects.contains_key(&stuck));
+}
+
+#[test]
+fn deleted_records_are_not_copied_into_later_checkpoints() {
+    let mut cluster = TestCluster::start(&[1]);
+    cluster.create(1, &[]);
+    cluster.produce_record("t-0", i64::from_be_bytes(*b"obsolete"), 10);
+    cluster.produce_record("t-0", 0, 10);
+    let is_stored = |cluster: &TestCluster| {
+        cluster.bucket.objects.values().any(|bytes| bytes.windows(8).any(|it| it == b"obsolete"))
+    };
+    assert!(is_stored(&cluster));
+    cluster.call(1, 2, delete_records("t-0", 1));
+    cluster.pass_ms(2 * SETTLE_MS);
+    assert!(!is_stored(&cluster));
+    cluster.restart(1);
+    assert_eq!(cluster.read("t-0", 1), [1]);
+}

@@ -52,6 +52,8 @@ pub(super) struct TestCluster {
     pub(super) held_key: Option<&'static str>,
     /// The next read of a key that contains this text gets no result. Its ticket replaces the text.
     pub(super) lost_read: Option<Result<BucketTicket, &'static str>>,
+    /// A key whose DELETE fails.
+    pub(super) undeletable: Option<String>,
     held_puts: Vec<(i32, ClusterOutput)>,
     pending_puts: VecDeque<(Timestamp, i32, BucketTicket, BucketOp)>,
     in_flight: Vec<(i32, PeerRequestId, i32, RequestId)>,
@@ -77,6 +79,7 @@ impl TestCluster {
             configure,
             held_key: None,
             lost_read: None,
+            undeletable: None,
             held_puts: Vec::new(),
             pending_puts: VecDeque::new(),
             in_flight: Vec::new(),
@@ -207,7 +210,9 @@ impl TestCluster {
 
     fn perform(&mut self, node: i32, ticket: BucketTicket, op: BucketOp) {
         self.bucket_ops.push((op.name(), op.key().into()));
-        let result = if self.cut_off == Some(node) {
+        let is_denied =
+            matches!(&op, BucketOp::Delete { key } if Some(key) == self.undeletable.as_ref());
+        let result = if is_denied || self.cut_off == Some(node) {
             Err(UnknownOutcome)
         } else {
             Ok(self.bucket.perform(op))

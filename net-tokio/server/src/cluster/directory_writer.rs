@@ -1,0 +1,117 @@
+//! Creates the objects of a bucket that is a directory.
+//!
+//! An object is written to a temporary file and then linked to its name. `object_store` does that
+//! too, but leaves the file behind if the process is killed. It also reuses the names, so a paused
+//! writer whose file was removed could publish the incomplete file of another.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use verdict_core::cluster::BucketOutcome;
+use verdict_transport::entropy::entropy;
+
+/// The start of a temporary file's name. `object_store` lists no name that ends in `#` and digits.
+const TEMPORARY_PREFIX: &str = "upload#";
+/// An idle broker writes this many objects in a few minutes.
+const WRITES_PER_CLEANUP: u64 = 100;
+
+pub(super) struct DirectoryWriter {
+    root: PathBuf,
+    writes: AtomicU64,
+}
+
+impl DirectoryWriter {
+    /// Returns the writer for a bucket, if it is a directory.
+    pub(super) fn of(name: &str) -> Option<Arc<Self>> {
+        let (scheme, path) = name.split_once("://").unwrap_or(("file", name));
+        (scheme == "file").then(|| Arc::new(Self { root: path.into(), writes: AtomicU64::new(0) }))
+    }
+
+    /// Creates an object durably, unless it exists.
+    pub(super) async fn create(
+        self: Arc<Self>,
+        key: String,
+        data: Vec<Bytes>,
+    ) -> io::Result<BucketOutcome> {
+        tokio::task::spawn_blocking(move || self.write(&key, &data)).await?
+    }
+
+    fn write(&self, key: &str, data: &[Bytes]) -> io::Result<BucketOutcome> {
+        if self.writes.fetch_add(1, Ordering::Relaxed).is_multiple_of(WRITES_PER_CLEANUP)
+            && let Err(error) = self.remove_abandoned()
+        {
+            tracing::warn!(%error, "failed to remove the temporary files of the bucket");
+        }
+        let temporary = self.root.join(format!("{TEMPORARY_PREFIX}{}", entropy()?));
+        let file = File::create_new(&temporary)?;
+        // A cleanup that precedes the lock only makes this write fail, and it is repeated.
+        let _ = file.try_lock();
+        let result = write_synced(&file, data).and_then(|()| self.link(&temporary, Path::new(key)));
+        // The next cleanup removes the file otherwise.
+        let _ = fs::remove_file(temporary);
+        result
+    }
+
+    fn link(&self, temporary: &Path, key: &Path) -> io::Result<BucketOutcome> {
+        let parent = key.parent().expect("a key is not empty");
+        let is_new = !self.root.join(parent).is_dir();
+        if is_new {
+            fs::create_dir_all(self.root.join(parent))?;
+        }
+        let outcome = match fs::hard_link(temporary, self.root.join(key)) {
+            Ok(()) => BucketOutcome::Done,
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => BucketOutcome::Exists,
+            Err(error) => return Err(error),
+        };
+        for dir in parent.ancestors().take(if is_new { usize::MAX } else { 1 }) {
+            File::open(self.root.join(dir))?.sync_all()?;
+        }
+        Ok(outcome)
+    }
+
+    /// Removes the temporary files whose writers have ended.
+    fn remove_abandoned(&self) -> io::Result<()> {
+        for entry in fs::read_dir(&self.root)? {
+            let entry = entry?;
+            if entry.file_name().to_string_lossy().starts_with(TEMPORARY_PREFIX)
+                && let Ok(file) = File::options().write(true).open(entry.path())
+                && !matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock))
+                && let Err(error) = fs::remove_file(entry.path())
+                && error.kind() != ErrorKind::NotFound
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn write_synced(file: &File, data: &[Bytes]) -> io::Result<()> {
+    let mut writer = BufWriter::with_capacity(64 << 10, file);
+    data.iter().try_for_each(|part| writer.write_all(part))?;
+    writer.flush()?;
+    file.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn first_write_removes_only_the_files_of_ended_writers() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("upload#1"), "abandoned").unwrap();
+        let in_use = File::create(dir.path().join("upload#2")).unwrap();
+        in_use.lock().unwrap();
+        let writer = DirectoryWriter::of(dir.path().to_str().unwrap()).unwrap();
+        assert_eq!(writer.write("a/b", &["data".into()]).unwrap(), BucketOutcome::Done);
+        let mut names: Vec<_> =
+            fs::read_dir(dir.path()).unwrap().map(|it| it.unwrap().file_name()).collect();
+        names.sort();
+        assert_eq!(names, ["a", "upload#2"]);
+    }
+}

@@ -36,6 +36,18 @@ for issuer in ca-true version-1 any-usage; do
     cat "$issuer.pem" >> "below-$issuer.pem"
 done
 
+subject=CA issue namesake old ''
+subject=CA issue namesake-version-3 old 'basicConstraints=CA:FALSE'
+subject=CA issue namesake-forged untrusted ''
+subject=CA issue namesake-expired old '' -days -1
+# The leaf names the serial number of its CA, which is then issued again with the same key.
+for usage in keyCertSign digitalSignature; do
+    issue issuing old 'basicConstraints=CA:TRUE'
+    issue "renewed-$usage" issuing 'authorityKeyIdentifier=keyid,issuer:always'
+    issue issuing old $'basicConstraints=CA:TRUE\n'"keyUsage=$usage"
+    cat issuing.pem >> "renewed-$usage.pem"
+done
+
 cat old.pem new.pem > ca.pem
 cat version-1.key >> version-1.pem
-rm ./*.key old.pem new.pem untrusted.pem
+rm ./*.key old.pem new.pem untrusted.pem issuing.pem

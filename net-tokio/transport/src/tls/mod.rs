@@ -16,6 +16,7 @@ mod expiry;
 mod https;
 mod jks;
 mod keystores;
+mod name_based_path;
 mod pem;
 mod store_source;
 #[cfg(test)]
@@ -67,6 +68,10 @@ struct LoadedTlsConfig {
 }
 
 impl ListenerTls {
+    /// Returns whether clients without a certificate are rejected.
+    pub fn requires_client_certificate(&self) -> bool {
+        self.properties.client_auth == ClientAuth::Required
+    }
     /// Reads a listener's properties and loads its files. Appends any warnings to `warnings`.
     pub fn read(
         listener: &str,

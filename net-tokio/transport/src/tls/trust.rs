@@ -12,6 +12,7 @@ use x509_parser::signature_algorithm::SignatureAlgorithm;
 
 use super::aws_lc::{self, PathError};
 use super::error::{CertificateProblem, KeyStoreError, RejectedCertificate};
+use super::name_based_path;
 
 const RSA_BITS_MIN: usize = 2048;
 
@@ -83,7 +84,10 @@ impl TrustStore {
         let issuer = parsed.last().map(|last| last.issuer().to_string()).unwrap_or_default();
         let mut problem = CertificateProblem::UnknownIssuer { issuer };
         for anchor in self.anchors.iter().filter(is_issuer) {
-            let found = match aws_lc::verify_path(chain, &anchor.certificate, now_s) {
+            let path = aws_lc::verify_path(chain, &anchor.certificate, now_s).or_else(|error| {
+                name_based_path::find(chain, &anchor.certificate, now_s).ok_or(error)
+            });
+            let found = match path {
                 Ok(path) => match check_strength(&path) {
                     Ok(()) => return Ok(()),
                     Err(problem) => problem,

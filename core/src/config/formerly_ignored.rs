@@ -16,6 +16,7 @@ const FORMERLY_IGNORED: &[&str] = &[
     "broker.rack",
     "compression.gzip.level",
     "compression.zstd.level",
+    "delegation.token.",
     "group.share.",
     "group.streams.",
     "log.cleaner.threads",
@@ -58,8 +59,11 @@ impl BrokerConfig {
         };
         let (min, max) = (property.min.unwrap_or(!type_max), property.max.unwrap_or(type_max));
         let used = match value.trim().parse::<i128>() {
-            Ok(number) => number.clamp(min.into(), max.into()).to_string(),
-            Err(_) => String::from(property.default),
+            // Tokens that expire after a millisecond would be useless.
+            Ok(number) if !name.starts_with("delegation.token.") => {
+                number.clamp(min.into(), max.into()).to_string()
+            }
+            _ => String::from(property.default),
         };
         self.replace(property.name, used, error.to_string());
         Ok(())

@@ -235,6 +235,7 @@ pub const IGNORED: &[&str] = &[
     "verdict.bucket",
     "verdict.bucket.journal",
     "verdict.cluster.id",
+    "verdict.console.hosts",
     "verdict.console.records",
     "verdict.memory.bytes",
     "verdict.scram.users",

@@ -55,6 +55,7 @@ pub const SERVER_KEYS: &[(&str, &str)] = &[
     ("verdict.bucket", "The bucket shared by the brokers of a cluster: `s3://NAME`, `gs://NAME`, `az://NAME` or a directory."),
     ("verdict.bucket.journal", "A second, low-latency [bucket for the journals](object-stores.md#journal-bucket). It can be set only when a cluster is created."),
     ("verdict.cluster.id", "The cluster id of a new data directory or bucket. Default: a random id. An existing cluster keeps its id."),
+    ("verdict.console.hosts", "Further host names under which the console shows records, separated by commas. IP addresses, `localhost` and the advertised host names are always accepted."),
     ("verdict.console.records", "Whether the [console](monitoring.md#browsing-records) shows the contents of records. Default: `false`."),
     ("verdict.memory.bytes", "The [memory limit](operations.md#memory) from which the broker derives the sizes of its buffers, in bytes. Default: the limit of the cgroup or the process."),
     ("verdict.scram.users", "SCRAM users in the syntax of PLAIN's JAAS configuration: `MODULE required user_NAME=\"PASSWORD\";`. A credential in the metadata takes precedence."),

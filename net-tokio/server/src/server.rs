@@ -196,7 +196,10 @@ fn bootstrap_info(settings: &ServerConfig, local_addresses: &[SocketAddr]) -> Bo
         .guards
         .first()
         .is_none_or(|security| security.protocol == SecurityProtocol::Plaintext);
+    let advertised =
+        settings.bound_listeners(local_addresses).into_iter().map(|it| it.advertised_address.0);
     BootstrapInfo {
+        hosts: advertised.chain(settings.asked.console_hosts()).collect(),
         bootstrap: listeners::address(&advertised_address),
         is_plaintext,
         has_authorizer: settings.broker.authorizer_class_name.is_some(),

@@ -66,6 +66,11 @@ impl ServerProperties {
         self.get(MEMORY)?.parse().ok().filter(|bytes| *bytes >= MEMORY_BYTES_MIN)
     }
 
+    pub(crate) fn console_hosts(&self) -> impl Iterator<Item = String> {
+        let lists = self.get("verdict.console.hosts").into_iter();
+        lists.flat_map(|list| list.split(',')).map(|host| host.trim().to_owned())
+    }
+
     pub(crate) fn console_shows_records(&self) -> bool {
         self.get(CONSOLE_RECORDS).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }

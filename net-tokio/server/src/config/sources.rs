@@ -85,6 +85,9 @@ impl RawProperties {
 
     /// Adds the properties that the variables of Kafka's container images define.
     pub fn add_environment(&mut self, environment: &ContainerEnvironment) {
+        if let Some(path) = environment.mounted_properties() {
+            self.add_mounted_file(&path, environment.has_data());
+        }
         let values = self.properties.iter().map(|(name, it)| (name.clone(), it.value.clone()));
         let MappedEnvironment { properties, errors, warnings } = environment.map(values.collect());
         for (name, VariableValue { variable, value }) in properties {
@@ -93,6 +96,23 @@ impl RawProperties {
         }
         self.syntax_errors.extend(errors.into_iter().map(|error| (None, error)));
         self.warnings.extend(warnings);
+    }
+
+    /// Earlier releases ignored this file, so it must not move a broker away from its existing data.
+    fn add_mounted_file(&mut self, path: &Path, has_data: bool) {
+        let mut file = Self::default();
+        if let Err(error) = file.add_file(path) {
+            self.syntax_errors.push((None, format!("cannot read {}: {error}", path.display())));
+        }
+        for name in ["log.dirs", "log.dir"] {
+            if has_data && let Some(RawProperty { origin, .. }) = file.properties.remove(name) {
+                self.warnings.push(format!(
+                    "{origin}{name}: ignored, because the image's data directory is in use"
+                ));
+            }
+        }
+        self.properties.extend(file.properties);
+        self.syntax_errors.extend(file.syntax_errors);
     }
 
     /// Adds a `KEY=VALUE` override from the command line.

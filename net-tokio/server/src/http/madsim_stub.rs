@@ -15,6 +15,8 @@ pub(crate) struct BootstrapInfo {
     pub(crate) is_plaintext: bool,
     pub(crate) has_authorizer: bool,
     pub(crate) shows_records: bool,
+    /// The host names under which records are shown.
+    pub(crate) hosts: Vec<String>,
 }
 
 /// Always fails, because HTTP is not supported.

@@ -48,6 +48,8 @@ pub(crate) struct BootstrapInfo {
     pub(crate) has_authorizer: bool,
     /// The value of `verdict.console.records`.
     pub(crate) shows_records: bool,
+    /// The host names under which records are shown.
+    pub(crate) hosts: Vec<String>,
 }
 
 /// The state shared by the HTTP handlers.

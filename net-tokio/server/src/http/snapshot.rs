@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::timeout;
 use verdict_collections::{ChunkMap, IndirectSort};
+use verdict_core::node::TopicTraffic;
 use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics, SharePartitionMetrics};
 use verdict_core::types::{Offset, TopicPartition};
 
@@ -75,6 +76,8 @@ fn group_lags(broker_metrics: &BrokerMetrics) -> Vec<GroupLag> {
 /// The state of the broker at one point in time.
 pub(super) struct BrokerSnapshot {
     pub(super) broker_metrics: BrokerMetrics,
+    /// The traffic of all topics, including deleted ones.
+    pub(super) total_traffic: TopicTraffic,
     /// The wall-clock time at which the scan finished.
     pub(super) wall_ms: i64,
     /// The lag of each group, in the same order as the groups.
@@ -94,9 +97,12 @@ impl BrokerSnapshot {
             (&one.group, &one.partition).cmp(&(&other.group, &other.partition))
         });
         shares.dedup_by(|one, other| one.group == other.group && one.partition == other.partition);
+        let total_traffic =
+            timeout(NODE_TIMEOUT, shared.inspect(|view| view.total_traffic())).await.ok()??;
         let behind = group_lags(&broker_metrics);
         Some(Arc::new(Self {
             broker_metrics,
+            total_traffic,
             wall_ms,
             group_lags: behind,
             metrics_text: OnceLock::new(),

@@ -198,7 +198,11 @@ impl Mapper<'_> {
         let options = conventions.get(OPTS).map_or("", String::as_str).split_whitespace();
         let mut paths =
             options.filter_map(|option| option.trim_matches(['"', '\'']).strip_prefix(JAAS_OPTION));
-        let Some(path) = paths.next_back().filter(|_| !listeners.is_empty()) else { return };
+        let mounted = super::mounted_file(self.root, "kafka_jaas.conf");
+        let mounted = mounted.as_deref().and_then(Path::to_str);
+        let Some(path) = paths.next_back().or(mounted).filter(|_| !listeners.is_empty()) else {
+            return;
+        };
         let Some(text) = self.read(OPTS, Path::new(path.trim_start_matches('='))) else { return };
         let sections = match jaas::read_file(&text) {
             Ok(sections) => sections,

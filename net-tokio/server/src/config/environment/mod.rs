@@ -48,6 +48,10 @@ const VOLUMES: [(&str, &str); 4] = [
     ("bitnami", "bitnami/kafka/data"),
 ];
 
+/// The directories in which the apache/kafka and Bitnami images look for configuration files.
+const CONFIG_DIRS: [&str; 3] =
+    ["mnt/shared/config", "bitnami/kafka/config", "opt/bitnami/kafka/config"];
+
 /// The environment variables of a container, and its file system.
 #[derive(Clone, Debug)]
 pub struct ContainerEnvironment {
@@ -110,6 +114,17 @@ impl ContainerEnvironment {
         })
     }
 
+    /// Returns the properties file that is mounted where another image would read it.
+    pub(super) fn mounted_properties(&self) -> Option<PathBuf> {
+        mounted_file(&self.root, "server.properties")
+    }
+
+    /// Returns whether a directory that the image selects by default is in use.
+    pub(super) fn has_data(&self) -> bool {
+        let mut dirs = VOLUMES.iter().map(|(_, dir)| *dir).chain([IMAGE_DATA_DIR]);
+        dirs.any(|dir| self.root.join(dir).join("journal-0").exists())
+    }
+
     /// Maps the variables. `base` has the properties that they override.
     pub(super) fn map(&self, base: BTreeMap<String, String>) -> MappedEnvironment {
         let (root, variables) = (&*self.root, self.variables.clone());
@@ -158,9 +173,12 @@ impl Mapper<'_> {
                 variable.strip_prefix("KAFKA_").filter(|name| is_property(name, &variables))
             });
             if let Some(name) = name {
-                // The other images write the value to a properties file, which joins continued lines.
-                let lines: Vec<&str> = value.split("\\\n").collect();
-                self.set(&property_name(name), variable, lines.concat());
+                match unescape(value) {
+                    Some(value) => self.set(&property_name(name), variable, value),
+                    None => self.mapped.errors.push(format!(
+                        "{variable}: \\u must be followed by four hexadecimal digits"
+                    )),
+                }
             }
         }
     }
@@ -208,8 +226,7 @@ impl Mapper<'_> {
             is_listed
                 || device(&path).is_some_and(|own| path.parent().and_then(device) != Some(own))
         };
-        let has_data =
-            self.root.join(IMAGE_DATA_DIR).read_dir().is_ok_and(|mut names| names.next().is_some());
+        let has_data = has_entries(&self.root.join(IMAGE_DATA_DIR));
         if let Some((volume, dir)) =
             VOLUMES.iter().find(|(volume, _)| is_mounted(volume)).filter(|_| !has_data)
         {
@@ -217,6 +234,25 @@ impl Mapper<'_> {
             self.set("log.dirs", &format!("the volume at /{volume}"), dir);
         }
     }
+}
+
+fn mounted_file(root: &Path, name: &str) -> Option<PathBuf> {
+    // A file that may exist is read, so that a lack of permission is reported.
+    let dirs = CONFIG_DIRS.iter().map(|dir| root.join(dir)).filter(|dir| dir.is_dir());
+    dirs.map(|dir| dir.join(name)).find(|path| path.try_exists().unwrap_or(true))
+}
+
+fn has_entries(dir: &Path) -> bool {
+    dir.read_dir().is_ok_and(|mut names| names.next().is_some())
+}
+
+/// Reads a value as the other images do, which write it to a properties file.
+fn unescape(value: &str) -> Option<String> {
+    if !value.contains('\\') {
+        return Some(value.to_owned());
+    }
+    let line = value.replace("\\\n", "").replace('\n', "\\n").replace('\r', "\\r");
+    Some(verdict_core::config::load(&format!("name={line}")).into_iter().next()?.ok()?.value)
 }
 
 /// Returns whether `KAFKA_` followed by `name` is meant as a broker property.

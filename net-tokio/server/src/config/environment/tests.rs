@@ -156,3 +156,27 @@ fn unused_security_variables_are_named_in_a_warning() {
             .unwrap();
     assert!(text.contains("KAFKA_AUTHORIZER_CLASS_NAME, KAFKA_OPTS"), "{text}");
 }
+
+#[test]
+fn a_value_has_the_escapes_of_a_properties_file() {
+    let container = Container::new(r"KAFKA_BROKER_RACK=a\nb\\c\u00e9", &[]);
+    assert_eq!(container.properties()["broker.rack"], "a\nb\\cé");
+}
+
+#[test]
+fn variables_override_a_mounted_properties_file() {
+    for dir in CONFIG_DIRS {
+        let files = [(&*format!("{dir}/server.properties"), "num.partitions=many")];
+        let errors = Container::new("", &files).apply().unwrap_err();
+        assert!(errors[0].contains("server.properties, line 1"), "{errors:?}");
+        Container::new("KAFKA_NUM_PARTITIONS=2", &files).apply().unwrap();
+    }
+}
+
+#[test]
+fn a_mounted_properties_file_does_not_move_existing_data() {
+    let files =
+        [("mnt/shared/config/server.properties", "log.dirs=/other"), ("data/journal-0", "")];
+    let warnings = Container::new("", &files).apply().unwrap();
+    assert!(warnings.iter().any(|it| it.contains("log.dirs: ignored")), "{warnings:?}");
+}

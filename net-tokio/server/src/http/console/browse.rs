@@ -1,20 +1,21 @@
 //! Reads one page of records for the record browser, as the authenticated user.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use axum::http::HeaderMap;
-use axum::http::header::AUTHORIZATION;
+use axum::http::header::{AUTHORIZATION, HOST};
+use axum::http::uri::Authority;
 use base64::Engine;
 use bytes::Bytes;
 use verdict_client::consumer::{
     FetchedPartition, IsolationLevel, fetch_request, list_offsets_request,
 };
-use verdict_client::records::LogEntry;
+use verdict_client::records::{LogEntry, RecordStatus};
 use verdict_core::access::Principal;
 use verdict_core::error::ErrorCode;
-use verdict_core::types::{Offset, TopicPartition};
+use verdict_core::types::{Offset, TopicPartition, TxnDecision};
 use verdict_core::wire::{Request, Response, code_name};
 
 use super::query::ROWS_PER_PAGE;
@@ -27,6 +28,8 @@ const FIELD_BYTES_MAX: usize = 2_048;
 const HEADERS_MAX: usize = 20;
 /// The size of one fetch.
 const FETCH_BYTES: i32 = 1 << 20;
+/// The number of fetches beyond a page that are searched for the markers of its transactions.
+const MARKER_FETCHES_MAX: usize = 32;
 /// The delay before a wrong password is reported, which slows down guessing.
 const FAILED_LOGIN_DELAY: Duration = Duration::from_millis(500);
 
@@ -37,6 +40,10 @@ pub(super) enum BrowseError {
         "The console does not show the contents of records. To enable this, set verdict.console.records=true."
     )]
     Disabled,
+    #[error("Records are not shown under this host name. Add it to verdict.console.hosts.")]
+    UnknownHost,
+    #[error("A consumer_byte_rate quota throttles this user. Try again in {ms} ms.")]
+    Throttled { ms: i32 },
     #[error(
         "Authenticate as a SASL/PLAIN or SASL/SCRAM user that has Read permission on the topic."
     )]
@@ -107,12 +114,19 @@ pub(super) async fn authenticate(
     if !state.bootstrap_info.shows_records {
         return Err(BrowseError::Disabled);
     }
+    if !is_known_host(headers, &state.bootstrap_info.hosts) {
+        return Err(BrowseError::UnknownHost);
+    }
     if !state.bootstrap_info.has_authorizer {
         return Ok(Principal::anonymous());
     }
     let (user, password) = basic_credentials(headers).ok_or(BrowseError::Unauthenticated)?;
     let states = state.listeners.borrow().clone();
     let open = states.listeners.iter().enumerate().filter(|(index, _)| states.is_open(*index));
+    // The console cannot ask for the second factor of a listener that requires a certificate.
+    let open = open.filter(|(_, it)| {
+        it.security.tls.as_ref().is_none_or(|tls| !tls.requires_client_certificate())
+    });
     let mechanisms: Vec<_> = open
         .filter_map(|(_, it)| it.security.sasl.as_ref())
         .flat_map(|sasl| &sasl.mechanisms)
@@ -129,6 +143,17 @@ pub(super) async fn authenticate(
     tracing::warn!(%peer, user, "console authentication failed");
     tokio::time::sleep(FAILED_LOGIN_DELAY).await;
     Err(BrowseError::Unauthenticated)
+}
+
+/// Any web site can point its own DNS name at this address, and then read the pages in a visitor's
+/// browser. The `Host` header has that name. Browsers always send one.
+fn is_known_host(headers: &HeaderMap, known: &[String]) -> bool {
+    let Some(header) = headers.get(HOST) else { return true };
+    let Ok(authority) = Authority::try_from(header.as_bytes()) else { return false };
+    let host = authority.host().trim_matches(['[', ']']).trim_end_matches('.');
+    host.parse::<IpAddr>().is_ok()
+        || host.eq_ignore_ascii_case("localhost")
+        || known.iter().any(|name| name.eq_ignore_ascii_case(host))
 }
 
 fn basic_credentials(headers: &HeaderMap) -> Option<(String, String)> {
@@ -170,6 +195,7 @@ pub(super) async fn read_page(
             let next = next.map_err(|error| BrowseError::Failed(error.to_string()))?;
             let has_advanced = std::mem::replace(&mut page.next, next) < next;
             if page.entries.len() == ROWS_PER_PAGE || next >= high_watermark {
+                resolve_pending(client, partition, &mut page).await?;
                 return Ok(page);
             } else if !has_advanced {
                 break;
@@ -177,6 +203,45 @@ pub(super) async fn read_page(
         }
     }
     Ok(page)
+}
+
+/// Gives pending records the outcome of their transaction if its marker was in a later fetch.
+async fn resolve_pending(
+    client: &LocalClient,
+    partition: &TopicPartition,
+    page: &mut RecordPage,
+) -> Result<(), BrowseError> {
+    let is_pending = |shown: &ShownEntry| shown.entry.status == RecordStatus::Pending;
+    for index in 0..page.entries.len() {
+        let (before, rest) = page.entries.split_at_mut(index);
+        apply_marker(before, &rest[0].entry);
+    }
+    let mut next = page.next;
+    for _ in 0..MARKER_FETCHES_MAX {
+        if next >= page.high_watermark || !page.entries.iter().any(is_pending) {
+            break;
+        }
+        let fetched = fetch(client, partition, next, IsolationLevel::Uncommitted).await?;
+        let read = fetched.read_entries(next, IsolationLevel::Uncommitted, |entry| {
+            apply_marker(&mut page.entries, &entry);
+            ControlFlow::Continue(())
+        });
+        next = read.map_err(|error| BrowseError::Failed(error.to_string()))?;
+    }
+    Ok(())
+}
+
+fn apply_marker(earlier: &mut [ShownEntry], marker: &LogEntry) {
+    let outcome = match marker.status {
+        RecordStatus::Marker(TxnDecision::Commit) => RecordStatus::Committed,
+        RecordStatus::Marker(TxnDecision::Abort) => RecordStatus::Aborted,
+        _ => return,
+    };
+    for ShownEntry { entry, .. } in earlier {
+        if entry.producer_id == marker.producer_id && entry.status == RecordStatus::Pending {
+            entry.status = outcome;
+        }
+    }
 }
 
 /// Copies the part of an entry that is shown, so that its batch does not stay in memory.
@@ -249,12 +314,31 @@ async fn fetch(
     let Response::Fetch(response) = call(client, 12, Request::Fetch(request)).await? else {
         return Err(no_response());
     };
+    if response.data.responses.is_empty() && response.data.throttle_time_ms > 0 {
+        return Err(BrowseError::Throttled { ms: response.data.throttle_time_ms });
+    }
     FetchedPartition::all_of(response).pop().ok_or_else(no_response)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_addresses_and_known_names_are_accepted_as_the_host() {
+        let accepts = |host: &str| {
+            is_known_host(
+                &HeaderMap::from_iter([(HOST, host.parse().unwrap())]),
+                &["broker".into()],
+            )
+        };
+        for host in ["127.0.0.1:80", "[::1]:80", "localhost", "Broker.:9"] {
+            assert!(accepts(host), "{host}");
+        }
+        for host in ["other.example", "localhost.example:80", "127.0.0.1.example", ""] {
+            assert!(!accepts(host), "{host}");
+        }
+    }
 
     #[test]
     fn start_is_an_offset_or_a_time_of_any_precision() {

@@ -58,7 +58,10 @@ pub(super) async fn respond(
     let status = match &page {
         Ok(_) => StatusCode::OK,
         Err(BrowseError::Unauthenticated) => StatusCode::UNAUTHORIZED,
-        Err(BrowseError::Disabled | BrowseError::Denied) => StatusCode::FORBIDDEN,
+        Err(BrowseError::Disabled | BrowseError::Denied | BrowseError::UnknownHost) => {
+            StatusCode::FORBIDDEN
+        }
+        Err(BrowseError::Throttled { .. }) => StatusCode::TOO_MANY_REQUESTS,
         Err(BrowseError::NotFound | BrowseError::NotLeader) => StatusCode::NOT_FOUND,
         Err(BrowseError::InvalidStart) => StatusCode::BAD_REQUEST,
         Err(BrowseError::Failed(_)) => StatusCode::SERVICE_UNAVAILABLE,

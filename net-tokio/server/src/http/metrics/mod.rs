@@ -35,7 +35,7 @@ pub(super) fn render(
     listeners: &ListenerStates,
 ) -> String {
     let mut out = MetricsWriter::default();
-    topics::write(&mut out, &snapshot.broker_metrics);
+    topics::write(&mut out, &snapshot.broker_metrics, &snapshot.total_traffic);
     cluster::write(&mut out, &snapshot.broker_metrics, &server_metrics.bucket);
     bucket::write(&mut out, &server_metrics.bucket);
     partitions::write(&mut out, &snapshot.broker_metrics, snapshot.wall_ms);

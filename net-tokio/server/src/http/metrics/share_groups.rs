@@ -39,6 +39,13 @@ pub(super) fn write(out: &mut MetricsWriter, share: &ShareMetrics) {
     }
     let name = "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total";
     out.single(name, "counter", "Records whose acquisition lock has expired.", counters.expired);
+    let help = "Records that were archived although their dead letters could not be written.";
+    out.single(
+        "verdict_share_dead_letters_lost_total",
+        "counter",
+        help,
+        counters.lost_dead_letters,
+    );
     let name = "kafka_server_sharesessioncache_sharesessionscount";
     out.single(name, "gauge", "Number of share sessions.", share.sessions);
 

@@ -1,4 +1,4 @@
-//! Looks up the leader of a partition or the coordinator of a transactional id.
+//! Looks up the leader of a partition or the coordinator of a transactional id or a group.
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::FindCoordinatorRequestData;
@@ -19,6 +19,8 @@ pub(crate) enum Destination {
     Leader(String, i32),
     /// The coordinator of this transactional id.
     Coordinator(String),
+    /// The coordinator of this group.
+    Group(String),
 }
 
 impl Destination {
@@ -50,17 +52,24 @@ pub(super) fn find_coordinator(transactional_id: &str) -> Request {
     )
 }
 
+pub(super) fn find_group_coordinator(group: &str) -> Request {
+    Request::FindCoordinator(
+        FindCoordinatorRequestData::default().with_key(group.to_owned().into()),
+    )
+}
+
 /// Queries a broker for a destination. For a leader, returns all partitions of the topic that have
 /// one.
 pub(super) async fn look_up(
     client: &mut Client,
     to: &Destination,
 ) -> Result<Vec<(Destination, BrokerAddress)>, ClientError> {
-    let id = match to {
+    let request = match to {
         Destination::Leader(topic, _) => return leaders(client, topic).await,
-        Destination::Coordinator(id) => id,
+        Destination::Coordinator(id) => find_coordinator(id),
+        Destination::Group(id) => find_group_coordinator(id),
     };
-    match client.call(FIND_COORDINATOR_VERSION, &find_coordinator(id)).await? {
+    match client.call(FIND_COORDINATOR_VERSION, &request).await? {
         Response::FindCoordinator(found) => {
             let node = BrokerAddress::new(found.node_id, &found.host, found.port);
             let node = node.filter(|_| found.error_code == 0);

@@ -12,6 +12,7 @@ mod compat;
 pub mod consumer;
 mod discovery;
 mod fetch;
+mod group_member;
 pub mod history_recorder;
 mod partitioner;
 mod producer;

@@ -3,12 +3,16 @@
 use std::collections::BTreeMap;
 
 use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::AddOffsetsToTxnRequestData;
 use kacrab_protocol::generated::{
     AddPartitionsToTxnRequestData, AddPartitionsToTxnTopic, CreatableTopic,
     CreateTopicsRequestData, EndTxnRequestData, ErrorCode, InitProducerIdRequestData,
     PartitionProduceData, ProduceRequestData, TopicProduceData,
 };
 use verdict_core::wire::{Request, Response};
+use verdict_core::wire::{
+    TxnOffsetCommitPartition, TxnOffsetCommitRequest, TxnOffsetCommitTopic, code_of,
+};
 use verdict_transport::clock;
 
 use super::batch::{self, BatchProducer};
@@ -17,6 +21,7 @@ use super::{
     is_retriable, unexpected,
 };
 use crate::discovery::{Destination, FIND_COORDINATOR_VERSION};
+use crate::group_member::GroupMetadata;
 
 /// The version of the transaction protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -293,6 +298,50 @@ impl Producer {
         *next = next.wrapping_add(i32::try_from(records).unwrap_or(i32::MAX));
     }
 
+    /// Adds the offset of a member's partition to the transaction.
+    pub(crate) async fn send_offset(
+        &mut self,
+        member: GroupMetadata,
+        partition: i32,
+        offset: i64,
+    ) -> Result<(), ClientError> {
+        let transactional_id = KafkaString::from(self.transactional_id.clone());
+        let Self { producer_id, producer_epoch, .. } = *self;
+        if self.options.protocol == TxnProtocol::V1 {
+            let request = Request::AddOffsetsToTxn(AddOffsetsToTxnRequestData {
+                transactional_id: transactional_id.clone(),
+                producer_id,
+                producer_epoch,
+                group_id: member.group.clone(),
+                ..Default::default()
+            });
+            retry!(self.cluster, succeed(&mut self.cluster, &self.coordinator, 3, &request).await)?;
+        }
+        let partitions = vec![TxnOffsetCommitPartition {
+            partition,
+            committed_offset: offset,
+            committed_leader_epoch: -1,
+            committed_metadata: None,
+        }];
+        let request = Request::TxnOffsetCommit(TxnOffsetCommitRequest {
+            transactional_id,
+            group_id: member.group.clone(),
+            producer_id,
+            producer_epoch,
+            generation_id: member.generation,
+            member_id: member.id.clone(),
+            group_instance_id: None,
+            topics: vec![TxnOffsetCommitTopic {
+                name: member.group.as_str().into(),
+                topic_id: Default::default(),
+                partitions,
+            }],
+        });
+        let version = if self.options.protocol == TxnProtocol::V1 { 3 } else { 5 };
+        let group = Destination::Group(member.group.as_str().to_owned());
+        retry_and_resend!(self, succeed(&mut self.cluster, &group, version, &request).await)
+    }
+
     /// Commits or aborts the transaction.
     ///
     /// # Errors
@@ -360,6 +409,15 @@ impl Producer {
         let (_, version, _) = self.options.protocol.versions();
         base_offset(&self.cluster.produce(leader, version, data).await?)
     }
+}
+
+async fn succeed(
+    cluster: &mut ClusterClient,
+    to: &Destination,
+    version: i16,
+    request: &Request,
+) -> Result<(), ClientError> {
+    check(code_of(&cluster.call(to, version, request).await?))
 }
 
 /// Returns the base offset from a Produce response.

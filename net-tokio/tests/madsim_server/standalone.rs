@@ -133,7 +133,7 @@ async fn simulate() -> HistoryRecorder {
     let recorder = HistoryRecorder::default();
     let reader =
         clients[0].spawn(workload::read(target.clone(), recorder.clone(), stopped.clone()));
-    let producers: Vec<_> = clients
+    let mut producers: Vec<_> = clients
         .iter()
         .zip(1..)
         .map(|(node, client)| {
@@ -141,6 +141,15 @@ async fn simulate() -> HistoryRecorder {
             node.spawn(workload::produce(target, recorder, client, stopped.clone()))
         })
         .collect();
+    let last = u16::from(PRODUCERS) + workload::MEMBERS;
+    for (node, client) in clients.iter().zip(u16::from(PRODUCERS) + 1..=last) {
+        producers.push(node.spawn(workload::transform(
+            target.clone(),
+            recorder.clone(),
+            client,
+            stopped.clone(),
+        )));
+    }
     for _ in 0..FAULTS {
         tokio::time::sleep(Duration::from_millis(thread_rng().gen_range(1..2_000))).await;
         fault(&broker, &clients, &disk).await;
@@ -152,7 +161,7 @@ async fn simulate() -> HistoryRecorder {
         producer.await.expect("no panic");
     }
     let history = recorder.clone();
-    let judge = async move { workload::judge(&target, &recorder, PRODUCERS.into()).await };
+    let judge = async move { workload::judge(&target, &recorder, last).await };
     let checked = clients[0].spawn(judge).await.expect("no panic");
     let summary = checked.unwrap_or_else(|error| panic!("{error}"));
     assert!(summary.committed > 0, "no transaction was committed: {summary}");

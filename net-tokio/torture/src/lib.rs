@@ -105,6 +105,14 @@ impl RunningWorkload {
             let (target, recorder) = (target.clone(), recorder.clone());
             clients.spawn(workload::produce(target, recorder, client, stopped.clone()));
         }
+        for member in 1..=workload::MEMBERS {
+            clients.spawn(workload::transform(
+                target.clone(),
+                recorder.clone(),
+                producers + member,
+                stopped.clone(),
+            ));
+        }
         Ok(Self { stop, clients })
     }
 
@@ -164,7 +172,7 @@ pub async fn run_recorded(
     tokio::time::sleep(Duration::from_millis(torture.life_ms)).await;
     recorder.wait_for_commit().await;
     load.stop().await?;
-    let summary = workload::judge(&target, recorder, torture.producers).await?;
+    let summary = workload::judge(&target, recorder, torture.producers + workload::MEMBERS).await?;
     if let BrokerUnderTest::Managed(managed) = broker {
         managed.kill()?;
     }

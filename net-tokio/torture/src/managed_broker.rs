@@ -51,6 +51,8 @@ impl ChildProcess {
     fn start(torture: &Torture, address: &str, data: &Path) -> io::Result<Self> {
         let mut command = Command::new(&torture.program);
         command.args(["serve", "--log", "warn", "--listen", address, "--data"]).arg(data);
+        // The broker may not live as long as the default delay.
+        command.args(["-o", "group.initial.rebalance.delay.ms=0"]);
         for setting in &torture.settings {
             command.args(["-o", setting]);
         }

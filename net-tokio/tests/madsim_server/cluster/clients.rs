@@ -45,11 +45,12 @@ impl Clients {
             let (target, recorder, stop) = (target.clone(), recorder.clone(), stop.subscribe());
             let task = match client {
                 READER => node.spawn(workload::read(target, recorder, stop)),
-                _ => node.spawn(workload::produce(target, recorder, client, stop)),
+                1..=PRODUCERS => node.spawn(workload::produce(target, recorder, client, stop)),
+                _ => node.spawn(workload::transform(target, recorder, client, stop)),
             };
             (node.id(), task)
         };
-        let running = (READER..=PRODUCERS).zip(1..).map(start).collect();
+        let running = (READER..=PRODUCERS + workload::MEMBERS).zip(1..).map(start).collect();
         Self { target, recorder, stop, running }
     }
 
@@ -107,7 +108,8 @@ impl Clients {
         for (_, task) in self.running {
             wait_for("the clients have stopped", task).await.expect("no panic");
         }
-        let checked = workload::judge(&self.target, &self.recorder, PRODUCERS).await;
+        let checked =
+            workload::judge(&self.target, &self.recorder, PRODUCERS + workload::MEMBERS).await;
         checked.unwrap_or_else(|error| panic!("{error}"))
     }
 }

@@ -133,7 +133,8 @@ impl ClusterRun<'_> {
             longest.update_max(stall);
         }
         load.stop().await?;
-        let summary = workload::judge(&target, recorder, self.torture.producers).await?;
+        let summary =
+            workload::judge(&target, recorder, self.torture.producers + workload::MEMBERS).await?;
         self.cluster.brokers.iter_mut().try_for_each(|broker| broker.running_pid().map(drop))?;
         Ok(ClusterReport { stalls: by_fault, lease: self.lease, summary })
     }

@@ -119,7 +119,9 @@ impl StallTracker {
             }
             _ => return,
         };
-        let before_us = self.last_progress_us.insert(tracked, entry.at_us).unwrap_or(0);
+        // Group members also wait for rebalances, so they are not tracked.
+        let Some(last_us) = self.last_progress_us.get_mut(&tracked) else { return };
+        let before_us = mem::replace(last_us, entry.at_us);
         let since = |us: u64| Duration::from_micros(entry.at_us.saturating_sub(us));
         let after_fault = self.healed_us.map_or(Duration::ZERO, |us| since(us.max(before_us)));
         self.longest.update_max(StallTimes { total: since(before_us), after_fault });

@@ -1,5 +1,7 @@
-//! The workload that the torture command and the madsim tests share. Producers and a reader record
-//! a history, which is completed by a final read of all partitions and then checked.
+//! The workload that the torture command and the madsim tests share. Producers, group members and a
+//! reader record a history, which is completed by a final read of all partitions and then checked.
+
+mod transform;
 
 use std::fmt;
 use std::time::Duration;
@@ -12,6 +14,8 @@ use crate::history_recorder::{HistoryRecorder, HistorySummary};
 use crate::{
     ClientError, ClusterClient, FetchPosition, Producer, ProducerOptions, TxnProtocol, next_offset,
 };
+
+pub use self::transform::{MEMBERS, transform};
 
 /// The backoff after a failure, before a client reconnects.
 const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
@@ -152,6 +156,15 @@ async fn transaction(
         let apps: Vec<_> = (0..batches).map(|_| recorder.next_apps(1 + txn % 3)).collect();
         write(target, recorder, producer, client, txn, part, &apps).await?;
     }
+    end(recorder, client, producer, txn).await
+}
+
+async fn end(
+    recorder: &HistoryRecorder,
+    client: ClientId,
+    producer: &mut Producer,
+    txn: TxnNumber,
+) -> Result<(), ClientError> {
     let commit = !txn.is_multiple_of(4);
     recorder.note(client, Event::EndAsked { txn, commit });
     let ended = producer.end(commit).await;
@@ -233,7 +246,7 @@ pub async fn read(target: WorkloadTarget, recorder: HistoryRecorder, stop: watch
 }
 
 /// Aborts the transactions that the producers left open, reads all partitions again and checks the
-/// history. `producers` is the number of producers.
+/// history. `producers` is the number of producers, including the group members.
 ///
 /// # Errors
 /// The violations that were found, or the error that prevented the check.
@@ -246,6 +259,7 @@ pub async fn judge(
     for client in 1..=producers {
         retry_step("aborting open transactions", || begin(target, recorder, client)).await?;
     }
+    transform::read_final_offsets(target, recorder).await?;
     for mut position in start_positions(target) {
         let mut waits = 0;
         loop {

@@ -242,6 +242,8 @@ labels! {
     CrashAtMark: Fault = "crash.at_mark",
     /// A group member outlasts its session before it commits offsets.
     MemberStalls: Fault = "client.member_stalls",
+    /// The number of events after which the faults stop, if a transaction has committed.
+    EventBudget: Config = "config.event_budget",
     /// A consumer seeks, or looks up an offset.
     Read: Workload = "client.read",
 }

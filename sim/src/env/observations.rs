@@ -67,6 +67,10 @@ pub(crate) struct Observations {
     pub(crate) points: Vec<ObservedPoint>,
     /// The operation that is being executed.
     current: Option<OpKey>,
+    /// The operation of each producer whose request is sent before a later operation.
+    deferred: ChunkMap<ClientId, OpKey>,
+    /// The time until which the scripts of group members keep the workload running.
+    pub(crate) scripts_end_us: u64,
     /// The length of each producer's queue when it last looked for an operation.
     progress: ChunkMap<ClientId, usize>,
     requests: ChunkMap<(ConnId, u32), OpKey>,
@@ -92,6 +96,20 @@ impl Observations {
         if self.follows_ops {
             self.progress.insert(op.client, op.remaining);
             self.current = Some(op).filter(|op| self.ops.contains_key(op));
+        }
+    }
+
+    /// Keeps the current operation for [`Self::resume_op`].
+    pub(crate) fn defer_op(&mut self) {
+        self.deferred.extend(self.current.map(|op| (op.client, op)));
+    }
+
+    /// Attributes the following requests to the client's deferred operation, if it has one.
+    pub(crate) fn resume_op(&mut self, client: ClientId) {
+        if self.follows_ops
+            && let Some(op) = self.deferred.remove(&client)
+        {
+            self.current = Some(op);
         }
     }
 

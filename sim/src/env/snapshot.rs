@@ -14,6 +14,7 @@ use crate::history::PartitionNumber;
 pub(crate) struct PartitionSnapshot {
     leader_epoch: i32,
     log_end: i64,
+    pub(crate) log_start: i64,
     pub(crate) high_watermark: i64,
     pub(crate) last_stable: i64,
     pub(crate) aborted: Vec<AbortedTxn>,
@@ -58,6 +59,7 @@ impl Snapshot {
                 let state = PartitionSnapshot {
                     leader_epoch: partition.leader_epoch(),
                     log_end: partition.log_end(),
+                    log_start: partition.log_start(),
                     high_watermark: partition.high_watermark(),
                     last_stable: partition.last_stable_offset(),
                     aborted: partition.aborted_in(0, partition.log_end()),

@@ -86,6 +86,9 @@ impl ClusterSettings {
                 streams_member::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())),
             );
         }
+        if clients.iter().any(|it| matches!(it, Client::TwoPhase(_))) {
+            properties.push(("transaction.two.phase.commit.enable".to_owned(), "true".to_owned()));
+        }
         properties.extend(checked_properties(entry)?);
         let legacy = entry.legacy_brokers.iter();
         let legacy = legacy.map(|it| number(Some(it), 0, 0..=self.brokers - 1).map(usize::from));

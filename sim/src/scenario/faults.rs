@@ -295,10 +295,6 @@ impl FaultParser<'_> {
                 matches!(trigger, Bucket { op, .. } if op == PUT),
                 "the trigger at = { bucket = \"put\" }",
             ),
-            FaultAction::Move(.., late_us) if late_us > 0 && self.cluster.has_bucket => (
-                false,
-                "a cluster without a bucket for \"late\", because brokers read the leaders from the bucket",
-            ),
             FaultAction::Move(..) => {
                 (self.cluster.brokers > 1, "several brokers; set cluster.brokers")
             }

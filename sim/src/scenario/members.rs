@@ -74,6 +74,19 @@ pub(super) fn member(
     Ok(Client::Member(Box::new(Member::new(client, plan))))
 }
 
+/// Returns the time of the last operation of any member. One that starts then gets a session timeout
+/// to join its group.
+pub(super) fn scripts_end_us(entries: &[ClientEntry], cluster: ClusterSettings) -> u64 {
+    let members =
+        entries.iter().filter(|it| [KIND, STREAMS_KIND].contains(&it.kind.get_ref().as_str()));
+    let ends = members.flat_map(|it| &it.ops).filter_map(|op| {
+        let (word, ms) = op.get_ref().split_once(' ')?;
+        let extra_ms = if word == "from" { cluster.session_ms.unsigned_abs() } else { 1 };
+        Some(ms.parse::<u64>().ok()? + u64::from(extra_ms))
+    });
+    ends.max().unwrap_or(0) * 1_000
+}
+
 fn script(ops: &[Text]) -> ParseResult<MemberScript> {
     const EXPECTED: &str =
         "a member alternates between \"from MS\" and \"leave MS\" or \"crash MS\"";

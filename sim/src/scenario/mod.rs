@@ -45,6 +45,8 @@ use crate::world::{Plan, Seed, World, WorldOverrides, WorldSize};
 
 /// The number of the oracle that reports failed checks.
 const CHECKS_ORACLE: u8 = 22;
+/// The highest number of an oracle.
+const LAST_ORACLE: u8 = 29;
 
 /// An error in loading a scenario. Each variant holds the whole message, which begins with the line
 /// and the column if they are known.
@@ -141,13 +143,15 @@ impl Scenario {
             text.get_ref().parse::<Step>().map_err(|error| ParseError::at(text, error.to_string()))
         };
         let steps = file.steps.as_ref().map(|steps| steps.get_ref().iter().map(step).collect());
+        let mut observations = Observations::new(clients.ops.values().map(|op| op.key), &points);
+        observations.scripts_end_us = members::scripts_end_us(&file.clients, cluster);
         Ok(Self {
             title: file.title.get_ref().clone(),
             expect: file.expect.as_ref().map_or(Ok(ExpectedResult::Pass), expected_result)?,
             marks: file.marks.iter().map(source::mark).collect::<ParseResult<_>>()?,
             counts: counts.collect::<ParseResult<_>>()?,
             recorded: recorded.map_err(|message| ParseError::at(&file.title, message))?,
-            observations: Observations::new(clients.ops.values().map(|op| op.key), &points),
+            observations,
             plan: cluster.plan(&file.cluster, clients.clients)?,
             scripted_faults,
             checks,
@@ -356,11 +360,11 @@ impl Scenario {
 fn expected_result(text: &Text) -> ParseResult<ExpectedResult> {
     let oracle = text.get_ref().strip_prefix("violates O").and_then(|number| number.parse().ok());
     match oracle {
-        Some(oracle @ 1..=CHECKS_ORACLE) => Ok(ExpectedResult::Violates(oracle)),
+        Some(oracle @ 1..=LAST_ORACLE) => Ok(ExpectedResult::Violates(oracle)),
         _ if text.get_ref() == "pass" => Ok(ExpectedResult::Pass),
         _ => {
             let message =
-                format!("expected \"pass\", or \"violates O1\" to \"violates O{CHECKS_ORACLE}\"");
+                format!("expected \"pass\", or \"violates O1\" to \"violates O{LAST_ORACLE}\"");
             Err(ParseError::at(text, message).of_kind(ScenarioError::Expect))
         }
     }

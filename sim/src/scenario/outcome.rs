@@ -54,7 +54,14 @@ impl<'w> ScenarioOutcome<'w> {
         let mut is_working = true;
         for entry in &world.observed_history().entries {
             match entry.event {
-                Event::Sent { app, part, .. } => outcome.record(app).part = part,
+                Event::Sent { app, part, txn, pid, .. } => {
+                    let record = outcome.record(app);
+                    record.part = part;
+                    record.txn_producer = txn.map(|_| pid);
+                }
+                Event::SendEnded { app, offset: Some(offset), .. } => {
+                    outcome.record(app).offset = Some(offset);
+                }
                 Event::Derived { app, from, .. } => outcome.record(from).outputs.push(app),
                 Event::Healed => is_working = false,
                 Event::Streams(ref beat) if is_working => {
@@ -152,7 +159,7 @@ impl<'w> ScenarioOutcome<'w> {
             }
             Expected::Records(op, expected) => self.sent_by(*op, subject)?.try_for_each(|record| {
                 let observed = match point {
-                    CheckPoint::End => self.final_visibility(record)?,
+                    CheckPoint::End => self.final_visibility(record, at)?,
                     _ => visibility_at(record, partition(at, record.part)?),
                 };
                 equal("a record of", &expected.description(), &observed.description())
@@ -214,7 +221,14 @@ impl<'w> ScenarioOutcome<'w> {
         Ok(apps.iter().filter_map(|app| self.records.get(app)))
     }
 
-    fn final_visibility(&self, record: &SentRecord) -> Result<Visibility, String> {
+    fn final_visibility(&self, record: &SentRecord, at: &Snapshot) -> Result<Visibility, String> {
+        // The simulator's own transactions precede the final read, and can end a hanging one.
+        if let Some(partition) = at.partitions.get(&record.part)
+            && record.is_in_final_log
+            && record.offset >= Some(partition.last_stable)
+        {
+            return Ok(visibility_at(record, partition));
+        }
         if [true, false].iter().any(|committed| !self.read.contains(&(record.part, *committed))) {
             return Err(format!("the final read did not reach p{}", record.part));
         }
@@ -242,7 +256,8 @@ fn partition(at: &Snapshot, part: PartitionNumber) -> Result<&PartitionSnapshot,
 
 /// Returns whether a consumer would have received a record when the partition had this state.
 fn visibility_at(record: &SentRecord, partition: &PartitionSnapshot) -> Visibility {
-    let Some(offset) = record.offset.filter(|offset| *offset < partition.high_watermark) else {
+    let served = partition.log_start..partition.high_watermark;
+    let Some(offset) = record.offset.filter(|offset| served.contains(offset)) else {
         return Visibility::Absent;
     };
     let is_aborted = partition.aborted.iter().any(|txn| {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Scenario, ScenarioError};
+use super::{LAST_ORACLE, Scenario, ScenarioError, Violation};
 use crate::trace::Trace;
 
 /// Six lines, so that what follows begins in line 7.
@@ -373,4 +373,55 @@ fn stall_needs_a_disk_trigger() {
 #[test]
 fn commit_trigger_needs_several_brokers() {
     assert_contains(&error(&fault(r#"bucket = "commit""#, "delay 5")), "several brokers");
+}
+
+#[test]
+fn record_is_visible_until_it_is_deleted() {
+    let text = r#"title = "t"
+        client = [{ kind = "idempotent", ops = ["send p1 as a", "flush", "until 900"] },
+                  { kind = "admin", ops = ["until 80", "delete-records p1 1"] }]
+        check = [{ at = { ms = 60 }, visible = ["a"] }, { at = { ms = 800 }, absent = ["a"] }]"#;
+    assert_eq!(complaint(text), None);
+}
+
+#[test]
+fn record_behind_a_hanging_transaction_is_hidden_at_the_end() {
+    let text = r#"title = "t"
+        expect = "violates O4"
+        cluster.properties."transaction.partition.verification.enable" = "false"
+        client = [{ kind = "classic", id = "t", late = true, ops = ["begin", "send p0", "flush", "straggler p0 300000", "abort"] },
+                  { kind = "idempotent", ops = ["until 900", "send p0 as a", "flush"] }]
+        check = [{ hidden = ["a"] }]"#;
+    assert_eq!(complaint(text), None);
+}
+
+#[test]
+fn bump_has_the_result_of_its_request() {
+    let text = r#"title = "t"
+        client = [{ kind = "classic", id = "t", ops = ["bump as b", "begin", "send p0", "commit"] }]
+        check = [{ results = { b = "ok" } }]"#;
+    assert_eq!(complaint(text), None);
+}
+
+#[test]
+fn member_starts_although_the_producers_have_finished() {
+    let text = r#"title = "t"
+        client = [{ kind = "idempotent", ops = ["send p0 as a", "flush"] }, { kind = "member", ops = ["from 2000"] }]
+        check = [{ group_offsets = { g1 = { p0 = 1 } } }]"#;
+    assert_eq!(complaint(text), None);
+}
+
+#[test]
+fn two_phase_client_needs_no_property() {
+    let text = r#"title = "t"
+        client = [{ kind = "two-phase", id = "t", ops = ["commit"] }]
+        check = [{ transactions = { t = "CompleteCommit" } }]"#;
+    assert_eq!(complaint(text), None);
+}
+
+#[test]
+fn expect_accepts_every_oracle() {
+    let name = |oracle| Violation { oracle, what: String::new() }.oracle_name();
+    assert_ne!(name(LAST_ORACLE), name(0));
+    assert_eq!(name(LAST_ORACLE + 1), name(0));
 }

@@ -38,6 +38,49 @@ const SLOW_OP_US: u64 = 50_000;
 /// With a shorter lease, a pause can end before all brokers have learned of it.
 const RELIABLE_PAUSE_LEASE_MS_MIN: u64 = 1_000;
 
+/// What happened to the source during a backup.
+#[derive(Clone, Copy)]
+enum Circumstances {
+    Directory { stayed_healthy: bool, checkpoints: u64 },
+    Bucket { could_pause: bool },
+}
+
+#[derive(Clone, Copy)]
+enum Failure {
+    Damaged,
+    TooBusy,
+    Other,
+}
+
+impl Failure {
+    const fn of(error: &BackupError) -> Self {
+        match error {
+            BackupError::DamagedSource(_) => Self::Damaged,
+            BackupError::SourceTooBusy(_) => Self::TooBusy,
+            _ => Self::Other,
+        }
+    }
+}
+
+impl Circumstances {
+    const fn exemption(self, error: Failure) -> Option<Exemption> {
+        match (self, error) {
+            // Until recovery has run, a directory can have the torn writes and damage of a crash.
+            (Self::Directory { stayed_healthy: false, .. }, Failure::Damaged) => {
+                Some(Exemption::BackupOfDamagedSource)
+            }
+            // A broker deletes or replaces files only after a checkpoint. A pause lasts at most a
+            // third of the lease, which a slow bucket can use up, and a paused broker misses it.
+            (
+                Self::Directory { checkpoints: ATTEMPTS_MAX.., .. }
+                | Self::Bucket { could_pause: false },
+                Failure::TooBusy,
+            ) => Some(Exemption::BackupOfBusySource),
+            _ => None,
+        }
+    }
+}
+
 /// Gives a backup access to the world, which runs for a random number of events before each
 /// operation.
 #[derive(Clone, Copy)]
@@ -136,29 +179,23 @@ impl World {
             .and_then(|number| marks::without_counting(|| self.restore(target, number)))
         {
             Ok(events) => events,
-            // Until recovery has run, a directory can have the torn writes and damage of a crash.
-            Err(BackupError::DamagedSource(_)) if !self.env.has_bucket() && !stayed_healthy => {
-                self.env.exempts(Exemption::BackupOfDamagedSource, true);
-                return;
+            Err(error) => {
+                let circumstances = match self.env.bucket() {
+                    Some(bucket) => Circumstances::Bucket {
+                        could_pause: !(bucket.is_slow()
+                            || is_slow
+                            || was_paused
+                            || has_restart
+                            || is_pause_short),
+                    },
+                    None => Circumstances::Directory { stayed_healthy, checkpoints },
+                };
+                if let Some(exemption) = circumstances.exemption(Failure::of(&error)) {
+                    self.env.exempts(exemption, true);
+                    return;
+                }
+                vec![Event::Unrecovered { reason: format!("backup: {error}") }]
             }
-            // A pause lasts at most a third of the lease, which a slow bucket or backup can use up, and a
-            // paused broker misses it. The backup then fails with an error that says so.
-            Err(BackupError::SourceTooBusy(_))
-                if self.env.bucket().is_some_and(|bucket| {
-                    bucket.is_slow() || is_slow || was_paused || has_restart || is_pause_short
-                }) =>
-            {
-                self.env.exempts(Exemption::BackupOfBusySource, true);
-                return;
-            }
-            // A broker deletes or replaces files only after a checkpoint.
-            Err(BackupError::SourceTooBusy(_))
-                if !self.env.has_bucket() && checkpoints >= ATTEMPTS_MAX =>
-            {
-                self.env.exempts(Exemption::BackupOfBusySource, true);
-                return;
-            }
-            Err(error) => vec![Event::Unrecovered { reason: format!("backup: {error}") }],
         };
         // The results are recorded at the start of the backup, before this damage.
         let is_damage = |it: &HistoryEntry| {
@@ -296,4 +333,29 @@ fn find_partial_transaction(history: &[HistoryEntry], restored: &[Event]) -> Opt
             "the backup has record {app} of transaction {txn} committed, but lacks record {lost}"
         ))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backup_may_give_up_only_if_its_source_was_busy() {
+        let error = Failure::TooBusy;
+        let directory =
+            |checkpoints| Circumstances::Directory { stayed_healthy: false, checkpoints };
+        assert!(directory(100).exemption(error).is_some());
+        assert!(directory(99).exemption(error).is_none());
+        assert!(Circumstances::Bucket { could_pause: true }.exemption(error).is_none());
+    }
+
+    #[test]
+    fn backup_may_find_damage_only_in_the_directory_of_a_failed_broker() {
+        let error = Failure::Damaged;
+        let directory =
+            |stayed_healthy| Circumstances::Directory { stayed_healthy, checkpoints: 100 };
+        assert!(directory(false).exemption(error).is_some());
+        assert!(directory(true).exemption(error).is_none());
+        assert!(Circumstances::Bucket { could_pause: false }.exemption(error).is_none());
+    }
 }

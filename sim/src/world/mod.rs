@@ -577,6 +577,9 @@ impl World {
     }
 
     fn producers_done(&self) -> bool {
+        if self.phase == RunPhase::Work && self.env.now_us < self.env.observations.scripts_end_us {
+            return false;
+        }
         self.clients.iter().all(|client| !self.holds_up_wind_down(client) || client.is_done())
     }
 

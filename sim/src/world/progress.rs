@@ -29,6 +29,8 @@ pub(super) struct Progress {
     background_requests: u32,
     crashes_since_commit: u32,
     last_commit_us: u64,
+    /// The number of events up to the first commit.
+    events_to_commit: Option<u64>,
 }
 
 impl Progress {
@@ -51,6 +53,7 @@ impl World {
                 Event::Ended { commit: true, outcome: OpOutcome::Ok, .. } => {
                     let client = &self.clients[usize::from(entry.client)];
                     progress.commits += 1;
+                    progress.events_to_commit.get_or_insert(self.events_processed);
                     progress.member_commits += u32::from(matches!(client, Client::Member(_)));
                     progress.crashes_since_commit = 0;
                     progress.last_commit_us = entry.at_us;
@@ -94,7 +97,14 @@ impl World {
         // Producer state expires only after a long sleep.
         let has_enough = (progress.commits >= pacing.commits && !self.env.forgets_producers)
             || self.producers_done();
+        let events = progress.events_to_commit.map_or(0, |before| self.events_processed - before);
+        // Leases and takeovers add events to the same work.
+        let events = if self.env.has_bucket() { events / 3 } else { events };
+        let has_spent =
+            |budgets: u64| pacing.events > 0 && events > budgets * u64::from(pacing.events);
+        let may_end = has_enough || (has_spent(1) && !self.env.forgets_producers);
         self.env.now_us > self.work_us + OVERTIME_US
-            || (has_enough && !self.clients.iter().any(needs_time))
+            || has_spent(5)
+            || (may_end && !self.clients.iter().any(needs_time))
     }
 }

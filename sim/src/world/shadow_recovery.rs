@@ -21,8 +21,10 @@ use crate::choices::{ChoiceSource, FaultProfile};
 use crate::clients::error_codes::{NONE, OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_OR_PARTITION};
 use crate::clients::{TOPIC, code_of, fetch, list_offsets, listed_offset, read_fetch};
 use crate::disk::SimDisk;
+use crate::env::Env;
 use crate::env::cluster::bucket::SimBucket;
 use crate::env::cluster::bucket_invariants;
+use crate::history::Exemption;
 use crate::history::{BatchKind, Event, ObservedBatch, ObservedFetch, PartitionNumber};
 
 /// An upper bound on the steps of any recovery.
@@ -126,13 +128,15 @@ pub(super) fn take_over(
 /// Runs a single new broker on the bucket, as if all others had crashed, until it has collected the
 /// garbage. Then asserts that none is left, and returns the bucket.
 pub(super) fn check_garbage_collection(
+    env: &mut Env,
     config: &BrokerConfig,
     bucket: SimBucket,
     wall_ms: i64,
 ) -> SimBucket {
     let mut bucket = collect_garbage(config, bucket, wall_ms);
     // The shutdown itself can leave a shared object behind, which the next broker must delete.
-    if bucket_invariants::has_unreferenced_shared_object(&bucket.memory) {
+    let has_leftover = bucket_invariants::has_unreferenced_shared_object(&bucket.memory);
+    if env.exempts(Exemption::CrashLeftovers, has_leftover) {
         let config = BrokerConfig { entropy: config.entropy.rotate_left(32), ..config.clone() };
         bucket = collect_garbage(&config, bucket, wall_ms);
     }

@@ -51,15 +51,23 @@ fn every_long_scenario_has_its_expected_result() {
 }
 
 #[test]
-fn cluster_scenarios_without_stale_leaders_hold_with_a_bucket() {
-    for name in [
-        "commit-across-brokers",
-        "coordinator-moves-after-prepare-commit",
-        "marker-response-lost",
-        "mixed-versions",
-    ] {
-        let path = format!("{}/../scenarios/cluster-{name}.toml", env!("CARGO_MANIFEST_DIR"));
-        let text = std::fs::read_to_string(path).expect("the scenario is readable");
+fn cluster_scenarios_hold_with_a_bucket() {
+    const FOR_BUCKET: [(&str, &str); 5] = [
+        // A former leader is fenced by the seal in its journal, which takes a lease.
+        ("cluster.confirm.fenced", "cluster.broker.sealed"),
+        ("cluster.leadership.moved_away", "cluster.broker.sealed"),
+        ("late 2000\"", "late 20000\""),
+        ("delay 800\"", "delay 9000\""),
+        // The check sees only the partitions that the coordinator leads. O11 checks the offset.
+        ("group_offsets = { g0 = { p0 = \"second\" } }", ""),
+    ];
+    for path in files("scenarios") {
+        let name = path.file_name().expect("a file has a name").to_string_lossy();
+        if !name.starts_with("cluster-") {
+            continue;
+        }
+        let text = std::fs::read_to_string(&path).expect("the scenario is readable");
+        let text = FOR_BUCKET.iter().fold(text, |text, (old, new)| text.replace(old, new));
         let (head, tail) = text.split_once("[cluster]\n").expect("the scenario has a cluster");
         let scenario =
             Scenario::parse(&format!("{head}[cluster]\nbucket = true\n{tail}")).expect("valid");

@@ -163,7 +163,11 @@ exemptions! {
     }
     CrashLeftovers = "crash-leftovers" {
         scope: "Extra producer snapshots remain after a crash, a directory after a power loss with \
-                `os`, indexes after the loss of both checkpoints, or an object after a late PUT.",
+                `os`, or an object after a late PUT or the last broker's shutdown.",
         reason: "The broker has no record of them."
+    }
+    FollowerLag = "follower-lag" {
+        scope: "A Fetch with a rack returns offsets that are behind those of the leader.",
+        reason: "A follower may serve it (KIP-392)."
     }
 }

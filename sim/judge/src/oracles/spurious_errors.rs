@@ -56,8 +56,11 @@ impl ProducerTracker {
 /// were acknowledged.
 fn may_reject_sequence(index: &HistoryIndex<'_>, app: u64, code: i16, now_us: u64) -> bool {
     let Some(record) = index.apps.get(&app) else { return false };
-    let mut earlier = index.apps.range(..app).map(|(_, earlier)| earlier);
-    let previous = earlier.rfind(|it| it.pid == record.pid && it.part == record.part);
+    let earlier = index.apps.range(..app).map(|(_, earlier)| earlier);
+    // A zombie may have sent a record with an older epoch in between.
+    let previous = earlier
+        .filter(|it| it.pid == record.pid && it.part == record.part)
+        .max_by_key(|it| it.epoch);
     let idle_us = now_us.saturating_sub(previous.unwrap_or(record).sent_us);
     let reuses_epoch = previous.is_some_and(|it| it.epoch == record.epoch && it.txn != record.txn);
     index.exempts(Exemption::ProducerExpired, idle_us >= index.producer_expiration_us)

@@ -126,6 +126,7 @@ impl Producer {
         }
         if self.identity.is_none() || (self.bump && self.open.is_none()) {
             if self.session.is_idle() {
+                env.observations.resume_op(self.client);
                 self.init_producer(env);
             }
             return OpProgress::Wait;
@@ -149,6 +150,7 @@ impl Producer {
             ClientOp::Describe => self.describe(env),
             ClientOp::Bump => {
                 self.bump |= self.kind == ProducerKind::Classic && self.open.is_none();
+                env.observations.defer_op();
                 OpProgress::Next
             }
             ClientOp::Contradict => self.commit_aborted(env),

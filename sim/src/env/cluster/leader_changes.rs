@@ -130,6 +130,7 @@ impl Env {
     }
 
     /// Changes the leader of the given partition. The other brokers are notified after `late_us`.
+    /// With a bucket, they cannot reach it for that long, and the new leader takes over from them.
     pub(crate) fn move_leader_by_name(
         &mut self,
         topic: &str,
@@ -141,7 +142,11 @@ impl Env {
         let id = cluster.partition_named(topic, partition).ok_or("the partition did not exist")?;
         let until = self.now_us + late_us;
         for other in (0..cluster.size).filter(|other| late_us > 0 && *other != to) {
-            cluster.hidden_until_us.insert((other, id), until);
+            if self.has_bucket() {
+                self.cut_off(other, until);
+                continue;
+            }
+            self.cluster_mut().hidden_until_us.insert((other, id), until);
             self.queue.push(until, ScheduledEvent::LeaderUpdate { broker: other });
         }
         self.move_leader(id, to);

@@ -44,8 +44,8 @@ impl Broker {
     pub(in crate::world) fn check_bucket_garbage(&self, env: &mut Env) {
         let Some(bucket) = env.bucket() else { return };
         let wall_ms = self.wall_ms(env);
-        let bucket =
-            shadow_recovery::check_garbage_collection(&self.config, bucket.clone(), wall_ms);
+        let bucket = bucket.clone();
+        let bucket = shadow_recovery::check_garbage_collection(env, &self.config, bucket, wall_ms);
         if env.records_deleted {
             // The new broker needs other ids than the one that has just left.
             let config = BrokerConfig {

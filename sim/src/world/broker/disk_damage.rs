@@ -86,14 +86,36 @@ impl Broker {
     /// Handles a fatal error. Recovery without a checkpoint may fail if batches were written directly
     /// or a compaction was interrupted (`docs/fault-model.md`).
     pub(super) fn note_failed_recovery(&self, env: &mut Env) {
-        if self.ready || self.disk.has_checkpoint() || !env.has_lost_checkpoints() {
+        if self.ready
+            || self.has_io_error
+            || self.disk.has_checkpoint()
+            || !env.has_lost_checkpoints()
+        {
             return;
         }
         let is_compacting =
             self.disk.durable_files().any(|(path, _)| path.as_str().ends_with(".cleaned"));
-        if is_compacting || marks::count(Mark::BatchesPlaced) > 0 {
+        if is_compacting || self.has_replaced_segment() || marks::count(Mark::BatchesPlaced) > 0 {
             env.note_destroyed();
         }
+    }
+
+    /// Returns whether a compacted segment is in place, next to a segment that it replaces.
+    fn has_replaced_segment(&self) -> bool {
+        self.disk.dir_names().any(|dir| {
+            let files = self.disk.copy_dir(dir).0;
+            let segments = || {
+                files.iter().filter_map(|(name, bytes)| {
+                    Some((name.strip_suffix(".log")?.parse::<i64>().ok()?, bytes))
+                })
+            };
+            let mut pairs = segments().zip(segments().skip(1));
+            files.contains_key("verdict-cleaned")
+                && pairs.any(|((_, bytes), (next_base, _))| {
+                    verdict_core::batch::headers(core::slice::from_ref(bytes))
+                        .any(|it| it.last_offset() >= next_base)
+                })
+        })
     }
 
     /// Checks the rules for damage on a copy of the disk, a few times in each world. The fault is

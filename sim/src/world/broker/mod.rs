@@ -90,6 +90,8 @@ pub(super) struct Broker {
     /// Whether a journal write or a write during shutdown failed in this incarnation. The next one
     /// may then find turns after the last checkpoint.
     journal_failed: bool,
+    /// Whether the disk has injected an error in this incarnation.
+    has_io_error: bool,
     pub(super) inputs: u64,
     config: BrokerConfig,
     /// The client id of all requests.
@@ -173,6 +175,7 @@ impl Broker {
             client_id: "sim".into(),
             turn_tracker: TurnTracker::default(),
             journal_failed: false,
+            has_io_error: false,
             inputs: 0,
             config,
             restart_group_size: None,
@@ -260,6 +263,7 @@ impl Broker {
         }
         self.ready = false;
         self.journal_failed = false;
+        self.has_io_error = false;
         if self.fatal_error.take().is_some() && self.has_rot {
             self.trace_line(env, || "replaces its corrupt disk with an empty one".to_owned());
             self.disk = SimDisk::default();
@@ -268,8 +272,11 @@ impl Broker {
         self.due = None;
         self.tick_at_us = None;
         let entropy = |env: &mut Env| u128::from(env.choices.below(Label::Entropy, u32::MAX));
-        self.config.entropy =
-            (0..4).fold(u128::from(self.incarnation), |all, _| (all << 32) ^ entropy(env));
+        self.config.entropy = (0..4).fold(0, |all, _| (all << 32) ^ entropy(env));
+        if self.config.entropy == 0 {
+            // Shrinking has removed the choices, but incarnations must not issue the same ids.
+            self.config.entropy = u128::from(self.incarnation - 1) << 32;
+        }
         if self.role == BrokerMode::InBucket {
             // The data directory is only a cache. Entropy must differ between brokers, even with
             // default choices.
@@ -413,6 +420,7 @@ impl Broker {
                 self.trace_line(env, text);
             } else {
                 self.trace_notable(env, StepKind::Fault, text);
+                self.has_io_error = true;
                 // The node gives up its final checkpoint if writes keep failing.
                 self.journal_failed |= matches!(self.stopping, ShutdownState::Requested);
             }

@@ -9,6 +9,7 @@ use super::{Broker, encoding};
 use crate::client_requests::{RequestKey, TOPIC, is_safe_when_late};
 use crate::env::Env;
 use crate::env::reads::{PendingRead, ResponseContext};
+use crate::history::Exemption;
 use crate::history::{Event, PartitionNumber};
 use crate::timeline::display::{api_name, response_hash_inputs};
 use crate::trace::{TraceEventKind, hash_bytes};
@@ -90,6 +91,9 @@ impl Broker {
             None => env.reads.on_request(&request, env.now_us),
             Some(_) => None,
         };
+        let has_rack =
+            matches!(&*request, Request::Fetch(fetch) if !fetch.rack_id.as_str().is_empty());
+        env.exempts(Exemption::FollowerLag, has_rack && read.is_some());
         if env.encodes_messages
             && let Some(node) = &self.node
         {

@@ -117,6 +117,11 @@ impl<'w> BrokerHarness<'w> {
         Ok(())
     }
 
+    /// Sets a property for the next start.
+    pub(super) fn configure(&mut self, name: &str, value: &str) {
+        self.world.brokers[0].configure(name, value);
+    }
+
     pub(super) fn begin(&mut self, name: &str) {
         self.check_count += 1;
         self.world.env.trace_line(self.client, || format!("conformance check: {name}"));

@@ -48,7 +48,7 @@ type CheckResult<T = ()> = Result<T, CheckFailure>;
 type BrokerCheck = fn(&mut BrokerHarness<'_>) -> CheckResult;
 
 /// All broker checks. Append new ones at the end, because recorded runs refer to them by index.
-const BROKER_CHECKS: [(&str, BrokerCheck); 21] = [
+const BROKER_CHECKS: [(&str, BrokerCheck); 22] = [
     ("classic group lifecycle", classic_group::lifecycle),
     ("classic group static membership", classic_group::static_membership),
     ("consumer group lifecycle", consumer_group::lifecycle),
@@ -76,6 +76,7 @@ const BROKER_CHECKS: [(&str, BrokerCheck); 21] = [
     ("record validation", record_validation::validation),
     ("log compaction scheduling", record_validation::compaction_schedule),
     ("producer epoch exhaustion", transactions::epoch_exhaustion::epoch_exhaustion),
+    ("expiration during a write", offsets::expiration_during_write),
 ];
 
 /// The index of the first short check. A world runs one long check followed by one short check.

@@ -423,3 +423,25 @@ pub(super) fn consumer_group_offsets(harness: &mut BrokerHarness<'_>) -> CheckRe
     expect_offsets(harness, &group, &[])?;
     check_eq("ListGroups after all offsets expired", list_group(harness, &group, "", "")?, None)
 }
+
+/// Checks that an offset does not expire while the commit that renews it is being written.
+pub(super) fn expiration_during_write(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let group = harness.name("renewed");
+    let topic = harness.name("a");
+    create(harness, &topic, 1, &[])?;
+    harness.configure("offsets.retention.check.interval.ms", "1");
+    harness.restart(1)?;
+    for offset in 0..6 {
+        let offset = committed_offset(&topic, 0, offset, "");
+        let sent = harness.send(8, commit(&group, &[&offset], -1));
+        harness.sleep(1)?;
+        // Two of these steps exceed the retention time.
+        harness.advance_clock(13 * HOUR_MS);
+        let code = verdict_core::wire::code_of(&harness.wait(sent)?);
+        harness.sleep(5)?;
+        if code == NONE {
+            expect_offsets(harness, &group, &[&offset])?;
+        }
+    }
+    Ok(())
+}

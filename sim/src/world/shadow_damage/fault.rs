@@ -17,6 +17,8 @@ pub(super) enum FaultKind {
     ZeroedSector,
     /// A sector is overwritten with another sector of the same file.
     MisdirectedSector,
+    /// A journal file reads as zeros from one sector on.
+    ZeroedEnd,
     Truncation,
     Deletion,
 }
@@ -40,7 +42,9 @@ impl FileFault {
     /// Damages a file. The kind of file is chosen first, so that the journal is hit as often as the
     /// many indexes.
     pub(super) fn inject(disk: &mut SimDisk, choices: &mut impl Choices) -> Option<Self> {
-        use FaultKind::{BitFlip, Deletion, MisdirectedSector, Truncation, ZeroedSector};
+        use FaultKind::{
+            BitFlip, Deletion, MisdirectedSector, Truncation, ZeroedEnd, ZeroedSector,
+        };
         let mut pick = |count: usize| choices.below(Label::Damage, count as u32) as usize;
         let mut by_kind: ChunkMap<(bool, &str), Vec<&str>> = ChunkMap::new();
         for (path, _) in
@@ -64,7 +68,10 @@ impl FileFault {
             [BitFlip, BitFlip, ZeroedSector, MisdirectedSector, Truncation, Deletion][pick(6)];
         let (at, mut changed) = (pick(used), original.to_vec());
         let sector = at / SECTOR * SECTOR..(at / SECTOR * SECTOR + SECTOR).min(changed.len());
+        let is_end = kind == ZeroedSector && path.starts_with("journal-") && pick(2) == 1;
+        let kind = if is_end { ZeroedEnd } else { kind };
         let bytes = match kind {
+            ZeroedEnd => sector.start..changed.len(),
             BitFlip => at..at + 1,
             ZeroedSector | MisdirectedSector => sector.clone(),
             Truncation => at..changed.len(),
@@ -72,7 +79,7 @@ impl FileFault {
         };
         match kind {
             BitFlip => changed[at] ^= 1 << pick(8),
-            ZeroedSector => changed[sector].fill(0),
+            ZeroedSector | ZeroedEnd => changed[bytes.clone()].fill(0),
             MisdirectedSector => {
                 let source = pick(used) / SECTOR * SECTOR;
                 let length = sector.len().min(changed.len() - source);

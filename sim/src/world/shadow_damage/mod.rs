@@ -100,6 +100,8 @@ pub(super) fn check(
         || (!is_synced && fault.may_lose_data());
     let dir = fault.path.split('/').next().unwrap_or_default();
     let is_compacted = !disk.bytes(&format!("{dir}/verdict-cleaned")).is_empty();
+    // Without the trailer, nothing in the journal shows that it had more turns.
+    let must_report = last_write.is_some() && fault.kind != FaultKind::ZeroedEnd;
     let experiment = Experiment {
         is_compacted,
         config,
@@ -108,7 +110,7 @@ pub(super) fn check(
         reference,
         fault,
         may_discard,
-        must_report: last_write.is_some(),
+        must_report,
     };
     match experiment.run(&disk) {
         Err(violation) if !has_offline_log(original) => {
@@ -117,6 +119,24 @@ pub(super) fn check(
         Err(_) => Ok(Some(Exemption::SecondFault)),
         passed => passed,
     }
+}
+
+/// Returns whether recovery has dropped a batch that is in its segment, although the journal state
+/// says that such a batch was synced in the journal first.
+fn has_dropped_synced_batch(disk: &SimDisk, reference: &StoredLogs, found: &StoredLogs) -> bool {
+    let is_proof = disk.bytes(JOURNAL_STATE_FILE).get(28).is_some_and(|flags| flags & 8 != 0);
+    is_proof
+        && reference.logs.iter().any(|(topic, expected)| {
+            let Some(log) = found.logs.get(topic).filter(|log| log.id == expected.id) else {
+                return false;
+            };
+            let Some(dropped) = expected.batches.get(&log.end) else { return false };
+            let files = disk.copy_dir(&topic.to_string()).0;
+            let mut segments = files.iter().filter(|(name, _)| name.ends_with(".log"));
+            segments.any(|(_, bytes)| {
+                bytes.windows(dropped.size()).any(|it| it == &dropped.bytes()[..])
+            })
+        })
 }
 
 /// Returns the file and position of the write that ends with this turn, if it has a trailer.
@@ -184,7 +204,7 @@ impl Experiment<'_> {
             ensure(recovered.durable_files().eq(disk.durable_files()), || {
                 "recovery failed and changed files".into()
             })?;
-        } else if self.is_undetectable() || self.has_discarded(&found) {
+        } else if self.is_undetectable() || self.has_discarded(disk, &found) {
             return Ok(Some(Exemption::UndetectableDamage));
         } else {
             self.check_served(&found)?;
@@ -216,7 +236,10 @@ impl Experiment<'_> {
                 || (position - start < 8 && self.is_compacted))
     }
 
-    fn has_discarded(&self, found: &StoredLogs) -> bool {
+    fn has_discarded(&self, disk: &SimDisk, found: &StoredLogs) -> bool {
+        if has_dropped_synced_batch(disk, &self.reference, found) {
+            return false;
+        }
         let is_reported = found.damage.iter().any(|it| it.impact == Impact::Discarded);
         self.may_discard
             && (is_reported || !self.must_report)

@@ -34,7 +34,6 @@ type Held = ChunkMap<String, usize>;
 struct Leftovers {
     directories: bool,
     snapshots: bool,
-    indexes: bool,
 }
 
 impl World {
@@ -102,11 +101,8 @@ impl World {
         let mut held = Held::new();
         for (index, node) in self.working_nodes() {
             let broker = &self.brokers[index];
-            let allowed = Leftovers {
-                directories: self.env.loses_power,
-                indexes: self.env.has_lost_checkpoints(),
-                snapshots: broker.incarnation > 1,
-            };
+            let allowed =
+                Leftovers { directories: self.env.loses_power, snapshots: broker.incarnation > 1 };
             let files = unneeded_files(node, broker, allowed).into_iter();
             held.extend(files.map(|(what, count)| (format!("b{index} has {what}"), count)));
         }
@@ -157,7 +153,7 @@ fn unneeded_files(node: NodeView<'_>, broker: &Broker, allowed: Leftovers) -> He
                 "segments below the log start offset",
                 ends.filter(|end: &i64| *end <= log_start).count(),
             ),
-            ("indexes without a segment", if allowed.indexes { 0 } else { indexes.count() }),
+            ("indexes without a segment", indexes.count()),
             ("temporary files of the log cleaner", of_kind(".cleaned").count()),
             (
                 "obsolete producer snapshots",

@@ -394,3 +394,42 @@ fn previous_producer_id_may_be_forgotten_at_level_0() {
     assert!(is_linearizable_at(0, &ended));
     assert!(!is_linearizable_at(2, &ended));
 }
+
+#[test]
+fn transactional_id_may_be_unknown_only_after_its_expiration() {
+    for (wait_ms, is_allowed) in [(5_000, true), (4_900, false)] {
+        let mut history =
+            history(&[Ask(INIT, NO_PRODUCER, 0, A0), Wait(wait_ms), request(add(), A0, 49)]);
+        let event = Event::ProducerSettings {
+            producer_expiration_ms: 1 << 40,
+            id_expiration_ms: 5_000,
+            first_epoch: 0,
+        };
+        history.entries.insert(0, crate::history::HistoryEntry { at_us: 0, client: 0, event });
+        assert_eq!(check_history(&history).is_empty(), is_allowed, "after {wait_ms} ms");
+    }
+}
+
+#[test]
+fn id_with_an_unknown_state_is_checked_again_from_its_next_initialization() {
+    let edited_epoch = after(begun(), [Moved((7, 500))]);
+    let too_many_states = after(begun(), vec![Lost(INIT, NO_PRODUCER); 301]);
+    for unknown in [edited_epoch, too_many_states] {
+        let unchecked = after(unknown, [request(add(), A0, 48)]);
+        assert!(is_linearizable(&unchecked));
+        let mut history = history(&after(
+            unchecked,
+            [Ask(INIT, NO_PRODUCER, 0, (7, 900)), request(add(), (7, 900), 48)],
+        ));
+        // The lost requests can no longer arrive when the producer initializes again.
+        let at = history.entries.len() - 4;
+        let at_us = history.entries[at].at_us;
+        let settled = (3..=303).map(|request| crate::history::HistoryEntry {
+            at_us,
+            client: 0,
+            event: Event::TxnSettled { request, arrived: true },
+        });
+        history.entries.splice(at..at, settled);
+        assert!(!check_history(&history).is_empty());
+    }
+}

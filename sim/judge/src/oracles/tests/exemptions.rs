@@ -129,3 +129,31 @@ fn commits_after_the_faults_are_not_counted() {
     let builder = committed_transaction().then(Event::Healed).committed(2);
     assert_eq!(assess_history(&builder.history).account.commits.total, 1);
 }
+
+#[test]
+fn generations_may_restart_only_in_a_group_that_changed_its_protocol() {
+    let restarted = |group| {
+        HistoryBuilder::new()
+            .then(assigned(2, 1, &[0]))
+            .then(Event::LetGo { group, owner: 1, kept: vec![], protocol: GroupProtocol::Consumer })
+            .then(Event::Assigned {
+                group: 0,
+                generation: 1,
+                owner: 2,
+                parts: vec![],
+                asked_us: 2_500,
+            })
+    };
+    assert_exempt(&restarted(0), Exemption::MixedProtocols);
+    restarted(1).assert_violates(11);
+}
+
+#[test]
+fn power_loss_excuses_only_what_was_acknowledged_after_the_last_surviving_turn() {
+    let lost = |since_us| {
+        let loss = Event::PowerLost { since_us, lost_us: 2_500, keeps_durable: true };
+        HistoryBuilder::new().sent(1, 0, None, 7, 0).acked(1, 0).then(loss).final_read(0, &[], &[])
+    };
+    assert_exempt(&lost(2_000), Exemption::PowerLoss);
+    lost(2_001).assert_violates(1);
+}

@@ -68,9 +68,25 @@ const PROBES: &[(i64, i64, &str, &str)] = &[
     (CLUSTER, ALTER_CONFIGS, "AlterClientQuotas", r#"{"entries": {}}"#),
 ];
 
+/// Often returns a probe that an existing ACL concerns, so that several ACLs decide together.
+fn related_probe(run: &Run<'_>) -> (i64, i64, &'static str, &'static str) {
+    let Some(acl) = run.maybe(&run.model.acls.0) else { return run.pick(PROBES) };
+    let related = PROBES.iter().filter(|it| acl[0] == it.0 && (acl[5] == it.1 || acl[5] == ALL));
+    *run.pick(&related.collect::<Vec<_>>())
+}
+
 fn random_acl(run: &Run<'_>) -> Value {
-    let (kind, operation, ..) = run.pick(PROBES);
-    let names = [("*", LITERAL), ("orders", LITERAL), ("orders", PREFIXED), ("pay", PREFIXED)];
+    let (kind, operation, ..) = related_probe(run);
+    let names = [
+        ("*", LITERAL),
+        ("orders", LITERAL),
+        ("orders", PREFIXED),
+        ("pay", PREFIXED),
+        ("o", PREFIXED),
+        ("oak", PREFIXED),
+        ("orders.a", PREFIXED),
+        ("pay.", PREFIXED),
+    ];
     let (name, pattern) = if kind == CLUSTER { (CLUSTER_NAME, LITERAL) } else { run.pick(&names) };
     let principal = run.pick(&["User:alice", "User:*", "User:bob"]);
     let host = run.pick(&["*", "*", HOSTS[1]]);
@@ -157,7 +173,7 @@ fn is_allowed(run: &Run<'_>, kind: i64, name: &str, operation: i64) -> bool {
 pub(super) fn check_authorization(run: &mut Run<'_>) -> CheckResult {
     run.user = run.pick(&[1, 1, 2]);
     for _ in 0..8 {
-        let (kind, operation, apis, body) = run.pick(PROBES);
+        let (kind, operation, apis, body) = related_probe(run);
         let api = run.pick(&apis.split(' ').collect::<Vec<_>>());
         let name = if kind == CLUSTER { CLUSTER_NAME } else { run.pick(&TOPICS) };
         let body = body.replace('$', &format!("{name:?}")).parse().expect("a probe is valid JSON");

@@ -93,12 +93,19 @@ fn partition(run: &mut Run<'_>, at: &Partition, timestamp: i64) -> CheckResult<V
     state["committed batches"] =
         read(run, at, true)?.iter().map(|it| it.header().base_offset).collect();
     if let Some(batch) = batches.first() {
-        let request = json!({"replica_id": -1, "topics": {"topic": at.topic, "partitions": {
-            "partition": at.index, "current_leader_epoch": -1,
-            "leader_epoch": batch.header().partition_leader_epoch}}});
-        state["OffsetForLeaderEpoch"] = run.call("OffsetForLeaderEpoch", 0, &request)?;
+        let epoch = batch.header().partition_leader_epoch;
+        state["OffsetForLeaderEpoch"] = epoch_end(run, at, epoch)?;
+        let end = int(field(&epoch_end(run, at, epoch - 1)?, "end_offset"));
+        let first = batch.header().base_offset.max(run.log(at).start);
+        check_that("an earlier leader epoch ends before the first record", end <= first)?;
     }
     Ok(state)
+}
+
+fn epoch_end(run: &mut Run<'_>, at: &Partition, epoch: i32) -> CheckResult<Value> {
+    let request = json!({"replica_id": -1, "topics": {"topic": at.topic, "partitions": {
+        "partition": at.index, "current_leader_epoch": -1, "leader_epoch": epoch}}});
+    run.call("OffsetForLeaderEpoch", 0, &request)
 }
 
 /// Returns the batches that a consumer does not skip, however many fetches they take.

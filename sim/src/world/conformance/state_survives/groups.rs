@@ -13,6 +13,7 @@ pub(super) const SHARE: &str = "share";
 pub(super) const STREAMS: &str = "streams";
 const WITH_OFFSETS: [&str; 4] = [SIMPLE, CLASSIC, CONSUMER, STREAMS];
 
+const SHUTDOWN_APPLICATION: i64 = 4;
 const NON_EMPTY_GROUP: i64 = 68;
 const GROUP_ID_NOT_FOUND: i64 = 69;
 const MEMBER_ID_REQUIRED: i64 = 79;
@@ -26,6 +27,19 @@ pub(super) struct Member {
     attributes: Value,
     /// The fields with which a heartbeat acknowledges the assignment.
     owned: Value,
+}
+
+impl Member {
+    /// Returns whether a classic member is known not to read a topic.
+    fn ignores(&self, topic: &str) -> bool {
+        let is_subscribed = |topic: &str| self.attributes["member_metadata"] == subscription(topic);
+        TOPICS.into_iter().any(is_subscribed) && !is_subscribed(topic)
+    }
+}
+
+/// Encodes version 0 of a consumer's subscription to one topic.
+fn subscription(topic: &str) -> String {
+    format!("\0\0\0\0\0\u{1}\0{}{topic}\0\0\0\0", char::from(topic.len() as u8))
 }
 
 impl Model {
@@ -75,7 +89,17 @@ pub(super) fn delete_offset_or_group(run: &mut Run<'_>) -> CheckResult {
     if let Some(row) = run.maybe(&run.model.offsets.0) {
         let request = json!({"group_id": row[0],
             "topics": {"name": row[1], "partitions": {"partition_index": row[2]}}});
-        if error_code(&run.send("OffsetDelete", 0, &request)?) == 0 {
+        let is_deleted = error_code(&run.send("OffsetDelete", 0, &request)?) == 0;
+        if row[0] == CLASSIC
+            && let Some(member) = run.model.member_of(CLASSIC)
+        {
+            check_eq(
+                "whether a member allows OffsetDelete",
+                is_deleted,
+                member.ignores(text(&row[1])),
+            )?;
+        }
+        if is_deleted {
             run.model.remove_offsets(&|it| items(it)[..3] == items(&row)[..3]);
             return Ok(());
         }
@@ -115,11 +139,13 @@ pub(super) fn change_classic_member(run: &mut Run<'_>) -> CheckResult {
         return run.call("LeaveGroup", 0, &request).map(drop);
     }
     let instance = run.maybe(&["static-1", "static-2"]);
-    let metadata = run.pick(&["subscription", "other subscription"]);
+    let protocol_type = run.pick(&["connect", "consumer"]);
+    let topic = run.pick(&TOPICS);
+    let metadata = if protocol_type == "consumer" { subscription(topic) } else { topic.to_owned() };
     let assignment = run.pick(&["assignment", "other assignment"]);
     let mut request = json!({"group_id": CLASSIC, "group_instance_id": instance,
         "session_timeout_ms": run.pick(&[50_000, 90_000]), "rebalance_timeout_ms": 70_000,
-        "protocol_type": run.pick(&["connect", "registry"]),
+        "protocol_type": protocol_type,
         "protocols": {"name": run.pick(&["eager", "sticky"]), "metadata": metadata}});
     let mut joined = run.send("JoinGroup", if instance.is_some() { 5 } else { 0 }, &request)?;
     let id = joined["member_id"].clone();
@@ -189,6 +215,7 @@ pub(super) fn join(run: &mut Run<'_>, group: &'static str, id: Value) -> CheckRe
             {"subtopology_id": "b", "repartition_source_topics": {"name": "keyed", "partitions": 2},
                 "state_changelog_topics": {"name": "changelog", "replication_factor": 1,
                     "topic_configs": {"key": "retention.ms", "value": "55000000"}}}]});
+        run.model.may_shut_down &= run.model.member_of(STREAMS).is_some();
         owned = json!({"active_tasks": [], "standby_tasks": [], "warmup_tasks": []});
     }
     heartbeat(run, Member { group, id, epoch: 0, attributes, owned }, request)
@@ -207,7 +234,14 @@ fn heartbeat(run: &mut Run<'_>, mut member: Member, mut request: Value) -> Check
     if member.group != SHARE {
         request["rebalance_timeout_ms"] = 80_000.into();
     }
+    if member.group == STREAMS && run.one_in(6) {
+        request["shutdown_application"] = true.into();
+        run.model.may_shut_down = true;
+    }
     let response = run.call(api, (member.group == CONSUMER).into(), &request)?;
+    let shuts_down =
+        items(&response["status"]).iter().any(|it| it["status_code"] == SHUTDOWN_APPLICATION);
+    check_that("a shutdown was requested", !shuts_down || run.model.may_shut_down)?;
     if member.epoch < 0 {
         return Ok(());
     }
@@ -272,6 +306,17 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
             let request = json!({"group_id": CLASSIC, "member_id": member.id,
                 "generation_id": member.epoch});
             run.call("Heartbeat", 0, &request)?;
+            let topic = run.partition().topic;
+            let request = json!({"group_id": CLASSIC, "topics": {"name": topic, "partitions": {}}});
+            let is_deleted = error_code(&run.send("OffsetDelete", 0, &request)?) == 0;
+            check_eq(
+                "whether a loaded member allows OffsetDelete",
+                is_deleted,
+                member.ignores(topic),
+            )?;
+            if is_deleted {
+                run.model.offsets.remove(&json!([CLASSIC, topic, 0]));
+            }
             run.model.members.push(member);
         } else {
             heartbeat(run, member, json!({}))?;

@@ -8,11 +8,13 @@
 
 mod access;
 mod configs;
+mod deadlines;
 mod describe;
 mod groups;
 mod json;
 mod record_types;
 mod share;
+mod share_recovery;
 mod topics;
 mod transactions;
 mod transitions;
@@ -65,7 +67,7 @@ const PROPERTIES: &str = "
 type Step = fn(&mut Run<'_>) -> CheckResult;
 
 /// The steps between transitions, with their weights.
-const STEPS: [(Step, usize); 18] = [
+const STEPS: [(Step, usize); 19] = [
     (topics::change_topic, 2),
     (topics::produce, 4),
     (topics::delete_records, 1),
@@ -84,6 +86,17 @@ const STEPS: [(Step, usize); 18] = [
     (share::consume, 2),
     (share::alter_offsets, 1),
     (share::write_state, 1),
+    (topics::check_fetch_session, 1),
+];
+
+/// The steps after which the model no longer holds. One of them ends the run.
+const LAST_STEPS: [Step; 6] = [
+    deadlines::check_transaction_timeout,
+    share_recovery::check_dead_letters,
+    share_recovery::check_redelivery,
+    transitions::check_lost_journal,
+    deadlines::check_erasure,
+    deadlines::check_retention,
 ];
 
 /// A broker and the model of its state. The module that fills a table names its columns.
@@ -111,6 +124,8 @@ struct Model {
     /// Whether a Produce request may have used a quota since the broker started.
     has_produced: bool,
     members: Vec<groups::Member>,
+    /// Whether a streams member has requested a shutdown since its group was empty.
+    may_shut_down: bool,
     configs: Table,
     quotas: Table,
     acls: Table,
@@ -168,7 +183,7 @@ pub(super) fn random_sequence(env: &mut Env) -> CheckResult {
         checks.iter().try_for_each(|check| check(&mut run))?;
     }
     record_types::check(&mut run)?;
-    transitions::check_lost_journal(&mut run)
+    run.pick(&LAST_STEPS)(&mut run)
 }
 
 fn failure(error: impl ToString) -> CheckFailure {

@@ -158,6 +158,44 @@ pub(super) fn delete_records(run: &mut Run<'_>) -> CheckResult {
     check_eq("low watermark", int(field(&response, "low_watermark")), run.log(&at).start)
 }
 
+/// Checks that incremental responses keep a consumer at the end of the logs up to date.
+pub(super) fn check_fetch_session(run: &mut Run<'_>) -> CheckResult {
+    let mut topics = Vec::new();
+    for at in run.partitions() {
+        topics.push(json!({"topic": at.topic, "partitions": {"partition": at.index,
+            "fetch_offset": run.log(&at).end, "log_start_offset": -1, "current_leader_epoch": -1,
+            "last_fetched_epoch": -1, "partition_max_bytes": 1 << 20}}));
+    }
+    let version = run.version(7, 12);
+    let mut request = json!({"replica_id": -1, "max_bytes": 1 << 20, "topics": topics});
+    let mut known = Table::default();
+    for epoch in 1..4 {
+        let response = run.send_at("Fetch", version, &request)?;
+        check_code("Fetch", &response, 0)?;
+        for row in Table::of(&response, "topic partition_index log_start_offset high_watermark").0 {
+            known.put(2, row);
+        }
+        let row = |at: Partition| {
+            let log = &run.model.topics[at.topic].logs[at.index];
+            json!([at.topic, at.index, log.start, log.end])
+        };
+        known.check(
+            "offsets in a fetch session",
+            &Table(run.partitions().into_iter().map(row).collect()),
+        )?;
+        request["topics"] = json!([]);
+        request["session_id"] = response["session_id"].clone();
+        request["session_epoch"] = epoch.into();
+        // The last change is the only one that moves the log start past the fetch offsets.
+        if epoch == 2 {
+            produce(run)?;
+        } else {
+            delete_records(run)?;
+        }
+    }
+    Ok(())
+}
+
 pub(super) fn list_offsets(at: &Partition, timestamp: i64, is_committed: bool) -> Value {
     json!({"replica_id": -1, "isolation_level": is_committed, "timeout_ms": 5_000,
         "topics": {"name": at.topic, "partitions": {"partition_index": at.index,

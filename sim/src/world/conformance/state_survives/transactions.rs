@@ -54,8 +54,35 @@ pub(super) fn continue_transaction(run: &mut Run<'_>) -> CheckResult {
         4 | 5 => add_offset(run, id, &mut txn)?,
         _ => add_records(run, id, &mut txn)?,
     }
+    if txn.state == "Ongoing" && txn.producer.epoch > 0 && run.one_in(3) {
+        check_zombie(run, id, &txn)?;
+    }
     run.model.transactions.insert(id, txn);
     Ok(())
+}
+
+/// Sends a request of an earlier epoch, which must not change the open transaction.
+fn check_zombie(run: &mut Run<'_>, id: &str, txn: &Transaction) -> CheckResult {
+    let mut request = request_of(id, Producer { epoch: txn.producer.epoch - 1, ..txn.producer });
+    // As in Kafka, any epoch may initialize an id without two-phase commit.
+    let api = if txn.is_two_phase && run.one_in(2) {
+        request["transaction_timeout_ms"] = 70_000.into();
+        "InitProducerId"
+    } else if run.one_in(2) {
+        request["group_id"] = groups::SIMPLE.into();
+        "AddOffsetsToTxn"
+    } else {
+        request["committed"] = run.one_in(2).into();
+        "EndTxn"
+    };
+    let code = super::json::error_code(&run.send(api, 3, &request)?);
+    check_that(&format!("{api} of a zombie is rejected"), code != 0)?;
+    let described = run.call("DescribeTransactions", 0, &json!({"transactional_ids": id}))?;
+    check_eq(
+        "state after a zombie's request",
+        text(super::json::field(&described, "transaction_state")),
+        "Ongoing",
+    )
 }
 
 fn init(run: &mut Run<'_>, id: &str, txn: &mut Transaction) -> CheckResult {

@@ -84,6 +84,20 @@ fn restart(run: &mut Run<'_>, stored: Stored) -> CheckResult {
     check_eq("damage after a start", run.broker.damage().next(), None)
 }
 
+/// Crashes the broker, and starts it with the current configuration.
+pub(super) fn crash(run: &mut Run<'_>) -> CheckResult {
+    let stored = take_stored(run);
+    restart(run, stored)
+}
+
+fn take_stored(run: &mut Run<'_>) -> Stored {
+    if run.broker.bucket.objects.is_empty() {
+        Stored::Directory(std::mem::take(&mut run.broker.files))
+    } else {
+        Stored::Bucket(std::mem::take(&mut run.broker.bucket))
+    }
+}
+
 /// Applies random transitions that end with a start, and compares the state.
 pub(super) fn check_survival(run: &mut Run<'_>) -> CheckResult {
     let timestamp = run.broker.now.wall_ms - run.below(1_000);
@@ -108,17 +122,12 @@ fn apply(run: &mut Run<'_>, done: &mut Vec<Transition>) -> CheckResult {
         done.push(Transition::Compaction);
         run.broker.pass_ms(2 * LEASE_MS)?;
     }
-    let is_in_bucket = run.broker.node.view().is_in_bucket();
     let mut is_stopped = run.one_in(2);
     done.push(if is_stopped { Transition::Stop } else { Transition::Crash });
     if is_stopped {
         run.broker.shut_down()?;
     }
-    let mut stored = if is_in_bucket {
-        Stored::Bucket(std::mem::take(&mut run.broker.bucket))
-    } else {
-        Stored::Directory(std::mem::take(&mut run.broker.files))
-    };
+    let mut stored = take_stored(run);
     for _ in 0..run.pick(&[0, 0, 1, 1, 2, 3]) {
         let transition = run.pick::<Transition>(match (&stored, is_stopped) {
             (Stored::Directory(_), true) => {
@@ -160,7 +169,7 @@ fn cause_snapshot(run: &mut Run<'_>) -> CheckResult {
 /// Checks that the metadata survives the loss of the journal, because its segments are written at
 /// once. Records may be lost, so this ends the run.
 pub(super) fn check_lost_journal(run: &mut Run<'_>) -> CheckResult {
-    if run.broker.node.view().is_in_bucket() || !run.one_in(4) {
+    if run.broker.node.view().is_in_bucket() {
         return Ok(());
     }
     cause_snapshot(run)?;

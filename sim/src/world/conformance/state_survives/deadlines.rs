@@ -1,0 +1,111 @@
+//! What must have happened after some time, whatever the clients do.
+
+use serde_json::json;
+use verdict_core::batch::BatchBuilder;
+
+use super::json::{field, from_bytes, int, text};
+use super::{CheckResult, Run, TOPICS, USERS, check_eq, check_that, failure, transitions};
+
+/// Checks that a transaction times out although its producer keeps adding partitions.
+pub(super) fn check_transaction_timeout(run: &mut Run<'_>) -> CheckResult {
+    run.config
+        .apply_properties("transaction.abort.timed.out.transaction.cleanup.interval.ms=50")
+        .map_err(failure)?;
+    transitions::crash(run)?;
+    let topic = json!({"name": "wide", "num_partitions": 4, "replication_factor": 1});
+    run.call("CreateTopics", 0, &json!({"topics": topic, "timeout_ms": 5_000}))?;
+    let request = json!({"transactional_id": "slow", "transaction_timeout_ms": 1_000,
+        "producer_id": -1, "producer_epoch": -1});
+    let producer = run.call("InitProducerId", 0, &request)?;
+    for partition in 0..4 {
+        let request = json!({"v3_and_below_transactional_id": "slow",
+            "v3_and_below_producer_id": producer["producer_id"],
+            "v3_and_below_producer_epoch": producer["producer_epoch"],
+            "v3_and_below_topics": {"name": "wide", "partitions": partition}});
+        run.send_at("AddPartitionsToTxn", 3, &request)?;
+        if run.one_in(6) {
+            transitions::crash(run)?;
+        }
+        run.broker.pass_ms(300)?;
+    }
+    let described = run.call("DescribeTransactions", 0, &json!({"transactional_ids": "slow"}))?;
+    check_that(
+        "a transaction is aborted after its timeout",
+        text(field(&described, "transaction_state")).ends_with("Abort"),
+    )
+}
+
+/// Checks that the limits on age and size together delete exactly the right segments.
+pub(super) fn check_retention(run: &mut Run<'_>) -> CheckResult {
+    const BATCHES: i64 = 6;
+    const STEP_MS: i64 = 100_000;
+    run.config.apply_properties("log.initial.task.delay.ms=1000").map_err(failure)?;
+    transitions::crash(run)?;
+    let now_ms = run.broker.now.wall_ms;
+    let batch =
+        |age: i64| BatchBuilder::new(now_ms - age * STEP_MS).record(None, None, &[]).build();
+    let kept_by_age = run.below(BATCHES + 1);
+    let kept_by_size = 1 + run.below(BATCHES);
+    let configs = [
+        ("retention.ms", (kept_by_age * STEP_MS + STEP_MS / 2).to_string()),
+        ("retention.bytes", (kept_by_size * batch(0).size() as i64).to_string()),
+        ("segment.ms", "50000".into()),
+        ("message.timestamp.type", "CreateTime".into()),
+        ("compression.type", "producer".into()),
+    ];
+    let configs = configs.map(|(name, value)| json!({"name": name, "value": value}));
+    let topic =
+        json!({"name": "aged", "num_partitions": 1, "replication_factor": 1, "configs": configs});
+    run.call("CreateTopics", 0, &json!({"topics": topic, "timeout_ms": 5_000}))?;
+    for age in (1..=BATCHES).rev() {
+        let data =
+            json!({"name": "aged", "partition_data": {"records": from_bytes(batch(age).bytes())}});
+        run.send_at("Produce", 9, &json!({"acks": -1, "timeout_ms": 5_000, "topic_data": data}))?;
+    }
+    run.broker.pass_ms(1_500)?;
+    let at = super::topics::Partition { topic: "aged", id: json!(null), index: 0 };
+    let start = int(field(
+        &run.call("ListOffsets", 0, &super::topics::list_offsets(&at, -2, false))?,
+        "offset",
+    ));
+    let expected = BATCHES - kept_by_age.min(kept_by_size);
+    // A bucket's segments can have several of the batches.
+    if run.broker.node.view().is_in_bucket() {
+        return check_that("retention keeps what its limits allow", start <= expected);
+    }
+    check_eq("log start offset after retention", start, expected)
+}
+
+/// Deletes all records and credentials, and checks that their bytes leave the storage.
+pub(super) fn check_erasure(run: &mut Run<'_>) -> CheckResult {
+    let properties = "verdict.checkpoint.interval.ms=100\nlog.initial.task.delay.ms=300\n\
+                      log.retention.check.interval.ms=300";
+    run.config.apply_properties(properties).map_err(failure)?;
+    transitions::crash(run)?;
+    super::topics::produce(run)?;
+    run.send("DeleteTopics", 0, &json!({"topic_names": TOPICS, "topics": TOPICS.map(|it| json!({"name": it})), "timeout_ms": 5_000}))?;
+    for name in USERS {
+        for mechanism in [1, 2] {
+            run.send(
+                "AlterUserScramCredentials",
+                0,
+                &json!({"deletions": {"name": name, "mechanism": mechanism}}),
+            )?;
+        }
+    }
+    if run.one_in(2) {
+        transitions::crash(run)?;
+    }
+    run.broker.pass_ms(8_000)?;
+    let has = |bytes: &[u8], part: &[u8]| {
+        bytes.windows(part.len()).any(|it| it[0] == part[0] && it == part)
+    };
+    let mut left = Vec::new();
+    run.broker.files.change(|path, bytes| {
+        if has(bytes, &[b'v'; 20]) || has(bytes, b"other salt") {
+            left.push(path.to_owned());
+        }
+        true
+    });
+    check_eq("files with deleted data", left, Vec::new())
+}

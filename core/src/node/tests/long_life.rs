@@ -52,6 +52,8 @@ fn back_up(node: &mut TestNode, backups: &mut InMemoryBucket) -> usize {
 fn a_year_of_churn_costs_no_more_than_the_second_month() {
     let mut node = TestNode::open_with(|config| {
         config.verdict_journal_bytes = JOURNAL_BYTES;
+        // A marker needs several compactions, which at the default ratio are weeks apart here.
+        config.set("log.cleaner.min.cleanable.ratio", "0.05").unwrap();
         config.metadata_log_max_record_bytes_between_snapshots = 2_000;
     });
     node.topic("t", 1);

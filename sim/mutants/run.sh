@@ -5,8 +5,8 @@
 #                      [--binary FILE] [--regressions] [ID…]
 #
 # Each patch is applied to a copy of the working tree, which is built incrementally with the `sim`
-# profile and explored. The script prints one row per mutant, in the format of the table in
-# README.md. Without IDs it runs all mutants.
+# profile and explored. The script prints one table row per mutant.
+# Without IDs it runs all mutants.
 #
 #   --check        Only check that the patches apply. .ci/run uses this option.
 #   --seeds N      Explore up to N seeds from each start seed (default 2000).

@@ -71,7 +71,13 @@ pub(super) fn describe_request(run: &Run<'_>) -> Value {
 
 pub(super) fn alter_configs(run: &mut Run<'_>) -> CheckResult {
     let resource = run.pick(&resources(run));
-    (0..=run.below(4)).try_for_each(|_| alter_config(run, &resource))
+    for _ in 0..=run.below(4) {
+        alter_config(run, &resource)?;
+        if [BROKER, TOPIC].contains(&resource.kind) {
+            super::topics::produce(run)?;
+        }
+    }
+    Ok(())
 }
 
 fn alter_config(run: &mut Run<'_>, resource: &Resource) -> CheckResult {

@@ -35,6 +35,28 @@ pub(super) fn check_transaction_timeout(run: &mut Run<'_>) -> CheckResult {
     )
 }
 
+/// Checks that a rebalance waits for a silent member until its rebalance timeout.
+pub(super) fn check_rebalance_timeout(run: &mut Run<'_>) -> CheckResult {
+    let timeout_ms = run.pick(&[700, 1_500]);
+    let mut request = json!({"group_id": "slow", "session_timeout_ms": 8_000,
+        "rebalance_timeout_ms": timeout_ms, "protocol_type": "connect", "protocols": {"name": "a"}});
+    let joined = run.send_at("JoinGroup", 3, &request)?;
+    let sync = json!({"group_id": "slow", "generation_id": joined["generation_id"],
+        "member_id": joined["member_id"], "assignments": {"member_id": joined["member_id"]}});
+    run.send_at("SyncGroup", 2, &sync)?;
+    if run.one_in(2) {
+        transitions::crash(run)?;
+    }
+    let began_ms = run.broker.now.wall_ms;
+    request["rebalance_timeout_ms"] = 100.into();
+    run.send_at("JoinGroup", 3, &request)?;
+    let waited_ms = run.broker.now.wall_ms - began_ms;
+    check_that(
+        &format!("a rebalance takes {timeout_ms} ms, not {waited_ms}"),
+        (timeout_ms..timeout_ms + 500).contains(&waited_ms),
+    )
+}
+
 /// Checks that the limits on age and size together delete exactly the right segments.
 pub(super) fn check_retention(run: &mut Run<'_>) -> CheckResult {
     const BATCHES: i64 = 6;

@@ -23,6 +23,8 @@ pub(super) struct Member {
     pub(super) group: &'static str,
     id: Value,
     epoch: i64,
+    /// The epoch of the next heartbeat, if the response with the current one counts as lost.
+    old_epoch: Option<i64>,
     /// The fields that the description of the member must have.
     attributes: Value,
     /// The fields with which a heartbeat acknowledges the assignment.
@@ -160,7 +162,14 @@ pub(super) fn change_classic_member(run: &mut Run<'_>) -> CheckResult {
     run.call("SyncGroup", 0, &request)?;
     let attributes = json!({"group_instance_id": instance, "client_id": run.client_id,
         "member_metadata": metadata, "member_assignment": assignment});
-    run.model.members.push(Member { group: CLASSIC, id, epoch, attributes, owned: Value::Null });
+    run.model.members.push(Member {
+        group: CLASSIC,
+        id,
+        epoch,
+        old_epoch: None,
+        attributes,
+        owned: Value::Null,
+    });
     Ok(())
 }
 
@@ -218,7 +227,7 @@ pub(super) fn join(run: &mut Run<'_>, group: &'static str, id: Value) -> CheckRe
         run.model.may_shut_down &= run.model.member_of(STREAMS).is_some();
         owned = json!({"active_tasks": [], "standby_tasks": [], "warmup_tasks": []});
     }
-    heartbeat(run, Member { group, id, epoch: 0, attributes, owned }, request)
+    heartbeat(run, Member { group, id, epoch: 0, old_epoch: None, attributes, owned }, request)
 }
 
 /// Sends a heartbeat, and adds the member to the model unless it has left.
@@ -231,6 +240,12 @@ fn heartbeat(run: &mut Run<'_>, mut member: Member, mut request: Value) -> Check
     let header = json!({"group_id": member.group, "member_id": member.id,
         "member_epoch": member.epoch});
     [&header, &member.attributes, &member.owned].iter().for_each(|it| merge(&mut request, it));
+    if let Some(epoch) = member.old_epoch.take().filter(|_| member.epoch > 0) {
+        request["member_epoch"] = epoch.into();
+        for (name, _) in member.owned.as_object().into_iter().flatten() {
+            request[name] = json!([]);
+        }
+    }
     if member.group != SHARE {
         request["rebalance_timeout_ms"] = 80_000.into();
     }
@@ -244,6 +259,9 @@ fn heartbeat(run: &mut Run<'_>, mut member: Member, mut request: Value) -> Check
     check_that("a shutdown was requested", !shuts_down || run.model.may_shut_down)?;
     if member.epoch < 0 {
         return Ok(());
+    }
+    if member.epoch > 0 && run.one_in(2) {
+        member.old_epoch = Some(member.epoch);
     }
     member.epoch = int(&response["member_epoch"]);
     for (name, owned) in member.owned.as_object_mut().into_iter().flatten() {

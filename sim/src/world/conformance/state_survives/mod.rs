@@ -90,7 +90,8 @@ const STEPS: [(Step, usize); 19] = [
 ];
 
 /// The steps after which the model no longer holds. One of them ends the run.
-const LAST_STEPS: [Step; 6] = [
+const LAST_STEPS: [Step; 7] = [
+    deadlines::check_rebalance_timeout,
     deadlines::check_transaction_timeout,
     share_recovery::check_dead_letters,
     share_recovery::check_redelivery,

@@ -106,9 +106,16 @@ pub(super) fn write_state(run: &mut Run<'_>) -> CheckResult {
         start += run.below(3);
         expected.push(json!({"first_offset": first, "last_offset": first + run.below(9),
             "delivery_state": run.pick(&[0, 2, 4]), "delivery_count": 1 + run.below(4)}));
-        let fields = json!({"state_epoch": epoch, "leader_epoch": 5, "start_offset": start,
+        let mut fields = json!({"state_epoch": epoch, "leader_epoch": 5, "start_offset": start,
             "delivery_complete_count": run.below(9), "state_batches": expected.last()});
-        run.call("WriteShareGroupState", 0, &request(fields))?;
+        run.call("WriteShareGroupState", 0, &request(fields.clone()))?;
+        // The release of this or an earlier delivery arrives late.
+        let batch = &mut fields["state_batches"];
+        if batch["delivery_state"] != 0 && run.one_in(2) {
+            batch["delivery_state"] = 0.into();
+            batch["delivery_count"] = (1 + run.below(int(&batch["delivery_count"]))).into();
+            run.call("WriteShareGroupState", 0, &request(fields))?;
+        }
     }
     let state = run.call("ReadShareGroupState", LATEST, &request(json!({"leader_epoch": 5})))?;
     let expected = Table(vec![json!([epoch, start, expected])]);

@@ -160,6 +160,7 @@ pub(super) fn delete_records(run: &mut Run<'_>) -> CheckResult {
 
 /// Checks that incremental responses keep a consumer at the end of the logs up to date.
 pub(super) fn check_fetch_session(run: &mut Run<'_>) -> CheckResult {
+    const UNKNOWN_LEADER_EPOCH: i64 = 75;
     let mut topics = Vec::new();
     for at in run.partitions() {
         topics.push(json!({"topic": at.topic, "partitions": {"partition": at.index,
@@ -186,14 +187,20 @@ pub(super) fn check_fetch_session(run: &mut Run<'_>) -> CheckResult {
         request["topics"] = json!([]);
         request["session_id"] = response["session_id"].clone();
         request["session_epoch"] = epoch.into();
-        // The last change is the only one that moves the log start past the fetch offsets.
-        if epoch == 2 {
-            produce(run)?;
-        } else {
+        // A deletion after the append could pass the fetch offsets.
+        if epoch == 1 {
             delete_records(run)?;
+        } else if epoch == 2 {
+            produce(run)?;
         }
     }
-    Ok(())
+    request["topics"] = run.pick(&topics);
+    request["topics"]["partitions"]["current_leader_epoch"] = i32::MAX.into();
+    check_code(
+        "Fetch",
+        &run.send_at("Fetch", version, &request)?,
+        if version < 9 { 0 } else { UNKNOWN_LEADER_EPOCH },
+    )
 }
 
 pub(super) fn list_offsets(at: &Partition, timestamp: i64, is_committed: bool) -> Value {

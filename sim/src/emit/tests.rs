@@ -48,6 +48,7 @@ fn lost_response_becomes_a_drop_of_that_response() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run test` runs it"]
 fn scenario_reports_that_the_time_limit_ended_its_simplification() {
     let mark = mark("partition.dedup.hit");
     let recorded = run_with_fault(Label::ResponseLost, mark);
@@ -61,6 +62,7 @@ fn scenario_reports_that_the_time_limit_ended_its_simplification() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run test` runs it"]
 fn failure_that_no_scenario_has_is_reported_with_the_omitted_parts() {
     let (mut recorded, _) = RecordedRun::of_seed(1);
     recorded.cuts.lying_disk = true;

@@ -47,6 +47,7 @@ fn passing_run_is_not_shrunk() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run test` runs it"]
 fn passing_run_is_shrunk_to_its_required_marks() {
     let (recorded, run) = RecordedRun::of_seed(0);
     let is_hit = |mark: &Mark| run.marks[*mark as usize] > 0;

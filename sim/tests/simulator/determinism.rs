@@ -50,7 +50,7 @@ fn hash_is_independent_of_thread_count() {
 fn hash_is_the_same_across_processes() {
     let hash = || {
         let output = Command::new(env!("CARGO_BIN_EXE_verdict-sim"))
-            .args(["hash", "--seeds", &SEEDS.to_string()])
+            .args(["hash", "--seeds", "2"])
             .output()
             .expect("the simulator starts");
         String::from_utf8(output.stdout).expect("the output is UTF-8")

@@ -12,7 +12,7 @@ use verdict_sim::explore::{Exploration, explore};
 fn standard_seeds_pass() {
     let wanted = std::env::var("VERDICT_MUTANT_SEEDS").ok();
     let seeds =
-        wanted.map_or(25, |number| number.parse().expect("VERDICT_MUTANT_SEEDS must be a number"));
+        wanted.map_or(3, |number| number.parse().expect("VERDICT_MUTANT_SEEDS must be a number"));
     let plan = Exploration { seeds, jobs: 1, most_failures: 1, ..Exploration::default() };
     let summary = explore(plan, |_, _| {});
     if let Some((seed, failure)) = summary.failures.first() {

@@ -15,8 +15,8 @@ const CRC_START: usize = 21;
 /// A change that can be undone.
 #[derive(Clone, Debug)]
 pub(super) enum Corruption {
-    /// A flipped bit. `corrupt` is the file up to the end of the affected batch.
-    Bit { inode: u32, position: usize, mask: u8, corrupt: Vec<u8> },
+    /// A flipped bit. `corrupt` is the affected batch, which begins at `start`.
+    Bit { inode: u32, position: usize, mask: u8, start: usize, corrupt: Vec<u8> },
     /// The records of the offsets log have an unknown version.
     OffsetRecords,
 }
@@ -47,7 +47,9 @@ impl SimDisk {
         *corrupt.get_mut(position)? ^= mask;
         let inode = self.durable.files.get(&path)?.0;
         self.inodes.get_mut(&inode)?.change(|bytes| bytes[position] ^= mask);
-        self.corruption = Some(Corruption::Bit { inode, position, mask, corrupt });
+        let corrupt = corrupt.split_off(batch.start);
+        self.corruption =
+            Some(Corruption::Bit { inode, position, mask, start: batch.start, corrupt });
         Some(path)
     }
 
@@ -59,11 +61,12 @@ impl SimDisk {
     /// Undoes [`Self::rot`], unless the node has replaced those bytes. The node must be down.
     pub(crate) fn undo_corruption(&mut self) {
         match self.corruption.take() {
-            Some(Corruption::Bit { inode, position, mask, corrupt }) => {
+            Some(Corruption::Bit { inode, position, mask, start, corrupt }) => {
                 self.write_back();
                 let Some(contents) = self.inodes.get_mut(&inode) else { return };
                 contents.change(|bytes| {
-                    if bytes.starts_with(&corrupt) {
+                    // Another fault may have edited an earlier batch.
+                    if bytes.get(start..).is_some_and(|rest| rest.starts_with(&corrupt)) {
                         bytes[position] ^= mask;
                     }
                 });

@@ -118,7 +118,13 @@ pub(super) fn take_over(
     wall_ms: i64,
     parts: PartitionNumber,
 ) -> Vec<Event> {
-    let config = BrokerConfig { node_id: 99, entropy: !config.entropy, ..config.clone() };
+    let config = BrokerConfig {
+        node_id: 99,
+        entropy: !config.entropy,
+        // Its clock runs ahead of the history while it waits for the leases, so it must not expire records.
+        log_initial_task_delay_ms: 3_600_000,
+        ..config.clone()
+    };
     let mut shadow = ShadowNode::new(Node::in_bucket(config), SimDisk::default(), wall_ms);
     shadow.bucket = bucket;
     shadow.start();

@@ -51,6 +51,7 @@ fn every_long_scenario_has_its_expected_result() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn cluster_scenarios_hold_with_a_bucket() {
     const FOR_BUCKET: [(&str, &str); 5] = [
         // A former leader is fenced by the seal in its journal, which takes a lease.

@@ -48,6 +48,8 @@ fn run_in_child(test: &str, seed: u64) -> String {
     let output = Command::new(std::env::current_exe().expect("the path of the test binary"))
         .args(["--exact", test, "--nocapture", "--quiet"])
         .env(CHILD, "1")
+        // Without optimization, the futures of three brokers exceed the default stack.
+        .env("RUST_MIN_STACK", (16 << 20).to_string())
         .env("MADSIM_TEST_SEED", seed.to_string())
         .env("MADSIM_TEST_NUM", "1")
         .env_remove("MADSIM_TEST_CHECK_DETERMINISM")

@@ -87,9 +87,16 @@ impl Transformer {
         let asked_us = self.recorder.now_us();
         let offset = self.member.stable_offset(part).await?;
         self.note(Event::OffsetSeen { group: GROUP, part, offset, asked_us, is_final: false });
-        let position = FetchPosition { part, from: offset.max(0), committed: true };
-        let mut inputs =
-            deliver(&self.member.cluster.fetch(&self.target.topic, position, asked_us).await?);
+        let mut from = offset.max(0);
+        let mut inputs = Vec::new();
+        // A response may have only markers and aborted records.
+        while inputs.is_empty() {
+            let position = FetchPosition { part, from, committed: true };
+            let fetch = self.member.cluster.fetch(&self.target.topic, position, asked_us).await?;
+            let Some(last) = fetch.batches.last() else { break };
+            from = last.last + 1;
+            inputs = deliver(&fetch);
+        }
         inputs.truncate(RECORDS_MAX);
         let Some(offset) = inputs.last().map(|last| last.offset + 1) else { return Ok(()) };
 

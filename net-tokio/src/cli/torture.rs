@@ -18,7 +18,7 @@ pub(super) struct Options {
     #[arg(long, value_name = "N", default_value_t = 10)]
     rounds: u32,
     /// Number of concurrent transactional producers
-    #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(..=60_000))]
+    #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(..=65_533))]
     producers: u16,
     /// Maximum uptime of the broker between kills, in ms
     #[arg(long, alias = "life-ms", value_name = "MS", default_value_t = 600)]

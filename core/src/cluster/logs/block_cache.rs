@@ -318,11 +318,30 @@ mod tests {
     }
 
     #[test]
+    fn consumer_of_many_partitions_fetches_each_block_about_once() {
+        const BLOCK: u64 = 100;
+        for partitions in [4, 16, 48] {
+            let (mut cache, mut requests) = (RemoteBlockCache::new(64 * BLOCK), 0);
+            let keys: Vec<_> = (0..partitions).map(|at| alloc::format!("{at}")).collect();
+            // Each read ends in an incomplete batch, with which the next one begins.
+            for position in (0..30 * BLOCK).step_by(94) {
+                for (ticket, key) in (0..).zip(&keys) {
+                    let file = ObjectRange { key, position: 0, bytes: 30 * BLOCK, index_bytes: 0 };
+                    cache.begin(ticket, file, position..position + BLOCK);
+                }
+                while let Some((id, _)) = cache.poll_op() {
+                    requests += 1;
+                    cache.on_result(&id, BucketOutcome::Bytes(alloc::vec![0; 100].into()));
+                }
+            }
+            assert!(requests <= partitions * 33, "{requests} GETs for {partitions} partitions");
+        }
+    }
+
+    #[test]
     fn consumer_of_many_partitions_downloads_each_byte_about_once() {
         const BLOCK: u64 = 1_000;
-        for (partitions, read_bytes, blocks) in
-            [(4, 1_000, 30), (48, 1_000, 30), (150, 125, 3), (2_000, 125, 1)]
-        {
+        for (partitions, read_bytes, blocks) in [(150, 125, 3), (2_000, 125, 1)] {
             let mut cache = RemoteBlockCache::new(64 * BLOCK);
             let mut downloaded = 0;
             let keys: Vec<_> = (0..partitions).map(|at| alloc::format!("{at}")).collect();

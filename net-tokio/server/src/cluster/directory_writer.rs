@@ -7,8 +7,8 @@
 use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use verdict_core::cluster::BucketOutcome;
@@ -22,13 +22,21 @@ const WRITES_PER_CLEANUP: u64 = 100;
 pub(super) struct DirectoryWriter {
     root: PathBuf,
     writes: AtomicU64,
+    /// Held until a new directory is durable, so that no other write finishes in it earlier.
+    creating: Mutex<()>,
 }
 
 impl DirectoryWriter {
     /// Returns the writer for a bucket, if it is a directory.
     pub(super) fn of(name: &str) -> Option<Arc<Self>> {
         let (scheme, path) = name.split_once("://").unwrap_or(("file", name));
-        (scheme == "file").then(|| Arc::new(Self { root: path.into(), writes: AtomicU64::new(0) }))
+        (scheme == "file").then(|| {
+            Arc::new(Self {
+                root: path.into(),
+                writes: AtomicU64::new(0),
+                creating: Mutex::default(),
+            })
+        })
     }
 
     /// Creates an object durably, unless it exists.
@@ -58,19 +66,25 @@ impl DirectoryWriter {
 
     fn link(&self, temporary: &Path, key: &Path) -> io::Result<BucketOutcome> {
         let parent = key.parent().expect("a key is not empty");
-        let is_new = !self.root.join(parent).is_dir();
-        if is_new {
-            fs::create_dir_all(self.root.join(parent))?;
-        }
+        self.ensure_directory(parent)?;
         let outcome = match fs::hard_link(temporary, self.root.join(key)) {
             Ok(()) => BucketOutcome::Done,
             Err(error) if error.kind() == ErrorKind::AlreadyExists => BucketOutcome::Exists,
             Err(error) => return Err(error),
         };
-        for dir in parent.ancestors().take(if is_new { usize::MAX } else { 1 }) {
-            File::open(self.root.join(dir))?.sync_all()?;
-        }
+        File::open(self.root.join(parent))?.sync_all()?;
         Ok(outcome)
+    }
+
+    fn ensure_directory(&self, dir: &Path) -> io::Result<()> {
+        let _creating = self.creating.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.root.join(dir).is_dir() {
+            return Ok(());
+        }
+        fs::create_dir_all(self.root.join(dir))?;
+        dir.ancestors()
+            .skip(1)
+            .try_for_each(|parent| File::open(self.root.join(parent))?.sync_all())
     }
 
     /// Removes the temporary files whose writers have ended.

@@ -154,7 +154,8 @@ exemptions! {
         reason: "They apply to a single fault."
     }
     UndetectableDamage = "undetectable-damage" {
-        scope: "Damage to a field without a checksum or to the last journal write loses data.",
+        scope: "Damage to a field without a checksum or to the last journal write loses data, as \
+                does a zeroed end of the journal that no segment disproves.",
         reason: "The format cannot reveal it."
     }
     UnrepairableDamage = "unrepairable-damage" {

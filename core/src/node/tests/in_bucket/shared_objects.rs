@@ -324,12 +324,13 @@ fn object_that_cannot_be_deleted_does_not_stop_the_collection_of_others() {
     let stuck = cluster.keys("/checkpoint/").pop().unwrap();
     cluster.undeletable = Some(stuck.clone());
     cluster.call(1, 5, delete_topics("t"));
-    for _ in 0..2 {
-        cluster.restart(1);
-        cluster.pass_ms(SETTLE_MS);
-    }
-    let later = cluster.last_journal_object();
     cluster.restart(1);
+    cluster.pass_ms(SETTLE_MS);
+    // The collector keeps running, because a restart would begin a new round.
+    cluster.join(2);
+    cluster.pass_ms(5_000);
+    cluster.brokers.remove(&2);
+    let later = cluster.keys("/journal/").pop().unwrap();
     cluster.pass_ms(2 * SETTLE_MS);
     assert!(cluster.bucket.objects.contains_key(&stuck));
     assert!(!cluster.bucket.objects.contains_key(&later));

@@ -9,7 +9,7 @@
 //! * [`scenario`]: scripted runs that inject faults at named points.
 //! * [`explore`]: runs many seeds in parallel; [`nightly`]: does so for hours.
 //! * [`coverage`]: the coverage marks that random worlds are not expected to hit.
-//! * [`exhaust`]: tries every schedule of a small world.
+//! * [`search`]: finds the faults that break a scenario; [`exhaust`]: reorders a built-in world.
 //! * [`play`]: drives a world by hand from a local web page.
 //! * [`crate::scenario::recorded_run`] and [`shrink`]: save a failing run to a file and minimize it.
 //! * [`emit`]: converts a recorded run to a scenario.
@@ -42,6 +42,7 @@ pub mod play;
 pub mod report;
 pub mod save;
 pub mod scenario;
+pub mod search;
 pub mod shrink;
 pub mod stdout;
 pub mod timeline;

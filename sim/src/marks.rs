@@ -76,13 +76,42 @@ pub fn take() -> Vec<u64> {
     })
 }
 
+/// The counts of a world that is not running.
+#[derive(Clone)]
+pub(crate) struct SavedCounts {
+    counts: Box<[u64; SLOTS]>,
+    total: u64,
+}
+
+impl Default for SavedCounts {
+    fn default() -> Self {
+        Self { counts: Box::new([0; SLOTS]), total: 0 }
+    }
+}
+
+impl SavedCounts {
+    pub(crate) fn save(&mut self) {
+        COUNTS.with(|now| {
+            self.counts.iter_mut().zip(now).for_each(|(saved, now)| *saved = now.get());
+        });
+        self.total = TOTAL.get();
+    }
+
+    pub(crate) fn restore(&self) {
+        COUNTS.with(|now| {
+            now.iter().zip(self.counts.iter()).for_each(|(now, saved)| now.set(*saved));
+        });
+        TOTAL.set(self.total);
+    }
+}
+
 /// Runs `work` without counting its marks, so that coverage reports show only what the brokers in a
 /// world reached.
 pub(crate) fn without_counting<T>(work: impl FnOnce() -> T) -> T {
-    let (counts, total) = (COUNTS.with(Clone::clone), TOTAL.get());
+    let mut saved = SavedCounts::default();
+    saved.save();
     let result = work();
-    COUNTS.with(|now| now.iter().zip(counts).for_each(|(now, then)| now.set(then.get())));
-    TOTAL.set(total);
+    saved.restore();
     result
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use verdict_page::{DeliveryStatus, StepKind, TimelineViolation};
 use verdict_page::{Timeline, render};
 
 use crate::explore::{RunFailure, RunResult};
@@ -33,5 +34,37 @@ pub fn write(
         Some(other) => story.add_violation(other.found_by(), other.to_string()),
         None => {}
     }
+    add_causes(&mut story);
     std::fs::write(path, render(&story))
+}
+
+/// Starts the first violation at its cause, if the run has so few faults that they explain it.
+fn add_causes(timeline: &mut Timeline) {
+    const CAUSES_MAX: usize = 3;
+    let mut causes = Vec::new();
+    let mut has_crashed = false;
+    for (id, step) in timeline.steps.iter().enumerate() {
+        has_crashed |= step.kind == StepKind::Crash;
+        let lane = timeline.lanes.get(step.lane).map_or("", |lane| &lane.name);
+        let is_lost = step.trip.is_some_and(|trip| trip.fate == DeliveryStatus::Lost);
+        let what = match step.kind {
+            StepKind::Crash | StepKind::Fault => format!("{lane} {}", step.text),
+            // A crash loses messages by itself.
+            _ if is_lost && !step.is_minor && !has_crashed => {
+                format!("a message of {lane} is lost: {}", step.text)
+            }
+            _ => continue,
+        };
+        causes.push(TimelineViolation { by: "fault".to_owned(), what, began: Some(id) });
+    }
+    if let Some(first) = timeline.findings.first_mut()
+        && (1..=CAUSES_MAX).contains(&causes.len())
+    {
+        let faults: Vec<&str> = causes.iter().map(|cause| cause.what.as_str()).collect();
+        first.what = format!("{}. Cause: {}.", first.what, faults.join("; then "));
+        let began = core::mem::replace(&mut first.began, causes[0].began);
+        let what = "the first step that the violation concerns".to_owned();
+        causes.push(TimelineViolation { by: "effect".to_owned(), what, began });
+        timeline.findings.extend(causes.into_iter().skip(1));
+    }
 }

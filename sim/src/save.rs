@@ -149,7 +149,11 @@ pub fn save_scenario(file: &Path, limit: Duration) -> std::io::Result<PathBuf> {
 }
 
 /// Replays a saved run and writes its timeline next to it, as `x.html` for `x.toml`.
-pub(crate) fn save_page(file: &Path, commit: &str) -> std::io::Result<PathBuf> {
+///
+/// # Errors
+///
+/// Fails if the scenario cannot be read or the page cannot be written.
+pub fn save_page(file: &Path, commit: &str) -> std::io::Result<PathBuf> {
     let scenario = Scenario::load(file).map_err(std::io::Error::other)?;
     let mut run = scenario.run(Trace::quiet().with_timeline());
     let name = file.file_name().unwrap_or_default().display();

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 use verdict_core::marks::Mark;
 use verdict_sim::exhaust::Schedule;
+use verdict_sim::search::{FAULTS_MAX, FaultKind};
 use verdict_sim::world::WorldSize;
 
 use super::results::ResultFiles;
@@ -29,7 +30,7 @@ pub(super) struct Cli {
 
 #[derive(Subcommand)]
 pub(super) enum Command {
-    /// Runs many seeds and checks each run for violations.
+    /// Runs many seeds, or a scenario under random faults, and checks each run for violations.
     Explore(ExploreArgs),
     /// Explores seeds, and branches from the runs that hit rare coverage marks.
     Branch(BranchArgs),
@@ -76,16 +77,28 @@ pub(super) enum Command {
         #[arg(long)]
         save: Option<PathBuf>,
     },
-    /// Tries every schedule of a small world: two producers, two partitions, one crash.
+    /// Tries every schedule of faults on a scenario, within the given bounds.
+    ///
+    /// Without a scenario, it reorders the events of a built-in world with two producers and one crash.
     Exhaust {
-        /// Stop after this many seconds.
-        #[arg(long, default_value_t = 60)]
-        time_limit_s: u64,
-        /// Maximum number of delayed events per schedule. By default it grows until the time limit.
+        #[command(flatten)]
+        search: SearchArgs,
+        /// Number of threads. The default is the number of cores.
+        #[arg(long, requires = "scenario")]
+        jobs: Option<usize>,
+        /// Directory in which to save the counterexample. The default is `found`.
+        #[arg(long, value_name = "DIR", requires = "scenario")]
+        save: Option<PathBuf>,
+        #[command(flatten)]
+        results: ResultFiles,
+        /// Stop after this many seconds. The default is no limit, or 60 for the built-in world.
         #[arg(long)]
+        time_limit_s: Option<u64>,
+        /// Maximum number of delayed events in the built-in world. By default it grows until the time limit.
+        #[arg(long, conflicts_with = "scenario")]
         late: Option<u32>,
-        /// Run only this schedule, in the form printed with a failure.
-        #[arg(long)]
+        /// Run only this schedule of the built-in world, in the form printed with a failure.
+        #[arg(long, conflicts_with = "scenario")]
         schedule: Option<Schedule>,
         /// Give both producers of that schedule the same transactional ID, so that one fences the
         /// other.
@@ -165,9 +178,29 @@ pub(super) enum Command {
     },
 }
 
+/// The flags that select a scenario and bound the search around it.
+#[derive(clap::Args)]
+pub(super) struct SearchArgs {
+    /// Scenario file with the workload.
+    pub(super) scenario: Option<PathBuf>,
+    /// Maximum number of faults in a schedule. The default is the file's, or 1 for exhaust and 4 for explore.
+    #[arg(long, requires = "scenario", value_parser = clap::value_parser!(u8).range(..=i64::from(FAULTS_MAX)))]
+    pub(super) faults: Option<u8>,
+    /// Kinds of fault, separated by commas. The default is the file's, or all.
+    #[arg(long, requires = "scenario", value_enum, value_delimiter = ',')]
+    pub(super) kinds: Option<Vec<FaultKind>>,
+    /// Also inject faults at fetches, heartbeats, reads and lease renewals.
+    #[arg(long, requires = "scenario")]
+    pub(super) unreduced: bool,
+}
+
 /// The flags of `explore`.
 #[derive(clap::Args)]
+#[command(group = clap::ArgGroup::new("generated").multiple(true).conflicts_with("scenario")
+    .args(["size", "clusters", "os", "bucket", "failures", "check_every", "without_checks", "reaches"]))]
 pub(super) struct ExploreArgs {
+    #[command(flatten)]
+    pub(super) search: SearchArgs,
     /// Number of seeds.
     #[arg(long, default_value_t = 1_000)]
     pub(super) seeds: u64,
@@ -195,7 +228,7 @@ pub(super) struct ExploreArgs {
     /// Run every Nth seed twice to check determinism (0 disables).
     #[arg(long, default_value_t = 50)]
     pub(super) check_every: u64,
-    /// Save each failing seed to this directory as `seed-N.toml`.
+    /// Save each failing seed to this directory as `seed-N.toml`. A scenario's counterexample goes to `found` by default.
     #[arg(long)]
     pub(super) save: Option<PathBuf>,
     /// Leave out the scripted conformance and storage checks at the end of each world.

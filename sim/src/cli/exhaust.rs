@@ -1,14 +1,34 @@
-//! The `exhaust` subcommand: tries every schedule of a small world.
+//! The `exhaust` subcommand: reorders the events of the built-in world.
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use verdict_sim::exhaust::run_schedule;
 use verdict_sim::exhaust::{Schedule, SearchBound, TxnIdSharing, exhaust};
+use verdict_sim::trace::Trace;
 use verdict_sim::{say, stdout};
 
+use super::run::report_run;
 use super::timed;
 
-pub(super) fn schedule_command(ids: TxnIdSharing, schedule: &Schedule) -> String {
+pub(super) fn replay_schedule(
+    ids: TxnIdSharing,
+    schedule: &Schedule,
+    trace: Trace,
+    page: Option<&Path>,
+) -> ExitCode {
+    let run = run_schedule(ids, schedule, false, trace);
+    let command = schedule_command(ids, schedule);
+    say!("{command}");
+    if let (None, Some(problem)) = (&run.failure, run.unused_pins.first()) {
+        say!("stale: {problem}");
+        return ExitCode::FAILURE;
+    }
+    report_run(run, page, "A schedule of two producers", command)
+}
+
+fn schedule_command(ids: TxnIdSharing, schedule: &Schedule) -> String {
     let takeover = if ids == TxnIdSharing::Same { " --takeover" } else { "" };
     format!("verdict-sim exhaust --schedule \"{schedule}\"{takeover}")
 }
@@ -16,6 +36,11 @@ pub(super) fn schedule_command(ids: TxnIdSharing, schedule: &Schedule) -> String
 /// Searches with 0, 1, 2, ... delayed events until all schedules are covered or the time limit is
 /// reached.
 pub(super) fn exhaust_and_report(limit: Duration, max_late: u32) -> ExitCode {
+    // A panic is a failure and is reported with its schedule.
+    std::panic::set_hook(Box::new(|_| {}));
+    say!(
+        "bounds: one broker, two version 2 producers with one commit each, and one crash within the first 8 outputs of an input"
+    );
     let has_time_left = time_left(limit);
     for late in 0..=max_late {
         let mut is_all = true;
@@ -45,7 +70,7 @@ pub(super) fn exhaust_and_report(limit: Duration, max_late: u32) -> ExitCode {
                     "no violations found; time limit reached before all schedules with {late} \
                      delayed events were tried"
                 );
-                return ExitCode::SUCCESS;
+                return if late == 0 { ExitCode::FAILURE } else { ExitCode::SUCCESS };
             }
             is_all &= covered.is_all;
         }

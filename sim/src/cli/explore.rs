@@ -17,9 +17,16 @@ use verdict_sim::{say, stdout};
 
 use super::args::{BranchArgs, ExploreArgs, NightlyArgs};
 use super::results::{Problem, Results, TestCase, WriteError, shell_word};
+use super::search::{SearchCommand, Strategy};
 use super::{given, stop_flag, timed};
 
 pub(super) fn explore_and_report(args: &ExploreArgs) -> Result<u8, WriteError> {
+    if let Some(file) = &args.search.scenario {
+        let strategy = Strategy::Random { from: args.from, seeds: args.seeds };
+        let save = args.save.as_deref();
+        return SearchCommand { file, strategy, args: &args.search, jobs: args.jobs, save }
+            .run(&args.results);
+    }
     args.results.start("explore")?;
     let plan = Exploration {
         from: args.from,

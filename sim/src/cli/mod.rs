@@ -9,6 +9,7 @@ mod junit;
 mod play;
 mod results;
 mod run;
+mod search;
 mod shrink;
 
 use std::process::ExitCode;
@@ -17,18 +18,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use verdict_sim::exhaust::{TxnIdSharing, run_schedule};
+use verdict_sim::exhaust::TxnIdSharing;
 use verdict_sim::explore::Exploration;
 use verdict_sim::say;
 use verdict_sim::world::{Seed, WorldOverrides, WorldSize};
 
+use self::args::SearchArgs;
 use self::args::{Cli, Command, TraceLevel};
 use self::coverage::check_coverage;
-use self::exhaust::{exhaust_and_report, schedule_command};
+use self::exhaust::exhaust_and_report;
 use self::explore::{branch_and_report, explore_and_report, run_nightly};
 use self::history::{check_history_file, print_history};
 use self::results::WriteError;
-use self::run::{make_trace, replay, report_run, run_canary, run_one};
+use self::run::{make_trace, replay, run_canary, run_one};
+use self::search::{SearchCommand, Strategy};
 use self::shrink::shrink_file;
 
 pub(crate) fn main() -> ExitCode {
@@ -57,19 +60,34 @@ pub(crate) fn main() -> ExitCode {
             shrink_file(&file, Duration::from_secs(time_limit_s), to)
         }
         Command::Nightly(args) => exit_code(run_nightly(&args)),
+        Command::Exhaust {
+            search: ref args @ SearchArgs { scenario: Some(ref file), .. },
+            jobs,
+            ref save,
+            ref results,
+            time_limit_s,
+            ..
+        } => {
+            let cores = std::thread::available_parallelism().map_or(1, usize::from);
+            let strategy = Strategy::Exhaustive { time_limit_s };
+            let jobs = jobs.unwrap_or(cores);
+            exit_code(
+                SearchCommand { file, strategy, args, jobs, save: save.as_deref() }.run(results),
+            )
+        }
+        Command::Exhaust { results, .. } if !results.is_empty() => {
+            eprintln!("--json and --junit require a scenario");
+            ExitCode::from(2)
+        }
         Command::Exhaust { schedule: Some(schedule), takeover, trace, page, .. } => {
             let trace = make_trace(trace.then_some(TraceLevel::Events), page.as_deref());
             let ids = if takeover { TxnIdSharing::Same } else { TxnIdSharing::Own };
-            let run = run_schedule(ids, &schedule, false, trace);
-            let command = schedule_command(ids, &schedule);
-            say!("{command}");
-            report_run(run, page.as_deref(), "A schedule of two producers", command)
+            exhaust::replay_schedule(ids, &schedule, trace, page.as_deref())
         }
-        Command::Exhaust { time_limit_s, late, .. } => {
-            // A panic is a failure and is reported with its schedule.
-            std::panic::set_hook(Box::new(|_| {}));
-            exhaust_and_report(Duration::from_secs(time_limit_s), late.unwrap_or(u32::MAX))
-        }
+        Command::Exhaust { time_limit_s, late, .. } => exhaust_and_report(
+            Duration::from_secs(time_limit_s.unwrap_or(60)),
+            late.unwrap_or(u32::MAX),
+        ),
         Command::Play { scenario, listen } => play::play(scenario.as_deref(), listen),
         Command::Canary { save } => run_canary(save.as_deref()),
         Command::Hash { seeds, jobs, from } => {

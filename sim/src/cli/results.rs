@@ -139,6 +139,9 @@ pub(super) struct WriteError {
 }
 
 impl ResultFiles {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.junit.is_none() && self.json.is_none()
+    }
     /// Writes results that say that the command has not finished. They remain if the process is
     /// killed, in place of those of an earlier run. This also rejects a bad path before any work is
     /// done.

@@ -207,6 +207,17 @@ impl Client {
         }
     }
 
+    /// Crashes the client, which then restarts.
+    pub(crate) fn crash(&mut self, env: &mut Env) -> Result<(), &'static str> {
+        match self {
+            Self::Producer(client) => client.crash(env),
+            Self::Member(client) => client.crash(env),
+            Self::TwoPhase(client) => client.crash(env),
+            _ => return Err("only a producer or a group member can crash"),
+        }
+        Ok(())
+    }
+
     /// Returns the client's transactional ID and the ID's number in the history.
     #[must_use]
     pub fn transactional_id(&self) -> Option<(String, u32)> {

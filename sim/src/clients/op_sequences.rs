@@ -42,6 +42,9 @@ pub enum InvalidOpReason {
          producer's duplicate of an earlier marker (same decision, epoch +0 or lower, v2) is safe"
     )]
     ForgedMarker,
+    /// `resume` does not follow a `save`.
+    #[error("the producer has not saved a transaction; add \"save\"")]
+    NothingSaved,
 }
 
 /// An operation that a producer cannot execute at its position in the list.
@@ -79,7 +82,13 @@ pub fn check_ops(kind: ProducerKind, ops: &[ClientOp]) -> Result<(), InvalidOp> 
 fn check_kind(kind: ProducerKind, op: &ClientOp) -> Result<(), InvalidOpReason> {
     use ClientOp as Op;
     match op {
-        Op::Begin | Op::Commit | Op::Abort | Op::Offsets { .. } | Op::Describe => {
+        Op::Begin
+        | Op::Commit
+        | Op::Abort
+        | Op::Offsets { .. }
+        | Op::Describe
+        | Op::Save
+        | Op::Resume => {
             require(kind != ProducerKind::Idempotent, InvalidOpReason::NotTransactional)
         }
         Op::Contradict | Op::Bump | Op::AddBad { .. } | Op::Straggler { .. } => {
@@ -110,6 +119,7 @@ struct PlannedState {
     is_open: bool,
     /// Whether the open transaction has sent data. An empty one never reaches the coordinator.
     has_data: bool,
+    has_saved: bool,
     /// Whether the last `commit` or `abort` was a commit.
     last_end: Option<bool>,
     /// The decisions of the completed transactions that had data, oldest first.
@@ -122,7 +132,17 @@ impl PlannedState {
         let inside = require(self.is_open, Reason::NoOpenTransaction);
         let outside = require(!self.is_open, Reason::TransactionOpen);
         match *op {
-            ClientOp::Init | ClientOp::Die => *self = Self::default(),
+            ClientOp::Init | ClientOp::Die => {
+                *self = Self { has_saved: self.has_saved, ..Self::default() }
+            }
+            ClientOp::Save => {
+                inside?;
+                self.has_saved = true;
+            }
+            ClientOp::Resume => {
+                require(self.has_saved, Reason::NothingSaved)?;
+                self.is_open = true;
+            }
             ClientOp::Begin => {
                 outside?;
                 (self.is_open, self.has_data) = (true, false);

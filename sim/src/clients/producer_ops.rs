@@ -101,6 +101,10 @@ pub enum ClientOp {
         /// The transaction version. 2 requests the strict epoch check.
         version: i8,
     },
+    /// Flushes, and stores the producer ID, the epoch and the open transaction outside the process.
+    Save,
+    /// Continues the saved transaction without InitProducerId.
+    Resume,
 }
 
 /// The error for an invalid operation in a scenario. It holds the operation's text.
@@ -150,6 +154,8 @@ pub fn parse_op(text: &str) -> Result<ClientOp, OpError> {
         ["crash" | "die"] => ClientOp::Die,
         ["describe"] => ClientOp::Describe,
         ["bump"] => ClientOp::Bump,
+        ["save"] => ClientOp::Save,
+        ["resume"] => ClientOp::Resume,
         ["plain", part] => ClientOp::Plain { part: number(part, "p")? },
         ["contradict"] => ClientOp::Contradict,
         ["add-bad", part] => ClientOp::AddBad { part: number(part, "p")? },

@@ -33,6 +33,8 @@ pub struct SimpleConsumer {
     session: ClientSession<ReaderCall>,
     positions: Vec<i64>,
     part: usize,
+    /// Whether it stays with one partition.
+    is_dedicated: bool,
     next_us: u64,
     pace_ms: u64,
     /// The number of consecutive empty fetches.
@@ -50,11 +52,17 @@ impl SimpleConsumer {
             session: ClientSession::new(client, 1),
             positions: vec![0; usize::from(parts)],
             part: 0,
+            is_dedicated: false,
             next_us: 0,
             pace_ms,
             empty_fetches: 0,
             done: false,
         }
+    }
+
+    /// Makes it wait for one partition, so that it reads each record as soon as it can.
+    pub(crate) fn dedicated_to(self, part: PartitionNumber) -> Self {
+        Self { part: part.into(), is_dedicated: true, ..self }
     }
 
     pub(super) const fn reads_committed(&self) -> bool {
@@ -82,7 +90,9 @@ impl SimpleConsumer {
         if self.done || !self.session.is_idle() || env.now_us < self.next_us {
             return;
         }
-        self.part = (self.part + 1) % self.positions.len();
+        if !self.is_dedicated {
+            self.part = (self.part + 1) % self.positions.len();
+        }
         let part = self.part as PartitionNumber;
         if env.choices.of(self.client).below(Label::Operation, 6) == 5 {
             let request = list_end(TOPIC, part, self.committed);

@@ -15,6 +15,7 @@ impl Client {
         };
         let (name, description) = match self {
             Self::Producer(client) => match client.kind() {
+                _ if client.is_plain() => ("producer", "a producer without idempotence"),
                 ProducerKind::Idempotent => ("producer", "an idempotent producer"),
                 ProducerKind::Classic => {
                     ("producer", "a classic transactional producer (before transaction version 2)")

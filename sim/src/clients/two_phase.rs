@@ -292,7 +292,7 @@ impl TwoPhaseClient {
         env.wake(self.client, self.asleep_until_us);
     }
 
-    fn crash(&mut self, env: &mut Env) {
+    pub(super) fn crash(&mut self, env: &mut Env) {
         env.note_client_crash(self.client);
         let downtime_ms = env.choices.of(self.client).between(Label::Away, 20, 3_000);
         self.restart(env);

@@ -161,6 +161,8 @@ fn op_text(op: &ClientOp) -> Option<String> {
         ClientOp::Describe => "describe".to_owned(),
         ClientOp::Contradict => "contradict".to_owned(),
         ClientOp::Bump => "bump".to_owned(),
+        ClientOp::Save => "save".to_owned(),
+        ClientOp::Resume => "resume".to_owned(),
         ClientOp::Send { part, count: 1 } => format!("send p{part}"),
         ClientOp::Send { part, count } => format!("send p{part} {count}"),
         ClientOp::Offsets { group, part } => format!("offsets g{group} p{part}"),

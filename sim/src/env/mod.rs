@@ -3,6 +3,7 @@
 pub(crate) mod cluster;
 pub(crate) mod event_queue;
 pub(crate) mod external_database;
+mod held_requests;
 pub(crate) mod long_outage;
 pub(crate) mod observations;
 pub(crate) mod reads;
@@ -20,6 +21,7 @@ use verdict_page::StepKind;
 use self::cluster::SimCluster;
 use self::event_queue::{EventQueue, ScheduledEvent};
 use self::external_database::ExternalDatabases;
+use self::held_requests::{HeldRequest, HeldRoute};
 use self::long_outage::LongOutage;
 use self::observations::Observations;
 use self::scripted_faults::{FaultAction, ScriptedFaults};
@@ -115,6 +117,10 @@ pub struct Env {
     /// The only client that authenticates.
     restricted_client: Option<ClientId>,
     links: ChunkMap<ConnId, NetworkLink>,
+    /// The requests that scripted faults have held, or `None` after their release.
+    held: Vec<Option<HeldRequest>>,
+    /// The connections on which held requests were released.
+    released: Vec<ConnId>,
     next_conn: u64,
     next_txn: TxnNumber,
     next_app: u64,
@@ -171,6 +177,8 @@ impl Env {
             first_producers: ChunkMap::new(),
             restricted_client: None,
             links: ChunkMap::new(),
+            held: Vec::new(),
+            released: Vec::new(),
             next_conn: 1,
             next_txn: 1,
             next_app: 1,
@@ -368,7 +376,7 @@ impl Env {
 
     pub(crate) fn was_reset(&self, conn: ConnId) -> bool {
         if let Some(gave_up) = self.peer_gave_up(conn) {
-            return gave_up;
+            return gave_up && !self.is_released(conn);
         }
         // An unknown connection is already closed. Its request was deferred by a pause.
         self.links.get(&conn).is_none_or(|link| link.reset)
@@ -401,6 +409,15 @@ impl Env {
         let api = api_name(&request);
         self.trace_line(client, || format!("> {api} v{version}"));
         let scripted = self.scripted_faults.request(api, client);
+        self.observations.on_send(api, self.now_us);
+        if scripted == Some(FaultAction::Hold) {
+            let key = RequestKey { conn, corr };
+            self.trace_line(client, || format!("  {api} is held by the network"));
+            self.add_request_to_timeline(client, key, &request, None);
+            let route = HeldRoute::Client { client, broker: self.broker_of(conn) };
+            self.hold(HeldRequest { route, key, version, request: Box::new(request) });
+            return false;
+        }
         if scripted == Some(FaultAction::Drop)
             || self.fires(client, Label::RequestLost, Fault::RequestLost)
         {

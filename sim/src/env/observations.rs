@@ -33,6 +33,8 @@ pub(crate) struct ObservedOp {
     pub(crate) offset: Option<i64>,
     /// Whether it requested an abort.
     pub(crate) aborts: bool,
+    /// Whether it saved the producer's state.
+    pub(crate) has_saved: bool,
 }
 
 /// The moment at which a check looks at the brokers.
@@ -71,6 +73,8 @@ pub(crate) struct Observations {
     deferred: ChunkMap<ClientId, OpKey>,
     /// The time until which the scripts of group members keep the workload running.
     pub(crate) scripts_end_us: u64,
+    /// In a search, the time for which consumers keep running after each write and each pause.
+    pub(crate) linger_us: Option<u64>,
     /// The length of each producer's queue when it last looked for an operation.
     progress: ChunkMap<ClientId, usize>,
     requests: ChunkMap<(ConnId, u32), OpKey>,
@@ -110,6 +114,27 @@ impl Observations {
             && let Some(op) = self.deferred.remove(&client)
         {
             self.current = Some(op);
+        }
+    }
+
+    pub(crate) fn on_save(&mut self) {
+        if let Some(op) = self.current.and_then(|op| self.ops.get_mut(&op)) {
+            op.has_saved = true;
+        }
+    }
+
+    pub(crate) fn on_send(&mut self, api: &str, now_us: u64) {
+        if let Some(linger_us) = self.linger_us
+            && super::scripted_faults::is_write_api(api)
+        {
+            self.scripts_end_us = self.scripts_end_us.max(now_us + linger_us);
+        }
+    }
+
+    /// Attributes the response to a released request to the operation that sent it.
+    pub(crate) fn on_release(&mut self, held: RequestKey, released: RequestKey) {
+        if let Some(&op) = self.requests.get(&(held.conn, held.corr)) {
+            self.requests.insert((released.conn, released.corr), op);
         }
     }
 

@@ -11,6 +11,20 @@ use crate::marks;
 /// without a bucket.
 pub(crate) const COMMIT: &str = "commit";
 
+/// Returns whether an API writes records or changes a transaction.
+pub(crate) fn is_write_api(api: &str) -> bool {
+    matches!(
+        api,
+        "Produce"
+            | "InitProducerId"
+            | "AddPartitionsToTxn"
+            | "AddOffsetsToTxn"
+            | "TxnOffsetCommit"
+            | "EndTxn"
+            | "WriteTxnMarkers"
+    )
+}
+
 /// The point at which a scripted fault fires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FaultTrigger {
@@ -90,6 +104,20 @@ pub enum FaultAction {
     Move(MovedTopic, i32, usize, u64),
     /// The node's disk is damaged before its next start.
     Harm(DiskDamage),
+    /// The node loses power before its next output, and restarts after this many microseconds.
+    PowerOff(u64),
+    /// Like `PowerOff`, but only the process ends, so unsynced data survives.
+    Kill(u64),
+    /// The request's connection is closed, and the network keeps the request.
+    Hold,
+    /// A held request arrives. The first to be held has number 1.
+    Release(usize),
+    /// The pause of this client ends early.
+    ResumeClient(ClientId),
+    /// The client crashes and restarts.
+    CrashClient(ClientId),
+    /// A second producer with this client's transactional ID starts.
+    NewInstance(ClientId),
 }
 
 /// Damage to the disk of a node that is down.
@@ -187,7 +215,16 @@ impl ScriptedFault {
         use FaultTrigger::{Disk, Mark, Ready};
         match self.act {
             Crash(_) => self.broker.is_none() && matches!(self.at, Mark(_) | Disk { .. } | Ready),
-            PauseClient(..) | ClockJump(_) | Move(..) | Harm(_) => false,
+            PauseClient(..)
+            | ClockJump(_)
+            | Move(..)
+            | Harm(_)
+            | FaultAction::PowerOff(_)
+            | FaultAction::Kill(_)
+            | FaultAction::Release(_)
+            | FaultAction::ResumeClient(_)
+            | FaultAction::CrashClient(_)
+            | FaultAction::NewInstance(_) => false,
             _ => true,
         }
     }
@@ -200,6 +237,12 @@ pub(crate) struct FiredFault {
     pub(crate) index: usize,
     pub(crate) action: FaultAction,
     pub(crate) broker: usize,
+}
+
+impl FiredFault {
+    const fn is_immediate_crash(&self) -> bool {
+        matches!(self.action, FaultAction::PowerOff(_) | FaultAction::Kill(_))
+    }
 }
 
 /// The scripted faults of a world.
@@ -303,6 +346,33 @@ impl ScriptedFaults {
         found
     }
 
+    /// Adds a fault whose occurrences are counted from now on.
+    pub(crate) fn add(&mut self, fault: ScriptedFault) {
+        self.faults.push(fault);
+    }
+
+    /// Returns whether the last `count` faults have had their effect.
+    pub(crate) fn last_have_fired(&self, count: usize) -> bool {
+        self.faults.iter().rev().take(count).all(|fault| fault.progress == FaultProgress::Fired)
+    }
+
+    /// Returns a crash that the broker whose output has just fired it must apply immediately.
+    pub(crate) fn take_immediate_crash(&mut self) -> Option<FaultAction> {
+        let index = self.due.iter().position(FiredFault::is_immediate_crash)?;
+        self.due.remove(index).map(|fired| fired.action)
+    }
+
+    /// Directs the immediate crashes that have fired since `before` faults were due to a broker.
+    fn direct_crashes(&mut self, before: usize, broker: usize) {
+        for fired in self.due.iter_mut().skip(before).filter(|fired| fired.is_immediate_crash()) {
+            fired.broker = broker;
+        }
+    }
+
+    pub(crate) fn stop_logging(&mut self) {
+        self.events = None;
+    }
+
     /// Starts logging the events at which a fault could fire.
     pub(crate) fn log_events(&mut self) {
         self.events = Some(Vec::new());
@@ -355,10 +425,13 @@ impl ScriptedFaults {
 
     pub(crate) fn bucket(&mut self, op: &str, key: &str, broker: usize) -> Option<FaultAction> {
         self.log(|| FaultTrigger::Bucket { op: op.into(), path: key.into(), member: Some(broker) });
+        let before = self.due.len();
         let fired = self.hit(|at| {
             matches!(at, FaultTrigger::Bucket { op: name, path: part, member }
                 if name == op && key.contains(part.as_str()) && member.is_none_or(|of| of == broker))
         });
+        // A retry is sent by the broker's queue, and is not an output of its node.
+        self.direct_crashes(before, broker);
         fired.map(|fired| fired.action)
     }
 

@@ -230,7 +230,8 @@ pub fn run_schedule(
     lying_disk: bool,
     trace: Trace,
 ) -> RunResult {
-    drive_world(
+    let mut unused = Vec::new();
+    let mut run = drive_world(
         || world(ids, lying_disk, trace),
         |world| {
             world.begin();
@@ -239,21 +240,27 @@ pub fn run_schedule(
                 while step < deviation.step && go_on(world, None) {
                     step += 1;
                 }
-                match deviation.what {
-                    DeviationKind::Delay(nth) => {
-                        if let Some(&next) = world.enabled_events().get(nth as usize) {
-                            world.delay_channel(next);
+                let enabled = world.enabled_events();
+                let applies = world.is_working()
+                    && step == deviation.step
+                    && match deviation.what {
+                        DeviationKind::Delay(nth) => {
+                            enabled.get(nth as usize).is_some_and(|&next| world.delay_channel(next))
                         }
-                    }
-                    DeviationKind::Crash(crash) => {
-                        go_on(world, Some(crash));
-                        step += 1;
-                    }
+                        DeviationKind::Crash(crash) => {
+                            step += 1;
+                            go_on(world, Some(crash)) && enabled[0].is_broker_input
+                        }
+                    };
+                if !applies {
+                    unused.push(format!("the entry {} has no effect", Schedule(vec![*deviation])));
                 }
             }
             world.finish();
         },
-    )
+    );
+    run.unused_pins.extend(unused);
+    run
 }
 
 /// Delivers the next event in the default order, and returns whether there was one.

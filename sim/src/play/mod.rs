@@ -5,6 +5,7 @@
 //! * [`save`]: writes a session as a scenario.
 //! * [`server`]: serves the page and a session over HTTP.
 
+mod catalogue;
 mod save;
 mod server;
 mod session;

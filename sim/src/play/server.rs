@@ -65,7 +65,8 @@ impl PlayServer {
         if !address.ip().is_loopback() {
             return Err(PlayError::NotLoopback(address));
         }
-        let session = Session::new(scenario)?;
+        let mut session = Session::new(scenario)?;
+        session.run_housekeeping();
         let failed = |source| PlayError::Listen { address, source };
         let listener = TcpListener::bind(address).map_err(failed)?;
         Ok(Self { address: listener.local_addr().map_err(failed)?, listener, session })
@@ -104,7 +105,11 @@ fn route(session: &mut Session, request: &HttpRequest) -> Result<HttpResponse, P
         }
         ("GET", "/scenario.toml") => return Ok(HttpResponse::ok("text/plain", session.save()?)),
         ("GET", "/state") => {}
-        ("POST", "/step") => session.step(&request.body)?,
+        ("POST", "/step") => {
+            session.step(&request.body)?;
+            session.run_housekeeping();
+        }
+        ("POST", "/open") => *session = Session::of_menu(&request.body)?,
         ("POST", "/rewind") => {
             let invalid = |_| PlayError::Step("expected the number of steps to keep".to_owned());
             session.rewind(request.body.parse().map_err(invalid)?)?;

@@ -4,8 +4,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde_json::{Value, json};
 
+use super::catalogue::ENTRIES;
 use super::{BUILT_IN, PlayError, save};
-use crate::explore::{RunFailure, drive_world, panic_message};
+use crate::explore::{RunFailure, panic_message};
 use crate::marks;
 use crate::scenario::Scenario;
 use crate::scenario::step::{self, Step};
@@ -21,6 +22,10 @@ pub(super) struct Session {
     source: Option<String>,
     scenario: Scenario,
     steps: Vec<Step>,
+    /// The indexes of the steps that the session took by itself.
+    automatic: Vec<usize>,
+    /// The menu entry that is open, in the form that [`Self::of_menu`] takes.
+    selection: String,
     /// The state after all steps, or before the last one if that one panicked.
     world: World,
     last_step_panicked: bool,
@@ -51,15 +56,69 @@ impl Session {
         }
         let steps = scenario.steps().to_vec();
         let world = replay(&scenario, &steps)?;
-        let mut session =
-            Self { source, scenario, steps, world, last_step_panicked: false, failure: None };
+        let mut session = Self {
+            source,
+            scenario,
+            steps,
+            world,
+            automatic: Vec::new(),
+            selection: String::new(),
+            last_step_panicked: false,
+            failure: None,
+        };
         session.check();
         Ok(session)
+    }
+
+    /// Opens `NAME` or `NAME protected` from the catalogue, or the built-in world for no name.
+    pub(super) fn of_menu(selection: &str) -> Result<Self, PlayError> {
+        let name = selection.trim_end_matches(" protected");
+        let entry = ENTRIES.iter().find(|entry| entry.name == name);
+        if entry.is_none() && !selection.is_empty() {
+            return Err(PlayError::Scenario(format!("the catalogue has no entry {name:?}")));
+        }
+        let mut session = Self::new(entry.map(|entry| entry.scenario(name != selection)))?;
+        selection.clone_into(&mut session.selection);
+        session.run_housekeeping();
+        Ok(session)
+    }
+
+    /// Completes the writes that hold no records. Before the first step, it also waits until the
+    /// brokers serve. These are ordinary steps in a saved scenario.
+    pub(super) fn run_housekeeping(&mut self) {
+        const STEPS_MAX: usize = 300;
+        let before = self.steps.len();
+        while self.steps.len() < before + STEPS_MAX && !self.last_step_panicked {
+            let is_starting = before == 0 && !self.world.serves_every_partition();
+            let step = match self.world.next_housekeeping(is_starting) {
+                Some(message) => Step::Deliver(message),
+                None if is_starting => Step::Advance { ms: 5 },
+                None => break,
+            };
+            if self.apply(step).is_err() {
+                break;
+            }
+        }
+        if self.steps.len() > before {
+            self.automatic.extend(before..self.steps.len());
+            self.check();
+        }
+    }
+
+    /// Returns the indexes of the user's steps.
+    fn chosen_steps(&self) -> impl Iterator<Item = usize> {
+        (0..self.steps.len()).filter(|index| self.automatic.binary_search(index).is_err())
     }
 
     /// Applies a step. A step that makes the core panic is kept, so that the run can be saved.
     pub(super) fn step(&mut self, text: &str) -> Result<(), PlayError> {
         let step = text.parse::<Step>().map_err(|error| PlayError::Step(error.to_string()))?;
+        self.apply(step)?;
+        self.check();
+        Ok(())
+    }
+
+    fn apply(&mut self, step: Step) -> Result<(), PlayError> {
         if self.last_step_panicked {
             return Err(PlayError::Step("the last step broke an invariant; undo it".to_owned()));
         }
@@ -75,15 +134,15 @@ impl Session {
             }
         }
         self.steps.push(step);
-        self.check();
         Ok(())
     }
 
     /// Undoes all steps after the first `count`.
     pub(super) fn rewind(&mut self, count: usize) -> Result<(), PlayError> {
-        if count >= self.steps.len() {
+        let Some(count) = self.chosen_steps().nth(count) else {
             return Err(PlayError::Step(format!("there is no step after step {count}")));
-        }
+        };
+        self.automatic.retain(|index| *index < count);
         self.world = replay(&self.scenario, &self.steps[..count])?;
         self.steps.truncate(count);
         self.last_step_panicked = false;
@@ -96,10 +155,9 @@ impl Session {
     fn check(&mut self) {
         let mut stale = None;
         let run = marks::without_counting(|| {
-            drive_world(
-                || self.scenario.world(Trace::quiet()),
-                |world| stale = step::run(world, &self.scenario, &self.steps).err(),
-            )
+            self.scenario.without_checks().run_with(Trace::quiet(), |world| {
+                stale = step::run(world, &self.scenario, &self.steps).err();
+            })
         });
         let diverged = stale.map(|stale| RunFailure::Setup(format!("the replay differs: {stale}")));
         self.failure = diverged.or(run.failure);
@@ -111,10 +169,15 @@ impl Session {
             Some(RunFailure::Violations(all)) => all.iter().map(ToString::to_string).collect(),
             other => other.iter().map(ToString::to_string).collect(),
         };
+        let menu = ENTRIES.map(
+            |it| json!({ "name": it.name, "protection": it.protection, "faults": it.faults() }),
+        );
         json!({
+            "menu": menu,
+            "selection": self.selection,
             "title": self.scenario.title,
             "is_built_in": self.source.is_none(),
-            "steps": self.steps.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            "steps": self.chosen_steps().map(|at| self.steps[at].to_string()).collect::<Vec<_>>(),
             "failures": failures,
             "world": self.world.view(),
         })

@@ -298,3 +298,20 @@ fn random_steps_cause_no_violation() {
         worlds.iter().for_each(|body| walk(body, seed));
     }
 }
+
+#[test]
+fn each_failure_in_the_menu_vanishes_with_its_protection() {
+    for entry in super::catalogue::ENTRIES {
+        let failures =
+            |selection: &str| Session::of_menu(selection).unwrap().state()["failures"].to_string();
+        assert_ne!(failures(entry.name), "[]", "{}", entry.name);
+        assert_eq!(failures(&format!("{} protected", entry.name)), "[]", "{}", entry.name);
+    }
+}
+
+#[test]
+fn cluster_serves_before_the_first_step() {
+    let state = Session::of_menu("late-marker").unwrap().state();
+    assert_eq!(state["steps"].to_string(), "[]");
+    assert!(state["world"]["partitions"].as_array().unwrap().iter().all(|it| !it.is_null()));
+}

@@ -15,14 +15,18 @@ use crate::clients::{
 use crate::env::observations::OpKey;
 use crate::history::ClientId;
 
-const OP_FORMS: [&str; 20] = [
+const OP_FORMS: [&str; 24] = [
+    "save",
+    "resume",
     "begin",
     "commit",
     "abort",
     "send pN",
     "send pN COUNT",
+    "send pN [COUNT] key KEY",
     "flush",
     "offsets gN pN",
+    "offsets gN pN at OFFSET",
     "init",
     "crash",
     "sleep MS",
@@ -57,7 +61,8 @@ enum ClientKind {
     Streams,
 }
 
-const KINDS: [(&str, ClientKind); 9] = [
+const KINDS: [(&str, ClientKind); 10] = [
+    ("plain", ClientKind::Producer(ProducerKind::Idempotent)),
     ("v2", ClientKind::Producer(ProducerKind::V2)),
     ("classic", ClientKind::Producer(ProducerKind::Classic)),
     ("idempotent", ClientKind::Producer(ProducerKind::Idempotent)),
@@ -82,6 +87,10 @@ pub(super) struct ScenarioClients {
     /// The file's clients, and then one reader for each isolation level.
     pub(super) clients: Vec<Client>,
     names: BTreeMap<String, ClientId>,
+    /// The number of clients in the file.
+    listed: usize,
+    /// The number of clients that faults add.
+    pub(super) added: ClientId,
     pub(super) ops: BTreeMap<String, NamedOp>,
     /// The producers' transactional IDs. The history numbers them from 1 in this order.
     producer_ids: Vec<String>,
@@ -94,14 +103,24 @@ impl ScenarioClients {
         if let Some(entry) = entries.get(CLIENTS_MAX) {
             return Err(ParseError::at(&entry.kind, format!("the limit is {CLIENTS_MAX} clients")));
         }
-        let mut all = Self::default();
+        let mut all = Self { listed: entries.len(), ..Self::default() };
         for entry in entries {
             all.add(entry, cluster).map_err(|error| error.of_kind(ScenarioError::Client))?;
         }
         for committed in [true, false] {
             let reader =
                 SimpleConsumer::new(all.next_id(), committed, cluster.all_partitions(), 20);
-            all.clients.push(Client::Reader(reader));
+            all.clients.push(Client::Reader(if committed && cluster.is_searched {
+                reader.dedicated_to(0)
+            } else {
+                reader
+            }));
+        }
+        if cluster.is_searched {
+            for part in 1..cluster.all_partitions() {
+                let reader = SimpleConsumer::new(all.next_id(), true, cluster.all_partitions(), 20);
+                all.clients.push(Client::Reader(reader.dedicated_to(part)));
+            }
         }
         Ok(all)
     }
@@ -113,12 +132,13 @@ impl ScenarioClients {
     /// Returns the client with this name or number. Client 0 is the auditor.
     pub(super) fn find(&self, word: &str) -> Result<ClientId, String> {
         match word.parse::<i64>() {
-            Ok(number) => {
-                ClientId::try_from(number).ok().filter(|it| *it < self.next_id()).ok_or_else(|| {
-                    let last = self.clients.len() - 2;
+            Ok(number) => ClientId::try_from(number)
+                .ok()
+                .filter(|it| *it < self.next_id() + self.added)
+                .ok_or_else(|| {
+                    let last = self.listed;
                     format!("unknown client {number}; the file's clients are numbered 1 to {last}")
-                })
-            }
+                }),
             Err(_) => {
                 look_up("client name", word, self.names.iter().map(|(name, id)| (&**name, *id)))
             }
@@ -165,12 +185,17 @@ impl ScenarioClients {
         entry: &ClientEntry,
         cluster: ClusterSettings,
     ) -> ParseResult<Client> {
-        let (client, mut ops) = (self.next_id(), Vec::new());
+        let client = self.next_id();
+        let mut ops = Vec::new();
+        let mut values = BTreeMap::new();
         for text in &entry.ops {
             let (op_text, name) = match text.get_ref().split_once(" as ") {
                 Some((op, name)) => (op, Some(name.trim())),
                 None => (text.get_ref().as_str(), None),
             };
+            let (op_text, value) =
+                split_value(op_text).map_err(|message| op_error(text, message))?;
+            values.extend(value.map(|value| (entry.ops.len() - ops.len(), value)));
             let op = checked_op(op_text, cluster).map_err(|message| op_error(text, message))?;
             if let Some(name) = name {
                 check_name(name).map_err(|message| op_error(text, message))?;
@@ -194,6 +219,13 @@ impl ScenarioClients {
             (id, number)
         });
         let mut producer = Producer::new(client, kind, id, cluster.timeout_ms, ops);
+        producer.choose_values(values);
+        if entry.kind.get_ref() == "plain" {
+            producer.disable_idempotence();
+        }
+        if entry.delivery_ms.is_some() {
+            producer.give_up_after(number(entry.delivery_ms.as_ref(), 0, 1..=12_000)? * 1_000);
+        }
         if entry.late.as_ref().is_some_and(|late| *late.get_ref()) {
             producer = producer.with_late_arrivals();
         }
@@ -213,6 +245,20 @@ pub(super) fn op_error(op: &Text, message: impl Into<String>) -> ParseError {
     ParseError::at(op, message).of_kind(|message| ScenarioError::Op(OpError(message)))
 }
 
+/// Splits the chosen key off a `send`, or the chosen offset off an `offsets`.
+fn split_value(op: &str) -> Result<(&str, Option<u32>), String> {
+    let (separator, most) = match op.split_whitespace().next() {
+        Some("send") => (" key ", 6),
+        Some("offsets") => (" at ", u32::MAX),
+        _ => return Ok((op, None)),
+    };
+    let Some((op, value)) = op.split_once(separator) else { return Ok((op, None)) };
+    match value.trim().parse() {
+        Ok(value) if value <= most => Ok((op, Some(value))),
+        _ => Err(format!("the number after {:?} must be from 0 to {most}", separator.trim())),
+    }
+}
+
 fn check_name(name: &str) -> Result<(), String> {
     let is_valid = name.starts_with(char::is_alphabetic)
         && name.chars().all(|it| it.is_alphanumeric() || matches!(it, '-' | '_'));
@@ -228,7 +274,22 @@ fn check_keys(entry: &ClientEntry, kind: ClientKind) -> ParseResult<()> {
     let error = for_members
         .map(|key| ParseError::at(key, FOR_MEMBERS))
         .chain(entry.instance.iter().map(|key| ParseError::at(key, FOR_MEMBERS)))
+        .chain(
+            entry
+                .require_stable
+                .iter()
+                .chain(&entry.group_metadata)
+                .map(|key| ParseError::at(key, FOR_MEMBERS)),
+        )
         .find(|_| kind != ClientKind::Member);
+    if let Some(key) = &entry.delivery_ms
+        && !matches!(kind, ClientKind::Producer(_))
+    {
+        return Err(ParseError::at(
+            key,
+            "this key applies only to a v2, classic, idempotent or plain producer",
+        ));
+    }
     let has_no_id = matches!(
         kind,
         ClientKind::Admin | ClientKind::Consumer | ClientKind::Share | ClientKind::Streams

@@ -26,6 +26,8 @@ pub(super) struct ClusterSettings {
     pub(super) has_members: bool,
     pub(super) has_share_group: bool,
     has_streams_group: bool,
+    /// Whether the file has a `[search]` table.
+    pub(super) is_searched: bool,
     work_ms: u64,
 }
 
@@ -40,6 +42,7 @@ impl ClusterSettings {
             session_ms: number(entry.session_ms.as_ref(), 1_000, 100..=60_000)?,
             work_ms: number(entry.work_ms.as_ref(), 60_000, 1..=MS_MAX)?,
             has_bucket: entry.bucket,
+            is_searched: file.search.is_some(),
             has_members: file.clients.iter().any(|client| client.kind.get_ref() == members::KIND),
             has_share_group: file.clients.iter().any(|it| it.kind.get_ref() == members::SHARE_KIND),
             has_streams_group: file
@@ -57,6 +60,24 @@ impl ClusterSettings {
     /// Returns the number of groups, including that of the group members.
     pub(super) fn all_groups(self) -> u16 {
         self.groups + u16::from(self.has_members)
+    }
+
+    /// Returns a duration after which transactions, sessions and leases have all expired.
+    pub(super) fn longest_timeout_us(self, plan: &Plan) -> u64 {
+        let config = broker_config(&plan.properties).unwrap_or_default();
+        let mut ms = u64::from(self.timeout_ms.unsigned_abs()) + 2 * crate::world::SWEEP_MS;
+        if self.has_members {
+            ms = ms.max(3 * u64::from(self.session_ms.unsigned_abs()));
+        }
+        if self.has_bucket {
+            ms = ms.max(2 * config.verdict_lease_ms);
+        }
+        ms * 1_000
+    }
+
+    /// Returns the time that consumers need to react to a write. A group may have to rebalance first.
+    pub(super) fn linger_us(self) -> u64 {
+        if self.has_members { 2_000 * u64::from(self.session_ms.unsigned_abs()) } else { 2_000 }
     }
 
     pub(super) const fn is_clustered(self) -> bool {
@@ -89,6 +110,10 @@ impl ClusterSettings {
         if clients.iter().any(|it| matches!(it, Client::TwoPhase(_))) {
             properties.push(("transaction.two.phase.commit.enable".to_owned(), "true".to_owned()));
         }
+        if entry.first_epoch.is_some() {
+            let epoch = number(entry.first_epoch.as_ref(), 0, 0..=i16::MAX - 1)?;
+            properties.push(("sim.first.producer.epoch".to_owned(), epoch.to_string()));
+        }
         properties.extend(checked_properties(entry)?);
         let legacy = entry.legacy_brokers.iter();
         let legacy = legacy.map(|it| number(Some(it), 0, 0..=self.brokers - 1).map(usize::from));
@@ -115,7 +140,17 @@ impl ClusterSettings {
 
 fn checked_properties(entry: &ClusterEntry) -> ParseResult<BTreeMap<String, String>> {
     let checked = entry.properties.iter().map(|(key, value)| {
-        let property = (key.get_ref().clone(), value.clone());
+        let value = match value {
+            toml::Value::String(text) => text.clone(),
+            toml::Value::Array(_) | toml::Value::Table(_) => {
+                return Err(ParseError::at(
+                    key,
+                    "expected a string, a number or a boolean; quote a name that has dots",
+                ));
+            }
+            other => other.to_string(),
+        };
+        let property = (key.get_ref().clone(), value);
         broker_config(core::slice::from_ref(&property)).map_err(|it| ParseError::at(key, it))?;
         Ok(property)
     });

@@ -15,7 +15,14 @@ use crate::env::scripted_faults::{
 };
 use crate::history::ClientId;
 
-const ACTION_FORMS: [&str; 19] = [
+const ACTION_FORMS: [&str; 26] = [
+    "power-off [MS]",
+    "kill [MS]",
+    "hold",
+    "release [N]",
+    "resume CLIENT",
+    "crash-client CLIENT",
+    "new-instance CLIENT",
     "crash [bN] [MS]",
     "tear TURNS",
     "drop",
@@ -201,6 +208,16 @@ impl FaultParser<'_> {
             ["crash", ms] => FaultAction::Crash(us(ms)?),
             ["tear", frames] => FaultAction::Tear(count(frames)?, RESTART_US),
             ["drop"] => FaultAction::Drop,
+            ["power-off"] => FaultAction::PowerOff(RESTART_US),
+            ["power-off", ms] => FaultAction::PowerOff(us(ms)?),
+            ["kill"] => FaultAction::Kill(RESTART_US),
+            ["kill", ms] => FaultAction::Kill(us(ms)?),
+            ["hold"] => FaultAction::Hold,
+            ["release"] => FaultAction::Release(1),
+            ["release", number] => FaultAction::Release(count(number)? as usize),
+            ["resume", client] => FaultAction::ResumeClient(self.clients.find(client)?),
+            ["crash-client", client] => FaultAction::CrashClient(self.clients.find(client)?),
+            ["new-instance", client] => FaultAction::NewInstance(self.clients.find(client)?),
             ["delay" | "stall", ms] => FaultAction::Delay(us(ms)?),
             ["io"] => FaultAction::DiskIo,
             ["no-space"] => FaultAction::DiskNoSpace,
@@ -257,8 +274,17 @@ impl FaultParser<'_> {
             | FaultAction::Cut(0)
             | FaultAction::PauseClient(_, 0)
             | FaultAction::ClockJump(0) => (false, "a time other than 0"),
-            FaultAction::Crash(_) | FaultAction::PauseClient(..) | FaultAction::ClockJump(_) => {
-                return None;
+            FaultAction::Crash(_)
+            | FaultAction::PauseClient(..)
+            | FaultAction::ClockJump(_)
+            | FaultAction::Release(_)
+            | FaultAction::ResumeClient(_)
+            | FaultAction::CrashClient(_)
+            | FaultAction::NewInstance(_) => return None,
+            FaultAction::Delay(_) if matches!(trigger, Bucket { .. }) => return None,
+            FaultAction::Hold => (matches!(trigger, Request { .. }), "a request trigger"),
+            FaultAction::PowerOff(_) | FaultAction::Kill(_) => {
+                (is_broker_output(trigger), "a response, disk, bucket or peer trigger")
             }
             FaultAction::Drop
             | FaultAction::Unheard(_)
@@ -303,6 +329,16 @@ impl FaultParser<'_> {
             }
         };
         (!is_met).then_some(needed)
+    }
+}
+
+fn is_broker_output(trigger: &FaultTrigger) -> bool {
+    match trigger {
+        FaultTrigger::Request { api, .. } => api.starts_with(PEER),
+        FaultTrigger::Response { .. } | FaultTrigger::Disk { .. } | FaultTrigger::Bucket { .. } => {
+            true
+        }
+        FaultTrigger::Mark(_) | FaultTrigger::Ready | FaultTrigger::Time(_) => false,
     }
 }
 

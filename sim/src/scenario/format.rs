@@ -51,6 +51,9 @@ pub(super) struct ScenarioFile {
     pub(super) faults: Vec<FaultEntry>,
     #[serde(default, rename = "check")]
     pub(super) checks: Vec<Spanned<CheckEntry>>,
+    #[serde(default, rename = "invariant")]
+    pub(super) invariants: Vec<Spanned<InvariantEntry>>,
+    pub(super) search: Option<super::bounds::Bounds>,
     /// The steps of a run that was played by hand.
     pub(super) steps: Option<Spanned<Vec<Text>>>,
 }
@@ -81,7 +84,9 @@ pub(super) struct ClusterEntry {
     pub(super) late_groups: bool,
     pub(super) timeout_ms: Option<Spanned<i32>>,
     pub(super) work_ms: Option<Spanned<u64>>,
-    pub(super) properties: BTreeMap<Text, String>,
+    pub(super) properties: BTreeMap<Text, toml::Value>,
+    /// The epoch that a new transactional ID gets.
+    pub(super) first_epoch: Option<Spanned<i16>>,
     /// The number of brokers. More than one form a cluster.
     pub(super) brokers: Option<Spanned<u16>>,
     /// The brokers that do not support WriteTxnMarkers v2.
@@ -118,6 +123,10 @@ pub(super) struct ClientEntry {
     /// Whether requests may arrive after their connection has closed. Always the case except for
     /// `classic`.
     pub(super) late: Option<Spanned<bool>>,
+    /// The time for which a producer retries a batch or an offset commit.
+    pub(super) delivery_ms: Option<Spanned<u64>>,
+    pub(super) require_stable: Option<Spanned<bool>>,
+    pub(super) group_metadata: Option<Spanned<bool>>,
     #[serde(default)]
     pub(super) ops: Vec<Text>,
 }
@@ -186,6 +195,19 @@ pub(super) struct CheckEntry {
     pub(super) group_offsets: BTreeMap<Text, BTreeMap<Text, Spanned<NumberOrName>>>,
     /// The partitions that no broker serves.
     pub(super) offline: Vec<Text>,
+}
+
+/// An `[[invariant]]` table. Each name is that of an operation.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct InvariantEntry {
+    pub(super) always: Vec<Text>,
+    pub(super) never: Vec<Text>,
+    pub(super) atomic: Vec<Text>,
+    pub(super) at_most_one: Vec<Text>,
+    pub(super) implies: BTreeMap<Text, Vec<Text>>,
+    pub(super) order: Vec<Text>,
+    pub(super) same_order: Vec<Vec<Text>>,
 }
 
 /// The point of a check.

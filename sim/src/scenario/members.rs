@@ -71,7 +71,10 @@ pub(super) fn member(
         survives: nth == 0,
         script: Some(script(&entry.ops)?),
     };
-    Ok(Client::Member(Box::new(Member::new(client, plan))))
+    let mut member = Member::new(client, plan);
+    member.requires_stable = entry.require_stable.as_ref().is_none_or(|it| *it.get_ref());
+    member.sends_group_metadata = entry.group_metadata.as_ref().is_none_or(|it| *it.get_ref());
+    Ok(Client::Member(Box::new(member)))
 }
 
 /// Returns the time of the last operation of any member. One that starts then gets a session timeout

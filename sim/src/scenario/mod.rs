@@ -5,11 +5,13 @@
 //! fault has no effect, it is *stale* and fails. Otherwise it would keep passing without testing
 //! the behaviour that it is named after. Its checks state the outcome.
 
+pub(crate) mod bounds;
 mod checks;
 mod clients;
 mod cluster;
 mod faults;
 mod format;
+mod invariants;
 mod members;
 mod outcome;
 pub mod recorded_run;
@@ -31,13 +33,16 @@ use self::outcome::ScenarioOutcome;
 use self::source::{ParseError, ParseResult};
 use self::step::Step;
 use crate::choices::ChoiceSource;
+use crate::clients::Client;
 use crate::clients::OpError;
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::scenario::*;
+use crate::env::observations::CheckPoint;
 use crate::env::observations::Observations;
 use crate::env::scripted_faults::{ScriptedFault, ScriptedFaults};
 use crate::explore::{RunFailure, RunResult, drive_world, run_seed};
+use crate::history::ClientId;
 use crate::oracles::Violation;
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
@@ -115,6 +120,8 @@ pub struct Scenario {
     plan: Plan,
     scripted_faults: Vec<ScriptedFault>,
     checks: Vec<Check>,
+    invariants: Vec<invariants::Invariant>,
+    longest_timeout_us: u64,
     observations: Observations,
     steps: Option<Vec<Step>>,
 }
@@ -133,10 +140,17 @@ impl Scenario {
     fn from_file(file: ScenarioFile, text: &str) -> ParseResult<Self> {
         check_kind_of_file(&file)?;
         let cluster = ClusterSettings::parse(&file)?;
-        let clients = ScenarioClients::parse(&file.clients, cluster)?;
+        let mut clients = ScenarioClients::parse(&file.clients, cluster)?;
+        let instances =
+            file.faults.iter().filter(|it| it.action.get_ref().starts_with("new-instance"));
+        clients.added = instances.take(1_000).count() as ClientId;
+        let invariants = invariants::parse(&file.invariants, &clients)?;
         let scripted_faults = faults::parse(&file.faults, cluster, &clients, text)?;
         let checks = checks::parse(&file.checks, cluster, &clients, text)?;
-        let points: Vec<_> = checks.iter().map(|check| check.point).collect();
+        let mut points: Vec<_> = checks.iter().map(|check| check.point).collect();
+        if cluster.is_searched || !invariants.is_empty() {
+            points.push(CheckPoint::End);
+        }
         let counts = file.counts.iter().map(|(name, count)| Ok((source::mark(name)?, *count)));
         let recorded = file.recorded.as_ref().map(RecordedRun::from_table).transpose();
         let step = |text: &Text| {
@@ -145,6 +159,12 @@ impl Scenario {
         let steps = file.steps.as_ref().map(|steps| steps.get_ref().iter().map(step).collect());
         let mut observations = Observations::new(clients.ops.values().map(|op| op.key), &points);
         observations.scripts_end_us = members::scripts_end_us(&file.clients, cluster);
+        let mut plan = cluster.plan(&file.cluster, clients.clients)?;
+        let longest_timeout_us = cluster.longest_timeout_us(&plan);
+        if cluster.is_searched {
+            observations.linger_us = Some(cluster.linger_us());
+            plan.work_us += u64::from(bounds::FAULTS_MAX) * longest_timeout_us;
+        }
         Ok(Self {
             title: file.title.get_ref().clone(),
             expect: file.expect.as_ref().map_or(Ok(ExpectedResult::Pass), expected_result)?,
@@ -152,7 +172,9 @@ impl Scenario {
             counts: counts.collect::<ParseResult<_>>()?,
             recorded: recorded.map_err(|message| ParseError::at(&file.title, message))?,
             observations,
-            plan: cluster.plan(&file.cluster, clients.clients)?,
+            plan,
+            invariants,
+            longest_timeout_us,
             scripted_faults,
             checks,
             steps: steps.transpose()?,
@@ -166,9 +188,62 @@ impl Scenario {
     ///
     /// Fails if the file cannot be read or is not a valid scenario.
     pub fn load(path: &Path) -> Result<Self, ScenarioError> {
-        let text = std::fs::read_to_string(path)
-            .map_err(|error| ScenarioError::File(format!("cannot read the file: {error}")))?;
-        Self::parse(&text)
+        Self::parse(&read_file(path)?)
+    }
+
+    /// Returns whether the file lists clients that run by themselves.
+    pub(crate) const fn is_workload(&self) -> bool {
+        !self.file.clients.is_empty() && self.steps.is_none()
+    }
+
+    /// Returns the scenario without the checks that describe its own run.
+    pub(crate) fn without_checks(&self) -> Self {
+        Self { checks: Vec::new(), ..self.clone() }
+    }
+
+    pub(crate) const fn is_clustered(&self) -> bool {
+        self.plan.brokers.bucket || self.plan.brokers.count > 1
+    }
+
+    pub(crate) fn bounds(&self) -> bounds::Bounds {
+        self.file.search.clone().unwrap_or_default()
+    }
+
+    pub(crate) const fn invariant_count(&self) -> usize {
+        self.invariants.len()
+    }
+
+    pub(crate) const fn longest_timeout_us(&self) -> u64 {
+        self.longest_timeout_us
+    }
+
+    /// Returns the first producer with each transactional ID.
+    pub(crate) fn transactional_producers(&self) -> impl Iterator<Item = ClientId> {
+        let mut first = std::collections::BTreeMap::new();
+        for (number, client) in (1..).zip(&self.plan.clients) {
+            if let (Client::Producer(_), Some((_, id))) = (client, client.transactional_id()) {
+                first.entry(id).or_insert(number);
+            }
+        }
+        first.into_values()
+    }
+
+    /// Returns a message for each check and invariant that does not hold in a finished run.
+    pub(crate) fn failed_expectations(&self, world: &mut World) -> Vec<String> {
+        if self.checks.is_empty() && self.invariants.is_empty() {
+            return Vec::new();
+        }
+        world.note_checked(CHECKS_ORACLE);
+        let outcome = ScenarioOutcome::of(world);
+        let mut failed = outcome.failures(&self.checks);
+        if outcome.is_read() {
+            failed.extend(self.invariants.iter().filter_map(|it| it.violation(&outcome)));
+        } else if !self.invariants.is_empty() {
+            failed.push(
+                "the invariants cannot be checked, because the run has no final read".to_owned(),
+            );
+        }
+        failed
     }
 
     /// Runs the scenario.
@@ -198,7 +273,11 @@ impl Scenario {
 
     /// Builds the world of a scenario that lists its clients.
     pub(crate) fn world(&self, trace: Trace) -> Result<World, String> {
-        let choices = self.file.seed.map_or_else(ChoiceSource::all_default, ChoiceSource::seeded);
+        self.world_with_seed(self.file.seed, trace)
+    }
+
+    pub(crate) fn world_with_seed(&self, seed: Option<u64>, trace: Trace) -> Result<World, String> {
+        let choices = seed.map_or_else(ChoiceSource::all_default, ChoiceSource::seeded);
         let faults = ScriptedFaults::new(self.scripted_faults.clone());
         let world = World::new(self.plan.clone(), choices, trace, faults)?;
         Ok(world.with_observations(self.observations.clone()))
@@ -211,11 +290,8 @@ impl Scenario {
             || self.world(trace),
             |world| {
                 drive(world);
-                failed = ScenarioOutcome::of(world).failures(&self.checks);
+                failed = self.failed_expectations(world);
                 is_cut_short = world.observations().is_cut_short;
-                if !self.checks.is_empty() {
-                    world.note_checked(CHECKS_ORACLE);
-                }
             },
         );
         if is_cut_short {
@@ -355,6 +431,16 @@ impl Scenario {
         };
         Some(format!("the run differs from the recorded one and {problem}; {REMEDY}"))
     }
+}
+
+/// Reads the text of a scenario.
+///
+/// # Errors
+///
+/// Fails if the file cannot be read.
+pub fn read_file(path: &Path) -> Result<String, ScenarioError> {
+    std::fs::read_to_string(path)
+        .map_err(|error| ScenarioError::File(format!("cannot read the file: {error}")))
 }
 
 fn expected_result(text: &Text) -> ParseResult<ExpectedResult> {

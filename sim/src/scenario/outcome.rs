@@ -7,6 +7,8 @@ use verdict_core::wire::code_name;
 use super::checks::{
     ABORTED, Check, Expectation, Expected, ExpectedOffset, NO_RESPONSE, NOT_SENT, OK, Visibility,
 };
+use super::clients::NamedOp;
+use crate::clients::ClientOp;
 use crate::env::observations::{CheckPoint, Observations, ObservedOp, OpKey};
 use crate::env::snapshot::{PartitionSnapshot, Snapshot};
 use crate::history::{
@@ -40,6 +42,8 @@ pub(super) struct ScenarioOutcome<'w> {
     read: BTreeSet<(PartitionNumber, bool)>,
     /// The streams members in which each task was active before the workload ended.
     task_owners: BTreeMap<String, Vec<ClientId>>,
+    /// The committed offsets in the final read, by group and partition.
+    group_offsets: BTreeMap<(u16, PartitionNumber), i64>,
 }
 
 impl<'w> ScenarioOutcome<'w> {
@@ -50,6 +54,7 @@ impl<'w> ScenarioOutcome<'w> {
             records: BTreeMap::new(),
             read: BTreeSet::new(),
             task_owners: BTreeMap::new(),
+            group_offsets: BTreeMap::new(),
         };
         let mut is_working = true;
         for entry in &world.observed_history().entries {
@@ -64,6 +69,9 @@ impl<'w> ScenarioOutcome<'w> {
                 }
                 Event::Derived { app, from, .. } => outcome.record(from).outputs.push(app),
                 Event::Healed => is_working = false,
+                Event::OffsetSeen { group, part, offset, is_final: true, .. } => {
+                    outcome.group_offsets.insert((group, part), offset);
+                }
                 Event::Streams(ref beat) if is_working => {
                     for task in beat.tasks.iter().filter(|task| task.active) {
                         let owners = outcome
@@ -112,6 +120,32 @@ impl<'w> ScenarioOutcome<'w> {
                 self.record(delivered.app).committed_reads += 1;
             }
         }
+    }
+
+    /// Returns the offset of an operation's first record that read_committed receives at the end.
+    pub(super) fn visible_offset(&self, named: &NamedOp) -> Option<i64> {
+        let mut records = self.op(named.key).records.iter().filter_map(|app| self.records.get(app));
+        records.find(|record| record.committed_reads > 0)?.offset
+    }
+
+    /// Returns whether an operation took effect, in the sense of an invariant.
+    pub(super) fn took_effect(&self, named: &NamedOp) -> bool {
+        let observed = self.op(named.key);
+        match named.op {
+            ClientOp::Offsets { group, part } => {
+                observed.offset.is_some()
+                    && observed.offset == self.group_offsets.get(&(group, part)).copied()
+            }
+            ClientOp::Commit => observed.result == Some(0) && !observed.aborts,
+            ClientOp::Abort => observed.result == Some(0),
+            ClientOp::Save => observed.has_saved,
+            _ => self.visible_offset(named).is_some(),
+        }
+    }
+
+    /// Returns whether the run got as far as the final read.
+    pub(super) fn is_read(&self) -> bool {
+        !self.read.is_empty()
     }
 
     /// Returns a message for each expectation that does not hold.

@@ -340,6 +340,8 @@ fn schema_has_exactly_the_keys_that_the_parser_accepts() {
         ("[[fault]]", "/properties/fault/items"),
         ("[[fault]]\n[fault.at]", "/properties/fault/items/properties/at"),
         ("[[check]]", "/properties/check/items"),
+        ("[[invariant]]", "/properties/invariant/items"),
+        ("[search]", "/properties/search"),
         ("[[check]]\n[check.at]", "/properties/check/items/properties/at"),
     ] {
         let error =

@@ -80,7 +80,7 @@ impl TimelineBuilder {
         self.clients = vec![0; roles.len()];
         for (at, role) in roles.iter().enumerate().skip(1).chain(roles.iter().enumerate().take(1)) {
             let is_unique = roles.iter().filter(|other| other.name == role.name).count() == 1;
-            let name = if is_unique { role.name.clone() } else { format!("{} c{at}", role.name) };
+            let name = if is_unique { role.name.clone() } else { format!("c{at} {}", role.name) };
             let description = format!("{}; c{at} in the trace", role.description);
             self.clients[at] = self.timeline.lane(LaneKind::Client, name, &description);
             self.txn_index.ids.extend(role.id.clone());
@@ -227,6 +227,31 @@ impl TimelineBuilder {
         match arrives_us {
             Some(at_us) => self.mark_arrived(at_us, message),
             None => self.mark_lost(message),
+        }
+    }
+
+    /// Notes that a held request continues on another connection.
+    pub(crate) fn move_request(&mut self, key: RequestKey, to: ConnId) {
+        if let Some(&step) = self.messages.get(&(key.conn, key.corr, false)) {
+            self.messages.insert((to, 0, false), step);
+        }
+    }
+
+    /// Records the arrival of a request. One that is late also gets a row at the broker.
+    pub(crate) fn request_arrives(&mut self, now_us: u64, key: RequestKey) {
+        let Some(&id) = self.messages.get(&(key.conn, key.corr, false)) else { return };
+        let step = self.timeline.steps[id].clone();
+        let trip = step.trip.expect("a request has a recipient");
+        let was_held = trip.fate == DeliveryStatus::Lost;
+        if !was_held && now_us <= step.at_us + LATE_US {
+            return self.timeline.arrive(id, now_us);
+        }
+        self.timeline.arrive_late(id, now_us);
+        if !step.is_minor {
+            let sender = &self.timeline.lanes[step.lane].name;
+            let text = format!("receives late from {sender}: {}", step.text);
+            let row = self.timeline.note(now_us, trip.to, StepKind::Fault, text);
+            self.timeline.steps[row].detail = step.detail;
         }
     }
 

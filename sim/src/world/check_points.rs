@@ -37,6 +37,10 @@ impl World {
         states.fold(Snapshot::default(), Snapshot::merge)
     }
 
+    pub(crate) fn serves_every_partition(&self) -> bool {
+        self.snapshot(None).partitions.len() == usize::from(self.env.parts)
+    }
+
     /// Takes the snapshots for the points that have been reached.
     pub(super) fn observe_points(&mut self) {
         while let Some(due) = self.env.observations.next_due(self.env.now_us) {

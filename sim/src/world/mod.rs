@@ -22,6 +22,7 @@ pub(crate) mod manual;
 mod plan;
 mod power_loss;
 mod progress;
+mod scripted;
 mod shadow_damage;
 mod shadow_recovery;
 mod steady_state;
@@ -50,7 +51,7 @@ use crate::env::cluster::BrokerIncarnation;
 use crate::env::cluster::bucket::ArrivedBucketOp;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::long_outage::LongOutage;
-use crate::env::scripted_faults::{FaultAction, FiredFault, ScriptedFaults};
+use crate::env::scripted_faults::ScriptedFaults;
 use crate::history::{ClientId, Event, History};
 use crate::marks;
 use crate::trace::{Trace, TraceEventKind};
@@ -225,11 +226,14 @@ impl World {
     /// Runs the world to completion.
     pub fn run(&mut self) {
         self.start();
-        self.run_with_backups();
+        // A search does not run backups, and its counterexamples must replay unchanged.
+        if self.env.observations.linger_us.is_none() {
+            self.run_with_backups();
+        }
         self.run_to_end();
     }
 
-    fn run_to_end(&mut self) {
+    pub(crate) fn run_to_end(&mut self) {
         while self.step() {}
         self.env.encodes_messages = false;
         if let Err(what) = core::mem::take(&mut self.env.reads).finish(&self.env.history) {
@@ -241,7 +245,7 @@ impl World {
         self.brokers[0].check_bucket_garbage(&mut self.env);
     }
 
-    fn start(&mut self) {
+    pub(crate) fn start(&mut self) {
         marks::install();
         self.env.encodes_messages = self.env.profile.pacing.is_enabled()
             && self.env.choices.below(Label::Encoding, WORLDS_PER_ENCODED) == 1;
@@ -260,7 +264,7 @@ impl World {
     }
 
     /// Processes the next event. Returns `false` when the run is over.
-    fn step(&mut self) -> bool {
+    pub(crate) fn step(&mut self) -> bool {
         if self.phase == RunPhase::Over {
             return false;
         }
@@ -395,6 +399,10 @@ impl World {
             }
             ScheduledEvent::ScriptedFault => env.scripted_faults.time(env.now_us),
         }
+        self.apply_due_faults();
+    }
+
+    fn apply_due_faults(&mut self) {
         while let Some(fired) = self.env.scripted_faults.next_due() {
             let effect = self.apply_scripted_fault(fired);
             self.env.scripted_faults.set_effect(fired, effect);
@@ -441,35 +449,8 @@ impl World {
         env.response_is_stale = false;
     }
 
-    /// Applies a fault. Returns the reason if it has no effect.
-    fn apply_scripted_fault(&mut self, fired: FiredFault) -> Result<(), &'static str> {
-        let env = &mut self.env;
-        let broker = self.brokers.get_mut(fired.broker).ok_or("the broker does not exist")?;
-        match fired.action {
-            FaultAction::Crash(_) if broker.node.is_none() => return Err("the broker was down"),
-            FaultAction::Crash(back_us) => broker.crash(env, back_us),
-            FaultAction::PauseClient(client, us) => {
-                match self.clients.get(usize::from(client)).ok_or("the client does not exist")? {
-                    Client::Producer(producer)
-                        if producer.has_finished_ops() || self.phase > RunPhase::Work =>
-                    {
-                        return Err("the client had finished its operations");
-                    }
-                    _ => env.pause(client, env.now_us + us),
-                }
-            }
-            FaultAction::ClockJump(by_ms) => broker.jump(env, by_ms),
-            FaultAction::Move(topic, partition, to, late_us) => {
-                env.move_leader_by_name(topic.name(), partition, to, late_us)?;
-            }
-            FaultAction::Harm(_) => {
-                broker.pending_damage.push(fired);
-                // The broker replaces this result when it applies the damage.
-                return Err("the broker did not restart afterwards");
-            }
-            _ => return Err("the action does not apply to this trigger"),
-        }
-        Ok(())
+    pub(crate) fn has_started_clients(&self) -> bool {
+        self.phase > RunPhase::Create
     }
 
     /// Returns the time until which an event is deferred because its client or broker is paused.
@@ -516,6 +497,9 @@ impl World {
                 }
                 for client in &mut self.clients[1..] {
                     client.start(&mut self.env);
+                }
+                if self.env.observations.linger_us.is_some() {
+                    self.apply_due_faults();
                 }
             }
             RunPhase::Create if now_us > self.work_us + SLACK_US => {
@@ -578,6 +562,12 @@ impl World {
 
     fn producers_done(&self) -> bool {
         if self.phase == RunPhase::Work && self.env.now_us < self.env.observations.scripts_end_us {
+            return false;
+        }
+        if let Some(linger_us) = self.env.observations.linger_us
+            && self.phase == RunPhase::Work
+            && self.env.paused.values().any(|until_us| self.env.now_us < until_us + linger_us)
+        {
             return false;
         }
         self.clients.iter().all(|client| !self.holds_up_wind_down(client) || client.is_done())

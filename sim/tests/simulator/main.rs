@@ -3,6 +3,7 @@
 //! The ignored tests run many seeds, which is slow without optimization. `.ci/run sim` runs them.
 #![cfg(test)]
 
+mod catalogue;
 mod conformance;
 mod determinism;
 mod histories;

@@ -295,7 +295,7 @@ impl<'h> HistoryIndex<'h> {
             }
             &Event::Begun { txn, id } => self.txns.entry(txn).or_default().id = Some(id),
             &Event::EndAsked { txn, commit: true } => {
-                self.txns.entry(txn).or_default().commit_asked_us = Some(at_us);
+                self.txns.entry(txn).or_default().commit_asked_us.get_or_insert(at_us);
             }
             &Event::Ended { txn, commit, outcome } => {
                 let known = self.txns.entry(txn).or_default();

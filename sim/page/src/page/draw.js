@@ -40,7 +40,7 @@ const cross = (x, y, reach) => {
 const strokeOf = (step) => {
   if (isLost(step)) return [colour.lost, 2, [2, 4]];
   if (step.late) return [colour.late, 2, [8, 4]];
-  if (step.kind === "marker") return [colour.marker, 3, []];
+  if (step.kind === "marker") return [/abort/i.test(step.text) ? colour.answer : colour.marker, 3, []];
   if (step.kind === "request") return [colour.request, 1.8, []];
   return [colour.answer, 1.2, []];
 };
@@ -63,7 +63,7 @@ const drawArrow = (step, row, end) => {
   pen.lineTo(to - reach * Math.cos(turn + 0.42), bottom - reach * Math.sin(turn + 0.42));
   pen.fill();
   if (step.kind === "refused") {
-    const [x, y] = [(from + to) / 2, (top + bottom) / 2];
+    const [x, y] = [from + 14 * Math.cos(turn), top + 14 * Math.sin(turn)];
     pen.fillStyle = colour.ground;
     pen.fillRect(x - 4, y - 4, 8, 8);
     pen.strokeStyle = colour.late;

@@ -125,6 +125,10 @@ pub struct Member {
     checking_liveness: bool,
     done: bool,
     last_code: i16,
+    /// Whether OffsetFetch waits for pending offsets (KIP-447).
+    pub(crate) requires_stable: bool,
+    /// Whether TxnOffsetCommit names the member and its generation (KIP-447).
+    pub(crate) sends_group_metadata: bool,
 }
 
 /// A request timeout that is longer than any rebalance.
@@ -173,6 +177,8 @@ impl Member {
             checking_liveness: false,
             done: false,
             last_code: 0,
+            requires_stable: true,
+            sends_group_metadata: true,
         }
     }
 

@@ -122,12 +122,15 @@ impl Member {
         }
         let unknown = self.parts.iter().find(|(part, _)| !self.positions.contains_key(part));
         if let Some((&part, &assignment)) = unknown {
-            let request = match self.protocol {
+            let mut request = match self.protocol {
                 GroupProtocol::Classic => offset_fetch(&self.membership.group, part, true),
                 GroupProtocol::Consumer => {
                     super::consumer_requests::offset_fetch(&self.membership, part)
                 }
             };
+            if let verdict_core::wire::Request::OffsetFetch(fetch) = &mut request {
+                fetch.require_stable = self.requires_stable;
+            }
             return self.work.call(env, TransformCall::Committed(part, assignment), 9, request);
         }
         self.round += 1;
@@ -152,11 +155,16 @@ impl Member {
             TxnStep::Offsets => {
                 let (part, offset) = (transform.part, transform.next);
                 let txn = Some(transform.txn);
-                let (group, owner) = (self.plan.group, Some(transform.owner));
+                let group = self.plan.group;
+                let owner = self.sends_group_metadata.then_some(transform.owner);
                 let event = Event::OffsetAsked { group, part, offset, txn, owner };
                 env.note(self.client, event);
                 let of = &transform.membership;
-                let request = ask::txn_offset_commit(id, identity, of, part, offset);
+                let request = if self.sends_group_metadata {
+                    ask::txn_offset_commit(id, identity, of, part, offset)
+                } else {
+                    crate::client_requests::txn_offset_commit(id, identity, &of.group, part, offset)
+                };
                 (if v2 { 5 } else { 3 }, request)
             }
             TxnStep::End(commit) => {
@@ -262,7 +270,9 @@ impl Member {
         let offset = fetched_offset(response).unwrap_or(-1);
         let (group, is_final) = (self.plan.group, false);
         env.note(self.client, Event::OffsetSeen { group, part, offset, asked_us, is_final });
-        env.note(self.client, Event::StableRead);
+        if self.requires_stable {
+            env.note(self.client, Event::StableRead);
+        }
         if !self.is_assigned(part, of) {
             return;
         }

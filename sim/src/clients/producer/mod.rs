@@ -8,6 +8,7 @@
 
 mod manual;
 mod responses;
+mod scripted;
 mod steps;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -169,6 +170,7 @@ pub struct Producer {
     done: bool,
     liveness: LivenessCheck,
     last_code: i16,
+    script: scripted::ScriptState,
 }
 
 /// The state of the liveness check: after fault injection ends, a producer must complete one more
@@ -231,6 +233,7 @@ impl Producer {
             done: false,
             liveness: LivenessCheck::NotRequested,
             last_code: 0,
+            script: scripted::ScriptState::default(),
         }
     }
 
@@ -339,6 +342,7 @@ impl Producer {
         let cut = self.ops.iter().position(|op| *op == ClientOp::Begin).unwrap_or(self.ops.len());
         let keep = if self.open.is_some() || self.skip { cut } else { 0 };
         self.ops.truncate(keep);
+        self.script.values.clear();
         self.asleep_until_us = self.asleep_until_us.min(env.now_us);
         self.sleep_budget_us = Some(WIND_DOWN_SLEEP_US);
         self.done = false;
@@ -438,7 +442,7 @@ impl Producer {
 
     /// Crashes the producer. It restarts after a random delay, unless it has reached the restart
     /// limit.
-    fn crash(&mut self, env: &mut Env) {
+    pub(super) fn crash(&mut self, env: &mut Env) {
         env.note_client_crash(self.client);
         let downtime_ms = env.choices.of(self.client).between(Label::Away, 20, 4_000);
         self.restart(env);
@@ -505,6 +509,9 @@ impl Producer {
                 env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
             }
             &ProducerCall::End { txn, commit } => {
+                // The instance that saved the transaction may have ended it.
+                let is_unknown = outcome == OpOutcome::Failed && self.script.resumed == Some(txn);
+                let outcome = if is_unknown { OpOutcome::Maybe } else { outcome };
                 env.note(self.client, Event::Ended { txn, commit, outcome });
                 self.open = None;
             }

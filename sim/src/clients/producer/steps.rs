@@ -23,7 +23,7 @@ fn delay_us(ms: u64) -> u64 {
 }
 
 /// The result of executing an operation.
-enum OpProgress {
+pub(super) enum OpProgress {
     Next,
     /// The operation must wait, usually for a response, and is executed again afterwards.
     Wait,
@@ -47,7 +47,7 @@ impl Producer {
                 }
                 continue;
             };
-            if self.skip {
+            if self.skip && op != ClientOp::Resume {
                 self.skip = !matches!(op, ClientOp::Commit | ClientOp::Abort);
                 self.ops.pop_front();
                 continue;
@@ -119,6 +119,8 @@ impl Producer {
                 self.ops.push_front(ClientOp::Flush);
                 return OpProgress::Wait.also(|| self.init_producer(env));
             }
+            ClientOp::Save => return self.save(env),
+            ClientOp::Resume => return self.resume(),
             ClientOp::Flush => {
                 return if self.session.is_idle() { OpProgress::Next } else { OpProgress::Wait };
             }
@@ -201,6 +203,10 @@ impl Producer {
 
     /// Finds the transaction coordinator, then sends InitProducerId.
     fn init_producer(&mut self, env: &mut Env) {
+        if self.script.is_plain {
+            self.identity = Some(ProducerIdAndEpoch::NONE);
+            return env.wake(self.client, env.now_us);
+        }
         let id = self.id.as_ref().map(|(id, _)| id.as_str());
         if let Some(id) = id
             && !self.coordinator_found
@@ -259,12 +265,12 @@ impl Producer {
             0
         };
         let next = self.sequences.entry(part).or_insert(first);
-        let sequence = *next;
+        let sequence = if self.script.is_plain { -1 } else { *next };
         *next = sequence.wrapping_add(count as i32) & i32::MAX;
-        let apps: Vec<u64> = (0..count).map(|_| env.next_app()).collect();
+        let apps: Vec<u64> = (0..count).map(|_| self.next_record(env)).collect();
         let txn = self.open.as_ref().map(|open| open.txn);
         for (index, &app) in (0_i32..).zip(&apps) {
-            let sequence = sequence.wrapping_add(index) & i32::MAX;
+            let sequence = if sequence < 0 { -1 } else { sequence.wrapping_add(index) & i32::MAX };
             env.note(self.client, Event::Sent { app, part, txn, pid, epoch, sequence });
         }
         let writer = BatchProducer { pid, epoch, sequence, transactional };
@@ -452,12 +458,17 @@ impl Producer {
             self.session.call(env, ProducerCall::FindGroup(group), 4, request);
             return OpProgress::Wait;
         }
-        let offset = env.next_offset();
+        let chosen = self.script.values.get(&self.ops.len());
+        let offset = chosen.map_or_else(|| env.next_offset(), |offset| (*offset).into());
         let txn = Some(open.txn);
         env.note(self.client, Event::OffsetAsked { group, part, offset, txn, owner: None });
         let request = ask::txn_offset_commit(id, identity, &name, part, offset);
         let version = if self.kind == ProducerKind::V2 { 5 } else { 3 };
-        self.session.call(env, ProducerCall::Offsets { group, part, offset }, version, request);
+        let call = ProducerCall::Offsets { group, part, offset };
+        match self.script.give_up_us {
+            Some(us) => self.session.call_within(env, call, version, request, us),
+            None => self.session.call(env, call, version, request),
+        }
         OpProgress::Next
     }
 

@@ -66,7 +66,7 @@ struct SharedLog {
 
 /// An inter-broker request in flight.
 #[derive(Clone, Debug)]
-struct PeerRequest {
+pub(super) struct PeerRequest {
     from: usize,
     incarnation: u32,
     id: PeerRequestId,

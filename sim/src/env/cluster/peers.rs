@@ -8,8 +8,10 @@ use verdict_core::wire::{Request, Response};
 
 use super::{PEER_TIMEOUT_US, PeerRequest};
 use crate::choices::{Choices, Fault, Label};
+use crate::env::RequestKey;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::ScheduledEvent;
+use crate::env::held_requests::{HeldRequest, HeldRoute};
 use crate::env::{Env, scripted_faults};
 use crate::history::ClientId;
 use crate::timeline::ApiResponse;
@@ -50,11 +52,22 @@ impl Env {
         let scripted = self.scripted_faults.request(&format!("peer {api}"), from as ClientId);
         let mut delay =
             if let Some(scripted_faults::FaultAction::Delay(us)) = scripted { us } else { 0 };
-        if scripted == Some(scripted_faults::FaultAction::Drop) || self.is_cut(from, to) {
+        let is_held = scripted == Some(scripted_faults::FaultAction::Hold);
+        if is_held || scripted == Some(scripted_faults::FaultAction::Drop) || self.is_cut(from, to)
+        {
             let now_us = self.now_us;
             self.trace.update_timeline(|timeline| {
                 timeline.broker_request(now_us, from, to, conn, &request, None);
             });
+            if is_held {
+                let route = HeldRoute::Peer(self.cluster_mut().peers[&conn].clone());
+                self.hold(HeldRequest {
+                    route,
+                    key: RequestKey { conn, corr: 0 },
+                    version,
+                    request,
+                });
+            }
             return;
         }
         if self.choices.chance(Label::PeerDelayed, self.profile.rate(Fault::PeerDelayed)) {
@@ -66,6 +79,15 @@ impl Env {
         });
         let corr = 0;
         self.queue.push(at, ScheduledEvent::RequestArrives { conn, corr, version, request });
+    }
+
+    /// Opens a connection for a request whose sender no longer waits for the response.
+    pub(in crate::env) fn reopen_peer(&mut self, peer: PeerRequest) -> ConnId {
+        let cluster = self.cluster_mut();
+        let conn = ConnId(cluster.next_conn);
+        cluster.next_conn += 1;
+        cluster.peers.insert(conn, PeerRequest { given_up: true, ..peer });
+        conn
     }
 
     /// Occasionally partitions the network between two brokers for a while, in one or both

@@ -185,6 +185,20 @@ const showGuide = () => {
   guide.firstChild.className = "primary";
 };
 
+const showMenu = () => {
+  const [name, mode] = state.selection.split(" ");
+  const entry = state.menu.find((it) => it.name === name);
+  // Choosing an entry would discard a run of the user's own file.
+  byId("menu").hidden = !entry && !state.is_built_in;
+  const options = state.menu.map((it) => new Option(it.name.replaceAll("-", " "), it.name));
+  byId("failure").replaceChildren(new Option("zombie producer (guided)", ""), ...options);
+  byId("failure").value = name;
+  byId("switch").hidden = !entry;
+  byId("protected").checked = mode === "protected";
+  byId("protection").textContent = entry?.protection ?? "";
+  byId("faults").textContent = entry?.faults.join(" ") ?? "";
+};
+
 const showSteps = () => {
   const items = state.steps.map((step, at) => {
     const button = element("button", "", step);
@@ -230,6 +244,7 @@ const show = () => {
   byId("oracles").replaceChildren(...(state.failures.length > 0
     ? state.failures.map((failure) => element("p", "bad", failure))
     : [element("p", "good", "No violation if the run ends from here.")]));
+  showMenu();
   showGuide();
   showSteps();
 };
@@ -278,4 +293,7 @@ document.addEventListener("keydown", (event) => {
   if (event.key === "u") byId("undo").click();
 });
 byId("delay").addEventListener("change", show);
+byId("failure").addEventListener("change", () => update("open", byId("failure").value));
+byId("protected").addEventListener("change", ({ target }) =>
+  update("open", byId("failure").value + (target.checked ? " protected" : "")));
 update("state");

@@ -8,6 +8,7 @@ use super::Broker;
 use crate::choices::{Choices, Fault, Label};
 use crate::disk::SimDisk;
 use crate::env::Env;
+use crate::env::scripted_faults::FaultAction;
 use crate::history::Event;
 use crate::marks;
 
@@ -88,6 +89,15 @@ impl Broker {
         None
     }
 
+    pub(in crate::world) fn crash_as_scripted(&mut self, env: &mut Env, action: FaultAction) {
+        let (FaultAction::Crash(us) | FaultAction::PowerOff(us) | FaultAction::Kill(us)) = action
+        else {
+            unreachable!("{action:?} is not a crash")
+        };
+        self.is_killed_next = matches!(action, FaultAction::Kill(_));
+        self.crash(env, us);
+    }
+
     /// May schedule another crash shortly after a restart.
     pub(super) fn schedule_repeat_crash(&mut self, env: &mut Env) {
         self.inputs_until_crash = None;
@@ -162,6 +172,9 @@ impl Broker {
     /// losses are reported as for `os`, and nothing that an `fsync` incarnation persisted may be
     /// lost.
     pub(super) fn apply_data_loss(&mut self, env: &mut Env) {
+        if core::mem::take(&mut self.is_killed_next) && !self.disk.has_failed_sync() {
+            return self.disk.kill(&mut env.choices);
+        }
         if !self.pending_damage.is_empty() {
             // Only the scripted damage applies to this crash.
             return self.disk.kill(&mut env.choices);

@@ -136,6 +136,8 @@ pub(super) struct Broker {
     crash_after_compaction: bool,
     /// Whether the next crash is a power loss.
     loses_power_next: bool,
+    /// Whether the next crash ends only the process.
+    is_killed_next: bool,
     marks_seen: u64,
     crash_when_done: Option<(Ticket, u64)>,
     stopping: ShutdownState,
@@ -198,6 +200,7 @@ impl Broker {
             emptied_markers: 0,
             crash_after_compaction: false,
             loses_power_next: false,
+            is_killed_next: false,
             marks_seen: 0,
             crash_when_done: None,
             stopping: ShutdownState::NotRequested,
@@ -348,9 +351,14 @@ impl Broker {
     /// hanging transaction: every producer that holds back the last stable offset is known to the
     /// coordinator.
     fn assert_no_hanging_transaction(&self) {
-        let Some(node) = self.node.as_ref().filter(|_| self.ready && !self.is_clustered()) else {
+        let Some(node) = &self.node else { return };
+        // Without verification the protocol allows one, which the oracles report.
+        if !self.ready
+            || self.is_clustered()
+            || !self.config.transaction_partition_verification_enable
+        {
             return;
-        };
+        }
         let metrics = node.view().metrics();
         for held in &metrics.held {
             let is_its = |open: &OpenTransaction| open.producer_id == held.producer.producer_id;
@@ -500,6 +508,11 @@ impl Broker {
             self.update_timeline(env, now);
             outputs_until_crash = outputs_until_crash.or(self.follow_marks(env, &mut marks_seen));
             self.output(env, output);
+            if self.node.is_some()
+                && let Some(action) = env.scripted_faults.take_immediate_crash()
+            {
+                return self.crash_as_scripted(env, action);
+            }
             // An output can cause further inputs, which follow their own marks.
             marks_seen.skip();
             if self.node.is_none() {
@@ -510,6 +523,11 @@ impl Broker {
             let restart_us = env.restart_delay_us();
             return self.crash(env, restart_us);
         }
+        self.after_input(env, stops);
+    }
+
+    /// Schedules what follows an input that the node has survived.
+    fn after_input(&mut self, env: &mut Env, stops: bool) {
         if self.inputs.is_multiple_of(16) {
             self.node.iter().for_each(|node| node.view().check_invariants());
         }

@@ -61,8 +61,9 @@ impl Broker {
             env.note_lost(conn, corr);
             return env.break_link(conn);
         }
-        env.trace
-            .update_timeline(|timeline| timeline.mark_arrived(env.now_us, (conn, corr, false)));
+        env.trace.update_timeline(|timeline| {
+            timeline.request_arrives(env.now_us, RequestKey { conn, corr });
+        });
         env.records_deleted |= matches!(&*request, Request::DeleteRecords(_));
         let connection = self.conns.entry(conn).or_default();
         if connection.in_flight.is_some() {

@@ -204,15 +204,18 @@ impl World {
         let mut names = (2..=MAX_CLIENTS + 1).map(|number| format!("{name}-{number}"));
         let new_name = names.find(|name| self.client_index(name).is_none());
         let new_name = new_name.expect("there are more candidate names than clients");
-        let client = Client::Producer(Box::new(instance));
-        self.env.trace.update_timeline(|timeline| {
-            timeline.add_client(&new_name, client.role().description);
-        });
+        self.add_client(Client::Producer(Box::new(instance)), new_name);
         self.env.mark(id, StepKind::Ready, || format!("starts as a new instance of {name}"));
-        self.clients.push(client);
-        self.manual.client_names.push(new_name);
         self.env.wake(id, self.env.now_us);
         self.track();
         Ok(())
+    }
+
+    pub(in crate::world) fn add_client(&mut self, client: Client, name: String) {
+        self.env
+            .trace
+            .update_timeline(|timeline| timeline.add_client(&name, client.role().description));
+        self.clients.push(client);
+        self.manual.client_names.push(name);
     }
 }

@@ -117,6 +117,27 @@ impl World {
         named
     }
 
+    /// Returns a write that can complete and holds no records, or any write while the brokers start.
+    pub(crate) fn next_housekeeping(&self, is_starting: bool) -> Option<String> {
+        for (position, message) in self.messages_in_flight() {
+            let is_file = message.to == "disk";
+            let is_write =
+                is_file || message.from == "bucket" || ["bucket", "store"].contains(&&*message.to);
+            // The disk of a broker with a bucket is only a cache.
+            let is_journal =
+                message.detail.contains("journal") && !(is_file && self.env.has_bucket());
+            let has_records = is_journal || message.to == "store";
+            if is_write
+                && (is_starting || !has_records)
+                && self.is_due(position)
+                && self.check_deliverable(position).is_ok()
+            {
+                return Some(message.name.clone());
+            }
+        }
+        None
+    }
+
     pub(super) fn find_message(&self, name: &str) -> Result<QueuePosition, StepError> {
         let all = self.messages_in_flight();
         let found = all.iter().find(|(_, message)| message.name == name);

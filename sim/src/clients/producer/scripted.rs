@@ -1,0 +1,91 @@
+//! The settings and operations of a producer that only scenarios use.
+
+use std::collections::BTreeMap;
+
+use super::steps::OpProgress;
+use super::{OpenTransaction, Producer, ProducerIdAndEpoch};
+use crate::env::Env;
+use crate::history::{PartitionNumber, TxnNumber, is_tombstone, key_of};
+
+/// What an application stores in its checkpoint to continue a transaction after a restart.
+#[derive(Clone, Debug)]
+struct SavedTransaction {
+    identity: ProducerIdAndEpoch,
+    open: OpenTransaction,
+    sequences: BTreeMap<PartitionNumber, i32>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct ScriptState {
+    /// Whether batches have no producer ID and no sequence number.
+    pub(super) is_plain: bool,
+    /// The time for which an offset commit is retried, if it differs from the default.
+    pub(super) give_up_us: Option<u64>,
+    /// The chosen keys and offsets, by the length of the queue at their operation.
+    pub(super) values: BTreeMap<usize, u32>,
+    pub(super) resumed: Option<TxnNumber>,
+    saved: Option<SavedTransaction>,
+}
+
+impl Producer {
+    pub(crate) const fn disable_idempotence(&mut self) {
+        self.script.is_plain = true;
+    }
+
+    pub(crate) const fn is_plain(&self) -> bool {
+        self.script.is_plain
+    }
+
+    pub(crate) const fn give_up_after(&mut self, us: u64) {
+        self.delivery_us = us;
+        self.script.give_up_us = Some(us);
+    }
+
+    pub(crate) fn choose_values(&mut self, values: BTreeMap<usize, u32>) {
+        self.script.values = values;
+    }
+
+    /// Allocates a record ID. The ID determines the key, so those with another key are skipped.
+    pub(super) fn next_record(&self, env: &mut Env) -> u64 {
+        let key = self.script.values.get(&self.ops.len());
+        loop {
+            let app = env.next_app();
+            if key.is_none_or(|key| key_of(app) == u64::from(*key) && !is_tombstone(app)) {
+                return app;
+            }
+        }
+    }
+
+    pub(super) fn save(&mut self, env: &mut Env) -> OpProgress {
+        if !self.session.is_idle() {
+            return OpProgress::Wait;
+        }
+        if let (Some(identity), Some(open)) = (self.identity, self.open.clone())
+            && !open.failed
+        {
+            let sequences = self.sequences.clone();
+            self.script.saved = Some(SavedTransaction { identity, open, sequences });
+            env.trace_line(self.client, || "saves its transaction".to_owned());
+            env.observations.on_save();
+        }
+        OpProgress::Next
+    }
+
+    pub(super) fn resume(&mut self) -> OpProgress {
+        if !self.session.is_idle() {
+            return OpProgress::Wait;
+        }
+        let saved = self.script.saved.clone();
+        // A fault may have ended the transaction before it was saved.
+        self.skip = saved.is_none();
+        self.identity = saved.as_ref().map(|saved| saved.identity);
+        self.open = None;
+        self.bump = false;
+        if let Some(SavedTransaction { open, sequences, .. }) = saved {
+            self.script.resumed = Some(open.txn);
+            self.open = Some(open);
+            self.sequences = sequences;
+        }
+        OpProgress::Next
+    }
+}

@@ -1,0 +1,65 @@
+//! Requests that the network keeps after their connection has closed, and delivers later.
+
+use verdict_core::io::ConnId;
+use verdict_core::wire::Request;
+
+use super::cluster::PeerRequest;
+use super::event_queue::ScheduledEvent;
+use super::{Env, RequestKey};
+use crate::history::ClientId;
+use crate::timeline::display::api_name;
+
+/// The ends of the connection on which a request was sent.
+#[derive(Clone, Debug)]
+pub(super) enum HeldRoute {
+    Client { client: ClientId, broker: usize },
+    Peer(PeerRequest),
+}
+
+/// A request that waits for its release.
+#[derive(Clone, Debug)]
+pub(super) struct HeldRequest {
+    pub(super) route: HeldRoute,
+    pub(super) key: RequestKey,
+    pub(super) version: i16,
+    pub(super) request: Box<Request>,
+}
+
+impl Env {
+    /// Keeps a request and closes its connection, so that the sender retries or gives up.
+    pub(super) fn hold(&mut self, held: HeldRequest) {
+        self.break_link(held.key.conn);
+        self.held.push(Some(held));
+    }
+
+    /// Returns the numbers of the requests that are still held. The first to be held has number 1.
+    pub(crate) fn held_requests(&self) -> impl Iterator<Item = usize> {
+        (1..).zip(&self.held).filter(|(_, held)| held.is_some()).map(|(number, _)| number)
+    }
+
+    /// Delivers a held request. Its sender ignores the response.
+    pub(crate) fn release(&mut self, number: usize) -> Result<(), &'static str> {
+        let held = self.held.get_mut(number.wrapping_sub(1)).and_then(Option::take);
+        let HeldRequest { route, key, version, request } =
+            held.ok_or("no such request was held")?;
+        let conn = match route {
+            HeldRoute::Client { client, broker } => {
+                self.trace_line(client, || format!("  the held {} arrives", api_name(&request)));
+                let conn = self.connect(client, broker);
+                self.note_request(client, RequestKey { conn, corr: 0 }, version, &request, true);
+                conn
+            }
+            HeldRoute::Peer(peer) => self.reopen_peer(peer),
+        };
+        self.released.push(conn);
+        self.observations.on_release(key, RequestKey { conn, corr: 0 });
+        self.trace.update_timeline(|timeline| timeline.move_request(key, conn));
+        let arrives = ScheduledEvent::RequestArrives { conn, corr: 0, version, request };
+        self.queue.push(self.now_us, arrives);
+        Ok(())
+    }
+
+    pub(super) fn is_released(&self, conn: ConnId) -> bool {
+        self.released.contains(&conn)
+    }
+}

@@ -1,0 +1,114 @@
+use super::*;
+
+fn search(kind: &str, ops: &str, rest: &str) -> Search {
+    let ops: Vec<&str> = ops.split(", ").collect();
+    let text =
+        format!("title = 't'\n[[client]]\nkind = '{kind}'\nid = 't1'\nops = {ops:?}\n{rest}");
+    Search::new(&text, Bounds::default()).unwrap()
+}
+
+fn exhaust(search: &Search, faults: u8) -> SearchReport {
+    search.exhaust(faults, &|_| true).unwrap()
+}
+
+const ABORT_THEN_COMMIT: &str = "begin, send p0, abort, begin, send p0, send p1, commit";
+const ONLY_LATE: &str = "[search]\nkinds = ['late']";
+
+#[test]
+fn late_abort_tears_a_classic_transaction() {
+    let found =
+        exhaust(&search("classic", ABORT_THEN_COMMIT, ONLY_LATE), 1).counterexample.unwrap();
+    assert_eq!(found.failure.exit_code(), 129);
+    assert!(found.faults[0].starts_with("At EndTxn request 1"), "{:?}", found.faults);
+    let replayed = Scenario::parse(&found.scenario).unwrap().run(Trace::quiet());
+    assert_eq!(replayed.failure, Some(found.failure));
+}
+
+#[test]
+fn no_late_request_tears_a_version_2_transaction() {
+    let report = exhaust(&search("v2", ABORT_THEN_COMMIT, ONLY_LATE), 1);
+    assert!(report.is_complete && report.counterexample.is_none());
+    assert!(report.coverage.account.fenced_producers.runs > 0);
+}
+
+#[test]
+fn stopped_search_is_incomplete() {
+    let report = search("v2", ABORT_THEN_COMMIT, "").exhaust(1, &|done| done < 0.01).unwrap();
+    assert!(!report.is_complete && report.counterexample.is_none());
+}
+
+#[test]
+fn random_counterexample_has_only_the_fault_that_it_needs() {
+    let rest = "[[invariant]]\nalways = ['a']\n[search]\nkinds = ['lost', 'instance']";
+    let report = search("v2", "begin, send p0 as a, commit", rest).explore(0..100, 6, &|_| true);
+    assert_eq!(report.unwrap().counterexample.unwrap().faults.len(), 1);
+}
+
+#[test]
+fn checks_of_one_run_do_not_apply() {
+    let search = search("v2", "begin, send p0 as a, commit", "[[check]]\nabsent = ['a']");
+    assert_eq!(search.ignored, ["check"]);
+    assert!(exhaust(&search, 0).counterexample.is_none());
+}
+
+#[test]
+fn each_invariant_accepts_and_rejects_a_run() {
+    let ops = "begin, send p0 as a, send p0 as b, send p1 as c, send p1 as d, \
+        offsets g0 p0 at 7 as o, commit as done, begin, send p0 as x, offsets g0 p1 as y, abort";
+    for (holds, fails) in [
+        ("always = ['a', 'o', 'done']", "always = ['a', 'y']"),
+        ("never = ['x', 'y']", "never = ['x', 'o']"),
+        ("atomic = ['x', 'y']", "atomic = ['a', 'x']"),
+        ("at_most_one = ['a', 'x']", "at_most_one = ['a', 'b']"),
+        ("implies = { x = ['y'], a = ['b'] }", "implies = { done = ['a', 'x'] }"),
+        ("order = ['x', 'a', 'b']", "order = ['b', 'a']"),
+        ("same_order = [['b', 'a'], ['d', 'c']]", "same_order = [['a', 'b'], ['d', 'c']]"),
+    ] {
+        let run = |rule| {
+            search("v2", ops, &format!("[[invariant]]\n{rule}")).scenario.run(Trace::quiet())
+        };
+        assert_eq!(run(holds).failure, None, "{holds}");
+        assert_eq!(run(fails).failure.expect(fails).found_by(), "O22");
+    }
+}
+
+#[test]
+fn restarted_producer_commits_with_its_saved_id_and_epoch() {
+    let ops = "begin, send p0 as a, save, crash, resume, commit, resume, commit as again";
+    for kind in ["classic", "v2"] {
+        let search = search(kind, ops, "[[invariant]]\nalways = ['a', 'again']");
+        assert_eq!(search.scenario.run(Trace::quiet()).failure, None);
+    }
+}
+
+#[test]
+fn copied_world_runs_like_the_scenario_of_its_schedule() {
+    let own_fault = "[[fault]]\nat = { mark = 'txn.prepare.persisted' }\ndo = 'crash'";
+    for (rest, stride) in [(own_fault, 17), ("[cluster]\nbrokers = 2\nbucket = true", 41)] {
+        let search = search("v2", "begin, send p0, send p1, commit", rest);
+        let mut root = Cursor::start(&search, None).ok().unwrap();
+        let mut compared = 0;
+        for first in root.look_ahead(&search, true).ok().unwrap().0.iter().step_by(stride) {
+            let mut branch = root.branch(first);
+            let later = branch.look_ahead(&search, true).ok().unwrap().0;
+            let Some(second) = later.get(later.len() / 3) else { continue };
+            let script = Cursor::script(&search, None, &[first.clone(), second.clone()]);
+            let text = counterexample::scenario_text(&search, None, &script);
+            let replayed = Scenario::parse(&text).unwrap().run(Trace::quiet());
+            assert_eq!(branch.branch(second).final_hash(), replayed.hash, "{text}");
+            compared += 1;
+        }
+        assert!(compared >= 2);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn events_that_are_not_points_add_no_outcome() {
+    let mut search = search("v2", "begin, send p0, send p1, commit", "[cluster]\ntimeout_ms = 400");
+    let reduced = exhaust(&search, 1).coverage;
+    search.is_unreduced = true;
+    let unreduced = exhaust(&search, 1).coverage;
+    assert!(unreduced.account.runs > reduced.account.runs);
+    assert_eq!(reduced.outcomes, unreduced.outcomes);
+}

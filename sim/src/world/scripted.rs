@@ -1,0 +1,140 @@
+//! Applies scripted faults to a world, and lets a search add them while the world runs.
+
+use verdict_page::StepKind;
+
+use super::{RunPhase, World};
+use crate::clients::{Client, ClientOp};
+use crate::env::event_queue::ScheduledEvent;
+use crate::env::scripted_faults::{FaultAction, FiredFault, ScriptedFaults};
+use crate::history::ClientId;
+
+/// The result of a fault. The error is the reason why it had no effect.
+type Effect = Result<(), &'static str>;
+
+impl World {
+    pub(super) fn apply_scripted_fault(&mut self, fired: FiredFault) -> Effect {
+        let env = &mut self.env;
+        let broker = self.brokers.get_mut(fired.broker).ok_or("the broker does not exist")?;
+        match fired.action {
+            FaultAction::Crash(_) | FaultAction::PowerOff(_) | FaultAction::Kill(_) => {
+                if broker.node.is_none() {
+                    return Err("the broker was down");
+                }
+                broker.crash_as_scripted(env, fired.action);
+            }
+            FaultAction::ClockJump(by_ms) => broker.jump(env, by_ms),
+            FaultAction::Move(topic, partition, to, late_us) => {
+                env.move_leader_by_name(topic.name(), partition, to, late_us)?;
+            }
+            FaultAction::Harm(_) => {
+                broker.pending_damage.push(fired);
+                // The broker replaces this result when it applies the damage.
+                return Err("the broker did not restart afterwards");
+            }
+            FaultAction::Release(number) => env.release(number)?,
+            FaultAction::PauseClient(client, us) => {
+                self.require_working(client)?;
+                self.env
+                    .mark(client, StepKind::Fault, || format!("is paused for {} ms", us / 1_000));
+                self.env.pause(client, self.env.now_us + us);
+            }
+            FaultAction::ResumeClient(client) => self.resume_client(client)?,
+            FaultAction::CrashClient(client) => self.crash_client(client)?,
+            FaultAction::NewInstance(client) => self.add_instance(client)?,
+            _ => return Err("the action does not apply to this trigger"),
+        }
+        Ok(())
+    }
+
+    fn require_working(&self, client: ClientId) -> Effect {
+        match self.clients.get(usize::from(client)).ok_or("the client does not exist")? {
+            Client::Producer(it) if it.has_finished_ops() || self.phase > RunPhase::Work => {
+                Err("the client had finished its operations")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn resume_client(&mut self, client: ClientId) -> Effect {
+        if !self.paused_clients().any(|paused| paused == client) {
+            return Err("the client was not paused");
+        }
+        let env = &mut self.env;
+        let until_us = env.paused.insert(client, env.now_us);
+        let mut deferred = Vec::new();
+        for (position, event) in env.queue.entries() {
+            if let ScheduledEvent::Wake { client: to }
+            | ScheduledEvent::ClientDisconnected { client: to, .. }
+            | ScheduledEvent::ResponseArrives { client: to, .. } = *event
+                && to == client
+                && Some(position.at_us) == until_us
+            {
+                deferred.push(position);
+            }
+        }
+        for position in deferred {
+            env.queue.reschedule(position, env.now_us);
+        }
+        // One of those events may have been a timer that is really due at that time.
+        env.wake(client, until_us.expect("the client was paused"));
+        env.mark(client, StepKind::Note, || "resumes".to_owned());
+        Ok(())
+    }
+
+    fn crash_client(&mut self, client: ClientId) -> Effect {
+        self.require_working(client)?;
+        if !self.is_working() {
+            return Err("the workload was not running");
+        }
+        self.clients[usize::from(client)].crash(&mut self.env)
+    }
+
+    /// Starts a producer with the same transactional ID, which commits a record to each partition.
+    fn add_instance(&mut self, of: ClientId) -> Effect {
+        const NOT_TRANSACTIONAL: &str = "the client is not a transactional producer";
+        if !self.is_working() {
+            return Err("the workload was not running");
+        }
+        let Some(Client::Producer(original)) = self.clients.get(usize::from(of)) else {
+            return Err(NOT_TRANSACTIONAL);
+        };
+        let id = self.clients.len() as ClientId;
+        let mut instance = original.new_instance(id).ok_or(NOT_TRANSACTIONAL)?;
+        let has_output = self.clients.iter().any(|it| matches!(it, Client::Member(_)));
+        for part in 0..self.env.parts - u16::from(has_output) {
+            instance.enqueue(&mut self.env, ClientOp::Send { part, count: 1 })?;
+        }
+        instance.enqueue(&mut self.env, ClientOp::Commit)?;
+        self.add_client(Client::Producer(Box::new(instance)), format!("c{id}"));
+        self.env.mark(id, StepKind::Fault, || format!("starts as a new instance of c{of}"));
+        Ok(())
+    }
+
+    pub(crate) const fn scripted_faults(&mut self) -> &mut ScriptedFaults {
+        &mut self.env.scripted_faults
+    }
+
+    /// Returns whether the scenario is still running, as opposed to the simulator's final checks.
+    pub(crate) fn accepts_faults(&self) -> bool {
+        self.phase <= RunPhase::WindDown
+    }
+
+    pub(crate) fn paused_clients(&self) -> impl Iterator<Item = ClientId> {
+        let paused = self.env.paused.iter().filter(|(_, until_us)| **until_us > self.env.now_us);
+        paused.map(|(client, _)| *client)
+    }
+
+    pub(crate) fn held_requests(&self) -> impl Iterator<Item = usize> {
+        self.env.held_requests()
+    }
+
+    /// Returns whether a broker has changes that are not durable yet.
+    pub(crate) fn is_writing(&self, broker: usize) -> bool {
+        let turns = self.brokers[broker].node.as_ref().map(|node| node.view().turns());
+        turns.is_some_and(|(created, persisted)| created > persisted)
+    }
+
+    pub(crate) const fn events_processed(&self) -> u64 {
+        self.events_processed
+    }
+}

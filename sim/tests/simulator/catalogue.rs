@@ -1,0 +1,58 @@
+//! Searches the workloads in `scenarios/catalogue` with the command line.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+fn catalogue() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/catalogue")
+}
+
+fn names() -> Vec<String> {
+    let files = std::fs::read_dir(catalogue()).expect("the catalogue exists").flatten();
+    let names: Vec<String> = files
+        .filter_map(|file| Some(file.file_name().to_str()?.strip_suffix(".found.toml")?.to_owned()))
+        .collect();
+    assert!(names.len() >= 10);
+    names
+}
+
+/// Returns the exit code of `verdict-sim exhaust`.
+fn exhaust(arguments: &[&str]) -> Option<i32> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_verdict-sim"));
+    let output = command.current_dir(catalogue()).arg("exhaust").args(arguments).output();
+    output.expect("the simulator starts").status.code()
+}
+
+#[test]
+fn search_that_covers_nothing_fails() {
+    assert_eq!(exhaust(&["duplicate.protected.toml", "--time-limit-s", "0"]), Some(1));
+    assert_eq!(exhaust(&["--time-limit-s", "0"]), Some(1));
+    assert_eq!(exhaust(&["--schedule", "9999:power3"]), Some(1));
+    assert_eq!(exhaust(&["missing.toml"]), Some(2));
+}
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn search_finds_each_saved_counterexample() {
+    let save = env!("CARGO_TARGET_TMPDIR");
+    for name in names() {
+        let code = exhaust(&[&format!("{name}.toml"), "--save", save]);
+        assert!(matches!(code, Some(128 | 129)), "{name}: {code:?}");
+        let file = format!("{name}.found.toml");
+        let read = |directory: &Path| std::fs::read_to_string(directory.join(&file)).unwrap();
+        assert_eq!(
+            read(Path::new(save)),
+            read(&catalogue()),
+            "copy {save}/{file} to the catalogue"
+        );
+    }
+}
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn no_single_fault_breaks_a_protected_workload() {
+    for name in names() {
+        let file = format!("{name}.protected.toml");
+        assert_eq!(exhaust(&[&file, "--save", env!("CARGO_TARGET_TMPDIR")]), Some(0), "{name}");
+    }
+}

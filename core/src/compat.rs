@@ -15,7 +15,6 @@ use crate::in_memory::InMemoryBucket;
 use crate::metadata::MetadataImage;
 use crate::metadata::import::KafkaMetadata;
 use crate::node::{BrokerMetrics, MetricsScan, NodeView};
-use crate::partition::{InitialSequences, Partition};
 use crate::store::Store;
 use crate::types::PartitionId;
 use crate::wire::ApiRange;
@@ -88,16 +87,6 @@ pub(crate) mod access {
     };
 }
 
-/// Released names in `verdict_core::batch`.
-pub(crate) mod batch {
-    pub use crate::batch::{
-        BatchAttributes as Attributes, BatchError as BatchFault, BatchErrorReason as FaultReason,
-        BatchErrorScope as FaultScope, BatchHeaderIter as Headers, BatchIter as Batches,
-        RecordIter as Records, RecordSource as HoldsRecords, ValidatedRecords as Screened,
-        ValidationLimits as ScreenLimits, validate as screen,
-    };
-}
-
 /// Released names in `verdict_core::clean`.
 pub(crate) mod clean {
     pub use crate::clean::{
@@ -124,11 +113,6 @@ pub(crate) mod cluster {
             founded_by, founding_key,
         };
     }
-}
-
-/// Released names in `verdict_core::codec`.
-pub(crate) mod codec {
-    pub use crate::codec::RecordDecodeError as RecordFault;
 }
 
 /// Released names in `verdict_core::config`.
@@ -165,16 +149,6 @@ pub(crate) mod node {
     };
 }
 
-/// Released names in `verdict_core::partition`.
-pub(crate) mod partition {
-    pub use crate::partition::{
-        AppendOrigin as Origin, AppendOutcome as Appended, InitialSequences as Beginnings,
-        ProducerStateEntry as ProducerEntry, RETAINED_BATCHES_MAX as REMEMBERED_BATCHES_MAX,
-        RetainedBatches as Window, VerificationGuard as Guard,
-        VerificationRequirement as Verification,
-    };
-}
-
 /// Released names in `verdict_core::quota`.
 pub(crate) mod quota {
     pub use crate::quota::{
@@ -188,18 +162,6 @@ pub(crate) mod store {
     pub use crate::store::{
         CleanableRange as Cleanable, ReadBatches as Batches, ReadRequest as Wanted,
         SegmentRange as Place, StorePressure as Load,
-    };
-}
-
-/// Released names in `verdict_core::txn`.
-pub(crate) mod txn {
-    pub use crate::txn::InitProducerIdResult as Initialized;
-}
-
-/// Released names in `verdict_core::types`.
-pub(crate) mod types {
-    pub use crate::types::{
-        IsolationLevel as Isolation, TxnDecision as Decision, TxnMarker as Marker,
     };
 }
 
@@ -293,20 +255,6 @@ impl MetricsScan {
     #[doc(hidden)]
     pub fn into_figures(self) -> BrokerMetrics {
         self.into_metrics()
-    }
-}
-
-impl Partition {
-    #[deprecated = "renamed to `into_initial_sequences`"]
-    #[doc(hidden)]
-    pub fn beginnings_of_successor(self) -> InitialSequences {
-        self.into_initial_sequences()
-    }
-
-    #[deprecated = "renamed to `set_initial_sequences`"]
-    #[doc(hidden)]
-    pub fn succeed(&mut self, initial_sequences: InitialSequences) {
-        self.set_initial_sequences(initial_sequences);
     }
 }
 

@@ -3,88 +3,10 @@
 //! Each state machine defines its own error enum. This module converts each error to the code that
 //! Apache Kafka 4.4.0 returns for it.
 
-use crate::batch::{BatchError, BatchErrorReason};
 use crate::error::ErrorCode;
 use crate::group::GroupError;
 use crate::metadata::MetadataError;
-use crate::partition::AppendError;
 use crate::share::ShareError;
-use crate::txn::TxnError;
-
-impl From<&BatchError> for ErrorCode {
-    fn from(error: &BatchError) -> Self {
-        match error.reason {
-            BatchErrorReason::BadLength(_)
-            | BatchErrorReason::UnknownMagic(_)
-            | BatchErrorReason::DamagedSecond
-            | BatchErrorReason::TooShort(_)
-            | BatchErrorReason::Crc => Self::CorruptMessage,
-            // Kafka hits an unexpected exception here and returns UNKNOWN_SERVER_ERROR. Malformed
-            // input is a client error, so Verdict reports it as one.
-            BatchErrorReason::LengthOverflow(_) => Self::CorruptMessage,
-            BatchErrorReason::UnknownCodec(_) | BatchErrorReason::ZstdTooOld => {
-                Self::UnsupportedCompressionType
-            }
-            // The client can succeed by sending smaller batches.
-            BatchErrorReason::DecompressedTooLarge => Self::MessageTooLarge,
-            BatchErrorReason::Undecodable => Self::InvalidRecord,
-            _ => Self::InvalidRecord,
-        }
-    }
-}
-
-impl From<&AppendError> for ErrorCode {
-    fn from(error: &AppendError) -> Self {
-        match error {
-            AppendError::MessageTooLarge { .. } => Self::MessageTooLarge,
-            AppendError::RecordListTooLarge { .. } => Self::RecordListTooLarge,
-            AppendError::InvalidRecords { timestamp: true, .. } => Self::InvalidTimestamp,
-            AppendError::InvalidRecords { timestamp: false, .. } | AppendError::ControlBatch => {
-                Self::InvalidRecord
-            }
-            AppendError::InvalidProducerEpoch { .. } => Self::InvalidProducerEpoch,
-            AppendError::OutOfOrderSequence { .. } => Self::OutOfOrderSequenceNumber,
-            AppendError::NotVerified { .. } | AppendError::NotTransactional { .. } => {
-                Self::InvalidTxnState
-            }
-            AppendError::CoordinatorFenced { .. } => Self::TransactionCoordinatorFenced,
-            AppendError::Recompression => Self::CorruptMessage,
-            AppendError::OffsetsExhausted => Self::KafkaStorageError,
-            // Matches Kafka, which fails to build the marker in this case.
-            AppendError::MarkerOfNobody { .. } => Self::UnknownServerError,
-        }
-    }
-}
-
-impl From<&TxnError> for ErrorCode {
-    fn from(error: &TxnError) -> Self {
-        (*error).into()
-    }
-}
-
-impl From<TxnError> for ErrorCode {
-    fn from(error: TxnError) -> Self {
-        match error {
-            TxnError::InvalidRequest => Self::InvalidRequest,
-            TxnError::LoadInProgress | TxnError::ProducerIdsNotAvailable => {
-                Self::CoordinatorLoadInProgress
-            }
-            TxnError::NotCoordinator => Self::NotCoordinator,
-            TxnError::NotAvailable => Self::CoordinatorNotAvailable,
-            TxnError::InvalidProducerIdMapping => Self::InvalidProducerIdMapping,
-            TxnError::ProducerFenced => Self::ProducerFenced,
-            TxnError::ConcurrentTransactions => Self::ConcurrentTransactions,
-            TxnError::InvalidTxnState => Self::InvalidTxnState,
-            TxnError::InvalidTransactionTimeout => Self::InvalidTransactionTimeout,
-            TxnError::TwoPhaseCommitDisabled => Self::TransactionalIdAuthorizationFailed,
-            TxnError::VersionNotEnabled => Self::UnsupportedVersion,
-            TxnError::TransactionAbortable => Self::TransactionAbortable,
-            TxnError::TransactionalIdNotFound => Self::TransactionalIdNotFound,
-            TxnError::InvalidRegularExpression => Self::InvalidRegularExpression,
-            TxnError::Unknown => Self::UnknownServerError,
-        }
-    }
-}
 
 impl From<&GroupError> for ErrorCode {
     fn from(error: &GroupError) -> Self {

@@ -21,11 +21,9 @@ use crate::partition::{RecompressionJob, RecompressionResult};
 pub use crate::paths_and_regions::FilePath;
 pub use crate::paths_and_regions::FileRegion;
 pub use crate::paths_and_regions::RemoteFile;
+use crate::types::RESERVED_PREFIX;
+pub use crate::types::RequestId;
 use crate::wire::{Request, Response};
-
-/// The top 16 bits of the ids of internal requests and their connection. A driver does not reach
-/// them, whether it counts up from 0 or down from the maximum.
-const RESERVED_PREFIX: u64 = 0xa000;
 
 /// The id of a client connection, assigned by the driver and unique within one run of a node. Ids
 /// whose top 16 bits are `0xa000` are reserved, and the node rejects an input that has one.
@@ -37,22 +35,6 @@ impl ConnId {
     pub(crate) const INTERNAL: Self = Self(RESERVED_PREFIX << 48);
 
     pub(crate) const fn is_reserved(self) -> bool {
-        self.0 >> 48 == RESERVED_PREFIX
-    }
-}
-
-/// The id of a request, assigned by the driver and unique within one run of a node. Ids whose top 16
-/// bits are `0xa000` are reserved, and the node rejects a request that has one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RequestId(pub u64);
-
-impl RequestId {
-    /// Returns the id of a request that a node sends to itself.
-    pub(crate) const fn internal(number: u64) -> Self {
-        Self((RESERVED_PREFIX << 48) + number)
-    }
-
-    pub(crate) const fn is_internal(self) -> bool {
         self.0 >> 48 == RESERVED_PREFIX
     }
 }

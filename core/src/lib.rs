@@ -35,11 +35,9 @@ extern crate std;
 pub mod access;
 pub mod api;
 pub mod backup;
-pub mod batch;
 mod broker;
 pub mod clean;
 pub mod cluster;
-pub mod codec;
 mod compat;
 pub mod config;
 pub mod damage;
@@ -48,24 +46,20 @@ mod error_codes;
 pub mod group;
 mod id_generator;
 pub mod in_memory;
-mod invariants;
 pub mod io;
-pub mod marks;
 pub mod metadata;
 pub mod node;
-mod outstanding;
-pub mod partition;
 mod paths_and_regions;
-mod pattern;
 pub mod quota;
 mod share;
 pub mod store;
-#[cfg(test)]
-mod testing;
-pub mod time;
-pub mod txn;
-pub mod types;
 pub mod wire;
+
+#[cfg(test)]
+use verdict_txn::testing;
+pub use verdict_txn::{batch, codec, mark, marks, partition, time, txn, types};
+use verdict_txn::{invariants, outstanding, pattern};
+
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::root::*;

@@ -138,7 +138,13 @@ fn config_is_listed_as_unimplemented_iff_nothing_reads_it() {
     let root =
         Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is inside the workspace");
     let mut text = String::new();
-    for dir in ["core/src", "net-tokio/src", "net-tokio/server/src", "net-tokio/transport/src"] {
+    for dir in [
+        "core/src",
+        "core/txn/src",
+        "net-tokio/src",
+        "net-tokio/server/src",
+        "net-tokio/transport/src",
+    ] {
         collect_source(&root.join(dir), &mut text);
     }
     let words: BTreeSet<&str> = text.split(|c: char| !(c.is_alphanumeric() || c == '_')).collect();

@@ -64,13 +64,24 @@ fn build(list: &Path, has_tests: bool) -> Result<(), String> {
     let work = root.join(work());
     let mut tree = SwitchedTree::new(&root, work.join("tree"), &mutants);
     let simulator = ["build", "--profile", "sim", "-p", "verdict-sim"];
-    let tests = ["test", "--profile", "sim", "-p", "verdict-core", "--lib", "--no-run"];
+    let tests = [
+        "test",
+        "--profile",
+        "sim",
+        "-p",
+        "verdict-core",
+        "-p",
+        "verdict-txn",
+        "--lib",
+        "--no-run",
+    ];
     tree.build(&simulator)?;
     tree.executable(&simulator, "verdict-sim", &work.join("simulator"))?;
     if has_tests {
         // The tests may call a function in a const context where the core does not.
         tree.build(&tests)?;
         tree.executable(&tests, "verdict_core", &work.join("tests"))?;
+        tree.executable(&tests, "verdict_txn", &work.join("txn-tests"))?;
         let conformance =
             ["test", "--profile", "sim", "-p", "verdict-sim", "--test", "simulator", "--no-run"];
         tree.executable(&conformance, "simulator", &work.join("conformance-tests"))?;

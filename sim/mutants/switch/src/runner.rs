@@ -148,9 +148,11 @@ impl MutantRunner {
             };
             // Run the tests of the mutant's own module first. They are the fastest and the most
             // likely to fail.
-            let own = name.split('/').nth(2).unwrap_or_default();
+            let own = name.split('/').skip_while(|part| *part != "src").nth(1).unwrap_or_default();
             let own = format!("{own}::");
-            let mut said = self.run_tests(&self.tests, *id, &[&own]).map_err(say)?;
+            let in_txn = name.starts_with("core/txn/");
+            let own_tests = self.tests.with_file_name(if in_txn { "txn-tests" } else { "tests" });
+            let mut said = self.run_tests(&own_tests, *id, &[&own]).map_err(say)?;
             if said.succeeded {
                 let filter = ["conformance::", "--include-ignored"];
                 said = self.run_tests(&self.conformance_tests, *id, &filter).map_err(say)?;

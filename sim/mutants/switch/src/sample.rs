@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use crate::list::Mutant;
 
-/// Returns the module of a mutant: the path component after `core/src`.
+/// Returns the module of a mutant: the path component after `src`.
 fn module(mutant: &Mutant) -> &str {
-    mutant.file.split('/').nth(2).unwrap_or_default()
+    mutant.file.split('/').skip_while(|part| *part != "src").nth(1).unwrap_or_default()
 }
 
 /// Returns a mutant's name without the line and column.

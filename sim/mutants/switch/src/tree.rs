@@ -165,7 +165,8 @@ impl<'a> SwitchedTree<'a> {
                 continue;
             }
             let mutants = of_file.remove(file).unwrap_or_default();
-            if file.starts_with("core/src/") && file.ends_with(".rs") {
+            let is_core = file.starts_with("core/src/") || file.starts_with("core/txn/src/");
+            if is_core && file.ends_with(".rs") {
                 let text = self.switched(file, &read(&from)?, &mutants)?;
                 write_if_new(&self.tree.join(file), text.as_bytes())?;
             } else {
@@ -173,7 +174,7 @@ impl<'a> SwitchedTree<'a> {
                 write_if_new(&self.tree.join(file), &bytes)?;
             }
         }
-        write_if_new(&self.tree.join("core/src/mutant.rs"), include_bytes!("switched.rs"))
+        write_if_new(&self.tree.join("core/txn/src/mutant.rs"), include_bytes!("switched.rs"))
     }
 
     fn switched(
@@ -188,6 +189,8 @@ impl<'a> SwitchedTree<'a> {
         let rendered = render(text, placed.edits);
         let mut text = rendered.text.clone();
         if file == "core/src/lib.rs" {
+            text += "pub use verdict_txn::mutant;\n";
+        } else if file == "core/txn/src/lib.rs" {
             // The switch reads the environment.
             text = text.replace("#![no_std]\n", "") + "pub mod mutant;\n";
         }

@@ -1,0 +1,377 @@
+//! Decompression for the four codecs, with a limit on the output size.
+//!
+//! A small batch can claim to decompress to gigabytes, so no codec allocates more than it has
+//! produced or than its input can actually expand to. gzip and zstd are streams. Snappy is either
+//! in `snappy-java` ("xerial") framing or one raw block. LZ4 is the frame format with independent
+//! blocks, as read by Kafka's `Lz4BlockInputStream`.
+
+use alloc::vec::Vec;
+
+#[cfg(feature = "protocol")]
+use kacrab_protocol::compression::{CompressionErrorKind, gzip, zstd};
+
+/// A compression codec, as encoded in the low three attribute bits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Compression {
+    /// No compression.
+    None,
+    /// gzip.
+    Gzip,
+    /// snappy, in the xerial framing or raw.
+    Snappy,
+    /// LZ4 frames.
+    Lz4,
+    /// Zstandard.
+    Zstd,
+}
+
+impl Compression {
+    /// Returns the codec with the given id, or `None` for the unassigned ids 5 to 7.
+    #[must_use]
+    pub const fn of(codec: i16) -> Option<Self> {
+        match codec {
+            0 => Some(Self::None),
+            1 => Some(Self::Gzip),
+            2 => Some(Self::Snappy),
+            3 => Some(Self::Lz4),
+            4 => Some(Self::Zstd),
+            _ => None,
+        }
+    }
+
+    /// Returns the codec for a topic's `compression.type`, or `None` for `producer`, which keeps
+    /// the producer's codec.
+    #[must_use]
+    pub fn of_topic(name: &str) -> Option<Self> {
+        match name {
+            "uncompressed" => Some(Self::None),
+            "gzip" => Some(Self::Gzip),
+            "snappy" => Some(Self::Snappy),
+            "lz4" => Some(Self::Lz4),
+            "zstd" => Some(Self::Zstd),
+            _ => None,
+        }
+    }
+
+    /// Returns the codec id used in batch attributes.
+    #[must_use]
+    pub const fn number(self) -> i16 {
+        self as i16
+    }
+}
+
+/// An error decompressing records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum DecompressError {
+    /// The input is not valid for the codec.
+    Corrupt,
+    /// The output exceeds the limit.
+    TooLarge,
+}
+
+/// Decompresses the input, producing at most `limit` bytes.
+pub(super) fn decompress(
+    codec: Compression,
+    compressed: &[u8],
+    limit: usize,
+) -> Result<Vec<u8>, DecompressError> {
+    match codec {
+        Compression::None => Ok(compressed.to_vec()),
+        #[cfg(not(feature = "protocol"))]
+        Compression::Gzip | Compression::Zstd => Err(DecompressError::Corrupt),
+        #[cfg(feature = "protocol")]
+        Compression::Gzip => {
+            gzip::decompress_bounded(compressed, limit).map_err(|e| map_error_kind(&e.kind))
+        }
+        #[cfg(feature = "protocol")]
+        Compression::Zstd => {
+            zstd::decompress_bounded(compressed, limit).map_err(|e| map_error_kind(&e.kind))
+        }
+        Compression::Snappy => snappy(compressed, limit),
+        Compression::Lz4 => lz4(compressed, limit),
+    }
+}
+
+#[cfg(feature = "protocol")]
+fn map_error_kind(kind: &CompressionErrorKind) -> DecompressError {
+    match kind {
+        CompressionErrorKind::DecompressedTooLarge { .. } => DecompressError::TooLarge,
+        _ => DecompressError::Corrupt,
+    }
+}
+
+const XERIAL_MAGIC: &[u8] = &[0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
+/// Magic, version and compatible version.
+const XERIAL_HEADER_LENGTH: usize = 16;
+/// A snappy element expands to at most 64 bytes and is at least two bytes long.
+const SNAPPY_BYTES_PER_BYTE_MAX: usize = 64;
+
+fn snappy(compressed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
+    let mut out = Vec::new();
+    if !compressed.starts_with(XERIAL_MAGIC) {
+        snappy_block(compressed, limit, &mut out)?;
+        return Ok(out);
+    }
+    let mut rest = compressed.get(XERIAL_HEADER_LENGTH..).ok_or(DecompressError::Corrupt)?;
+    while !rest.is_empty() {
+        let (length, after) = rest.split_first_chunk::<4>().ok_or(DecompressError::Corrupt)?;
+        let length = u32::from_be_bytes(*length) as usize;
+        let (block, after) = after.split_at_checked(length).ok_or(DecompressError::Corrupt)?;
+        snappy_block(block, limit, &mut out)?;
+        rest = after;
+    }
+    Ok(out)
+}
+
+fn snappy_block(block: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), DecompressError> {
+    let claimed = snap::raw::decompress_len(block).map_err(|_| DecompressError::Corrupt)?;
+    if claimed > block.len().saturating_mul(SNAPPY_BYTES_PER_BYTE_MAX) {
+        return Err(DecompressError::Corrupt);
+    }
+    let start = out.len();
+    if start.saturating_add(claimed) > limit {
+        return Err(DecompressError::TooLarge);
+    }
+    out.resize(start + claimed, 0);
+    let target = out.get_mut(start..).ok_or(DecompressError::Corrupt)?;
+    snap::raw::Decoder::new().decompress(block, target).map_err(|_| DecompressError::Corrupt)?;
+    Ok(())
+}
+
+const LZ4_MAGIC: u32 = 0x184D_2204;
+const LZ4_VERSION_MASK: u8 = 0xC0;
+const LZ4_VERSION: u8 = 0x40;
+const LZ4_BLOCKS_INDEPENDENT: u8 = 0x20;
+const LZ4_BLOCK_CHECKSUM: u8 = 0x10;
+const LZ4_CONTENT_SIZE: u8 = 0x08;
+const LZ4_DICTIONARY: u8 = 0x01;
+const LZ4_RAW_BLOCK: u32 = 0x8000_0000;
+/// One byte of an LZ4 block expands to at most 255 bytes.
+const LZ4_BYTES_PER_BYTE_MAX: usize = 255;
+/// The largest output buffer that is cheaper to fill with zeros than to measure the block.
+const LZ4_UNMEASURED_BYTES_MAX: usize = 64 << 10;
+/// The length of a match whose length field is zero.
+const LZ4_MATCH_BYTES_MIN: usize = 4;
+
+/// Decompresses one LZ4 frame. Its checksums are skipped because the batch's CRC-32C covers the
+/// data.
+fn lz4(compressed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
+    let (magic, rest) = compressed.split_first_chunk::<4>().ok_or(DecompressError::Corrupt)?;
+    let (&[flags, descriptor], rest) = rest.split_first_chunk().ok_or(DecompressError::Corrupt)?;
+    let readable = u32::from_le_bytes(*magic) == LZ4_MAGIC
+        && flags & LZ4_VERSION_MASK == LZ4_VERSION
+        && flags & LZ4_BLOCKS_INDEPENDENT != 0
+        && flags & LZ4_DICTIONARY == 0;
+    let block_max = match (descriptor >> 4) & 0x07 {
+        size @ 4..=7 if readable => 1_usize << (8 + 2 * size),
+        _ => return Err(DecompressError::Corrupt),
+    };
+    let content_size = if flags & LZ4_CONTENT_SIZE != 0 { 8 } else { 0 };
+    let checksum = if flags & LZ4_BLOCK_CHECKSUM != 0 { 4 } else { 0 };
+    let header_checksum = 1;
+    let mut rest = rest.get(content_size + header_checksum..).ok_or(DecompressError::Corrupt)?;
+    let mut out = Vec::new();
+    loop {
+        let (word, after) = rest.split_first_chunk::<4>().ok_or(DecompressError::Corrupt)?;
+        let word = u32::from_le_bytes(*word);
+        if word == 0 {
+            return Ok(out);
+        }
+        let length = (word & !LZ4_RAW_BLOCK) as usize;
+        let (block, after) = after.split_at_checked(length).ok_or(DecompressError::Corrupt)?;
+        if length > block_max {
+            return Err(DecompressError::Corrupt);
+        }
+        if word & LZ4_RAW_BLOCK == 0 {
+            lz4_block(block, block_max, limit, &mut out)?;
+        } else if out.len().saturating_add(length) > limit {
+            return Err(DecompressError::TooLarge);
+        } else {
+            out.extend_from_slice(block);
+        }
+        rest = after.get(checksum..).ok_or(DecompressError::Corrupt)?;
+    }
+}
+
+fn lz4_block(
+    block: &[u8],
+    block_max: usize,
+    limit: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), DecompressError> {
+    let start = out.len();
+    let mut capacity = block_max.min(block.len().saturating_mul(LZ4_BYTES_PER_BYTE_MAX));
+    // Some clients declare blocks of 4 MiB for batches of any size.
+    if capacity > LZ4_UNMEASURED_BYTES_MAX {
+        capacity = capacity.min(lz4_decompressed_size(block).ok_or(DecompressError::Corrupt)?);
+    }
+    out.resize(start.saturating_add(capacity), 0);
+    let target = out.get_mut(start..).ok_or(DecompressError::Corrupt)?;
+    let written =
+        lz4_flex::block::decompress_into(block, target).map_err(|_| DecompressError::Corrupt)?;
+    out.truncate(start.saturating_add(written));
+    if out.len() > limit { Err(DecompressError::TooLarge) } else { Ok(()) }
+}
+
+/// Adds up the literals and matches of a block. Returns `None` if the block is truncated.
+fn lz4_decompressed_size(mut block: &[u8]) -> Option<usize> {
+    let mut size = 0_usize;
+    loop {
+        let token = *block.split_off_first()?;
+        let literals = lz4_length(token >> 4, &mut block)?;
+        block = block.get(literals..)?;
+        size = size.checked_add(literals)?;
+        if block.is_empty() {
+            return Some(size);
+        }
+        (_, block) = block.split_first_chunk::<2>()?;
+        size = size.checked_add(lz4_length(token & 0x0f, &mut block)? + LZ4_MATCH_BYTES_MIN)?;
+    }
+}
+
+/// Reads a length whose first four bits are in the token.
+fn lz4_length(first: u8, block: &mut &[u8]) -> Option<usize> {
+    let (mut length, mut continues) = (usize::from(first), first == 0x0f);
+    while continues {
+        let byte = *block.split_off_first()?;
+        (length, continues) = (length + usize::from(byte), byte == u8::MAX);
+    }
+    Some(length)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::vec;
+
+    use kacrab_protocol::compression as kacrab;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const CODECS: [(Compression, kacrab::Compression); 4] = [
+        (Compression::Gzip, kacrab::Compression::Gzip),
+        (Compression::Zstd, kacrab::Compression::Zstd),
+        (Compression::Snappy, kacrab::Compression::None),
+        (Compression::Lz4, kacrab::Compression::None),
+    ];
+
+    fn compress(codec: Compression, with: kacrab::Compression, bytes: &[u8]) -> Vec<u8> {
+        match codec {
+            Compression::Snappy => xerial(bytes),
+            Compression::Lz4 => lz4_frame(bytes),
+            _ => with.compress(bytes).expect("compresses"),
+        }
+    }
+
+    fn xerial(bytes: &[u8]) -> Vec<u8> {
+        let mut out = XERIAL_MAGIC.to_vec();
+        out.extend_from_slice(&[0, 0, 0, 1, 0, 0, 0, 1]);
+        for block in bytes.chunks(1 << 15) {
+            let compressed = snap::raw::Encoder::new().compress_vec(block).expect("compresses");
+            out.extend_from_slice(&(compressed.len() as u32).to_be_bytes());
+            out.extend_from_slice(&compressed);
+        }
+        out
+    }
+
+    /// Builds a frame as librdkafka does: with the content size and 64 KiB blocks.
+    fn lz4_frame(bytes: &[u8]) -> Vec<u8> {
+        let mut out = LZ4_MAGIC.to_le_bytes().to_vec();
+        out.extend_from_slice(&[0x60 | LZ4_CONTENT_SIZE, 0x40]);
+        out.extend_from_slice(&(bytes.len() as u64).to_le_bytes());
+        out.push(0);
+        for block in bytes.chunks(1 << 16) {
+            let compressed = lz4_flex::block::compress(block);
+            out.extend_from_slice(&(compressed.len() as u32).to_le_bytes());
+            out.extend_from_slice(&compressed);
+        }
+        out.extend_from_slice(&[0; 4]);
+        out
+    }
+
+    #[test]
+    fn every_codec_round_trips() {
+        for bytes in [vec![], b"verdict".to_vec(), vec![7; 200_000]] {
+            for (codec, with) in CODECS {
+                let compressed = compress(codec, with, &bytes);
+                assert_eq!(decompress(codec, &compressed, 200_000), Ok(bytes.clone()), "{codec:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn every_codec_enforces_output_limit() {
+        for (codec, with) in CODECS {
+            let compressed = compress(codec, with, &vec![7; 200_000]);
+            assert_eq!(
+                decompress(codec, &compressed, 199_999),
+                Err(DecompressError::TooLarge),
+                "{codec:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn unframed_snappy_is_read_as_one_block() {
+        let compressed = snap::raw::Encoder::new().compress_vec(b"verdict").expect("compresses");
+        assert_eq!(decompress(Compression::Snappy, &compressed, 100), Ok(b"verdict".to_vec()));
+    }
+
+    #[test]
+    fn oversized_snappy_block_is_rejected_before_allocation() {
+        let claim = [0xff, 0xff, 0xff, 0xff, 0x0f, 0];
+        assert_eq!(
+            decompress(Compression::Snappy, &claim, usize::MAX),
+            Err(DecompressError::Corrupt)
+        );
+    }
+
+    #[test]
+    fn lz4_buffer_does_not_depend_on_the_declared_block_size() {
+        let bytes: Vec<u8> = (0..20_000_u32).flat_map(|n| (n % 5_000).to_le_bytes()).collect();
+        let block = lz4_flex::block::compress(&bytes);
+        let mut out = Vec::new();
+        lz4_block(&block, 4 << 20, usize::MAX, &mut out).expect("decompresses");
+        assert!(out == bytes);
+        assert_eq!(out.capacity(), bytes.len());
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn lz4_size_equals_that_of_the_decoder(
+            runs in prop::collection::vec((any::<u8>(), prop_oneof![9 => 1..2_usize, 1 => 1..900_usize]), 0..200),
+            change in prop::option::of(any::<(prop::sample::Index, u8)>()),
+        ) {
+            let bytes: Vec<u8> = runs.iter().flat_map(|(byte, count)| vec![*byte; *count]).collect();
+            let mut block = lz4_flex::block::compress(&bytes);
+            if let Some((index, byte)) = change {
+                *index.get_mut(&mut block) = byte;
+            }
+            match lz4_flex::block::decompress_into(&block, &mut vec![0; 1 << 20]) {
+                Ok(size) => prop_assert_eq!(lz4_decompressed_size(&block), Some(size)),
+                Err(_) => prop_assert!(change.is_some()),
+            }
+        }
+
+        #[test]
+        fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+            for (codec, _) in CODECS {
+                let _ = decompress(codec, &bytes, 1 << 20);
+            }
+            let _ = lz4_decompressed_size(&bytes);
+            let mut framed = XERIAL_MAGIC.to_vec();
+            framed.extend_from_slice(&[0, 0, 0, 1, 0, 0, 0, 1]);
+            framed.extend_from_slice(&bytes);
+            let _ = decompress(Compression::Snappy, &framed, 1 << 20);
+            let mut framed = LZ4_MAGIC.to_le_bytes().to_vec();
+            framed.extend_from_slice(&[0x60, 0x40, 0]);
+            framed.extend_from_slice(&bytes);
+            let _ = decompress(Compression::Lz4, &framed, 1 << 20);
+        }
+    }
+}

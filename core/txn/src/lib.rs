@@ -1,0 +1,113 @@
+//! Kafka's exactly-once protocol as state machines, for a broker that has its own logs and network.
+//!
+//! * A [`Partition`](partition::Partition) is the leader's state for one log. It detects duplicate
+//!   batches, fences old epochs, assigns offsets, and tracks the last stable offset and the aborted
+//!   transactions.
+//! * A [`TxnCoordinator`](txn::TxnCoordinator) decides each transaction, and has the decision
+//!   written to every partition as a *marker*.
+//!
+//! Neither performs I/O or reads a clock. Verdict's broker and its simulator run this code.
+//! `cargo run -p verdict-txn --example embedded` runs a whole broker whose logs are vectors.
+//!
+//! # Duties for a partition
+//!
+//! 1. Before a transactional batch, call
+//!    [`begin_verification`](partition::Partition::begin_verification). If it returns a guard, ask
+//!    the coordinator: [`add`](txn::TxnCoordinator::add) for transaction version 2, and otherwise
+//!    [`verify_partitions`](txn::TxnCoordinator::verify_partitions). Append with the guard only if
+//!    the coordinator agrees.
+//! 2. Store the batches that [`append`](partition::Partition::append) and
+//!    [`append_marker`](partition::Partition::append_marker) return, in order. Call
+//!    [`persisted`](partition::Partition::persisted) when one is durable, or
+//!    [`roll_back`](partition::Partition::roll_back) if its write fails.
+//! 3. Acknowledge a batch, **also a duplicate**, only when the high watermark has passed it.
+//! 4. Serve records only below [`fetch_bound`](partition::Partition::fetch_bound). Send a
+//!    `read_committed` consumer the list from [`aborted_in`](partition::Partition::aborted_in).
+//! 5. After a restart, rebuild the state with [`recover`](partition::Partition::recover).
+//!
+//! ```
+//! use verdict_txn::batch::BatchBuilder;
+//! use verdict_txn::partition::{AppendOrigin, AppendOutcome, LogConfig, Partition};
+//! use verdict_txn::types::{PartitionId, TopicId, TopicPartition};
+//!
+//! let id = PartitionId { topic_id: TopicId(1), partition: 0 };
+//! let mut partition = Partition::new(id, TopicPartition::new("orders", 0), LogConfig::default(), 0);
+//! // Producer 7, epoch 0, sequence 0. `batch::validate` reads a batch from a request.
+//! let batch = BatchBuilder::new(0).producer(7, 0, 0).record(None, Some("pay".into()), &[]).build();
+//!
+//! let AppendOutcome::New(new) = partition.append(0, &batch, AppendOrigin::Client, None)? else {
+//!     panic!("the log is empty");
+//! };
+//! // Write `new.batch` to the log and sync it.
+//! partition.persisted(new.last_offset);
+//!
+//! let retry = partition.append(0, &batch, AppendOrigin::Client, None)?;
+//! assert!(matches!(retry, AppendOutcome::Duplicate { base_offset: 0, .. }));
+//! # Ok::<(), verdict_txn::partition::AppendError>(())
+//! ```
+//!
+//! # Duties for the coordinator
+//!
+//! 1. State the [`Deployment`](txn::Deployment). A coordinator that another node can replace must
+//!    not respond from its memory alone.
+//! 2. For each partition of the transaction log that the node leads, also an empty one, call
+//!    [`load`](txn::TxnCoordinator::load) with a higher epoch than ever before, then
+//!    [`load_record`](txn::TxnCoordinator::load_record) for each record, and then
+//!    [`loaded`](txn::TxnCoordinator::loaded).
+//! 3. After every call, carry out each [`TxnEffect`](txn::TxnEffect) from
+//!    [`poll_effect`](txn::TxnCoordinator::poll_effect). Responses are effects too. Report success
+//!    for an append, a marker or a block of producer ids only when it is **durable**.
+//! 4. Call [`tick`](txn::TxnCoordinator::tick) at
+//!    [`next_timeout`](txn::TxnCoordinator::next_timeout). Otherwise an abandoned transaction
+//!    blocks consumers forever.
+//!
+//! ```
+//! use verdict_txn::time::{Now, Timestamp};
+//! use verdict_txn::txn::{Deployment, InitProducerId, TxnConfig, TxnCoordinator, TxnEffect};
+//! use verdict_txn::types::RequestId;
+//!
+//! let now = Now { at: Timestamp(0), wall_ms: 0 };
+//! let config = TxnConfig { partitions: 1, ..TxnConfig::default() };
+//! let mut coordinator = TxnCoordinator::for_deployment(config, Deployment::SingleNode);
+//! coordinator.load(now, 0, 1);
+//! coordinator.loaded(now, 0);
+//! coordinator.producer_ids_allocated(0, 1_000);
+//!
+//! coordinator.init_producer_id(now, RequestId(1), InitProducerId::transactional("payments", 60_000));
+//! let Some(TxnEffect::Append { id, .. }) = coordinator.poll_effect() else { panic!() };
+//! assert_eq!(coordinator.poll_effect(), None, "the response waits for the record");
+//! coordinator.appended(now, id, Ok(()));
+//! assert!(matches!(coordinator.poll_effect(), Some(TxnEffect::Reply { .. })));
+//! ```
+//!
+//! # Features
+//!
+//! `protocol` converts the errors to Kafka's codes, and adds the gzip and zstd codecs. It needs the
+//! generated protocol types and a C compiler. Without it, a batch with one of these codecs is rejected.
+
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+#[cfg(test)]
+extern crate std;
+
+pub mod batch;
+pub mod codec;
+#[cfg(feature = "protocol")]
+pub mod error;
+pub mod marks;
+pub mod partition;
+pub mod time;
+pub mod txn;
+pub mod types;
+
+// Hidden items exist for `verdict-core`, and can change in any release.
+#[doc(hidden)]
+pub mod invariants;
+#[doc(hidden)]
+pub mod outstanding;
+#[doc(hidden)]
+pub mod pattern;
+#[doc(hidden)]
+pub mod testing;

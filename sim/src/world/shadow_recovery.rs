@@ -70,6 +70,11 @@ pub(super) fn recover(
     // which would make a disk that was full at any earlier time full again.
     shadow.disk.fill_until(0);
     shadow.start();
+    // A sleep can last until a distant timer, at which retention deletes records that the history
+    // still expects. So open all logs before the first read.
+    shadow.run_until(|it| {
+        it.in_flight.is_empty() && it.node.next_timeout().is_none_or(|due| due.0 > it.now_us)
+    });
     shadow.read_all(parts)
 }
 

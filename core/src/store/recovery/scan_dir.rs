@@ -4,6 +4,7 @@
 use alloc::vec::Vec;
 
 use crate::io::FileOp;
+use crate::io::IoQueue;
 use crate::mark;
 use crate::store::files::{self, LogFileKind, SEGMENT_KINDS};
 use crate::store::journal::frame::JournalEntry;
@@ -68,6 +69,19 @@ impl ScannedLog {
             // data.
             mark!(RecoveryHoleRefilled);
             begin = journal;
+            if journal > start {
+                // Compaction has emptied the log below this offset, and only the name of the first segment says
+                // so. A crash must not leave the directory without one.
+                let path = LogFileKind::Log.path(dir, journal);
+                steps.perform(FileOp::Write {
+                    path,
+                    position: 0,
+                    data: Vec::new(),
+                    sync: true,
+                    lane: IoQueue::Data,
+                })?;
+                steps.perform(FileOp::SyncFolder { folder: dir.into() })?;
+            }
             to_delete.append(&mut bases);
         }
         // Delete from the end, so that a crash does not create a new gap.

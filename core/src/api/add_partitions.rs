@@ -15,6 +15,7 @@ use super::context::RequestContext;
 use super::delayed_request_state::DelayedAddPartitions;
 use super::delayed_request_state::DelayedRequest;
 use super::duplicates::keep_last;
+use super::held;
 use super::state::ApiBroker;
 use super::transactions::map_fenced_error;
 use crate::broker::{BrokerTimer, names_another_topic};
@@ -24,11 +25,6 @@ use crate::mark;
 use crate::txn::{TxnError, TxnReply, TxnReplyTo};
 use crate::types::TopicPartition;
 use crate::wire::Response;
-
-/// How long a broker that is backed by a bucket holds a request while the previous transaction's
-/// markers are written, in ms. The markers take one PUT, and a client that gets
-/// `CONCURRENT_TRANSACTIONS` would back off for longer than that.
-const MARKER_WAIT_MS: u64 = 500;
 
 pub(super) fn handle(
     broker: &mut ApiBroker,
@@ -47,8 +43,8 @@ pub(super) fn handle(
     } else {
         request.transactions
     };
-    let waits_until =
-        broker.now.at.after_ms(if broker.is_in_bucket() { MARKER_WAIT_MS } else { 0 });
+    let waits = broker.is_in_bucket() || held::may_hold(broker, &context);
+    let waits_until = broker.now.at.after_ms(if waits { held::HOLD_MS } else { 0 });
     let add = DelayedAddPartitions { transactions, results: Vec::new(), deadline: waits_until };
     process_next(broker, context, add);
 }

@@ -18,4 +18,6 @@ pub(crate) struct RequestContext {
     pub(crate) charged: bool,
     /// Whether it has already waited for a topic creation. A request waits at most once.
     pub(crate) resumed: bool,
+    /// The end of its wait for a transaction, once it has been held.
+    pub(crate) held_until: Option<crate::time::Timestamp>,
 }

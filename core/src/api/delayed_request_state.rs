@@ -4,10 +4,14 @@
 //! request's [`RequestContext`](super::context::RequestContext) is stored next to it.
 
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use kacrab_protocol::generated::{
+    AddOffsetsToTxnRequestData, EndTxnRequestData, InitProducerIdRequestData,
+};
 use verdict_collections::ChunkMap;
 
 use super::fetch::partition_state::DelayedFetch;
@@ -19,7 +23,9 @@ use crate::group::{GroupError, GroupId, OffsetCommit, TxnOffsets};
 use crate::metadata::{MetadataError, TopicPlan};
 use crate::time::Timestamp;
 use crate::types::{Offset, ProducerId, TopicId, TopicName, TopicPartition};
+use crate::wire::Request;
 use crate::wire::Response;
+use crate::wire::TxnOffsetCommitRequest;
 
 /// The state of a request in the purgatory.
 #[derive(Clone, Debug)]
@@ -28,9 +34,15 @@ pub(crate) enum DelayedRequest {
     Fetch(DelayedFetch),
     ListOffsets(DelayedListOffsets),
     DeleteRecords(DelayedDeleteRecords),
-    InitProducerId,
-    AddOffsetsToTxn,
-    EndTxn,
+    InitProducerId(InitProducerIdRequestData),
+    AddOffsetsToTxn(AddOffsetsToTxnRequestData),
+    EndTxn(EndTxnRequestData),
+    /// Any request that waits until the transaction with this key changes.
+    Held {
+        key: String,
+        deadline: Timestamp,
+        request: Box<Request>,
+    },
     AddPartitionsToTxn(DelayedAddPartitions),
     WriteTxnMarkers(DelayedMarkers),
     OffsetCommit(Vec<CommitTopic>),
@@ -135,6 +147,8 @@ pub(crate) struct DelayedTxnOffsets {
     pub(super) topics: Vec<CommitTopic>,
     pub(super) commit: OffsetCommit,
     pub(super) txn: TxnOffsets,
+    /// The request, while its verification is in flight.
+    pub(super) request: Option<TxnOffsetCommitRequest>,
 }
 
 /// One topic of a DeleteTopics request.

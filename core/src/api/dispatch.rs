@@ -49,6 +49,11 @@ pub(crate) fn dispatch(broker: &mut ApiBroker, context: RequestContext, request:
     if !broker.meta.quotas().is_empty() {
         broker.meter_request(&context, &request);
     }
+    route(broker, context, request);
+}
+
+/// Like [`dispatch`], for a request that has already been counted for the request quota.
+pub(super) fn route(broker: &mut ApiBroker, context: RequestContext, request: Request) {
     if broker.is_serving() || is_stateless(&request) {
         return resume(broker, context, request);
     }
@@ -289,6 +294,9 @@ pub(crate) fn disconnected(broker: &mut ApiBroker, conn: ConnId) {
             Some((_, DelayedRequest::Produce(produce))) => produce::release(broker, id, &produce),
             Some((_, DelayedRequest::AddPartitionsToTxn(add))) => {
                 add_partitions::release(broker, id, &add);
+            }
+            Some((_, DelayedRequest::Held { key, deadline, .. })) => {
+                super::held::release(broker, id, &key, deadline);
             }
             Some((_, DelayedRequest::Share(request))) => {
                 share::fetch::release(broker, id, &request);

@@ -15,6 +15,7 @@ use super::fetch;
 use super::fetch::follower_events;
 use super::fetch::follower_state::is_follower_id;
 use super::group_admin;
+use super::held;
 use super::list_offsets;
 use super::metadata_wait::{MetadataWaiter, WaiterAction};
 use super::metadata_write;
@@ -32,7 +33,9 @@ use crate::error::ErrorCode;
 use crate::group::GroupReply;
 use crate::io::{ConnId, RequestId};
 use crate::store::{ReadBatches, StorageError};
+use crate::txn::TxnError;
 use crate::txn::TxnReply;
+use crate::wire::Request;
 
 impl EventSink for ApiState {
     fn notify(broker: &mut ApiBroker, notice: BrokerEvent) {
@@ -57,6 +60,11 @@ impl EventSink for ApiState {
             }
             BrokerEvent::TransactionChanged { transactional_id } => {
                 for request in broker.clients.purgatory.take_concurrent(&transactional_id) {
+                    retry_verification(broker, request);
+                }
+            }
+            BrokerEvent::OffsetsSettled => {
+                for request in broker.clients.purgatory.take_concurrent(held::OFFSET_MARKERS) {
                     retry_verification(broker, request);
                 }
             }
@@ -98,6 +106,7 @@ fn on_call(broker: &mut ApiBroker, PeerCall { id, version, request, .. }: PeerCa
         authorized: true,
         charged: true,
         resumed: false,
+        held_until: None,
     };
     dispatch(broker, context, request);
 }
@@ -148,14 +157,37 @@ fn on_part_completed(
 
 fn on_txn_reply(broker: &mut ApiBroker, request: RequestId, reply: TxnReply) {
     let Some((context, delayed)) = broker.clients.purgatory.take(request) else { return };
+    let is_concurrent = matches!(
+        reply,
+        TxnReply::InitProducerId(Err(TxnError::ConcurrentTransactions))
+            | TxnReply::AddPartitions(Err(TxnError::ConcurrentTransactions))
+            | TxnReply::EndTxn(Err(TxnError::ConcurrentTransactions))
+    );
+    let waits = is_concurrent && held::may_hold(broker, &context);
     match delayed {
-        DelayedRequest::InitProducerId => {
+        DelayedRequest::InitProducerId(init) if waits => {
+            let id =
+                init.transactional_id.as_ref().expect("only a transactional id has transitions");
+            held::hold(broker, context, id.as_str().into(), Request::InitProducerId(init));
+        }
+        DelayedRequest::AddOffsetsToTxn(add) if waits => {
+            held::hold(
+                broker,
+                context,
+                add.transactional_id.as_str().into(),
+                Request::AddOffsetsToTxn(add),
+            );
+        }
+        DelayedRequest::EndTxn(end) if waits => {
+            held::hold(broker, context, end.transactional_id.as_str().into(), Request::EndTxn(end));
+        }
+        DelayedRequest::InitProducerId(_) => {
             transactions::complete_init_producer_id(broker, &context, reply);
         }
-        DelayedRequest::AddOffsetsToTxn => {
+        DelayedRequest::AddOffsetsToTxn(_) => {
             transactions::complete_add_offsets(broker, &context, reply);
         }
-        DelayedRequest::EndTxn => transactions::complete_end_txn(broker, &context, reply),
+        DelayedRequest::EndTxn(_) => transactions::complete_end_txn(broker, &context, reply),
         DelayedRequest::AddPartitionsToTxn(add) => {
             add_partitions::on_txn_reply(broker, context, add, reply);
         }
@@ -211,6 +243,11 @@ fn retry_verification(broker: &mut ApiBroker, request: RequestId) {
         }
         Some((context, DelayedRequest::AddPartitionsToTxn(add))) => {
             add_partitions::retry(broker, context, add);
+        }
+        Some((context, DelayedRequest::Held { key, deadline, request })) => {
+            held::release(broker, context.id, &key, deadline);
+            // The ACLs may have changed during the wait.
+            dispatch::route(broker, RequestContext { authorized: false, ..context }, *request);
         }
         _ => {}
     }

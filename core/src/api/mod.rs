@@ -25,6 +25,7 @@ mod error_response;
 mod event_delivery;
 mod fetch;
 mod group_admin;
+mod held;
 mod leader_epochs;
 mod list_offsets;
 mod log_dirs;

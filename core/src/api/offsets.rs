@@ -18,6 +18,7 @@ use super::context::RequestContext;
 use super::delayed_request_state::CommitTopic;
 use super::delayed_request_state::DelayedRequest;
 use super::error_response::reject;
+use super::held;
 use super::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{
@@ -162,6 +163,17 @@ pub(super) fn fetch(
     request: OffsetFetchRequestData,
 ) {
     let stable = context.version >= 7 && request.require_stable;
+    // Pending offsets are about to become stable only if a marker is being written.
+    let may_hold = stable && held::may_hold(broker, context) && broker.is_settling_offsets();
+    let original = may_hold.then(|| request.clone());
+    let hold = |broker: &mut ApiBroker, request| {
+        held::hold(
+            broker,
+            context.clone(),
+            held::OFFSET_MARKERS.into(),
+            Request::OffsetFetch(request),
+        );
+    };
     if context.version < 8 {
         let topics = request.topics.as_ref().map(|topics| {
             topics
@@ -175,6 +187,9 @@ pub(super) fn fetch(
         let query =
             OffsetFetchQuery { group: request.group_id.clone(), member: None, epoch: -1, topics };
         let group = fetch_group(broker, context.version, query, stable);
+        if may_hold && is_unstable(&group) {
+            return hold(broker, request);
+        }
         return match ErrorCode::from(group.error_code) {
             ErrorCode::None => broker.respond(context.id, Response::OffsetFetch(top_level(group))),
             // Version 1 has no top-level error code and repeats the error in each partition.
@@ -204,7 +219,15 @@ pub(super) fn fetch(
         })
         .collect();
     let data = OffsetFetchResponseData { groups, ..Default::default() };
-    broker.respond(context.id, Response::OffsetFetch(data));
+    match original {
+        Some(request) if data.groups.iter().any(is_unstable) => hold(broker, request),
+        _ => broker.respond(context.id, Response::OffsetFetch(data)),
+    }
+}
+
+fn is_unstable(group: &OffsetFetchResponseGroup) -> bool {
+    let mut partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.any(|partition| partition.error_code == ErrorCode::UnstableOffsetCommit.code())
 }
 
 fn fetch_group(

@@ -30,7 +30,7 @@ pub(super) fn init_producer_id(
         broker.now,
         context.id,
         InitProducerId {
-            transactional_id: request.transactional_id.map(|id| id.as_str().into()),
+            transactional_id: request.transactional_id.as_ref().map(|id| id.as_str().into()),
             timeout_ms: request.transaction_timeout_ms,
             producer_id: request.producer_id,
             producer_epoch: request.producer_epoch,
@@ -38,7 +38,7 @@ pub(super) fn init_producer_id(
             keep_prepared: request.keep_prepared_txn,
         },
     );
-    broker.clients.purgatory.insert(context, DelayedRequest::InitProducerId);
+    broker.clients.purgatory.insert(context, DelayedRequest::InitProducerId(request));
 }
 
 pub(super) fn add_offsets(
@@ -57,7 +57,7 @@ pub(super) fn add_offsets(
         alloc::vec![to],
         0,
     );
-    broker.clients.purgatory.insert(context, DelayedRequest::AddOffsetsToTxn);
+    broker.clients.purgatory.insert(context, DelayedRequest::AddOffsetsToTxn(request));
 }
 
 pub(super) fn end_txn(broker: &mut ApiBroker, context: RequestContext, request: EndTxnRequestData) {
@@ -71,7 +71,7 @@ pub(super) fn end_txn(broker: &mut ApiBroker, context: RequestContext, request: 
         decision,
         context.version >= 5,
     );
-    broker.clients.purgatory.insert(context, DelayedRequest::EndTxn);
+    broker.clients.purgatory.insert(context, DelayedRequest::EndTxn(request));
 }
 
 /// Responds to InitProducerId with the coordinator's reply.

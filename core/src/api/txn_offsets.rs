@@ -4,8 +4,7 @@
 //! The handler validates the topics and has the transaction coordinator verify the group's
 //! partition of the offsets topic (KAFKA-15449), or add it from v5 on. The group coordinator then
 //! validates and appends the offsets, and the response is sent once they are persisted.
-//! Verification is attempted only once: if the previous transaction is still completing, the client
-//! must retry.
+//! While the transaction has another record in flight, the request is [held](super::held).
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -15,6 +14,7 @@ use super::context::RequestContext;
 use super::delayed_request_state::CommitTopic;
 use super::delayed_request_state::DelayedRequest;
 use super::delayed_request_state::DelayedTxnOffsets;
+use super::held;
 use super::offsets::{check_partition, is_omitted, optional_str, resolve};
 use super::state::ApiBroker;
 use crate::broker::{Message, VerifyRequest};
@@ -22,6 +22,7 @@ use crate::error::ErrorCode;
 use crate::group::{CommitPartition, GroupError, OffsetCommit, TxnOffsets};
 use crate::partition::{VerificationGuard, VerificationRequirement};
 use crate::types::{CONSUMER_OFFSETS_TOPIC, NO_SEQUENCE, TopicPartition};
+use crate::wire::Request;
 use crate::wire::{
     Response, TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitTopicResult,
 };
@@ -57,6 +58,7 @@ pub(super) fn handle(
                 partitions: alloc::vec![to],
                 add: adds,
             }));
+            delayed.request = Some(request);
             let purgatory = &mut broker.clients.purgatory;
             purgatory.verifications.insert(verify, context.id);
             purgatory.insert(context, DelayedRequest::TxnOffsetCommit(delayed.into()));
@@ -133,7 +135,7 @@ fn prepare(
         producer_epoch: request.producer_epoch,
         guard: None,
     };
-    DelayedTxnOffsets { topics, commit, txn }
+    DelayedTxnOffsets { topics, commit, txn, request: None }
 }
 
 /// Handles the transaction coordinator's verification result.
@@ -147,6 +149,11 @@ pub(super) fn on_verified(
     let first = results.first().map_or(ErrorCode::None, |(_, code)| *code);
     let code = match if top_level == ErrorCode::None { first } else { top_level } {
         ErrorCode::None => return commit(broker, context, delayed),
+        ErrorCode::ConcurrentTransactions if may_hold(broker, &context, &delayed) => {
+            let request = delayed.request.expect("a verification keeps its request");
+            let id = request.transactional_id.as_str().into();
+            return held::hold(broker, context, id, Request::TxnOffsetCommit(request));
+        }
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         ErrorCode::TransactionAbortable if context.version < ABORTABLE_ERROR_VERSION => {
             ErrorCode::InvalidTxnState
@@ -154,6 +161,12 @@ pub(super) fn on_verified(
         other => other,
     };
     fail(broker, &context, *delayed, client_code(code));
+}
+
+/// A coordinator on another broker has held the verification itself, and sends no event here.
+fn may_hold(broker: &ApiBroker, context: &RequestContext, delayed: &DelayedTxnOffsets) -> bool {
+    let id = delayed.request.as_ref().map_or("", |request| request.transactional_id.as_str());
+    broker.txn.is_in_transition(id) && held::may_hold(broker, context)
 }
 
 fn commit(broker: &mut ApiBroker, context: RequestContext, delayed: Box<DelayedTxnOffsets>) {

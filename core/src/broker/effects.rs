@@ -104,6 +104,10 @@ impl<L: EventSink> Broker<L> {
         }
     }
 
+    pub(crate) const fn holds_markers(&self) -> bool {
+        self.held_markers.is_some()
+    }
+
     /// Starts holding back markers, or sends the held markers and stops holding.
     pub(crate) fn hold_markers(&mut self, hold: bool) {
         if hold {
@@ -126,6 +130,7 @@ impl<L: EventSink> Broker<L> {
         let batch = coordinator_batch(self.now.wall_ms, records);
         match self.append_internal(TRANSACTION_STATE_TOPIC, partition, &batch, None) {
             Ok((partition, _)) => {
+                self.follow_txn_append(append, &key, partition.partition);
                 self.when_persisted(OnPersisted::TxnLog { append, key, partition });
             }
             Err(rejection) => {
@@ -206,6 +211,14 @@ impl<L: EventSink> Broker<L> {
             Message::Verified { verify, whole, results } => {
                 L::notify(self, BrokerEvent::Verified { verify, whole, results });
             }
+            Message::AddedEarly(verify) => {
+                // The leader ignores the coordinator's own response, which follows the sync.
+                L::notify(
+                    self,
+                    BrokerEvent::Verified { verify, whole: ErrorCode::None, results: Vec::new() },
+                );
+            }
+            Message::CompleteEarly(append) => self.continue_completion(append),
             Message::Call(call) => L::notify(self, BrokerEvent::Call(call)),
             Message::CallDone { id, result } => {
                 L::notify(self, BrokerEvent::CallDone { id, result });

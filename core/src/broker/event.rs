@@ -28,6 +28,8 @@ pub(crate) enum BrokerEvent {
     Verified { verify: VerifyId, whole: ErrorCode, results: Vec<(TopicPartition, ErrorCode)> },
     /// The transaction with this id changed state. Requests that found it completing may retry.
     TransactionChanged { transactional_id: Arc<str> },
+    /// The group coordinator has applied a marker.
+    OffsetsSettled,
     /// A partition changed: its high watermark, last stable offset or log start offset advanced, or
     /// it was opened or removed.
     PartitionChanged { partition: PartitionId },

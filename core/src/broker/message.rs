@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 
 use crate::error::ErrorCode;
 use crate::io::RequestId;
+use crate::txn::AppendId;
 use crate::txn::{MarkerToken, VerifyId};
 use crate::types::{ProducerEpoch, ProducerId, TopicPartition, TxnMarker};
 use crate::wire::{Request, Response};
@@ -55,6 +56,10 @@ pub(crate) enum Message {
     /// Coordinator to leader: the verification result. `whole` is an error that applies to all
     /// requested partitions.
     Verified { verify: VerifyId, whole: ErrorCode, results: Vec<(TopicPartition, ErrorCode)> },
+    /// Coordinator to leader: the record that adds the partitions precedes the next turn.
+    AddedEarly(VerifyId),
+    /// The next step in the completion of a decision that precedes the next turn.
+    CompleteEarly(AppendId),
     /// Coordinator or admin client to leader: ends the transaction in this partition.
     WriteMarker { to: TopicPartition, marker: TxnMarker, reply: MarkerReply },
     /// Leader to coordinator: the result of the marker write.

@@ -29,6 +29,7 @@ mod partitions;
 mod phase;
 mod retention;
 mod share;
+mod shared_syncs;
 mod startup_and_shutdown;
 mod tick;
 mod timers;
@@ -117,6 +118,7 @@ pub(crate) struct Broker<L> {
     /// Markers of decided transactions that are being held back; `None` if markers are sent
     /// normally.
     held_markers: Option<Vec<Message>>,
+    early_completions: ChunkMap<crate::txn::AppendId, shared_syncs::EarlyCompletion>,
 }
 
 impl<L: EventSink> Broker<L> {
@@ -157,6 +159,7 @@ impl<L: EventSink> Broker<L> {
             metadata_end: 0,
             snapshot: SnapshotState::default(),
             held_markers: None,
+            early_completions: ChunkMap::new(),
             change_in_flight: false,
             static_config: config.clone(),
             config,

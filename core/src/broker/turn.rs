@@ -94,6 +94,14 @@ impl<L: EventSink> Broker<L> {
         }
     }
 
+    /// Returns whether a marker in the offsets topic has been appended but not applied yet.
+    pub(crate) fn is_settling_offsets(&self) -> bool {
+        let unconfirmed = self.cluster.iter().flat_map(|cluster| cluster.unconfirmed_actions());
+        let mut actions =
+            self.unpersisted.iter().flat_map(|(_, actions)| actions).chain(unconfirmed);
+        actions.any(|action| matches!(action, OnPersisted::Marker { partition, .. } if self.offsets_partition(*partition).is_some()))
+    }
+
     /// Registers an action to run when the open turn is persisted.
     pub(crate) fn when_persisted(&mut self, action: OnPersisted) {
         self.open_turn.push(action);
@@ -152,9 +160,14 @@ impl<L: EventSink> Broker<L> {
                 L::notify(self, BrokerEvent::PartCompleted { request, part, result: Ok(()) });
             }
             OnPersisted::TxnLog { append, key, .. } => {
+                if let Some(early) = self.early_completions.get_mut(&append) {
+                    early.is_decided = true;
+                    return;
+                }
                 self.txn.appended(self.now, append, Ok(()));
                 self.notify_transaction_changed(&key);
             }
+            OnPersisted::EarlyCompletion(append) => self.completion_persisted(append),
             OnPersisted::GroupLog { append, base_offset, .. } => {
                 self.group.appended(self.now, append, Ok(base_offset));
             }
@@ -200,6 +213,7 @@ impl<L: EventSink> Broker<L> {
     fn marker_persisted(&mut self, id: PartitionId, marker: &TxnMarker) {
         if let Some(partition) = self.offsets_partition(id) {
             self.group.marker(partition, marker.producer_id, marker.decision);
+            L::notify(self, BrokerEvent::OffsetsSettled);
         }
         if marker.decision == TxnDecision::Abort {
             mark!(AbortMarkerPersisted);
@@ -234,6 +248,7 @@ impl<L: EventSink> Broker<L> {
         if let Some(cluster) = &mut self.cluster {
             cluster.turns_failed(from);
         }
+        self.abandon_early_steps();
         mark!(TurnsFailed);
         tracing::warn!(%error, "failed to persist appends; rolling them back");
         for action in failed.into_iter().rev().flatten() {
@@ -256,6 +271,12 @@ impl<L: EventSink> Broker<L> {
             }
             OnPersisted::TxnLog { append, .. } => {
                 self.txn.appended(self.now, append, Err(log_error));
+            }
+            OnPersisted::EarlyCompletion(append) => {
+                debug_assert!(
+                    !self.early_completions.contains_key(&append),
+                    "it was not abandoned"
+                );
             }
             OnPersisted::GroupLog { append, .. } => {
                 self.group.appended(self.now, append, Err(code));

@@ -78,6 +78,12 @@ macro_rules! properties {
             /// Whether the driver handles [`Output::Recompress`](crate::io::Output::Recompress). If
             /// not, the node recompresses batches itself.
             pub offloads_recompression: bool,
+            /// Whether a standalone node appends the next step of a transaction before the previous one
+            /// is synced. A crash at the mark `txn.prepare.persisted` then finds the markers durable.
+            pub shares_txn_syncs: bool,
+            /// Whether a request waits for a transaction that is being written, instead of getting
+            /// CONCURRENT_TRANSACTIONS or UNSTABLE_OFFSET_COMMIT at once.
+            pub holds_txn_requests: bool,
             /// The bound address and port, if the driver provides them.
             pub listen_address: String,
             /// The properties that were set explicitly, even if to their default.
@@ -107,6 +113,8 @@ macro_rules! properties {
                     metadata_snapshot_interval: 0,
                     first_producer_epoch: 0,
                     offloads_recompression: false,
+                    shares_txn_syncs: false,
+                    holds_txn_requests: false,
                     listen_address: String::new(),
                     given: alloc::collections::BTreeSet::new(),
                     listeners: String::new(),

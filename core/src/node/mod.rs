@@ -165,6 +165,7 @@ fn route_input(broker: &mut ApiBroker, input: Input) {
                 authorized: false,
                 charged: false,
                 resumed: false,
+                held_until: None,
             };
             api::dispatch(broker, context, request);
         }

@@ -605,6 +605,10 @@ marks! {
     FetchSessionCacheFull = "api.fetch.session.cache_full",
     /// An incremental Fetch removed a partition from its session.
     FetchSessionPartitionRemoved = "api.fetch.session.partition_removed",
+    /// A decision was applied together with its markers and its completion record.
+    TxnCompletedInOneSync = "txn.complete.shared_sync",
+    /// A request waits for a transaction instead of getting a retriable error.
+    RequestHeldForTransaction = "api.held_for_transaction",
 }
 
 impl Mark {

@@ -281,6 +281,9 @@ impl RunningServer {
         let scheduler = RequestScheduler::new(&broker, io_hints, processors);
         let inflight_bytes = usize::try_from(broker.verdict_inflight_bytes).unwrap_or(usize::MAX);
         broker.offloads_recompression = true;
+        broker.holds_txn_requests = true;
+        // A test's fault at `txn.prepare.persisted` expects that no marker has been written.
+        broker.shares_txn_syncs = hooks.is_none();
         let core = if is_clustered { Node::in_bucket(broker) } else { Node::new(broker) };
         let driver = NodeDriver::new(NodeDriverParts {
             node: core,

@@ -246,6 +246,8 @@ labels! {
     EventBudget: Config = "config.event_budget",
     /// A consumer seeks, or looks up an offset.
     Read: Workload = "client.read",
+    /// Whether the steps of a transaction share journal syncs.
+    SharedSyncs: Config = "config.shared_syncs",
 }
 
 impl Label {

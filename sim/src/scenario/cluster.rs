@@ -110,6 +110,10 @@ impl ClusterSettings {
         if clients.iter().any(|it| matches!(it, Client::TwoPhase(_))) {
             properties.push(("transaction.two.phase.commit.enable".to_owned(), "true".to_owned()));
         }
+        if entry.low_latency {
+            properties.push(("sim.shared.syncs".to_owned(), "1".to_owned()));
+            properties.push(("sim.held.requests".to_owned(), "1".to_owned()));
+        }
         if entry.first_epoch.is_some() {
             let epoch = number(entry.first_epoch.as_ref(), 0, 0..=i16::MAX - 1)?;
             properties.push(("sim.first.producer.epoch".to_owned(), epoch.to_string()));

@@ -85,6 +85,8 @@ pub(super) struct ClusterEntry {
     pub(super) timeout_ms: Option<Spanned<i32>>,
     pub(super) work_ms: Option<Spanned<u64>>,
     pub(super) properties: BTreeMap<Text, toml::Value>,
+    /// Whether the brokers hold requests and share journal syncs, as the server does.
+    pub(super) low_latency: bool,
     /// The epoch that a new transactional ID gets.
     pub(super) first_epoch: Option<Spanned<i16>>,
     /// The number of brokers. More than one form a cluster.

@@ -144,6 +144,13 @@ impl Search {
         let mut ignored = vec!["check", "marks", "counts", "expect"];
         ignored.retain(|key| table.remove(*key).is_some());
         table.entry("search").or_insert_with(|| toml::Table::new().into());
+        // Search what the server does, unless the file's faults were written for separate syncs.
+        if !table.contains_key("fault") {
+            let cluster = table.entry("cluster").or_insert_with(|| toml::Table::new().into());
+            if let Some(cluster) = cluster.as_table_mut() {
+                cluster.entry("low_latency").or_insert(true.into());
+            }
+        }
         let scenario = Scenario::parse(&table.to_string())?;
         let run = scenario.run(Trace::quiet());
         if let (None, Some(problem)) = (&run.failure, run.unused_pins.first()) {

@@ -112,3 +112,43 @@ fn events_that_are_not_points_add_no_outcome() {
     assert!(unreduced.account.runs > reduced.account.runs);
     assert_eq!(reduced.outcomes, unreduced.outcomes);
 }
+
+#[test]
+fn healthy_producer_is_never_told_to_retry() {
+    let ops = "begin, send p0, send p1, offsets g0 p0, commit, begin, offsets g0 p1, send p0, abort, begin, send p1, flush, init, begin, send p0, commit";
+    for cluster in [
+        "low_latency = true",
+        "low_latency = false\nproperties = { 'sim.held.requests' = 1 }",
+        "brokers = 3\nbucket = true",
+    ] {
+        for kind in ["classic", "v2"] {
+            let search = search(kind, ops, &format!("[cluster]\n{cluster}"));
+            let mut world = search.scenario.world(Trace::quiet()).unwrap();
+            world.run();
+            let codes =
+                world.observed_history().entries.iter().filter_map(|entry| match entry.event {
+                    crate::history::Event::TxnAnswered { code, .. } => Some(code),
+                    _ => None,
+                });
+            // The first requests can precede the coordinator's start.
+            let codes: Vec<i16> = codes.skip_while(|code| *code != 0).collect();
+            assert!(
+                codes.len() > 10 && codes.iter().all(|code| *code == 0),
+                "{kind}, {cluster}: {codes:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn transaction_needs_two_journal_syncs() {
+    let syncs = |transactions: usize| {
+        let search = search("v2", &vec!["begin, send p0, commit"; transactions].join(", "), "");
+        let mut world = search.scenario.world(Trace::quiet()).unwrap();
+        world.scripted_faults().log_events();
+        world.run();
+        let is_sync = |it: &&_| matches!(it, crate::env::scripted_faults::FaultTrigger::Disk { op, path } if op == "WriteSync" && path.starts_with("journal"));
+        world.scripted_faults().take_events().iter().filter(is_sync).count()
+    };
+    assert_eq!(syncs(11) - syncs(1), 20);
+}

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use super::partition_state::DelayedProduce;
 use super::result::ProducePartitionResult;
 use crate::api::context::RequestContext;
+use crate::api::held;
 use crate::api::state::ApiBroker;
 use crate::broker::{AppendRejection, BrokerTimer, Message, VerifyRequest};
 use crate::config::BrokerConfig;
@@ -161,9 +162,12 @@ pub(super) fn may_retry(
         top_level => is_concurrent(top_level),
     };
     let waited_ms = produce.verifying_since.map_or(0, |since| broker.now.at.ms_since(since));
+    // The markers take a PUT, which can be longer than Kafka's default for the bound.
+    let least_ms =
+        if broker.is_in_bucket() && held::may_hold(broker, context) { held::HOLD_MS } else { 0 };
     has_concurrent
         && context.version >= IMPLICIT_ADD_VERSION
-        && waited_ms < retry_bound_ms(&broker.config)
+        && waited_ms < retry_bound_ms(&broker.config).max(least_ms)
 }
 
 /// Returns how long the broker retries on `CONCURRENT_TRANSACTIONS`, in ms.

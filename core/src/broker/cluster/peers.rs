@@ -90,7 +90,11 @@ impl<L: EventSink> Broker<L> {
             }
             Message::WriteMarker { to, .. } => to.clone(),
             Message::Call(call) => call.to.clone(),
-            Message::Verified { .. } | Message::MarkerWritten { .. } | Message::CallDone { .. } => {
+            Message::Verified { .. }
+            | Message::AddedEarly(_)
+            | Message::CompleteEarly(_)
+            | Message::MarkerWritten { .. }
+            | Message::CallDone { .. } => {
                 return None;
             }
         };
@@ -106,8 +110,11 @@ impl<L: EventSink> Broker<L> {
                 self.send(Message::MarkerWritten { reply, result: Err(code) });
             }
             Message::Call(call) => self.send(Message::CallDone { id: call.id, result: Err(code) }),
-            Message::Verified { .. } | Message::MarkerWritten { .. } | Message::CallDone { .. } => {
-            }
+            Message::Verified { .. }
+            | Message::AddedEarly(_)
+            | Message::CompleteEarly(_)
+            | Message::MarkerWritten { .. }
+            | Message::CallDone { .. } => {}
         }
     }
 

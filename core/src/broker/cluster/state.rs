@@ -74,6 +74,10 @@ impl BrokerClusterState {
         self.closed_changes.retain(|(turn, _)| *turn < from);
     }
 
+    pub(in crate::broker) fn unconfirmed_actions(&self) -> impl Iterator<Item = &OnPersisted> {
+        self.unconfirmed.iter().flat_map(|turn| &turn.waiting)
+    }
+
     /// Returns the actions that wait for the newest unconfirmed turn.
     pub(in crate::broker) fn newest_unconfirmed(&mut self) -> Option<&mut Vec<OnPersisted>> {
         self.unconfirmed.back_mut().map(|turn| &mut turn.waiting)

@@ -43,6 +43,10 @@ impl Partition {
     /// offset.
     #[must_use]
     pub fn holder(&self) -> Option<ProducerDescription> {
+        // A transaction whose first batch is not persisted hides nothing yet.
+        if self.transactions.oldest_open()? >= self.high_watermark {
+            return None;
+        }
         let id = self.transactions.oldest_producer()?;
         self.producers.get(&id).map(|entry| ProducerDescription::of(id, entry))
     }

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 
 use super::in_flight::Continuation;
 use super::metadata::{ProducerIdAndEpoch, TV2};
+use super::shard::PendingTransition;
 use super::{TransactionalId, TxnCoordinator, TxnError, TxnReply, TxnReplyTo, TxnState};
 use crate::mark;
 use crate::time::Now;
@@ -96,9 +97,13 @@ impl TxnCoordinator {
             Err(error) => Err(error),
             Ok((_, entry)) => {
                 let metadata = &entry.metadata;
+                // A batch that follows its transaction's marker would open one that never ends.
+                let may_have_markers = self.has_early_markers
+                    && matches!(&entry.pending, Some(PendingTransition::Appending { target, .. }) if target.state.is_prepared());
                 match metadata.check_owner(producer_id, producer_epoch) {
                     Err(error) => Err(error),
                     Ok(()) if metadata.state.is_prepared() => Err(TxnError::ConcurrentTransactions),
+                    Ok(()) if may_have_markers => Err(TxnError::ConcurrentTransactions),
                     Ok(()) if metadata.is_kept() => Err(TxnError::InvalidTxnState),
                     Ok(()) => Ok(&metadata.partitions),
                 }

@@ -49,6 +49,23 @@ impl From<&AppendError> for MarkerOutcome {
     }
 }
 
+impl TransactionMetadata {
+    pub(super) fn marker(&self, coordinator_epoch: i32) -> TxnMarker {
+        let decision = self
+            .decision()
+            .expect("protocol 6.1: markers are sent only in PrepareCommit or PrepareAbort");
+        TxnMarker {
+            producer_id: self.producer_id,
+            producer_epoch: self.producer_epoch,
+            decision,
+            coordinator_epoch,
+            // Verdict writes 0 to 2. A value that does not fit in an i8 selects strict epoch
+            // validation.
+            transaction_version: i8::try_from(self.client_version).unwrap_or(i8::MAX),
+        }
+    }
+}
+
 impl TxnCoordinator {
     /// Sends a marker to each partition of a decided transaction. If it has no partitions, writes
     /// the completion record directly.
@@ -100,18 +117,7 @@ impl TxnCoordinator {
         let Some(metadata) = shard.get(&task.id).map(|entry| &entry.metadata) else {
             return impossible("the transactional id has no entry");
         };
-        let decision = metadata
-            .decision()
-            .expect("protocol 6.1: markers are sent only in PrepareCommit or PrepareAbort");
-        let marker = TxnMarker {
-            producer_id: metadata.producer_id,
-            producer_epoch: metadata.producer_epoch,
-            decision,
-            coordinator_epoch: shard.coordinator_epoch,
-            // Verdict writes 0 to 2. A value that does not fit in an i8 selects strict epoch
-            // validation.
-            transaction_version: i8::try_from(metadata.client_version).unwrap_or(i8::MAX),
-        };
+        let marker = metadata.marker(shard.coordinator_epoch);
         self.effects.push_back(TxnEffect::Marker { to: task.to.clone(), marker, token });
     }
 

@@ -31,6 +31,7 @@ mod list;
 mod markers;
 mod metadata;
 mod open_transactions;
+mod ordered_log;
 mod producer_ids;
 mod records;
 mod requests;
@@ -59,6 +60,8 @@ pub use self::init_producer_id::{InitProducerId, InitProducerIdResult};
 pub use self::list::{ListFilters, ListedTxn, TxnListing};
 pub use self::markers::MarkerOutcome;
 pub use self::open_transactions::OpenTransaction;
+#[doc(hidden)]
+pub use self::ordered_log::Completion;
 use self::producer_ids::ProducerIdManager;
 pub use self::records::{TxnRecordError, decode_key};
 pub use self::requests::{TxnProducer, TxnProtocol};
@@ -187,6 +190,8 @@ pub struct TxnCoordinator {
     replaceable: bool,
     /// Whether responses are sent only while this node holds a valid lease.
     is_leased: bool,
+    /// Whether partitions can have the markers of a decision that is not persisted yet.
+    has_early_markers: bool,
     /// The epoch that a new transactional id gets.
     first_epoch: i16,
     shards: ChunkMap<i32, TxnShard>,
@@ -210,6 +215,7 @@ impl TxnCoordinator {
             config,
             replaceable: false,
             is_leased: false,
+            has_early_markers: false,
             first_epoch: 0,
             shards: ChunkMap::new(),
             pids: ProducerIdManager::default(),

@@ -49,6 +49,12 @@ impl TxnCoordinator {
         self.is_leased = true;
     }
 
+    /// Returns whether this coordinator is writing a record or the markers of an id.
+    #[must_use]
+    pub fn is_in_transition(&self, transactional_id: &str) -> bool {
+        self.lookup_entry(transactional_id).is_ok_and(|(_, entry)| entry.pending.is_some())
+    }
+
     /// Returns whether the response to a marker is still outstanding.
     #[doc(hidden)]
     pub fn is_marker_outstanding(&self, token: MarkerToken) -> bool {

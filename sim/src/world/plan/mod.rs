@@ -237,6 +237,8 @@ pub(super) fn set_property(
         "sim.first.producer.epoch" => {
             config.first_producer_epoch = number()?.min(i16::MAX as u64 - 1) as i16;
         }
+        "sim.held.requests" => config.holds_txn_requests = number()? > 0,
+        "sim.shared.syncs" => config.shares_txn_syncs = number()? > 0,
         "sim.segment.bytes.max" => config.segment_bytes_max = number()? as _,
         "sim.segment.bytes" => config.log_segment_bytes = number()? as _,
         _ => config.set_exact(key, value).map_err(|error| format!("{key}={value}: {error}"))?,
@@ -384,6 +386,7 @@ impl TransactionPlan {
             }
         }
         let ages_epochs = draw_epoch_exhaustion(choices, profile);
+        draw_low_latency(choices, set);
         Self { version, forgets_producers, expires_ids, ages_epochs }
     }
 
@@ -404,6 +407,18 @@ impl TransactionPlan {
             self.ages_epochs = false;
             set("sim.first.producer.epoch", (i16::MAX as u32 - remaining).to_string());
         }
+    }
+}
+
+/// The server holds requests and shares syncs. Half of the worlds do not share them, because then
+/// only a torn write leaves a transaction in PrepareCommit.
+fn draw_low_latency(choices: &mut ChoiceSource, set: &mut impl FnMut(&str, String)) {
+    let level = choices.below(Label::SharedSyncs, 6);
+    if level >= 1 {
+        set("sim.held.requests", "1".to_owned());
+    }
+    if level >= 3 {
+        set("sim.shared.syncs", "1".to_owned());
     }
 }
 

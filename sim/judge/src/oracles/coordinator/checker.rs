@@ -314,6 +314,14 @@ impl<'c> LinearizabilityChecker<'c> {
                     (after, since)
                 }));
             }
+            // A broker may hold an InitProducerId while it aborts the open transaction, and then apply it again.
+            if matches!(request.params.kind, TxnRequestKind::Init { .. })
+                && state.phase == TxnPhase::Ongoing
+                && !state.applied.contains(&position)
+            {
+                let outcomes = state.outcomes(&request.params, false, self.levels);
+                next.extend(outcomes.into_iter().filter_map(|(after, _)| Some((after?, since))));
+            }
             let after = match request.effect() {
                 RequestEffect::Decided => self.decided(state, position, overdue),
                 RequestEffect::Unknown if !request.is_data() => self.maybe_applied(state, position),

@@ -1,0 +1,96 @@
+//! Lets the steps of a transaction share journal syncs on a standalone broker.
+//!
+//! The journal persists turns in order, and a turn fails if an earlier one does. A batch therefore
+//! follows the record that adds its partition at once, and the markers and the completion record
+//! follow the decision. Each is still a turn of its own, so a crash can separate any two. Responses
+//! and high watermarks wait for the sync as before.
+
+use alloc::vec;
+
+use bytes::Bytes;
+
+use super::effects::coordinator_batch;
+use super::{Broker, EventSink, MarkerReply, Message, OnPersisted};
+use crate::mark;
+use crate::txn::{AppendId, Completion};
+use crate::types::TRANSACTION_STATE_TOPIC;
+
+/// A decision whose completion does not wait for its sync.
+#[derive(Clone, Debug)]
+pub(super) struct EarlyCompletion {
+    /// Its `partitions` are those that still lack the marker, with the next one last.
+    completion: Completion,
+    key: Bytes,
+    log_partition: i32,
+    /// Whether the decision is durable. The coordinator learns that together with the completion.
+    pub(super) is_decided: bool,
+}
+
+impl<L: EventSink> Broker<L> {
+    /// Starts what follows from a record that has just been appended to the transaction log.
+    pub(super) fn follow_txn_append(&mut self, append: AppendId, key: &Bytes, log_partition: i32) {
+        if !self.config.shares_txn_syncs || self.cluster.is_some() || self.held_markers.is_some() {
+            return;
+        }
+        if let Some(verify) = self.txn.verification_after(append) {
+            self.send(Message::AddedEarly(verify));
+        } else if let Some(mut completion) = self.txn.begin_completion(self.now, append) {
+            completion.partitions.reverse();
+            let early =
+                EarlyCompletion { completion, key: key.clone(), log_partition, is_decided: false };
+            self.early_completions.insert(append, early);
+            self.send(Message::CompleteEarly(append));
+        }
+    }
+
+    /// Appends the next marker of a decision, or else its completion record.
+    pub(super) fn continue_completion(&mut self, append: AppendId) {
+        // A write may have failed since the previous step.
+        let Some(early) = self.early_completions.get_mut(&append) else { return };
+        let marker = early.completion.marker;
+        let Some(to) = early.completion.partitions.pop() else {
+            let record = (early.key.clone(), Some(early.completion.value.clone()));
+            let batch = coordinator_batch(self.now.wall_ms, vec![record]);
+            let log_partition = early.log_partition;
+            return match self.append_internal(TRANSACTION_STATE_TOPIC, log_partition, &batch, None)
+            {
+                Ok(_) => self.when_persisted(OnPersisted::EarlyCompletion(append)),
+                Err(_) => self.abandon_completion(append),
+            };
+        };
+        let Some(partition) = self.meta.partition_id(&to) else {
+            return self.abandon_completion(append);
+        };
+        if self.append_marker(partition, &marker).is_err() {
+            return self.abandon_completion(append);
+        }
+        self.when_persisted(OnPersisted::Marker { partition, marker, reply: MarkerReply::Discard });
+        self.send(Message::CompleteEarly(append));
+    }
+
+    pub(super) fn completion_persisted(&mut self, append: AppendId) {
+        // The failure of a later turn may have abandoned it.
+        let Some(early) = self.early_completions.remove(&append) else { return };
+        assert!(early.is_decided, "a completion was persisted before its decision");
+        mark!(TxnCompletedInOneSync);
+        self.txn.completed(self.now, append, early.completion);
+        self.notify_transaction_changed(&early.key);
+    }
+
+    /// Leaves the completion to the coordinator, which repeats markers as it does after a restart.
+    fn abandon_completion(&mut self, append: AppendId) {
+        let early = self.early_completions.remove(&append).expect("the completion is in progress");
+        if early.is_decided {
+            self.txn.appended(self.now, append, Ok(()));
+        }
+    }
+
+    /// Stops everything that relies on a turn that may be among those that have just failed.
+    pub(super) fn abandon_early_steps(&mut self) {
+        self.messages.retain(|message| !matches!(message, Message::AddedEarly(_)));
+        while let Some(append) = self.early_completions.first_key_value().map(|(append, _)| *append)
+        {
+            self.abandon_completion(append);
+        }
+    }
+}

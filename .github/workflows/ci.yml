@@ -59,3 +59,22 @@ jobs:
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - name: Run the tests
         run: cargo test --workspace --features interop --locked --no-fail-fast
+
+  book:
+    name: manual
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+      - name: Install mdBook
+        run: |
+          "$CONDA/bin/conda" create --quiet --yes --prefix target/tools --override-channels --channel conda-forge mdbook=0.5.2
+      - name: Build the manual
+        env:
+          BOOK_SOURCE_URL: ${{ github.server_url }}/${{ github.repository }}/blob/${{ github.sha }}
+        run: target/tools/bin/mdbook build docs
+      - name: Upload the manual
+        uses: actions/upload-artifact@v4
+        with:
+          name: manual
+          path: target/book

@@ -19,7 +19,7 @@ fn version() -> &'static str {
 
 /// Deterministic simulator for Verdict's core.
 ///
-/// Exit codes: 1 incomplete run or other error, 127 broken invariant, 128 liveness violation, 129 safety violation, 130
+/// Exit codes: 1 incomplete run or other error, 2 invalid option, 127 broken invariant, 128 liveness violation, 129 safety violation, 130
 /// nondeterminism.
 #[derive(Parser)]
 #[command(version = version(), about)]

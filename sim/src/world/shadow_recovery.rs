@@ -70,11 +70,6 @@ pub(super) fn recover(
     // which would make a disk that was full at any earlier time full again.
     shadow.disk.fill_until(0);
     shadow.start();
-    // A sleep can last until a distant timer, at which retention deletes records that the history
-    // still expects. So open all logs before the first read.
-    shadow.run_until(|it| {
-        it.in_flight.is_empty() && it.node.next_timeout().is_none_or(|due| due.0 > it.now_us)
-    });
     shadow.read_all(parts)
 }
 
@@ -127,6 +122,8 @@ pub(super) fn take_over(
         node_id: 99,
         entropy: !config.entropy,
         // Its clock runs ahead of the history while it waits for the leases, so it must not expire records.
+        // The cleaner enforces the retention of compacted logs.
+        log_cleaner_enable: false,
         log_initial_task_delay_ms: 3_600_000,
         ..config.clone()
     };
@@ -261,7 +258,10 @@ impl ShadowNode {
                 };
             }
         }
-        Event::Unrecovered { reason: format!("partition {part} is not served from offset {from}") }
+        let cause = self.fatal_error.as_ref().map_or(String::new(), |error| format!(": {error}"));
+        Event::Unrecovered {
+            reason: format!("partition {part} is not served from offset {from}{cause}"),
+        }
     }
 
     /// Describes an aborted batch of a log that a `read_committed` Fetch does not list as aborted.

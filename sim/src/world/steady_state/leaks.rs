@@ -101,8 +101,10 @@ impl World {
         let mut held = Held::new();
         for (index, node) in self.working_nodes() {
             let broker = &self.brokers[index];
-            let allowed =
-                Leftovers { directories: self.env.loses_power, snapshots: broker.incarnation > 1 };
+            let allowed = Leftovers {
+                directories: self.env.loses_power || self.env.has_lost_checkpoints(),
+                snapshots: broker.incarnation > 1,
+            };
             let files = unneeded_files(node, broker, allowed).into_iter();
             held.extend(files.map(|(what, count)| (format!("b{index} has {what}"), count)));
         }
@@ -132,7 +134,7 @@ fn unneeded_files(node: NodeView<'_>, broker: &Broker, allowed: Leftovers) -> He
     for dir in disk.dir_names().filter(|dir| !is_other(dir)) {
         let files = disk.copy_dir(dir).0;
         let Some(&log_start) = log_starts.get(dir) else {
-            // A power loss can discard the turn that created a log. Its directory is then unknown.
+            // A power loss can discard the turn that created a log, and a lost checkpoint its deletion.
             if !allowed.directories {
                 held.insert(format!("files in {dir}, which is not one of its logs"), files.len());
             }

@@ -2,8 +2,12 @@
 //!
 //! Its argument selects a mistake: `offsets-outside`, `commit-first`, `read-uncommitted` or
 //! `no-transactions`. `timestamps` adds a field that differs in each run. Any other argument
-//! selects the correct behaviour.
+//! selects the correct behaviour. Further arguments set client properties, as `NAME=VALUE`.
+//!
+//! If `BANK` has an address, the service also sends each key there, and waits for one byte.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use rdkafka::ClientConfig;
@@ -26,6 +30,21 @@ fn client() -> ClientConfig {
     config
 }
 
+fn with_arguments(config: &mut ClientConfig) -> &ClientConfig {
+    for argument in std::env::args().skip(2) {
+        let (name, value) = argument.split_once('=').expect("a property is NAME=VALUE");
+        config.set(name, value);
+    }
+    config
+}
+
+fn pay(key: &[u8]) -> std::io::Result<()> {
+    let Some(address) = std::env::var_os("BANK") else { return Ok(()) };
+    let mut bank = TcpStream::connect(&*address.to_string_lossy())?;
+    bank.write_all(&[key, b"\n"].concat())?;
+    bank.read_exact(&mut [0])
+}
+
 /// Any error ends the process, and its supervisor starts it again.
 fn main() -> KafkaResult<()> {
     let mode = std::env::args().nth(1).unwrap_or_default();
@@ -34,24 +53,26 @@ fn main() -> KafkaResult<()> {
     if is_transactional {
         config.set("transactional.id", "receipts");
     }
-    let producer: BaseProducer = config.create()?;
+    let producer: BaseProducer = with_arguments(&mut config).create()?;
     if is_transactional {
         producer.init_transactions(TIMEOUT)?;
     }
-    let orders: BaseConsumer = client()
+    let mut config = client();
+    config
         .set("group.id", "receipts")
         .set(
             "isolation.level",
             if mode == "read-uncommitted" { "read_uncommitted" } else { "read_committed" },
         )
         .set("auto.offset.reset", "earliest")
-        .set("enable.auto.commit", "false")
-        .create()?;
+        .set("enable.auto.commit", "false");
+    let orders: BaseConsumer = with_arguments(&mut config).create()?;
     orders.subscribe(&["orders"])?;
     loop {
         let Some(Ok(order)) = orders.poll(TIMEOUT) else { continue };
         let key = order.key().unwrap_or_default();
         println!("charging {}", String::from_utf8_lossy(key));
+        pay(key).expect("the bank responds");
         let mut next = TopicPartitionList::new();
         next.add_partition_offset("orders", order.partition(), Offset::Offset(order.offset() + 1))?;
         if mode == "commit-first" {

@@ -6,6 +6,7 @@
 //! checks are independent of the core's implementation.
 
 pub mod batch;
+pub mod client_properties;
 mod cluster_client;
 mod compat;
 #[cfg(not(madsim))]

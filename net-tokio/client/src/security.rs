@@ -9,7 +9,6 @@ use kacrab_protocol::generated::{SaslAuthenticateRequestData, SaslHandshakeReque
 #[cfg(not(madsim))]
 use rustls::ClientConfig;
 use tokio::net::TcpStream;
-use verdict_core::config::{decode, load};
 use verdict_core::wire::{Request, Response};
 use verdict_transport::config_error::InvalidConfig;
 use verdict_transport::listeners::SecurityProtocol;
@@ -18,6 +17,7 @@ use verdict_transport::tls;
 #[cfg(madsim)]
 use verdict_transport::tls::ClientConfig;
 
+use crate::client_properties;
 use crate::sasl::{ClientExchange, SaslClientError, SaslCredentials};
 
 const PROTOCOL: &str = "security.protocol";
@@ -137,16 +137,17 @@ impl ClientSecurity {
     /// # Errors
     /// Fails if the file cannot be read or a security property is invalid.
     pub fn read(file: &Path) -> Result<Self, String> {
-        let text = std::fs::read(file)
-            .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
-        let mut properties = Properties::default();
-        for entry in load(&decode(&text)) {
-            let entry =
-                entry.map_err(|error| format!("cannot parse {}: {error}", file.display()))?;
-            properties.set(&entry.name, &entry.value);
-        }
-        Self::from_properties(&properties)
-            .map_err(|refusal| format!("invalid configuration in {}: {refusal}", file.display()))
+        Self::of(&client_properties::read_file(file)?)
+            .map_err(|error| format!("invalid configuration in {}: {error}", file.display()))
+    }
+
+    /// Applies the security properties of Kafka's Java client or of librdkafka.
+    ///
+    /// # Errors
+    /// Fails if one of them is invalid.
+    pub fn of(properties: &Properties) -> Result<Self, String> {
+        Self::from_properties(&client_properties::with_java_names(properties)?)
+            .map_err(|error| error.to_string())
     }
 
     fn from_properties(properties: &Properties) -> Result<Self, InvalidConfig> {

@@ -280,13 +280,8 @@ impl RunningServer {
         let processors = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         let scheduler = RequestScheduler::new(&broker, io_hints, processors);
         let inflight_bytes = usize::try_from(broker.verdict_inflight_bytes).unwrap_or(usize::MAX);
-        broker.offloads_recompression = true;
-        broker.holds_txn_requests = true;
-        // A test's fault at `txn.prepare.persisted` expects that no marker has been written.
-        broker.shares_txn_syncs = hooks.is_none();
-        let core = if is_clustered { Node::in_bucket(broker) } else { Node::new(broker) };
         let driver = NodeDriver::new(NodeDriverParts {
-            node: core,
+            node: new_node(broker, is_clustered, hooks.as_deref()),
             node_id: settings.broker.node_id,
             has_authorizer,
             location: storage_option(settings),
@@ -462,4 +457,16 @@ fn effective_listeners(served: &[BoundListener]) -> (String, String) {
             format!("{name}://{}", listeners::address(advertised_address))
         }),
     )
+}
+
+fn new_node(
+    mut config: verdict_core::config::BrokerConfig,
+    is_clustered: bool,
+    hooks: Option<&dyn Hooks>,
+) -> Node {
+    config.offloads_recompression = true;
+    config.holds_txn_requests = true;
+    // A test's fault at `txn.prepare.persisted` expects that no marker has been written.
+    config.shares_txn_syncs = hooks.is_none();
+    if is_clustered { Node::in_bucket(config) } else { Node::new(config) }
 }

@@ -22,7 +22,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
-use self::admin::{acl, group, topic, txn, user};
+use self::admin::{acl, broker, group, topic, txn, user};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
@@ -98,6 +98,7 @@ subcommands! {
     Txn(txn): "List, describe and abort transactions, and find hanging ones",
     Acl(acl): "Create, list and delete ACLs",
     User(user): "Create, list and delete SCRAM users",
+    Broker(broker): "List the brokers of a cluster",
     Import(import): "Create a data directory from the log directories of a stopped Kafka cluster",
     Mirror(mirror): "Copy a running Kafka cluster into a data directory, preserving offsets and groups",
     Export(export): "Convert a data directory into an Apache Kafka log directory",

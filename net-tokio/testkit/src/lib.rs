@@ -8,6 +8,7 @@ pub mod exactly_once_check;
 pub mod fault_injection;
 #[doc(hidden)]
 pub mod manual_clock;
+mod raw_json;
 pub mod rehearse;
 pub mod test_broker;
 pub mod topics;

@@ -58,7 +58,7 @@ async fn console_shows_the_blocking_transaction_and_how_to_end_it() {
         "orders-0</a>: blocked from offset 0 onwards",
         "The broker will abort it at ",
         "The transaction timeout is 1 min.",
-        "forceTerminateTransaction --transactionalId=$'it\\'s &lt;script&gt;mine&lt;/script&gt; &amp; \
+        " -- $'it\\'s &lt;script&gt;mine&lt;/script&gt; &amp; \
          \\342\\200\\256&quot;yours&quot;'",
     ] {
         assert!(page.contains(text), "{text}\n{page}");

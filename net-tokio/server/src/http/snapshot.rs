@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::timeout;
 use verdict_collections::{ChunkMap, IndirectSort};
+use verdict_core::node::PartitionMetrics;
 use verdict_core::node::TopicTraffic;
 use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics, SharePartitionMetrics};
 use verdict_core::types::{Offset, TopicPartition};
@@ -23,6 +24,8 @@ pub(super) struct GroupLag {
     /// The number of partitions in which an open transaction blocks the group, if it uses
     /// `read_committed`.
     pub(super) blocked_partitions: usize,
+    /// The number of assigned partitions that have records but no committed offset.
+    pub(super) uncommitted_partitions: usize,
 }
 
 /// Returns the share partitions of a group. The metrics must be those of a [`BrokerSnapshot`].
@@ -32,6 +35,14 @@ pub(super) fn share_partitions<'a>(
 ) -> &'a [SharePartitionMetrics] {
     let (all, id) = (&broker_metrics.share.partitions, &group.group.id);
     &all[all.partition_point(|it| it.group < *id)..all.partition_point(|it| it.group <= *id)]
+}
+
+pub(super) fn partition_metrics<'a>(
+    metrics: &'a BrokerMetrics,
+    partition: &TopicPartition,
+) -> Option<&'a PartitionMetrics> {
+    let at = metrics.topics.binary_search_by(|topic| topic.name.cmp(&partition.topic)).ok()?;
+    metrics.topics[at].partitions.get(usize::try_from(partition.partition).ok()?)
 }
 
 fn group_lags(broker_metrics: &BrokerMetrics) -> Vec<GroupLag> {
@@ -44,28 +55,28 @@ fn group_lags(broker_metrics: &BrokerMetrics) -> Vec<GroupLag> {
         if group.is_share {
             let lags =
                 share_partitions(broker_metrics, group).iter().map(SharePartitionMetrics::lag);
-            return GroupLag { lag: lags.map(i64::unsigned_abs).sum(), blocked_partitions: 0 };
+            return GroupLag { lag: lags.map(i64::unsigned_abs).sum(), ..GroupLag::default() };
         }
         let is_blocked = |offset: &&CommittedOffset| {
             let stable = blocked.get(&offset.partition);
             offset.lag() > 0 && stable.is_some_and(|stable| offset.offset >= *stable)
         };
         // An assigned partition without a committed offset may be blocked from its first record.
-        let never_committed = || {
-            let assigned = group.members.iter().flat_map(|member| &member.partitions);
-            let each = assigned.flat_map(|(topic, partitions)| {
-                partitions
-                    .iter()
-                    .map(|partition| TopicPartition { topic: topic.clone(), partition: *partition })
-            });
-            let is_new = |partition: &TopicPartition| {
-                let known = group.offsets.binary_search_by(|one| one.partition.cmp(partition));
-                blocked.contains_key(partition) && known.is_err()
-            };
-            each.filter(is_new).count()
-        };
-        let new = if blocked.is_empty() { 0 } else { never_committed() };
+        let mut new = 0;
+        let mut uncommitted_partitions = 0;
+        for (topic, indexes) in group.members.iter().flat_map(|member| &member.partitions) {
+            for index in indexes {
+                let partition = TopicPartition { topic: topic.clone(), partition: *index };
+                if group.offsets.binary_search_by(|one| one.partition.cmp(&partition)).is_err() {
+                    let log = partition_metrics(broker_metrics, &partition);
+                    new += usize::from(blocked.contains_key(&partition));
+                    uncommitted_partitions +=
+                        usize::from(log.is_some_and(|it| it.high_watermark > it.log_start));
+                }
+            }
+        }
         GroupLag {
+            uncommitted_partitions,
             lag: group.offsets.iter().map(CommittedOffset::lag).sum(),
             blocked_partitions: new + group.offsets.iter().filter(is_blocked).count(),
         }
@@ -99,14 +110,16 @@ impl BrokerSnapshot {
         shares.dedup_by(|one, other| one.group == other.group && one.partition == other.partition);
         let total_traffic =
             timeout(NODE_TIMEOUT, shared.inspect(|view| view.total_traffic())).await.ok()??;
-        let behind = group_lags(&broker_metrics);
-        Some(Arc::new(Self {
-            broker_metrics,
-            total_traffic,
-            wall_ms,
-            group_lags: behind,
-            metrics_text: OnceLock::new(),
-        }))
+        Some(Arc::new(Self::new(broker_metrics, total_traffic, wall_ms)))
+    }
+
+    pub(super) fn new(
+        broker_metrics: BrokerMetrics,
+        total_traffic: TopicTraffic,
+        wall_ms: i64,
+    ) -> Self {
+        let group_lags = group_lags(&broker_metrics);
+        Self { broker_metrics, total_traffic, wall_ms, group_lags, metrics_text: OnceLock::new() }
     }
 
     /// Returns the metrics text. It is rendered at most once per snapshot.

@@ -54,7 +54,7 @@ struct Selection {
     /// Operations, separated by commas
     #[arg(long, value_delimiter = ',', ignore_case = true, value_parser = operation_parser())]
     operation: Vec<Operation>,
-    /// A topic, or * for all. Can be repeated
+    /// Topics, separated by commas, or * for all
     #[arg(long)]
     topic: Vec<String>,
     /// A group, or * for all. Can be repeated
@@ -102,10 +102,42 @@ fn or_any<T>(values: impl IntoIterator<Item = T>) -> Vec<Option<T>> {
 }
 
 impl Selection {
+    fn split_topics(&self) -> Vec<String> {
+        self.topic.iter().flat_map(|list| list.split(',')).map(str::to_owned).collect()
+    }
+
+    /// Rejects names that can match nothing, and warns about those that look like a list or a pattern.
+    fn for_creation(self) -> Result<Self, CliError> {
+        let topic = self.split_topics();
+        let is_legal = |name: &str| {
+            !name.is_empty()
+                && name.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
+        };
+        if let Some(name) =
+            topic.iter().find(|name| !is_legal(name) && (*name != "*" || self.prefixed))
+        {
+            return Err(usage_error(format_args!(
+                "no topic can match {name:?}; to match a prefix, use --prefixed without *"
+            )));
+        }
+        // The name in a certificate has commas.
+        let users = self.principal.iter().filter(|name| !name.contains('='));
+        for name in self.group.iter().chain(&self.transactional_id).chain(users).chain(&self.host) {
+            if name.contains([',', '*']) && !matches!(name.as_str(), "*" | "User:*") {
+                super::warn(format_args!(
+                    "{name:?} is one literal name; repeat the option for several, or use --prefixed"
+                ));
+            }
+        }
+        Ok(Self { topic, ..self })
+    }
     /// Returns a filter for each combination of the options.
     fn filters(&self) -> Vec<DeleteAclsFilter> {
+        // The list itself is also a name, so that an ACL that was created with it can be deleted.
+        let lists = self.topic.iter().filter(|it| it.contains(',')).cloned();
+        let topics: Vec<String> = self.split_topics().into_iter().chain(lists).collect();
         let named = [
-            (ResourceType::Topic, &self.topic),
+            (ResourceType::Topic, &topics),
             (ResourceType::Group, &self.group),
             (ResourceType::TransactionalId, &self.transactional_id),
         ];
@@ -152,7 +184,7 @@ impl Selection {
 
 pub(in crate::cli) fn run(Options { command, common }: Options) -> Result<(), CliError> {
     common.run(async |cluster| match command {
-        Command::Create(selection) => create(cluster, selection.filters()).await,
+        Command::Create(selection) => create(cluster, selection.for_creation()?.filters()).await,
         Command::List(selection) => {
             let any_permission = |filter: DeleteAclsFilter| {
                 if selection.deny { filter } else { filter.with_permission_type(ANY) }

@@ -17,6 +17,7 @@ use verdict_core::types::TopicPartition;
 use verdict_core::wire::{Request, Response, code_name};
 use verdict_transport::listeners;
 
+use super::settings::{ConnectionSettings, connection_error};
 use super::{failure, text};
 use crate::cli::CliError;
 
@@ -42,6 +43,8 @@ pub(super) use call;
 /// The broker that must get a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Target {
+    /// The broker that the user named, at that address.
+    Bootstrap,
     Controller,
     Broker(i32),
     Leader(TopicPartition),
@@ -58,6 +61,7 @@ pub(super) enum Message<'a> {
 /// The connections to a cluster.
 pub(super) struct Cluster {
     reader: ClusterReader,
+    security: ClientSecurity,
     routes: BTreeMap<Target, i32>,
     brokers: BTreeSet<i32>,
     pub(super) timeout: Duration,
@@ -95,23 +99,39 @@ pub(super) fn check(
 impl Cluster {
     /// Connects to the first broker that responds.
     pub(super) async fn connect(
-        bootstrap: &[String],
-        security: &ClientSecurity,
-        timeout: Duration,
+        settings: ConnectionSettings,
+        timeout: Option<Duration>,
     ) -> Result<Self, CliError> {
-        let mut errors = Vec::new();
-        for address in bootstrap {
-            match ClusterReader::connect(address, security, "verdict-cli").await {
-                Ok(reader) => {
-                    let mut cluster =
-                        Self { reader, routes: BTreeMap::new(), brokers: BTreeSet::new(), timeout };
-                    cluster.topics(Some(&[])).await?;
-                    return Ok(cluster);
+        let ConnectionSettings { bootstrap, security } = settings;
+        let deadline = Instant::now() + timeout.unwrap_or_default();
+        loop {
+            let mut errors = Vec::new();
+            let mut may_be_starting = false;
+            for address in &bootstrap {
+                match ClusterReader::connect(address, &security, "verdict-cli").await {
+                    Ok(reader) => {
+                        let timeout = timeout.unwrap_or(Duration::from_secs(30));
+                        let mut cluster = Self {
+                            reader,
+                            security,
+                            routes: BTreeMap::new(),
+                            brokers: BTreeSet::new(),
+                            timeout,
+                        };
+                        cluster.topics(Some(&[])).await?;
+                        return Ok(cluster);
+                    }
+                    Err(error) => {
+                        may_be_starting |= is_transient(&error);
+                        errors.push(connection_error(address, &error, &security));
+                    }
                 }
-                Err(error) => errors.push(connection_error(address, &error)),
             }
+            if !may_be_starting || Instant::now() >= deadline {
+                return Err(failure(errors.join("; ")));
+            }
+            sleep(BACKOFF).await;
         }
-        Err(failure(errors.join("; ")))
     }
 
     pub(super) fn supports(&self, api: ApiKey) -> bool {
@@ -211,6 +231,7 @@ impl Cluster {
         loop {
             let is_last = Instant::now() >= deadline;
             let response = match self.route(&to).await {
+                Ok(_) if to == Target::Bootstrap => self.send(None, version, message).await,
                 Ok(broker) => self.send(Some(broker), version, message).await,
                 Err(error) => Err(error),
             };
@@ -271,6 +292,7 @@ impl Cluster {
         }
         match to {
             Target::Broker(id) => return Ok(*id),
+            Target::Bootstrap => return Ok(-1),
             Target::Controller => drop(self.metadata(Some(&[])).await?),
             Target::Leader(partition) => {
                 drop(self.metadata(Some(&[partition.topic.to_string()])).await?);
@@ -381,7 +403,7 @@ impl Cluster {
             let advertised = broker.map_or(String::new(), |id| {
                 format!("; broker {id} advertises this address (advertised.listeners)")
             });
-            let message = failure(connection_error(&address, &error) + &advertised);
+            let message = failure(connection_error(&address, &error, &self.security) + &advertised);
             if is_transient(&error) { Attempt::Retry(message) } else { Attempt::Failed(message) }
         })?;
         client.set_request_timeout(self.timeout + Duration::from_secs(5));
@@ -392,6 +414,13 @@ impl Cluster {
         response.map_err(|error| {
             self.reader.disconnect();
             let message = format!("the {api:?} request to {address} failed: {error}");
+            // Such a listener responds to ApiVersions, and closes the connection at any other request.
+            if self.brokers.is_empty()
+                && self.security.login.is_none()
+                && matches!(error, ClientError::Closed)
+            {
+                return Attempt::Failed(failure(message + SASL_HINT));
+            }
             match (is_transient(&error), is_repeatable(api)) {
                 (true, true) => Attempt::Retry(failure(message)),
                 (true, false) => Attempt::Failed(failure(message + "; it may have taken effect")),
@@ -416,17 +445,6 @@ pub(super) fn partitions_of(topic: &MetadataResponseTopic) -> impl Iterator<Item
         .partitions
         .iter()
         .map(|partition| TopicPartition::new(name(topic), partition.partition_index))
-}
-
-fn connection_error(address: &str, error: &ClientError) -> String {
-    let hint = match error {
-        ClientError::Closed => "; if the listener uses TLS or SASL, pass --command-config",
-        ClientError::Protocol(reason) if reason.contains("length") => {
-            "; if the listener uses TLS, pass --command-config"
-        }
-        _ => "",
-    };
-    format!("cannot connect to {address}: {error}{hint}")
 }
 
 fn is_transient(error: &ClientError) -> bool {
@@ -484,3 +502,6 @@ fn must_retry(to: &Target, response: &Response) -> bool {
     });
     must_retry
 }
+
+const SASL_HINT: &str = "; the listener probably requires SASL authentication; set \
+    security.protocol, sasl.mechanism, sasl.username and sasl.password with -X or --command-config";

@@ -2,11 +2,14 @@
 
 use std::io::{BufWriter, Stdout, Write};
 use std::ops::ControlFlow;
+use std::time::Duration;
+use tokio::time::Instant;
 
 use bytes::Bytes;
 use clap::Args;
 use verdict_client::consumer::{FetchedPartition, IsolationLevel, fetch_request};
 use verdict_client::records::{LogEntry, RecordStatus};
+use verdict_core::error::ErrorCode;
 use verdict_core::types::TopicPartition;
 use verdict_core::wire::{Request, Response};
 use verdict_testkit::topics::TestRecord;
@@ -15,24 +18,48 @@ use super::cluster::Cluster;
 use super::failure;
 use super::offsets::{LATEST, Offsets, Position};
 use super::output::{Format, Report, escape};
+use super::template::{Template, unescape};
+use super::warn;
 use crate::cli::{CliError, is_written};
 
 /// The time for which one round of fetches waits for new records.
 const WAIT_MS: usize = 500;
+/// The interval at which a waiting consumer looks for new partitions.
+const METADATA_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
     /// Where to start in each partition: beginning, end, an offset, -N for N offsets before the end,
-    /// a time such as 2026-01-31T09:30:00Z, or a time ago such as -15min
-    #[arg(long, value_name = "POSITION", default_value = "beginning", allow_hyphen_values = true)]
+    /// a time such as 2026-01-31T09:30:00Z or @1769851800000, or a time ago such as -15min
+    #[arg(
+        long,
+        short = 'o',
+        alias = "offset",
+        value_name = "POSITION",
+        default_value = "beginning",
+        allow_hyphen_values = true
+    )]
     from: Position,
     /// Exit at the current end of the log instead of waiting for new records
     #[arg(long, short = 'e')]
     until_end: bool,
+    /// Exit before this position in each partition, or at the current end of the log if that is earlier
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, conflicts_with = "until_end")]
+    until: Option<Position>,
+    /// Treat each TOPIC as a regular expression that must match the whole name
+    #[arg(long, short, conflicts_with = "partition")]
+    regex: bool,
+    /// Print each record with this template: %s or %v value, %k key, %S and %K their sizes, %h headers,
+    /// %t topic, %p partition, %o offset, %T timestamp, %x producer id, %c status, and escapes such as \n
+    #[arg(long, short, value_name = "TEMPLATE", conflicts_with_all = ["key_separator", "delimiter", "output"])]
+    format: Option<Template>,
+    /// Print this text after each value. An empty one gives the raw bytes [default: \n]
+    #[arg(long, short = 'D', value_name = "TEXT", conflicts_with_all = ["all", "output"])]
+    delimiter: Option<String>,
     /// Exit after printing this many records
-    #[arg(long, short = 'n', value_name = "N")]
+    #[arg(long, short = 'n', short_alias = 'c', value_name = "N")]
     max_records: Option<u64>,
     /// Read only this partition. Can be repeated
     #[arg(long, short, value_name = "N")]
@@ -42,7 +69,7 @@ pub(super) struct Options {
     #[arg(long, short)]
     all: bool,
     /// Print the key and this text before each value
-    #[arg(long, value_name = "TEXT", conflicts_with = "all")]
+    #[arg(long, short = 'K', value_name = "TEXT", conflicts_with = "all")]
     key_separator: Option<String>,
     /// Start at the offsets of this group, where it has any, and commit the offsets of what was
     /// printed. The group must have no members
@@ -61,6 +88,8 @@ struct Consumer<'a> {
     /// The last stable offset of each partition, as of the last `read_committed` fetch.
     stable: Offsets,
     records_left: u64,
+    key_separator: Option<Bytes>,
+    delimiter: Bytes,
 }
 
 pub(super) async fn run(
@@ -68,7 +97,10 @@ pub(super) async fn run(
     options: &Options,
     format: Format,
 ) -> Result<Report, CliError> {
-    let partitions = cluster.select_partitions(&options.topics, &options.partition).await?;
+    let partitions = options.partitions(cluster).await?;
+    if partitions.is_empty() {
+        return Err(failure("no topic matches"));
+    }
     let isolation =
         if options.all { IsolationLevel::Uncommitted } else { IsolationLevel::Committed };
     let mut positions = cluster.resolve(&partitions, options.from, isolation).await?;
@@ -80,19 +112,35 @@ pub(super) async fn run(
         // This fails before anything is printed if the group has members.
         cluster.commit_offsets(group, &positions).await?;
     }
-    let ends = if options.until_end {
-        end_offsets(cluster, &partitions, isolation).await?
-    } else {
-        Offsets::new()
+    let ends = match options.until {
+        Some(until) => cluster.resolve(&partitions, until, isolation).await?,
+        None if options.until_end => end_offsets(cluster, &partitions, isolation).await?,
+        None => Offsets::new(),
     };
-    let (out, records_left) =
-        (BufWriter::new(std::io::stdout()), options.max_records.unwrap_or(u64::MAX));
-    let mut consumer =
-        Consumer { options, format, out, positions, ends, stable: Offsets::new(), records_left };
-    let heading = (options.all && format != Format::Json)
+    let mut consumer = Consumer {
+        options,
+        format,
+        out: BufWriter::new(std::io::stdout()),
+        positions,
+        ends,
+        stable: Offsets::new(),
+        records_left: options.max_records.unwrap_or(u64::MAX),
+        key_separator: options.key_separator.as_deref().map(unescape),
+        delimiter: unescape(options.delimiter.as_deref().unwrap_or("\n")),
+    };
+    let mut refreshed = Instant::now();
+    let heading = (options.all && options.format.is_none() && format != Format::Json)
         .then(|| consumer.print_row(["PARTITION", "OFFSET", "STATUS", "PRODUCER", "KEY", "VALUE"]));
     let mut is_open = is_written(heading.unwrap_or(Ok(())).and_then(|()| consumer.out.flush()))?;
     while is_open && !consumer.unfinished().is_empty() {
+        if consumer.ends.is_empty() && refreshed.elapsed() > METADATA_INTERVAL {
+            let mut added = options.partitions(cluster).await?;
+            added.retain(|partition| !consumer.positions.contains_key(partition));
+            consumer
+                .positions
+                .extend(cluster.resolve(&added, Position::Beginning, isolation).await?);
+            refreshed = Instant::now();
+        }
         let before = consumer.positions.clone();
         is_open = consumer.poll(cluster).await?;
         if let Some(group) =
@@ -104,6 +152,19 @@ pub(super) async fn run(
     Ok(Report::default())
 }
 
+impl Options {
+    async fn partitions(&self, cluster: &mut Cluster) -> Result<Vec<TopicPartition>, CliError> {
+        if !self.regex {
+            return cluster.select_partitions(&self.topics, &self.partition).await;
+        }
+        let patterns = regex::RegexSet::new(self.topics.iter().map(|it| format!("^(?:{it})$")));
+        let patterns = patterns.map_err(super::usage_error)?;
+        let mut partitions = cluster.partitions(None).await?;
+        partitions.retain(|it| !it.topic.is_internal() && patterns.is_match(it.topic.as_str()));
+        Ok(partitions)
+    }
+}
+
 /// Returns the offsets at which `--until-end` stops, and warns if records lie beyond them.
 async fn end_offsets(
     cluster: &mut Cluster,
@@ -113,11 +174,9 @@ async fn end_offsets(
     let written = cluster.list_offsets(partitions, LATEST, IsolationLevel::Uncommitted).await?;
     let ends = cluster.list_offsets(partitions, LATEST, isolation).await?;
     for (partition, end) in ends.iter().filter(|(partition, end)| written[partition] > **end) {
-        // If stderr is closed, there is nowhere to write the warning.
-        let _ = writeln!(
-            std::io::stderr(),
-            "verdict: an open transaction hides the records of {partition} from offset {end}; --all shows them"
-        );
+        warn(format_args!(
+            "an open transaction hides the records of {partition} from offset {end}; --all shows them"
+        ));
     }
     Ok(ends)
 }
@@ -174,7 +233,9 @@ impl Consumer<'_> {
         let collect = |response| {
             let Response::Fetch(response) = response else { return Vec::new() };
             let (good, failed): (Vec<_>, Vec<_>) =
-                FetchedPartition::all_of(response).into_iter().partition(|it| it.error_code == 0);
+                FetchedPartition::all_of(response).into_iter().partition(|it| {
+                    matches!(it.error_code.into(), ErrorCode::None | ErrorCode::OffsetOutOfRange)
+                });
             fetched.extend(good);
             failed.into_iter().map(|it| (it.topic, it.error_code)).collect()
         };
@@ -184,6 +245,10 @@ impl Consumer<'_> {
         for fetched in &fetched {
             let partition = &fetched.topic;
             let Some(from) = self.positions.get(partition).copied() else { continue };
+            if fetched.error_code != 0 {
+                self.skip_deleted(cluster, partition, from).await?;
+                continue;
+            }
             let end = self.ends.get(partition).copied().unwrap_or(i64::MAX);
             let next = fetched.read_entries(from, isolation, |entry| {
                 if self.records_left == 0 || entry.offset >= end || written.is_err() {
@@ -201,7 +266,33 @@ impl Consumer<'_> {
         is_written(written.and_then(|()| self.out.flush()))
     }
 
+    /// Continues at the start of the log after OFFSET_OUT_OF_RANGE, unless the position is beyond its end.
+    async fn skip_deleted(
+        &mut self,
+        cluster: &mut Cluster,
+        partition: &TopicPartition,
+        from: i64,
+    ) -> Result<(), CliError> {
+        let only = std::slice::from_ref(partition);
+        let start = cluster.resolve(only, Position::Beginning, IsolationLevel::Uncommitted).await?
+            [partition];
+        if start <= from {
+            return Err(failure(format_args!(
+                "offset {from} is beyond the end of {partition}; `verdict group reset` moves a group's offset"
+            )));
+        }
+        warn(format_args!(
+            "offsets {from} to {} of {partition} were deleted; continuing at {start}",
+            start - 1
+        ));
+        self.positions.insert(partition.clone(), start);
+        Ok(())
+    }
+
     fn print(&mut self, partition: &TopicPartition, entry: LogEntry) -> std::io::Result<()> {
+        if let Some(template) = &self.options.format {
+            return template.write(&mut self.out, partition, &entry);
+        }
         let LogEntry { offset, producer_id, status, record } = entry;
         let producer_id = Some(producer_id).filter(|id| *id >= 0);
         if self.format == Format::Json {
@@ -230,12 +321,12 @@ impl Consumer<'_> {
                 &field(record.value),
             ]);
         }
-        if let Some(separator) = &self.options.key_separator {
+        if let Some(separator) = &self.key_separator {
             self.out.write_all(&record.key.unwrap_or_default())?;
-            self.out.write_all(separator.as_bytes())?;
+            self.out.write_all(separator)?;
         }
         self.out.write_all(&record.value.unwrap_or_default())?;
-        self.out.write_all(b"\n")
+        self.out.write_all(&self.delimiter)
     }
 
     /// Prints a row with fixed widths, because later rows are not known yet.

@@ -2,12 +2,16 @@
 //! any broker.
 
 pub(super) mod acl;
+pub(super) mod broker;
 mod cluster;
 mod consume;
 pub(super) mod group;
+mod input;
 mod offsets;
 mod output;
 mod produce;
+mod settings;
+mod template;
 pub(super) mod topic;
 pub(super) mod txn;
 pub(super) mod user;
@@ -21,33 +25,38 @@ use kacrab_protocol::KafkaString;
 
 use self::cluster::Cluster;
 use self::output::{Format, Report};
-use super::{CliError, EXIT_CONFIG, EXIT_FAILURE, client_security};
+use super::{CliError, EXIT_CONFIG, EXIT_FAILURE};
 
 // The options of all these subcommands. This is not a doc comment, because clap would use it as
 // the command's help.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection and output")]
 struct CommonOptions {
-    /// Brokers to connect to, separated by commas
+    /// Brokers to connect to, separated by commas [default: VERDICT_BOOTSTRAP, the
+    /// property bootstrap.servers, or 127.0.0.1:9092]
     #[arg(
         long,
         short,
         global = true,
-        alias = "bootstrap-server",
+        aliases = ["bootstrap-server", "brokers"],
         value_name = "HOST:PORT",
         value_delimiter = ',',
-        default_value = "127.0.0.1:9092"
     )]
     bootstrap: Vec<String>,
-    /// Client properties for TLS and SASL, as for Kafka's tools
-    #[arg(long, global = true, value_name = "FILE")]
+    /// Set a client property, overriding the file. Can be repeated
+    #[arg(short = 'X', global = true, value_name = "KEY=VALUE", value_parser = key_value)]
+    properties: Vec<(String, String)>,
+    /// Client properties for TLS and SASL, as for Kafka's tools or kcat [default:
+    /// VERDICT_COMMAND_CONFIG, or ~/.config/verdict/client.properties]
+    #[arg(long, short = 'F', global = true, value_name = "FILE")]
     command_config: Option<PathBuf>,
     /// Output format
     #[arg(long, global = true, value_name = "FORMAT", value_enum, default_value_t)]
     output: Format,
-    /// How long to retry a request while a leader or a coordinator is unavailable
-    #[arg(long, global = true, value_name = "TIME", default_value = "30s", value_parser = humantime::parse_duration)]
-    timeout: Duration,
+    /// How long to retry a request while a leader or a coordinator is unavailable [default: 30s]. If it is
+    /// given, the command also waits for a broker that is starting
+    #[arg(long, global = true, value_name = "TIME", value_parser = humantime::parse_duration)]
+    timeout: Option<Duration>,
 }
 
 impl CommonOptions {
@@ -56,12 +65,12 @@ impl CommonOptions {
         &self,
         command: impl AsyncFnOnce(&mut Cluster) -> Result<Report, CliError>,
     ) -> Result<(), CliError> {
-        let security = client_security(self.command_config.as_deref())?;
+        let settings = settings::ConnectionSettings::of(self)?;
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failure)?;
         let report = runtime.block_on(async {
-            let timeout = self.timeout.min(Duration::from_secs(24 * 60 * 60));
-            command(&mut Cluster::connect(&self.bootstrap, &security, timeout).await?).await
+            let timeout = self.timeout.map(|it| it.min(Duration::from_secs(24 * 60 * 60)));
+            command(&mut Cluster::connect(settings, timeout).await?).await
         })?;
         super::print(&report.render(self.output))?;
         if report.errors.is_empty() {
@@ -74,6 +83,12 @@ impl CommonOptions {
 
 fn failure(message: impl Display) -> CliError {
     CliError::new(EXIT_FAILURE, output::escape_lines(&message.to_string()))
+}
+
+fn warn(message: impl Display) {
+    use std::io::Write as _;
+    // If stderr is closed, there is nowhere to write the warning.
+    let _ = writeln!(std::io::stderr(), "verdict: {message}");
 }
 
 fn usage_error(message: impl Display) -> CliError {

@@ -38,13 +38,25 @@ impl FromStr for Position {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let ms = |time: std::time::Duration| i64::try_from(time.as_millis()).ok();
-        let at =
-            || ms(humantime::parse_rfc3339_weak(text).ok()?.duration_since(UNIX_EPOCH).ok()?);
+        let at = || {
+            let (local, east_ms) = split_utc_offset(text).unwrap_or((text, 0));
+            let time = ["", ":00", " 00:00:00"]
+                .iter()
+                .find_map(|rest| humantime::parse_rfc3339_weak(&format!("{local}{rest}")).ok())?;
+            Some((ms(time.duration_since(UNIX_EPOCH).ok()?)? - east_ms).max(0))
+        };
+        if let Some(time) = text.strip_prefix('@') {
+            return match (time.len(), time.parse::<i64>(), time.trim_start_matches('@').parse()) {
+                (10, Ok(seconds @ 0..), _) => Ok(Self::TimeMs(seconds * 1_000)),
+                (13, Ok(ms @ 0..), _) | (_, _, Ok(Self::TimeMs(ms))) => Ok(Self::TimeMs(ms)),
+                _ => Err("expected a time after @, such as epoch seconds or epoch milliseconds"),
+            };
+        }
         let ago = || {
             Some((wall_ms() - ms(humantime::parse_duration(text.strip_prefix('-')?).ok()?)?).max(0))
         };
         Ok(match (text, text.parse::<Offset>()) {
-            ("beginning" | "earliest", _) => Self::Beginning,
+            ("beginning" | "earliest" | "start", _) => Self::Beginning,
             ("end" | "latest", _) => Self::End,
             (_, Ok(offset @ 0..)) => Self::Offset(offset),
             (_, Ok(negative)) => Self::BeforeEnd(negative.saturating_neg()),
@@ -54,6 +66,16 @@ impl FromStr for Position {
             )?),
         })
     }
+}
+
+/// Splits `+01:00` or `-0500` off a date and time, and returns it in milliseconds.
+fn split_utc_offset(text: &str) -> Option<(&str, i64)> {
+    let at = text.rfind(['+', '-']).filter(|at| *at > "2026-01-31".len())?;
+    let digits = text[at + 1..].replace(':', "");
+    let hours: i64 = digits.get(..2)?.parse().ok().filter(|hours| *hours < 24)?;
+    let minutes: i64 = digits.get(2..)?.parse().ok().filter(|minutes| *minutes < 60)?;
+    let sign = if text[at..].starts_with('-') { -1 } else { 1 };
+    Some((text[..at].trim_end(), sign * (hours * 60 + minutes) * 60_000))
 }
 
 impl Cluster {
@@ -101,6 +123,18 @@ impl Cluster {
     ) -> Result<Offsets, CliError> {
         let starts = self.list_offsets(partitions, EARLIEST, isolation).await?;
         let ends = self.list_offsets(partitions, LATEST, isolation).await?;
+        if let Position::Offset(offset) = position
+            && ends.values().all(|end| offset > *end)
+        {
+            if offset >= 1_000_000_000 {
+                return Err(super::usage_error(format_args!(
+                    "offset {offset} is beyond the end of the log; for a time since the epoch, write @{offset}"
+                )));
+            }
+            super::warn(format_args!(
+                "offset {offset} is beyond the end of the log, which is used instead"
+            ));
+        }
         let by_time = match position {
             Position::TimeMs(time) => self.list_offsets(partitions, time, isolation).await?,
             _ => Offsets::new(),

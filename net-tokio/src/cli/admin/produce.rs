@@ -1,7 +1,6 @@
 //! The `verdict topic produce` subcommand: an idempotent producer that reads stdin.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufRead, Read};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,11 +9,12 @@ use kacrab_protocol::generated::{
     AddPartitionsToTxnRequestData, AddPartitionsToTxnTopic, EndTxnRequestData,
     PartitionProduceData, ProduceRequestData, TopicProduceData,
 };
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
 use verdict_client::partition_for_key;
 use verdict_core::batch::{BatchBuilder, RecordHeader};
+use verdict_core::batch::{Compression, recompressed};
+use verdict_core::error::ErrorCode;
 use verdict_core::types::TopicPartition;
 use verdict_core::wire::Response;
 use verdict_testkit::topics::TestRecord;
@@ -22,20 +22,36 @@ use verdict_transport::clock::wall_ms;
 
 use super::cluster::{Cluster, Message, Target, call, check};
 use super::output::Report;
+use super::template::unescape;
 use super::txn::ProducerIdentity;
 use super::{failure, key_value, text, usage_error};
 use crate::cli::{CliError, entropy};
 
 /// The size up to which records share a batch.
 const BATCH_BYTES: usize = 256 << 10;
+/// The size after which records without a key go to the next partition: the Java producer's `batch.size`.
+const KEYLESS_BYTES: usize = 16 << 10;
 /// The size of the records that are collected before they are sent.
 const BUFFER_BYTES: usize = 4 << 20;
-/// The longest line. No broker accepts a longer record by default.
-const LINE_BYTES_MAX: u64 = 100 << 20;
+/// The time for which a commit waits for a signal. Ctrl-C reaches all commands of a pipeline, and the
+/// end of the input can arrive first.
+const SIGNAL_GRACE: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
     topic: String,
+    /// Read these files instead of stdin. Each is one record, unless --delimiter, --key-separator or --json is given
+    #[arg(value_name = "FILE")]
+    files: Vec<std::path::PathBuf>,
+    /// The text between records, with escapes such as \0 [default: \n]
+    #[arg(long, short = 'D', value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    delimiter: Option<String>,
+    /// Write an empty value as a tombstone
+    #[arg(long, short = 'Z')]
+    tombstone: bool,
+    /// Compress the batches
+    #[arg(long, short = 'z', value_name = "CODEC", value_parser = ["none", "gzip", "snappy", "lz4", "zstd"])]
+    compression: Option<String>,
     /// Write all records in one transaction, and commit it, abort it or leave it open. If the
     /// command fails or is interrupted, it aborts the transaction
     #[arg(long, value_name = "OUTCOME", value_enum)]
@@ -52,8 +68,8 @@ pub(super) struct Options {
     /// The key of all records
     #[arg(long, short, conflicts_with = "key_separator")]
     key: Option<String>,
-    /// Split each line into key and value at the first occurrence of this text
-    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    /// Split each line into key and value at the first occurrence of this text, such as \t
+    #[arg(long, short = 'K', value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     key_separator: Option<String>,
     /// Add a header to all records. Can be repeated
     #[arg(long, short = 'H', value_name = "KEY=VALUE", value_parser = key_value)]
@@ -71,26 +87,34 @@ enum Outcome {
 }
 
 impl Options {
+    fn codec(&self) -> Compression {
+        match self.compression.as_deref() {
+            Some("gzip") => Compression::Gzip,
+            Some("snappy") => Compression::Snappy,
+            Some("lz4") => Compression::Lz4,
+            Some("zstd") => Compression::Zstd,
+            _ => Compression::None,
+        }
+    }
     fn parse_line(&self, line: Bytes) -> Result<TestRecord, String> {
         let mut record = TestRecord::default();
         if self.json {
-            let mut fields: Map<String, Value> = serde_json::from_slice(&line)
-                .map_err(|error| format!("invalid JSON object: {error}"))?;
-            if let Some(status) = fields.remove("status").filter(|status| status != "committed") {
-                return Err(format!(
-                    "the status is {status}; only committed records can be copied"
-                ));
-            }
-            fields.retain(|name, _| name != "topic" && name != "producer_id");
-            record = TestRecord::try_from(fields).map_err(|error| error.to_string())?;
-        } else if let Some(separator) = &self.key_separator {
-            let at = line.windows(separator.len()).position(|part| part == separator.as_bytes());
-            let at = at.ok_or_else(|| format!("it has no key separator {separator:?}"))?;
-            (record.key, record.value) =
-                (Some(line.slice(..at)), Some(line.slice(at + separator.len()..)));
+            let text = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
+            record = serde_json::from_slice(text)
+                .map_err(|error| format!("invalid JSON record: {error}"))?;
+        } else if let Some(typed) = &self.key_separator {
+            let find = |separator: &[u8]| {
+                let at = line.windows(separator.len()).position(|part| part == separator)?;
+                Some(at..at + separator.len())
+            };
+            let found = find(&unescape(typed)).or_else(|| find(typed.as_bytes()));
+            let found = found.ok_or_else(|| format!("it has no key separator {typed:?}"))?;
+            record.key = Some(line.slice(..found.start));
+            record.value = Some(line.slice(found.end..));
         } else {
             record.value = Some(line);
         }
+        record.value.take_if(|value| self.tombstone && value.is_empty());
         record.key = self.key.clone().map(Bytes::from).or(record.key);
         record.partition = self.partition.or(record.partition);
         let header = |(key, value): &(String, String)| RecordHeader {
@@ -102,35 +126,11 @@ impl Options {
     }
 }
 
-/// Reads stdin on a thread. Each message has the lines that were available without waiting.
-fn read_lines() -> mpsc::Receiver<std::io::Result<Vec<Bytes>>> {
-    let (sender, receiver) = mpsc::channel(4);
-    std::thread::spawn(move || {
-        let mut stdin = std::io::BufReader::with_capacity(BATCH_BYTES, std::io::stdin());
-        let mut lines = Vec::new();
-        loop {
-            let mut line = Vec::new();
-            let message = match (&mut stdin).take(LINE_BYTES_MAX).read_until(b'\n', &mut line) {
-                Ok(0) => return,
-                Ok(length) if length as u64 == LINE_BYTES_MAX => {
-                    Err(std::io::Error::other("a line is longer than 100 MiB"))
-                }
-                Ok(_) => {
-                    line.pop_if(|last| *last == b'\n');
-                    lines.push(Bytes::from(line));
-                    if stdin.buffer().contains(&b'\n') {
-                        continue;
-                    }
-                    Ok(std::mem::take(&mut lines))
-                }
-                Err(error) => Err(error),
-            };
-            if sender.blocking_send(message).is_err() {
-                return;
-            }
-        }
-    });
-    receiver
+/// The records of a partition that have not been sent.
+#[derive(Default)]
+struct PendingRecords {
+    records: Vec<TestRecord>,
+    bytes: usize,
 }
 
 struct Producer<'a> {
@@ -139,10 +139,13 @@ struct Producer<'a> {
     partitions: i32,
     identity: ProducerIdentity,
     transactional_id: Option<String>,
-    /// The partition of the records without a key. One partition keeps them in order.
+    compression: Compression,
+    /// The partition of the records without a key, and (next field) the bytes that it has had of them.
     default_partition: i32,
-    /// The records that have not been sent, and their number, by partition.
-    batches: BTreeMap<i32, (BatchBuilder, u64)>,
+    keyless_bytes: usize,
+    batches: BTreeMap<i32, PendingRecords>,
+    /// The number of records in a batch. It shrinks when the broker rejects a batch as too large.
+    batch_records_max: usize,
     /// The number of acknowledged records in each partition.
     written: BTreeMap<i32, u64>,
     in_transaction: BTreeSet<i32>,
@@ -166,26 +169,27 @@ pub(super) async fn run(cluster: &mut Cluster, options: Options) -> Result<Repor
     });
     let identity =
         cluster.init_producer(transactional_id.as_deref(), options.transaction_timeout).await?;
-    let default_partition = partition_for_key(&random.to_be_bytes(), partitions);
-    let (batches, written, in_transaction) = Default::default();
     let mut producer = Producer {
         cluster,
         topic: &options.topic,
         partitions,
         identity,
         transactional_id,
-        default_partition,
-        batches,
-        written,
-        in_transaction,
+        compression: options.codec(),
+        default_partition: partition_for_key(&random.to_be_bytes(), partitions),
+        keyless_bytes: 0,
+        batches: BTreeMap::new(),
+        batch_records_max: usize::MAX,
+        written: BTreeMap::new(),
+        in_transaction: BTreeSet::new(),
     };
-    let (mut interrupt, mut terminate) = (
-        signal(SignalKind::interrupt()).map_err(failure)?,
-        signal(SignalKind::terminate()).map_err(failure)?,
-    );
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(failure)?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(failure)?;
     let copied = tokio::select! {
-        copied = producer.copy_stdin(&options) => copied,
-        () = async { tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} } } => Err(failure("interrupted")),
+        biased;
+        _ = interrupt.recv() => Err(failure("interrupted")),
+        _ = terminate.recv() => Err(failure("interrupted")),
+        copied = producer.copy_input(&options) => copied,
     };
     let records: u64 = producer.written.values().sum();
     if let Err(error) = copied {
@@ -208,21 +212,23 @@ pub(super) async fn run(cluster: &mut Cluster, options: Options) -> Result<Repor
 }
 
 impl Producer<'_> {
-    async fn copy_stdin(&mut self, options: &Options) -> Result<(), CliError> {
-        let (mut input, mut number) = (read_lines(), 0_u64);
+    async fn copy_input(&mut self, options: &Options) -> Result<(), CliError> {
+        let has_lines = options.files.is_empty() || options.json || options.key_separator.is_some();
+        let delimiter = options.delimiter.as_deref().or(has_lines.then_some("\n"));
+        let mut input = super::input::read(options.files.clone(), delimiter.map(unescape));
+        let mut number = 0_u64;
         while let Some(lines) = input.recv().await {
-            for line in
-                lines.map_err(|error| failure(format_args!("cannot read stdin: {error}")))?
-            {
+            for line in lines.map_err(failure)? {
                 number += 1;
-                if options.json && line.trim_ascii().is_empty() {
+                let lacks_key = options.key_separator.is_some() && matches!(&line[..], b"" | b"\r");
+                if lacks_key || (options.json && line.trim_ascii().is_empty()) {
                     continue;
                 }
                 match options
                     .parse_line(line)
                     .and_then(|record| Ok((self.partition_of(&record)?, record)))
                 {
-                    Ok((partition, record)) => self.add(partition, &record).await?,
+                    Ok((partition, record)) => self.add(partition, record).await?,
                     Err(problem) => {
                         // The user can then continue at this line.
                         self.flush().await?;
@@ -231,13 +237,16 @@ impl Producer<'_> {
                 }
             }
             if input.is_empty()
-                || self.batches.values().map(|(batch, _)| batch.size()).sum::<usize>()
-                    >= BUFFER_BYTES
+                || self.batches.values().map(|pending| pending.bytes).sum::<usize>() >= BUFFER_BYTES
             {
                 self.flush().await?;
             }
         }
-        self.flush().await
+        self.flush().await?;
+        if options.transaction.is_some() {
+            tokio::time::sleep(SIGNAL_GRACE).await;
+        }
+        Ok(())
     }
 
     fn partition_of(&self, record: &TestRecord) -> Result<i32, String> {
@@ -250,18 +259,24 @@ impl Producer<'_> {
         }
     }
 
-    async fn add(&mut self, partition: i32, record: &TestRecord) -> Result<(), CliError> {
-        let size = record.key.iter().chain(&record.value).map(Bytes::len).sum::<usize>();
-        if self.batches.get(&partition).is_some_and(|(batch, _)| batch.size() + size > BATCH_BYTES)
-        {
+    async fn add(&mut self, partition: i32, mut record: TestRecord) -> Result<(), CliError> {
+        const RECORD_OVERHEAD: usize = 16;
+        let size =
+            RECORD_OVERHEAD + record.key.iter().chain(&record.value).map(Bytes::len).sum::<usize>();
+        if self.batches.get(&partition).is_some_and(|pending| pending.bytes + size > BATCH_BYTES) {
             self.send(partition).await?;
         }
-        let timestamp = record.timestamp.unwrap_or_else(wall_ms);
-        let (batch, count) =
-            self.batches.remove(&partition).unwrap_or_else(|| (BatchBuilder::new(timestamp), 0));
-        let batch =
-            batch.at(timestamp).record(record.key.clone(), record.value.clone(), &record.headers);
-        self.batches.insert(partition, (batch, count + 1));
+        if record.key.is_none() {
+            self.keyless_bytes += size;
+        }
+        if self.keyless_bytes >= KEYLESS_BYTES {
+            self.keyless_bytes = 0;
+            self.default_partition = (self.default_partition + 1) % self.partitions;
+        }
+        record.timestamp.get_or_insert_with(wall_ms);
+        let pending = self.batches.entry(partition).or_default();
+        pending.bytes += size;
+        pending.records.push(record);
         Ok(())
     }
 
@@ -273,16 +288,49 @@ impl Producer<'_> {
     }
 
     async fn send(&mut self, index: i32) -> Result<(), CliError> {
-        let Some((batch, count)) = self.batches.remove(&index) else { return Ok(()) };
+        let pending = self.batches.remove(&index).unwrap_or_default();
         let partition = TopicPartition::new(self.topic, index);
         self.add_to_transaction(&partition).await?;
+        let mut rest = &pending.records[..];
+        while !rest.is_empty() {
+            let count = rest.len().min(self.batch_records_max);
+            if self.send_batch(&partition, &rest[..count]).await? {
+                rest = &rest[count..];
+            } else {
+                self.batch_records_max = count / 2;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `false` if the broker needs these records in smaller batches.
+    async fn send_batch(
+        &mut self,
+        partition: &TopicPartition,
+        records: &[TestRecord],
+    ) -> Result<bool, CliError> {
+        let index = partition.partition;
+        let count = records.len() as u64;
+        let mut batch = BatchBuilder::new(records[0].timestamp.unwrap_or(0));
+        for record in records {
+            batch = batch.at(record.timestamp.unwrap_or(0)).record(
+                record.key.clone(),
+                record.value.clone(),
+                &record.headers,
+            );
+        }
         // Sequences wrap around after 31 bits.
         let sequence = self.written.get(&index).map_or(0, |written| (written % (1 << 31)) as i32);
         let batch = batch.producer(self.identity.id, self.identity.epoch, sequence);
         let batch = if self.transactional_id.is_some() { batch.transactional() } else { batch };
+        let batch = match self.compression {
+            Compression::None => batch.build(),
+            codec => recompressed(&batch.build(), codec, None)
+                .ok_or_else(|| failure("cannot compress a batch"))?,
+        };
         let records = PartitionProduceData::default()
             .with_index(index)
-            .with_records(Some(batch.build().bytes().clone()));
+            .with_records(Some(batch.bytes().clone()));
         let request = ProduceRequestData::default()
             .with_transactional_id(self.transactional_id.as_deref().map(text))
             .with_acks(-1)
@@ -301,6 +349,14 @@ impl Producer<'_> {
         };
         let result = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
         let result = result.ok_or_else(|| failure("the Produce response has no partition"))?;
+        if count > 1
+            && matches!(
+                result.error_code.into(),
+                ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge
+            )
+        {
+            return Ok(false);
+        }
         let reason =
             result.record_errors.first().and_then(|it| it.batch_index_error_message.as_ref());
         check(
@@ -309,7 +365,7 @@ impl Producer<'_> {
             reason.or(result.error_message.as_ref()),
         )?;
         *self.written.entry(index).or_default() += count;
-        Ok(())
+        Ok(true)
     }
 
     async fn add_to_transaction(&mut self, partition: &TopicPartition) -> Result<(), CliError> {

@@ -11,9 +11,13 @@ use kacrab_protocol::generated::{
     CreatePartitionsRequestData, CreateTopicsRequestData, DeleteTopicsRequestData,
     DescribeConfigsRequestData, ErrorCode, IncrementalAlterConfigsRequestData,
 };
+use kacrab_protocol::generated::{
+    DeleteRecordsPartition, DeleteRecordsRequestData, DeleteRecordsTopic,
+};
 use verdict_client::consumer::IsolationLevel;
 
 use super::cluster::{Cluster, Target, call, check, name, partitions_of};
+use super::offsets::Position;
 use super::offsets::{EARLIEST, LATEST};
 use super::output::{Report, Table, row};
 use super::{CommonOptions, consume, key_value, names_or_stdin, produce, text};
@@ -57,6 +61,9 @@ enum Command {
         #[arg(required = true, value_name = "TOPIC")]
         topics: Vec<String>,
     },
+    /// Delete the records before a position
+    #[command(alias = "trim-prefix")]
+    DeleteRecords(DeleteRecordsOptions),
     /// Write each line of stdin as a record, optionally in one transaction
     Produce(produce::Options),
     /// Print records, optionally with aborted records and transaction markers
@@ -97,6 +104,26 @@ struct AlterOptions {
     delete_config: Vec<String>,
 }
 
+#[derive(Debug, Args)]
+struct DeleteRecordsOptions {
+    topic: String,
+    /// The new start of each partition, in any form that `consume --from` takes
+    #[arg(
+        long,
+        short = 'o',
+        alias = "offset",
+        value_name = "POSITION",
+        allow_hyphen_values = true
+    )]
+    before: Position,
+    /// Delete only in this partition. Can be repeated
+    #[arg(long, short, value_name = "N")]
+    partition: Vec<i32>,
+    /// Only show the new start offsets
+    #[arg(long)]
+    dry_run: bool,
+}
+
 pub(in crate::cli) fn run(Options { command, common }: Options) -> Result<(), CliError> {
     common.run(async |cluster| match command {
         Command::Create(options) => create(cluster, &options).await,
@@ -104,6 +131,7 @@ pub(in crate::cli) fn run(Options { command, common }: Options) -> Result<(), Cl
         Command::Describe { topic, all_configs } => describe(cluster, topic, all_configs).await,
         Command::Alter(options) => alter(cluster, &options).await,
         Command::Delete { topics } => delete(cluster, &names_or_stdin(&topics)?).await,
+        Command::DeleteRecords(options) => delete_records(cluster, &options).await,
         Command::Produce(options) => produce::run(cluster, options).await,
         Command::Consume(options) => consume::run(cluster, &options, common.output).await,
     })
@@ -281,4 +309,56 @@ async fn delete(cluster: &mut Cluster, topics: &[String]) -> Result<Report, CliE
         }
     }
     Ok(Report::of_changes(table.sorted(), errors))
+}
+
+async fn delete_records(
+    cluster: &mut Cluster,
+    options: &DeleteRecordsOptions,
+) -> Result<Report, CliError> {
+    let partitions =
+        cluster.select_partitions(std::slice::from_ref(&options.topic), &options.partition).await?;
+    // `resolve` would move a mistyped offset to the end, and everything would be deleted.
+    if let Position::Offset(offset) = options.before {
+        let ends = cluster.list_offsets(&partitions, LATEST, IsolationLevel::Uncommitted).await?;
+        if let Some((partition, end)) = ends.iter().find(|(_, end)| **end < offset) {
+            return Err(super::usage_error(format_args!(
+                "{partition} ends at offset {end}; select partitions with --partition, or write `end` or @TIME"
+            )));
+        }
+    }
+    let mut table = Table::new(&["topic", "partition", "start_offset", "result"]);
+    let mut errors = Vec::new();
+    for (partition, offset) in
+        cluster.resolve(&partitions, options.before, IsolationLevel::Uncommitted).await?
+    {
+        if options.dry_run {
+            row!(table, options.topic, partition.partition, offset, "dry run");
+            continue;
+        }
+        let start = DeleteRecordsPartition::default()
+            .with_partition_index(partition.partition)
+            .with_offset(offset);
+        let topic = DeleteRecordsTopic::default()
+            .with_name(text(&options.topic))
+            .with_partitions(vec![start]);
+        let request = DeleteRecordsRequestData::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(CHANGE_TIMEOUT_MS);
+        let response = call!(cluster, Target::Leader(partition.clone()), DeleteRecords 2, request);
+        for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
+            match check(format_args!("partition {partition}"), result.error_code, None) {
+                Ok(()) => {
+                    row!(
+                        table,
+                        options.topic,
+                        partition.partition,
+                        result.low_watermark,
+                        "deleted"
+                    );
+                }
+                Err(error) => errors.push(error.message),
+            }
+        }
+    }
+    Ok(Report::of_changes(table, errors))
 }

@@ -13,7 +13,9 @@ use crate::cli::{CliError, EXIT_CONFIG};
 const DEFAULT_FILE: &str = "rehearse.toml";
 
 /// The options that take a list, each with the separator that joins the entries of a table.
-const LISTS: [(&str, char); 9] = [
+const LISTS: [(&str, char); 11] = [
+    ("companion", ' '),
+    ("dependency", '='),
     ("env", '='),
     ("topic", ':'),
     ("input", '='),
@@ -59,6 +61,13 @@ pub(in crate::cli) struct Options {
     /// Shell command to run before the program, without faults
     #[arg(long, value_name = "CMD", help_heading = PROGRAM)]
     pub(super) setup: Option<String>,
+    /// Shell command that runs beside the program in each run, and is never killed by a fault. Can be repeated
+    #[arg(long, value_name = "CMD", help_heading = PROGRAM)]
+    pub(super) companion: Vec<String>,
+    /// TCP server of the service, whose exchanges are fault points. {NAME}, {NAME.host} and {NAME.port}
+    /// stand for its address. Without an address, a companion listens on {NAME.port}. Can be repeated
+    #[arg(long, value_name = "NAME[=HOST:PORT]", help_heading = PROGRAM)]
+    pub(super) dependency: Vec<String>,
     /// Number of instances of the service [default: 1]
     #[arg(long, value_name = "N", help_heading = PROGRAM)]
     pub(super) instances: Option<usize>,
@@ -217,6 +226,13 @@ fn read_file(file: &Path) -> Result<Table, Box<dyn std::error::Error>> {
             Some(text) => format!("{key}{separator}{text}"),
             None => format!("{key}{separator}{value}"),
         };
+        let mut entries = table.get(name).and_then(Value::as_table).into_iter().flatten();
+        if let Some((key, _)) = entries.find(|(_, value)| value.is_table()) {
+            return Err(format!(
+                "`{name}.{key}` is a table; put a name with dots in quotes, as in \"{key}.name\""
+            )
+            .into());
+        }
         let list = match table.get(name) {
             Some(Value::String(one)) => vec![one.clone()],
             Some(Value::Table(all)) if separator != ' ' => all.iter().map(entry).collect(),

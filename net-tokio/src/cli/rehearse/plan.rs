@@ -70,7 +70,8 @@ pub(super) fn build(options: &Options, directory: PathBuf) -> Result<RehearsalPl
         split("env", text, "NAME=VALUE").map(|(name, value)| (name.to_owned(), value.to_owned()))
     };
     let by = options.by.as_deref().map(|by| parse("match", by)).transpose()?.unwrap_or_default();
-    Ok(RehearsalPlan {
+    validate_dependencies(options)?;
+    let plan = RehearsalPlan {
         command: options.command.clone(),
         env: options.env.iter().map(|text| variable(text)).collect::<Result<_, _>>()?,
         service: service(options, &directory)?,
@@ -92,7 +93,40 @@ pub(super) fn build(options: &Options, directory: PathBuf) -> Result<RehearsalPl
         hang_timeout: parse_time("hang", options.hang.as_deref())?,
         restarts: options.restarts.unwrap_or(0),
         options: options.to_saved()?,
-    })
+    };
+    require(
+        !plan.has_fixed_port() || options.jobs.max(options.instances) <= Some(1),
+        "a fixed port in `listeners` allows only one job and one instance",
+    )?;
+    Ok(plan)
+}
+
+fn validate_dependencies(options: &Options) -> Result<(), CliError> {
+    require(options.service || options.dependency.is_empty(), "--dependency requires --service")?;
+    let mut names = vec!["bootstrap", "control", "instance", "free-port"];
+    for text in &options.dependency {
+        let (name, address) = text.split_once('=').map_or((&**text, None), |it| (it.0, Some(it.1)));
+        let has_port = |address: &str| {
+            address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
+        };
+        let is_word =
+            !name.is_empty() && name.chars().all(|it| it.is_alphanumeric() || "-_".contains(it));
+        if !is_word || !address.is_none_or(has_port) {
+            return Err(invalid("dependency", text, "expected NAME or NAME=HOST:PORT"));
+        }
+        if names.contains(&name) {
+            return Err(invalid("dependency", text, "the name is in use"));
+        }
+        if address.is_none() && options.companion.is_empty() {
+            return Err(invalid(
+                "dependency",
+                text,
+                "add its address, or start it with --companion",
+            ));
+        }
+        names.push(name);
+    }
+    Ok(())
 }
 
 fn expectation(options: &Options) -> Result<Expectation, CliError> {
@@ -190,7 +224,9 @@ fn load_config(set: &[String], is_service: bool) -> Result<ServerConfig, CliErro
     for warning in raw.apply(&mut settings, true).map_err(config_error)? {
         tracing::warn!("{warning}");
     }
-    "127.0.0.1:0".clone_into(&mut settings.listen);
+    if !set.iter().any(|setting| setting.split('=').next().map(str::trim) == Some("listeners")) {
+        "127.0.0.1:0".clone_into(&mut settings.listen);
+    }
     Ok(settings)
 }
 

@@ -62,6 +62,9 @@ pub(super) struct ServeFlags {
     /// clock. Port 0 selects a free port
     #[arg(long, value_name = "HOST:PORT", requires = "ephemeral", conflicts_with = "durability")]
     control: Option<String>,
+    /// Serve the web console with its record browser, and the metrics [default address: 127.0.0.1:9404]
+    #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = "127.0.0.1:9404", value_parser = console_address)]
+    console: Option<String>,
     /// Stop when stdin is closed, so that the broker exits with the test that started it
     #[arg(long, requires = "control")]
     until_stdin_closes: bool,
@@ -123,14 +126,7 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
         .build()
         .map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     let (phase, phases) = watch::channel(LifecycleState::Run);
-    let storage = match config.bucket() {
-        Some(bucket) => format!("{bucket} (broker {})", config.broker.node_id),
-        None => {
-            let lifetime = if args.ephemeral { "temporary" } else { "persistent" };
-            let durability = config.broker.get("verdict.durability").unwrap_or_default();
-            format!("{} ({lifetime}, durability {durability})", root.display())
-        }
-    };
+    let storage = describe_storage(&config, root, args.ephemeral);
     let env = Env {
         files,
         entropy: entropy().map_err(|error| CliError::new(EXIT_FAILURE, error))?,
@@ -138,7 +134,11 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
         on_ready: Box::new(move |address| {
             let mut stdout = std::io::stdout().lock();
             let open = open.map_or(String::new(), |open| format!("; {open}"));
-            let line = format!("verdict listens on {address} and stores data in {storage}{open}");
+            let console = args
+                .console
+                .map_or(String::new(), |it| format!("\nthe console is at http://{it}/"));
+            let line =
+                format!("verdict listens on {address} and stores data in {storage}{open}{console}");
             // The broker keeps running if stdout is closed.
             let _ = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
             systemd::notify_ready(address);
@@ -157,6 +157,15 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
         })?;
     tracing::info!("stopped");
     Ok(())
+}
+
+fn describe_storage(config: &ServerConfig, root: &Path, is_ephemeral: bool) -> String {
+    if let Some(bucket) = config.bucket() {
+        return format!("{bucket} (broker {})", config.broker.node_id);
+    }
+    let lifetime = if is_ephemeral { "temporary" } else { "persistent" };
+    let durability = config.broker.get("verdict.durability").unwrap_or_default();
+    format!("{} ({lifetime}, durability {durability})", root.display())
 }
 
 /// Returns a future that handles SIGINT and SIGTERM. The first signal starts a clean shutdown, and
@@ -181,6 +190,18 @@ pub(super) fn handle_signals(
             phase.send_replace(LifecycleState::Stop);
         }
     })
+}
+
+/// Completes a port to a loopback address, and replaces port 0 so that the URL can be printed.
+fn console_address(text: &str) -> Result<String, String> {
+    let (host, port) = text.rsplit_once(':').unwrap_or(("", text));
+    let port: u16 = port.parse().map_err(|_| "expected HOST:PORT or a port")?;
+    let address = format!("{}:{port}", if host.is_empty() { "127.0.0.1" } else { host });
+    if port != 0 {
+        return Ok(address);
+    }
+    let bound = std::net::TcpListener::bind(address).and_then(|listener| listener.local_addr());
+    bound.map(|address| address.to_string()).map_err(|error| error.to_string())
 }
 
 /// Fits the configuration to the limits of the process.
@@ -209,7 +230,13 @@ fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, C
     if args.config_from_env {
         source.add_environment(&environment);
     }
+    if args.console.is_some() {
+        source.add_option("verdict.console.records=true");
+    }
     args.set.iter().for_each(|setting| source.add_option(setting));
+    if let Some(address) = &args.console {
+        source.add_option(&format!("verdict.http.listen={address}"));
+    }
     let mut config = ServerConfig::default();
     let has_data_dir_flag = args.data.is_some() || args.ephemeral;
     let mut warnings = source
@@ -232,17 +259,7 @@ fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, C
     if let Some(advertise) = &args.advertise {
         config.advertise = Some(advertise.clone());
     }
-    let durability = if args.ephemeral { Some("os") } else { args.durability.as_deref() };
-    let id = args.node_id.map(|id| id.to_string());
-    for (name, value) in [
-        ("verdict.durability", durability),
-        ("verdict.bucket", args.bucket.as_deref()),
-        ("node.id", id.as_deref()),
-    ] {
-        if let Some(value) = value {
-            config.set(name, value).map_err(|error| CliError::new(EXIT_CONFIG, error))?;
-        }
-    }
+    apply_storage_flags(&mut config, args)?;
     if config.bucket().is_some() {
         clustered::check(&config, args.ephemeral)?;
     } else if config.journal_bucket().is_some() {
@@ -260,6 +277,21 @@ fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, C
         tracing::warn!("{warning}");
     }
     Ok(config)
+}
+
+fn apply_storage_flags(config: &mut ServerConfig, args: &ServeFlags) -> Result<(), CliError> {
+    let durability = if args.ephemeral { Some("os") } else { args.durability.as_deref() };
+    let id = args.node_id.map(|id| id.to_string());
+    for (name, value) in [
+        ("verdict.durability", durability),
+        ("verdict.bucket", args.bucket.as_deref()),
+        ("node.id", id.as_deref()),
+    ] {
+        if let Some(value) = value {
+            config.set(name, value).map_err(|error| CliError::new(EXIT_CONFIG, error))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the warning for listeners that give unauthenticated clients full access.

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use serde_json::Value;
+use serde_json::value::RawValue;
 use verdict_core::batch::Record;
 
 use super::match_key::text;
 use super::mismatch::Mismatch;
+use crate::raw_json;
 use crate::topics::ScannedRecord;
 
 /// A part of a record that may differ between runs: `key`, `value`, `headers`, `header:NAME` or
@@ -65,10 +67,11 @@ impl RecordContent {
             None => format!("a record in {topic}"),
         };
         let mut fields = BTreeMap::new();
-        match record.value.as_deref().map(|bytes| serde_json::from_slice(bytes).map_err(|_| bytes))
-        {
-            Some(Ok(json @ (Value::Object(_) | Value::Array(_)))) => {
-                flatten("json:", &json, &mut fields);
+        // Parsing a `Value` also limits the depth.
+        let bytes = record.value.as_deref().unwrap_or_default();
+        match (serde_json::from_slice(bytes), serde_json::from_slice(bytes)) {
+            (Ok(Value::Object(_) | Value::Array(_)), Ok(json)) => {
+                flatten("json:", json, &mut fields);
             }
             _ => drop(fields.insert(
                 "value".to_owned(),
@@ -104,20 +107,16 @@ impl RecordContent {
 }
 
 /// Adds the leaves of a JSON value. `prefix` ends with the separator for the next name.
-fn flatten(prefix: &str, value: &Value, fields: &mut BTreeMap<String, String>) {
-    match value {
-        Value::Object(all) if !all.is_empty() => {
-            all.iter()
-                .for_each(|(name, value)| flatten(&format!("{prefix}{name}."), value, fields));
-        }
-        Value::Array(all) if !all.is_empty() => {
-            all.iter()
-                .enumerate()
-                .for_each(|(at, value)| flatten(&format!("{prefix}{at}."), value, fields));
-        }
-        leaf => drop(
-            fields.insert(prefix.strip_suffix('.').unwrap_or("value").to_owned(), leaf.to_string()),
-        ),
+fn flatten(prefix: &str, value: &RawValue, fields: &mut BTreeMap<String, String>) {
+    let children = raw_json::children(value);
+    if children.is_empty() {
+        fields.insert(
+            prefix.strip_suffix('.').unwrap_or("value").to_owned(),
+            raw_json::canonical(value),
+        );
+    }
+    for (name, child) in children {
+        flatten(&format!("{prefix}{name}."), &child, fields);
     }
 }
 

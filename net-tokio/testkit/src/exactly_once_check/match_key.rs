@@ -1,5 +1,7 @@
 //! The match key, which links an output record to its input record.
 
+use crate::raw_json;
+use serde_json::value::RawValue;
 use std::str::FromStr;
 
 use verdict_core::batch::Record;
@@ -51,14 +53,15 @@ impl MatchKey {
                 header.value.as_deref().map(text)
             }
             Self::Json(path) => {
-                let value = serde_json::from_slice(record.value.as_deref()?).ok()?;
-                let found = path.split('.').try_fold(&value, |value: &serde_json::Value, name| {
-                    value.get(name).or_else(|| value.get(name.parse::<usize>().ok()?))
-                });
-                Some(match found? {
-                    serde_json::Value::String(text) => text.clone(),
-                    other => other.to_string(),
-                })
+                let mut value: Box<RawValue> =
+                    serde_json::from_slice(record.value.as_deref()?).ok()?;
+                for name in path.split('.') {
+                    value = raw_json::children(&value).into_iter().rfind(|(it, _)| it == name)?.1;
+                }
+                Some(
+                    serde_json::from_str(value.get())
+                        .unwrap_or_else(|_| raw_json::canonical(&value)),
+                )
             }
             Self::Count => Some(String::new()),
         }

@@ -68,8 +68,28 @@ pub(super) fn kind_of(fault: &Fault) -> &str {
     fault.act.split(' ').next().unwrap_or_default()
 }
 
+/// Precedes the name of a dependency in a trigger, in place of an API.
+pub(super) const DEPENDENCY_PREFIX: &str = "tcp:";
+
+/// Returns the name of the dependency at whose request or response a fault fires.
+pub(super) fn dependency_of(fault: &Fault) -> Option<&str> {
+    fault.at.request.as_ref().or(fault.at.response.as_ref())?.strip_prefix(DEPENDENCY_PREFIX)
+}
+
 /// Validates a fault of any kind.
 pub(super) fn validate(fault: &Fault) -> Result<(), BadFault> {
+    if let Some(name) = dependency_of(fault) {
+        let trigger = format!("{DEPENDENCY_PREFIX}{name}");
+        let valid = ["kill", "drop"]
+            .into_iter()
+            .flat_map(|act| [Fault::at_request(&trigger, act), Fault::at_response(&trigger, act)]);
+        if valid.map(|it| it.nth(fault.nth.max(1))).any(|it| it == *fault) {
+            return Ok(());
+        }
+        return Err(BadFault(format!(
+            "a fault at `{trigger}` must be `kill` or `drop`, with no other condition"
+        )));
+    }
     let (is_valid, requirement) = match ServiceAction::of(fault) {
         None => return fault.check(),
         Some(action) if action.concerns_input() || action == ServiceAction::Restart => {

@@ -26,6 +26,8 @@ pub(super) struct Baseline {
     pub(super) startup: Duration,
     /// The longest time between two writes.
     pub(super) longest_pause: Duration,
+    /// The topics for which the program's groups needed a committed offset.
+    pub(super) preset_topics: Vec<String>,
 }
 
 impl Baseline {
@@ -60,6 +62,7 @@ impl Baseline {
         let pauses = work.windows(2).map(|pair| pair[1].saturating_sub(pair[0]));
         Self {
             snapshot: snapshot.clone(),
+            preset_topics: traffic.preset_topics.clone(),
             hang_timeout: plan
                 .hang_timeout
                 .unwrap_or(HANG_TIMEOUT_BASE + result.duration * HANG_TIMEOUT_FACTOR),

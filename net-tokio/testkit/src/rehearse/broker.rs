@@ -5,19 +5,23 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
+use verdict_server::config::ServerConfig;
+use verdict_server::server::ServeError;
 
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use verdict_client::ClientError;
 use verdict_transport::listeners::{Listener, SecurityProtocol};
 
+use super::dependency::{Dependencies, free_port};
 use super::error::RunError;
+use super::group_offsets;
 use super::outcome::BrokerSnapshot;
 use super::plan::RehearsalPlan;
 use super::process::{Launch, Process, ProcessLog, ProcessRole};
-use super::share_groups;
 use super::traffic::{FiredFault, Traffic, TrafficTap};
 use crate::control;
 use crate::fault_injection::{FaultInjector, supervise};
@@ -44,8 +48,12 @@ pub(super) struct CommandSpec<'a> {
 /// A broker with a fault injector and a control API. It is killed on drop.
 pub(super) struct RunBroker {
     pub(super) injector: Arc<FaultInjector>,
-    /// The address of each listener.
+    /// The address of each listener for the user's commands.
     pub(super) addresses: Vec<SocketAddr>,
+    /// The listener for the rehearsal's own requests and for companions, if it is not the first.
+    own_address: Option<SocketAddr>,
+    pub(super) dependencies: Dependencies,
+    supervisor: Option<JoinHandle<Result<(), ServeError>>>,
     pub(super) log: ProcessLog,
     tap: Arc<TrafficTap>,
     control: Option<(SocketAddr, AbortHandle)>,
@@ -60,24 +68,20 @@ impl RunBroker {
         let tap = Arc::new(tap);
         let injector = Arc::new(FaultInjector::with_observer(Arc::<TrafficTap>::clone(&tap)));
         let log = ProcessLog::new(Arc::clone(&injector));
+        let broker_error = |error: std::io::Error| RunError::Broker(error.to_string());
+        let dependencies =
+            Dependencies::new(plan.dependencies(), Arc::clone(&injector)).map_err(broker_error)?;
         let mut broker = Self {
+            dependencies,
+            own_address: None,
+            supervisor: None,
             injector: Arc::clone(&injector),
             addresses: Vec::new(),
             log,
             tap,
             control: None,
         };
-        let mut settings = plan.settings.clone();
-        if let Some(service) = &plan.service {
-            let listener = |index| Listener {
-                name: format!("INSTANCE{index}"),
-                protocol: SecurityProtocol::Plaintext,
-                listen: ("127.0.0.1".to_owned(), 0),
-                advertise: None,
-            };
-            settings.further =
-                (2..=service.instances + EXTRA_PROCESSES_MAX).map(listener).collect();
-        }
+        let settings = with_listeners(plan);
         let (ready, is_ready) = oneshot::channel();
         let supervisor = tokio::spawn(supervise(settings, Arc::clone(&injector), |at| {
             // This fails only if the run has been cancelled.
@@ -89,9 +93,13 @@ impl RunBroker {
                 _ => "it stopped before it became ready".to_owned(),
             }));
         };
-        broker.tap.set_broker(address);
+        broker.supervisor = Some(supervisor);
         broker.addresses = [vec![address], injector.further_addresses()].concat();
-        let broker_error = |error: std::io::Error| RunError::Broker(error.to_string());
+        if needs_own_listener(plan) {
+            broker.own_address = broker.addresses.pop();
+        }
+        let address = broker.address();
+        broker.tap.set_broker(address);
         let listener = TcpListener::bind("127.0.0.1:0").await.map_err(broker_error)?;
         let at = listener.local_addr().map_err(broker_error)?;
         broker.control =
@@ -101,7 +109,16 @@ impl RunBroker {
     }
 
     pub(super) fn address(&self) -> SocketAddr {
-        self.addresses[0]
+        self.own_address.unwrap_or(self.addresses[0])
+    }
+
+    /// Kills the broker, and waits until its ports are free.
+    pub(super) async fn stop(mut self) {
+        self.injector.kill();
+        if let Some(supervisor) = self.supervisor.take() {
+            // The result of the run has been read already.
+            let _ = timeout(SETTLE_TIMEOUT, supervisor).await;
+        }
     }
 
     pub(super) fn traffic(&self) -> MutexGuard<'_, Traffic> {
@@ -115,10 +132,28 @@ impl RunBroker {
         spec: CommandSpec<'_>,
     ) -> Result<Process, RunError> {
         let CommandSpec { role, words, listener, directory } = spec;
-        let bootstrap = self.addresses[listener].to_string();
+        let bootstrap = match role {
+            ProcessRole::Companion(_) => self.address().to_string(),
+            _ => self.addresses[listener].to_string(),
+        };
         let control =
             self.control.as_ref().map(|(at, _)| format!("http://{at}")).unwrap_or_default();
+        let start_error = |error| RunError::Command(words[0].clone(), error);
+        let dependencies = match role {
+            ProcessRole::Program(number) => {
+                self.dependencies.proxy_for(number).map_err(start_error)?
+            }
+            _ => self.dependencies.addresses.clone(),
+        };
+        let free_port = free_port().map_err(start_error)?.to_string();
         let expand = |text: &String| {
+            let mut text = text.replace("{free-port}", &free_port);
+            for (name, address) in &dependencies {
+                let (host, port) = address.rsplit_once(':').unwrap_or_default();
+                for (suffix, value) in [("", address.as_str()), (".host", host), (".port", port)] {
+                    text = text.replace(&format!("{{{name}{suffix}}}"), value);
+                }
+            }
             text.replace("{bootstrap}", &bootstrap)
                 .replace("{control}", &control)
                 .replace("{instance}", &(listener + 1).to_string())
@@ -138,7 +173,14 @@ impl RunBroker {
         ];
         env.extend(plan.env.iter().map(|(name, value)| (name.clone(), expand(value))));
         match role {
-            ProcessRole::Program(number) => drop(self.traffic().listeners.insert(listener, number)),
+            ProcessRole::Program(number) => {
+                self.traffic().listeners.insert(listener, number);
+                // All processes may use this port. A new connection is most likely the newest one's.
+                if plan.has_fixed_port() {
+                    self.traffic().listeners.insert(0, number);
+                }
+            }
+            ProcessRole::Companion(_) => {}
             ProcessRole::Setup | ProcessRole::Check => self.traffic().listeners.clear(),
         }
         Process::start(Launch { role, command, env, directory }, &self.log)
@@ -164,7 +206,7 @@ impl RunBroker {
         let mut offsets = reader.offsets(&groups).await?;
         let share_groups = self.traffic().share_groups.clone();
         for group in share_groups {
-            let starts = share_groups::start_offsets(self.address(), &group).await?;
+            let starts = group_offsets::start_offsets(self.address(), &group).await?;
             offsets.insert(group, starts);
         }
         Ok(BrokerSnapshot { records: reader.records(&topics).await?, offsets })
@@ -200,6 +242,38 @@ impl RunBroker {
         };
         Ok(timeout(SETTLE_TIMEOUT, read).await.map_err(|_| ClientError::Timeout)??)
     }
+}
+
+/// The rehearsal has no credentials, and a companion's connections must not count as the program's.
+fn needs_own_listener(plan: &RehearsalPlan) -> bool {
+    protocol(plan) != SecurityProtocol::Plaintext || !plan.companions().is_empty()
+}
+
+fn protocol(plan: &RehearsalPlan) -> SecurityProtocol {
+    let listeners = plan.settings.listeners.all().unwrap_or_default();
+    listeners.first().map_or(SecurityProtocol::Plaintext, |listener| listener.protocol)
+}
+
+/// Returns the configuration with a listener for each process, which is secured like the first.
+fn with_listeners(plan: &RehearsalPlan) -> ServerConfig {
+    let mut settings = plan.settings.clone();
+    let listener = |name, protocol| Listener {
+        name,
+        protocol,
+        listen: ("127.0.0.1".to_owned(), 0),
+        advertise: None,
+    };
+    if let Some(service) = &plan.service {
+        let count = service.instances + EXTRA_PROCESSES_MAX;
+        settings.further =
+            (2..=count).map(|index| listener(format!("INSTANCE{index}"), protocol(plan))).collect();
+        settings.guards =
+            settings.guards.first().map_or(Vec::new(), |first| vec![Arc::clone(first); count]);
+    }
+    if needs_own_listener(plan) {
+        settings.further.push(listener("REHEARSAL".to_owned(), SecurityProtocol::Plaintext));
+    }
+    settings
 }
 
 impl Drop for RunBroker {

@@ -1,5 +1,6 @@
 //! Describes violations and faults in sentences for the user.
 
+use super::action::dependency_of;
 use super::outcome::RunOutcome;
 use crate::exactly_once_check::summarize;
 use crate::fault_injection::Fault;
@@ -32,6 +33,7 @@ pub(super) fn describe_fault(fault: &Fault) -> String {
     let owner_suffix = owner.map_or(String::new(), |owner| format!(" ({owner})"));
     let message =
         api.map_or_else(|| "a message".to_owned(), |api| format!("{api} #{nth}{owner_suffix}"));
+    let message = dependency_of(fault).map_or(message, |name| format!("request #{nth} to {name}"));
     let is_after = at.response.is_some();
     let response_prefix = if is_after { "the response to " } else { "" };
     let when = match (api, &at.mark, &at.disk) {

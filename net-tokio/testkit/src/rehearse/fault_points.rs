@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::FaultTiming::{After, Before};
 use self::Scope::{AnyProgram, Service, SlowInService};
+use super::action::DEPENDENCY_PREFIX;
 use super::action::{LATE_KILL, kind_of};
 use super::plan::RehearsalPlan;
 use super::traffic::{Traffic, key_of};
@@ -19,6 +20,8 @@ const INPUT: &str = "";
 const FINISHED: &str = "finished";
 /// The number of equivalent requests at which a process is killed.
 const KILLS_PER_CLASS: usize = 8;
+/// The number of consecutive exchanges with a dependency that are assumed to cover one record.
+const EXCHANGES_PER_RECORD: usize = 6;
 
 /// Whether a fault fires before or after the request takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -232,7 +235,38 @@ pub(super) fn points(
                 .map(|(round, fault)| ((scope == SlowInService, round, kind), fault)),
         );
     }
-    rounds.into_values().collect()
+    let mut points: Vec<Fault> = rounds.into_values().collect();
+    let quick = points.iter().filter(|fault| !is_slow(fault)).count();
+    // These alternate with the faults at the broker.
+    for (index, fault) in dependency_points(traffic, selection).into_iter().enumerate() {
+        points.insert(index + index.min(quick), fault);
+    }
+    points
+}
+
+/// Returns the faults at the exchanges with dependencies. The last exchanges are tried first,
+/// because the first ones are often a handshake.
+fn dependency_points(traffic: &Traffic, selection: PointSelection<'_>) -> Vec<Fault> {
+    let counts: BTreeMap<&str, u64> =
+        traffic.exchanges.iter().map(|it| (it.dependency.as_str(), it.nth)).collect();
+    let limit = if selection.tries_all { usize::MAX } else { KILLS_PER_CLASS };
+    let mut rounds = BTreeMap::new();
+    for (name, count) in counts {
+        let trigger = format!("{DEPENDENCY_PREFIX}{name}");
+        let faults = [
+            Fault::at_response(&trigger, "kill"),
+            Fault::at_response(&trigger, "drop"),
+            Fault::at_request(&trigger, "kill"),
+        ];
+        let mut seen = BTreeSet::new();
+        let numbers = (1..=count).rev().take(EXCHANGES_PER_RECORD).chain(bisection_order(count));
+        for (round, nth) in numbers.filter(|nth| seen.insert(*nth)).take(limit).enumerate() {
+            for (kind, fault) in faults.iter().enumerate() {
+                rounds.insert((round, kind, name), fault.clone().nth(nth));
+            }
+        }
+    }
+    rounds.into_values().filter(|fault| !selection.skipped_kinds.contains(&fault.act)).collect()
 }
 
 /// Returns the class of a write, and `None` for other requests.

@@ -45,8 +45,52 @@ pub struct RehearsalPlan {
     pub hang_timeout: Option<Duration>,
     /// The number of times that a failed command is restarted. A service is always restarted.
     pub restarts: u32,
-    /// The options that this plan was made from, which are saved with a violation.
+    /// The options that this plan was made from, which are saved with a violation. The
+    /// companions and dependencies are read from its lists `companion` and `dependency`.
     pub options: toml::Table,
+}
+
+/// A TCP server that the service uses.
+pub(super) struct Dependency {
+    pub(super) name: String,
+    /// Its `HOST:PORT`. If `None`, each run selects a port, on which a companion listens.
+    pub(super) address: Option<String>,
+}
+
+impl RehearsalPlan {
+    fn list(&self, option: &str) -> Vec<&str> {
+        let values = self.options.get(option).and_then(toml::Value::as_array);
+        values.into_iter().flatten().filter_map(toml::Value::as_str).collect()
+    }
+
+    /// Returns the shell commands that run beside the program.
+    pub(super) fn companions(&self) -> Vec<&str> {
+        self.list("companion")
+    }
+
+    pub(super) fn dependencies(&self) -> Vec<Dependency> {
+        let parse = |text: &str| match text.split_once('=') {
+            Some((name, address)) => {
+                Dependency { name: name.to_owned(), address: Some(address.to_owned()) }
+            }
+            None => Dependency { name: text.to_owned(), address: None },
+        };
+        self.list("dependency").into_iter().map(parse).collect()
+    }
+
+    /// Returns the input topics that have their records before the program starts.
+    pub(super) fn preloaded_topics(&self) -> Vec<String> {
+        match self.service {
+            Some(_) => self.check.from.clone(),
+            None => self.inputs.keys().cloned().collect(),
+        }
+    }
+
+    /// Returns whether the broker of every run listens on the same port.
+    #[must_use]
+    pub fn has_fixed_port(&self) -> bool {
+        !self.settings.listen.ends_with(":0")
+    }
 }
 
 /// The configuration of service mode.

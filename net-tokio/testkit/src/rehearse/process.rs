@@ -7,13 +7,14 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::descendants::{ProcessTree, new_marker};
 use super::error::RunError;
 use crate::fault_injection::FaultInjector;
 
@@ -34,6 +35,7 @@ pub(super) type ProcessNumber = usize;
 /// The command that a process runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ProcessRole {
+    Companion(usize),
     Setup,
     Program(ProcessNumber),
     Check,
@@ -42,6 +44,7 @@ pub(super) enum ProcessRole {
 impl std::fmt::Display for ProcessRole {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
+            Self::Companion(number) => write!(f, "companion {number}"),
             Self::Setup => f.write_str("setup"),
             Self::Program(number) => write!(f, "process {number}"),
             Self::Check => f.write_str("check"),
@@ -133,8 +136,9 @@ impl ProcessLog {
         let (mut pipe, mut line) = (BufReader::new(pipe), Vec::new());
         while let Ok(1..) = (&mut pipe).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await {
             let is_control = |character: char| character.is_control() && character != '\t';
+            let text = String::from_utf8_lossy(line.trim_ascii_end());
             let text =
-                String::from_utf8_lossy(line.trim_ascii_end()).replace(is_control, "\u{fffd}");
+                anstream::adapter::strip_str(&text).to_string().replace(is_control, "\u{fffd}");
             self.add(role, ProcessEventKind::Line(text));
             line.clear();
         }
@@ -150,12 +154,12 @@ pub(super) struct Launch<'a> {
     pub(super) directory: &'a Path,
 }
 
-/// A running command. Its process group is killed on drop, so that no child outlives its run.
+/// A running command. It is killed on drop with its descendants, so that none outlives its run.
 pub(super) struct Process {
     role: ProcessRole,
     child: Child,
-    /// The process group, until it has been killed.
-    group: Option<Pid>,
+    /// `None` once the processes have been killed.
+    tree: Option<ProcessTree>,
     output: JoinHandle<()>,
     log: ProcessLog,
 }
@@ -163,12 +167,14 @@ pub(super) struct Process {
 impl Process {
     pub(super) fn start(launch: Launch<'_>, log: &ProcessLog) -> Result<Self, RunError> {
         let Launch { role, command, env, directory } = launch;
+        let marker = new_marker();
         let spawn = || {
             let (reader, writer) = std::io::pipe()?;
             let reader = pipe::Receiver::from_owned_fd(OwnedFd::from(reader))?;
             let child = Command::new(&command[0])
                 .args(&command[1..])
                 .envs(env)
+                .env(&marker, "1")
                 .current_dir(directory)
                 .stdin(Stdio::null())
                 .stdout(writer.try_clone()?)
@@ -183,13 +189,13 @@ impl Process {
         log.add(role, ProcessEventKind::Started);
         let group = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
         let output = tokio::spawn(log.clone().copy_lines(role, reader));
-        Ok(Self { role, child, group, output, log: log.clone() })
+        let tree = group.map(|group| ProcessTree { group, marker });
+        Ok(Self { role, child, tree, output, log: log.clone() })
     }
 
     fn signal(&self, signal: Signal) {
-        if let Some(group) = self.group {
-            // This fails only if all processes of the group have exited.
-            let _ = kill_process_group(group, signal);
+        if let Some(tree) = &self.tree {
+            tree.signal(signal);
         }
     }
 
@@ -238,7 +244,7 @@ impl Process {
 
     async fn end(&mut self, event: ProcessEventKind) {
         self.signal(Signal::KILL);
-        self.group = None;
+        self.tree = None;
         // The files and ports of the process are free only once it has exited.
         let _ = self.child.wait().await;
         let _ = timeout(OUTPUT_TIMEOUT, &mut self.output).await;

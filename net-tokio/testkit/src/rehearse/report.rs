@@ -5,11 +5,17 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::action::ServiceAction;
 use super::descriptions::describe_faults;
 use super::error::RunError;
 use super::outcome::RunOutcome;
+use super::outcome::RunResult;
+use super::process::{ProcessEventKind, ProcessLog, ProcessRole, last_lines};
 use super::violation::Violation;
 use crate::fault_injection::Fault;
+
+/// The number of lines that are shown of the output of a process.
+const SHOWN_LINES: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RunStatus {
@@ -37,6 +43,10 @@ pub struct RehearsalReport {
     pub(super) untried: usize,
     /// Whether the search was interrupted.
     pub(super) is_stopped: bool,
+    /// The events of the run without faults, if it has not finished.
+    pub(super) first_run_log: Option<ProcessLog>,
+    /// The output of the first additional instance that failed to start.
+    failed_instance: Option<String>,
     /// The error that ended the search, if any.
     pub error: Option<RunError>,
 }
@@ -47,9 +57,36 @@ impl RehearsalReport {
         self.violations.iter().map(|violation| &violation.outcome)
     }
 
-    /// Returns the summary and the violations.
+    /// Keeps the output of the additional instance in a skipped run, if that instance failed.
+    pub(super) fn note_failed_instance(&mut self, faults: &[Fault], result: &RunResult) {
+        let adds_instance = faults
+            .iter()
+            .filter_map(ServiceAction::of)
+            .any(|it| matches!(it, ServiceAction::Zombie | ServiceAction::SecondInstance));
+        let events = &result.process_events;
+        let failed = events.iter().find(|it| matches!((it.role, &it.kind), (ProcessRole::Program(2..), ProcessEventKind::Exited(status)) if !status.success()));
+        if adds_instance && let Some(failed) = failed {
+            self.failed_instance
+                .get_or_insert_with(|| last_lines(events, SHOWN_LINES, |role| role == failed.role));
+        }
+    }
+
+    /// Returns the violations and the summary.
     #[must_use]
     pub fn text(&self) -> String {
+        let mut text = String::new();
+        for violation in &self.violations {
+            let (failed, tried) = violation.reproductions;
+            text += &violation.title();
+            if !violation.faults.is_empty() {
+                text += &format!(" (in {failed} of {tried} runs)");
+            }
+            text += &format!("\n{}\n", violation.details());
+        }
+        text + &self.summary()
+    }
+
+    fn summary(&self) -> String {
         let mut skipped = BTreeMap::<&str, usize>::new();
         for run in &self.runs {
             if let RunStatus::Skipped(reason) = &run.status {
@@ -68,14 +105,16 @@ impl RehearsalReport {
         for (reason, count) in skipped {
             text += &format!("  {count} skipped, because the fault had no effect: {reason}\n");
         }
-        for violation in &self.violations {
-            let (failed, tried) = violation.reproductions;
-            let frequency = if violation.faults.is_empty() {
-                String::new()
-            } else {
-                format!(" (in {failed} of {tried} runs)")
-            };
-            text += &format!("\n{}{frequency}\n{}", violation.title(), violation.details());
+        let quote = |output: &str| {
+            output.lines().fold(String::new(), |text, line| text + "  | " + line + "\n")
+        };
+        if let Some(output) = &self.failed_instance {
+            text += "  a second instance failed; give each its own port or file with {free-port} or {instance}:\n";
+            text += &quote(output);
+        }
+        if let Some(log) = &self.first_run_log {
+            text += "  the run without faults had not finished; a --hang below --time shows what it waits for\n";
+            text += &quote(&last_lines(&log.events(), SHOWN_LINES, |_| true));
         }
         if let Some(error) = self.error.as_ref().filter(|_| !self.violations.is_empty()) {
             text += &format!("\nstopped early: {error}\n");

@@ -3,16 +3,21 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::action::ServiceAction;
+use super::action::dependency_of;
 use super::baseline::Baseline;
 use super::broker::{CommandSpec, RunBroker};
 use super::error::RunError;
 use super::outcome::{BrokerSnapshot, RunOutcome, RunResult};
 use super::plan::{Expectation, RehearsalPlan};
+use super::process::{Process, ProcessLog};
 use super::process::{ProcessRole, last_lines};
 use super::service::{Service, ServiceRun};
+use super::traffic::FiredFault;
 use super::work_dir::WorkDir;
 use super::{command, descriptions, input};
 
@@ -22,25 +27,64 @@ use crate::fault_injection::{BadFault, Fault};
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(600);
 /// The number of lines that are shown of a failed setup or check command.
 const SHOWN_LINES: usize = 20;
+/// The time that a dependency has to accept connections, unless `--hang` is given.
+const DEPENDENCY_TIMEOUT: Duration = Duration::from_secs(60);
+const DEPENDENCY_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The time that a companion has to exit after SIGTERM.
+const COMPANION_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Run<'a> {
     plan: &'a RehearsalPlan,
     baseline: Option<&'a Baseline>,
+    companions: Vec<Process>,
     broker: RunBroker,
     /// The working directory in service mode.
     work_dir: Option<WorkDir>,
 }
 
-/// Runs the program under the given faults. `baseline` is `None` for the first run.
+/// Performs the first run, which has no faults. `log` shows its output even if it is cancelled.
+///
+/// If the program skips its input, the run is repeated with committed offsets at the start.
+pub(super) async fn run_first(
+    plan: &RehearsalPlan,
+    log: &mut Option<ProcessLog>,
+) -> Result<RunResult, RunError> {
+    let mut preset_topics = Vec::new();
+    loop {
+        let (mut run, fired) = Run::start(plan, None).await?;
+        *log = Some(run.broker.log.clone());
+        run.broker.traffic().preset_topics.clone_from(&preset_topics);
+        let result = execute(&mut run, &[], fired).await;
+        let has_skipped = run.broker.traffic().has_started_at_end(&plan.preloaded_topics());
+        run.stop().await?;
+        if !has_skipped || !preset_topics.is_empty() {
+            return result;
+        }
+        preset_topics = plan.preloaded_topics();
+    }
+}
+
+/// Runs the program under the given faults.
 pub(super) async fn run(
     plan: &RehearsalPlan,
     faults: &[Fault],
-    baseline: Option<&Baseline>,
+    baseline: &Baseline,
 ) -> Result<RunResult, RunError> {
-    let (broker, fired) = RunBroker::start(plan).await?;
-    let work_dir = plan.service.as_ref().map(|_| WorkDir::new(&plan.directory)).transpose();
-    let run = Run { plan, baseline, broker, work_dir: work_dir.map_err(RunError::WorkDir)? };
-    let (broker, started) = (&run.broker, Instant::now());
+    let (mut run, fired) = Run::start(plan, Some(baseline)).await?;
+    run.broker.traffic().preset_topics.clone_from(&baseline.preset_topics);
+    let result = execute(&mut run, faults, fired).await;
+    run.stop().await?;
+    result
+}
+
+async fn execute(
+    run: &mut Run<'_>,
+    faults: &[Fault],
+    fired: mpsc::UnboundedReceiver<FiredFault>,
+) -> Result<RunResult, RunError> {
+    let started = Instant::now();
+    run.start_companions().await?;
+    let Run { plan, baseline, ref broker, .. } = *run;
     let input_fault =
         faults.iter().filter_map(ServiceAction::of).find(|action| action.concerns_input());
     let open_input = input::load(plan, broker.address(), input_fault).await?;
@@ -75,7 +119,13 @@ pub(super) async fn run(
         })
     });
     let (events, _) = broker.injector.events(0);
-    let traffic = broker.traffic().clone();
+    let mut traffic = broker.traffic().clone();
+    traffic.exchanges.clone_from(&broker.dependencies.state().exchanges);
+    let has_fired = |fault| traffic.exchanges.iter().any(|it| it.fault.as_ref() == Some(fault));
+    let has_unfired =
+        faults.iter().any(|fault| dependency_of(fault).is_some() && !has_fired(fault));
+    let lack_of_effect =
+        lack_of_effect.or(has_unfired.then(|| "its trigger did not occur".to_owned()));
     let snapshot = broker.settle().await?;
     let outcome = run.classify(end, &snapshot).await?;
     let process_events = broker.log.events();
@@ -90,7 +140,66 @@ pub(super) async fn run(
     })
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    async fn start(
+        plan: &'a RehearsalPlan,
+        baseline: Option<&'a Baseline>,
+    ) -> Result<(Self, mpsc::UnboundedReceiver<FiredFault>), RunError> {
+        let (broker, fired) = RunBroker::start(plan).await?;
+        let work_dir = plan.service.as_ref().map(|_| WorkDir::new(&plan.directory)).transpose();
+        let work_dir = work_dir.map_err(RunError::WorkDir)?;
+        Ok((Self { plan, baseline, companions: Vec::new(), broker, work_dir }, fired))
+    }
+
+    /// Starts the companions, and waits until all dependencies accept connections.
+    async fn start_companions(&mut self) -> Result<(), RunError> {
+        for (index, script) in self.plan.companions().into_iter().enumerate() {
+            self.companions.push(self.launch_shell(ProcessRole::Companion(index + 1), script)?);
+        }
+        let deadline = Instant::now() + self.plan.hang_timeout.unwrap_or(DEPENDENCY_TIMEOUT);
+        for (name, address) in &self.broker.dependencies.addresses {
+            while let Err(error) = TcpStream::connect(address).await {
+                let is_starting = !self.companions.is_empty()
+                    && !self.companions.iter_mut().any(Process::has_exited);
+                if !is_starting || Instant::now() > deadline {
+                    return Err(RunError::NothingToCheck(format!(
+                        "failed to connect to dependency {name} at {address}: {error}"
+                    )));
+                }
+                tokio::time::sleep(DEPENDENCY_POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Stops the companions and the broker. Fails if a companion has exited by itself, because the
+    /// run then says nothing about the program.
+    async fn stop(mut self) -> Result<(), RunError> {
+        let exited = self.companions.iter_mut().position(Process::has_exited);
+        self.companions.iter().for_each(Process::request_exit);
+        for companion in self.companions {
+            companion.wait_for_group(COMPANION_SHUTDOWN_TIMEOUT).await;
+        }
+        let events = self.broker.log.events();
+        self.broker.stop().await;
+        let Some(index) = exited else { return Ok(()) };
+        let role = ProcessRole::Companion(index + 1);
+        let output = last_lines(&events, SHOWN_LINES, |of| of == role);
+        Err(RunError::NothingToCheck(format!(
+            "{role} exited during the run; it must keep running in the foreground:\n{output}"
+        )))
+    }
+
+    fn launch_shell(&self, role: ProcessRole, script: &str) -> Result<Process, RunError> {
+        let words = ["sh".to_owned(), "-c".to_owned(), script.to_owned()];
+        if let Some((work_dir, service)) = self.work_dir.as_ref().zip(self.plan.service.as_ref()) {
+            work_dir
+                .provide(service.links.iter().chain(words.last()))
+                .map_err(RunError::WorkDir)?;
+        }
+        let directory = self.work_dir.as_ref().map_or(&*self.plan.directory, WorkDir::path);
+        self.broker.launch(self.plan, CommandSpec { role, words: &words, listener: 0, directory })
+    }
     /// Registers the faults, and returns them by number.
     fn register<'f>(&self, faults: &'f [Fault]) -> Result<BTreeMap<u64, &'f Fault>, BadFault> {
         let register = |fault| match ServiceAction::of(fault) {
@@ -98,7 +207,14 @@ impl Run<'_> {
             Some(_) if self.plan.service.is_some() => self.broker.injector.observer_fault(fault),
             Some(_) => Err(BadFault(format!("action `{}` requires --service", fault.act))),
         };
-        faults.iter().map(|fault| Ok((register(fault)?, fault))).collect()
+        let (at_dependencies, at_broker): (Vec<_>, Vec<_>) =
+            faults.iter().partition(|fault| dependency_of(fault).is_some());
+        self.broker
+            .dependencies
+            .state()
+            .pending_faults
+            .extend(at_dependencies.into_iter().cloned());
+        at_broker.into_iter().map(|fault| Ok((register(fault)?, fault))).collect()
     }
 
     /// Runs the setup or check command, if there is one. Returns the problem and the output if it fails.
@@ -108,14 +224,7 @@ impl Run<'_> {
         script: Option<&String>,
     ) -> Result<Option<(String, String)>, RunError> {
         let Some(script) = script else { return Ok(None) };
-        if let Some((work_dir, service)) = self.work_dir.as_ref().zip(self.plan.service.as_ref()) {
-            work_dir.provide(service.links.iter().chain([script])).map_err(RunError::WorkDir)?;
-        }
-        let words = ["sh".to_owned(), "-c".to_owned(), script.clone()];
-        let directory = self.work_dir.as_ref().map_or(&*self.plan.directory, WorkDir::path);
-        let process = self
-            .broker
-            .launch(self.plan, CommandSpec { role, words: &words, listener: 0, directory })?;
+        let process = self.launch_shell(role, script)?;
         let limit = self.plan.hang_timeout.unwrap_or(DEFAULT_TIMEOUT);
         let problem = match process.wait(limit).await {
             Some(status) if status.success() => return Ok(None),

@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use verdict_server::lifecycle::{LifecycleState, reached};
 
+use super::action::kind_of;
 use super::baseline::Baseline;
 use super::descriptions::{describe_faults, describe_outcome};
 use super::error::RunError;
@@ -20,6 +21,7 @@ use super::outcome::{RunOutcome, RunResult};
 use super::plan::RehearsalPlan;
 use super::report::{RehearsalReport, RunRecord, RunStatus};
 use super::run::run;
+use super::run::run_first;
 use super::schedule::Schedule;
 use super::violation::Violation;
 use crate::exactly_once_check::summarize;
@@ -134,15 +136,28 @@ impl Search<'_> {
     /// Performs the runs without faults. Returns `None` if the program fails in them.
     async fn run_baseline(&mut self) -> Result<Option<(Baseline, Vec<Fault>)>, RunError> {
         let plan = &*self.rehearsal.plan;
-        let first = run(plan, &[], None).await?;
+        let first = run_first(plan, &mut self.report.first_run_log).await;
+        self.report.first_run_log = None;
+        let first = first?;
+        if !first.traffic.preset_topics.is_empty() {
+            self.print("the program skipped its input, as with auto.offset.reset=latest, so its groups start with a committed offset of 0");
+        }
         if !self.record_baseline(&first) {
             return Ok(None);
+        }
+        for dependency in plan.dependencies() {
+            let name = dependency.name;
+            if first.traffic.exchanges.iter().all(|it| it.dependency != name) {
+                return Err(RunError::NothingToCheck(format!(
+                    "the service sent nothing to dependency {name}; pass its address with --env 'NAME={{{name}}}'"
+                )));
+            }
         }
         let baseline = Baseline::of(plan, &first);
         let is_reference = plan.expectation.compares_contents()
             || (plan.check.from.is_empty() && !plan.check.to.is_empty());
         if is_reference && self.may_start(0) {
-            let second = run(plan, &[], Some(&baseline)).await?;
+            let second = run(plan, &[], &baseline).await?;
             if let RunOutcome::Violated(mismatches) = &second.outcome {
                 return Err(RunError::Nondeterministic(summarize(mismatches)));
             }
@@ -170,7 +185,7 @@ impl Search<'_> {
             if !self.may_start(0) {
                 break;
             }
-            let result = run(plan, faults, Some(baseline)).await?;
+            let result = run(plan, faults, baseline).await?;
             let violation = (result.outcome != RunOutcome::Passed)
                 .then(|| Violation::new(plan, faults, &result));
             if let Some(violation) = violation.filter(|_| self.report.violations.is_empty()) {
@@ -216,7 +231,7 @@ impl Search<'_> {
             {
                 let (plan, baseline) = (Arc::clone(&rehearsal.plan), Arc::clone(&baseline));
                 in_flight.spawn(async move {
-                    run(&plan, &faults, Some(&baseline)).await.map(|result| (faults, result))
+                    run(&plan, &faults, &baseline).await.map(|result| (faults, result))
                 });
             }
             let Some(done) = in_flight.join_next().await else { break };
@@ -227,6 +242,10 @@ impl Search<'_> {
             if result.outcome == RunOutcome::Passed {
                 self.record(&faults, &result, 0, &estimate);
                 continue;
+            }
+            if let (RunOutcome::Hung(_), [hung]) = (&result.outcome, &*faults) {
+                // The other faults of this kind probably take as long.
+                untried.make_contiguous().sort_by_key(|fault| kind_of(fault) == kind_of(hung));
             }
             let violation = Violation::new(&rehearsal.plan, &faults, &result);
             let known =
@@ -258,11 +277,15 @@ impl Search<'_> {
         let violation =
             self.report.violations.last_mut().expect("the caller has added a violation");
         violation.save(plan, save, &result);
+        // Each repetition would wait for the timeout again, instead of trying other faults.
+        if matches!(result.outcome, RunOutcome::Hung(_)) && self.report.untried > 0 {
+            return Ok(());
+        }
         let mut at = 0;
         while violation.faults.len() > 1 && at < violation.faults.len() {
             let mut faults = violation.faults.clone();
             faults.remove(at);
-            let rerun = run(plan, &faults, Some(baseline)).await?;
+            let rerun = run(plan, &faults, baseline).await?;
             if rerun.outcome.kind() == result.outcome.kind() {
                 *violation = Violation {
                     file: violation.file.take(),
@@ -276,8 +299,7 @@ impl Search<'_> {
         }
         while violation.reproductions.1 < REPRODUCTION_RUNS {
             let count = (*jobs).min((REPRODUCTION_RUNS - violation.reproductions.1) as usize);
-            for rerun in
-                join_all((0..count).map(|_| run(plan, &violation.faults, Some(baseline)))).await
+            for rerun in join_all((0..count).map(|_| run(plan, &violation.faults, baseline))).await
             {
                 violation.reproductions.0 +=
                     u32::from(rerun?.outcome.kind() == result.outcome.kind());
@@ -293,6 +315,7 @@ impl Search<'_> {
         let (status, text) = match (&result.outcome, &result.lack_of_effect) {
             (RunOutcome::Passed, None) => (RunStatus::Passed, "ok".to_owned()),
             (RunOutcome::Passed, Some(reason)) => {
+                self.report.note_failed_instance(faults, result);
                 (RunStatus::Skipped(reason.clone()), format!("skipped, {reason}"))
             }
             (outcome, _) => {

@@ -6,7 +6,9 @@ use verdict_page::{
     DeliveryStatus, LaneId, LaneKind, PartitionOffsets, StepId, StepKind, Timeline, render,
 };
 
+use super::action::dependency_of;
 use super::action::kind_of;
+use super::dependency::Exchange;
 use super::descriptions;
 use super::outcome::{RunOutcome, RunResult};
 use super::plan::RehearsalPlan;
@@ -46,6 +48,7 @@ pub(super) fn page(
     builder.has_process_lanes = plan.service.is_some();
     result.process_events.iter().for_each(|event| builder.add_process_event(event));
     result.events.iter().for_each(|timed| builder.add_event(timed, schedule));
+    result.traffic.exchanges.iter().for_each(|exchange| builder.add_exchange(exchange));
     let TimelineBuilder { mut timeline, first_fault, .. } = builder;
     let found_by = match result.outcome {
         RunOutcome::Violated(_) => plan.expectation.name(),
@@ -142,7 +145,9 @@ impl<'a> TimelineBuilder<'a> {
             }
             Event::Fault { fault } => {
                 let at = usize::try_from(*fault).unwrap_or_default().checked_sub(1);
-                let fault = at.and_then(|at| schedule.faults.get(at));
+                let fault = at.and_then(|at| {
+                    schedule.faults.iter().filter(|it| dependency_of(it).is_none()).nth(at)
+                });
                 let text =
                     fault.map_or_else(|| "injected fault".to_owned(), descriptions::describe_fault);
                 let dropped = fault
@@ -168,6 +173,39 @@ impl<'a> TimelineBuilder<'a> {
             Event::Advanced { ms } => {
                 self.note(at_us, StepKind::Note, format!("clock advances by {} s", ms / 1_000));
             }
+        }
+    }
+
+    fn add_exchange(&mut self, exchange: &Exchange) {
+        let Exchange { nth, request_us, request_bytes, response_us, .. } = *exchange;
+        let process = self.lane(ProcessRole::Program(exchange.process).to_string());
+        let dependency = self.lane(exchange.dependency.clone());
+        let text = format!("request #{nth}, {request_bytes} bytes");
+        let request = self.timeline.send(request_us, process, dependency, StepKind::Request, text);
+        let mut last = request;
+        if let Some(at_us) = response_us {
+            self.timeline.arrive(request, request_us);
+            last = self.timeline.send(
+                at_us,
+                dependency,
+                process,
+                StepKind::Answer,
+                format!("response #{nth}"),
+            );
+            self.timeline.steps[last].answer_to = Some(request);
+        }
+        let at_us = response_us.unwrap_or(request_us);
+        match &exchange.fault {
+            Some(fault) => {
+                let step = self.timeline.note(
+                    at_us,
+                    dependency,
+                    StepKind::Fault,
+                    descriptions::describe_fault(fault),
+                );
+                self.first_fault.get_or_insert(step);
+            }
+            None => self.timeline.arrive(last, at_us),
         }
     }
 

@@ -15,7 +15,7 @@ use super::traffic::Write;
 use crate::fault_injection::Fault;
 
 /// The number of lines that are shown of the output of a program that failed or hung.
-const SHOWN_LINES: usize = 30;
+const SHOWN_LINES: usize = 12;
 
 /// A failure of the rehearsed program.
 pub(super) struct Violation {
@@ -166,6 +166,9 @@ fn hint_for_baseline(plan: &RehearsalPlan, result: &RunResult) -> Option<String>
     let written: BTreeSet<&str> = batches.map(|it| it.partition.topic.as_str()).collect();
     let to = &plan.check.to;
     let hint = match (&result.outcome, plan.expectation) {
+        _ if result.traffic.has_started_at_end(&plan.check.from) => {
+            "the program started at the end of its input; set auto.offset.reset=earliest, or give it a group.id"
+        }
         (RunOutcome::Violated(_), _)
             if !written.is_empty() && to.iter().all(|it| !written.contains(it.as_str())) =>
         {

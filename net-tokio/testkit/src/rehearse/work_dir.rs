@@ -17,6 +17,10 @@ const PARENTS_MAX: usize = 8;
 const PROGRAM_EXTENSIONS: [&str; 12] =
     ["cjs", "dll", "jar", "java", "js", "mjs", "mts", "php", "py", "rb", "sh", "ts"];
 
+/// The programs that run a script from `package.json`, and the paths that they use without naming them.
+const PACKAGE_RUNNERS: [&str; 5] = ["bun", "npm", "npx", "pnpm", "yarn"];
+const PACKAGE_FILES: [&str; 4] = ["index.js", "node_modules", "server.js", "tsconfig.json"];
+
 /// A directory is linked if a copy would have more bytes than this. An entry counts as at least
 /// `ENTRY_COST`, which limits a copy to 1,024 entries.
 const COPY_BUDGET: u64 = 64 << 20;
@@ -64,10 +68,34 @@ impl WorkDir {
                     self.provide_path(module)?;
                     self.provide_path(&format!("{module}.py"))?;
                 }
+                if PACKAGE_RUNNERS.contains(&part) {
+                    self.provide_package()?;
+                }
                 follows_module_flag = part == "-m";
+            }
+            // `uvicorn shop.main:app` needs the same.
+            for (path, _) in word.split_whitespace().filter_map(|part| part.split_once(':')) {
+                let module = path.split('.').next().unwrap_or_default();
+                self.provide_path(module)?;
+                self.provide_path(&format!("{module}.py"))?;
             }
         }
         Ok(())
+    }
+
+    /// Provides a Node.js package with the paths that its scripts name.
+    fn provide_package(&self) -> io::Result<()> {
+        if self.path.join("package.json").exists() {
+            return Ok(());
+        }
+        let Ok(manifest) = std::fs::read(self.origin.join("package.json")) else { return Ok(()) };
+        std::fs::write(self.path.join("package.json"), &manifest)?;
+        // The package manager reports an invalid manifest.
+        let manifest: serde_json::Value = serde_json::from_slice(&manifest).unwrap_or_default();
+        let scripts = manifest["scripts"].as_object().into_iter().flat_map(|it| it.values());
+        let named = scripts.chain([&manifest["main"]]).filter_map(|it| it.as_str());
+        let words: Vec<String> = named.chain(PACKAGE_FILES).map(str::to_owned).collect();
+        self.provide(&words)
     }
 
     /// Provides a path. A program may need the files around it, so its top directory is linked.

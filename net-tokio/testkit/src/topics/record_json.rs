@@ -6,14 +6,16 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use verdict_core::batch::RecordHeader;
 
 use super::read::ScannedRecord;
+use crate::raw_json::{self, Members};
 
 /// A record that a test writes or reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "Map<String, Value>")]
+#[serde(try_from = "Members")]
 #[non_exhaustive]
 pub struct TestRecord {
     /// The key.
@@ -59,6 +61,8 @@ pub enum RecordJsonError {
     Number(&'static str),
     #[error("`headers` must be an object, or a list of objects with `key` and `value`")]
     Headers,
+    #[error("the status is {0}; only committed records can be copied")]
+    NotCommitted(Value),
 }
 
 impl TestRecord {
@@ -85,7 +89,9 @@ impl TestRecord {
     pub fn read_file(path: &Path) -> Result<Vec<Self>, InputError> {
         let text =
             std::fs::read_to_string(path).map_err(|error| InputError::Io(path.into(), error))?;
-        let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
+        let lines = (1..)
+            .zip(text.trim_start_matches('\u{feff}').lines())
+            .filter(|(_, line)| !line.trim().is_empty());
         let records = lines.map(|(number, line)| {
             serde_json::from_str(line).map_err(|error| {
                 let problem = error.to_string().replace(" at line 1 column", " at column");
@@ -110,13 +116,57 @@ impl TryFrom<Map<String, Value>> for TestRecord {
             partition: partition.map_err(|_| RecordJsonError::Number("partition"))?,
             timestamp: take_number(&mut fields, "timestamp")?,
         };
-        // The control API returns this field, and its records may be written again.
-        fields.remove("offset");
+        // `topic consume` and the control API add these fields, and their records may be written again.
+        if let Some(status) = fields.remove("status")
+            && status != "committed"
+        {
+            return Err(RecordJsonError::NotCommitted(status));
+        }
+        fields.retain(|name, _| !["offset", "topic", "producer_id"].contains(&name.as_str()));
         match fields.into_iter().next() {
             Some((name, _)) => Err(RecordJsonError::UnknownField(name)),
             None if has_value => Ok(record),
             None => Err(RecordJsonError::NoValue),
         }
+    }
+}
+
+impl TryFrom<Members> for TestRecord {
+    type Error = RecordJsonError;
+
+    fn try_from(Members(members): Members) -> Result<Self, RecordJsonError> {
+        let field = |(name, raw): (String, Box<RawValue>)| {
+            let value =
+                if name == "headers" { headers_as_written(&raw) } else { as_written(&name, &raw) };
+            (name, value)
+        };
+        members.into_iter().map(field).collect::<Map<_, _>>().try_into()
+    }
+}
+
+/// Parses a field. A key or a value becomes a string with the user's own text.
+fn as_written(name: &str, raw: &RawValue) -> Value {
+    if matches!(name, "key" | "value") && raw.get() != "null" {
+        return raw_json::text(raw).into();
+    }
+    serde_json::from_str(raw.get()).unwrap_or_else(|_| raw.get().into())
+}
+
+/// Converts headers to the form of a list, which keeps their order.
+fn headers_as_written(raw: &RawValue) -> Value {
+    let children = raw_json::children(raw).into_iter();
+    let fields = |header: &RawValue| -> Value {
+        raw_json::children(header)
+            .iter()
+            .map(|(name, raw)| (name.clone(), as_written(name, raw)))
+            .collect()
+    };
+    match raw.get().as_bytes().first() {
+        Some(b'{') => children
+            .map(|(key, raw)| serde_json::json!({ "key": key, "value": as_written("value", &raw) }))
+            .collect(),
+        Some(b'[') => children.map(|(_, header)| fields(&header)).collect(),
+        _ => as_written("headers", raw),
     }
 }
 

@@ -105,3 +105,68 @@ fn new_user_can_read_once_an_acl_allows_it() {
     broker.log_in("SCRAM-SHA-512", "bob", "bob-secret");
     assert_eq!(broker.run("topic consume orders --until-end"), "first\n");
 }
+
+fn with_orders(input: &str, options: &str) -> Broker {
+    let broker = Broker::start(&[]);
+    broker.run("topic create orders");
+    broker.pipe(input, format!("topic produce orders {options}").trim());
+    broker
+}
+
+#[test]
+fn json_value_is_stored_as_typed() {
+    let value = r#"{"z": 19.90, "a": 123456789012345678901234567890}"#;
+    let broker = with_orders(&format!("{{\"value\": {value}}}\n"), "--json");
+    assert_eq!(broker.run("topic consume orders -e").trim(), value);
+}
+
+#[test]
+fn template_shows_delimited_compressed_records_and_tombstones() {
+    let broker = with_orders("a:1\n2;b:;", "-D ; -K : -Z -z zstd");
+    assert_eq!(broker.run("topic consume orders -e -f %o/%k/%S/%s|"), "0/a/3/1\n2|1/b/-1/|");
+}
+
+#[test]
+fn consume_stops_before_a_position() {
+    assert_eq!(with_orders("a\nb\nc\n", "").run("topic consume orders -o 1 --until 2"), "b\n");
+}
+
+#[test]
+fn group_behind_deleted_records_resumes_at_the_log_start() {
+    let broker = with_orders("a\nb\nc\n", "");
+    broker.run("topic consume orders -g g -n 1");
+    broker.run("topic delete-records orders --before 2");
+    assert_eq!(broker.run("topic consume orders -g g -e"), "c\n");
+}
+
+#[test]
+fn group_without_its_offsets_starts_again() {
+    let broker = with_orders("a\n", "");
+    broker.run("topic consume orders -g g -e");
+    broker.run("group delete-offsets g --topic orders");
+    assert_eq!(broker.run("topic consume orders -g g -e"), "a\n");
+}
+
+#[test]
+fn epoch_milliseconds_are_not_taken_for_an_offset() {
+    let broker = with_orders("a\n", "");
+    broker.run("topic consume orders -g g -e");
+    assert_contains(&broker.error_of("group reset g --to 1700000000000"), &["@1700000000000"]);
+}
+
+#[test]
+fn input_is_split_to_fit_the_batch_limit() {
+    let broker = Broker::start(&[]);
+    broker.run("topic create orders --config max.message.bytes=300");
+    let input = "0123456789\n".repeat(200);
+    broker.pipe(&input, "topic produce orders");
+    assert_eq!(broker.run("topic consume orders -e"), input);
+}
+
+#[test]
+fn list_of_topics_creates_an_acl_for_each() {
+    let broker = Broker::with_acls(&[]);
+    broker.run("acl create --principal bob --operation read --topic one,two");
+    let acls = broker.run("acl list");
+    assert!(acls.contains("two") && !acls.contains("one,two"), "{acls}");
+}

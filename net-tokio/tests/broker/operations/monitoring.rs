@@ -152,3 +152,38 @@ fn record_browser_requires_a_user_with_read_permission() {
     broker.run("acl create --principal alice --operation read --topic orders");
     assert_contains(&broker.get("/records?name=orders", Some(ALICE)), &["third"]);
 }
+
+fn with_visible_transactions() -> Broker {
+    let broker = Broker::start(&[("KAFKA_VERDICT_CONSOLE_RECORDS", "true")]);
+    broker.write_transactions();
+    broker.pipe("blocked\n", "topic produce orders");
+    broker
+}
+
+#[test]
+fn record_page_says_whether_a_consumer_can_see_the_record() {
+    let broker = with_visible_transactions();
+    let page = |offset| broker.get(&format!("/record?name=orders&partition=0&from={offset}"), None);
+    assert_contains(&page(0), &["All consumers can receive", "Committed"]);
+    assert_contains(&page(2), &["its transaction was aborted"]);
+    assert_contains(&page(5), &["the open transaction at offset 4"]);
+}
+
+#[test]
+fn record_search_shows_only_matches() {
+    let page = with_visible_transactions().get("/records?name=orders&search=locke", None);
+    assert!(page.contains("from=5") && !page.contains("from=2"), "{page}");
+}
+
+#[test]
+fn whole_value_needs_the_same_permission_as_the_list_of_records() {
+    let broker = Broker::with_acls(&[("KAFKA_VERDICT_CONSOLE_RECORDS", "true")]);
+    broker.write_transactions();
+    let get = |path, user| broker.get(&format!("{path}?name=orders&partition=0&from=0"), user);
+    for path in ["/record", "/value"] {
+        assert_contains(&get(path, None), &["HTTP/1.1 401"]);
+        assert_contains(&get(path, Some(ALICE)), &["HTTP/1.1 403"]);
+    }
+    broker.run("acl create --principal alice --operation read --topic orders");
+    assert!(get("/value", Some(ALICE)).ends_with("\r\n\r\nfirst"));
+}

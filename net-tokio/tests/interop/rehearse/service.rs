@@ -1,5 +1,7 @@
 //! Service mode, with the services in `examples/receipts.rs` and `examples/share_receipts.rs`.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -323,4 +325,104 @@ fn share_consumer_that_accepts_before_its_output_loses_a_record() {
     let project = Project::of("share_receipts", "accept-first");
     let result = project.rehearse(&["--expect", "at-least-once", "--violations", "1"]);
     result.assert(129, &["`order-0`", "before the output is acknowledged"]);
+}
+
+/// Runs a service through a start script, and kills it before its first Produce request.
+fn kill_behind(script: &str) -> Rehearsed {
+    let project = Project::new("");
+    project.write("start.sh", script);
+    project.write("rehearse.toml", "command = 'bash start.sh'");
+    project.with_fault(&before("Produce", "kill"), &["--link", "service"])
+}
+
+#[test]
+fn kill_reaches_a_child_in_another_process_group() {
+    kill_behind("set -m; env -i BROKERS=$BROKERS ./service commit-first & wait")
+        .assert(129, &["`order-0` was never processed"]);
+}
+
+#[test]
+fn kill_reaches_a_descendant_whose_parent_has_exited() {
+    kill_behind("(set -m; ./service commit-first &); sleep 600")
+        .assert(129, &["`order-0` was never processed"]);
+}
+
+#[test]
+fn connection_that_survives_the_kill_is_an_error() {
+    // The orphan has neither the environment nor the process group. It ends when the broker does.
+    let orphan = "exec 3<>/dev/tcp/${BROKERS/://}; (set -m; env -i cat <&3 &>/dev/null &)";
+    kill_behind(&format!("{orphan}; exec ./service"))
+        .assert(1, &["stayed connected after its command was killed"]);
+}
+
+#[test]
+fn service_that_starts_at_the_latest_offset_receives_its_input() {
+    let result = Project::new("correct auto.offset.reset=latest").rehearse(&["--runs", "2"]);
+    result.assert(0, &["auto.offset.reset=latest"]);
+    assert_eq!(result.statuses(), ["passed"; 2]);
+}
+
+#[test]
+fn service_with_a_fixed_address_and_sasl_meets_a_zombie() {
+    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let login =
+        "security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN sasl.username=a sasl.password=b";
+    let project = Project::new(&format!("correct bootstrap.servers={address} {login}"));
+    let users = "-olistener.name.sasl_plaintext.plain.sasl.jaas.config=\
+                 org.apache.kafka.common.security.plain.PlainLoginModule required user_a=\"b\";";
+    let listeners = format!("-olisteners=SASL_PLAINTEXT://{address}");
+    let result = project.with_fault(
+        &before("EndTxn", "zombie"),
+        &[&listeners, "-osasl.enabled.mechanisms=PLAIN", users],
+    );
+    assert_eq!(result.statuses(), ["passed"; 2], "{}", result.text);
+}
+
+#[test]
+fn second_instance_that_fails_has_its_output_shown_without_colour() {
+    let project = Project::new("");
+    project.write(
+        "start.sh",
+        "mkdir lock && exec ./service; printf '\\033[31mport in use\\033[0m\\n'; exit 1",
+    );
+    project.write("rehearse.toml", "command = 'sh start.sh'");
+    let result = project.with_fault(
+        &before("Produce", "second-instance"),
+        &["--link", "service", "--check", "true"],
+    );
+    result.assert(1, &["| port in use\n", "{instance}"]);
+}
+
+#[test]
+fn companion_that_exits_is_an_error() {
+    Project::new("correct")
+        .rehearse(&["--companion", "echo no licence"])
+        .assert(1, &["companion 1 exited", "no licence"]);
+}
+
+#[test]
+fn kill_after_the_response_of_a_dependency_finds_a_double_payment() {
+    let project = Project::new("correct");
+    let bank = TcpListener::bind("127.0.0.1:0").unwrap();
+    let dependency = format!("--dependency=bank={}", bank.local_addr().unwrap());
+    let ledger = project.path("ledger");
+    let setup = format!("--setup=: > '{}'", ledger.display());
+    let check = format!("--check=! sort '{}' | uniq -d | grep .", ledger.display());
+    std::thread::spawn(move || {
+        for mut connection in bank.incoming().flatten() {
+            if let Some(Ok(key)) = BufReader::new(&connection).lines().next() {
+                writeln!(std::fs::File::options().append(true).open(&ledger).unwrap(), "{key}")
+                    .unwrap();
+                connection.write_all(b"k").unwrap();
+            }
+        }
+    });
+    let options =
+        [&dependency, &setup, &check, "--env=BROKERS={bootstrap}", "--env=BANK={bank}", "--runs=2"];
+    project.rehearse(&options).assert(
+        129,
+        &["killed just after request #2 to bank", "same bytes again in request #3", "| order-1"],
+    );
+    assert!(project.read("rehearsal-1.html").contains("request #2, 8 bytes"));
+    project.rehearse(&["--replay", "rehearsal-1.toml", "--runs=2"]).assert(129, &["| order-1"]);
 }

@@ -142,8 +142,8 @@ impl BlockingTransaction<'_> {
                 "partition:"
             }
             @for held in self.partitions.iter().take(LISTED_PARTITIONS_MAX) {
-                (command(context, "abort", &[
-                    ("--topic ", held.partition.topic.to_string()),
+                (command(context, &[
+                    ("--topic=", held.partition.topic.to_string()),
                     ("--partition ", held.partition.partition.to_string()),
                     ("--start-offset ", held.producer.current_txn_start_offset.to_string()),
                 ]))
@@ -193,23 +193,21 @@ pub(super) fn next_step(open: &OpenTransaction, context: &PageContext<'_>) -> Ma
                 p { "Abort it manually only if the database has " strong { "not" } " committed:" }
             }
         }
-        // Use `=` because a transactional id may start with a hyphen.
-        (command(context, "forceTerminateTransaction", &[
-            ("--transactionalId=", open.transactional_id.to_string()),
+        (command(context, &[
+            ("-- ", open.transactional_id.to_string()),
         ]))
     }
 }
 
-/// Renders a `kafka-transactions.sh` command for copying. Option names are not wrapped across
+/// Renders a `verdict txn abort` command for copying. Option names are not wrapped across
 /// lines.
-fn command(context: &PageContext<'_>, subcommand: &str, options: &[(&str, String)]) -> Markup {
+fn command(context: &PageContext<'_>, options: &[(&str, String)]) -> Markup {
     let about = &context.state.bootstrap_info;
     html! {
         pre {
             code {
-                "kafka-transactions.sh " span { "--bootstrap-server " } (quote(&about.bootstrap))
+                "verdict txn abort " span { "--bootstrap " } (quote(&about.bootstrap))
                 @if !about.is_plaintext { " " span { "--command-config " } "client.properties" }
-                " " (subcommand)
                 @for (name, value) in options { " " span { (name) } (quote(value)) }
             }
         }

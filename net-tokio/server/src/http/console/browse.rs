@@ -1,8 +1,11 @@
 //! Reads one page of records for the record browser, as the authenticated user.
 
+use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::ControlFlow;
+use std::ops::Range;
 use std::time::Duration;
+use verdict_collections::IndirectSort;
 
 use axum::http::HeaderMap;
 use axum::http::header::{AUTHORIZATION, HOST};
@@ -14,10 +17,12 @@ use verdict_client::consumer::{
 };
 use verdict_client::records::{LogEntry, RecordStatus};
 use verdict_core::access::Principal;
+use verdict_core::batch::{self, CheckedBatch};
 use verdict_core::error::ErrorCode;
 use verdict_core::types::{Offset, TopicPartition, TxnDecision};
 use verdict_core::wire::{Request, Response, code_name};
 
+use super::query::PageQuery;
 use super::query::ROWS_PER_PAGE;
 use crate::http::AppState;
 use crate::http::local_client::LocalClient;
@@ -28,8 +33,10 @@ const FIELD_BYTES_MAX: usize = 2_048;
 const HEADERS_MAX: usize = 20;
 /// The size of one fetch.
 const FETCH_BYTES: i32 = 1 << 20;
-/// The number of fetches beyond a page that are searched for the markers of its transactions.
-const MARKER_FETCHES_MAX: usize = 32;
+/// The number of bytes that one page may fetch.
+pub(super) const SCAN_BYTES_MAX: usize = 32 << 20;
+/// The number of offsets of a topic that a search covers, in equal parts of its partitions.
+const SEARCH_OFFSETS_MAX: Offset = 100_000;
 /// The delay before a wrong password is reported, which slows down guessing.
 const FAILED_LOGIN_DELAY: Duration = Duration::from_millis(500);
 
@@ -52,6 +59,8 @@ pub(super) enum BrowseError {
     Denied,
     #[error("The topic or partition does not exist.")]
     NotFound,
+    #[error("The partition has no record at this offset.")]
+    NoRecord,
     #[error("Start at an offset, or at a time in UTC such as 2026-01-31 09:30:00.")]
     InvalidStart,
     #[error("This broker does not lead the partition. Open the console of its leader.")]
@@ -90,13 +99,22 @@ impl Start {
 
 /// An entry whose fields are cut to the size that a page shows.
 pub(super) struct ShownEntry {
+    pub(super) partition: i32,
     pub(super) entry: LogEntry,
     /// The full size of the key, the value and the headers, if any of them was cut.
     pub(super) full_bytes: Option<usize>,
 }
 
-/// One page of a partition.
+/// One page of records.
+#[derive(Default)]
 pub(super) struct RecordPage {
+    /// The number of offsets that were read, and (next field) that the partitions have.
+    pub(super) scanned: Offset,
+    pub(super) total: Offset,
+    /// The partitions that other brokers lead.
+    pub(super) elsewhere: usize,
+    /// Whether the page lacks records because of [`SCAN_BYTES_MAX`].
+    pub(super) is_cut: bool,
     pub(super) entries: Vec<ShownEntry>,
     pub(super) log_start: Offset,
     pub(super) high_watermark: Offset,
@@ -163,75 +181,181 @@ fn basic_credentials(headers: &HeaderMap) -> Option<(String, String)> {
     text.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))
 }
 
-/// Reads the entries of one page.
-pub(super) async fn read_page(
-    client: &LocalClient,
-    partition: &TopicPartition,
-    start: Start,
-) -> Result<RecordPage, BrowseError> {
-    let log_start = offset_at(client, partition, -2).await?;
-    let high_watermark = offset_at(client, partition, -1).await?.max(log_start);
-    let from = match start {
-        Start::Newest => high_watermark - ROWS_PER_PAGE as Offset,
-        Start::Offset(offset) => offset,
-        Start::TimeMs(time) => Some(offset_at(client, partition, time).await?)
-            .filter(|it| *it >= 0)
-            .unwrap_or(high_watermark),
-    };
-    let from = from.clamp(log_start, high_watermark);
-    let mut page = RecordPage { entries: Vec::new(), log_start, high_watermark, from, next: from };
-    // Only a read_committed fetch lists the aborted transactions, and only the other kind returns
-    // the unstable records.
-    for isolation in [IsolationLevel::Committed, IsolationLevel::Uncommitted] {
-        loop {
-            let fetched = fetch(client, partition, page.next, isolation).await?;
-            let next = fetched.read_entries(page.next, isolation, |entry| {
-                if page.entries.len() == ROWS_PER_PAGE {
-                    return ControlFlow::Break(());
+/// Reads logs, up to a total size.
+pub(super) struct Scanner<'a> {
+    pub(super) client: &'a LocalClient,
+    bytes_left: usize,
+}
+
+impl<'a> Scanner<'a> {
+    pub(super) const fn new(client: &'a LocalClient) -> Self {
+        Self { client, bytes_left: SCAN_BYTES_MAX }
+    }
+
+    pub(super) const fn is_exhausted(&self) -> bool {
+        self.bytes_left == 0
+    }
+
+    async fn fetch(
+        &mut self,
+        partition: &TopicPartition,
+        offset: Offset,
+        isolation: IsolationLevel,
+    ) -> Result<FetchedPartition, BrowseError> {
+        let fetched = fetch(self.client, partition, offset, isolation).await?;
+        // The minimum also limits the number of requests.
+        self.bytes_left = self.bytes_left.saturating_sub(fetched.batches.len().max(8 << 10));
+        Ok(fetched)
+    }
+
+    /// Calls `each` with the entries in a range until it breaks. Returns the first offset not read.
+    pub(super) async fn entries(
+        &mut self,
+        partition: &TopicPartition,
+        range: Range<Offset>,
+        mut each: impl FnMut(LogEntry) -> ControlFlow<()>,
+    ) -> Result<Offset, BrowseError> {
+        let mut next = range.start;
+        let mut flow = ControlFlow::Continue(());
+        // Only a read_committed fetch lists the aborted transactions, and only the other kind returns
+        // the unstable records.
+        for isolation in [IsolationLevel::Committed, IsolationLevel::Uncommitted] {
+            while next < range.end && flow.is_continue() && !self.is_exhausted() {
+                let from = next;
+                let read = self.fetch(partition, from, isolation).await?.read_entries(
+                    from,
+                    isolation,
+                    |entry| {
+                        flow = if entry.offset < range.end {
+                            each(entry)
+                        } else {
+                            ControlFlow::Break(())
+                        };
+                        flow
+                    },
+                );
+                next = read.map_err(|error| BrowseError::Failed(error.to_string()))?;
+                if next == from {
+                    break;
                 }
-                page.entries.push(shorten(entry));
-                ControlFlow::Continue(())
-            });
-            let next = next.map_err(|error| BrowseError::Failed(error.to_string()))?;
-            let has_advanced = std::mem::replace(&mut page.next, next) < next;
-            if page.entries.len() == ROWS_PER_PAGE || next >= high_watermark {
-                resolve_pending(client, partition, &mut page).await?;
-                return Ok(page);
-            } else if !has_advanced {
-                break;
             }
         }
+        Ok(next)
+    }
+
+    /// Calls `each` with the batches in a range, and possibly with some after it.
+    pub(super) async fn batches(
+        &mut self,
+        partition: &TopicPartition,
+        range: Range<Offset>,
+        mut each: impl FnMut(&CheckedBatch),
+    ) -> Result<(), BrowseError> {
+        let mut next = range.start;
+        while next < range.end && !self.is_exhausted() {
+            let fetched = self.fetch(partition, next, IsolationLevel::Uncommitted).await?;
+            next = range.end;
+            for batch in batch::batches(fetched.batches).map_while(Result::ok) {
+                next = batch.header().last_offset() + 1;
+                each(&batch);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reads one page of these partitions of a topic. Without a start it has the newest entries that
+/// match the query, and otherwise the first ones.
+pub(super) async fn read_page(
+    client: &LocalClient,
+    query: &PageQuery,
+    partitions: Range<i32>,
+    start: Start,
+) -> Result<RecordPage, BrowseError> {
+    let mut scanner = Scanner::new(client);
+    let mut page = RecordPage::default();
+    let count = partitions.len().max(1);
+    let depth = if query.search.is_empty() {
+        ROWS_PER_PAGE as Offset
+    } else {
+        SEARCH_OFFSETS_MAX / count as Offset
+    };
+    for index in partitions {
+        let partition = TopicPartition::new(&*query.name, index);
+        let log = match offsets(client, &partition).await {
+            Err(BrowseError::NotLeader) if count > 1 => {
+                page.elsewhere += 1;
+                continue;
+            }
+            log => log?,
+        };
+        let from = match start {
+            Start::Newest => log.end - depth,
+            Start::Offset(offset) => offset,
+            Start::TimeMs(time) => match offset_at(client, &partition, time).await? {
+                ..0 => log.end,
+                offset => offset,
+            },
+        };
+        page.from = from.clamp(log.start, log.end);
+        page.log_start = log.start;
+        page.high_watermark = log.end;
+        let end = if query.search.is_empty() { log.end } else { log.end.min(page.from + depth) };
+        let mut entries = VecDeque::new();
+        let keep = |entry: LogEntry| {
+            if entries.len() == ROWS_PER_PAGE && start != Start::Newest {
+                return ControlFlow::Break(());
+            }
+            apply_marker(&mut entries, &entry);
+            if matches(query, &entry) {
+                entries.push_back(shorten(index, entry));
+            }
+            entries.drain(..entries.len().saturating_sub(ROWS_PER_PAGE));
+            ControlFlow::Continue(())
+        };
+        page.next = scanner.entries(&partition, page.from..end, keep).await?;
+        page.is_cut |= scanner.is_exhausted() && page.next < end;
+        page.scanned += page.next - page.from;
+        page.total += log.end - log.start;
+        resolve_pending(&mut scanner, &partition, page.next..log.end, &mut entries).await;
+        page.entries.extend(entries);
+        if count > 1 {
+            page.entries.order_by_key(|shown| shown.entry.record.timestamp);
+        }
+        let excess = page.entries.len().saturating_sub(ROWS_PER_PAGE);
+        page.entries.drain(..if start == Start::Newest { excess } else { 0 });
+        page.entries.truncate(ROWS_PER_PAGE);
     }
     Ok(page)
 }
 
-/// Gives pending records the outcome of their transaction if its marker was in a later fetch.
-async fn resolve_pending(
-    client: &LocalClient,
-    partition: &TopicPartition,
-    page: &mut RecordPage,
-) -> Result<(), BrowseError> {
-    let is_pending = |shown: &ShownEntry| shown.entry.status == RecordStatus::Pending;
-    for index in 0..page.entries.len() {
-        let (before, rest) = page.entries.split_at_mut(index);
-        apply_marker(before, &rest[0].entry);
-    }
-    let mut next = page.next;
-    for _ in 0..MARKER_FETCHES_MAX {
-        if next >= page.high_watermark || !page.entries.iter().any(is_pending) {
-            break;
-        }
-        let fetched = fetch(client, partition, next, IsolationLevel::Uncommitted).await?;
-        let read = fetched.read_entries(next, IsolationLevel::Uncommitted, |entry| {
-            apply_marker(&mut page.entries, &entry);
-            ControlFlow::Continue(())
-        });
-        next = read.map_err(|error| BrowseError::Failed(error.to_string()))?;
-    }
-    Ok(())
+fn matches(query: &PageQuery, entry: &LogEntry) -> bool {
+    let record = &entry.record;
+    let headers = record.headers.iter().flat_map(|it| std::iter::once(&it.key).chain(&it.value));
+    query.search.is_empty()
+        || record.key.iter().chain(&record.value).chain(headers).any(|it| query.matches_bytes(it))
 }
 
-fn apply_marker(earlier: &mut [ShownEntry], marker: &LogEntry) {
+/// Gives pending records the outcome of their transaction if its marker is in `rest`.
+async fn resolve_pending(
+    scanner: &mut Scanner<'_>,
+    partition: &TopicPartition,
+    rest: Range<Offset>,
+    entries: &mut VecDeque<ShownEntry>,
+) {
+    let has_pending = |entries: &VecDeque<ShownEntry>| {
+        entries.iter().any(|it| it.entry.status == RecordStatus::Pending)
+    };
+    if has_pending(entries) {
+        let scanned = scanner.entries(partition, rest, |entry| {
+            apply_marker(entries, &entry);
+            if has_pending(entries) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        // After a failure, for example under a quota, the records are still worth showing as pending.
+        let _ = scanned.await;
+    }
+}
+
+fn apply_marker(earlier: &mut VecDeque<ShownEntry>, marker: &LogEntry) {
     let outcome = match marker.status {
         RecordStatus::Marker(TxnDecision::Commit) => RecordStatus::Committed,
         RecordStatus::Marker(TxnDecision::Abort) => RecordStatus::Aborted,
@@ -245,7 +369,7 @@ fn apply_marker(earlier: &mut [ShownEntry], marker: &LogEntry) {
 }
 
 /// Copies the part of an entry that is shown, so that its batch does not stay in memory.
-fn shorten(mut entry: LogEntry) -> ShownEntry {
+fn shorten(partition: i32, mut entry: LogEntry) -> ShownEntry {
     let record = &mut entry.record;
     let (mut full_bytes, mut is_cut) = (0, record.headers.len() > HEADERS_MAX);
     let headers =
@@ -256,7 +380,7 @@ fn shorten(mut entry: LogEntry) -> ShownEntry {
         *field = Bytes::copy_from_slice(&field[..field.len().min(FIELD_BYTES_MAX)]);
     }
     record.headers.truncate(HEADERS_MAX);
-    ShownEntry { entry, full_bytes: is_cut.then_some(full_bytes) }
+    ShownEntry { partition, entry, full_bytes: is_cut.then_some(full_bytes) }
 }
 
 async fn call(
@@ -280,16 +404,37 @@ pub(super) fn no_response() -> BrowseError {
     BrowseError::Failed("the broker did not respond".to_owned())
 }
 
-async fn offset_at(
+/// Returns the offsets from the log start offset to the high watermark.
+pub(super) async fn offsets(
+    client: &LocalClient,
+    partition: &TopicPartition,
+) -> Result<Range<Offset>, BrowseError> {
+    let start = offset_at(client, partition, -2).await?;
+    Ok(start..offset_at(client, partition, -1).await?.max(start))
+}
+
+pub(super) async fn last_stable_offset(
+    client: &LocalClient,
+    partition: &TopicPartition,
+) -> Result<Offset, BrowseError> {
+    list_offset(client, partition, -1, IsolationLevel::Committed).await
+}
+
+pub(super) async fn offset_at(
     client: &LocalClient,
     partition: &TopicPartition,
     timestamp: i64,
 ) -> Result<Offset, BrowseError> {
-    let request = list_offsets_request(
-        std::slice::from_ref(partition),
-        timestamp,
-        IsolationLevel::Uncommitted,
-    );
+    list_offset(client, partition, timestamp, IsolationLevel::Uncommitted).await
+}
+
+async fn list_offset(
+    client: &LocalClient,
+    partition: &TopicPartition,
+    timestamp: i64,
+    isolation: IsolationLevel,
+) -> Result<Offset, BrowseError> {
+    let request = list_offsets_request(std::slice::from_ref(partition), timestamp, isolation);
     let Response::ListOffsets(response) = call(client, 5, Request::ListOffsets(request)).await?
     else {
         return Err(no_response());

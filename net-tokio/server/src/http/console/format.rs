@@ -1,5 +1,7 @@
 //! Formats names, numbers, sizes and times for display.
 
+use bytes::Bytes;
+use maud::{Markup, html};
 use std::fmt::Write;
 
 /// The maximum number of characters of a name to display.
@@ -35,6 +37,59 @@ pub(super) fn escape(text: &str) -> String {
         }
     }
     escaped
+}
+
+/// Renders bytes as text. Bytes that are not UTF-8 and invisible characters are escaped.
+pub(super) fn field(field: Option<&Bytes>) -> Markup {
+    html! {
+        @match field {
+            None => span.why { "null" },
+            Some(field) => code {
+                @for chunk in field.utf8_chunks() {
+                    (escape(chunk.valid()))
+                    @for byte in chunk.invalid() { (format!("\\x{byte:02x}")) }
+                }
+            },
+        }
+    }
+}
+
+/// Indents a JSON object or array without changing its tokens. Returns `None` for other data.
+pub(super) fn indented_json(data: &[u8]) -> Option<String> {
+    let text = std::str::from_utf8(data).ok()?.trim();
+    if !text.starts_with(['{', '[']) {
+        return None;
+    }
+    // The parser limits the depth, and thereby the size of the result.
+    serde_json::from_str::<serde_json::Value>(text).ok()?;
+    let mut lines = vec![String::new()];
+    let mut depth = 0;
+    let mut in_string = false;
+    let mut is_escaped = false;
+    for character in text.chars() {
+        if !in_string && matches!(character, '}' | ']') {
+            depth -= 1;
+            // An empty object or array stays on one line.
+            if lines.pop_if(|line| line.trim().is_empty()).is_none() {
+                lines.push("  ".repeat(depth));
+            }
+        }
+        let line = lines.last_mut()?;
+        if in_string || !character.is_whitespace() {
+            line.push(character);
+        }
+        match character {
+            '"' if !is_escaped => in_string = !in_string,
+            ':' if !in_string => line.push(' '),
+            '{' | '[' | ',' if !in_string => {
+                depth += usize::from(character != ',');
+                lines.push("  ".repeat(depth));
+            }
+            _ => {}
+        }
+        is_escaped = character == '\\' && !is_escaped;
+    }
+    Some(lines.iter().map(|line| escape(line)).collect::<Vec<_>>().join("\n"))
 }
 
 /// Formats a number with thousands separators.

@@ -11,6 +11,7 @@ use super::format::{display_name, number, offset};
 use super::groups::lag_reason;
 use super::layout::{pagination, table};
 use super::query::ROWS_PER_PAGE;
+use crate::http::snapshot::partition_metrics;
 use crate::http::snapshot::share_partitions;
 
 /// A group's progress in one partition.
@@ -32,11 +33,24 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
     let (group, group_lag) = (&groups[at], context.snapshot.group_lags[at]);
     let name = display_name(&group.group.id);
     let rows = partition_progress(context, group);
+    let log_start =
+        |it| partition_metrics(&context.snapshot.broker_metrics, it).map_or(0, |log| log.log_start);
+    let deleted = group
+        .offsets
+        .iter()
+        .filter(|it| (0..log_start(&it.partition)).contains(&it.offset))
+        .count();
     let content = html! {
         h1 { @if group.is_share { "Share group " } @else { "Group " } bdi { (name) } }
         p {
             strong { "Total lag: " (number(group_lag.lag)) ". " } (lag_reason(group, group_lag)) ". "
             "State: " (group.group.state) "."
+        }
+        @if deleted > 0 {
+            p.bad { "In " (super::format::count(deleted, "partition", "partitions")) ", records were deleted before the group committed them." }
+        }
+        @if group_lag.lag > 0 && context.state.bootstrap_info.has_authorizer {
+            p.quiet { "The lag includes transaction markers, so it can stay at 1 in a partition." }
         }
         @if group.is_cut {
             p.bad { "This page is incomplete because the broker has too many groups, members and \
@@ -66,7 +80,7 @@ fn partition_progress<'a>(
         let progress = PartitionProgress {
             committed,
             lag: offset.lag(),
-            end: Some(offset.end),
+            end: high_watermark(context, &offset.partition),
             ..PartitionProgress::default()
         };
         rows.insert(offset.partition.clone(), progress);
@@ -105,10 +119,7 @@ fn partition_progress<'a>(
 
 /// Returns the high watermark of a partition.
 fn high_watermark(context: &PageContext<'_>, partition: &TopicPartition) -> Option<i64> {
-    let topics = &context.snapshot.broker_metrics.topics;
-    let at = topics.binary_search_by(|topic| topic.name.cmp(&partition.topic)).ok()?;
-    let partitions = &topics[at].partitions;
-    partitions.get(usize::try_from(partition.partition).ok()?).map(|one| one.high_watermark)
+    partition_metrics(&context.snapshot.broker_metrics, partition).map(|it| it.high_watermark)
 }
 
 fn partition_table(rows: &[(TopicPartition, PartitionProgress<'_>)], is_share: bool) -> Markup {

@@ -47,6 +47,9 @@ pub(super) fn lag_reason(group: &GroupMetrics, group_lag: GroupLag) -> Markup {
             strong { a href="/#held" { "Open transaction" } } " in "
             (count(group_lag.blocked_partitions, "partition", "partitions"))
             ": read_committed consumers are blocked there"
+        } @else if group_lag.uncommitted_partitions > 0 {
+            strong { "No committed offset" }
+            " in " (count(group_lag.uncommitted_partitions, "partition", "partitions")) " with records"
         } @else if group_lag.lag == 0 {
             "Caught up"
         } @else if state != "Stable" {

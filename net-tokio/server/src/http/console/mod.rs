@@ -11,9 +11,11 @@ mod chart;
 mod format;
 mod group;
 mod groups;
+mod lag;
 mod layout;
 mod overview;
 mod query;
+mod record;
 mod records;
 mod shell_quote;
 mod topics;
@@ -68,8 +70,11 @@ const PAGES: [(&str, PageRenderer); 6] = [
 
 pub(super) fn routes() -> Router<AppState> {
     let style = || async { ([(CONTENT_TYPE, "text/css"), (CACHE_CONTROL, "max-age=600")], STYLE) };
-    let routes =
-        Router::new().route("/style.css", get(style)).route(records::PATH, get(records::respond));
+    let routes = Router::new()
+        .route("/style.css", get(style))
+        .route(records::PATH, get(records::respond))
+        .route("/record", get(records::respond))
+        .route("/value", get(records::respond));
     PAGES.into_iter().fold(routes, |routes, (path, page)| {
         let handler = move |State(state): State<AppState>, uri: Uri| async move {
             respond(&state, &uri, page).await
@@ -92,6 +97,14 @@ async fn respond(state: &AppState, uri: &Uri, page: PageRenderer) -> Response {
         Some(snapshot) => {
             let query = PageQuery::parse(uri.query().unwrap_or(""));
             let rates = state.rates.rates_between();
+            let shows_lag = !matches!(uri.path(), "/topics" | "/transactions");
+            let exact = lag::without_markers_and_deleted(state, snapshot, shows_lag);
+            // The console must stay usable while reads hang.
+            let snapshot =
+                &match tokio::time::timeout(std::time::Duration::from_secs(2), exact).await {
+                    Ok(exact) => exact,
+                    Err(_) => lag::without_markers_and_deleted(state, snapshot, false).await,
+                };
             let mut topic_configs = Vec::new();
             if uri.path() == "/topic" {
                 let name = query.name.clone();
@@ -102,7 +115,9 @@ async fn respond(state: &AppState, uri: &Uri, page: PageRenderer) -> Response {
                     .unwrap_or_default();
             }
             match page(&PageContext { snapshot, state, rates, query, topic_configs }) {
-                Some((title, content)) => (StatusCode::OK, title, content),
+                Some((title, content)) => {
+                    (StatusCode::OK, title, html! { (cluster_notice(snapshot)) (content) })
+                }
                 None => {
                     let content = html! {
                         h1 { "Not found" }
@@ -115,6 +130,18 @@ async fn respond(state: &AppState, uri: &Uri, page: PageRenderer) -> Response {
     };
     let wall_ms = snapshot.as_ref().map(|snapshot| snapshot.wall_ms);
     html_response(state, uri, status, &title, &content, wall_ms)
+}
+
+fn cluster_notice(snapshot: &BrokerSnapshot) -> Markup {
+    let mut partitions = snapshot.broker_metrics.topics.iter().flat_map(|topic| &topic.partitions);
+    html! {
+        @if partitions.any(|partition| partition.is_led_elsewhere) {
+            p.quiet {
+                "This page covers only the partitions, groups and transactions of this broker. "
+                code { "verdict group" } " and " code { "verdict txn" } " show the whole cluster."
+            }
+        }
+    }
 }
 
 fn html_response(

@@ -131,7 +131,7 @@ fn lag_section(context: &PageContext<'_>) -> Markup {
     let lagging: Vec<_> = groups::by_lag(context.snapshot);
     let lagging: Vec<_> = lagging
         .into_iter()
-        .filter(|(_, group_lag)| group_lag.lag + group_lag.blocked_partitions as u64 > 0)
+        .filter(|(_, group_lag)| *group_lag != crate::http::snapshot::GroupLag::default())
         .collect();
     html! {
         section aria-labelledby="behind" {

@@ -1,6 +1,7 @@
 //! The query string of a console page.
 
 use form_urlencoded::{Serializer, parse};
+use verdict_core::types::TopicPartition;
 
 /// The number of table rows per page.
 pub(super) const ROWS_PER_PAGE: usize = 50;
@@ -16,8 +17,10 @@ pub(super) struct PageQuery {
     pub(super) sort: String,
     /// The zero-based page number.
     pub(super) page: usize,
-    /// The partition whose records to show.
-    pub(super) partition: i32,
+    /// The partition whose records to show, or `None` for all.
+    pub(super) partition: Option<i32>,
+    /// Whether the page reloads itself.
+    pub(super) follows: bool,
     /// The offset or time of the first record to show.
     pub(super) from: String,
 }
@@ -32,7 +35,10 @@ impl PageQuery {
                 "search" => page_query.search = value.into_owned(),
                 "sort" => page_query.sort = value.into_owned(),
                 "from" => page_query.from = value.into_owned(),
-                "partition" => page_query.partition = value.parse().unwrap_or(-1),
+                "partition" if !value.is_empty() => {
+                    page_query.partition = Some(value.parse().unwrap_or(-1));
+                }
+                "follow" => page_query.follows = true,
                 "page" => {
                     page_query.page = value.parse::<usize>().map_or(0, |page| page.max(1) - 1);
                 }
@@ -55,8 +61,11 @@ impl PageQuery {
                 query.append_pair(key, value);
             }
         }
-        if self.partition != 0 {
-            query.append_pair("partition", &self.partition.to_string());
+        if let Some(partition) = self.partition {
+            query.append_pair("partition", &partition.to_string());
+        }
+        if self.follows {
+            query.append_pair("follow", "on");
         }
         if self.page > 0 {
             query.append_pair("page", &(self.page + 1).to_string());
@@ -66,9 +75,18 @@ impl PageQuery {
 
     /// Returns whether `name` contains the search text, ignoring ASCII case.
     pub(super) fn matches(&self, name: &str) -> bool {
-        let (name, search) = (name.as_bytes(), self.search.as_bytes());
+        self.matches_bytes(name.as_bytes())
+    }
+
+    pub(super) fn matches_bytes(&self, name: &[u8]) -> bool {
+        let search = self.search.as_bytes();
         search.is_empty()
             || name.windows(search.len()).any(|part| part.eq_ignore_ascii_case(search))
+    }
+
+    /// Returns the partition to which `from` refers.
+    pub(super) fn topic_partition(&self) -> TopicPartition {
+        TopicPartition::new(&*self.name, self.partition.unwrap_or(0))
     }
 
     /// Returns the rows of the current page.
@@ -76,6 +94,17 @@ impl PageQuery {
         let from = self.page.saturating_mul(ROWS_PER_PAGE).min(rows.len());
         &rows[from..rows.len().min(from + ROWS_PER_PAGE)]
     }
+}
+
+/// Returns the URL of a page about a position in a partition.
+pub(super) fn records_url(path: &str, partition: &TopicPartition, from: impl ToString) -> String {
+    let query = PageQuery {
+        name: partition.topic.to_string(),
+        partition: Some(partition.partition),
+        from: from.to_string(),
+        ..PageQuery::default()
+    };
+    format!("{path}?{}", query.encode())
 }
 
 /// Returns the URL of the page for one topic or group.
@@ -95,7 +124,8 @@ mod tests {
             search: "100%".to_owned(),
             sort: "lag".to_owned(),
             page: 6,
-            partition: 2,
+            partition: Some(2),
+            follows: true,
             from: "2026-01-31 09:30".to_owned(),
         };
         assert_eq!(PageQuery::parse(&page_query.encode()), page_query);

@@ -6,6 +6,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
+use axum::response::IntoResponse as _;
 use axum::response::Response;
 use bytes::Bytes;
 use maud::{Markup, html};
@@ -15,9 +16,12 @@ use verdict_core::types::{Offset, TopicPartition};
 use verdict_transport::clock::wall_ms;
 
 use super::browse::{self, BrowseError, RecordPage, ShownEntry, Start};
-use super::format::{bytes, display_name, escape, number, timestamp};
+use super::format::{bytes, display_name, number, timestamp};
+use super::format::{count, field};
 use super::layout::table;
+use super::query::records_url;
 use super::query::{PageQuery, ROWS_PER_PAGE, detail_url};
+use super::record;
 use crate::http::AppState;
 use crate::http::local_client::LocalClient;
 use crate::http::snapshot::NODE_TIMEOUT;
@@ -26,13 +30,13 @@ pub(super) const PATH: &str = "/records";
 
 /// Returns the URL of a page of records. An empty `from` selects the newest.
 pub(super) fn url(topic: &str, partition: i32, from: impl ToString) -> String {
-    let query = PageQuery {
-        name: topic.to_owned(),
-        partition,
-        from: from.to_string(),
-        ..PageQuery::default()
-    };
-    format!("{PATH}?{}", query.encode())
+    records_url(PATH, &TopicPartition::new(topic, partition), from)
+}
+
+/// The body of a successful response.
+enum Content {
+    Page(Markup),
+    Download(Bytes),
 }
 
 pub(super) async fn respond(
@@ -42,19 +46,35 @@ pub(super) async fn respond(
     headers: HeaderMap,
 ) -> Response {
     let query = PageQuery::parse(uri.query().unwrap_or(""));
+    let now_ms = wall_ms();
     let read = async {
         let principal = browse::authenticate(&state, peer, &headers).await?;
         let client = LocalClient::connect(&state.shared, peer.ip(), principal)
             .await
             .ok_or_else(browse::no_response)?;
-        browse::read_page(
-            &client,
-            &TopicPartition::new(&*query.name, query.partition),
-            Start::parse(&query.from)?,
-        )
-        .await
+        Ok(match uri.path() {
+            "/value" => Content::Download(
+                record::read(&client, &query).await?.record.value.unwrap_or_default(),
+            ),
+            "/record" => Content::Page(record::page(&state, &client, &query, now_ms).await?),
+            _ => Content::Page(list(&state, &client, &query, now_ms).await?),
+        })
     };
-    let page = timeout(NODE_TIMEOUT, read).await.unwrap_or_else(|_| Err(browse::no_response()));
+    let page =
+        match timeout(NODE_TIMEOUT, read).await.unwrap_or_else(|_| Err(browse::no_response())) {
+            Ok(Content::Page(page)) => Ok(page),
+            Err(error) => Err(error),
+            Ok(Content::Download(value)) => {
+                // A value may be HTML, which the browser must not render under this origin.
+                let headers = [
+                    ("content-type", "application/octet-stream"),
+                    ("content-disposition", "attachment"),
+                    ("x-content-type-options", "nosniff"),
+                    ("cache-control", "no-store"),
+                ];
+                return (headers, value).into_response();
+            }
+        };
     let status = match &page {
         Ok(_) => StatusCode::OK,
         Err(BrowseError::Unauthenticated) => StatusCode::UNAUTHORIZED,
@@ -62,21 +82,25 @@ pub(super) async fn respond(
             StatusCode::FORBIDDEN
         }
         Err(BrowseError::Throttled { .. }) => StatusCode::TOO_MANY_REQUESTS,
-        Err(BrowseError::NotFound | BrowseError::NotLeader) => StatusCode::NOT_FOUND,
+        Err(BrowseError::NotFound | BrowseError::NotLeader | BrowseError::NoRecord) => {
+            StatusCode::NOT_FOUND
+        }
         Err(BrowseError::InvalidStart) => StatusCode::BAD_REQUEST,
         Err(BrowseError::Failed(_)) => StatusCode::SERVICE_UNAVAILABLE,
     };
-    let now_ms = wall_ms();
     let content = html! {
         h1 { "Records of " a href=(detail_url("/topic", &query.name)) { (display_name(&query.name)) } }
-        @if !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) { (form(&query)) }
+        @if uri.path() == PATH && !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) { (form(&query)) }
         @match &page {
-            Ok(page) => (listing(&query, page, now_ms)),
+            Ok(page) => (page),
             Err(error) => p.bad { (error) },
         }
     };
     let title = format!("Records of {}", display_name(&query.name));
     let mut response = super::html_response(&state, &uri, status, &title, &content, Some(now_ms));
+    if query.follows && status == StatusCode::OK {
+        response.headers_mut().insert("refresh", HeaderValue::from_static("2"));
+    }
     if status == StatusCode::UNAUTHORIZED {
         response.headers_mut().insert(
             WWW_AUTHENTICATE,
@@ -91,39 +115,81 @@ fn form(query: &PageQuery) -> Markup {
         form.search action=(PATH) {
             input type="hidden" name="name" value=(query.name);
             label for="partition" { "Partition" }
-            input #partition type="number" min="0" name="partition" value=(query.partition);
+            input #partition type="number" min="0" name="partition" value=[query.partition.or(query.from.parse::<i64>().is_ok().then_some(0))] placeholder="all";
             label for="from" { "Start at" }
             input #from name="from" value=(query.from) placeholder="offset, or 2026-01-31 09:30 (UTC)" autocomplete="off";
+            label for="search" { "Contains" }
+            input #search type="search" name="search" value=(query.search) autocomplete="off";
             button { "Show" }
         }
     }
 }
 
-fn listing(query: &PageQuery, page: &RecordPage, now_ms: i64) -> Markup {
-    let to = |from: Offset| url(&query.name, query.partition, from);
-    html! {
-        nav.pages aria-label="Pagination" {
-            @if page.high_watermark > page.log_start {
-                span { "The partition has offsets " (number(page.log_start)) " to " (number(page.high_watermark - 1)) }
+async fn list(
+    state: &AppState,
+    client: &LocalClient,
+    query: &PageQuery,
+    now_ms: i64,
+) -> Result<Markup, BrowseError> {
+    let start = Start::parse(&query.from)?;
+    let mut partitions = query.partition.map_or(0..1, |index| index..index.saturating_add(1));
+    if query.partition.is_none() && !matches!(start, Start::Offset(_)) {
+        let snapshot = state.snapshot.get().await.flatten().ok_or_else(browse::no_response)?;
+        let topic = snapshot.broker_metrics.topics.iter().find(|it| it.name.as_str() == query.name);
+        partitions.end = topic.map_or(1, |topic| topic.partitions.len() as i32);
+    }
+    let mut page = browse::read_page(client, query, partitions.clone(), start).await?;
+    if query.follows {
+        page.entries.reverse();
+    }
+    let toggled = PageQuery { follows: !query.follows, from: String::new(), ..query.clone() };
+    Ok(html! {
+        @if partitions.len() == 1 { (pagination(query, &page)) }
+        p {
+            @if !query.search.is_empty() {
+                "Searched the keys, values and headers at " (number(page.scanned)) " of " (number(page.total)) " offsets. "
             }
-            @if page.from > page.log_start {
-                a href=(to(page.log_start)) { "Oldest" }
-                a rel="prev" href=(to((page.from - ROWS_PER_PAGE as Offset).max(page.log_start))) { "Previous" }
-            }
-            @if page.next < page.high_watermark {
-                a rel="next" href=(to(page.next)) { "Next" }
-                a href=(url(&query.name, query.partition, "")) { "Newest" }
-            }
+            @if page.is_cut { strong { "Reading stopped after " (bytes(browse::SCAN_BYTES_MAX as u64)) ". Choose a partition or a start. " } }
+            @if page.elsewhere > 0 { strong { "Other brokers lead " (count(page.elsewhere, "partition", "partitions")) ", which their consoles show. " } }
+            a href=(format!("{PATH}?{}", toggled.encode())) { @if query.follows { "Stop following" } @else { "Follow new records" } }
         }
+        (listing(query, &page, now_ms))
+    })
+}
+
+fn pagination(query: &PageQuery, page: &RecordPage) -> Markup {
+    let link =
+        |from| format!("{PATH}?{}", PageQuery { from, follows: false, ..query.clone() }.encode());
+    let to = |from: Offset| link(from.to_string());
+    html! {
+    nav.pages aria-label="Pagination" {
+        @if page.high_watermark > page.log_start {
+            span { "The partition has offsets " (number(page.log_start)) " to " (number(page.high_watermark - 1)) }
+        }
+        @if page.from > page.log_start {
+            a href=(to(page.log_start)) { "Oldest" }
+            a rel="prev" href=(to((page.from - ROWS_PER_PAGE as Offset).max(page.log_start))) { "Previous" }
+        }
+        @if page.next < page.high_watermark {
+            a rel="next" href=(to(page.next)) { "Next" }
+            a href=(link(String::new())) { "Newest" }
+        }
+    }
+    }
+}
+
+fn listing(query: &PageQuery, page: &RecordPage, now_ms: i64) -> Markup {
+    html! {
         @if page.entries.is_empty() {
-            p { "There are no records at or after this position." }
+            p { "No records were found." }
         } @else {
             (table("Records", &html! {
                 thead { tr {
+                    th.number scope="col" { "Partition" }
                     th.number scope="col" { "Offset" }
                     @for name in ["Status", "Timestamp", "Key", "Value", "Headers"] { th scope="col" { (name) } }
                 } }
-                tbody.records { @for shown in &page.entries { (row(shown, now_ms)) } }
+                tbody.records { @for shown in &page.entries { (row(&query.name, shown, now_ms)) } }
             }))
             p.quiet {
                 "read_committed consumers never receive aborted records or markers. A pending record belongs to a \
@@ -133,11 +199,17 @@ fn listing(query: &PageQuery, page: &RecordPage, now_ms: i64) -> Markup {
     }
 }
 
-fn row(ShownEntry { entry, full_bytes }: &ShownEntry, now_ms: i64) -> Markup {
+fn row(
+    topic: &str,
+    ShownEntry { partition, entry, full_bytes }: &ShownEntry,
+    now_ms: i64,
+) -> Markup {
+    let link = records_url("/record", &TopicPartition::new(topic, *partition), entry.offset);
     let record = &entry.record;
     html! {
         tr class=(entry.status.name()) {
-            th.number scope="row" { (number(entry.offset)) }
+            td.number { (partition) }
+            th.number scope="row" { a href=(link) { (number(entry.offset)) } }
             td.status { (entry.status.name().replace('-', " ")) }
             td.time { @if record.timestamp >= 0 { (timestamp(record.timestamp, now_ms)) } }
             @if let RecordStatus::Marker(_) = entry.status {
@@ -150,21 +222,6 @@ fn row(ShownEntry { entry, full_bytes }: &ShownEntry, now_ms: i64) -> Markup {
                 }
                 td { @for header in &record.headers { div { (field(Some(&header.key))) ": " (field(header.value.as_ref())) } } }
             }
-        }
-    }
-}
-
-/// Renders bytes as text. Bytes that are not UTF-8 and invisible characters are escaped.
-fn field(field: Option<&Bytes>) -> Markup {
-    html! {
-        @match field {
-            None => span.why { "null" },
-            Some(field) => code {
-                @for chunk in field.utf8_chunks() {
-                    (escape(chunk.valid()))
-                    @for byte in chunk.invalid() { (format!("\\x{byte:02x}")) }
-                }
-            },
         }
     }
 }

@@ -46,7 +46,7 @@ pub(super) fn list(context: &PageContext<'_>) -> Option<(String, Markup)> {
             thead { tr {
                 (sort_header(PATH, query, "name", true, "Topic"))
                 th.number.wide scope="col" { "Partitions" }
-                (sort_header(PATH, query, "records", false, "Records"))
+                (sort_header(PATH, query, "records", false, "Offsets"))
                 (sort_header(PATH, query, "size", false, "Size"))
                 th.number scope="col" { "Blocked" }
             } }
@@ -80,10 +80,10 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
     let content = html! {
         h1 { "Topic " (topic.name) }
         p {
-            (number(records)) " records, " (bytes(size)) " on disk. "
+            (number(records)) " offsets (records and transaction markers), " (bytes(size)) " on disk. "
             (number(topic.traffic.messages_in)) " records produced since the broker started."
         }
-        p { a href=(records::url(name, 0, "")) { "Browse records" } }
+        p { a href=(detail_url(records::PATH, name)) { "Browse records" } }
         (chart::throughput(&context.state.throughput.of(Some(topic.id))))
         (consumer_groups(context, name))
         h2 { "Partitions" }

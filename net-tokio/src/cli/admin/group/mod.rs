@@ -11,6 +11,9 @@ use kacrab_protocol::generated::{
     ApiKey, ConsumerGroupDescribeRequestData, ConsumerProtocolAssignmentData,
     DeleteGroupsRequestData, DescribeGroupsRequestData, ErrorCode, ListGroupsRequestData,
 };
+use kacrab_protocol::generated::{
+    OffsetDeleteRequestData, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
 use serde_json::json;
 use verdict_client::consumer::IsolationLevel;
 use verdict_core::types::TopicPartition;
@@ -38,6 +41,17 @@ enum Command {
     /// Set the offsets of a group that has no members
     #[command(alias = "reset-offsets")]
     Reset(ResetOptions),
+    /// Delete the offsets of a group for a topic to which no member subscribes
+    #[command(alias = "offset-delete")]
+    DeleteOffsets {
+        group: String,
+        /// The topic
+        #[arg(long, short)]
+        topic: String,
+        /// Delete only the offset of this partition. Can be repeated
+        #[arg(long, short, value_name = "N")]
+        partition: Vec<i32>,
+    },
     /// Delete groups that have no members, and their offsets
     Delete {
         /// The groups, or - to read their names from stdin
@@ -83,6 +97,9 @@ struct Member {
 pub(in crate::cli) fn run(Options { command, common }: Options) -> Result<(), CliError> {
     common.run(async |cluster| match command {
         Command::List => list(cluster).await,
+        Command::DeleteOffsets { group, topic, partition } => {
+            delete_offsets(cluster, &group, &topic, &partition).await
+        }
         Command::Describe { group } => describe(cluster, &group).await,
         Command::Reset(options) => reset(cluster, &options).await,
         Command::Delete { groups } => delete(cluster, names_or_stdin(&groups)?).await,
@@ -252,7 +269,7 @@ async fn describe(cluster: &mut Cluster, id: &str) -> Result<Report, CliError> {
 async fn reset(cluster: &mut Cluster, options: &ResetOptions) -> Result<Report, CliError> {
     let group = &options.group;
     let found = find(cluster, group).await?;
-    if found.as_ref().is_some_and(|found| !found.members.is_empty()) {
+    if !options.dry_run && found.as_ref().is_some_and(|found| !found.members.is_empty()) {
         return Err(failure(format_args!("group {group} has members; stop its consumers first")));
     }
     let is_share = found.is_some_and(|found| found.kind == share::KIND);
@@ -306,6 +323,43 @@ async fn delete(cluster: &mut Cluster, groups: Vec<String>) -> Result<Report, Cl
         };
         match deleted.await {
             Ok(()) => row!(table, group, "deleted"),
+            Err(error) => errors.push(error.message),
+        }
+    }
+    Ok(Report::of_changes(table, errors))
+}
+
+async fn delete_offsets(
+    cluster: &mut Cluster,
+    group: &str,
+    topic: &str,
+    indexes: &[i32],
+) -> Result<Report, CliError> {
+    let mut offsets = cluster.committed_offsets(group).await?;
+    offsets.retain(|it, _| {
+        it.topic.as_str() == topic && (indexes.is_empty() || indexes.contains(&it.partition))
+    });
+    if offsets.is_empty() {
+        return Err(failure(format_args!("group {group} has no such offsets for topic {topic}")));
+    }
+    let partitions = offsets
+        .keys()
+        .map(|it| OffsetDeleteRequestPartition::default().with_partition_index(it.partition));
+    let topics = vec![
+        OffsetDeleteRequestTopic::default()
+            .with_name(text(topic))
+            .with_partitions(partitions.collect()),
+    ];
+    let request = OffsetDeleteRequestData::default().with_group_id(text(group)).with_topics(topics);
+    let response =
+        call!(cluster, Target::GroupCoordinator(group.to_owned()), OffsetDelete 0, request);
+    check(format_args!("group {group}"), response.error_code, None)?;
+    let mut table = Table::new(&["topic", "partition", "old_offset", "result"]);
+    let mut errors = Vec::new();
+    for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
+        let partition = TopicPartition::new(topic, result.partition_index);
+        match check(format_args!("partition {partition}"), result.error_code, None) {
+            Ok(()) => row!(table, topic, partition.partition, offsets.get(&partition), "deleted"),
             Err(error) => errors.push(error.message),
         }
     }

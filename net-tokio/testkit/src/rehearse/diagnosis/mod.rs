@@ -48,6 +48,11 @@ pub(super) fn diagnose(plan: &RehearsalPlan, faults: &[Fault], result: &RunResul
             None => None,
         },
         RunOutcome::CheckFailed(..) if has_aborted_input => run.explain_aborted_input(),
+        RunOutcome::CheckFailed(..)
+            if result.traffic.exchanges.iter().any(|it| it.fault.is_some()) =>
+        {
+            run.explain_repeated_request()
+        }
         RunOutcome::CheckFailed(..) => run.explain_failed_check(),
         RunOutcome::Hung(_) => run.explain_hang(),
         RunOutcome::Failed(_) | RunOutcome::Passed => None,
@@ -193,6 +198,23 @@ impl<'a> Examination<'a> {
             true => (has_abort || has_restart).then_some(Cause::StateOutsideTransaction),
             false => None,
         }
+    }
+
+    /// Looks for a request that a dependency executed once before a fault, and again after it. One
+    /// that the service sent more often, such as `BEGIN`, shows nothing.
+    fn explain_repeated_request(&mut self) -> Option<Cause> {
+        self.add_redeliveries();
+        let exchanges = &self.result.traffic.exchanges;
+        let (before, after) =
+            exchanges.split_at(exchanges.iter().position(|it| it.fault.is_some())? + 1);
+        let mut executed =
+            before.iter().rev().filter(|it| it.response_us.is_some()).take(FACTS_MAX);
+        let (first, second) = executed.find_map(|first| {
+            let count = exchanges.iter().filter(|it| it.has_same_request(first)).count();
+            Some((first, after.iter().find(|it| count == 2 && it.has_same_request(first))?))
+        })?;
+        self.evidence.push(format!("{} responded to request #{} of process {}, and received the same bytes again in request #{} of process {}", first.dependency, first.nth, first.process, second.nth, second.process));
+        Some(Cause::RepeatedSideEffect)
     }
 
     /// The check command is opaque, so the cause follows from where the process was stopped.

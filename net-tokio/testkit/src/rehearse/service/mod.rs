@@ -34,6 +34,9 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time to wait for the broker to notice that the connections of a process are closed.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 
+/// The time after the end of a run at which a client that is still connected has survived its kill.
+const SURVIVOR_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The parts of a run that a service needs.
 #[derive(Clone, Copy)]
 pub(super) struct ServiceRun<'a> {
@@ -65,6 +68,8 @@ pub(super) struct Service<'a> {
     /// The working directories of the listeners whose process could not share that of the run.
     own_dirs: BTreeMap<usize, WorkDir>,
     last_number: ProcessNumber,
+    /// The processes that have been killed, and whose connections must therefore close.
+    killed: BTreeSet<ProcessNumber>,
     /// The processes whose sessions and transactions must expire, each with the time of its end.
     to_expire: Vec<(ProcessNumber, Instant)>,
     /// The number of failures since the last progress, and the time of the next start.
@@ -84,6 +89,7 @@ impl<'a> Service<'a> {
             instances: BTreeMap::new(),
             own_dirs: BTreeMap::new(),
             last_number: 0,
+            killed: BTreeSet::new(),
             to_expire: Vec::new(),
             failures: 0,
             next_start: Instant::now(),
@@ -106,6 +112,13 @@ impl<'a> Service<'a> {
             if let Ok(Some(fault)) = timeout(POLL_INTERVAL, fired.recv()).await {
                 self.begin_fault(fault).await;
             }
+            let kills = std::mem::take(&mut self.run.broker.dependencies.state().kills);
+            for request in kills {
+                self.kill(request.process, "an injected fault").await;
+            }
+            if self.needs_preset_offsets() {
+                break RunOutcome::Failed("the service skipped its input".to_owned());
+            }
             if let Some(outcome) = self.reap().await? {
                 break outcome;
             }
@@ -126,8 +139,42 @@ impl<'a> Service<'a> {
             }
         }
         self.run.broker.injector.cancel_pending_faults();
+        self.run.broker.dependencies.state().pending_faults.clear();
         self.stop(outcome == RunOutcome::Passed).await;
+        if outcome == RunOutcome::Passed {
+            self.verify_kills().await?;
+        }
         Ok((outcome, self.ineffective))
+    }
+
+    /// Returns whether this is a first run that will be repeated.
+    fn needs_preset_offsets(&self) -> bool {
+        let traffic = self.run.broker.traffic();
+        self.run.baseline.is_none()
+            && traffic.preset_topics.is_empty()
+            && traffic.has_started_at_end(&self.run.plan.preloaded_topics())
+    }
+
+    /// Fails if a kill has not reached the client, for example because it runs in a container.
+    async fn verify_kills(&self) -> Result<(), RunError> {
+        let deadline = Instant::now() + SURVIVOR_TIMEOUT;
+        let has_survivor = || {
+            self.run
+                .broker
+                .traffic()
+                .connections
+                .values()
+                .any(|it| self.killed.contains(&it.process) && it.silent_since_us.is_none())
+        };
+        while has_survivor() {
+            if Instant::now() > deadline {
+                return Err(RunError::NothingToCheck(
+                "the client stayed connected after its command was killed; start it as a child of the \
+                 command and not through a daemon such as Docker, or leave out kills with --skip".to_owned()));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Stops all processes. They may shut down cleanly only if a check command will see the difference.
@@ -220,6 +267,7 @@ impl<'a> Service<'a> {
     async fn kill(&mut self, number: ProcessNumber, reason: &'static str) -> bool {
         let Some(instance) = self.instances.remove(&number) else { return false };
         instance.process.kill(reason).await;
+        self.killed.insert(number);
         self.to_expire.push((number, Instant::now()));
         self.progress.require_reconnection();
         true

@@ -139,6 +139,13 @@ pub(super) struct Outage {
 /// The traffic of the program in one run.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Traffic {
+    /// Whether the program has asked for the end offset of a partition.
+    has_listed_end: bool,
+    /// The topics for which each new consumer group gets a committed offset of 0.
+    pub(super) preset_topics: Vec<String>,
+    preset_groups: BTreeSet<String>,
+    /// The exchanges with the service's dependencies. They are added at the end of the run.
+    pub(super) exchanges: Vec<super::dependency::Exchange>,
     pub(super) writes: Vec<Write>,
     /// The index in `writes` of each request.
     by_request: BTreeMap<RequestKey, usize>,
@@ -169,6 +176,16 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
+    /// Returns whether the program has skipped the first records of one of these topics, as it does
+    /// with `auto.offset.reset=latest`.
+    pub(super) fn has_started_at_end(&self, topics: &[String]) -> bool {
+        let fetches = || self.processes.values().flat_map(|process| &process.fetched);
+        self.has_listed_end
+            && fetches().any(|(partition, _)| {
+                topics.iter().any(|topic| topic == partition.topic.as_str())
+                    && fetches().all(|(other, (first, _))| other != partition || *first > 0)
+            })
+    }
     pub(super) fn write_index(&self, request: &RequestInfo) -> Option<usize> {
         self.by_request.get(&key_of(request)).copied()
     }

@@ -14,12 +14,13 @@ use verdict_server::hooks::{Disposition, HookFuture};
 
 use super::{ClientConnection, SentBatch, Traffic, Write, WriteContents, key_of};
 use crate::fault_injection::{RequestInfo, RequestTreatment, TrafficObserver};
+use crate::rehearse::group_offsets;
 use crate::rehearse::process::ProcessNumber;
-use crate::rehearse::share_groups;
 
 /// The acknowledgement types that finish a record.
 const ACCEPT: i8 = 1;
 const REJECT: i8 = 3;
+const LATEST_TIMESTAMP: i64 = -1;
 
 /// A fault of service mode whose trigger has occurred.
 pub(in crate::rehearse) struct FiredFault {
@@ -47,6 +48,20 @@ impl TrafficTap {
         self.broker.get_or_init(|| address);
     }
 
+    fn preset_offsets<'a>(&'a self, group: &'a str) -> Option<HookFuture<'a, ()>> {
+        let topics = self.traffic().preset_topics.clone();
+        if topics.is_empty() || self.traffic().preset_groups.contains(group) {
+            return None;
+        }
+        let broker = *self.broker.get()?;
+        Some(Box::pin(async move {
+            // After an error, the group's next request tries again.
+            if group_offsets::commit_start(broker, group, &topics).await.is_ok() {
+                self.traffic().preset_groups.insert(group.to_owned());
+            }
+        }))
+    }
+
     pub(in crate::rehearse) fn traffic(&self) -> MutexGuard<'_, Traffic> {
         self.traffic.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -68,10 +83,16 @@ impl TrafficObserver for TrafficTap {
     }
 
     fn prepare<'a>(&'a self, info: &'a RequestInfo) -> Option<HookFuture<'a, ()>> {
+        if matches!(
+            info.api,
+            "JoinGroup" | "ConsumerGroupHeartbeat" | "StreamsGroupHeartbeat" | "OffsetFetch"
+        ) {
+            return self.preset_offsets(info.group.as_ref()?);
+        }
         let group = info.group.as_ref().filter(|_| info.api == "ShareGroupHeartbeat")?;
         let broker = *self.broker.get().filter(|_| !self.traffic().share_groups.contains(group))?;
         Some(Box::pin(async move {
-            match share_groups::start_at_earliest(broker, group).await {
+            match group_offsets::start_at_earliest(broker, group).await {
                 Ok(()) => _ = self.traffic().share_groups.insert(group.clone()),
                 // The next heartbeat tries again.
                 Err(error) => {
@@ -232,7 +253,9 @@ impl Traffic {
             Request::LeaveGroup(_) => {
                 self.processes.entry(process).or_default().is_rebalancing = false;
             }
-            Request::ListOffsets(_) => {
+            Request::ListOffsets(data) => {
+                let mut partitions = data.topics.iter().flat_map(|topic| &topic.partitions);
+                self.has_listed_end |= partitions.any(|it| it.timestamp == LATEST_TIMESTAMP);
                 let process = self.processes.entry(process).or_default();
                 process.has_reset_while_blocked |= process.blocked_us.is_some();
             }

@@ -1,4 +1,4 @@
-//! The requests with which a rehearsal prepares and inspects the program's share groups.
+//! The requests with which a rehearsal prepares and inspects the offsets of the program's groups.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,6 +9,9 @@ use kacrab_protocol::generated::describe_share_group_offsets_request::DescribeSh
 use kacrab_protocol::generated::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
+use kacrab_protocol::generated::offset_commit_request::{
+    OffsetCommitRequestData, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use kacrab_protocol::generated::{
     DescribeConfigsRequestData, DescribeShareGroupOffsetsRequestData,
     IncrementalAlterConfigsRequestData,
@@ -18,13 +21,41 @@ use verdict_core::types::{Offset, TopicPartition};
 use verdict_core::wire::{Request, Response, code_of};
 
 use crate::topics::INJECTOR_CLIENT_ID;
+use crate::topics::TopicReader;
 
 /// The `ConfigResource.Type` of a group, and the `ConfigSource` of its overrides.
 const GROUP: i8 = 32;
 const GROUP_CONFIG_SOURCE: i8 = 8;
 const OFFSET_RESET: KafkaString = KafkaString::from_static("share.auto.offset.reset");
 
-/// Lets a group start at the earliest offset, unless its configuration says where it starts. By
+/// Commits offset 0 for the partitions of these topics for which a consumer group has no offset, as
+/// if the group had been running before the input arrived.
+pub(super) async fn commit_start(
+    broker: SocketAddr,
+    group: &str,
+    topics: &[String],
+) -> Result<(), ClientError> {
+    let mut reader = TopicReader::connect(broker).await?;
+    let committed =
+        reader.offsets(&[group.to_owned()].into()).await?.remove(group).unwrap_or_default();
+    let mut data = OffsetCommitRequestData::default().with_group_id(group.to_owned().into());
+    for (name, count) in
+        reader.topics().await?.into_iter().filter(|(name, _)| topics.contains(name))
+    {
+        let missing = (0..count)
+            .filter(|index| !committed.contains_key(&TopicPartition::new(&*name, *index)));
+        let partitions = missing
+            .map(|index| OffsetCommitRequestPartition::default().with_partition_index(index))
+            .collect();
+        data.topics.push(
+            OffsetCommitRequestTopic::default().with_name(name.into()).with_partitions(partitions),
+        );
+    }
+    let mut client = Client::connect(&broker.to_string(), INJECTOR_CLIENT_ID).await?;
+    check(code_of(&client.call(8, &Request::OffsetCommit(data)).await?))
+}
+
+/// Lets a share group start at the earliest offset, unless its configuration says where it starts. By
 /// default it would skip the input, which is loaded before the program runs.
 pub(super) async fn start_at_earliest(broker: SocketAddr, group: &str) -> Result<(), ClientError> {
     let mut client = Client::connect(&broker.to_string(), INJECTOR_CLIENT_ID).await?;

@@ -1,0 +1,51 @@
+//! Corrects the lag that the metrics report, which counts offsets, to the records that are left.
+
+use std::net::Ipv4Addr;
+use std::ops::ControlFlow;
+
+use verdict_client::records::RecordStatus;
+use verdict_core::access::Principal;
+
+use super::browse::Scanner;
+use crate::http::AppState;
+use crate::http::local_client::LocalClient;
+use crate::http::snapshot::{BrokerSnapshot, partition_metrics};
+
+/// The largest lag from which markers are subtracted. They hardly matter in a larger one.
+const EXACT_LAG_MAX: i64 = 20;
+
+/// Returns a snapshot in which the `end` of each committed offset gives the corrected lag.
+pub(super) async fn without_markers_and_deleted(
+    state: &AppState,
+    snapshot: &BrokerSnapshot,
+    reads_logs: bool,
+) -> BrokerSnapshot {
+    // With an authorizer, only the record browser has a user who may read the logs.
+    let client = if reads_logs && !state.bootstrap_info.has_authorizer {
+        LocalClient::connect(&state.shared, Ipv4Addr::LOCALHOST.into(), Principal::anonymous())
+            .await
+    } else {
+        None
+    };
+    let mut scanner = client.as_ref().map(Scanner::new);
+    let mut metrics = snapshot.broker_metrics.clone();
+    for committed in metrics.group_figures.iter_mut().flat_map(|group| &mut group.offsets) {
+        let log = partition_metrics(&snapshot.broker_metrics, &committed.partition);
+        let from = committed.offset.max(log.map_or(0, |log| log.log_start)).max(0);
+        let mut lag = (committed.end - from).max(0);
+        if let Some(scanner) = &mut scanner
+            && (1..=EXACT_LAG_MAX).contains(&lag)
+        {
+            let mut records = 0;
+            let scanned = scanner.entries(&committed.partition, from..committed.end, |entry| {
+                records += i64::from(!matches!(entry.status, RecordStatus::Marker(_)));
+                ControlFlow::Continue(())
+            });
+            if let Ok(next) = scanned.await {
+                lag = records + (committed.end - next).max(0);
+            }
+        }
+        committed.end = committed.offset.max(0).saturating_add(lag);
+    }
+    BrokerSnapshot::new(metrics, snapshot.total_traffic, snapshot.wall_ms)
+}

@@ -1,0 +1,122 @@
+//! Combines the connection settings from flags, the environment and the properties file.
+
+use std::path::PathBuf;
+
+use verdict_client::{ClientError, ClientSecurity, client_properties};
+
+use super::{CommonOptions, usage_error};
+use crate::cli::CliError;
+
+const PROTOCOL: &str = "security.protocol";
+const SERVERS: [&str; 3] = ["bootstrap.servers", "metadata.broker.list", "brokers"];
+
+/// Properties of librdkafka, each with the Java property that takes precedence.
+const EQUIVALENTS: [(&str, &str); 5] = [
+    ("sasl.mechanisms", "sasl.mechanism"),
+    ("sasl.username", "sasl.jaas.config"),
+    ("sasl.password", "sasl.jaas.config"),
+    ("ssl.ca.location", "ssl.truststore.location"),
+    ("ssl.certificate.location", "ssl.keystore.location"),
+];
+
+/// Where to connect, and how.
+pub(super) struct ConnectionSettings {
+    pub(super) bootstrap: Vec<String>,
+    pub(super) security: ClientSecurity,
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var_os(name)?.into_string().ok().filter(|value| !value.is_empty())
+}
+
+/// Returns the properties file that applies without `--command-config`.
+fn default_file() -> Option<PathBuf> {
+    if let Some(file) = variable("VERDICT_COMMAND_CONFIG") {
+        return Some(file.into());
+    }
+    let directory = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")? + "/.config"))?;
+    let file = PathBuf::from(directory).join("verdict/client.properties");
+    file.exists().then_some(file)
+}
+
+impl ConnectionSettings {
+    pub(super) fn of(options: &CommonOptions) -> Result<Self, CliError> {
+        let file = options.command_config.clone().or_else(default_file);
+        let properties = file.as_deref().map(client_properties::read_file).transpose();
+        let mut properties = properties.map_err(usage_error)?.unwrap_or_default();
+        let in_file = SERVERS.iter().find_map(|name| properties.get(name)).map(str::to_owned);
+        let mut servers = variable("VERDICT_BOOTSTRAP").or(in_file);
+        for (name, value) in &options.properties {
+            if SERVERS.contains(&name.as_str()) {
+                servers = Some(value.clone());
+            } else if name != PROTOCOL && !name.starts_with("ssl.") && !name.starts_with("sasl.") {
+                return Err(usage_error(format_args!(
+                    "-X {name} would have no effect; -X sets bootstrap.servers, {PROTOCOL}, ssl.* and sasl.*"
+                )));
+            }
+            if let Some((_, other)) =
+                EQUIVALENTS.iter().find(|it| it.0 == name && properties.get(it.1).is_some())
+            {
+                return Err(usage_error(format_args!(
+                    "-X {name} would have no effect, because {other} is set"
+                )));
+            }
+            properties.set(name, value);
+        }
+        if !options.bootstrap.is_empty() {
+            servers = Some(options.bootstrap.join(","));
+        }
+        let mut bootstrap = Vec::new();
+        for server in servers.as_deref().unwrap_or("127.0.0.1:9092").split(',') {
+            let (scheme, address) = server.trim().split_once("://").unwrap_or(("", server.trim()));
+            let scheme = scheme.to_uppercase();
+            // Any other prefix is the name of a listener.
+            if ["SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(&&*scheme)
+                && properties.get(PROTOCOL).is_none()
+            {
+                properties.set(PROTOCOL, &scheme);
+            }
+            let address = address.trim_end_matches('/');
+            let has_port = address.contains(':') && !address.ends_with(']');
+            bootstrap.push(if has_port { address.to_owned() } else { format!("{address}:9092") });
+        }
+        let security = ClientSecurity::of(&properties).map_err(|error| match &file {
+            Some(file) => {
+                usage_error(format_args!("invalid configuration in {}: {error}", file.display()))
+            }
+            None => usage_error(format_args!("invalid configuration: {error}")),
+        })?;
+        Ok(Self { bootstrap, security })
+    }
+}
+
+/// Describes a failed connection, with its likely cause and the setting to change.
+pub(super) fn connection_error(
+    address: &str,
+    error: &ClientError,
+    security: &ClientSecurity,
+) -> String {
+    use std::io::ErrorKind::{ConnectionRefused, ConnectionReset, InvalidData, UnexpectedEof};
+    let kind = if let ClientError::Io(error) = error { Some(error.kind()) } else { None };
+    let is_closed = matches!(error, ClientError::Closed)
+        || matches!(kind, Some(ConnectionReset | UnexpectedEof));
+    let hint = match (error, security.tls.is_some()) {
+        (ClientError::Refused(_), _) => {
+            "check security.protocol, sasl.mechanism and the credentials"
+        }
+        _ if kind == Some(ConnectionRefused) => {
+            "no broker listens there; start one, or set --bootstrap"
+        }
+        (_, true) if kind == Some(InvalidData) => {
+            "check that ssl.ca.location has the broker's CA, that its certificate has this host name, and whether it requires ssl.certificate.location"
+        }
+        (_, true) if is_closed => {
+            "the listener may not use TLS; check the port and security.protocol"
+        }
+        (_, false) if is_closed || matches!(error, ClientError::Protocol(_)) => {
+            "the listener may use TLS or SASL, or may not be a Kafka listener; check the port, and set security.protocol with -X or --command-config"
+        }
+        _ => "check the host name, the port and the firewall",
+    };
+    format!("cannot connect to {address}: {error}; {hint}")
+}

@@ -1,0 +1,237 @@
+//! Proxies the TCP connections from a service to its dependencies, and injects faults into them.
+//!
+//! The proxy knows no protocol. An exchange starts when the service sends after the dependency
+//! has, or on a new connection, and the next bytes from the dependency are its response.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hasher};
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+
+use super::action::dependency_of;
+use super::plan::Dependency;
+use super::process::ProcessNumber;
+use crate::fault_injection::{Fault, FaultInjector};
+
+const BUFFER_BYTES: usize = 16 << 10;
+/// Later exchanges of a run are forwarded without being recorded.
+const EXCHANGES_MAX: usize = 100_000;
+
+/// A request to a dependency, and its response. The contents are not kept, because they may
+/// include credentials.
+#[derive(Clone, Debug)]
+pub(super) struct Exchange {
+    pub(super) dependency: String,
+    /// The position among the exchanges with this dependency, starting at 1.
+    pub(super) nth: u64,
+    pub(super) process: ProcessNumber,
+    pub(super) request_us: u64,
+    pub(super) request_bytes: usize,
+    request_hash: DefaultHasher,
+    pub(super) response_us: Option<u64>,
+    /// The fault that ended the exchange.
+    pub(super) fault: Option<Fault>,
+}
+
+impl Exchange {
+    pub(super) fn has_same_request(&self, other: &Self) -> bool {
+        self.dependency == other.dependency
+            && self.request_hash.finish() == other.request_hash.finish()
+    }
+}
+
+/// Asks the supervisor to kill a process. Its connection stays open until this is dropped.
+pub(super) struct KillRequest {
+    pub(super) process: ProcessNumber,
+    _done: oneshot::Sender<()>,
+}
+
+/// What the proxies of a run have seen and have yet to do.
+#[derive(Default)]
+pub(super) struct ProxyState {
+    pub(super) exchanges: Vec<Exchange>,
+    pub(super) pending_faults: Vec<Fault>,
+    pub(super) kills: Vec<KillRequest>,
+    counts: BTreeMap<String, u64>,
+    tasks: JoinSet<()>,
+}
+
+fn lock(state: &Mutex<ProxyState>) -> MutexGuard<'_, ProxyState> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns a port that is free now.
+pub(super) fn free_port() -> io::Result<u16> {
+    Ok(std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
+}
+
+/// The dependencies of one run.
+pub(super) struct Dependencies {
+    /// The real `HOST:PORT` of each dependency, by name.
+    pub(super) addresses: BTreeMap<String, String>,
+    clock: Arc<FaultInjector>,
+    state: Arc<Mutex<ProxyState>>,
+}
+
+impl Dependencies {
+    pub(super) fn new(all: Vec<Dependency>, clock: Arc<FaultInjector>) -> io::Result<Self> {
+        let mut addresses = BTreeMap::new();
+        for Dependency { name, address } in all {
+            let address = match address {
+                Some(address) => address,
+                None => format!("127.0.0.1:{}", free_port()?),
+            };
+            addresses.insert(name, address);
+        }
+        Ok(Self { addresses, clock, state: Arc::default() })
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, ProxyState> {
+        lock(&self.state)
+    }
+
+    /// Starts a proxy to each dependency for one process. Returns their addresses by name.
+    pub(super) fn proxy_for(&self, process: ProcessNumber) -> io::Result<BTreeMap<String, String>> {
+        let mut proxies = BTreeMap::new();
+        for (name, target) in &self.addresses {
+            let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+            listener.set_nonblocking(true)?;
+            proxies.insert(name.clone(), listener.local_addr()?.to_string());
+            let proxy = Arc::new(Proxy {
+                name: name.clone(),
+                target: target.clone(),
+                process,
+                clock: Arc::clone(&self.clock),
+                state: Arc::clone(&self.state),
+            });
+            self.state().tasks.spawn(proxy.serve(TcpListener::from_std(listener)?));
+        }
+        Ok(proxies)
+    }
+}
+
+impl Drop for Dependencies {
+    fn drop(&mut self) {
+        self.state().tasks.abort_all();
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Direction {
+    Request,
+    Response,
+}
+
+/// The proxy from one process to one dependency.
+struct Proxy {
+    name: String,
+    target: String,
+    process: ProcessNumber,
+    clock: Arc<FaultInjector>,
+    state: Arc<Mutex<ProxyState>>,
+}
+
+/// The index of a connection's exchange that has no response yet.
+type OpenExchange = Mutex<Option<usize>>;
+
+impl Proxy {
+    async fn serve(self: Arc<Self>, listener: TcpListener) {
+        let mut connections = JoinSet::new();
+        while let Ok((client, _)) = listener.accept().await {
+            // An error closes the connection, which is how the service learns of it.
+            while connections.try_join_next().is_some() {}
+            connections.spawn(Arc::clone(&self).connect(client));
+        }
+    }
+
+    async fn connect(self: Arc<Self>, mut client: TcpStream) -> io::Result<()> {
+        let mut server = TcpStream::connect(&self.target).await?;
+        client.set_nodelay(true)?;
+        server.set_nodelay(true)?;
+        let (from_client, to_client) = client.split();
+        let (from_server, to_server) = server.split();
+        let open = OpenExchange::default();
+        tokio::try_join!(
+            self.forward(Direction::Request, &open, from_client, to_server),
+            self.forward(Direction::Response, &open, from_server, to_client),
+        )?;
+        Ok(())
+    }
+
+    async fn forward(
+        &self,
+        direction: Direction,
+        open: &OpenExchange,
+        mut from: ReadHalf<'_>,
+        mut to: WriteHalf<'_>,
+    ) -> io::Result<()> {
+        let mut buffer = vec![0; BUFFER_BYTES];
+        loop {
+            let length = from.read(&mut buffer).await?;
+            if length == 0 {
+                return to.shutdown().await;
+            }
+            if let Some(fault) = self.record(direction, open, &buffer[..length]) {
+                if fault.act == "kill" {
+                    let (done, killed) = oneshot::channel();
+                    lock(&self.state)
+                        .kills
+                        .push(KillRequest { process: self.process, _done: done });
+                    let _ = killed.await;
+                }
+                return Err(io::ErrorKind::ConnectionAborted.into());
+            }
+            to.write_all(&buffer[..length]).await?;
+        }
+    }
+
+    /// Records bytes that are about to be forwarded. Returns the fault that they trigger, if any.
+    fn record(&self, direction: Direction, open: &OpenExchange, bytes: &[u8]) -> Option<Fault> {
+        let now_us = self.clock.now_us();
+        let state = &mut *lock(&self.state);
+        let mut open = open.lock().unwrap_or_else(PoisonError::into_inner);
+        if direction == Direction::Request
+            && open.is_none()
+            && state.exchanges.len() < EXCHANGES_MAX
+        {
+            let count = state.counts.entry(self.name.clone()).or_default();
+            *count += 1;
+            *open = Some(state.exchanges.len());
+            state.exchanges.push(Exchange {
+                dependency: self.name.clone(),
+                nth: *count,
+                process: self.process,
+                request_us: now_us,
+                request_bytes: 0,
+                request_hash: DefaultHasher::new(),
+                response_us: None,
+                fault: None,
+            });
+        }
+        let exchange = &mut state.exchanges[(*open)?];
+        match direction {
+            Direction::Request => {
+                exchange.request_bytes += bytes.len();
+                exchange.request_hash.write(bytes);
+            }
+            Direction::Response => {
+                exchange.response_us = Some(now_us);
+                *open = None;
+            }
+        }
+        let index = state.pending_faults.iter().position(|fault| {
+            dependency_of(fault) == Some(&self.name)
+                && fault.nth == exchange.nth
+                && fault.at.request.is_some() == (direction == Direction::Request)
+        })?;
+        let fault = state.pending_faults.remove(index);
+        exchange.fault = Some(fault.clone());
+        Some(fault)
+    }
+}

@@ -4,30 +4,30 @@
 
 use alloc::vec::Vec;
 
-use super::add_partitions;
-use super::classic_groups;
-use super::consumer_groups;
+use super::admin::delete_records;
 use super::context::RequestContext;
 use super::delayed_request_state::DelayedRequest;
-use super::delete_records;
 use super::dispatch;
 use super::fetch;
 use super::fetch::follower_events;
 use super::fetch::follower_state::is_follower_id;
-use super::group_admin;
+use super::groups::classic_groups;
+use super::groups::consumer_groups;
+use super::groups::group_admin;
+use super::groups::offsets;
 use super::held;
 use super::list_offsets;
 use super::metadata_wait::{MetadataWaiter, WaiterAction};
 use super::metadata_write;
-use super::offsets;
 use super::produce;
 use super::purgatory::ReadTarget;
 use super::share;
 use super::state::{ApiBroker, ApiState};
 use super::topics;
-use super::transactions;
-use super::txn_offsets;
-use super::write_txn_markers;
+use super::txn::add_partitions;
+use super::txn::transactions;
+use super::txn::txn_offsets;
+use super::txn::write_txn_markers;
 use crate::broker::{BrokerEvent, EventSink, PeerCall};
 use crate::error::ErrorCode;
 use crate::group::GroupReply;
@@ -220,7 +220,7 @@ fn on_group_reply(broker: &mut ApiBroker, request: RequestId, reply: GroupReply)
             consumer_groups::heartbeat_response(*result)
         }
         (DelayedRequest::StreamsGroupHeartbeat, GroupReply::StreamsHeartbeat(result)) => {
-            super::streams_groups::heartbeat_response(broker, context.conn, *result)
+            super::groups::streams_groups::heartbeat_response(broker, context.conn, *result)
         }
         (DelayedRequest::ShareGroupHeartbeat(group), GroupReply::ConsumerHeartbeat(result)) => {
             share::groups::heartbeat_response(broker, &group, *result)

@@ -1,59 +1,42 @@
 //! Request handlers, which translate Kafka API requests into broker operations and build the
 //! responses.
 //!
-//! There is one module per API family. [`dispatch()`] routes a request to its handler. A request
+//! Each API family has a directory, and the files here are the machinery that they share.
+//! [`dispatch()`] routes a request to its handler. A request
 //! that cannot complete immediately is parked in the [`purgatory`], and [`event_delivery`] delivers the
 //! events that it waits for. It leaves the purgatory when its last part completes, its deadline
 //! passes, or its connection closes.
 
-mod acls;
-mod add_partitions;
-mod api_versions;
+mod admin;
 mod authorization;
 mod authorized_operations;
-mod classic_groups;
-mod cluster_and_coordinator;
 mod configs;
-mod consumer_groups;
 mod context;
 mod delayed_request_state;
-mod delegation_tokens;
-mod delete_records;
 mod dispatch;
 mod duplicates;
 mod error_response;
 mod event_delivery;
 mod fetch;
-mod group_admin;
+mod groups;
 mod held;
-mod leader_epochs;
 mod list_offsets;
-mod log_dirs;
 mod merge;
 mod metadata_wait;
 mod metadata_write;
-mod node_admin;
-mod offsets;
 mod pending_authorization;
 mod precheck;
 mod produce;
 mod purgatory;
-mod quorum_and_features;
 mod quotas;
-mod reassignments_and_elections;
 mod reported_controller;
 mod respond;
-mod sasl_not_enabled;
-mod scram;
+mod security;
 mod share;
 mod state;
-mod streams_groups;
 mod topic_stats;
 mod topics;
-mod transactions;
-mod txn_admin;
-mod txn_offsets;
-mod write_txn_markers;
+mod txn;
 
 pub(crate) use self::context::RequestContext;
 pub(crate) use self::dispatch::{disconnected, dispatch};

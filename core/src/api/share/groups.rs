@@ -12,10 +12,10 @@ use kacrab_protocol::generated::{
 use super::tasks;
 use crate::access::{AclResource, Operation};
 use crate::api::authorized_operations;
-use crate::api::classic_groups::kafka_string;
 use crate::api::context::RequestContext;
 use crate::api::delayed_request_state::DelayedRequest;
-use crate::api::offsets::optional_str;
+use crate::api::groups::classic_groups::kafka_string;
+use crate::api::groups::offsets::optional_str;
 use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{

@@ -19,7 +19,7 @@ use super::tasks;
 use crate::access::{AclResource, Operation};
 use crate::api::context::RequestContext;
 use crate::api::delayed_request_state::DelayedRequest;
-use crate::api::group_admin;
+use crate::api::groups::group_admin;
 use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{GroupError, GroupId};

@@ -20,13 +20,13 @@ use kacrab_protocol::generated::{
 };
 use verdict_collections::ChunkSet;
 
-use super::context::RequestContext;
-use super::metadata_wait::MetadataWaiter;
-use super::metadata_write;
-use super::state::ApiBroker;
 use crate::access::{
     AccessRecord, AclResource, DelegationToken, Operation, Principal, ResourceType,
 };
+use crate::api::context::RequestContext;
+use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::metadata_write;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::io::ConnId;
 use crate::wire::{Request, Response};
@@ -37,7 +37,7 @@ const REQUESTER_VERSION: i16 = 3;
 /// The longest string that Kafka's records and the non-flexible responses can hold.
 const PRINCIPAL_BYTES_MAX: usize = i16::MAX as usize;
 
-pub(super) fn create(
+pub(in crate::api) fn create(
     broker: &mut ApiBroker,
     context: RequestContext,
     request: CreateDelegationTokenRequestData,
@@ -157,7 +157,7 @@ impl ExpiryChange {
     }
 }
 
-pub(super) fn renew(
+pub(in crate::api) fn renew(
     broker: &mut ApiBroker,
     context: RequestContext,
     request: RenewDelegationTokenRequestData,
@@ -183,7 +183,7 @@ pub(super) fn renew(
     });
 }
 
-pub(super) fn expire(
+pub(in crate::api) fn expire(
     broker: &mut ApiBroker,
     context: RequestContext,
     request: ExpireDelegationTokenRequestData,
@@ -232,7 +232,7 @@ fn change_expiry(
     }
 }
 
-pub(super) fn describe(
+pub(in crate::api) fn describe(
     broker: &mut ApiBroker,
     context: &RequestContext,
     request: &DescribeDelegationTokenRequestData,

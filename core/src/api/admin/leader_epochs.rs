@@ -9,9 +9,9 @@ use kacrab_protocol::generated::{
     OffsetForLeaderEpochRequestData, OffsetForLeaderEpochResponseData,
 };
 
-use super::context::RequestContext;
-use super::fetch::evaluate::check_epoch;
-use super::state::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::fetch::evaluate::check_epoch;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::types::{Offset, TopicPartition};
 use crate::wire::Response;

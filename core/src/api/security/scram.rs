@@ -20,16 +20,16 @@ use kacrab_protocol::generated::{
 };
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::context::RequestContext;
-use super::duplicates::duplicates;
-use super::metadata_wait::MetadataWaiter;
-use super::metadata_write;
-use super::state::ApiBroker;
 use crate::access::{AccessImage, AccessRecord, ScramCredential, ScramMechanism};
+use crate::api::context::RequestContext;
+use crate::api::duplicates::duplicates;
+use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::metadata_write;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::wire::{Request, Response};
 
-pub(super) fn describe(
+pub(in crate::api) fn describe(
     broker: &mut ApiBroker,
     context: &RequestContext,
     request: &DescribeUserScramCredentialsRequestData,
@@ -86,7 +86,7 @@ fn user_error(user: &str, code: ErrorCode, message: &str) -> DescribeUserScramCr
 /// The record for one user's change, or the error that rejects it.
 type PlannedScramChange = Result<Bytes, (ErrorCode, &'static str)>;
 
-pub(super) fn alter(
+pub(in crate::api) fn alter(
     broker: &mut ApiBroker,
     context: RequestContext,
     request: AlterUserScramCredentialsRequestData,

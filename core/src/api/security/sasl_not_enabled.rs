@@ -4,18 +4,18 @@
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{SaslAuthenticateResponseData, SaslHandshakeResponseData};
 
-use super::context::RequestContext;
-use super::state::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::wire::Response;
 
-pub(super) fn handshake(broker: &mut ApiBroker, context: &RequestContext) {
+pub(in crate::api) fn handshake(broker: &mut ApiBroker, context: &RequestContext) {
     let error_code = ErrorCode::IllegalSaslState.code();
     let data = SaslHandshakeResponseData { error_code, ..Default::default() };
     broker.respond(context.id, Response::SaslHandshake(data));
 }
 
-pub(super) fn authenticate(broker: &mut ApiBroker, context: &RequestContext) {
+pub(in crate::api) fn authenticate(broker: &mut ApiBroker, context: &RequestContext) {
     let message = "SaslAuthenticate request received after successful authentication";
     let data = SaslAuthenticateResponseData {
         error_code: ErrorCode::IllegalSaslState.code(),

@@ -11,13 +11,13 @@ use kacrab_protocol::generated::add_partitions_to_txn_response::{
     AddPartitionsToTxnTopicResult,
 };
 
-use super::context::RequestContext;
-use super::delayed_request_state::DelayedAddPartitions;
-use super::delayed_request_state::DelayedRequest;
-use super::duplicates::keep_last;
-use super::held;
-use super::state::ApiBroker;
-use super::transactions::map_fenced_error;
+use crate::api::context::RequestContext;
+use crate::api::delayed_request_state::DelayedAddPartitions;
+use crate::api::delayed_request_state::DelayedRequest;
+use crate::api::duplicates::keep_last;
+use crate::api::held;
+use crate::api::state::ApiBroker;
+use crate::api::txn::transactions::map_fenced_error;
 use crate::broker::{BrokerTimer, names_another_topic};
 use crate::error::ErrorCode;
 use crate::io::RequestId;
@@ -26,7 +26,7 @@ use crate::txn::{TxnError, TxnReply, TxnReplyTo};
 use crate::types::TopicPartition;
 use crate::wire::Response;
 
-pub(super) fn handle(
+pub(in crate::api) fn handle(
     broker: &mut ApiBroker,
     context: RequestContext,
     request: AddPartitionsToTxnRequestData,
@@ -51,13 +51,17 @@ pub(super) fn handle(
 
 /// Retries a request after the transaction it waits for has changed state, or the wait has timed
 /// out.
-pub(super) fn retry(broker: &mut ApiBroker, context: RequestContext, add: DelayedAddPartitions) {
+pub(in crate::api) fn retry(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    add: DelayedAddPartitions,
+) {
     release(broker, context.id, &add);
     process_next(broker, context, add);
 }
 
 /// Ends the wait of a request for a transaction to change state.
-pub(super) fn release(broker: &mut ApiBroker, id: RequestId, add: &DelayedAddPartitions) {
+pub(in crate::api) fn release(broker: &mut ApiBroker, id: RequestId, add: &DelayedAddPartitions) {
     broker.timers.cancel(add.deadline, BrokerTimer::VerifyAgain(id));
     if let Some(ending) = add.transactions.get(add.results.len()) {
         broker.clients.purgatory.remove_concurrent(ending.transactional_id.as_str(), id);
@@ -144,7 +148,7 @@ fn partitions_of(topics: &[AddPartitionsToTxnTopic]) -> Vec<TopicPartition> {
 }
 
 /// Handles the coordinator's reply for the current transaction.
-pub(super) fn on_txn_reply(
+pub(in crate::api) fn on_txn_reply(
     broker: &mut ApiBroker,
     context: RequestContext,
     mut add: DelayedAddPartitions,

@@ -4,19 +4,19 @@
 //! The handler validates the topics and has the transaction coordinator verify the group's
 //! partition of the offsets topic (KAFKA-15449), or add it from v5 on. The group coordinator then
 //! validates and appends the offsets, and the response is sent once they are persisted.
-//! While the transaction has another record in flight, the request is [held](super::held).
+//! While the transaction has another record in flight, the request is [held](crate::api::held).
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::context::RequestContext;
-use super::delayed_request_state::CommitTopic;
-use super::delayed_request_state::DelayedRequest;
-use super::delayed_request_state::DelayedTxnOffsets;
-use super::held;
-use super::offsets::{check_partition, is_omitted, optional_str, resolve};
-use super::state::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::delayed_request_state::CommitTopic;
+use crate::api::delayed_request_state::DelayedRequest;
+use crate::api::delayed_request_state::DelayedTxnOffsets;
+use crate::api::groups::offsets::{check_partition, is_omitted, optional_str, resolve};
+use crate::api::held;
+use crate::api::state::ApiBroker;
 use crate::broker::{Message, VerifyRequest};
 use crate::error::ErrorCode;
 use crate::group::{CommitPartition, GroupError, OffsetCommit, TxnOffsets};
@@ -34,7 +34,7 @@ const ABORTABLE_ERROR_VERSION: i16 = 4;
 /// Below this version `COORDINATOR_LOAD_IN_PROGRESS` is returned as `COORDINATOR_NOT_AVAILABLE`.
 const LOAD_IN_PROGRESS_VERSION: i16 = 2;
 
-pub(super) fn handle(
+pub(in crate::api) fn handle(
     broker: &mut ApiBroker,
     context: RequestContext,
     request: TxnOffsetCommitRequest,
@@ -139,7 +139,7 @@ fn prepare(
 }
 
 /// Handles the transaction coordinator's verification result.
-pub(super) fn on_verified(
+pub(in crate::api) fn on_verified(
     broker: &mut ApiBroker,
     context: RequestContext,
     delayed: Box<DelayedTxnOffsets>,
@@ -175,7 +175,7 @@ fn commit(broker: &mut ApiBroker, context: RequestContext, delayed: Box<DelayedT
 }
 
 /// Builds the response from the group coordinator's results.
-pub(super) fn commit_response(
+pub(in crate::api) fn commit_response(
     context: &RequestContext,
     mut delayed: DelayedTxnOffsets,
     results: &[(TopicPartition, Result<(), GroupError>)],

@@ -16,12 +16,12 @@ use kacrab_protocol::generated::{
     DescribeQuorumRequestData, UpdateFeaturesRequestData, UpdateFeaturesResponseData,
 };
 
-use super::context::RequestContext;
-use super::delayed_request_state::DelayedChange;
-use super::metadata_wait::MetadataWaiter;
-use super::metadata_write;
-use super::reported_controller;
-use super::state::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::delayed_request_state::DelayedChange;
+use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::metadata_write;
+use crate::api::reported_controller;
+use crate::api::state::ApiBroker;
 use crate::cluster::BrokerEndpoint;
 use crate::error::ErrorCode;
 use crate::metadata::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};

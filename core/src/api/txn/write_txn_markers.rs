@@ -10,16 +10,16 @@ use kacrab_protocol::generated::write_txn_markers_response::{
 };
 use verdict_collections::ChunkMap;
 
-use super::context::RequestContext;
-use super::delayed_request_state::DelayedMarkers;
-use super::delayed_request_state::DelayedRequest;
-use super::state::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::delayed_request_state::DelayedMarkers;
+use crate::api::delayed_request_state::DelayedRequest;
+use crate::api::state::ApiBroker;
 use crate::broker::{MarkerReply, Message};
 use crate::error::ErrorCode;
 use crate::types::{TopicPartition, TxnDecision, TxnMarker};
 use crate::wire::Response;
 
-pub(super) fn handle(
+pub(in crate::api) fn handle(
     broker: &mut ApiBroker,
     context: RequestContext,
     request: WriteTxnMarkersRequestData,
@@ -59,7 +59,11 @@ pub(super) fn handle(
 }
 
 /// Sends the response once every marker has a result.
-pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, markers: DelayedMarkers) {
+pub(in crate::api) fn respond(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    markers: DelayedMarkers,
+) {
     let markers = markers
         .results
         .into_iter()

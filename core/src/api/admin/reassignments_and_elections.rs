@@ -24,11 +24,11 @@ use kacrab_protocol::generated::{
 };
 use verdict_collections::ChunkSet;
 
-use super::context::RequestContext;
-use super::error_response::reject;
-use super::metadata_wait::MetadataWaiter;
-use super::metadata_write;
-use super::state::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::error_response::reject;
+use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::metadata_write;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::metadata::assignment;
 use crate::types::{PartitionId, TopicPartition};

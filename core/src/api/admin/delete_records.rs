@@ -8,12 +8,12 @@ use kacrab_protocol::generated::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponseData, DeleteRecordsTopicResult,
 };
 
-use super::context::RequestContext;
-use super::delayed_request_state::DelayedDeleteRecords;
-use super::delayed_request_state::DelayedRequest;
-use super::delayed_request_state::DeleteRecordsPartitionStatus;
-use super::duplicates::keep_last;
-use super::state::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::delayed_request_state::DelayedDeleteRecords;
+use crate::api::delayed_request_state::DelayedRequest;
+use crate::api::delayed_request_state::DeleteRecordsPartitionStatus;
+use crate::api::duplicates::keep_last;
+use crate::api::state::ApiBroker;
 use crate::broker::OnPersisted;
 use crate::error::ErrorCode;
 use crate::types::{Offset, PartitionId, TopicName, TopicPartition};
@@ -22,7 +22,7 @@ use crate::wire::Response;
 /// The offset that means "delete up to the high watermark".
 const TO_HIGH_WATERMARK: Offset = -1;
 
-pub(super) fn handle(
+pub(in crate::api) fn handle(
     broker: &mut ApiBroker,
     context: RequestContext,
     mut request: DeleteRecordsRequestData,
@@ -88,7 +88,7 @@ fn validate(
 }
 
 /// Sends the response once every partition has a result.
-pub(super) fn respond(
+pub(in crate::api) fn respond(
     broker: &mut ApiBroker,
     context: &RequestContext,
     delete: DelayedDeleteRecords,

@@ -12,11 +12,11 @@ use kacrab_protocol::generated::find_coordinator_response::{
 };
 use kacrab_protocol::generated::{DescribeClusterRequestData, FindCoordinatorRequestData};
 
-use super::authorized_operations;
-use super::context::RequestContext;
-use super::metadata_wait::MetadataWaiter;
-use super::reported_controller;
-use super::state::ApiBroker;
+use crate::api::authorized_operations;
+use crate::api::context::RequestContext;
+use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::reported_controller;
+use crate::api::state::ApiBroker;
 use crate::cluster::BrokerEndpoint;
 use crate::error::ErrorCode;
 use crate::share::ShareKey;

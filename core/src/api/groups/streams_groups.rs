@@ -6,12 +6,12 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::authorized_operations;
-use super::context::RequestContext;
-use super::delayed_request_state::DelayedRequest;
-use super::error_response::reject;
-use super::state::ApiBroker;
 use crate::access::{AclResource, Operation};
+use crate::api::authorized_operations;
+use crate::api::context::RequestContext;
+use crate::api::delayed_request_state::DelayedRequest;
+use crate::api::error_response::reject;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{GroupError, StreamsHeartbeat, StreamsHeartbeatReply};
 use crate::io::ConnId;
@@ -26,7 +26,7 @@ use crate::wire::{Request, Response};
 /// The `topology_description_status` of a group for which no description is stored.
 const DESCRIPTION_NOT_STORED: i8 = 1;
 
-pub(super) fn handle(broker: &mut ApiBroker, context: RequestContext, request: &Request) {
+pub(in crate::api) fn handle(broker: &mut ApiBroker, context: RequestContext, request: &Request) {
     match request {
         _ if broker.meta.feature_level(STREAMS_VERSION) < 1 => {
             reject(broker, &context, request, ErrorCode::UnsupportedVersion);
@@ -86,7 +86,7 @@ fn failure(code: ErrorCode, message: &str) -> Response {
 }
 
 /// Builds the response from the group coordinator's result, and starts creating the missing topics.
-pub(super) fn heartbeat_response(
+pub(in crate::api) fn heartbeat_response(
     broker: &mut ApiBroker,
     conn: ConnId,
     result: Result<StreamsHeartbeatReply, GroupError>,

@@ -19,8 +19,8 @@ use kacrab_protocol::generated::{
 };
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::context::RequestContext;
-use super::state::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::txn::{ListFilters, TxnDescription, TxnError};
 use crate::types::TopicPartition;

@@ -18,14 +18,14 @@ use kacrab_protocol::generated::{
 };
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::context::RequestContext;
-use super::metadata_wait::MetadataWaiter;
-use super::metadata_write;
-use super::state::ApiBroker;
 use crate::access::{
     AccessRecord, Acl, AclFilter, CLUSTER_NAME, Operation, PatternFilter, PatternType, Permission,
     Principal, ResourceType, is_host_pattern,
 };
+use crate::api::context::RequestContext;
+use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::metadata_write;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::wire::{Request, Response};
 
@@ -42,7 +42,7 @@ fn invalid(reason: impl Into<String>) -> AclError {
     (ErrorCode::InvalidRequest, reason.into())
 }
 
-pub(super) fn describe(
+pub(in crate::api) fn describe(
     broker: &mut ApiBroker,
     context: &RequestContext,
     request: &DescribeAclsRequestData,
@@ -144,7 +144,7 @@ fn no_authorizer() -> AclError {
     (ErrorCode::SecurityDisabled, String::from("No Authorizer is configured."))
 }
 
-pub(super) fn create(
+pub(in crate::api) fn create(
     broker: &mut ApiBroker,
     context: RequestContext,
     request: CreateAclsRequestData,
@@ -228,7 +228,7 @@ fn validate_creation(creation: &AclCreation) -> Result<Acl, AclError> {
     })
 }
 
-pub(super) fn delete(
+pub(in crate::api) fn delete(
     broker: &mut ApiBroker,
     context: RequestContext,
     request: DeleteAclsRequestData,

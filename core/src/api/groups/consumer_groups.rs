@@ -18,14 +18,14 @@ use kacrab_protocol::generated::{
     ConsumerGroupHeartbeatRequestData, ConsumerGroupHeartbeatResponseData,
 };
 
-use super::authorization::Permissions;
-use super::authorized_operations;
-use super::classic_groups::kafka_string;
-use super::context::RequestContext;
-use super::delayed_request_state::DelayedRequest;
-use super::offsets::optional_str;
-use super::state::ApiBroker;
 use crate::access::{AclResource, Operation};
+use crate::api::authorization::Permissions;
+use crate::api::authorized_operations;
+use crate::api::context::RequestContext;
+use crate::api::delayed_request_state::DelayedRequest;
+use crate::api::groups::classic_groups::kafka_string;
+use crate::api::groups::offsets::optional_str;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{
     ConsumerHeartbeat, ConsumerHeartbeatReply, DescribedConsumer, DescribedConsumerGroup,
@@ -86,7 +86,9 @@ pub(crate) fn heartbeat(
 }
 
 /// Builds the response from the group coordinator's result.
-pub(super) fn heartbeat_response(result: Result<ConsumerHeartbeatReply, GroupError>) -> Response {
+pub(in crate::api) fn heartbeat_response(
+    result: Result<ConsumerHeartbeatReply, GroupError>,
+) -> Response {
     let data = ConsumerGroupHeartbeatResponseData::default();
     Response::ConsumerGroupHeartbeat(match result {
         Ok(beat) => data

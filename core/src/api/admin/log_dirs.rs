@@ -17,9 +17,9 @@ use kacrab_protocol::generated::{
 };
 use verdict_collections::ChunkSet;
 
-use super::context::RequestContext;
-use super::duplicates::keep_last;
-use super::state::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::duplicates::keep_last;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::types::{PartitionId, TopicPartition};
 use crate::wire::Response;

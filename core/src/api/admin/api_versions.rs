@@ -8,8 +8,8 @@ use kacrab_protocol::generated::api_versions_response::{
     ApiVersion, ApiVersionsResponseData, FinalizedFeatureKey, SupportedFeatureKey,
 };
 
-use super::context::RequestContext;
-use super::state::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::wire::{API_VERSIONS, APIS, ApiVersionsRequest, DecodeLimits, Response};
 

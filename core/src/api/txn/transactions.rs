@@ -5,9 +5,9 @@ use kacrab_protocol::generated::{
     InitProducerIdRequestData, InitProducerIdResponseData,
 };
 
-use super::context::RequestContext;
-use super::delayed_request_state::DelayedRequest;
-use super::state::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::delayed_request_state::DelayedRequest;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::txn::{InitProducerId, InitProducerIdResult, TxnReply, TxnReplyTo};
 use crate::types::{
@@ -15,7 +15,7 @@ use crate::types::{
 };
 use crate::wire::Response;
 
-pub(super) fn init_producer_id(
+pub(in crate::api) fn init_producer_id(
     broker: &mut ApiBroker,
     context: RequestContext,
     request: InitProducerIdRequestData,
@@ -41,7 +41,7 @@ pub(super) fn init_producer_id(
     broker.clients.purgatory.insert(context, DelayedRequest::InitProducerId(request));
 }
 
-pub(super) fn add_offsets(
+pub(in crate::api) fn add_offsets(
     broker: &mut ApiBroker,
     context: RequestContext,
     request: AddOffsetsToTxnRequestData,
@@ -60,7 +60,11 @@ pub(super) fn add_offsets(
     broker.clients.purgatory.insert(context, DelayedRequest::AddOffsetsToTxn(request));
 }
 
-pub(super) fn end_txn(broker: &mut ApiBroker, context: RequestContext, request: EndTxnRequestData) {
+pub(in crate::api) fn end_txn(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: EndTxnRequestData,
+) {
     let decision = if request.committed { TxnDecision::Commit } else { TxnDecision::Abort };
     broker.txn.end_txn(
         broker.now,
@@ -75,7 +79,7 @@ pub(super) fn end_txn(broker: &mut ApiBroker, context: RequestContext, request: 
 }
 
 /// Responds to InitProducerId with the coordinator's reply.
-pub(super) fn complete_init_producer_id(
+pub(in crate::api) fn complete_init_producer_id(
     broker: &mut ApiBroker,
     context: &RequestContext,
     reply: TxnReply,
@@ -90,7 +94,7 @@ pub(super) fn complete_init_producer_id(
 }
 
 /// Responds to AddOffsetsToTxn with the coordinator's reply.
-pub(super) fn complete_add_offsets(
+pub(in crate::api) fn complete_add_offsets(
     broker: &mut ApiBroker,
     context: &RequestContext,
     reply: TxnReply,
@@ -105,7 +109,11 @@ pub(super) fn complete_add_offsets(
 }
 
 /// Responds to EndTxn with the coordinator's reply.
-pub(super) fn complete_end_txn(broker: &mut ApiBroker, context: &RequestContext, reply: TxnReply) {
+pub(in crate::api) fn complete_end_txn(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    reply: TxnReply,
+) {
     let no_producer = (NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
     let (code, (producer_id, producer_epoch)) = match reply {
         TxnReply::EndTxn(Ok(producer)) if context.version >= 5 => (ErrorCode::None, producer),
@@ -140,7 +148,11 @@ fn init_response(result: Result<InitProducerIdResult, ErrorCode>) -> Response {
 
 /// Logs a fenced producer and maps `PRODUCER_FENCED` to `INVALID_PRODUCER_EPOCH` for request
 /// versions below `since`, which predate it (KIP-588). Other codes are returned unchanged.
-pub(super) fn map_fenced_error(since: i16, context: &RequestContext, code: ErrorCode) -> ErrorCode {
+pub(in crate::api) fn map_fenced_error(
+    since: i16,
+    context: &RequestContext,
+    code: ErrorCode,
+) -> ErrorCode {
     if code != ErrorCode::ProducerFenced {
         return code;
     }

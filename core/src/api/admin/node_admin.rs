@@ -9,8 +9,8 @@ use kacrab_protocol::generated::{
 };
 use kacrab_protocol::{KafkaString, KafkaUuid};
 
-use super::context::RequestContext;
-use super::state::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::types::TopicId;
 use crate::wire::{Response, UnregisterControllerResponse};
@@ -19,7 +19,7 @@ use crate::wire::{Response, UnregisterControllerResponse};
 const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
 const NO_QUORUM: &str = "Verdict has no controller quorum, so voters cannot be added or removed.";
 
-pub(super) fn unregister_broker(
+pub(in crate::api) fn unregister_broker(
     broker: &mut ApiBroker,
     context: &RequestContext,
     request: &UnregisterBrokerRequestData,
@@ -41,7 +41,7 @@ pub(super) fn unregister_broker(
     broker.respond(context.id, Response::UnregisterBroker(data));
 }
 
-pub(super) fn unregister_controller(broker: &mut ApiBroker, context: &RequestContext) {
+pub(in crate::api) fn unregister_controller(broker: &mut ApiBroker, context: &RequestContext) {
     let data = UnregisterControllerResponse {
         error_code: CONTROLLER_ID_NOT_REGISTERED,
         error_message: Some("Verdict has no controllers, so none is registered.".into()),
@@ -50,7 +50,7 @@ pub(super) fn unregister_controller(broker: &mut ApiBroker, context: &RequestCon
     broker.respond(context.id, Response::UnregisterController(data));
 }
 
-pub(super) fn add_voter(
+pub(in crate::api) fn add_voter(
     broker: &mut ApiBroker,
     context: &RequestContext,
     request: &AddRaftVoterRequestData,
@@ -63,7 +63,7 @@ pub(super) fn add_voter(
     broker.respond(context.id, Response::AddRaftVoter(data));
 }
 
-pub(super) fn remove_voter(
+pub(in crate::api) fn remove_voter(
     broker: &mut ApiBroker,
     context: &RequestContext,
     request: &RemoveRaftVoterRequestData,

@@ -20,13 +20,13 @@ use kacrab_protocol::generated::{
 };
 use verdict_collections::ChunkSet;
 
-use super::authorized_operations;
-use super::classic_groups::code_of;
-use super::classic_groups::kafka_string;
-use super::context::RequestContext;
-use super::delayed_request_state::DelayedRequest;
-use super::offsets::{check_partition, is_omitted, resolve};
-use super::state::ApiBroker;
+use crate::api::authorized_operations;
+use crate::api::context::RequestContext;
+use crate::api::delayed_request_state::DelayedRequest;
+use crate::api::groups::classic_groups::code_of;
+use crate::api::groups::classic_groups::kafka_string;
+use crate::api::groups::offsets::{check_partition, is_omitted, resolve};
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{DescribedGroup, GroupError, GroupId, PartitionResults};
 use crate::types::{TopicId, TopicName, TopicPartition};
@@ -145,7 +145,8 @@ pub(crate) fn delete(
     let groups: Vec<GroupId> = groups.filter(|id: &GroupId| seen.insert(id.clone())).collect();
     let start = |group: GroupId| {
         if broker.group.is_share_group(&group) {
-            let failure = super::share::offsets::delete_group(broker, context.id, &group).err();
+            let failure =
+                crate::api::share::offsets::delete_group(broker, context.id, &group).err();
             return (group, failure.map(Err));
         }
         broker.group.delete_group(broker.now, context.id, &group);
@@ -186,7 +187,7 @@ pub(crate) fn delete_offsets(
 }
 
 /// Handles the group coordinator's result for one group of a DeleteGroups request.
-pub(super) fn on_group_deleted(
+pub(in crate::api) fn on_group_deleted(
     broker: &mut ApiBroker,
     context: RequestContext,
     mut groups: DeleteGroupResults,
@@ -215,7 +216,7 @@ fn respond_or_wait(broker: &mut ApiBroker, context: RequestContext, groups: Dele
 }
 
 /// Builds the OffsetDelete response from the group coordinator's result.
-pub(super) fn offset_delete_response(
+pub(in crate::api) fn offset_delete_response(
     mut topics: Vec<(KafkaString, Vec<(i32, ErrorCode)>)>,
     result: Result<PartitionResults, GroupError>,
 ) -> Response {

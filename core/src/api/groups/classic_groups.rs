@@ -17,10 +17,10 @@ use kacrab_protocol::generated::{
     LeaveGroupRequestData, LeaveGroupResponseData, SyncGroupRequestData, SyncGroupResponseData,
 };
 
-use super::context::RequestContext;
-use super::delayed_request_state::DelayedRequest;
-use super::offsets::optional_str;
-use super::state::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::delayed_request_state::DelayedRequest;
+use crate::api::groups::offsets::optional_str;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{
     GroupError, Heartbeat, JoinGroup, JoinProtocol, JoinReply, LeaveReply, LeavingMember,
@@ -40,11 +40,11 @@ const SYNC_PROTOCOL_REQUIRED_VERSION: i16 = 5;
 /// The first LeaveGroup version that can remove several members (KIP-345).
 const LEAVE_BATCHED_VERSION: i16 = 3;
 
-pub(super) fn kafka_string(text: &str) -> KafkaString {
+pub(in crate::api) fn kafka_string(text: &str) -> KafkaString {
     KafkaString::from(String::from(text))
 }
 
-pub(super) fn code_of(result: Result<(), GroupError>) -> ErrorCode {
+pub(in crate::api) fn code_of(result: Result<(), GroupError>) -> ErrorCode {
     result.err().map_or(ErrorCode::None, |error| (&error).into())
 }
 
@@ -53,7 +53,11 @@ fn copied(bytes: &Bytes) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }
 
-pub(super) fn join(broker: &mut ApiBroker, context: RequestContext, request: JoinGroupRequestData) {
+pub(in crate::api) fn join(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: JoinGroupRequestData,
+) {
     let version = context.version;
     let protocols = request.protocols.iter().map(|one| JoinProtocol {
         name: Arc::from(one.name.as_str()),
@@ -80,7 +84,11 @@ pub(super) fn join(broker: &mut ApiBroker, context: RequestContext, request: Joi
     broker.clients.purgatory.insert(context, DelayedRequest::JoinGroup);
 }
 
-pub(super) fn sync(broker: &mut ApiBroker, context: RequestContext, request: SyncGroupRequestData) {
+pub(in crate::api) fn sync(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: SyncGroupRequestData,
+) {
     let has_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
     if context.version >= SYNC_PROTOCOL_REQUIRED_VERSION && !has_protocol {
         return broker.respond(context.id, sync_response(Err(GroupError::InconsistentProtocol)));
@@ -101,7 +109,7 @@ pub(super) fn sync(broker: &mut ApiBroker, context: RequestContext, request: Syn
     broker.clients.purgatory.insert(context, DelayedRequest::SyncGroup);
 }
 
-pub(super) fn heartbeat(
+pub(in crate::api) fn heartbeat(
     broker: &mut ApiBroker,
     context: &RequestContext,
     request: &HeartbeatRequestData,
@@ -117,7 +125,7 @@ pub(super) fn heartbeat(
     broker.respond(context.id, Response::Heartbeat(data));
 }
 
-pub(super) fn leave(
+pub(in crate::api) fn leave(
     broker: &mut ApiBroker,
     context: RequestContext,
     request: &LeaveGroupRequestData,
@@ -137,7 +145,7 @@ pub(super) fn leave(
 }
 
 /// Builds the JoinGroup response from the group coordinator's reply.
-pub(super) fn join_response(version: i16, reply: JoinReply) -> Response {
+pub(in crate::api) fn join_response(version: i16, reply: JoinReply) -> Response {
     let protocol = reply.protocol.as_deref().map(kafka_string);
     let members = reply.members.iter().map(|member| JoinGroupResponseMember {
         member_id: kafka_string(&member.id),
@@ -163,7 +171,7 @@ pub(super) fn join_response(version: i16, reply: JoinReply) -> Response {
 }
 
 /// Builds the SyncGroup response from the group coordinator's reply.
-pub(super) fn sync_response(result: Result<SyncReply, GroupError>) -> Response {
+pub(in crate::api) fn sync_response(result: Result<SyncReply, GroupError>) -> Response {
     let data = SyncGroupResponseData::default();
     Response::SyncGroup(match result {
         Ok(synced) => SyncGroupResponseData {
@@ -177,7 +185,7 @@ pub(super) fn sync_response(result: Result<SyncReply, GroupError>) -> Response {
 }
 
 /// Builds the LeaveGroup response from the group coordinator's reply.
-pub(super) fn leave_response(version: i16, reply: &LeaveReply) -> Response {
+pub(in crate::api) fn leave_response(version: i16, reply: &LeaveReply) -> Response {
     let top_level = code_of(reply.result);
     let data = LeaveGroupResponseData::default();
     if version < LEAVE_BATCHED_VERSION {

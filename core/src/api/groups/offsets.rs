@@ -14,12 +14,12 @@ use kacrab_protocol::generated::offset_fetch_response::{
 use kacrab_protocol::generated::{OffsetCommitRequestData, OffsetFetchRequestData};
 use verdict_collections::ChunkMap;
 
-use super::context::RequestContext;
-use super::delayed_request_state::CommitTopic;
-use super::delayed_request_state::DelayedRequest;
-use super::error_response::reject;
-use super::held;
-use super::state::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::delayed_request_state::CommitTopic;
+use crate::api::delayed_request_state::DelayedRequest;
+use crate::api::error_response::reject;
+use crate::api::held;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{
     CommitPartition, FetchedOffset, FetchedPartition, GroupError, OffsetCommit, PartitionResults,
@@ -27,7 +27,7 @@ use crate::group::{
 use crate::types::{TopicId, TopicName, TopicPartition};
 use crate::wire::{Request, Response};
 
-pub(super) fn commit(
+pub(in crate::api) fn commit(
     broker: &mut ApiBroker,
     context: RequestContext,
     request: OffsetCommitRequestData,
@@ -75,7 +75,7 @@ pub(super) fn commit(
 }
 
 /// Resolves a topic, given by name or by id, to its name and current id.
-pub(super) fn resolve(
+pub(in crate::api) fn resolve(
     broker: &ApiBroker,
     by_id: bool,
     name: &str,
@@ -87,11 +87,14 @@ pub(super) fn resolve(
 
 /// Returns whether a topic is omitted from the response. Kafka includes a topic without partitions
 /// only if the topic does not exist.
-pub(super) const fn is_omitted<T>(known: Option<&(TopicName, TopicId)>, requested: &[T]) -> bool {
+pub(in crate::api) const fn is_omitted<T>(
+    known: Option<&(TopicName, TopicId)>,
+    requested: &[T],
+) -> bool {
     known.is_some() && requested.is_empty()
 }
 
-pub(super) fn check_partition(
+pub(in crate::api) fn check_partition(
     broker: &ApiBroker,
     by_id: bool,
     known: Option<&(TopicName, TopicId)>,
@@ -106,12 +109,15 @@ pub(super) fn check_partition(
     }
 }
 
-pub(super) fn optional_str(value: Option<&KafkaString>) -> Option<Arc<str>> {
+pub(in crate::api) fn optional_str(value: Option<&KafkaString>) -> Option<Arc<str>> {
     value.map(|value| Arc::from(value.as_str()))
 }
 
 /// Builds the OffsetCommit response from the group coordinator's results.
-pub(super) fn commit_response(mut topics: Vec<CommitTopic>, results: PartitionResults) -> Response {
+pub(in crate::api) fn commit_response(
+    mut topics: Vec<CommitTopic>,
+    results: PartitionResults,
+) -> Response {
     let codes: ChunkMap<_, _> = results
         .into_iter()
         .map(|(to, result)| (to, result.err().map_or(ErrorCode::None, |e| (&e).into())))
@@ -157,7 +163,7 @@ struct OffsetFetchQuery {
     topics: Option<Vec<(TopicName, TopicId, Vec<i32>)>>,
 }
 
-pub(super) fn fetch(
+pub(in crate::api) fn fetch(
     broker: &mut ApiBroker,
     context: &RequestContext,
     request: OffsetFetchRequestData,

@@ -31,7 +31,8 @@ impl IdGenerator {
 
     fn next_uuid(&mut self) -> u128 {
         self.counter = self.counter.wrapping_add(1);
-        let (left, right) = ((self.entropy >> 64) as u64, self.entropy as u64);
+        let left = (self.entropy >> 64) as u64;
+        let right = self.entropy as u64;
         let high = splitmix64(splitmix64(left ^ self.counter).wrapping_add(right));
         let low = splitmix64(splitmix64(right.wrapping_add(self.counter)) ^ high);
         let bits = (u128::from(high) << 64) | u128::from(low);

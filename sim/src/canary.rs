@@ -39,7 +39,9 @@ pub fn check() -> Result<(RecordedRun, RunResult), String> {
 /// Returns a history in which an acknowledged record is missing from the final read.
 fn lost_record() -> History {
     let mut history = History::default();
-    let (pid, epoch, sequence) = (1, 0, 0);
+    let pid = 1;
+    let epoch = 0;
+    let sequence = 0;
     history.push(1, 1, Event::Sent { app: 1, part: 0, txn: None, pid, epoch, sequence });
     history.push(2, 1, Event::SendEnded { app: 1, outcome: OpOutcome::Ok, offset: Some(0) });
     for committed in [false, true] {

@@ -135,7 +135,8 @@ impl NightlyConfig {
             let target = shrunk_name(&self.save.join(format!("seed-{seed}.toml")));
             match save_shrunk(&target, &recorded, Some(*seed), commit, self.shrink) {
                 Ok(Some((shrunk, _))) => {
-                    let (before, after) = (recorded.steps(), shrunk.run.steps());
+                    let before = recorded.steps();
+                    let after = shrunk.run.steps();
                     say!("seed {seed}: {before} steps, shrunk to {after}: {}", target.display());
                     match save_scenario(&target, self.shrink) {
                         Ok(scenario) => say!("seed {seed}: scenario: {}", scenario.display()),
@@ -155,7 +156,9 @@ impl NightlyConfig {
     /// Compares the hash of a sample of seeds with the hash from a second process. Fails if the
     /// process cannot be started or the hashes differ.
     fn check_second_process(&self) -> Result<(), String> {
-        let (from, seeds, jobs) = (self.from, self.sample, self.jobs);
+        let from = self.from;
+        let seeds = self.sample;
+        let jobs = self.jobs;
         let plan = Exploration { from, seeds, jobs, ..Exploration::default() };
         let here = format!("{:016x}", explore(plan, |_, _| {}).hash);
         let output = std::env::current_exe().and_then(|program| {

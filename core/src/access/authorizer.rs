@@ -218,7 +218,8 @@ impl Authorizer {
         if self.is_super_user(requester) {
             return true;
         }
-        let (mut allowed, mut has_acls) = (false, false);
+        let mut allowed = false;
+        let mut has_acls = false;
         for acl in acls.matching(on) {
             has_acls = true;
             if !applies_to(acl, requester) {

@@ -121,7 +121,8 @@ impl AccessRecord {
     /// Fails if the version or record type is unknown, or if the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordDecodeError> {
         let mut reader = RecordReader::new(bytes);
-        let (frame, api_key) = (reader.uvarint()?, reader.uvarint()?);
+        let frame = reader.uvarint()?;
+        let api_key = reader.uvarint()?;
         let version = reader.uvarint()?;
         if frame != FRAME_VERSION || version != 0 || !handles(api_key) {
             return Err(RecordDecodeError::UnknownVersion(version.cast_signed()));
@@ -170,7 +171,9 @@ fn read_credential(reader: &mut RecordReader<'_>) -> Result<ScramCredential, Rec
         let length = reader.uvarint()?.checked_sub(1).ok_or(RecordDecodeError::UnexpectedNull)?;
         reader.take(length as usize).map(<[u8]>::to_vec)
     };
-    let (salt, stored_key, server_key) = (bytes()?, bytes()?, bytes()?);
+    let salt = bytes()?;
+    let stored_key = bytes()?;
+    let server_key = bytes()?;
     Ok(ScramCredential { salt, stored_key, server_key, iterations: reader.i32()? })
 }
 

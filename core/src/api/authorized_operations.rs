@@ -13,7 +13,8 @@ pub(super) const GROUP_OPERATIONS: i32 = mask(&[3, 6, 8, 10, 11]);
 pub(super) const CLUSTER_OPERATIONS: i32 = mask(&[5, 7, 8, 9, 10, 11, 12]);
 
 const fn mask(operations: &[u8]) -> i32 {
-    let (mut mask, mut at) = (0, 0);
+    let mut mask = 0;
+    let mut at = 0;
     while at < operations.len() {
         mask |= 1 << operations[at];
         at += 1;

@@ -181,7 +181,8 @@ fn retry(
     writer: &mut BackupWriter<'_, '_>,
     mut copy: impl FnMut(&mut BackupWriter<'_, '_>) -> Result<Attempt, CopyError>,
 ) -> Result<(Attempt, u32), BackupError> {
-    let (mut attempts, mut repeats) = (0, 0);
+    let mut attempts = 0;
+    let mut repeats = 0;
     let mut recurring: Vec<SourceProblem> = Vec::new();
     loop {
         attempts += 1;
@@ -212,7 +213,8 @@ fn retry(
 
 /// Writes the manifest, which completes the backup. Returns its size.
 fn commit(target: &mut BucketIo<'_>, number: u64, manifest: &Manifest) -> Result<u64, BackupError> {
-    let (key, bytes) = (manifest_key(number), manifest.encode());
+    let key = manifest_key(number);
+    let bytes = manifest.encode();
     if Manifest::decode(&bytes).is_err() {
         return Err(BackupError::DamagedBackup { key, problem: "would name an invalid path" });
     }

@@ -84,7 +84,8 @@ fn restore_directory(
         perform_file_op(files, FileOp::CreateFolder { folder: dir.clone() })?;
     }
     let mut write = |FilePart { path, position, bytes }: FilePart<'_>| {
-        let (path, data) = (path.into(), Vec::from([bytes]));
+        let path = path.into();
+        let data = Vec::from([bytes]);
         let op = FileOp::Write { path, position, data, sync: false, lane: IoQueue::Data };
         perform_file_op(files, op).map(drop)
     };

@@ -216,7 +216,9 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
     }
 
     fn close_piece(&mut self) {
-        let (mut chunks, mut data, mut digests) = (Vec::new(), Vec::new(), Vec::new());
+        let mut chunks = Vec::new();
+        let mut data = Vec::new();
+        let mut digests = Vec::new();
         let mut length: u32 = 0;
         for (chunk, bytes) in self.open.drain(..) {
             chunks.push((chunk, length));

@@ -149,7 +149,8 @@ impl<L: EventSink> Broker<L> {
             GroupEffect::Append { id, partition, records, txn } => {
                 let mut batch = BatchBuilder::new(self.now.wall_ms);
                 if let Some(txn) = txn {
-                    let (producer_id, epoch) = (txn.producer_id, txn.producer_epoch);
+                    let producer_id = txn.producer_id;
+                    let epoch = txn.producer_epoch;
                     batch = batch.producer(producer_id, epoch, NO_SEQUENCE).transactional();
                 }
                 for (key, value) in &records {
@@ -200,8 +201,10 @@ impl<L: EventSink> Broker<L> {
         match message {
             Message::Verify(asked) => {
                 let to = TxnReplyTo::Verify(asked.verify);
-                let (name, partitions) = (&asked.transactional_id, asked.partitions);
-                let (id, epoch) = (asked.producer_id, asked.producer_epoch);
+                let name = &asked.transactional_id;
+                let partitions = asked.partitions;
+                let id = asked.producer_id;
+                let epoch = asked.producer_epoch;
                 if asked.add {
                     self.txn.add_partitions(self.now, to, name, id, epoch, partitions, 2);
                 } else {

@@ -182,8 +182,8 @@ impl<L: EventSink> Broker<L> {
     }
 
     pub(super) fn retry_load(&mut self, id: PartitionId) {
-        if let Some(load) =
-            self.failed_loads.remove(&id).filter(|_| self.partitions.contains_key(&id))
+        if let Some(load) = self.failed_loads.remove(&id)
+            && self.partitions.contains_key(&id)
         {
             self.continue_load(load.into, id, load.next);
         }

@@ -63,8 +63,9 @@ impl<L: EventSink> Broker<L> {
     fn enforce_log_retention(&mut self, id: PartitionId) {
         let Some(partition) = self.partitions.get(&id) else { return };
         let config = partition.config();
-        let (ms, bytes, end) =
-            (config.retention_ms, config.retention_bytes, partition.high_watermark());
+        let ms = config.retention_ms;
+        let bytes = config.retention_bytes;
+        let end = partition.high_watermark();
         let Some(offset) = self.store.retained_from(id, self.now.wall_ms, ms, bytes, end) else {
             return;
         };

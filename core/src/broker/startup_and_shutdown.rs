@@ -65,7 +65,8 @@ impl<L: EventSink> Broker<L> {
         let has_metadata_log = self.partitions.contains_key(&PartitionId::METADATA);
         if self.boot.needs_classification && (self.boot.metadata_read || !has_metadata_log) {
             self.boot.needs_classification = false;
-            let (meta, is_standalone) = (&self.meta, self.cluster.is_none());
+            let meta = &self.meta;
+            let is_standalone = self.cluster.is_none();
             self.store.resolve_log_ownership(|id| is_standalone && meta.has_partition(id));
         }
     }
@@ -99,7 +100,8 @@ impl<L: EventSink> Broker<L> {
         let now_ms = self.now.wall_ms;
         // A clustered broker leads only the partitions assigned to it, and receives their logs with
         // the assignment.
-        let (meta, is_standalone) = (&self.meta, self.cluster.is_none());
+        let meta = &self.meta;
+        let is_standalone = self.cluster.is_none();
         let is_ours = |id| is_standalone && (id == PartitionId::METADATA || meta.has_partition(id));
         self.store.resolve_unknown_dirs(is_ours);
         let mut configs = ChunkMap::new();
@@ -308,7 +310,8 @@ impl<L: EventSink> Broker<L> {
     /// Starts leading a partition, and loads the coordinator that it backs, if any.
     pub(super) fn open(&mut self, mut partition: Partition, epoch: i32) {
         partition.lead(epoch);
-        let (id, topic) = (partition.id(), partition.topic().clone());
+        let id = partition.id();
+        let topic = partition.topic().clone();
         let start = partition.log_start();
         // Discard reads that are pending from an earlier leader epoch, so that they do not affect
         // this one.

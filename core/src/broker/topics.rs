@@ -68,7 +68,9 @@ impl<L: EventSink> Broker<L> {
         &mut self,
         records: impl Iterator<Item = (&'a Bytes, Offset)>,
     ) {
-        let (mut broker, mut topics, mut internal) = (false, ChunkSet::new(), false);
+        let mut broker = false;
+        let mut topics = ChunkSet::new();
+        let mut internal = false;
         let mut grown = ChunkMap::new();
         for (record, offset) in records {
             self.metadata_end = offset + 1;
@@ -232,7 +234,8 @@ impl<L: EventSink> Broker<L> {
 
     pub(super) fn topic_config_changed(&mut self, name: &TopicName) {
         let Some(topic) = self.meta.topic(name.as_str()) else { return };
-        let (topic_id, partitions) = (topic.id, topic.partitions);
+        let topic_id = topic.id;
+        let partitions = topic.partitions;
         let config = self.log_config(name);
         for partition in 0..partitions {
             let id = PartitionId { topic_id, partition };

@@ -65,7 +65,8 @@ impl BatchLocator {
     /// Returns the locations in the object that `put` writes, whose content follows a header of
     /// `header_bytes`.
     pub(crate) fn finish(self, put: &BucketOp, header_bytes: usize) -> BatchLocations {
-        let (key, bytes) = (put.key(), put.known_size());
+        let key = put.key();
+        let bytes = put.known_size();
         let object = ObjectRange { key, position: 0, bytes, index_bytes: 0 }.path();
         let locate = |(leadership, mut batch): (Leadership, BatchPosition)| {
             batch.position += header_bytes as u64;

@@ -133,7 +133,8 @@ impl MetadataObserver {
     ) -> bool {
         let compare = || {
             let number = snapshot::listed(BucketOutcome::Keys(vec![key.into()])).pop_first()?;
-            let (mut state, mut history) = (ClusterMetadata::default(), Vec::new());
+            let mut state = ClusterMetadata::default();
+            let mut history = Vec::new();
             while state.next() < number {
                 let get = BucketOp::Get { key: keys::metadata(state.next()) };
                 let (header, content) = envelope::unpack(&perform(get).into_bytes()?).ok()?;

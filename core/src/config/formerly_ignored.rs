@@ -57,7 +57,8 @@ impl BrokerConfig {
             "int" => i32::MAX.into(),
             _ => i64::MAX,
         };
-        let (min, max) = (property.min.unwrap_or(!type_max), property.max.unwrap_or(type_max));
+        let min = property.min.unwrap_or(!type_max);
+        let max = property.max.unwrap_or(type_max);
         let used = match value.trim().parse::<i128>() {
             // Tokens that expire after a millisecond would be useless.
             Ok(number) if !name.starts_with("delegation.token.") => {
@@ -132,7 +133,8 @@ impl BrokerConfig {
             && let Some((value, limit)) = number(name).zip(number(bound))
             && nearest(value, limit) != value
         {
-            let (name, used) = (property.name, nearest(value, limit));
+            let name = property.name;
+            let used = nearest(value, limit);
             let used = used.max(property.min.unwrap_or(used)).to_string();
             self.replace(name, used, format!("{name}: {value} conflicts with {bound}={limit}"));
         }

@@ -68,7 +68,8 @@ pub struct Damage {
 
 impl Damage {
     pub(crate) fn new(file: impl fmt::Display, problem: impl Into<String>, impact: Impact) -> Self {
-        let (file, problem) = (alloc::format!("{file}"), problem.into());
+        let file = alloc::format!("{file}");
+        let problem = problem.into();
         Self { file, problem, partition: None, offsets: None, impact }
     }
 

@@ -121,7 +121,8 @@ impl GroupCoordinator {
             committed.range::<TopicPartition, _>((from, Bound::Unbounded))
         };
         let views = found.into_iter().flat_map(remaining).take(max).map(|(tp, stored)| {
-            let (stored_id, current) = (stored.value.topic_id, topic_id(&tp.topic));
+            let stored_id = stored.value.topic_id;
+            let current = topic_id(&tp.topic);
             let is_current = current.is_some_and(|id| stored_id.is_zero() || stored_id == id);
             (tp.clone(), is_current.then_some(stored.value.offset))
         });

@@ -94,7 +94,9 @@ impl InMemoryDriver {
     }
 
     fn step(&mut self, input: Input) {
-        let (node, now, outputs) = (&mut self.node, self.now, &mut self.outputs);
+        let node = &mut self.node;
+        let now = self.now;
+        let outputs = &mut self.outputs;
         let mut input = Some(input);
         let mut work = || {
             if let Some(input) = input.take() {

@@ -149,7 +149,8 @@ impl MetadataImage {
         if topic.name.is_internal() {
             return Err(MetadataError::Internal);
         }
-        let (current, requested) = (topic.partitions, request.count);
+        let current = topic.partitions;
+        let requested = request.count;
         if requested == current {
             let message = format!("Topic already has {current} partition(s).");
             return Err(MetadataError::PartitionCount(message.into()));

@@ -19,7 +19,8 @@ const REPLICAS_TAG: u32 = 2;
 /// Encodes a record that assigns a partition to `nodes`. An empty list lets any node lead the
 /// partition.
 pub(crate) fn encode(id: PartitionId, nodes: &[i32]) -> Bytes {
-    let (mut out, mut field) = (BytesMut::new(), BytesMut::new());
+    let mut out = BytesMut::new();
+    let mut field = BytesMut::new();
     FRAME.into_iter().for_each(|number| put_uvarint(&mut out, number));
     out.put_i32(id.partition);
     out.put_u128(id.topic_id.0);

@@ -15,7 +15,8 @@ impl MetadataImage {
             }
             Ok(MetadataRecord::RemoveTopic { id }) => {
                 if let Some(topic) = self.topic_by_id(id) {
-                    let (name, partitions) = (&topic.name, topic.partitions);
+                    let name = &topic.name;
+                    let partitions = topic.partitions;
                     tracing::info!(topic = %name, id = %id.to_kafka(), partitions, "deleted topic");
                 }
             }
@@ -36,7 +37,8 @@ impl MetadataImage {
             }
             Ok(MetadataRecord::Access(record)) => self.log_access_change(&record),
             Ok(MetadataRecord::Quota(quota)) => {
-                let (entity, limit) = (quota.entity.parts(), quota.value.map(QuotaLimit::value));
+                let entity = quota.entity.parts();
+                let limit = quota.value.map(QuotaLimit::value);
                 tracing::info!(?entity, key = %quota.key, limit, "changed quota");
             }
             Ok(MetadataRecord::FeatureLevel { name, level })

@@ -408,9 +408,11 @@ impl MetadataImage {
         }
         synonyms.extend(self.broker_synonyms(key.broker_synonym));
         if let Values::Text { type_id, default, .. } = key.values {
-            let (value, source) = (default.into(), ConfigSource::Default);
+            let value = default.into();
+            let source = ConfigSource::Default;
             synonyms.push(ConfigSynonym { name: key.name, value, source });
-            let (value, source) = (normalized(type_id, &synonyms[0].value), synonyms[0].source);
+            let value = normalized(type_id, &synonyms[0].value);
+            let source = synonyms[0].source;
             return DescribedConfig {
                 name: key.name,
                 value: Some(value),

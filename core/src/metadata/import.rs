@@ -97,7 +97,8 @@ impl KafkaMetadata {
                 self.node_id = broker.broker_id;
             }
             MetadataRecord::Topic { name, id } => {
-                let (partitions, configs) = (BTreeMap::new(), BTreeMap::new());
+                let partitions = BTreeMap::new();
+                let configs = BTreeMap::new();
                 self.by_name.insert(name.clone(), id);
                 self.recreated.on_created(&name, id);
                 self.topics.insert(id, KafkaTopic { name, partitions, configs });
@@ -195,8 +196,9 @@ impl KafkaMetadata {
     pub(crate) fn reservation_including(&self, id: ProducerId) -> Option<Bytes> {
         /// Producers that have not written yet may hold the rest of a lost block.
         const MARGIN: ProducerId = 1_000_000;
-        let (broker_id, broker_epoch, next) =
-            (self.node_id, self.broker_epoch, id.checked_add(MARGIN)?);
+        let broker_id = self.node_id;
+        let broker_epoch = self.broker_epoch;
+        let next = id.checked_add(MARGIN)?;
         (id >= self.next_producer_id)
             .then(|| MetadataRecord::ProducerIds { broker_id, broker_epoch, next }.encode())
     }

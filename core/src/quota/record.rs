@@ -59,7 +59,9 @@ impl QuotaRecord {
     /// Fails if the version is unknown or the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordDecodeError> {
         let mut reader = RecordReader::new(bytes);
-        let (frame, api_key, version) = (reader.uvarint()?, reader.uvarint()?, reader.uvarint()?);
+        let frame = reader.uvarint()?;
+        let api_key = reader.uvarint()?;
+        let version = reader.uvarint()?;
         if frame != FRAME_VERSION || api_key != QUOTA || version != 0 {
             return Err(RecordDecodeError::UnknownVersion(version.cast_signed()));
         }

@@ -192,7 +192,8 @@ impl ShareCoordinator {
             crate::mark!(ShareOperationQueued);
             return in_flight.waiting.extend(operations);
         }
-        let (mut stored, mut next) = (shard.stored.get(&key).cloned(), InFlight::default());
+        let mut stored = shard.stored.get(&key).cloned();
+        let mut next = InFlight::default();
         for (to, operation) in operations {
             let returns_state =
                 matches!(operation, StateOperation::Read { .. } | StateOperation::Summarize);

@@ -199,7 +199,9 @@ impl SharePartition {
         limits: &AcquireLimits,
         config: &ShareConfig,
     ) -> Vec<Acquired> {
-        let (mut acquired, mut left, mut at) = (Vec::<Acquired>::new(), limits.records, from);
+        let mut acquired = Vec::<Acquired>::new();
+        let mut left = limits.records;
+        let mut at = from;
         for batch in batches {
             // Compaction has removed the records before the batch.
             self.skip(at..if batch.is_hidden { batch.offsets.end } else { batch.offsets.start });
@@ -219,8 +221,8 @@ impl SharePartition {
                 }
                 let most = if limits.is_strict { left.min(free) } else { i64::MAX };
                 let size = length(&offsets).min(most).min(throttled.unwrap_or(i64::MAX));
-                let (offsets, count) =
-                    (offsets.start..offsets.start + size, count.saturating_add(1));
+                let offsets = offsets.start..offsets.start + size;
+                let count = count.saturating_add(1);
                 let status =
                     Status::Acquired { member: limits.member.clone(), deadline: limits.deadline };
                 self.records.set(offsets.clone(), Delivery { status, count });
@@ -268,7 +270,9 @@ impl SharePartition {
         deadline: Timestamp,
         config: &ShareConfig,
     ) -> Result<Vec<StateBatch>, ShareError> {
-        let (mut changes, mut renewals, mut previous_end) = (Vec::new(), Vec::new(), self.start);
+        let mut changes = Vec::new();
+        let mut renewals = Vec::new();
+        let mut previous_end = self.start;
         for Acknowledgement { offsets, kind } in acknowledgements {
             // Kafka reports an invalid record state instead if no record is in flight.
             if offsets.end > self.end() && self.in_flight() > 0 {

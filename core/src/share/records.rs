@@ -136,7 +136,8 @@ impl ShareRecord {
         }
         let snapshot_epoch = reader.i32()?;
         let state_epoch = if kind == SNAPSHOT { reader.i32()? } else { -1 };
-        let (leader_epoch, start) = (reader.i32()?, reader.i64()?);
+        let leader_epoch = reader.i32()?;
+        let start = reader.i64()?;
         if kind == SNAPSHOT {
             // The times of the creation and of the write.
             reader.take(16)?;

@@ -33,7 +33,8 @@ impl Store {
     /// Returns the current load.
     #[must_use]
     pub fn load(&self) -> StorePressure {
-        let (journal_bytes, free_bytes) = (self.config.journal_bytes, self.journal.free_bytes());
+        let journal_bytes = self.config.journal_bytes;
+        let free_bytes = self.journal.free_bytes();
         let checkpoint = self.checkpoints.current.as_ref();
         let is_full = checkpoint.is_some() && free_bytes < journal_bytes / RESERVE_PARTS;
         let is_crowded = self.writing.in_flight > 0

@@ -112,7 +112,8 @@ impl From<LogImage> for ExportedLog {
 fn files_of(segment: &SegmentImage, is_closed: bool) -> impl Iterator<Item = ExportedFile> {
     let sizes = [segment.size, segment.index.length.into(), segment.time.length.into()];
     let sizes = sizes.into_iter().chain([u64::from(segment.txn.length)]);
-    let (base, cleaned) = (segment.base, segment.cleaned);
+    let base = segment.base;
+    let cleaned = segment.cleaned;
     SEGMENT_KINDS
         .into_iter()
         .zip(sizes)

@@ -213,9 +213,11 @@ impl SegmentInspection {
 
     /// Queues a write for all the damage, or else for each range, that the copies fill exactly.
     fn restore(&mut self) {
-        let (copies, path) = (core::mem::take(&mut self.copies), self.span().path.clone());
+        let copies = core::mem::take(&mut self.copies);
+        let path = self.span().path.clone();
         let fill = |range: DamagedRange| {
-            let (mut next, mut data) = (range.offsets.start, Vec::new());
+            let mut next = range.offsets.start;
+            let mut data = Vec::new();
             while let Some(batch) = copies.get(&next).filter(|_| next < range.offsets.end) {
                 data.extend(batch.bytes().cloned());
                 next = batch.end();
@@ -229,8 +231,8 @@ impl SegmentInspection {
             None => self.damaged.iter().cloned().filter_map(fill).collect(),
         };
         for (range, data) in filled {
-            let (dir, write) =
-                (FilePath::from(path.parent()), write(path.clone(), range.bytes.start, data));
+            let dir = FilePath::from(path.parent());
+            let write = write(path.clone(), range.bytes.start, data);
             self.queue.extend([
                 (InspectionOp::Other, FileOp::CreateFolder { folder: dir.clone() }),
                 (InspectionOp::Restore(range), write),

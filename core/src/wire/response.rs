@@ -195,7 +195,8 @@ impl FetchResponse {
     /// Removes the records of the partitions that follow the first `max_bytes`. The client fetches
     /// them again. The first partition with records is always kept.
     pub fn truncate(&mut self, max_bytes: usize) {
-        let (mut files, mut total) = (self.files.iter().peekable(), 0_u64);
+        let mut files = self.files.iter().peekable();
+        let mut total = 0_u64;
         let mut end = usize::MAX;
         for (number, parts) in self.records.iter_mut().flatten().enumerate() {
             let in_file = files.next_if(|(at, _)| *at == number).map_or(0, |(_, it)| it.length);

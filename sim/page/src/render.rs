@@ -157,7 +157,8 @@ pub fn render(timeline: &Timeline) -> String {
         ("{{script}}", &SCRIPTS.concat()),
     ];
     // Substitute in order, and never inside text that was already inserted.
-    let (mut page, mut rest) = (String::new(), PAGE);
+    let mut page = String::new();
+    let mut rest = PAGE;
     for (name, part) in parts {
         let (before, after) =
             rest.split_once(name).expect("the template has a placeholder for each part");

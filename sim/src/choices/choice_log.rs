@@ -140,7 +140,8 @@ impl ChoiceLog {
 
 fn text(choices: &[Choice]) -> String {
     let mut text = String::new();
-    let (mut defaults, mut n) = (0_usize, 0);
+    let mut defaults = 0_usize;
+    let mut n = 0;
     for choice in choices {
         if choice.picked == 0 {
             defaults += 1;

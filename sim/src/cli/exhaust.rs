@@ -56,7 +56,9 @@ pub(super) fn exhaust_and_report(limit: Duration, max_late: u32) -> ExitCode {
                     return ExitCode::FAILURE;
                 }
             };
-            let (states, runs, seconds) = (covered.states, covered.runs, took.as_secs_f64());
+            let states = covered.states;
+            let runs = covered.runs;
+            let seconds = took.as_secs_f64();
             let done = if covered.is_done { "" } else { ", not finished" };
             say!("{who}, {late} delayed: {states} states, {runs} runs, {seconds:.1} s{done}");
             if let Some((schedule, failure)) = covered.found {

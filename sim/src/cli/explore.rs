@@ -89,8 +89,8 @@ fn range_case(
     ];
     let flags: String = flags.iter().filter(|flag| flag.0).map(|flag| flag.1).collect();
     let range = format!("--from {} --seeds {}{size}{flags}", args.from, args.seeds);
-    let (name, command) =
-        (format!("every seed ran: {range}"), format!("verdict-sim explore {range}"));
+    let name = format!("every seed ran: {range}");
+    let command = format!("verdict-sim explore {range}");
     let progress = format!("after {} of {} seeds", summary.seeds, args.seeds);
     let (kind, message) = if summary.seeds == 0 && !interrupted {
         ("empty", "no seed ran: the range is empty, or no seed in it matches the options".into())

@@ -345,7 +345,9 @@ impl AdminClient {
         let app = env.next_app();
         let writer = BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
         let records = validated(batch(writer, env.wall_ms() + 2 * DAY_MS, &[app]), 9);
-        let (pid, epoch, sequence) = (-1, -1, -1);
+        let pid = -1;
+        let epoch = -1;
+        let sequence = -1;
         env.note(self.client, Event::Sent { app, part, txn: None, pid, epoch, sequence });
         self.session.call(
             env,

@@ -305,7 +305,8 @@ impl Auditor {
             self.next_us = env.now_us + 500_000;
             return env.wake(self.client, self.next_us);
         };
-        let (stable, watermark) = (fetched.last_stable, fetched.high_watermark);
+        let stable = fetched.last_stable;
+        let watermark = fetched.high_watermark;
         if stable < watermark {
             self.status = format!(
                 "partition {part} has an open transaction: LSO {stable}, high watermark {watermark}"

@@ -262,14 +262,17 @@ impl FetchSessionConsumer {
     fn handle_divergence(&mut self, env: &mut Env, response: &Response) {
         let Response::Fetch(fetch_response) = response else { return };
         for data in fetch_response.data.responses.iter().flat_map(|topic| &topic.partitions) {
-            let (epoch, end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
+            let epoch = data.diverging_epoch.epoch;
+            let end = data.diverging_epoch.end_offset;
             let part = data.partition_index as PartitionNumber;
             let Some(partition) = self.partitions.get_mut(usize::from(part)).filter(|_| epoch >= 0)
             else {
                 continue;
             };
             partition.next = partition.next.min(end);
-            if let Some(asked) = partition.epoch.take().filter(|_| !self.suspended) {
+            if let Some(asked) = partition.epoch.take()
+                && !self.suspended
+            {
                 let log_start = data.log_start_offset;
                 let ended = Event::LeaderEpochEnded { part, asked, epoch, end, log_start };
                 env.note(self.client, ended);

@@ -166,7 +166,8 @@ impl SimpleConsumer {
         }
         if let ReaderCall::Latest(_) = call.kind {
             if let Some(offset) = listed_offset(&response) {
-                let (committed, asked_us) = (self.committed, call.asked_us);
+                let committed = self.committed;
+                let asked_us = call.asked_us;
                 env.note(self.client, Event::Listed { part, committed, offset, asked_us });
             }
             return self.schedule_next(env);
@@ -175,7 +176,8 @@ impl SimpleConsumer {
             env.prefer_read_replica(self.client, part, node);
             return self.schedule_next(env);
         }
-        let (from, committed) = (self.positions[at], self.committed);
+        let from = self.positions[at];
+        let committed = self.committed;
         match read_fetch(&response, from, committed, call.asked_us) {
             Ok(Some(fetched)) => {
                 self.empty_fetches += 1;

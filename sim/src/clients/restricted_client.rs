@@ -90,7 +90,9 @@ impl RestrictedClient {
         let app = env.next_app();
         let writer = BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
         let records = validated(batch(writer, env.wall_ms(), &[app]), 9);
-        let (pid, epoch, sequence) = (-1, -1, -1);
+        let pid = -1;
+        let epoch = -1;
+        let sequence = -1;
         env.note(self.client, Event::Sent { app, part, txn: None, pid, epoch, sequence });
         let request = produce(None, part, records, 5_000);
         self.session.call_within(env, RestrictedCall::Write { app }, 9, request, 0);
@@ -108,7 +110,8 @@ impl RestrictedClient {
         response: Response,
     ) {
         let Some((_, call)) = self.session.take(conn, corr) else { return };
-        let (code, asked_us) = (code_of(&response), call.asked_us);
+        let code = code_of(&response);
+        let asked_us = call.asked_us;
         let write = matches!(call.kind, RestrictedCall::Write { .. });
         let is_checked = call.kind != RestrictedCall::Init;
         if is_checked && matches!(code, NONE | OFFSET_OUT_OF_RANGE | TOPIC_AUTHORIZATION_FAILED) {

@@ -313,7 +313,9 @@ impl ShareConsumer {
             (ShareCall::Fetch(part), Response::ShareFetch(data)) => {
                 self.advance_session(part, data.error_code);
                 self.on_records(env, part, &data, call.asked_us);
-                if let Some(script) = self.script.as_mut().filter(|_| code == NONE) {
+                if let Some(script) = self.script.as_mut()
+                    && code == NONE
+                {
                     script.pop_front();
                 }
                 self.draining.iter_mut().for_each(|empty| {

@@ -233,7 +233,8 @@ impl StreamsMember {
         }
         let mut one_in =
             |count| env.choices.of(self.client).below(Label::Operation, count) == count - 1;
-        let (is_slow, leaves) = (one_in(2), one_in(12));
+        let is_slow = one_in(2);
+        let leaves = one_in(12);
         let is_slow = is_slow || (env.now_us < self.hold_until_us && !self.running.is_empty());
         if let Some(assigned) = self.assigned.take_if(|_| self.healed || !is_slow) {
             let known = |task: RunningTask| {

@@ -207,7 +207,8 @@ impl TwoPhaseClient {
 
     fn initialized(&mut self, env: &mut Env, asked_us: u64, response: &Response) {
         let Response::InitProducerId(data) = response else { return };
-        let (pid, epoch) = (data.producer_id, data.producer_epoch);
+        let pid = data.producer_id;
+        let epoch = data.producer_epoch;
         self.set_producer(ProducerIdAndEpoch::new(pid, epoch));
         env.trace_line(self.client, || format!("is initialized as producer {pid} epoch {epoch}"));
         let found =
@@ -349,7 +350,8 @@ impl TwoPhaseClient {
             return;
         };
         self.plans_commit = plans_commit;
-        let (txn, id) = (env.next_txn(), self.id.1);
+        let txn = env.next_txn();
+        let id = self.id.1;
         env.note(self.client, Event::Begun { txn, id });
         env.outside.begin(id, self.identity, txn);
         let left = 1 + env.choices.of(self.client).below(Label::Count, 5);

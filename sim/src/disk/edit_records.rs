@@ -78,7 +78,8 @@ fn each_record(batch: &mut [u8], mut act: impl FnMut(&mut [u8], &mut [u8]) -> bo
 }
 
 fn varint(bytes: &[u8], at: &mut usize) -> Option<i64> {
-    let (mut raw, mut shift) = (0_u64, 0);
+    let mut raw = 0_u64;
+    let mut shift = 0;
     loop {
         let byte = *bytes.get(*at)?;
         *at += 1;

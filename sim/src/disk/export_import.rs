@@ -48,7 +48,8 @@ impl SimDisk {
     /// Returns a new disk with the same logs, and the summary of transactional ids from the import.
     pub(crate) fn migrate(&self, method: MigrationMethod) -> Result<(Self, TxnSummary), String> {
         let mut migrated = Self::default();
-        let (mut all, mut summary) = (Vec::new(), TxnSummary::default());
+        let mut all = Vec::new();
+        let mut summary = TxnSummary::default();
         for log in self.logs()? {
             let name = folder_name(&log.topic);
             let mut dir = self.exported(&name, &log)?;
@@ -137,7 +138,8 @@ fn import_log(
             kafka.recovery_point = Some(log_start.midpoint(log.log_end));
             if let Some((name, whole)) = dir.0.iter().rfind(|(name, _)| name.ends_with(".log")) {
                 let torn = whole.slice(..whole.len().min(40));
-                let (name, torn) = (name.clone(), [whole.clone(), torn].concat());
+                let name = name.clone();
+                let torn = [whole.clone(), torn].concat();
                 dir.0.insert(name, torn.into());
             }
         }

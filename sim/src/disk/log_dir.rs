@@ -113,7 +113,9 @@ impl SimDisk {
             self.change(DirEntryChange::CreateDir { folder: path.parent().into() });
         }
         self.change(DirEntryChange::Remove { path: path.clone() });
-        if let Some(bytes) = bytes.filter(|_| self.create(&path).is_ok()) {
+        if let Some(bytes) = bytes
+            && self.create(&path).is_ok()
+        {
             self.write(&path, 0, &[bytes], usize::MAX);
         }
         self.write_back();

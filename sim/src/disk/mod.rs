@@ -159,7 +159,8 @@ impl SimDisk {
 
     /// Performs an operation at once and without faults, as a tool does while the node is down.
     pub(crate) fn perform_now(&mut self, op: FileOp) -> FileResult {
-        let (as_of, mut choices) = (self.sync_snapshot(&op), ChoiceSource::all_default());
+        let as_of = self.sync_snapshot(&op);
+        let mut choices = ChoiceSource::all_default();
         self.perform(u64::MAX, &op, as_of, None, &FaultProfile::no_faults(), &mut choices)
     }
 

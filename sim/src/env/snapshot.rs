@@ -50,9 +50,11 @@ impl Snapshot {
         let Some(view) = view.filter(NodeView::is_serving) else {
             return Self { is_partial: true, ..Self::default() };
         };
-        let (mut snapshot, mut coordinator_epochs) = (Self::default(), ChunkMap::new());
+        let mut snapshot = Self::default();
+        let mut coordinator_epochs = ChunkMap::new();
         for partition in view.partitions() {
-            let (topic, index) = (partition.topic().topic.as_str(), partition.topic().partition);
+            let topic = partition.topic().topic.as_str();
+            let index = partition.topic().partition;
             if topic == TRANSACTION_STATE_TOPIC {
                 coordinator_epochs.insert(index, partition.leader_epoch());
             } else if let (TOPIC, Ok(part)) = (topic, index.try_into()) {
@@ -67,7 +69,8 @@ impl Snapshot {
                 snapshot.partitions.insert(part, state);
             }
         }
-        let (listing, metrics) = (view.txn().list(0, &ListFilters::default()), view.metrics());
+        let listing = view.txn().list(0, &ListFilters::default());
+        let metrics = view.metrics();
         snapshot.is_partial = listing.is_err() || !metrics.knows_groups;
         for txn in listing.into_iter().flat_map(|listing| listing.transactions) {
             let id = txn.transactional_id.to_string();

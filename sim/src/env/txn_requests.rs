@@ -112,7 +112,8 @@ impl Env {
     pub(crate) fn note_lost(&mut self, conn: ConnId, corr: u32) {
         self.trace.update_timeline(|timeline| timeline.mark_lost((conn, corr, false)));
         if self.txn_requests.outstanding.remove(&(conn, corr)) {
-            let (request, arrived) = (attempt_number(conn, corr), false);
+            let request = attempt_number(conn, corr);
+            let arrived = false;
             self.history.push(self.now_us, 0, Event::TxnSettled { request, arrived });
         }
     }
@@ -150,7 +151,8 @@ impl Env {
         let (over, left): (ChunkMap<_, _>, _) = begun.partition(|(_, of)| is_over(*of));
         self.txn_requests.begun = left;
         for (conn, corr) in over.into_keys() {
-            let (request, arrived) = (attempt_number(conn, corr), true);
+            let request = attempt_number(conn, corr);
+            let arrived = true;
             self.history.push(self.now_us, 0, Event::TxnSettled { request, arrived });
         }
     }
@@ -192,7 +194,8 @@ impl Env {
             }
             _ => (-1, -1),
         };
-        let (request, code) = (attempt_number(conn, corr), code_of(response));
+        let request = attempt_number(conn, corr);
+        let code = code_of(response);
         if code == 0 {
             self.txn_requests.begun.remove(&(conn, corr));
         }

@@ -32,7 +32,8 @@ fn failed(cause: impl core::fmt::Display) -> PlayError {
 impl Draft<'_> {
     /// Returns the text, with the title first and one step per line.
     fn text(&self) -> Result<String, PlayError> {
-        let (mut text, mut rest) = (String::new(), self.table.clone());
+        let mut text = String::new();
+        let mut rest = self.table.clone();
         // Writing to a string cannot fail.
         for key in ["title", "expect", "marks"] {
             if let Some(value) = rest.remove(key) {
@@ -125,7 +126,8 @@ pub(super) fn scenario_text(
 ) -> Result<String, PlayError> {
     let original: Table = source.parse().map_err(failed)?;
     let mut draft = Draft { table: original.clone(), steps, failure };
-    let (marks, checks) = (draft.take_array("marks"), draft.take_array("check"));
+    let marks = draft.take_array("marks");
+    let checks = draft.take_array("check");
     for key in ["steps", "expect", "counts", "found"] {
         draft.table.remove(key);
     }

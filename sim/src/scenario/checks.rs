@@ -111,7 +111,9 @@ impl CheckParser<'_> {
             .chain(&entry.processed_once)
             .chain(entry.deliveries.keys())
             .chain(entry.task_owners.keys());
-        if let Some(name) = final_only.next().filter(|_| point != CheckPoint::End) {
+        if let Some(name) = final_only.next()
+            && point != CheckPoint::End
+        {
             return Err(ParseError::at(
                 name,
                 "this is known only at the end; move it to a check without at",
@@ -138,7 +140,8 @@ impl CheckParser<'_> {
                 (CheckPoint::AfterOp(self.clients.find_op(name)?.key), format!("after {name}"))
             }
             PointEntry { op: None, mark: Some(name), ms: None } => {
-                let (mark, nth) = (mark(name)?, number(nth, 1, 1..=u64::from(u32::MAX))?);
+                let mark = mark(name)?;
+                let nth = number(nth, 1, 1..=u64::from(u32::MAX))?;
                 (CheckPoint::Mark { mark, nth }, format!("at hit {nth} of {}", mark.name()))
             }
             PointEntry { op: None, mark: None, ms: Some(ms) } => {

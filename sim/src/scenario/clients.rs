@@ -150,7 +150,8 @@ impl ScenarioClients {
     }
 
     fn add(&mut self, entry: &ClientEntry, cluster: ClusterSettings) -> ParseResult<()> {
-        let (kind, id) = (resolve("client kind", &entry.kind, KINDS)?, self.next_id());
+        let kind = resolve("client kind", &entry.kind, KINDS)?;
+        let id = self.next_id();
         check_keys(entry, kind)?;
         if let Some(name) = &entry.name {
             check_name(name.get_ref()).map_err(|message| ParseError::at(name, message))?;
@@ -424,7 +425,8 @@ fn two_phase(
     entry: &ClientEntry,
     cluster: ClusterSettings,
 ) -> ParseResult<Client> {
-    let (mut planned_commits, mut from_us) = (Vec::new(), 0);
+    let mut planned_commits = Vec::new();
+    let mut from_us = 0;
     for text in &entry.ops {
         match checked_op(text.get_ref(), cluster) {
             Ok(ClientOp::Commit) => planned_commits.push(true),

@@ -149,7 +149,8 @@ impl FaultParser<'_> {
 
     fn api(&self, text: &Text) -> ParseResult<String> {
         let peer_api = text.get_ref().strip_prefix(PEER);
-        let (name, known) = (peer_api.unwrap_or(text.get_ref()), APIS.iter().map(|api| api.name));
+        let name = peer_api.unwrap_or(text.get_ref());
+        let known = APIS.iter().map(|api| api.name);
         if !known.clone().any(|known| known == name) {
             return Err(ParseError::at(text, unknown("API", name, known)));
         }
@@ -352,7 +353,8 @@ fn check_filters(entry: &FaultEntry, trigger: &FaultTrigger) -> ParseResult<()> 
     let api =
         if let Request { api, .. } | Response { api, .. } = trigger { Some(api) } else { None };
     let is_peer = api.is_some_and(|api| api.starts_with(PEER)) && at.client.is_none();
-    let (is_bucket, counts) = (matches!(trigger, Bucket { .. }), !matches!(trigger, Time(_)));
+    let is_bucket = matches!(trigger, Bucket { .. });
+    let counts = !matches!(trigger, Time(_));
     let has_path = is_bucket || matches!(trigger, Disk { .. });
     reject(
         at.client.as_ref(),

@@ -93,7 +93,8 @@ pub(super) fn scripts_end_us(entries: &[ClientEntry], cluster: ClusterSettings) 
 fn script(ops: &[Text]) -> ParseResult<MemberScript> {
     const EXPECTED: &str =
         "a member alternates between \"from MS\" and \"leave MS\" or \"crash MS\"";
-    let (mut lines, mut script) = (Vec::new(), MemberScript::parse(&[]).unwrap_or_default());
+    let mut lines = Vec::new();
+    let mut script = MemberScript::parse(&[]).unwrap_or_default();
     // Each prefix is parsed, to find the position of an error.
     for op in ops {
         lines.push(op.get_ref().clone());

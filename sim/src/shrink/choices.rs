@@ -55,7 +55,8 @@ impl Shrinker<'_> {
     /// Searches for the earliest event after which no fault or delay is needed. The run is
     /// unchanged up to that event, so this succeeds however sensitive the failure is to timing.
     pub(super) fn reset_after_cause(&mut self) {
-        let (mut low, mut high) = (0, self.points.last_event());
+        let mut low = 0;
+        let mut high = self.points.last_event();
         let precision = (high / 64).max(1);
         while high - low > precision {
             let middle = low + (high - low) / 2;

@@ -24,7 +24,8 @@ impl Shrinker<'_> {
     pub(super) fn drop_last_operations(&mut self) {
         for client in self.producers() {
             let units = self.units(client, true);
-            let (mut low, mut high) = (0, units.len());
+            let mut low = 0;
+            let mut high = units.len();
             while low < high {
                 let middle = low + (high - low) / 2;
                 if self.attempt(self.without_units(client, &units[middle..])) {

@@ -57,7 +57,8 @@ impl TimelineBuilder {
     ) {
         let about = "the object store that holds the logs and the cluster metadata";
         let lane = *self.bucket.lane.get_or_insert_with(|| self.timeline.bucket_lane(about));
-        let (broker, method) = (self.brokers[sender.broker], method(op));
+        let broker = self.brokers[sender.broker];
+        let method = method(op);
         let text = format!("{method} {}", op.key());
         let step = self.timeline.send(now_us, broker, lane, StepKind::Request, text);
         self.timeline.steps[step].is_minor = !is_write(op);

@@ -164,7 +164,8 @@ impl TimelineBuilder {
     ) {
         let ApiResponse { api, body: response } = response;
         let RequestKey { conn, corr } = key;
-        let (sender, receiver) = (self.brokers[broker], self.clients[usize::from(client)]);
+        let sender = self.brokers[broker];
+        let receiver = self.clients[usize::from(client)];
         let label = labels::response_label(api, response);
         self.add_message(now_us, (conn, corr, true), sender, receiver, label, arrives_us);
     }
@@ -179,7 +180,8 @@ impl TimelineBuilder {
         request: &Request,
         arrives_us: Option<u64>,
     ) {
-        let (sender, receiver) = (self.brokers[from], self.brokers[to]);
+        let sender = self.brokers[from];
+        let receiver = self.brokers[to];
         // Pass an ID that no client has, so that no client's transaction is looked up.
         let label = labels::request_label(request, &self.txn_index, ClientId::MAX);
         self.add_message(now_us, (conn, 0, false), sender, receiver, label, arrives_us);
@@ -196,7 +198,8 @@ impl TimelineBuilder {
         arrives_us: Option<u64>,
     ) {
         let ApiResponse { api, body: response } = response;
-        let (sender, receiver) = (self.brokers[from], self.brokers[to]);
+        let sender = self.brokers[from];
+        let receiver = self.brokers[to];
         self.add_message(
             now_us,
             (conn, 0, true),
@@ -282,7 +285,8 @@ impl TimelineBuilder {
         let step = &mut self.timeline.steps[at];
         let Some(trip) = &mut step.trip else { return };
         trip.fate = DeliveryStatus::Lost;
-        let (lane, label) = (step.lane, (trip.to, step.text.clone()));
+        let lane = step.lane;
+        let label = (trip.to, step.text.clone());
         let is_repeat = self.lost.insert(lane, label.clone()).is_some_and(|before| before == label);
         self.timeline.steps[at].is_minor |= is_repeat;
     }

@@ -123,7 +123,9 @@ impl TimelineBuilder {
             }
             let is_same_txn =
                 before == Some(TxnState::Ongoing) || before.is_some_and(TxnState::is_prepared);
-            if let Some(number) = self.txn_index.begun(&id).filter(|_| !is_same_txn) {
+            if let Some(number) = self.txn_index.begun(&id)
+                && !is_same_txn
+            {
                 self.observed.numbers.insert(id.clone(), number);
             }
             if let Some(meaning) = state_label(txn.state) {
@@ -135,9 +137,11 @@ impl TimelineBuilder {
     }
 
     fn observe_partition(&mut self, now_us: u64, partition: &Partition, is_new: bool) {
-        let (topic, number) = (partition.topic().topic.as_str(), partition.topic().partition);
+        let topic = partition.topic().topic.as_str();
+        let number = partition.topic().partition;
         let key = (topic.to_owned(), number);
-        let (end, last_stable) = (partition.log_end(), partition.last_stable_offset());
+        let end = partition.log_end();
+        let last_stable = partition.last_stable_offset();
         let open = partition.producers().filter(|producer| producer.current_txn_start_offset >= 0);
         let open: ChunkMap<i64, i64> = open
             .map(|producer| (producer.producer_id, producer.current_txn_start_offset))

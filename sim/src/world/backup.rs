@@ -154,11 +154,13 @@ impl World {
     }
 
     fn check_backup(&mut self, target: &mut InMemoryBucket) {
-        let (began_at, at_us) = (self.env.history.entries.len(), self.env.now_us);
+        let began_at = self.env.history.entries.len();
+        let at_us = self.env.now_us;
         let source = &self.brokers[0];
         // On a full disk, a broker serves before a checkpoint has completed its recovery.
         let is_full = source.node.as_ref().is_some_and(|node| node.view().is_disk_full());
-        let (incarnation, was_healthy) = (source.incarnation, source.is_healthy() && !is_full);
+        let incarnation = source.incarnation;
+        let was_healthy = source.is_healthy() && !is_full;
         self.env.trace_line(0, || "a backup begins".to_owned());
         let ops = Cell::new(0);
         let checkpoints_before = marks::count(Mark::CheckpointDone);
@@ -243,12 +245,13 @@ impl World {
         target: &mut InMemoryBucket,
         number: u64,
     ) -> Result<Vec<Event>, BackupError> {
-        let (config, wall_ms) =
-            (self.brokers[0].config().clone(), self.brokers[0].wall_ms(&self.env));
-        let (parts, has_bucket) = (self.env.parts, self.env.has_bucket());
+        let config = self.brokers[0].config().clone();
+        let wall_ms = self.brokers[0].wall_ms(&self.env);
+        let parts = self.env.parts;
+        let has_bucket = self.env.has_bucket();
         let world = RefCell::new(self);
-        let (backups, observer) =
-            (&mut bucket_io(target), &mut LiveWorld { world: &world, events_per_op_max: 0 });
+        let backups = &mut bucket_io(target);
+        let observer = &mut LiveWorld { world: &world, events_per_op_max: 0 };
         if has_bucket {
             let mut bucket = InMemoryBucket::default();
             backup::restore(
@@ -264,7 +267,8 @@ impl World {
                 parts,
             ));
         }
-        let (mut files, mut disk) = (InMemoryFiles::default(), SimDisk::default());
+        let mut files = InMemoryFiles::default();
+        let mut disk = SimDisk::default();
         backup::restore(
             backups,
             number,
@@ -298,8 +302,9 @@ fn committed_records(batches: &[ObservedBatch]) -> Vec<u64> {
 /// Describes a transaction that is committed in one of the restored logs, although another lacks a
 /// record of it.
 fn find_partial_transaction(history: &[HistoryEntry], restored: &[Event]) -> Option<String> {
-    let (mut committed, mut present, mut starts) =
-        (ChunkSet::new(), ChunkSet::<u64>::new(), ChunkMap::new());
+    let mut committed = ChunkSet::new();
+    let mut present = ChunkSet::<u64>::new();
+    let mut starts = ChunkMap::new();
     for event in restored {
         if let Event::Recovered { part, log_start, batches } = event {
             committed.extend(committed_records(batches));

@@ -18,7 +18,8 @@ impl World {
     /// clients and the other faults are paused, so that only the brokers' retries are simulated.
     pub(super) fn follow_long_outage(&mut self) -> bool {
         let LongOutage::Drawn { from_us, until_us } = self.env.long_outage else { return false };
-        let (now_us, resume_us) = (self.env.now_us, until_us - RECOVERY_US);
+        let now_us = self.env.now_us;
+        let resume_us = until_us - RECOVERY_US;
         if (from_us + ACTIVE_US..resume_us).contains(&now_us) {
             if self.paused_profile.is_none() {
                 let profile = core::mem::replace(&mut self.env.profile, FaultProfile::no_faults());
@@ -40,7 +41,8 @@ impl World {
     /// May leave one broker of a cluster down, or cut off from the bucket or from the other
     /// brokers, for the rest of the run. The others must make progress without it.
     pub(super) fn draw_permanent_fault(&mut self, profile: &FaultProfile) {
-        let (env, count) = (&mut self.env, self.brokers.len());
+        let env = &mut self.env;
+        let count = self.brokers.len();
         if count < 2
             || !env.has_bucket()
             || !env.choices.chance(Label::Permanent, profile.rate(Fault::Permanent))
@@ -64,7 +66,9 @@ impl World {
                 ("is partitioned from the other brokers", true)
             }
         };
-        if let Some(cluster) = env.cluster.as_mut().filter(|_| !serves_clients) {
+        if let Some(cluster) = env.cluster.as_mut()
+            && !serves_clients
+        {
             cluster.failed_broker = Some(broker);
         }
         let text = format!("b{broker} {fault} for the rest of the run");

@@ -223,7 +223,8 @@ impl ShadowNode {
 
     /// Reads a partition to its end.
     fn read(&mut self, part: PartitionNumber) -> Event {
-        let (mut from, mut batches) = (0, Vec::new());
+        let mut from = 0;
+        let mut batches = Vec::new();
         for _ in 0..MAX_ATTEMPTS {
             let request = fetch(part, from, false, 0, MAX_BYTES);
             let Some(response) = self.request(12, request) else { break };
@@ -297,7 +298,8 @@ impl ShadowNode {
 
     fn request(&mut self, version: i16, request: Request) -> Option<Response> {
         self.requests_sent += 1;
-        let (id, client_id) = (RequestId(self.requests_sent), "shadow".into());
+        let id = RequestId(self.requests_sent);
+        let client_id = "shadow".into();
         self.handle(Input::Request { id, conn: ConnId(1), version, client_id, request });
         self.run_until(|shadow| shadow.response.is_some());
         self.response.take()

@@ -110,7 +110,8 @@ impl World {
         let now_us = self.env.now_us;
         let mut taken = Vec::new();
         let mut enabled = Vec::new();
-        let (mut late, mut later) = (Vec::new(), None);
+        let mut late = Vec::new();
+        let mut later = None;
         for (slot, at_us, event) in self.env.queue.pending() {
             let channel = channel(event, at_us <= now_us);
             let is_broker_input = self.is_for_a_broker(event);

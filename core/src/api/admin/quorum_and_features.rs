@@ -168,14 +168,16 @@ fn plan(
     version: i16,
     update: &FeatureUpdateKey,
 ) -> Result<Option<Bytes>, String> {
-    let (name, level) = (update.feature.as_str(), update.max_version_level);
+    let name = update.feature.as_str();
+    let level = update.max_version_level;
     let own = broker.config.node_id;
     let head = alloc::format!("Invalid update version {level} for feature {name}.");
     let Some(feature) = SUPPORTED_FEATURES.iter().find(|feature| feature.name == name) else {
         return Err(alloc::format!("{head} Local controller {own} does not support this feature."));
     };
     if level < feature.min.min(0) || level > feature.max {
-        let (min, max) = (feature.min, feature.max);
+        let min = feature.min;
+        let max = feature.max;
         return Err(alloc::format!(
             "{head} Local controller {own} only supports versions {min}-{max}"
         ));

@@ -131,7 +131,8 @@ fn plan_election(broker: &ApiBroker, kind: i8, topic: &str, partition: i32) -> P
     let Some(id) = broker.meta.partition_id(&TopicPartition::new(topic, partition)) else {
         return unknown(format!("No such partition as {topic}-{partition}"));
     };
-    let (assigned, leader) = (broker.assigned(id), broker.leader_of(id).map(|leader| leader.node));
+    let assigned = broker.assigned(id);
+    let leader = broker.leader_of(id).map(|leader| leader.node);
     match assigned.first().filter(|first| kind == PREFERRED && Some(**first) != leader) {
         Some(first) if broker.can_lead(*first) => Ok(Some(assignment::encode(id, assigned))),
         Some(_) => Err((
@@ -238,7 +239,8 @@ pub(crate) fn list_reassignments(
     let topics = broker.meta.topics().filter_map(|topic| {
         let ongoing = (0..topic.partitions).filter_map(|partition| {
             let id = PartitionId { topic_id: topic.id, partition };
-            let (assigned, leader) = (broker.assigned(id), broker.leader_of(id)?.node);
+            let assigned = broker.assigned(id);
+            let leader = broker.leader_of(id)?.node;
             let in_progress = !assigned.is_empty() && !assigned.contains(&leader);
             (in_progress && is_requested(topic.name.as_str(), partition)).then(|| {
                 OngoingPartitionReassignment {

@@ -121,7 +121,8 @@ pub(super) fn authorize(
         return Some(request);
     }
     let Some(permissions) = broker.permissions(context.conn) else { return Some(request) };
-    let (id, version) = (context.id, context.version);
+    let id = context.id;
+    let version = context.version;
     if let Some(code) = request::authorization_error(&permissions, &request, version) {
         mark!(RequestWithoutRight);
         permissions.log_denial(request.api_key());

@@ -242,7 +242,8 @@ impl RequestSplitter<'_> {
         mut self,
         mut request: kafka::FindCoordinatorRequestData,
     ) -> PartiallyAuthorized {
-        let (permissions, key_type) = (self.permissions, request.key_type);
+        let permissions = self.permissions;
+        let key_type = request.key_type;
         let code = |key: &KafkaString| {
             request::coordinator_lookup_error(permissions, key_type, key.as_str())
         };

@@ -140,7 +140,9 @@ fn set_loggers(
 fn check_names<'a>(
     entries: impl Iterator<Item = (&'a KafkaString, bool)>,
 ) -> Result<(), ConfigResourceError> {
-    let (mut seen, mut nulls, mut has_duplicates) = (ChunkSet::new(), Vec::new(), false);
+    let mut seen = ChunkSet::new();
+    let mut nulls = Vec::new();
+    let mut has_duplicates = false;
     for (name, has_value) in entries {
         has_duplicates |= !seen.insert(name.as_str());
         if !has_value {

@@ -67,7 +67,8 @@ fn read_all(broker: &mut ApiBroker, id: RequestId, fetch: &mut DelayedFetch) -> 
     let mut budget = max_bytes;
     let mut total = 0_usize;
     let mut first = true;
-    let (isolation, is_follower) = (fetch.isolation, fetch.is_follower);
+    let isolation = fetch.isolation;
+    let is_follower = fetch.is_follower;
     for (topic, entry) in fetch.topics.iter_mut().enumerate() {
         for (partition, part) in entry.partitions.iter_mut().enumerate() {
             let limit = part.max_bytes.min(budget);
@@ -411,7 +412,8 @@ fn drop_excess_records(fetch: &mut DelayedFetch) {
 /// advanced, or it has been removed.
 pub(crate) fn on_partition_changed(broker: &mut ApiBroker, partition: PartitionId) {
     for id in broker.clients.purgatory.watchers_of(partition) {
-        let (partitions, store) = (&broker.partitions, &broker.store);
+        let partitions = &broker.partitions;
+        let store = &broker.store;
         let woken = broker.clients.purgatory.take_if(id, |delayed| match delayed {
             DelayedRequest::Fetch(fetch) => {
                 may_complete(fetch, partitions, store, partition) && fetch.pending_reads == 0
@@ -441,7 +443,8 @@ fn may_complete(
     store: &Store,
     partition: PartitionId,
 ) -> bool {
-    let (isolation, min_bytes) = (fetch.isolation, fetch.min_bytes);
+    let isolation = fetch.isolation;
+    let min_bytes = fetch.min_bytes;
     let from = fetch.watched.partition_point(|(id, ..)| *id < partition);
     let mut enough = false;
     for at in from..fetch.watched.len() {
@@ -450,8 +453,9 @@ fn may_complete(
             break;
         }
         let part = &mut fetch.topics[topic].partitions[index];
-        let (before, offset, limit) =
-            (part.bytes, part.offset, non_negative(part.max_bytes.min(fetch.max_bytes)));
+        let before = part.bytes;
+        let offset = part.offset;
+        let limit = non_negative(part.max_bytes.min(fetch.max_bytes));
         let Some(log) = partitions.get(&partition) else { return true };
         if offset < log.log_start()
             || check_epoch(log, part.leader_epoch).is_err()

@@ -34,7 +34,9 @@ pub(super) fn request_locations(
     request: RequestId,
     fetch: &mut DelayedFetch,
 ) -> bool {
-    let (mut queries, mut bytes, mut is_complete) = (Vec::new(), 0_usize, true);
+    let mut queries = Vec::new();
+    let mut bytes = 0_usize;
+    let mut is_complete = true;
     for (topic, entry) in fetch.topics.iter_mut().enumerate() {
         for (partition, part) in entry.partitions.iter_mut().enumerate() {
             let Some((id, leader)) = followed_leader(broker, part) else {
@@ -93,7 +95,8 @@ fn remembered_offsets(
     id: PartitionId,
     leader: NodeId,
 ) -> Option<PartitionOffsets> {
-    let (now, epoch) = (broker.now.at, broker.leader_of(id)?.epoch);
+    let now = broker.now.at;
+    let epoch = broker.leader_of(id)?.epoch;
     let followed = broker.clients.followers.leaders.get_mut(&leader)?;
     followed.used_at = now;
     let (offsets, at) = *followed.offsets.get(&id)?;

@@ -69,7 +69,8 @@ fn locate_all(
             return None;
         }
         let timeout = Timeout { id: state.next_id(), at: broker.now.at };
-        let (watched, changed) = (ChunkSet::new(), ChunkSet::new());
+        let watched = ChunkSet::new();
+        let changed = ChunkSet::new();
         state.subscriptions.insert(id, Subscription { watched, changed, poll: None, timeout });
         set_timeout(broker, id, SUBSCRIPTION_EXPIRY_MS);
     }

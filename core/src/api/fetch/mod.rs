@@ -192,7 +192,8 @@ fn resolve_session(
     version: i16,
     request: &FetchRequestData,
 ) -> Result<FetchSessionMode, ErrorCode> {
-    let (id, epoch) = (request.session_id, request.session_epoch);
+    let id = request.session_id;
+    let epoch = request.session_epoch;
     if matches!(epoch, INITIAL_EPOCH | FINAL_EPOCH) {
         broker.clients.fetch_sessions.remove(id);
         return Ok(if epoch == FINAL_EPOCH {

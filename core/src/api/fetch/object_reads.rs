@@ -74,7 +74,8 @@ pub(super) fn plan(
 
 /// Drops the batches that exceed the limit, and returns the size of the rest.
 fn truncate(ranges: &mut Vec<BatchRange>, limit: ReadLimit) -> usize {
-    let (mut total, mut is_full) = (0, false);
+    let mut total = 0;
+    let mut is_full = false;
     ranges.retain_mut(|range| {
         range.batches.retain(|(_, size)| {
             let is_exempt = total == 0 && limit.at_least_one;
@@ -239,7 +240,8 @@ fn verified(bytes: &[u8], order: &mut ContinuityCheck) -> Option<BatchHeader> {
 fn extract(mut bytes: &[u8], range: &BatchRange, end: Offset) -> Option<(Bytes, Offset)> {
     let mut order = ContinuityCheck::new(range.base, true, 0, end);
     let total: usize = range.batches.iter().map(|(_, size)| *size as usize).sum();
-    let (mut batches, mut next) = (BytesMut::with_capacity(total.min(bytes.len())), range.base);
+    let mut batches = BytesMut::with_capacity(total.min(bytes.len()));
+    let mut next = range.base;
     for (gap, size) in &range.batches {
         let batch;
         (batch, bytes) = bytes.get(*gap as usize..)?.split_at_checked(*size as usize)?;
@@ -263,7 +265,8 @@ fn advance(scan: &mut SegmentScan, bytes: &[u8], offset: Offset, end: Offset) ->
         return None;
     }
     let mut order = ContinuityCheck::new(scan.next, true, scan.segment.holes_end, scan.segment.end);
-    let (mut from, mut to) = (0, 0);
+    let mut from = 0;
+    let mut to = 0;
     loop {
         let size = BatchHeader::decode(&bytes[to..]).map_or(BatchHeader::LENGTH, |it| it.size());
         let Some(batch) = bytes[to..].get(..size) else {

@@ -62,7 +62,8 @@ fn may_redirect(
     id: PartitionId,
     part: &FetchPartitionStatus,
 ) -> bool {
-    let (now, redirects) = (broker.now.at, &mut broker.clients.followers.redirects);
+    let now = broker.now.at;
+    let redirects = &mut broker.clients.followers.redirects;
     match redirects.get(&(conn, id)).copied() {
         Some(Redirect::Returned { until }) if now < until => false,
         Some(Redirect::Sent { at, offset })

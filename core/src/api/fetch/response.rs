@@ -226,7 +226,8 @@ fn create_session(broker: &mut ApiBroker, version: i16, fetch: &DelayedFetch) ->
 
 /// Removes the partitions that have not changed since the session's previous response.
 fn retain_changed(broker: &mut ApiBroker, session: i32, fetch: &mut DelayedFetch) {
-    let (sessions, partitions) = (&mut broker.clients.fetch_sessions, &broker.partitions);
+    let sessions = &mut broker.clients.fetch_sessions;
+    let partitions = &broker.partitions;
     for topic in &mut fetch.topics {
         let mut key = (topic.request_name.clone(), topic.topic_id, 0);
         topic.partitions.retain(|part| {

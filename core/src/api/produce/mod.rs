@@ -81,7 +81,8 @@ fn prepare(
         } else {
             Some(topic.name.clone())
         };
-        let (is_named, response_name) = (name.is_some(), name.unwrap_or(topic.name));
+        let is_named = name.is_some();
+        let response_name = name.unwrap_or(topic.name);
         topics.push((response_name.clone(), topic.topic_id, topic.partitions.len()));
         for (index, set) in topic.partitions {
             let to = TopicPartition { topic: response_name.clone(), partition: index };

@@ -61,7 +61,8 @@ impl ApiBroker {
 
     /// Records usage, and returns the throttle time in ms.
     fn charge_percent(&mut self, metered: MeteredRequest, percent: f64) -> u64 {
-        let (window, now_ms) = (self.window(), self.now.at.as_ms());
+        let window = self.window();
+        let now_ms = self.now.at.as_ms();
         let key = (QuotaKey::RequestPercentage, metered.entity_key);
         self.clients.quota_meters.charge(key, percent, metered.limit, window, now_ms)
     }

@@ -154,7 +154,8 @@ pub(in crate::api) fn create(
         return broker.clients.purgatory.metadata_waiters.push(waiter);
     }
     let has_authorizer = broker.clients.authorizer.is_some();
-    let (mut planned, mut records) = (ChunkSet::new(), Vec::new());
+    let mut planned = ChunkSet::new();
+    let mut records = Vec::new();
     let mut results = Vec::with_capacity(request.creations.len());
     for creation in &request.creations {
         let acl = if has_authorizer { validate_creation(creation) } else { Err(no_authorizer()) };
@@ -188,7 +189,8 @@ fn error_fields(result: &Result<(), AclError>, outcome: ErrorCode) -> (i16, Opti
 
 fn validate_creation(creation: &AclCreation) -> Result<Acl, AclError> {
     let unknown = |what: &str, code: i8| invalid(alloc::format!("Invalid {what} {code}"));
-    let (kind, name) = (creation.resource_type, creation.resource_name.as_str());
+    let kind = creation.resource_type;
+    let name = creation.resource_name.as_str();
     let resource = ResourceType::from_code(kind).ok_or_else(|| unknown("resourceType", kind))?;
     if resource == ResourceType::Cluster && name != CLUSTER_NAME {
         return Err(invalid("The only valid name for the CLUSTER resource is kafka-cluster"));
@@ -202,7 +204,8 @@ fn validate_creation(creation: &AclCreation) -> Result<Acl, AclError> {
     let operation = Operation::from_code(code).ok_or_else(|| unknown("operation", code))?;
     let code = creation.permission_type;
     let permission = Permission::from_code(code).ok_or_else(|| unknown("permissionType", code))?;
-    let (principal, host) = (creation.principal.as_str(), creation.host.as_str());
+    let principal = creation.principal.as_str();
+    let host = creation.host.as_str();
     if Principal::parse(principal).is_none() {
         return Err(invalid(alloc::format!(
             "Could not parse principal from `{principal}` (no colon is present separating the \

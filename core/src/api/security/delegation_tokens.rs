@@ -117,7 +117,8 @@ fn plan_token(
     if !broker.meta.supports_token_records() {
         return Err(ErrorCode::UnsupportedVersion);
     }
-    let (config, now_ms) = (&broker.config, broker.now.wall_ms);
+    let config = &broker.config;
+    let now_ms = broker.now.wall_ms;
     let max_ms = now_ms.saturating_add(period_ms(
         request.max_lifetime_ms,
         config.delegation_token_max_lifetime_ms,

@@ -64,9 +64,11 @@ pub(super) use requested;
 
 /// Validates batches and divides them into ranges of one type.
 fn parse(batches: &[RequestedBatch<'_>], may_renew: bool) -> Option<Vec<Acknowledgement>> {
-    let (mut parsed, mut previous) = (Vec::new(), -1);
+    let mut parsed = Vec::new();
+    let mut previous = -1;
     for &RequestedBatch { first, last, types } in batches {
-        let (end, length) = (last.checked_add(1)?, last.checked_sub(first)?.checked_add(1)?);
+        let end = last.checked_add(1)?;
+        let length = last.checked_sub(first)?.checked_add(1)?;
         if first < previous
             || length < 1
             || (types.len() != 1 && i64::try_from(types.len()) != Ok(length))

@@ -167,7 +167,8 @@ pub(super) fn on_produced(
 ) {
     let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
     state.is_writing_dead_letters = false;
-    let (group, partition) = (&state.key.group, state.key.partition);
+    let group = &state.key.group;
+    let partition = state.key.partition;
     match result {
         Ok(()) => mark!(ShareDeadLettersWritten),
         Err(error) if error.is_retriable() => return pause(broker, id, RETRY_MS),

@@ -59,7 +59,8 @@ pub(in crate::api) fn fetch(
     data: &ShareFetchRequestData,
 ) -> Result<(), ErrorCode> {
     let key = SessionKey::new(data.group_id.as_ref(), data.member_id.as_ref())?;
-    let (epoch, acknowledgements) = (data.share_session_epoch, requested!(data));
+    let epoch = data.share_session_epoch;
+    let acknowledgements = requested!(data);
     let limits = [data.max_wait_ms, data.min_bytes, data.max_bytes, data.max_records];
     if (data.is_renew_ack && limits != [0; 4])
         || (epoch == OPEN && !acknowledgements.by_partition.is_empty())
@@ -388,14 +389,17 @@ pub(in crate::api) fn on_read_done(
     read: Result<ReadBatches, StorageError>,
 ) {
     if let Some(mut fetch) = request.fetch.take() {
-        let (partition, from) = (fetch.partitions[fetch.next - 1], fetch.reading.take());
+        let partition = fetch.partitions[fetch.next - 1];
+        let from = fetch.reading.take();
         let is_current = broker
             .clients
             .share
             .sessions
             .get(&request.session)
             .is_some_and(|it| it.request == context.id);
-        if let Some(from) = from.filter(|_| is_current) {
+        if let Some(from) = from
+            && is_current
+        {
             let result = check_partition(broker, &context, partition)
                 .and_then(|()| acquire(broker, &mut request, &mut fetch, from, read));
             result.unwrap_or_else(|code| {

@@ -26,7 +26,8 @@ pub(super) fn attach(
     member: &MemberId,
 ) -> Result<RequestId, ErrorCode> {
     let log = broker.partitions.get(&key.partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
-    let (leader_epoch, share) = (log.leader_epoch(), &mut broker.clients.share);
+    let leader_epoch = log.leader_epoch();
+    let share = &mut broker.clients.share;
     let id = share.partition_id(key).unwrap_or_else(|| {
         let id = share.next_id();
         share.partition_ids.entry(key.partition).or_default().insert(key.group.clone(), id);
@@ -96,8 +97,8 @@ pub(super) fn write(
     };
     let update = delivery.update(state.leader_epoch, &changes);
     state.writes += 1;
-    let (key, operation) =
-        (state.key.clone(), StateOperation::Write { state_epoch: state.state_epoch, update });
+    let key = state.key.clone();
+    let operation = StateOperation::Write { state_epoch: state.state_epoch, update };
     calls::to_coordinator(broker, key, operation, Purpose::Write { id, changes, waiter });
 }
 

@@ -139,7 +139,8 @@ const fn client_code(code: ErrorCode) -> ErrorCode {
 /// Drops a share partition, and reports the error to the fetches that wait for it.
 fn fail(broker: &mut ApiBroker, id: RequestId, code: ErrorCode) {
     let Some(key) = leader::remove(broker, id) else { return };
-    let (group, partition) = (&key.group, key.partition.partition);
+    let group = &key.group;
+    let partition = key.partition.partition;
     let topic =
         broker.meta.topic_by_id(key.partition.topic_id).map_or("(deleted)", |it| it.name.as_str());
     tracing::warn!(%group, topic, partition, error = ?code, "the share coordinator rejected the state of a share partition");
@@ -149,8 +150,8 @@ fn fail(broker: &mut ApiBroker, id: RequestId, code: ErrorCode) {
 
 /// Drops the share partitions of a partition that this broker no longer leads.
 pub(super) fn drop_if_deposed(broker: &mut ApiBroker, partition: PartitionId) {
-    let (epoch, share) =
-        (broker.partitions.get(&partition).map(Partition::leader_epoch), &broker.clients.share);
+    let epoch = broker.partitions.get(&partition).map(Partition::leader_epoch);
+    let share = &broker.clients.share;
     let ids =
         share.partition_ids.get(&partition).into_iter().flat_map(|groups| groups.values().copied());
     let deposed: Vec<_> =

@@ -96,8 +96,9 @@ impl ApiBroker {
         complete: i64,
     ) -> Option<SharePartitionMetrics> {
         let log = self.partitions.get(&key.partition)?;
-        let (group, partition, end) =
-            (key.group.clone(), log.topic().clone(), log.high_watermark());
+        let group = key.group.clone();
+        let partition = log.topic().clone();
+        let end = log.high_watermark();
         Some(SharePartitionMetrics { group, partition, start, end, complete, in_flight: 0 })
     }
 }

@@ -71,7 +71,8 @@ pub(in crate::api) fn describe(
     context: RequestContext,
     request: &DescribeShareGroupOffsetsRequestData,
 ) {
-    let (mut groups, mut pending) = (Vec::new(), 0);
+    let mut groups = Vec::new();
+    let mut pending = 0;
     for (part, requested) in request.groups.iter().enumerate() {
         let mut group = described::DescribeShareGroupOffsetsResponseGroup {
             group_id: requested.group_id.clone(),
@@ -150,7 +151,8 @@ pub(in crate::api) fn alter(
     context: RequestContext,
     request: &AlterShareGroupOffsetsRequestData,
 ) -> Result<(), ErrorCode> {
-    let (mut starts, mut responses) = (ChunkMap::new(), Vec::new());
+    let mut starts = ChunkMap::new();
+    let mut responses = Vec::new();
     for topic in &request.topics {
         let id = resolve(broker, &context, ApiKey::AlterShareGroupOffsets, &topic.topic_name);
         let partitions = topic.partitions.iter().map(|it| {
@@ -173,7 +175,8 @@ pub(in crate::api) fn alter(
                 ..Default::default()
             }
         });
-        let (topic_name, topic_id) = (topic.topic_name.clone(), id.unwrap_or_default().to_kafka());
+        let topic_name = topic.topic_name.clone();
+        let topic_id = id.unwrap_or_default().to_kafka();
         responses.push(altered::AlterShareGroupOffsetsResponseTopic {
             topic_name,
             topic_id,
@@ -194,7 +197,8 @@ pub(in crate::api) fn delete(
     context: RequestContext,
     request: &DeleteShareGroupOffsetsRequestData,
 ) -> Result<(), ErrorCode> {
-    let (group, mut topics) = (GroupId::from(request.group_id.as_str()), Vec::new());
+    let group = GroupId::from(request.group_id.as_str());
+    let mut topics = Vec::new();
     let known = broker.group.share_topics(&group).unwrap_or_default();
     let responses = request.topics.iter().map(|topic| {
         let id = resolve(broker, &context, ApiKey::DeleteShareGroupOffsets, &topic.topic_name);

@@ -26,8 +26,8 @@ use crate::wire::{self, Request, Response};
 
 /// Builds the request for one operation, and returns it with its version.
 pub(super) fn request(key: &ShareKey, operation: StateOperation) -> (i16, Request) {
-    let (group_id, topic_id) =
-        (KafkaString::from(key.group.to_string()), key.partition.topic_id.to_kafka());
+    let group_id = KafkaString::from(key.group.to_string());
+    let topic_id = key.partition.topic_id.to_kafka();
     macro_rules! one {
         ($api:ident, $module:ident, $data:ident, $topic:ident { $($field:ident $(: $value:expr)?),* $(,)? }) => {{
             let partitions = vec![$module::PartitionData { partition: key.partition.partition, $($field $(: $value)?,)* ..Default::default() }];
@@ -111,8 +111,8 @@ type Part = ((usize, usize), ShareKey, Option<StateOperation>);
 fn parts(request: &Request) -> Vec<Part> {
     macro_rules! each {
         ($data:ident, |$part:ident| $operation:expr) => {{
-            let (group, mut parts) =
-                (crate::group::GroupId::from($data.group_id.as_str()), Vec::new());
+            let group = crate::group::GroupId::from($data.group_id.as_str());
+            let mut parts = Vec::new();
             for (topic_index, topic) in $data.topics.iter().enumerate() {
                 for (index, $part) in topic.partitions.iter().enumerate() {
                     let partition =
@@ -129,7 +129,8 @@ fn parts(request: &Request) -> Vec<Part> {
     }
     match request {
         Request::InitializeShareGroupState(data) => each!(data, |part| {
-            let (state_epoch, start) = (part.state_epoch, part.start_offset);
+            let state_epoch = part.state_epoch;
+            let start = part.start_offset;
             (state_epoch >= -1 && start >= -1)
                 .then_some(StateOperation::Initialize { state_epoch, start })
         }),
@@ -248,7 +249,8 @@ impl DelayedShareState {
                 }));
             }
             (Response::ReadShareGroupStateSummary(data), state) => {
-                let (entry, none) = (entry!(data), ShareState::new(0, -1));
+                let entry = entry!(data);
+                let none = ShareState::new(0, -1);
                 let state = state.unwrap_or(&none);
                 (entry.state_epoch, entry.leader_epoch) = (state.state_epoch, state.leader_epoch);
                 (entry.start_offset, entry.delivery_complete_count) = (state.start, state.complete);

@@ -214,8 +214,8 @@ pub(super) fn on_result(
                 (entry.start, entry.leader_epoch, entry.complete) =
                     (summary.start_offset, summary.leader_epoch, summary.delivery_complete_count);
             }
-            if let Some(topic) =
-                broker.meta.topic_by_id(partition.topic_id).filter(|_| entry.start >= 0)
+            if let Some(topic) = broker.meta.topic_by_id(partition.topic_id)
+                && entry.start >= 0
             {
                 let of = TopicPartition::new(topic.name.clone(), partition.partition);
                 return calls::list_offset(broker, of, -1, Purpose::Task(id, partition));

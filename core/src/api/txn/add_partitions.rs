@@ -96,7 +96,8 @@ fn process_next(broker: &mut ApiBroker, context: RequestContext, mut add: Delaye
         }
         let to = TxnReplyTo::Client(context.id);
         let name = transaction.transactional_id.as_str();
-        let (pid, epoch) = (transaction.producer_id, transaction.producer_epoch);
+        let pid = transaction.producer_id;
+        let epoch = transaction.producer_epoch;
         if transaction.verify_only {
             broker.txn.verify_partitions(to, name, pid, epoch, partitions);
         } else {

@@ -33,7 +33,8 @@ impl<L: EventSink> Broker<L> {
         lead: LeaderAssignment,
         remote_prefix: Option<RemotePrefix>,
     ) {
-        let (id, epoch) = (lead.partition, lead.epoch);
+        let id = lead.partition;
+        let epoch = lead.epoch;
         let node = self.config.node_id;
         let Some(cluster) = &mut self.cluster else { return };
         let known = cluster.leaders.get(&id).copied();
@@ -117,7 +118,9 @@ impl<L: EventSink> Broker<L> {
         if let Some(load) = self.cluster.as_mut().and_then(|own| own.leader_loads.get_mut(&id)) {
             load.step = step;
         }
-        if let Some(cluster) = self.cluster.as_mut().filter(|_| step == Step::Clearing) {
+        if let Some(cluster) = self.cluster.as_mut()
+            && step == Step::Clearing
+        {
             cluster.queued_loads.push_back(id);
         }
     }
@@ -169,7 +172,8 @@ impl<L: EventSink> Broker<L> {
     /// Returns the topic name and index of a partition, if the partition exists.
     fn topic_partition(&self, id: PartitionId) -> Option<TopicPartition> {
         let topic = self.meta.topic_by_id(id.topic_id)?;
-        let (topic, partition) = (topic.name.clone(), id.partition);
+        let topic = topic.name.clone();
+        let partition = id.partition;
         self.meta.has_partition(id).then_some(TopicPartition { topic, partition })
     }
 

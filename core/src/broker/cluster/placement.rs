@@ -77,7 +77,8 @@ impl<L: EventSink> Broker<L> {
         let node = self.config.node_id;
         let Some(cluster) = &mut self.cluster else { return };
         cluster.members = members;
-        let (mut lost, mut cancelled) = (Vec::new(), Vec::new());
+        let mut lost = Vec::new();
+        let mut cancelled = Vec::new();
         for (id, leader) in leaders {
             if cluster.leaders.get(&id).is_some_and(|known| known.epoch >= leader.epoch) {
                 continue;

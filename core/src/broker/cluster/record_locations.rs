@@ -55,7 +55,10 @@ impl<L: EventSink> Broker<L> {
         max_bytes: u32,
     ) -> Option<(RecordLocations, Offset)> {
         if let Some((file, holes_end)) = self.store.remote_file(id, offset) {
-            let (path, bytes, base, end) = (file.path.clone(), file.bytes, file.base, file.end);
+            let path = file.path.clone();
+            let bytes = file.bytes;
+            let base = file.base;
+            let end = file.end;
             let segment = SegmentLocation { path, bytes, base, end, holes_end };
             return Some((RecordLocations::Segment(segment), end.min(bound)));
         }
@@ -66,7 +69,9 @@ impl<L: EventSink> Broker<L> {
         }
         let tail = self.cluster.as_ref()?.tails.get(&id)?;
         let first = tail.partition_point(|it| it.batch.end <= next);
-        let (mut ranges, mut bytes, mut previous_end) = (Vec::<BatchRange>::new(), 0_u64, 0);
+        let mut ranges = Vec::<BatchRange>::new();
+        let mut bytes = 0_u64;
+        let mut previous_end = 0;
         for BatchLocation { object, batch } in tail.range(first..).take(BATCHES_MAX) {
             bytes += u64::from(batch.length);
             let is_full = bytes > max_bytes.into() && !ranges.is_empty();
@@ -81,7 +86,8 @@ impl<L: EventSink> Broker<L> {
                 let gap = u32::try_from(batch.position - previous_end).ok()?;
                 range.batches.push((gap, batch.length));
             } else if ranges.len() < RANGES_MAX {
-                let (object, batches) = (object.clone(), alloc::vec![(0, batch.length)]);
+                let object = object.clone();
+                let batches = alloc::vec![(0, batch.length)];
                 ranges.push(BatchRange {
                     object,
                     position: batch.position,

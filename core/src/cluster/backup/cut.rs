@@ -67,7 +67,9 @@ impl JournalCut {
         metadata: &mut MetadataCopy,
         ids: &mut IdGenerator,
     ) -> Result<Self, CopyError> {
-        let (mut pauses, mut next_pause_ms, mut rounds) = (PAUSES_MS.into_iter(), 0, 0);
+        let mut pauses = PAUSES_MS.into_iter();
+        let mut next_pause_ms = 0;
+        let mut rounds = 0;
         let mut cut = Self::list(bucket, &metadata.state)?;
         loop {
             rounds += 1;
@@ -143,7 +145,8 @@ impl JournalCut {
         state: &ClusterMetadata,
     ) -> Result<Option<Self>, CopyError> {
         let lease_ms = state.longest_lease_ms().max(GAP_LEASE_MS_MIN);
-        let (mut checks, checks_max) = (0, lease_ms * 4 / 3 / GAP_CHECK_INTERVAL_MS);
+        let mut checks = 0;
+        let checks_max = lease_ms * 4 / 3 / GAP_CHECK_INTERVAL_MS;
         loop {
             let mut cut = Self::list(bucket, state)?;
             if get(bucket, &keys::metadata(state.next()))?.is_some() {
@@ -248,8 +251,8 @@ fn request_pause(
             metadata.add(bucket, writer, object)?;
             continue;
         }
-        let (kind, nonce) =
-            (BucketObjectKind::Metadata, evidence::with_number(ids.next_id().0, number));
+        let kind = BucketObjectKind::Metadata;
+        let nonce = evidence::with_number(ids.next_id().0, number);
         let content = Vec::from([entry::encode(&[MetadataEntry::PauseJournals { ms }])]);
         let data = envelope::pack(ObjectHeader { kind, writer: Incarnation(0), nonce }, content);
         let object = |key| Vec::from([NewObject { key, data: data.clone() }]);

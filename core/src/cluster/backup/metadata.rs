@@ -126,7 +126,8 @@ impl MetadataCopy {
         writer: &mut BackupWriter<'_, '_>,
         object: Option<Bytes>,
     ) -> Result<(), CopyError> {
-        let (number, key) = (self.state.next(), keys::metadata(self.state.next()));
+        let number = self.state.next();
+        let key = keys::metadata(self.state.next());
         let object = valid_or_copy(bucket, number, object)?
             .ok_or_else(|| SourceProblem::new(&key, "is missing or corrupt", 0))?;
         if let Err(error) = object.apply_to(&mut self.state) {
@@ -207,7 +208,8 @@ fn valid_or_copy(
         return Ok(Some(valid));
     }
     // Release 1a65ad1 wrote bundles instead of copies.
-    let (index, position) = (number / bundle::OBJECTS, number % bundle::OBJECTS);
+    let index = number / bundle::OBJECTS;
+    let position = number % bundle::OBJECTS;
     let bundled = get(bucket, &keys::bundle(index))?.and_then(|it| bundle::decode(&it, index).ok());
     let found = bundled.and_then(|objects| objects.into_iter().nth(position as usize));
     Ok(found.map(|(writer, content)| scan::repack(number, writer, &content)))

@@ -218,7 +218,8 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
         segments: Vec<SegmentObject>,
         attempt: &mut Attempt,
     ) -> Result<(), BackupError> {
-        let (mut group, mut bytes) = (Vec::new(), 0);
+        let mut group = Vec::new();
+        let mut bytes = 0;
         for segment in segments {
             if let Some(entry) = writer.reusable(&segment.key, 0) {
                 attempt.files.push(entry);
@@ -289,7 +290,8 @@ fn has_valid_batches(object: &Bytes, size: u64) -> bool {
     let Some(bytes) = usize::try_from(size).ok().and_then(|size| object.get(..size)) else {
         return false;
     };
-    let (mut next_offset, mut valid) = (0, 0);
+    let mut next_offset = 0;
+    let mut valid = 0;
     for batch in batches(object.slice_ref(bytes)) {
         match batch {
             Ok(batch) if batch.header().base_offset >= next_offset => {

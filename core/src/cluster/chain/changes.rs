@@ -34,7 +34,8 @@ pub(crate) fn size_of(change: &SharedChange) -> usize {
 
 /// Encodes changes.
 pub(crate) fn encode<'a>(changes: impl IntoIterator<Item = &'a SharedChange>) -> Vec<Bytes> {
-    let (mut parts, mut open) = (Vec::new(), BytesMut::new());
+    let mut parts = Vec::new();
+    let mut open = BytesMut::new();
     for SharedChange { partition, epoch, what } in changes {
         open.put_u128(partition.topic_id.0);
         open.put_i32(partition.partition);
@@ -56,7 +57,8 @@ pub(crate) fn encode<'a>(changes: impl IntoIterator<Item = &'a SharedChange>) ->
 
 /// Returns the positions of the batches in the encoding of `changes`.
 pub(crate) fn locate(changes: &[SharedChange]) -> BatchLocator {
-    let (mut locator, mut position) = (BatchLocator::default(), 0);
+    let mut locator = BatchLocator::default();
+    let mut position = 0;
     for change in changes {
         if let LogChange::Append(batch) = &change.what {
             let leadership = Leadership::new(change.partition, change.epoch);

@@ -229,7 +229,8 @@ impl BucketJournal {
         }
         let OpenJournalObject { turns, changes, bytes, since } = core::mem::take(&mut self.open);
         let waiting = (bytes, if turns.is_empty() { now } else { since });
-        let (number, nonce) = (self.next, self.next_nonce());
+        let number = self.next;
+        let nonce = self.next_nonce();
         self.next += 1;
         self.newest_partitions = PartitionFilter::of(changes.iter().map(|change| change.partition));
         let put = ConditionalPut::new(

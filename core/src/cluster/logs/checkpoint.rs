@@ -93,7 +93,8 @@ impl CheckpointContext<'_> {
         for (bytes, leadership, image) in all {
             image.drop_deleted_segments(leadership.partition);
             image.inlined_bytes += bytes;
-            let (log, prefix) = (self.open.get(&leadership.partition), &image.prefix);
+            let log = self.open.get(&leadership.partition);
+            let prefix = &image.prefix;
             if bytes > inline_budget
                 || image.inlined_bytes >= policy.remote_segment_bytes_min()
                 || policy.is_tail_due(image, log)
@@ -129,7 +130,9 @@ impl TailWriter<'_> {
     ) -> FlushedPrefix {
         image.drop_log_state_ref();
         image.inlined_bytes = 0;
-        let (id, number, policy) = (leadership.partition, image.next_number(), self.context.policy);
+        let id = leadership.partition;
+        let number = image.next_number();
+        let policy = self.context.policy;
         let bytes_max = policy.remote_segment_bytes_max(self.context.open.get(&id));
         let BucketLogImage { log_start, prefix, tail, .. } = &*image;
         let mut segments = prefix.segments.clone();
@@ -169,7 +172,8 @@ impl TailWriter<'_> {
                 segments.push(segment);
             }
         }
-        let (now_ms, expiration_ms) = (policy.now_ms, policy.producer_id_expiration_ms);
+        let now_ms = policy.now_ms;
+        let expiration_ms = policy.producer_id_expiration_ms;
         let log_state =
             prefix.log_state.after(id, *log_start, prefix.end, tail, now_ms, expiration_ms);
         let log_state_ref = (log_state.bytes() > policy.inline_log_state_bytes_max())
@@ -215,7 +219,9 @@ impl BucketCheckpoint {
         let mut writer =
             TailWriter { context, last_shared_number, segments, states, puts: Vec::new() };
         let mut encoder = CheckpointEncoder::new(policy.format);
-        let (mut flushed, mut unneeded, mut released) = (Vec::new(), Vec::new(), Vec::new());
+        let mut flushed = Vec::new();
+        let mut unneeded = Vec::new();
+        let mut released = Vec::new();
         for (&leadership, image) in logs {
             if let Some(&is_small) = selected.get(&leadership) {
                 let mut prefix = writer.flush(leadership, image, shares && is_small);
@@ -278,7 +284,9 @@ impl BucketCheckpoint {
     ) -> (Vec<UploadedSegments>, Vec<(Leadership, String)>) {
         // The next leader of a log that was handed over may have read the previous checkpoint.
         for (leadership, objects) in self.released {
-            if let Some(image) = logs.get_mut(&leadership).filter(|_| !led.contains(&leadership)) {
+            if let Some(image) = logs.get_mut(&leadership)
+                && !led.contains(&leadership)
+            {
                 image.released.extend(objects);
             }
         }

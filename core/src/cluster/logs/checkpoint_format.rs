@@ -75,7 +75,8 @@ impl CheckpointEncoder {
         open.put_i64(log_start);
         open.put_i64(prefix.clean_end);
         put_compact_length(open, prefix.segments.len());
-        let (is_v3, mut previous) = (self.kind == BucketObjectKind::CheckpointV3, None);
+        let is_v3 = self.kind == BucketObjectKind::CheckpointV3;
+        let mut previous = None;
         for segment in &prefix.segments {
             if is_v3 {
                 put_segment_v3(open, segment, previous.replace(segment));
@@ -165,9 +166,11 @@ fn take_segment_v3(
     }
     let (offset, timestamp) = origin(previous);
     let base = offset.wrapping_add(take(reader)?);
-    let (end, epoch) = (base.wrapping_add(take(reader)?), take(reader)?);
+    let end = base.wrapping_add(take(reader)?);
+    let epoch = take(reader)?;
     let number = reader.varlong()?.cast_unsigned();
-    let (bytes, index_bytes) = (take(reader)?, take(reader)?);
+    let bytes = take(reader)?;
+    let index_bytes = take(reader)?;
     let first_timestamp = timestamp.wrapping_add(take(reader)?);
     let timestamp = first_timestamp.wrapping_add(take(reader)?);
     let (offset, modified_ms) = unpack_offset_or_time(end.wrapping_sub(take(reader)?));
@@ -203,7 +206,8 @@ pub(crate) fn decode(
     while !reader.is_empty() {
         let topic_id = TopicId(reader.uuid()?);
         let id = PartitionId { topic_id, partition: reader.i32()? };
-        let (epoch, log_start) = (reader.i32()?, reader.i64()?);
+        let epoch = reader.i32()?;
+        let log_start = reader.i64()?;
         let prefix = decode_prefix(&mut reader, id, kind)?;
         let tail = reader.compact_array(|reader| take_batch(bytes, reader))?;
         logs.insert(
@@ -219,17 +223,21 @@ fn decode_prefix(
     id: PartitionId,
     kind: BucketObjectKind,
 ) -> Result<FlushedPrefix, RecordDecodeError> {
-    let (is_format_1, is_v3) =
-        (kind == BucketObjectKind::CheckpointV1, kind == BucketObjectKind::CheckpointV3);
+    let is_format_1 = kind == BucketObjectKind::CheckpointV1;
+    let is_v3 = kind == BucketObjectKind::CheckpointV3;
     let clean_end = reader.i64()?;
-    let (mut log_state_bytes, mut previous) = (0, None);
+    let mut log_state_bytes = 0;
+    let mut previous = None;
     let segments = reader.compact_array(|reader| {
         if is_v3 {
             let segment = take_segment_v3(reader, previous.as_ref())?;
             return Ok(*previous.insert(segment));
         }
-        let (base, end, epoch) = (reader.i64()?, reader.i64()?, reader.i32()?);
-        let (number, bytes) = (reader.i64()?.cast_unsigned(), reader.i64()?.cast_unsigned());
+        let base = reader.i64()?;
+        let end = reader.i64()?;
+        let epoch = reader.i32()?;
+        let number = reader.i64()?.cast_unsigned();
+        let bytes = reader.i64()?.cast_unsigned();
         let first = if is_format_1 {
             log_state_bytes = reader.i32()?.cast_unsigned();
             None
@@ -267,7 +275,8 @@ fn decode_prefix(
         return Ok(prefix);
     }
     (prefix.holes_end, prefix.end) = (reader.i64()?, reader.i64()?);
-    let (key, length) = (reader.compact_nullable_string()?, reader.i32()?.cast_unsigned());
+    let key = reader.compact_nullable_string()?;
+    let length = reader.i32()?.cast_unsigned();
     match key {
         Some(key) => {
             let position = if is_v3 { reader.i64()?.cast_unsigned() } else { 0 };

@@ -100,7 +100,8 @@ impl BucketLogImage {
 
     /// Returns each reference to a shared object, with the number of bytes that it covers.
     pub(crate) fn shared_ranges(&self) -> impl Iterator<Item = (SharedObjectId, u64)> {
-        let (segments, state) = (self.prefix.segments.iter(), self.prefix.log_state_ref.iter());
+        let segments = self.prefix.segments.iter();
+        let state = self.prefix.log_state_ref.iter();
         segments
             .filter_map(|segment| Some((segment.shared?.object, segment.stored_bytes())))
             .chain(state.filter_map(|it| Some((it.shared_object()?, it.length.into()))))

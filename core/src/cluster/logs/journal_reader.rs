@@ -148,7 +148,8 @@ impl JournalReader {
     pub(crate) fn restart_at(&mut self, retry_at: Timestamp) {
         mark!(SourceReadAgain);
         let changes = self.changes.keys().map(|leadership| (*leadership, Vec::new())).collect();
-        let (suspected, round) = (self.suspected.take(), self.round + 1);
+        let suspected = self.suspected.take();
+        let round = self.round + 1;
         let Self { incarnation, until, backoff, misplaced_seal, .. } = *self;
         let new = Self::new(incarnation);
         *self = Self { until, changes, suspected, misplaced_seal, retry_at, backoff, round, ..new };

@@ -160,7 +160,8 @@ impl RemoteSegmentBuilder {
         index_interval_bytes: Option<u64>,
     ) -> Self {
         let Leadership { partition: id, epoch } = leadership;
-        let (first_timestamp, max_timestamp) = (-1, (-1, -1));
+        let first_timestamp = -1;
+        let max_timestamp = (-1, -1);
         let segment = RemoteSegment {
             base,
             end: base,
@@ -173,7 +174,9 @@ impl RemoteSegmentBuilder {
             max_timestamp,
             modified_ms: None,
         };
-        let (parts, open, index) = (Vec::new(), BytesMut::new(), Some(RemoteIndex::default()));
+        let parts = Vec::new();
+        let open = BytesMut::new();
+        let index = Some(RemoteIndex::default());
         Self { id, segment, parts, open, index_interval_bytes, index }
     }
 
@@ -228,7 +231,8 @@ impl RemoteSegmentBuilder {
             } = self.segment;
             index.add(RemoteIndexEntry { offset, position, max_timestamp }, interval);
         }
-        let (timestamp, last) = (header.max_timestamp, header.last_offset());
+        let timestamp = header.max_timestamp;
+        let last = header.last_offset();
         self.grow(last + 1, header.size() as u64, timestamp, (timestamp, last));
     }
 

@@ -54,11 +54,15 @@ impl SegmentGroup {
         if !image.prefix.segments.iter().any(is_source) {
             return Vec::new();
         }
-        let (number, holes_end, mut groups) = (image.next_number(), image.holes_end(), Vec::new());
-        let (mut rest, bytes_max) =
-            (&image.prefix.segments[..], policy.remote_segment_bytes_max(Some(log)));
+        let number = image.next_number();
+        let holes_end = image.holes_end();
+        let mut groups = Vec::new();
+        let mut rest = &image.prefix.segments[..];
+        let bytes_max = policy.remote_segment_bytes_max(Some(log));
         while let Some(start) = rest.iter().position(|segment| segment.shared.is_some()) {
-            let (first, mut end, mut bytes) = (&rest[start], start + 1, rest[start].bytes);
+            let first = &rest[start];
+            let mut end = start + 1;
+            let mut bytes = rest[start].bytes;
             let fits = |next: &RemoteSegment, bytes| {
                 next.shared.is_some() && bytes + next.bytes <= bytes_max
             };
@@ -132,10 +136,12 @@ impl RepackJob {
             by_location
                 .extend(sources.filter_map(|(i, it)| Some((it.shared?, ((at, i), it.bytes)))));
         }
-        let (gap_max, bytes_max) = (policy.checkpoint_bytes / 1_024, policy.checkpoint_bytes / 16);
+        let gap_max = policy.checkpoint_bytes / 1_024;
+        let bytes_max = policy.checkpoint_bytes / 16;
         let mut reads: Vec<CombinedRead> = Vec::new();
         for (location, (source, bytes)) in by_location {
-            let (object, range) = (location.object, location.position..location.position + bytes);
+            let object = location.object;
+            let range = location.position..location.position + bytes;
             match reads.last_mut() {
                 Some(last)
                     if last.object == object
@@ -184,10 +190,12 @@ impl RepackJob {
     pub(crate) fn on_result(&mut self, kind: RepackOpKind, outcome: BucketOutcome) {
         self.in_flight -= 1;
         let RepackOpKind::Read(at) = kind else { return };
-        let (read, all) = (&self.reads[at], outcome.into_bytes());
+        let read = &self.reads[at];
+        let all = outcome.into_bytes();
         for &source in &read.sources {
             let group = &self.groups[source.0];
-            let (leadership, segment) = (group.leadership, group.sources[source.1]);
+            let leadership = group.leadership;
+            let segment = group.sources[source.1];
             // Copy the bytes, so that the gaps between the segments are freed.
             let verified = all.as_ref().and_then(|all| {
                 let bytes =
@@ -217,7 +225,8 @@ impl RepackJob {
         policy: &SizePolicy,
         leads: impl Fn(Leadership) -> bool,
     ) {
-        let (mut intact, mut built) = (core::mem::take(&mut self.intact), Vec::new());
+        let mut intact = core::mem::take(&mut self.intact);
+        let mut built = Vec::new();
         for (at, group) in self.groups.iter().enumerate().filter(|(_, it)| leads(it.leadership)) {
             let interval = policy.index_interval_bytes();
             let new =
@@ -240,7 +249,8 @@ impl RepackJob {
             built.extend(builder.finish().map(|it| (group, it)));
         }
         let shares = built.iter().filter(|(group, _)| !group.has_own_object).count() > 1;
-        let (mut shared, mut puts) = (SharedObjectBuilder::new(owner, u64::MAX), Vec::new());
+        let mut shared = SharedObjectBuilder::new(owner, u64::MAX);
+        let mut puts = Vec::new();
         for (group, (mut segment, data)) in built {
             segment.inherit_retention_time(&group.sources);
             let id = group.leadership.partition;

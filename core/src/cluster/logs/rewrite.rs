@@ -119,7 +119,8 @@ impl SegmentRewrite {
         if let Some(op) = self.unwritten.pop() {
             return Some((RewriteOpKind::Write, op));
         }
-        let (piece, ahead) = (self.old.get(self.requested)?, &self.old[self.at..self.requested]);
+        let piece = self.old.get(self.requested)?;
+        let ahead = &self.old[self.at..self.requested];
         let bytes: u64 = ahead.iter().map(|piece| piece.bytes).sum();
         if ahead.len() >= READ_AHEAD_MAX || bytes >= self.segment_bytes_max {
             return None;
@@ -235,7 +236,8 @@ impl SegmentRewrite {
         };
         mark!(BucketLogCompacted);
         image.drop_log_state_ref();
-        let (prefix, left) = (&mut image.prefix, cleaner.take_aborted());
+        let prefix = &mut image.prefix;
+        let left = cleaner.take_aborted();
         let below = prefix.log_state.aborted.partition_point(|one| one.last_offset < end);
         prefix.log_state.aborted.splice(..below, left.iter().copied());
         (prefix.clean_end, prefix.holes_end) = (cleaner.clean_end(), prefix.holes_end.max(end));
@@ -249,16 +251,19 @@ fn plan_compaction(
     log: &Partition,
     policy: &SizePolicy,
 ) -> Option<(usize, CleanPlan)> {
-    let (prefix, map_bytes_max) = (&image.prefix, policy.map_bytes_max?);
+    let prefix = &image.prefix;
+    let map_bytes_max = policy.map_bytes_max?;
     // Check this first, because rebuilding the producer state is more expensive.
     policy.segments_to_compact(image, log, prefix.end)?;
     // A new leader starts from the log state of the flushed prefix, so the new segments must be
     // consistent with that state.
-    let (now_ms, expiration_ms) = (policy.now_ms, policy.producer_id_expiration_ms);
+    let now_ms = policy.now_ms;
+    let expiration_ms = policy.producer_id_expiration_ms;
     let at_prefix_end =
         prefix.log_state.partition(log.id(), image.log_start, prefix.end, now_ms, expiration_ms);
     let count = policy.segments_to_compact(image, log, at_prefix_end.last_stable_offset())?;
-    let (start, end) = (prefix.segments[0].base, prefix.segments[count - 1].end);
+    let start = prefix.segments[0].base;
+    let end = prefix.segments[count - 1].end;
     let (remembered, fenced) = at_prefix_end.remembered();
     let plan = CleanPlan {
         now_ms: policy.now_ms,

@@ -86,7 +86,8 @@ impl SharedObjectBuilder {
 
     fn close(&mut self) {
         let Some(object) = self.open.take() else { return };
-        let (kind, writer) = (BucketObjectKind::SharedObjectDirectory, self.owner);
+        let kind = BucketObjectKind::SharedObjectDirectory;
+        let writer = self.owner;
         let content = Vec::from([self.directory.split().freeze()]);
         let directory = envelope::pack(ObjectHeader { kind, writer, nonce: 0 }, content);
         let size = u32::try_from(directory.iter().map(Bytes::len).sum::<usize>())
@@ -124,12 +125,15 @@ pub(in crate::cluster) fn decode_directory(
     if header.kind != BucketObjectKind::SharedObjectDirectory {
         return Err(ObjectError::Misplaced);
     }
-    let (mut reader, mut entries) = (RecordReader::new(&content), Vec::new());
+    let mut reader = RecordReader::new(&content);
+    let mut entries = Vec::new();
     while !reader.is_empty() {
         let partition = PartitionId { topic_id: TopicId(reader.uuid()?), partition: reader.i32()? };
-        let (base, epoch, number) = (reader.i64()?, reader.i32()?, reader.i64()?.cast_unsigned());
-        let (position, stored_bytes) =
-            (reader.i64()?.cast_unsigned(), reader.i64()?.cast_unsigned());
+        let base = reader.i64()?;
+        let epoch = reader.i32()?;
+        let number = reader.i64()?.cast_unsigned();
+        let position = reader.i64()?.cast_unsigned();
+        let stored_bytes = reader.i64()?.cast_unsigned();
         let name = SegmentName { base, epoch, number };
         entries.push(DirectoryEntry { partition, name, position, stored_bytes });
     }

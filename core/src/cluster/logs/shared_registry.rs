@@ -119,7 +119,9 @@ impl SharedObjectRegistry {
                 object.is_selected |= bytes * 2 < object.bytes
                     || policy.now_ms.saturating_sub(since_ms) >= UNNEEDED_MS_MAX;
             }
-            if let Some(run) = object.run.filter(|_| !object.is_selected) {
+            if let Some(run) = object.run
+                && !object.is_selected
+            {
                 runs.entry(run.generation).or_default().insert(run.id);
             }
         }

@@ -168,10 +168,12 @@ impl SizePolicy {
         image: &BucketLogImage,
         log: &Partition,
     ) -> Option<Range<usize>> {
-        let (segments, bytes_max) =
-            (&image.prefix.segments, self.remote_segment_bytes_max(Some(log)));
+        let segments = &image.prefix.segments;
+        let bytes_max = self.remote_segment_bytes_max(Some(log));
         segments.iter().enumerate().find_map(|(from, first)| {
-            let (mut to, mut bytes, mut largest) = (from, 0, 0);
+            let mut to = from;
+            let mut bytes = 0;
+            let mut largest = 0;
             for segment in segments[from..].iter().take(MERGED_SEGMENTS_MAX) {
                 if bytes + segment.bytes > bytes_max
                     || segment.shared.is_some()

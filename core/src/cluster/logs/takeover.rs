@@ -87,7 +87,8 @@ impl Takeover {
         mut self,
         mut perform: impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
     ) -> Result<TakeoverOutcome, E> {
-        let (mut outcome, mut now) = (TakeoverOutcome::default(), Timestamp::default());
+        let mut outcome = TakeoverOutcome::default();
+        let mut now = Timestamp::default();
         while !self.is_done() {
             while let Some((kind, op)) = self.poll_op(now) {
                 self.on_result(now, kind, perform(op)?);

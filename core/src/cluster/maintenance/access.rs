@@ -63,8 +63,10 @@ pub(super) struct SegmentContent {
 impl SegmentContent {
     /// Finds the valid batches and the damaged ranges of an object.
     pub(super) fn parse(key: &str, bytes: &Bytes, span: SegmentSpan) -> Self {
-        let (mut content, mut next) = (Self::default(), span.offsets.start);
-        let (path, mut walk) = (span.path.clone(), SegmentWalk::new(span));
+        let mut content = Self::default();
+        let mut next = span.offsets.start;
+        let path = span.path.clone();
+        let mut walk = SegmentWalk::new(span);
         while let Some((position, length)) = walk.next_read(u32::MAX) {
             let from = usize::try_from(position).unwrap_or(usize::MAX).min(bytes.len());
             let read = bytes.slice(from..bytes.len().min(from.saturating_add(length as usize)));
@@ -205,7 +207,9 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
         segment: &RemoteSegment,
         holes_end: Offset,
     ) -> Result<SegmentContent, MaintenanceError> {
-        let (key, size, path) = (segment.key(id), segment.bytes, segment.path(id));
+        let key = segment.key(id);
+        let size = segment.bytes;
+        let path = segment.path(id);
         let bytes = match segment.shared {
             Some(at) => self.read_shared(at.object, at.position, segment.stored_bytes())?,
             None => self.get(&key)?.unwrap_or_default(),

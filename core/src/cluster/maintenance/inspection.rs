@@ -87,7 +87,8 @@ impl Inspection {
             ends.insert(*node, (broker.incarnation, journal_end(bucket, broker.incarnation)?));
         }
         let spans = self.state.partitions().iter().map(|(id, placement)| {
-            let (epoch, leader) = (placement.epoch, placement.leader.and_then(|it| ends.get(&it)));
+            let epoch = placement.epoch;
+            let leader = placement.leader.and_then(|it| ends.get(&it));
             let own = leader.map(|&(incarnation, end)| JournalSpan { incarnation, epoch, end });
             let spans = placement.previous_spans.iter().copied().chain(own).collect();
             (Leadership::new(*id, epoch), spans)

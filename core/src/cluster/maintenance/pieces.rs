@@ -65,7 +65,8 @@ impl LogPieces {
         log: &AssembledLog,
         interrupted: &ChunkSet<Incarnation>,
     ) -> Result<Self, MaintenanceError> {
-        let (mut pieces, prefix) = (Self::default(), &log.image.prefix);
+        let mut pieces = Self::default();
+        let prefix = &log.image.prefix;
         for batch in &log.image.tail {
             pieces.add_batch(batch.base_offset(), batch.clone());
         }

@@ -123,7 +123,8 @@ impl LogRebuilder {
         // A consumer that never sees the marker would skip the producer's later transactions.
         self.state.aborted.retain(|aborted| self.markers.contains(&aborted.last_offset));
         let Self { mut rebuilt, log_start, state: log_state, tracker, .. } = self;
-        let (segments, clean_end) = (rebuilt.image.prefix.segments, log.image.prefix.clean_end);
+        let segments = rebuilt.image.prefix.segments;
+        let clean_end = log.image.prefix.clean_end;
         let prefix = FlushedPrefix {
             segments,
             end,
@@ -185,7 +186,8 @@ impl LogRebuilder {
         });
         let mut next = offsets.start;
         for aborted in aborted.iter().filter(|it| offsets.contains(&it.last_offset)) {
-            let (producer_id, first_offset) = (aborted.producer_id, aborted.first_offset);
+            let producer_id = aborted.producer_id;
+            let first_offset = aborted.first_offset;
             let producer_epoch = self.tracker.epoch_of(producer_id);
             let transaction = OpenTransaction { producer_id, producer_epoch, first_offset };
             self.fill(next..aborted.last_offset);
@@ -277,8 +279,8 @@ impl LogRebuilder {
         if header.is_control() || !removals.any(|it| it.contains(&header.base_offset)) {
             return batch;
         }
-        let (partition, offsets) =
-            (self.partition.clone(), header.base_offset..header.last_offset() + 1);
+        let partition = self.partition.clone();
+        let offsets = header.base_offset..header.last_offset() + 1;
         self.rebuilt.removed.push(batch);
         self.rebuilt.lost.push(LostRecords {
             partition,

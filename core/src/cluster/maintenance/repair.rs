@@ -121,12 +121,13 @@ impl RepairPlan {
             self.steps.push(RepairStep::Seal(interrupted.incarnation));
             entries.push(MetadataEntry::End { incarnation: interrupted.incarnation, end: 0 });
         }
-        let (host, listeners) = (REPAIR_HOST.into(), String::new());
+        let host = REPAIR_HOST.into();
+        let listeners = String::new();
         let member = BrokerRegistration { id: REPAIR_NODE, host, port: 0, listeners };
         entries.push(MetadataEntry::Join { member, properties: BrokerProperties::default() });
         self.append_metadata(incarnation.0, Incarnation(0), &entries);
-        let (mut encoder, mut open) =
-            (CheckpointEncoder::new(inspection.state.format()), Vec::new());
+        let mut encoder = CheckpointEncoder::new(inspection.state.format());
+        let mut open = Vec::new();
         let mut copies = ChunkMap::new();
         for (current, log) in &inspection.logs {
             let leadership = Leadership::new(current.partition, current.epoch.saturating_add(1));
@@ -166,8 +167,8 @@ impl RepairPlan {
     ) {
         image.drop_shared_log_state(|_| true);
         for location in image.prefix.segments.iter_mut().filter_map(|it| it.shared.as_mut()) {
-            let (from, to) =
-                (location.object, SharedObjectId { owner, number: copies.len() as u64 + 1 });
+            let from = location.object;
+            let to = SharedObjectId { owner, number: copies.len() as u64 + 1 };
             location.object = *copies.entry(from).or_insert_with(|| {
                 self.steps.push(RepairStep::Copy { from, to });
                 to
@@ -189,7 +190,8 @@ impl RepairPlan {
         log: &AssembledLog,
     ) -> Result<BucketLogImage, MaintenanceError> {
         let Leadership { partition: id, epoch } = leadership;
-        let (partition, number) = (inspection.name(id), REPAIR_NUMBER | inspection.state.next());
+        let partition = inspection.name(id);
+        let number = REPAIR_NUMBER | inspection.state.next();
         let pieces = LogPieces::collect(bucket, id, log, &inspection.interrupted)?;
         let before: Vec<_> = log.image.object_keys(id).chain(pieces.unreferenced.clone()).collect();
         let rebuilt = LogRebuilder::new(id, partition.clone(), log, inspection.state.format())
@@ -212,7 +214,8 @@ impl RepairPlan {
                 self.steps.push(RepairStep::Create(key, join(&data)));
             }
         }
-        let (start, end) = (rebuilt.image.log_start, rebuilt.image.end());
+        let start = rebuilt.image.log_start;
+        let end = rebuilt.image.end();
         self.report.actions.push(format!(
             "rebuild {partition} with log start offset {start} and log end offset {end}"
         ));
@@ -258,7 +261,9 @@ fn unfinished_transactions(
     leadership: Leadership,
     image: &BucketLogImage,
 ) -> impl Iterator<Item = AffectedTransaction> + use<> {
-    let (id, prefix, end) = (leadership.partition, &image.prefix, image.end());
+    let id = leadership.partition;
+    let prefix = &image.prefix;
+    let end = image.end();
     let state = prefix.log_state.after(id, image.log_start, prefix.end, &image.tail, 0, i64::MAX);
     let partition = inspection.name(id);
     open_transactions(&state).into_iter().map(move |open| AffectedTransaction {

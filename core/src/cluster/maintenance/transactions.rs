@@ -24,8 +24,8 @@ pub(super) fn open_transactions(state: &LogStateSnapshot) -> Vec<OpenTransaction
     // The snapshot is empty if the log has no producers.
     let producers = snapshot::decode(&state.producers).unwrap_or_default();
     let open = producers.into_iter().filter_map(|(producer_id, entry)| {
-        let (first_offset, producer_epoch) =
-            (entry.current_txn_first_offset?, entry.producer_epoch);
+        let first_offset = entry.current_txn_first_offset?;
+        let producer_epoch = entry.producer_epoch;
         Some(OpenTransaction { producer_id, producer_epoch, first_offset })
     });
     open.collect()

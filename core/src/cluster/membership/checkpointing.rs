@@ -170,7 +170,8 @@ impl Membership {
         let (Some(journal), checkpointer) = (&self.journal, &self.checkpointer) else {
             return impossible("the broker has no journal");
         };
-        let (incarnation, covers) = (journal.incarnation(), journal.end());
+        let incarnation = journal.incarnation();
+        let covers = journal.end();
         let releases_other_journals =
             checkpointer.needs_other_journals && self.takeovers.is_empty();
         let releases_other_journals = releases_other_journals && !self.repacker.has_inherited;
@@ -183,7 +184,8 @@ impl Membership {
         if !(is_wanted && is_free && journal.has_no_open_turns()) {
             return;
         }
-        let (led, checkpointer) = (self.led(), &mut self.checkpointer);
+        let led = self.led();
+        let checkpointer = &mut self.checkpointer;
         for (leadership, image) in
             self.logs.extract_if(.., |leadership, _| !self.state.needs(incarnation, *leadership))
         {
@@ -213,8 +215,9 @@ impl Membership {
             self.notify_batch_locations(core::mem::take(&mut checkpoint.locations));
         }
         let (Some((checkpoint, through)), Some(journal)) = (written, &self.journal) else { return };
-        let (incarnation, after_commit, covers) =
-            (journal.incarnation(), journal.end(), checkpoint.covers);
+        let incarnation = journal.incarnation();
+        let after_commit = journal.end();
+        let covers = checkpoint.covers;
         let led = self.led();
         let (uploaded, mut unneeded) =
             checkpoint.finish(&mut self.logs, &led, &mut self.checkpointer.shared);

@@ -37,7 +37,8 @@ impl Membership {
         if self.journal.is_none() {
             return;
         }
-        let (format, configured) = (self.state.format(), self.config.format);
+        let format = self.state.format();
+        let configured = self.config.format;
         let status = match configured {
             Some(wanted) if wanted > format => {
                 let members = self.state.members().iter();

@@ -140,8 +140,9 @@ impl Membership {
     }
 
     fn balance(&mut self, now: Timestamp, topics: &dyn LeaderRacks) {
-        let (own, lease_ms, incarnation) =
-            (self.config.member.id, self.config.lease_ms, self.writer());
+        let own = self.config.member.id;
+        let lease_ms = self.config.lease_ms;
+        let incarnation = self.writer();
         let handover = &mut self.handover;
         // Any remaining partitions were deleted during their handover.
         handover.submitted.clear();

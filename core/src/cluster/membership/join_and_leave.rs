@@ -211,7 +211,9 @@ impl Membership {
         });
         let lost: Vec<_> = lost.collect();
         self.confirmed(lost);
-        if let Some(end) = journal.sealed_at().filter(|_| self.state.is_live(incarnation)) {
+        if let Some(end) = journal.sealed_at()
+            && self.state.is_live(incarnation)
+        {
             // The broker that wrote the seal may crash before recording it in the metadata.
             self.metadata.submit(MetadataEntry::End { incarnation, end });
         }
@@ -243,7 +245,8 @@ impl Membership {
             return impossible("the broker is not leaving");
         };
         if seal.is_none() && journal.is_idle() && journal.sealed_at().is_none() {
-            let (nonce, end) = (journal.next_nonce(), journal.close());
+            let nonce = journal.next_nonce();
+            let end = journal.close();
             let own = self.config.member.id;
             let led = self.state.partitions().iter().filter(|(_, it)| it.leader == Some(own));
             let lost = led.map(|(id, _)| *id).collect();
@@ -255,7 +258,9 @@ impl Membership {
             self.retry_at = Timestamp(u64::MAX);
             return self.emit(BucketOpKind::Seal, op);
         }
-        if let Some(put) = seal.as_ref().filter(|_| self.retry_at <= now) {
+        if let Some(put) = seal.as_ref()
+            && self.retry_at <= now
+        {
             let op = put.op();
             self.retry_at = Timestamp(u64::MAX);
             self.emit(BucketOpKind::Seal, op);

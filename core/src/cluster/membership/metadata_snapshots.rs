@@ -36,7 +36,8 @@ impl Membership {
             self.snapshot_number = next;
             // Only the newest snapshot is retried, so that failures do not accumulate memory.
             self.retries.cancel(|kind| matches!(kind, RetriedOpKind::WriteSnapshot));
-            let (key, data) = (keys::snapshot(next), vec![snapshot::encode(&self.state)]);
+            let key = keys::snapshot(next);
+            let data = vec![snapshot::encode(&self.state)];
             self.retries.push(RetriedOpKind::WriteSnapshot, BucketOp::Create { key, data });
         }
     }

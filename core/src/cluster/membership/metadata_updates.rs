@@ -184,7 +184,8 @@ impl Membership {
         deltas: Vec<MetadataDelta>,
         is_own: bool,
     ) {
-        let (mut leaders, mut changes) = (Vec::new(), Vec::new());
+        let mut leaders = Vec::new();
+        let mut changes = Vec::new();
         for delta in deltas {
             match delta {
                 MetadataDelta::Records { offset, records, proposal } => {
@@ -251,8 +252,9 @@ impl Membership {
         if self.journal.is_none() {
             return;
         }
-        let (own, lease_ms, members) =
-            (self.config.member.id, self.config.lease_ms, self.state.members());
+        let own = self.config.member.id;
+        let lease_ms = self.config.lease_ms;
+        let members = self.state.members();
         let ring = members.range(own..).skip(1).chain(members.range(..own));
         let mut known = core::mem::take(&mut self.detectors);
         for (at, (_, joined)) in ring.take(MONITORED_MAX).enumerate() {

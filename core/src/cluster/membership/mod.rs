@@ -261,7 +261,8 @@ impl Membership {
     /// Adds the changes of a turn to the journal, fencing those of partitions that this incarnation
     /// no longer leads.
     fn confirm(&mut self, now: Timestamp, id: ConfirmId, mut changes: Vec<SharedChange>) {
-        let (mut fenced, mut changed) = (ChunkSet::new(), ChunkSet::new());
+        let mut fenced = ChunkSet::new();
+        let mut changed = ChunkSet::new();
         changes.retain(|change| {
             let leads = self.leads(Leadership::new(change.partition, change.epoch));
             let of = if leads { &mut changed } else { &mut fenced };

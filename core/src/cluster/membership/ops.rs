@@ -51,7 +51,8 @@ impl Membership {
             self.prefetch_metadata();
         } else if !is_probing {
             self.check_metadata_integrity();
-            let (writer, nonce) = (self.writer(), self.nonce());
+            let writer = self.writer();
+            let nonce = self.nonce();
             if let Some(op) = self.metadata.poll_op(now, self.state.next(), writer, || nonce) {
                 self.emit(BucketOpKind::Metadata, op);
             }

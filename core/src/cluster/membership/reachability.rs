@@ -74,7 +74,8 @@ fn catch_up_ms(lease_ms: u64) -> u64 {
 impl Membership {
     /// Updates the set of peers after a membership change.
     pub(super) fn update_peers(&mut self, now: Timestamp) {
-        let (reachability, own) = (&mut self.reachability, self.config.member.id);
+        let reachability = &mut self.reachability;
+        let own = self.config.member.id;
         let mut known = core::mem::take(&mut reachability.peers);
         for (&node, joined) in self.state.members().iter().filter(|(node, _)| **node != own) {
             let peer = known
@@ -126,7 +127,8 @@ impl Membership {
     }
 
     fn send_pings(&mut self, now: Timestamp) {
-        let (reachability, lease_ms) = (&mut self.reachability, self.leases.own_ms);
+        let reachability = &mut self.reachability;
+        let lease_ms = self.leases.own_ms;
         let target_end = reachability.unpropagated.back().map_or(0, |(end, _)| *end);
         for (incarnation, peer) in &mut reachability.peers {
             let interval_ms = match peer.in_flight {
@@ -172,7 +174,8 @@ impl Membership {
     }
 
     fn update_isolation(&mut self, now: Timestamp) {
-        let (own, lease_ms) = (self.config.member.id, self.leases.longest_ms);
+        let own = self.config.member.id;
+        let lease_ms = self.leases.longest_ms;
         if self.journal.is_none() || !self.metadata.is_idle() {
             return;
         }

@@ -99,7 +99,8 @@ impl Membership {
     }
 
     fn plan_repacks(&mut self) {
-        let (own, shared) = (self.writer(), &mut self.checkpointer.shared);
+        let own = self.writer();
+        let shared = &mut self.checkpointer.shared;
         self.repacker
             .planned
             .extend(self.repacker.has_inherited.then(|| shared.plan_inherited(own)));
@@ -109,7 +110,9 @@ impl Membership {
     /// Returns the groups of the next job. A log that is being loaded or rewritten is left to a
     /// later repack, and so are the groups of a log that exceed the size of a job.
     fn next_groups(&mut self, open: &OpenPartitionMap) -> Vec<SegmentGroup> {
-        let (policy, mut groups, mut bytes) = (self.config.policy, Vec::new(), 0);
+        let policy = self.config.policy;
+        let mut groups = Vec::new();
+        let mut bytes = 0;
         let after = |cursor: Option<_>| {
             (cursor.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)
         };
@@ -153,10 +156,14 @@ impl Membership {
         job.unreadable.iter().for_each(|unreadable| self.log_unreadable(unreadable));
         let mut uploaded = Vec::new();
         for (leadership, segment) in job.segments {
-            let (id, leads) = (leadership.partition, self.leads(leadership));
-            if let Some(image) = self.logs.get_mut(&leadership).filter(|_| leads) {
+            let id = leadership.partition;
+            let leads = self.leads(leadership);
+            if let Some(image) = self.logs.get_mut(&leadership)
+                && leads
+            {
                 image.replace(id, &[segment]);
-                let (segments, end) = (Vec::from([segment.remote_file(id)]), segment.end);
+                let segments = Vec::from([segment.remote_file(id)]);
+                let end = segment.end;
                 uploaded.push(UploadedSegments { leadership, segments, end, aborted: None });
                 self.rewriter.candidates.insert(leadership);
             } else if segment.shared.is_none() {

@@ -46,7 +46,8 @@ pub(crate) fn load_change_to_report(
     own: NodeId,
     loads: &PartitionLoads,
 ) -> Option<i64> {
-    let (reported, load) = (state.members().get(&own)?.load, loads.rates.values().sum::<u64>());
+    let reported = state.members().get(&own)?.load;
+    let load = loads.rates.values().sum::<u64>();
     let matters = reported.abs_diff(load) > reported.max(loads.load_min) / TOLERANCE_DIVISOR;
     (matters && state.members().len() > 1).then(|| load.cast_signed() - reported.cast_signed())
 }
@@ -82,7 +83,8 @@ pub(crate) fn moves(
     loads: &PartitionLoads,
     is_exact: bool,
 ) -> PartitionMoves {
-    let (mut moves, mut free) = (Vec::new(), Vec::new());
+    let mut moves = Vec::new();
+    let mut free = Vec::new();
     let mut in_racks = ChunkMap::new();
     for (topic_id, rack) in topics.leader_racks() {
         in_racks.extend(leaders_in_rack(state, topic_id, rack));
@@ -127,7 +129,8 @@ fn leaders_in_rack(state: &ClusterMetadata, topic_id: TopicId, rack: &str) -> Pa
     let partitions = state.partitions().range(first..=last);
     let partitions = partitions.filter(|(_, it)| state.preferred_leader(it).is_none());
     let share = partitions.clone().count().div_ceil(counts.len());
-    let (mut leaders, mut misplaced) = (Vec::new(), Vec::new());
+    let mut leaders = Vec::new();
+    let mut misplaced = Vec::new();
     for (id, placement) in partitions {
         match placement.leader.and_then(|node| Some((node, counts.get_mut(&node)?))) {
             Some((node, count)) if *count < share => {
@@ -202,7 +205,8 @@ fn transfers(
     let members = state.members().iter().filter(|(_, broker)| !broker.is_isolated);
     let mut all: Vec<(u64, NodeId)> = members.map(|(node, it)| (amount(it), *node)).collect();
     all.order_by_key(|(has, node)| (Reverse(*has), *node));
-    let (total, count) = (all.iter().map(|(has, _)| has).sum::<u64>(), all.len() as u64);
+    let total = all.iter().map(|(has, _)| has).sum::<u64>();
+    let count = all.len() as u64;
     // The brokers with the largest amounts keep the remainder.
     let share = |rank: u64| total / count + u64::from(rank < total % count);
     let lacks = |(rank, &(has, node))| (node, has, share(rank).saturating_sub(has));

@@ -79,7 +79,8 @@ impl MetadataScan {
         let mut get = |key| perform(BucketOp::Get { key }).map(BucketOutcome::into_bytes);
         let mut bundled = Vec::new();
         for number in last.into_iter().flat_map(|last| 0..=last) {
-            let (index, position) = (number / bundle::OBJECTS, number % bundle::OBJECTS);
+            let index = number / bundle::OBJECTS;
+            let position = number % bundle::OBJECTS;
             if position == 0 {
                 let bytes = if bundles.contains(&index) { get(keys::bundle(index))? } else { None };
                 let decoded = bytes.map_or(Ok(Vec::new()), |bytes| bundle::decode(&bytes, index));
@@ -113,7 +114,8 @@ impl MetadataScan {
         in_bundle: Option<&(Incarnation, Bytes)>,
     ) -> bool {
         let verify = |bytes| VerifiedObject::new(bytes, number).map_err(ObjectError::problem);
-        let (object, copy) = (object.map_or(Err(MISSING.into()), verify), copy.map(verify));
+        let object = object.map_or(Err(MISSING.into()), verify);
+        let copy = copy.map(verify);
         let in_bundle = in_bundle.map(|(writer, content)| repack(number, *writer, content));
         let mut valid = object.iter().chain(copy.iter().flatten()).chain(&in_bundle);
         let first = valid.next().cloned().unwrap_or_else(|| placeholder(number));
@@ -148,7 +150,8 @@ impl MetadataScan {
 
     /// Reports the snapshots that differ from the state that the objects yield.
     fn compare_snapshots(&mut self) {
-        let (mut state, mut different) = (self.base.clone(), Vec::new());
+        let mut state = self.base.clone();
+        let mut different = Vec::new();
         for object in &self.objects {
             // The caller reports an object that cannot be applied.
             if object.apply_to(&mut state).is_err() {

@@ -108,7 +108,8 @@ pub(crate) fn encode(state: &ClusterMetadata) -> Bytes {
         put_compact_length(out, record.len());
         out.put_slice(&record);
     });
-    let (kind, nonce) = (BucketObjectKind::MetadataSnapshot, evidence::with_number(0, *next));
+    let kind = BucketObjectKind::MetadataSnapshot;
+    let nonce = evidence::with_number(0, *next);
     let header = ObjectHeader { kind, writer: Incarnation(0), nonce };
     join(&envelope::pack(header, vec![content.freeze()]))
 }
@@ -169,7 +170,8 @@ pub(crate) fn decode(bytes: &Bytes, number: u64) -> Result<ClusterMetadata, Obje
     };
     let mut end = 0;
     for _ in 1..reader.uvarint()? {
-        let (offset, length) = (reader.i64()?, reader.uvarint()?.saturating_sub(1));
+        let offset = reader.i64()?;
+        let length = reader.uvarint()?.saturating_sub(1);
         if !(end..OFFSET_MAX).contains(&offset) {
             return Err(ObjectError::Unknown);
         }

@@ -166,7 +166,8 @@ impl MetadataChain {
             (false, true) => LookupStep::Object,
             (false, false) => LookupStep::ObjectOrCopy,
         };
-        let (op, is_expected) = (step.op(number), number < self.expected_end);
+        let op = step.op(number);
+        let is_expected = number < self.expected_end;
         self.reading = Some(MetadataRead { step, started_at: now, is_expected, is_for_write });
         self.is_announced &= is_for_write;
         self.is_busy = true;
@@ -211,7 +212,8 @@ impl MetadataChain {
                 Some(MetadataObject::Own(writing.put.bytes(), writing.writer, entries.collect()))
             }
             PutStep::Lost(bytes) => {
-                let (step, started_at) = (LookupStep::Object, now);
+                let step = LookupStep::Object;
+                let started_at = now;
                 self.reading =
                     Some(MetadataRead { step, started_at, is_expected: true, is_for_write: false });
                 self.on_read(now, number, poll_ms, BucketOutcome::Bytes(bytes))

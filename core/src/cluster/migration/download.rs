@@ -141,7 +141,8 @@ fn read_metadata<E: From<BucketDownloadError>>(
     if let Some(damage) = scan.lost() {
         return Err(damaged(damage).into());
     }
-    let (mut state, mut metadata) = (scan.base, KafkaMetadata::default());
+    let mut state = scan.base;
+    let mut metadata = KafkaMetadata::default();
     for object in scan.objects {
         let key = keys::metadata(state.next());
         object.apply_to(&mut state).map_err(unreadable(&key))?;

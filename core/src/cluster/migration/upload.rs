@@ -102,7 +102,8 @@ impl BucketUpload {
             holes_end: log_end,
             ..FlushedPrefix::default()
         };
-        let (leadership, number) = (Leadership::new(id, self.epoch), self.incarnation.0);
+        let leadership = Leadership::new(id, self.epoch);
+        let number = self.incarnation.0;
         UploadingLog {
             leadership,
             number,
@@ -164,7 +165,8 @@ impl UploadingLog {
     /// Rolls the current remote segment and returns its PUT. Call this at the end of each source
     /// segment, because retention deletes whole segments.
     pub fn cut(&mut self) -> Option<BucketOp> {
-        let (batches, prefix) = (core::mem::take(&mut self.batches), &mut self.prefix);
+        let batches = core::mem::take(&mut self.batches);
+        let prefix = &mut self.prefix;
         // The log start offset may be in the middle of a batch.
         let base = prefix.end.min(batches.first()?.base_offset());
         let mut builder =

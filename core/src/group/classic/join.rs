@@ -310,7 +310,8 @@ impl ClassicGroup {
             let mut next = self.clone();
             next.swap(&old, &new, &join);
             if next.select_protocol() == self.protocol {
-                let (leader_before, generation) = (self.leader.clone(), self.generation);
+                let leader_before = self.leader.clone();
+                let generation = self.generation;
                 let before = Box::new(self.as_join(&old, &join));
                 self.replace_member(ctx, &old, &new, &join);
                 let record = self.record(|_, member| member.assignment.clone());

@@ -101,7 +101,8 @@ impl ClassicGroup {
             return self.set_join_timer(ctx, Some((timeout_ms, JoinWait::Members)));
         }
         self.generation = self.generation.checked_add(1).unwrap_or(1);
-        let (generation, members) = (self.generation, self.members.len());
+        let generation = self.generation;
+        let members = self.members.len();
         tracing::info!(group = %ctx.group, generation, members, "rebalance formed a new generation");
         self.pending_syncs.clear();
         self.new_member_added = false;

@@ -158,7 +158,8 @@ impl ClassicGroup {
         self.transition(ctx, GroupState::Stable);
         for id in self.members.keys().cloned().collect::<Vec<MemberId>>() {
             let Some(member) = self.members.get_mut(&id) else { continue };
-            let (waiting, assigned) = (member.sync.take(), member.assignment.clone());
+            let waiting = member.sync.take();
+            let assigned = member.assignment.clone();
             if let Some(to) = waiting {
                 let synced = self.sync_reply(assigned);
                 ctx.reply_sync(to, Ok(synced));

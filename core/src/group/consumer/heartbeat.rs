@@ -200,7 +200,8 @@ impl ConsumerGroupUpdate<'_> {
     ) -> Result<bool, GroupError> {
         let assignor: Arc<str> = Arc::from(self.group.assignor(self.consumer_config.assignors));
         let topics_changed = metadata.topics != before.topics;
-        let (old, new) = (before.regex().cloned(), metadata.regex().cloned());
+        let old = before.regex().cloned();
+        let new = metadata.regex().cloned();
         let is_classic = metadata.classic.is_some();
         let is_known = self.group.members.contains_key(id);
         if !is_known || metadata != *before {

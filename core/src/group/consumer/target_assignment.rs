@@ -50,7 +50,8 @@ impl ConsumerGroupUpdate<'_> {
                 self.put(ConsumerKey::Target(id), ConsumerRecord::Target(Arc::new(target)));
             }
         }
-        let (epoch, at_ms) = (self.group.epoch, self.now.wall_ms);
+        let epoch = self.group.epoch;
+        let at_ms = self.now.wall_ms;
         self.put(ConsumerKey::TargetEpoch, ConsumerRecord::TargetEpoch { epoch, at_ms });
     }
 

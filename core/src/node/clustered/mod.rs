@@ -100,8 +100,8 @@ impl ClusterRuntime {
                 self.unverified.push(request);
             }
             Input::Request { id, conn, ref request, .. } => {
-                if let Some(end) =
-                    peer_ping::read(request).filter(|_| broker.has_cluster_action(conn))
+                if let Some(end) = peer_ping::read(request)
+                    && broker.has_cluster_action(conn)
                 {
                     membership.on_ping(now.at, id.0, end);
                     return None;
@@ -229,8 +229,8 @@ impl ClusterRuntime {
                 return Some(Output::Job { ticket: Ticket(MEMBERSHIP_ID_BASE + number), job });
             }
             MembershipOutput::Ping(number, to) => {
-                let (id, version) =
-                    (PeerRequestId(MEMBERSHIP_ID_BASE + number), peer_ping::VERSION);
+                let id = PeerRequestId(MEMBERSHIP_ID_BASE + number);
+                let version = peer_ping::VERSION;
                 let request =
                     peer_ping::request(broker.config.node_id, self.membership.metadata_end())
                         .into();

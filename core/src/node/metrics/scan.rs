@@ -134,7 +134,8 @@ impl NodeView<'_> {
         });
         let held_since_ms = holder.as_ref().map_or(-1, |held| held.producer.last_timestamp_ms);
         held.extend(holder);
-        let (leader, own) = (self.broker.leader_of(id), self.broker.config.node_id);
+        let leader = self.broker.leader_of(id);
+        let own = self.broker.config.node_id;
         PartitionMetrics {
             is_led: log.is_some(),
             is_led_elsewhere: leader.is_some_and(|leader| leader.node != own),

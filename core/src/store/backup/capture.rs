@@ -89,7 +89,8 @@ struct JournalTail {
 impl JournalTail {
     fn scan(file: usize, bytes: &Bytes, checkpoint: &CheckpointImage) -> Self {
         let mut tail = Self { file, ..Self::default() };
-        let (mut scanner, mut valid_end) = (FrameScanner::default(), 0);
+        let mut scanner = FrameScanner::default();
+        let mut valid_end = 0;
         scanner.push(bytes.clone());
         while let FrameScanResult::JournalFrame(frame) = scanner.next() {
             valid_end = bytes.len() - scanner.rest().len();
@@ -140,7 +141,8 @@ impl Capture {
             // Drop the remains of a failed write.
             older.frames.retain(|(frame, _)| frame.stamp.sequence <= first.stamp.previous);
         }
-        let (mut last, mut entries) = (image.sequence, Vec::new());
+        let mut last = image.sequence;
+        let mut entries = Vec::new();
         let mut journals = [Bytes::new(), Bytes::new()];
         for tail in &mut tails {
             let end = tail.frames.last().map_or(tail.start, |(_, end)| *end);

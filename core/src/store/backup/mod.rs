@@ -108,7 +108,8 @@ fn copy_log(
         }
     }
     for (name, text) in &log.text_files {
-        let (path, bytes) = (files::path_in_dir(&log.dir, name), Bytes::from(text.clone()));
+        let path = files::path_in_dir(&log.dir, name);
+        let bytes = Bytes::from(text.clone());
         entries.push(writer.add_file(path.as_str(), &bytes, SMALL_CHUNK_BYTES)?);
     }
     Ok(entries)
@@ -136,7 +137,8 @@ fn copy_small_file(
     writer: &mut BackupWriter<'_, '_>,
     file: &SmallFile,
 ) -> Result<FileEntry, CopyError> {
-    let (path, version) = (file.path.as_str(), file.version);
+    let path = file.path.as_str();
+    let version = file.version;
     if let Some(entry) = writer.reusable(path, version) {
         writer.advance(total_bytes(&entry.chunks));
         return Ok(entry);

@@ -73,7 +73,8 @@ pub(super) fn plan_logs(capture: &Capture) -> Result<Vec<LogPlan>, BackupError> 
     let mut logs = ChunkMap::new();
     let mut owners = ChunkMap::new();
     let mut add = |logs: &mut ChunkMap<_, _>, image: LogImage, is_new| {
-        let (id, log_start) = (image.id, image.log_start);
+        let id = image.id;
+        let log_start = image.log_start;
         // A new log replaces an older one with the same name.
         if let Some(older) = owners.insert(dir_of(&image), id).filter(|older| *older != id) {
             logs.remove(&older);

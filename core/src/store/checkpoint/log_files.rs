@@ -28,7 +28,8 @@ impl CheckpointedLog {
     /// Captures the log's current state and updates its entry for the checkpoint file.
     pub(crate) fn capture(log: &mut Log, snapshot: Option<LogSnapshot>) -> Self {
         let end = log.log_end;
-        let (mut to_write, mut epochs_text) = (None, None);
+        let mut to_write = None;
+        let mut epochs_text = None;
         let mut epochs = log.durable.leader_epochs.clone();
         let mut named = log.durable.snapshot.filter(|old| old.offset == end);
         if let Some(taken) = snapshot {

@@ -308,7 +308,8 @@ impl Store {
         let entries = self.logs.by_id.values().map(|log| &log.durable.entry);
         let removed: Vec<_> =
             self.removals.queue.iter().filter_map(|removal| removal.dir.clone()).collect();
-        let (generation, sequence) = (checkpoint.generation, checkpoint.sequence);
+        let generation = checkpoint.generation;
+        let sequence = checkpoint.sequence;
         // No turns follow the final checkpoint.
         let next_durability =
             if checkpoint.is_final { Durability::Fsync } else { self.config.durability };
@@ -465,7 +466,8 @@ fn is_behind(log: &Log, end: Offset) -> bool {
 /// Returns the operations that replace the checkpoint files. Both are written before either is
 /// renamed, so that until then nothing references the files of a failed attempt.
 fn checkpoint_file_ops(file: &Bytes) -> VecDeque<(CheckpointFileStep, FileOp)> {
-    let (mut ops, mut names) = (VecDeque::new(), Vec::new());
+    let mut ops = VecDeque::new();
+    let mut names = Vec::new();
     for (name, step) in files::CHECKPOINTS
         .into_iter()
         .zip([CheckpointFileStep::FirstRename, CheckpointFileStep::AfterFirstRename])

@@ -178,7 +178,8 @@ impl Store {
             .take_while(|segment| segment.base < plan.end)
             .map(|segment| SourceSegment { base: segment.base, size: segment.size })
             .collect();
-        let (end, first_dirty) = (plan.end, plan.first_dirty);
+        let end = plan.end;
+        let first_dirty = plan.first_dirty;
         let dirty = sources.iter().skip(1).filter(|source| source.base <= first_dirty).count();
         self.cleanings.begun += 1;
         if self.is_cleaning() {
@@ -228,7 +229,8 @@ impl Store {
                 .piece
                 .map_err(|_| ())
                 .and_then(|chunk| cleaning.on_chunk_done(chunk, self.config.index_interval_bytes));
-            let (id, source) = (cleaning.id, cleaning.sources.get(cleaning.source_index).copied());
+            let id = cleaning.id;
+            let source = cleaning.sources.get(cleaning.source_index).copied();
             if taken.is_ok() {
                 self.cleanings.active.push(cleaning);
             } else {

@@ -126,7 +126,8 @@ pub(crate) fn encode<'a>(
 
 /// Returns the version of an intact checkpoint file that this release cannot read.
 pub(crate) fn unknown_version(mut bytes: &[u8]) -> Option<u16> {
-    let (magic, version) = (bytes.try_get_u32().ok()?, bytes.try_get_u16().ok()?);
+    let magic = bytes.try_get_u32().ok()?;
+    let version = bytes.try_get_u16().ok()?;
     let is_intact = magic == MAGIC && bytes.try_get_u32().ok()? == crc32c::crc32c(bytes);
     (is_intact && version > VERSION && version != VERSION_UNSYNCED).then_some(version)
 }
@@ -239,7 +240,8 @@ impl LogImage {
             return None;
         }
         let mut offset = || if version > 1 { input.try_get_i64().ok() } else { Some(0) };
-        let (clean_end, cleaned_to) = (offset()?, offset()?);
+        let clean_end = offset()?;
+        let cleaned_to = offset()?;
         Some(Self {
             id,
             topic,

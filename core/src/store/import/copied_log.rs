@@ -48,7 +48,8 @@ impl CopiedLog {
     #[must_use]
     pub fn new(log: &KafkaLog, begin: Offset) -> Self {
         let producers = ProducerStateBuilder::new(log, Vec::new(), begin);
-        let (closed, active) = (Vec::new(), None);
+        let closed = Vec::new();
+        let active = None;
         Self { log: log.clone(), closed, active, producers, log_end: begin }
     }
 
@@ -95,7 +96,8 @@ impl CopiedLog {
                 continue;
             }
             let header = &block.header;
-            let (segment_bytes, segment_ms) = (SEGMENT_BYTES, SEGMENT_MS);
+            let segment_bytes = SEGMENT_BYTES;
+            let segment_ms = SEGMENT_MS;
             let mut limits = RollPolicy { segment_bytes, segment_ms, roll_next: false };
             let next = match &self.active {
                 Some(active) => limits.roll(active, header, block.size()),
@@ -125,7 +127,9 @@ impl CopiedLog {
     }
 
     fn flush(&self, buffered: &mut BytesMut, changes: &mut Vec<FileChange>) {
-        if let Some(active) = self.active.as_ref().filter(|_| !buffered.is_empty()) {
+        if let Some(active) = self.active.as_ref()
+            && !buffered.is_empty()
+        {
             let bytes = core::mem::take(buffered).freeze();
             changes.push(FileChange::Append(name(LogFileKind::Log, active.base), bytes));
         }
@@ -168,8 +172,10 @@ impl CopiedLog {
             is_closed: at + 1 < count,
         });
         let segments = segments.collect();
-        let (images, log_end) = (self.closed, self.log_end);
-        let (copied, written) = (Vec::new(), Vec::new());
+        let images = self.closed;
+        let log_end = self.log_end;
+        let copied = Vec::new();
+        let written = Vec::new();
         let parts = ImportedLogParts { images, segments, copied, written, log_end };
         (changes, assemble(&log, parts, &self.producers))
     }

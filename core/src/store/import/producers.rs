@@ -37,7 +37,9 @@ impl ProducerStateBuilder {
         log_end: Offset,
     ) -> Self {
         leader_epochs.retain(|(_, start)| *start <= log_end);
-        let (snapshot, batches, aborted) = (None, Vec::new(), Vec::new());
+        let snapshot = None;
+        let batches = Vec::new();
+        let aborted = Vec::new();
         Self { log: log.clone(), leader_epochs, snapshot_offset: 0, snapshot, batches, aborted }
     }
 
@@ -109,7 +111,8 @@ impl ProducerStateBuilder {
         };
         // With the time at 0, no producer expires. The broker expires them at startup by its own
         // clock.
-        let (id, topic) = (self.log.id, self.log.topic.clone());
+        let id = self.log.id;
+        let topic = self.log.topic.clone();
         let mut partition =
             Partition::recover(id, topic, LogConfig::default(), newest, &recovered, 0);
         self.aborted.extend(partition.drain_new_aborted());

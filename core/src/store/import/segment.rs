@@ -116,7 +116,8 @@ pub(super) fn scan_segment<F: LogFolder>(
             IndexTrust::Aborted
         }
     };
-    let (mut end, mut is_behind) = (None, false);
+    let mut end = None;
+    let mut is_behind = false;
     let stop = for_each_batch(dir, base, position, length, |block| {
         end = Some(block.end());
         if trust == IndexTrust::SegmentIndexFiles {

@@ -121,7 +121,8 @@ impl JournalState {
 
     /// Returns the write of the state file, which is ordered with the writes of the journal.
     pub(crate) fn write_op(self, sync: bool) -> FileOp {
-        let (path, data) = (JOURNAL_STATE.into(), alloc::vec![self.encode()]);
+        let path = JOURNAL_STATE.into();
+        let data = alloc::vec![self.encode()];
         FileOp::Write { path, position: 0, data, sync, lane: IoQueue::Journal }
     }
 

@@ -125,7 +125,8 @@ impl JournalEntry {
         let topic_id = TopicId(head.try_get_u128().ok()?);
         let id = Some(PartitionId { topic_id, partition: head.try_get_i32().ok()? });
         let id = id.filter(|id| is_known(*id))?;
-        let (base_offset, length) = (head.try_get_i64().ok()?, head.try_get_u32().ok()?);
+        let base_offset = head.try_get_i64().ok()?;
+        let length = head.try_get_u32().ok()?;
         let batch = bytes.slice_ref(head.get(..length as usize)?);
         let batch =
             LogBatch::split_from(&mut batch.clone()).ok().or_else(|| LogBatch::damaged(batch))?;
@@ -220,9 +221,12 @@ impl JournalEntry {
                 Some(Self::Create { id, topic, segment_bytes })
             }
             KIND_REFER => {
-                let (base_offset, end) = (body.try_get_i64().ok()?, body.try_get_i64().ok()?);
-                let (segment, position) = (body.try_get_i64().ok()?, body.try_get_u64().ok()?);
-                let (size, crc) = (body.try_get_u64().ok()?, body.try_get_u32().ok()?);
+                let base_offset = body.try_get_i64().ok()?;
+                let end = body.try_get_i64().ok()?;
+                let segment = body.try_get_i64().ok()?;
+                let position = body.try_get_u64().ok()?;
+                let size = body.try_get_u64().ok()?;
+                let crc = body.try_get_u32().ok()?;
                 let location = SegmentLocation { segment, position };
                 let at = BatchReference {
                     topic: get_name(body)?,
@@ -416,7 +420,8 @@ impl FrameScanner {
         }
         let Some(stamp) = Self::peek(&self.bytes) else { return FrameScanResult::End };
         let mut head = &self.bytes[4..];
-        let (length, crc) = (head.get_u32() as usize, head.get_u32());
+        let length = head.get_u32() as usize;
+        let crc = head.get_u32();
         let follows = self.last.is_none_or(|last| {
             last.generation == stamp.generation && last.sequence == stamp.previous
         });

@@ -311,14 +311,16 @@ impl Journal {
         }
         let first = self.waiting.front()?.bytes;
         let switched = self.ensure_space(first)?;
-        let (active, mut previous) = (self.files[self.active], self.persisted);
+        let active = self.files[self.active];
+        let mut previous = self.persisted;
         let mut turns = match self.filler_sequence {
             Some(sequence) => alloc::vec![EndedTurn { sequence, entries: Vec::new(), bytes: 0 }],
             None => self.next_group(active.end, max_bytes),
         };
         refer(&mut turns);
         // Most frames consist of two buffers, and so does the trailer.
-        let (mut data, mut end) = (Vec::with_capacity(2 * turns.len() + 2), active.end);
+        let mut data = Vec::with_capacity(2 * turns.len() + 2);
+        let mut end = active.end;
         for turn in &turns {
             let generation = active.generation;
             let follows_sync = self.syncs && end == active.end;
@@ -329,7 +331,8 @@ impl Journal {
             end = end.saturating_add(frame::HEADER_BYTES + bytes);
         }
         if self.syncs {
-            let (generation, synced) = (active.generation, self.persisted);
+            let generation = active.generation;
+            let synced = self.persisted;
             let trailer =
                 WriteTrailer { generation, synced, last: previous, start: active.end, end };
             data.extend(trailer.encode(self.file_bytes, &mut self.trailer_buffer));
@@ -344,7 +347,8 @@ impl Journal {
     /// Dequeues the turns for one write. Sizes are computed as if no batch were replaced by a
     /// reference.
     fn next_group(&mut self, begin: u64, max_bytes: u64) -> Vec<EndedTurn> {
-        let (mut turns, mut end) = (Vec::new(), begin);
+        let mut turns = Vec::new();
+        let mut end = begin;
         while let Some(turn) = self.waiting.front() {
             let next = end.saturating_add(turn.bytes);
             let grouped = next - begin > max_bytes && !turns.is_empty();

@@ -34,7 +34,8 @@ pub(crate) struct FoundFrames {
 /// A record value can contain anything, including bytes that look like a frame. It cannot contain
 /// the current generation, which advances by a random amount at each start.
 pub(crate) fn search(bytes: &Bytes, position: u64, accepts: impl Fn(u64) -> bool) -> FoundFrames {
-    let (mut found, mut at) = (FoundFrames::default(), 0);
+    let mut found = FoundFrames::default();
+    let mut at = 0;
     while let Some(rest) = bytes.get(at..).filter(|rest| !rest.is_empty()) {
         if rest[0] == 0 && rest.starts_with(&ZERO_BLOCK) {
             at += ZERO_BLOCK.len();
@@ -46,7 +47,8 @@ pub(crate) fn search(bytes: &Bytes, position: u64, accepts: impl Fn(u64) -> bool
             continue;
         }
         found.trailers.extend(WriteTrailer::decode(rest).filter(|it| accepts(it.generation)));
-        let (mut scan, mut frames) = (FrameScanner::default(), Vec::new());
+        let mut scan = FrameScanner::default();
+        let mut frames = Vec::new();
         if FrameScanner::peek(rest).is_some_and(|stamp| accepts(stamp.generation)) {
             scan.push(bytes.slice(at..));
             while let FrameScanResult::JournalFrame(frame) = scan.next() {

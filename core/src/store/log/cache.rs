@@ -100,7 +100,8 @@ impl BatchCache {
 /// Shrinks a log's batch queue. Otherwise a log that was busy once would keep megabytes of capacity
 /// forever.
 fn shrink_capacity(log: &mut Log) {
-    let (count, capacity) = (log.recent.batches.len(), log.recent.batches.capacity());
+    let count = log.recent.batches.len();
+    let capacity = log.recent.batches.capacity();
     if capacity > SHRINK_THRESHOLD && count < capacity / 4 {
         log.recent.batches.shrink_to(count * 2);
     }

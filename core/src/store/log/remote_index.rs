@@ -71,10 +71,12 @@ impl RemoteIndex {
         if !rest.len().is_multiple_of(ENTRY_BYTES) || checksum(rest, offsets, size) != *crc {
             return None;
         }
-        let (mut entries, mut last) = (Vec::new(), Self::start(offsets.start));
+        let mut entries = Vec::new();
+        let mut last = Self::start(offsets.start);
         while !rest.is_empty() {
-            let (offset, position, max_timestamp) =
-                (rest.get_i64(), rest.get_u64(), rest.get_i64());
+            let offset = rest.get_i64();
+            let position = rest.get_u64();
+            let max_timestamp = rest.get_i64();
             if !(last.offset.saturating_add(1)..offsets.end).contains(&offset)
                 || !(last.position + 1..size).contains(&position)
                 || max_timestamp < last.max_timestamp

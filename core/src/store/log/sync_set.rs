@@ -30,7 +30,8 @@ impl SyncSet {
         self.files.extend(files::JOURNAL.map(FilePath::from));
         logs.filter(|log| log.has_direct_writes()).for_each(|log| self.add_segments(log));
         // Remove duplicates: a second sync of a growing file would write more data.
-        let (mut files, mut folders) = (ChunkSet::new(), ChunkSet::new());
+        let mut files = ChunkSet::new();
+        let mut folders = ChunkSet::new();
         self.files.retain(|file| files.insert(file.clone()));
         self.dirs.retain(|dir| folders.insert(dir.clone()));
     }

@@ -34,7 +34,8 @@ impl DamagedRange {
     pub(crate) fn problem(&self, path: &FilePath) -> alloc::string::String {
         // A segment in a shared object does not begin at the start of the object.
         let origin = path.object_range().map_or(0, |range| range.position);
-        let (start, end) = (origin + self.bytes.start, origin + self.bytes.end);
+        let start = origin + self.bytes.start;
+        let end = origin + self.bytes.end;
         match self.file_length.map(|length| origin + length) {
             Some(0) => "is missing or empty".into(),
             Some(length) if length == origin => {
@@ -77,8 +78,10 @@ impl SegmentWalk {
 
     /// Creates a walk that begins at `position`, where the span's first offset is stored.
     pub(crate) const fn from_position(span: SegmentSpan, position: u64) -> Self {
-        let (next, is_done) = (span.offsets.start, position >= span.size);
-        let (invalid_since, has_damage) = (None, false);
+        let next = span.offsets.start;
+        let is_done = position >= span.size;
+        let invalid_since = None;
+        let has_damage = false;
         Self { span, position, next, invalid_since, has_damage, needed: 0, requested: 0, is_done }
     }
 
@@ -169,7 +172,8 @@ impl SegmentWalk {
     ) {
         if let Some(start) = self.invalid_since.take() {
             self.has_damage = true;
-            let (bytes, offsets) = (start..position, self.next..offset);
+            let bytes = start..position;
+            let offsets = self.next..offset;
             visit(SegmentPart::Damaged(DamagedRange { bytes, offsets, file_length }));
         }
     }

@@ -58,7 +58,8 @@ impl TransactionScan {
     }
 
     fn on_batch(&mut self, header: &BatchHeader, decision: Option<TxnDecision>) {
-        let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
+        let producer_id = header.producer_id;
+        let epoch = header.producer_epoch;
         let known = self.sequences.get(&producer_id).copied();
         let expected = known.filter(|it| it.0 == epoch).map_or(0, |it| it.1);
         let follows_damage = known.map_or(0, |it| it.2) < self.range_count;
@@ -93,8 +94,8 @@ impl TransactionScan {
     }
 
     fn on_damage(&mut self, range: &DamagedRange, state: Option<&Partition>) {
-        let (bytes, offsets) =
-            (range.bytes.end - range.bytes.start, range.offsets.end - range.offsets.start);
+        let bytes = range.bytes.end - range.bytes.start;
+        let offsets = range.offsets.end - range.offsets.start;
         // A bare header stands for lost journal turns, whose size is unknown.
         let is_size_unknown = bytes == BatchHeader::LENGTH as u64;
         // A range can be too small for its offsets, if a misdirected write put a later batch there.
@@ -141,7 +142,8 @@ fn known_decision(
     run: &TransactionRun,
     range: &DamagedRange,
 ) -> Option<TxnDecision> {
-    let (producer_id, first) = (run.producer_id, run.offsets.start);
+    let producer_id = run.producer_id;
+    let first = run.offsets.start;
     let aborted = partition.aborted_in(first, first + 1);
     let is_open = partition.producers().any(|it| {
         it.producer_id == producer_id && (0..=first).contains(&it.current_txn_start_offset)

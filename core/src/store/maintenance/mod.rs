@@ -48,7 +48,8 @@ pub enum MaintenanceError {
 
 /// Performs an operation that must succeed.
 fn perform(files: &mut PerformFileOp<'_>, op: FileOp) -> Result<FileOutcome, MaintenanceError> {
-    let (operation, path) = (op.name(), op.path().into());
+    let operation = op.name();
+    let path = op.path().into();
     files(op).map_err(|error| MaintenanceError::File { operation, path, error })
 }
 

@@ -139,7 +139,8 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
         }
         self.partitions.insert(log.id, partition);
         if log.id == PartitionId::METADATA {
-            let (mut metadata, mut is_valid) = (KafkaMetadata::default(), true);
+            let mut metadata = KafkaMetadata::default();
+            let mut is_valid = true;
             self.for_each_record(log.id, &mut |_, value| {
                 is_valid &= value.is_none_or(|value| metadata.apply(value).is_ok());
             })?;
@@ -211,7 +212,8 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
         span: SegmentSpan,
         on_read: &mut dyn FnMut(u64),
     ) -> Result<SegmentInspection, MaintenanceError> {
-        let (other, path) = (self.store.logs.by_id[&id].other_copy(), span.path.clone());
+        let other = self.store.logs.by_id[&id].other_copy();
+        let path = span.path.clone();
         let mut inspection =
             SegmentInspection::new(span, other, self.store.config.scan_chunk_bytes);
         while let Some(op) = inspection.next_op() {

@@ -159,8 +159,8 @@ impl ChangedFile {
         }
         out.resize(limit(self.length) as usize, 0);
         for (at, bytes) in &self.writes {
-            let (start, end) =
-                (position.max(*at), (position + out.len() as u64).min(at + bytes.len() as u64));
+            let start = position.max(*at);
+            let end = (position + out.len() as u64).min(at + bytes.len() as u64);
             if start < end {
                 let count = (end - start) as usize;
                 out[(start - position) as usize..][..count]

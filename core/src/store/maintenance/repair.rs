@@ -122,7 +122,8 @@ impl RepairPlan {
                 report.lost.extend(Some(lost).filter(|lost| !lost.offsets.is_empty()));
             }
             for run in &log.transactions {
-                let (producer_id, is_hanging) = (run.producer_id, survey.is_hanging(log, run));
+                let producer_id = run.producer_id;
+                let is_hanging = survey.is_hanging(log, run);
                 let is_visible = run.decision != Some(TxnDecision::Abort) && !is_hanging;
                 if is_hanging || run.marker_in.is_some() {
                     let action = if is_visible { "restore the commit marker of" } else { "abort" };
@@ -131,7 +132,8 @@ impl RepairPlan {
                     ));
                 }
                 if is_hanging || run.is_affected || survey.has_damaged_coordinator {
-                    let (partition, offsets) = (partition.clone(), run.offsets.clone());
+                    let partition = partition.clone();
+                    let offsets = run.offsets.clone();
                     report.transactions.push(AffectedTransaction {
                         partition,
                         producer_id,
@@ -341,7 +343,8 @@ impl SegmentCopy {
         files: &mut PerformFileOp<'_>,
         data: Vec<Bytes>,
     ) -> Result<(), MaintenanceError> {
-        let (path, position) = (self.target.clone(), self.size);
+        let path = self.target.clone();
+        let position = self.size;
         self.size += data.iter().map(|part| part.len() as u64).sum::<u64>();
         perform(files, FileOp::Write { path, position, data, sync: false, lane: IoQueue::Data })
             .map(drop)

@@ -92,7 +92,9 @@ impl Survey {
         on_read: &mut dyn FnMut(u64),
     ) -> Result<(), MaintenanceError> {
         let log = &open.store.logs.by_id[&id];
-        let (topic, log_start, is_offline) = (log.topic.clone(), log.log_start, log.offline);
+        let topic = log.topic.clone();
+        let log_start = log.log_start;
+        let is_offline = log.offline;
         if !is_in(open.metadata.as_ref(), id) {
             self.strays.insert(id);
             return Ok(());
@@ -105,7 +107,9 @@ impl Survey {
                 Damage::new(path, "is corrupt", Impact::Recovered).in_partition(&topic)
             })
             .collect();
-        let (mut restored, mut damaged, spans) = (Vec::new(), Vec::new(), open.spans(id));
+        let mut restored = Vec::new();
+        let mut damaged = Vec::new();
+        let spans = open.spans(id);
         for span in &spans {
             let inspection = open.inspect(id, span.clone(), on_read)?;
             let found = inspection
@@ -254,7 +258,8 @@ fn without_repetitions(all: Vec<Damage>) -> Vec<Damage> {
     let mut covered: ChunkMap<TopicPartition, Vec<core::ops::Range<Offset>>> = Default::default();
     let mut kept = Vec::new();
     for damage in all {
-        if let Some((partition, offsets)) = key(&damage).filter(|_| damage.impact.needs_operator())
+        if let Some((partition, offsets)) = key(&damage)
+            && damage.impact.needs_operator()
         {
             let known = covered.entry(partition).or_default();
             if damage.impact == Impact::Offline

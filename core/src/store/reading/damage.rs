@@ -188,7 +188,9 @@ impl Store {
                 (log.number, log.cleaned.replaced) == first.version
                     && log.log_start < first.inspection.span().offsets.end
             });
-            if let Some(op) = first.inspection.next_op().filter(|_| is_current) {
+            if let Some(op) = first.inspection.next_op()
+                && is_current
+            {
                 self.emit(FileOpPurpose::Inspection, op);
                 return;
             }

@@ -381,7 +381,8 @@ fn extract_batches(
     let PendingRead { request, position, .. } = *read;
     let whole = bytes.clone();
     let at = |offset, place: usize| BatchBoundary { offset, position: position + place as u64 };
-    let (mut start, mut end) = (None, (0, 0));
+    let mut start = None;
+    let mut end = (0, 0);
     loop {
         let before = whole.len() - bytes.len();
         let block = match LogBatch::split_from(&mut bytes) {
@@ -411,6 +412,7 @@ fn extract_batches(
     let from = start.unwrap_or(0);
     let (offset, until) = end;
     let until = until.max(from);
-    let (bytes, end) = (whole.slice(from..until), at(offset, until));
+    let bytes = whole.slice(from..until);
+    let end = at(offset, until);
     ExtractOutcome::Found { from: position + from as u64, bytes, end }
 }

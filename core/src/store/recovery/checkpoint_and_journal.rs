@@ -164,7 +164,9 @@ impl RecoveryState {
             return Ok(());
         }
         let is_same = core::mem::take(&mut self.first_checkpoint) == bytes;
-        if let Some(version) = checkpoint::unknown_version(&bytes).filter(|_| is_same) {
+        if let Some(version) = checkpoint::unknown_version(&bytes)
+            && is_same
+        {
             self.reports.clear();
             return Err(StepInterrupt::Corrupt(format!(
                 "{name} has version {version}, so a newer release of Verdict wrote this directory"
@@ -275,7 +277,9 @@ impl RecoveryState {
         } else {
             files::parse_partition_metadata(&text)
         };
-        if let Some(topic_id) = topic_id.filter(|_| should_recover) {
+        if let Some(topic_id) = topic_id
+            && should_recover
+        {
             self.found.push((topic.clone(), topic_id));
         }
         let partition = topic.partition;
@@ -296,7 +300,8 @@ impl RecoveryState {
         }
         let mut explained: ChunkSet<String> = created_dirs(&self.tail).collect();
         let image = self.checkpoint.take().unwrap_or_default();
-        let (found, tail) = (core::mem::take(&mut self.found), core::mem::take(&mut self.tail));
+        let found = core::mem::take(&mut self.found);
+        let tail = core::mem::take(&mut self.tail);
         let (logs, removals) = plan::plan(image, found, tail, &mut self.references);
         explained.extend(removals.iter().filter_map(|it| Some(it.dir.clone()?.1)));
         let named = core::mem::take(&mut self.unknown_ids);
@@ -308,7 +313,8 @@ impl RecoveryState {
     /// Logs what recovery is about to do. Call this before [`Self::plan`].
     pub(super) fn log_plan(&self) {
         let logs = self.checkpoint.as_ref().map_or(0, |image| image.logs.len());
-        let (journal_entries, unlisted_logs) = (self.tail.len(), self.found.len());
+        let journal_entries = self.tail.len();
+        let unlisted_logs = self.found.len();
         if journal_entries > 0 || unlisted_logs > 0 {
             tracing::info!(
                 logs,

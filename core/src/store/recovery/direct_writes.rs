@@ -102,7 +102,8 @@ impl ReferenceChecker {
 
     /// Returns the segments that contain the referenced batches, and their directories.
     pub(crate) fn files(&self) -> SyncSet {
-        let (mut files, mut dirs) = (ChunkSet::new(), ChunkSet::new());
+        let mut files = ChunkSet::new();
+        let mut dirs = ChunkSet::new();
         for (id, blocks) in &self.found {
             for CheckedReference { at, .. } in blocks {
                 let dir = files::dir_name(&TopicPartition::new(at.topic.clone(), id.partition));
@@ -250,7 +251,8 @@ impl LogSuffix {
             if base != expected {
                 return None;
             }
-            let (size, bytes) = (block.size(), block.bytes().cloned().collect());
+            let size = block.size();
+            let bytes = block.bytes().cloned().collect();
             let summary = Some(BatchSummary::from(block));
             blocks.push(SuffixBatch { location, size, end: block.end(), summary, bytes });
             location.position = location.position.saturating_add(size);
@@ -261,7 +263,8 @@ impl LogSuffix {
             if at.base_offset != expected || !(at.location == location || new) {
                 return None;
             }
-            let (size, bytes) = (at.size, Vec::new());
+            let size = at.size;
+            let bytes = Vec::new();
             blocks.push(SuffixBatch {
                 location: at.location,
                 size,

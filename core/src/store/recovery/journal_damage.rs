@@ -391,7 +391,8 @@ impl GapHandler {
         decision.reports.push(Damage::new(files::JOURNAL[first.file], problem, Impact::Discarded));
         let frames = decision.rebuilt.as_deref().unwrap_or(tail);
         for (log, batches) in salvage::batches_not_in(frames, &self.logs) {
-            let (base, end) = (batches[0].header.base_offset, batches[batches.len() - 1].end());
+            let base = batches[0].header.base_offset;
+            let end = batches[batches.len() - 1].end();
             let data = batches.iter().flat_map(|batch| batch.bytes().cloned()).collect();
             decision.quarantine.push((format!("{}-from-{base}", log.topic), data));
             let problem = "had batches of discarded turns, which were moved to the quarantine";
@@ -443,7 +444,8 @@ fn walks_after(
     from: &UnreadLog,
     metadata_start: Offset,
 ) -> Result<(Offset, Vec<SegmentWalk>), StepInterrupt> {
-    let (dir, mut walks) = (files::dir_name(&log.topic), Vec::new());
+    let dir = files::dir_name(&log.topic);
+    let mut walks = Vec::new();
     let names = steps.list(&dir)?;
     let bases = names.iter().filter_map(|name| match LogFileKind::parse(name)? {
         (LogFileKind::Log, base) => Some(base),
@@ -504,7 +506,8 @@ pub(super) fn write_quarantine(
 /// Encodes a rebuilt tail as a journal file that belongs to this checkpoint. An empty frame with
 /// the highest sequence marks its end.
 pub(super) fn encode_rebuilt(frames: &[JournalFrame], checkpoint: &CheckpointImage) -> Bytes {
-    let (mut out, mut previous) = (Vec::new(), checkpoint.sequence);
+    let mut out = Vec::new();
+    let mut previous = checkpoint.sequence;
     let turns = frames.iter().map(|frame| (frame.stamp.sequence, &frame.entries[..]));
     for (sequence, entries) in
         turns.filter(|it| it.0 > checkpoint.sequence).chain([(u64::MAX, &[][..])])
@@ -526,7 +529,8 @@ pub(super) fn decode_rebuilt(
     bytes: Bytes,
     checkpoint: &CheckpointImage,
 ) -> Option<Vec<JournalFrame>> {
-    let (mut scan, mut frames) = (FrameScanner::default(), Vec::new());
+    let mut scan = FrameScanner::default();
+    let mut frames = Vec::new();
     scan.push(bytes);
     while let FrameScanResult::JournalFrame(frame) = scan.next() {
         frames.push(frame);

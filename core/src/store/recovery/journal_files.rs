@@ -70,7 +70,8 @@ impl JournalFiles {
         chunk: u32,
         checkpoint: Option<&CheckpointImage>,
     ) -> Result<bool, StepInterrupt> {
-        let (path, position) = (FilePath::from(files::JOURNAL[file]), self.read_bytes);
+        let path = FilePath::from(files::JOURNAL[file]);
+        let position = self.read_bytes;
         let is_covered = position == 0 && self.is_covered(file, checkpoint);
         let length = if is_covered { HEADER_BYTES as u32 } else { chunk };
         let part = steps.run(|steps| steps.read(&path, position, length))?;

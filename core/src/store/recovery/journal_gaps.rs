@@ -85,12 +85,14 @@ impl UnreachedFrames<'_> {
         let trailer = trailers.max_by_key(|it| (it.generation, it.last)).copied();
         let runs = self.runs(trailer);
         let synced = self.synced(&runs, trailer);
-        let (mut gaps, mut cursor) = (Vec::new(), self.start());
+        let mut gaps = Vec::new();
+        let mut cursor = self.start();
         for (file, mut run) in runs {
             let (Some(first), Some(last)) = (run.frames.first(), run.frames.last()) else {
                 continue;
             };
-            let (first, last) = (first.stamp, last.stamp);
+            let first = first.stamp;
+            let last = last.stamp;
             if last.sequence <= self.last.max(cursor.turn) {
                 continue;
             }

@@ -145,7 +145,8 @@ impl RecoveryState {
             // Drop the remains of a failed write after the last valid frame.
             older.retain(|frame| frame.stamp.sequence <= first.previous);
         }
-        let (mut last, fresh) = (covered, self.checkpoint.is_none());
+        let mut last = covered;
+        let fresh = self.checkpoint.is_none();
         let mut frames = older.into_iter().chain(newer);
         while let Some(frame) = frames.next() {
             let JournalFrame { stamp, .. } = frame;
@@ -189,8 +190,8 @@ impl RecoveryState {
 
     /// Starts the search for the missing turns, once the unknown directories have been read.
     pub(super) fn begin_gaps(&mut self, config: &StoreConfig, accepts_loss: bool) {
-        let (gaps, dirs) =
-            (core::mem::take(&mut self.gaps), core::mem::take(&mut self.unknown_ids));
+        let gaps = core::mem::take(&mut self.gaps);
+        let dirs = core::mem::take(&mut self.unknown_ids);
         let checkpoint = self.checkpoint.as_ref().expect("gaps are only kept with a checkpoint");
         let mut handler = GapHandler::new(gaps, &self.tail, checkpoint, &dirs);
         if !accepts_loss {
@@ -217,7 +218,9 @@ impl RecoveryState {
             handler.decide(&self.tail, journal_bytes, config.place_bytes_min, accepts_loss);
         self.reports.append(&mut decision.reports);
         let fatal = self.reports.iter().find(|damage| damage.impact == Impact::CannotStart);
-        if let Some(damage) = fatal.filter(|_| !accepts_loss) {
+        if let Some(damage) = fatal
+            && !accepts_loss
+        {
             return Err(StepInterrupt::Corrupt(format!("{damage}")));
         }
         self.step = RecoveryStep::SaveGaps(Box::new(decision));
@@ -234,8 +237,8 @@ impl RecoveryState {
             // Once the rebuilt journal exists, a later recovery would not see the gaps again.
             let unsaved = write_quarantine(steps, self.generation, &decision.quarantine)?;
             if let Some(frames) = &decision.rebuilt {
-                let (path, bytes) =
-                    (files::REBUILT_JOURNAL.into(), encode_rebuilt(frames, checkpoint));
+                let path = files::REBUILT_JOURNAL.into();
+                let bytes = encode_rebuilt(frames, checkpoint);
                 for op in files::replace_ops(path, bytes, true, IoQueue::Data) {
                     steps.perform(op)?;
                 }
@@ -257,7 +260,9 @@ impl RecoveryState {
         let files = self.journal.contents.each_ref().map(|file| {
             let last = file.last.unwrap_or_default();
             let needed = last.generation >= begun && last.sequence > covered;
-            let (generation, previous, end) = (last.generation, file.previous, file.end);
+            let generation = last.generation;
+            let previous = file.previous;
+            let end = file.end;
             JournalFile { generation, previous, end, last: last.sequence, needed }
         });
         let newest = usize::from(files[1].generation > files[0].generation);

@@ -310,7 +310,8 @@ impl LogRecovery {
             return Ok(());
         };
         let dir = self.dir.as_str();
-        let (names, kept) = (&self.names, self.sizes[at]);
+        let names = &self.names;
+        let kept = self.sizes[at];
         let loaded = steps.run(|steps| load_segment(steps, dir, names, &image, kept))?;
         self.findings.removed_bytes += loaded.length.saturating_sub(kept);
         self.findings.lacks_indexes = !loaded.indexed;

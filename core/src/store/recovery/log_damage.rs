@@ -63,7 +63,8 @@ impl LogRecovery {
             let result = steps.run(|steps| steps.attempt(op.clone()))?;
             return inspection.on_result(result).map_err(|error| StepInterrupt::Failed(op, error));
         }
-        let (at, is_scanning) = (*at, *is_scanning);
+        let at = *at;
+        let is_scanning = *is_scanning;
         self.findings.reports.extend(inspection.reports(&self.plan.topic, Impact::Unreadable));
         let Some(first) = inspection.damaged.first() else {
             if is_scanning {

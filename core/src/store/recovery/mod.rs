@@ -248,7 +248,8 @@ impl Store {
             }
             return Ok(());
         };
-        let (known_end, offline) = (log.log_end, log.offline);
+        let known_end = log.log_end;
+        let offline = log.offline;
         log.durable.entry =
             log.image(log.durable.snapshot, log.durable.leader_epochs.clone()).entry();
         self.logs.by_dir.insert(log.dir.name.clone(), id);
@@ -305,7 +306,8 @@ fn allocate(steps: &mut StepResults, bytes: u64) -> Result<(), StepInterrupt> {
             steps.perform(FileOp::Sync { path })?;
         }
     }
-    let (path, length) = (FilePath::from(files::JOURNAL_STATE), JournalState::BYTES.into());
+    let path = FilePath::from(files::JOURNAL_STATE);
+    let length = JournalState::BYTES.into();
     if steps.length(&path)?.is_none() {
         drop(steps.attempt(FileOp::Allocate { path, length })?);
     }

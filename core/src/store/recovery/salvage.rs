@@ -289,7 +289,8 @@ fn appends_in(
     bytes: &Bytes,
     is_known: impl Fn(PartitionId) -> bool,
 ) -> Vec<(PartitionId, LogBatch)> {
-    let (mut found, mut at) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut at = 0;
     while at < bytes.len() {
         match JournalEntry::find_append(&bytes.slice(at..), &is_known) {
             Some((id, batch)) => {

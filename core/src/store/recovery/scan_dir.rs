@@ -47,7 +47,8 @@ impl ScannedLog {
         let mut offset = |name: &str| -> Result<Offset, StepInterrupt> {
             Ok(read(name)?.and_then(|text| files::parse_offset_file(&text)).unwrap_or(0).max(0))
         };
-        let (cleaned_to, log_start) = (offset(files::CLEANED_TO)?, offset(files::LOG_START)?);
+        let cleaned_to = offset(files::CLEANED_TO)?;
+        let log_start = offset(files::LOG_START)?;
         // Drop segments below the log start offset. They may have gaps, because removals can also
         // be lost in any order.
         let start = start.max(log_start);

@@ -129,8 +129,11 @@ pub(super) fn load_segment(
     }
     let mut indexes = indexes.into_iter();
     let mut next = || indexes.next().flatten();
-    let (index, time, txn) = (next(), next(), next());
-    let (indexed, txn_good) = (index.is_some() && time.is_some(), txn.is_some());
+    let index = next();
+    let time = next();
+    let txn = next();
+    let indexed = index.is_some() && time.is_some();
+    let txn_good = txn.is_some();
     let segment = Segment {
         base: image.base,
         size: image.size,

@@ -96,7 +96,8 @@ impl LogRecovery {
     ) -> Result<(), StepInterrupt> {
         let keeps = at == 0 || position > 0;
         let kept = at + usize::from(keeps);
-        let (dir, segments) = (self.dir.as_str(), &self.log.segments);
+        let dir = self.dir.as_str();
+        let segments = &self.log.segments;
         steps.run(|steps| {
             // Delete from the end, so that a crash does not create a new gap.
             for segment in segments[kept..].iter().rev() {

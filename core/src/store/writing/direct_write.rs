@@ -99,7 +99,8 @@ impl LogDirectWrites {
 
     /// Adds a batch and returns its future location, following the rules of [`Log::append`].
     fn add(&mut self, block: &LogBatch) -> SegmentLocation {
-        let (header, size) = (&block.header, block.size());
+        let header = &block.header;
+        let size = block.size();
         if let Some(new) = self.limits.roll(&self.tip, header, size) {
             self.tip = new;
         }
@@ -267,7 +268,8 @@ impl Store {
         sync: bool,
     ) {
         mark!(BatchesPlaced);
-        let (mut deferred, mut ops) = (DeferredJournalWrite::new(journal), Vec::new());
+        let mut deferred = DeferredJournalWrite::new(journal);
+        let mut ops = Vec::new();
         let syncs_later = sync && (2..=LATER_SYNC_LOGS_MAX).contains(&runs.len());
         for (id, run) in runs {
             if let Some(log) = self.logs.by_id.get_mut(&id) {
@@ -286,10 +288,12 @@ impl Store {
                 }
                 deferred.logs.insert(id, location.segment);
                 let path = LogFileKind::Log.path(&run.dir, location.segment);
-                let (position, lane) = (location.position, IoQueue::Journal);
+                let position = location.position;
+                let lane = IoQueue::Journal;
                 if syncs_later {
                     // Unlike `FileOp::Sync`, an empty write does not queue behind a checkpoint.
-                    let (path, data) = (path.clone(), Vec::new());
+                    let path = path.clone();
+                    let data = Vec::new();
                     deferred.syncs.push(FileOp::Write { path, position, data, sync, lane });
                 }
                 ops.push(FileOp::Write { path, position, data, sync: sync && !syncs_later, lane });

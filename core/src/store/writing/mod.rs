@@ -191,8 +191,9 @@ fn metadata_copy_op(log: &Log, op: &FileOp) -> Option<FileOp> {
     let FileOp::Write { data, .. } = op else { return None };
     let is_segment = log.id == PartitionId::METADATA && log.recent.in_flight > 0;
     let first = log.first_unwritten().filter(|_| is_segment)?;
-    let (path, position, data) =
-        (files::metadata_copy(first.segment), first.position, data.clone());
+    let path = files::metadata_copy(first.segment);
+    let position = first.position;
+    let data = data.clone();
     Some(FileOp::Write { path, position, data, sync: false, lane: IoQueue::Data })
 }
 

@@ -7,8 +7,8 @@ use crate::wire::{Request, Response};
 pub(super) fn error_response(request: &Request, version: i16, code: i16) -> Option<Response> {
     Some(match request {
         Request::CreateDelegationToken(_) => {
-            let (kind, name) =
-                (KafkaString::from_static("User"), KafkaString::from_static("ANONYMOUS"));
+            let kind = KafkaString::from_static("User");
+            let name = KafkaString::from_static("ANONYMOUS");
             let mut data = kafka::CreateDelegationTokenResponseData {
                 error_code: code,
                 principal_type: kind.clone(),

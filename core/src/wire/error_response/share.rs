@@ -43,7 +43,8 @@ fn state_error_response(request: &Request, error_code: i16) -> Option<Response> 
                         error_code,
                         ..Default::default()
                     });
-                let (topic_id, partitions) = (topic.topic_id, partitions.collect());
+                let topic_id = topic.topic_id;
+                let partitions = partitions.collect();
                 kafka::$module::$topic { topic_id, partitions, ..Default::default() }
             });
             Response::$api(kafka::$data { results: results.collect(), ..Default::default() })

@@ -97,7 +97,8 @@ impl BatchBuilder {
 
         self.header.record_count += 1;
         self.header.last_offset_delta += 1;
-        let (before, at) = (self.facts, self.timestamp_ms);
+        let before = self.facts;
+        let at = self.timestamp_ms;
         let summary = RecordSummary {
             min_timestamp: before.map_or(at, |summary| summary.min_timestamp.min(at)),
             max_timestamp: before.map_or(at, |summary| summary.max_timestamp.max(at)),
@@ -133,7 +134,8 @@ impl BatchBuilder {
 /// Encodes a record for a batch with the given header.
 pub(super) fn put_record(out: &mut BytesMut, header: &BatchHeader, record: &Record) {
     let timestamp_delta = record.timestamp.wrapping_sub(header.base_timestamp);
-    let (key, value) = (record.key.as_deref(), record.value.as_deref());
+    let key = record.key.as_deref();
+    let value = record.value.as_deref();
     put_parts(out, timestamp_delta, record.offset_delta, key, value, &record.headers);
 }
 

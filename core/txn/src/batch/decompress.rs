@@ -231,7 +231,8 @@ fn lz4_decompressed_size(mut block: &[u8]) -> Option<usize> {
 
 /// Reads a length whose first four bits are in the token.
 fn lz4_length(first: u8, block: &mut &[u8]) -> Option<usize> {
-    let (mut length, mut continues) = (usize::from(first), first == 0x0f);
+    let mut length = usize::from(first);
+    let mut continues = first == 0x0f;
     while continues {
         let byte = *block.split_off_first()?;
         (length, continues) = (length + usize::from(byte), byte == u8::MAX);

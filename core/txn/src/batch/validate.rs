@@ -194,7 +194,8 @@ fn validate_header(header: &BatchHeader) -> Result<(), BatchErrorReason> {
     if !is_supported {
         return Err(BatchErrorReason::UnknownCodec(header.attributes.codec()));
     }
-    let (record_count, last_offset_delta) = (header.record_count, header.last_offset_delta);
+    let record_count = header.record_count;
+    let last_offset_delta = header.last_offset_delta;
     if record_count <= 0 || last_offset_delta.checked_add(1) != Some(record_count) {
         return Err(BatchErrorReason::RecordCount { record_count, last_offset_delta });
     }

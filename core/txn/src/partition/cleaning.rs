@@ -12,7 +12,8 @@ impl Partition {
     /// appends would restore.
     #[must_use]
     pub fn remembered(&self) -> (BTreeSet<Offset>, BTreeMap<ProducerId, ProducerEpoch>) {
-        let (mut batches, mut fenced) = (BTreeSet::new(), BTreeMap::new());
+        let mut batches = BTreeSet::new();
+        let mut fenced = BTreeMap::new();
         let before = self.undo.iter().filter_map(|undo| {
             let producer = undo.producer.as_ref()?;
             Some((producer.producer_id, producer.entry.as_ref()?))

@@ -85,7 +85,8 @@ impl InitialSequences {
 impl InitialSequenceRange {
     fn from_entry(entry: &ProducerStateEntry) -> Option<Self> {
         let first = entry.window.batches().first()?.first_sequence();
-        let (next, timestamp_ms) = (entry.next_sequence(), entry.last_timestamp_ms);
+        let next = entry.next_sequence();
+        let timestamp_ms = entry.last_timestamp_ms;
         (first >= 0).then_some(Self {
             producer_epoch: entry.producer_epoch,
             first,

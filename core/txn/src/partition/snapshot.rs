@@ -51,7 +51,9 @@ pub(super) fn encode<'a>(
     out.put_i16(VERSION);
     out.put_u32(0);
     out.put_i32(0);
-    let (mut count, mut windows, mut windows_count) = (0_i32, BytesMut::new(), 0_i32);
+    let mut count = 0_i32;
+    let mut windows = BytesMut::new();
+    let mut windows_count = 0_i32;
     for (producer_id, entry) in entries {
         put_entry(&mut out, producer_id, entry);
         count += 1;

@@ -170,7 +170,9 @@ impl TxnCoordinator {
     }
 
     fn retry_marker(&mut self, now: Now, task: MarkerTask) {
-        let (partition, id, to) = (task.partition, task.id.clone(), task.to.clone());
+        let partition = task.partition;
+        let id = task.id.clone();
+        let to = task.to.clone();
         let attempts = task.attempts;
         let token = self.add_marker(task);
         let pending = self.shards.get_mut(&partition).and_then(|s| s.pending_mut(&id));

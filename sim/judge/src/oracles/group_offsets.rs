@@ -114,7 +114,8 @@ fn check_fetched_offset(
     read: &OffsetRead<'_>,
     violations: &mut Violations,
 ) {
-    let (offset, at_us) = (read.offset, read.entry.at_us);
+    let offset = read.offset;
+    let at_us = read.entry.at_us;
     if offset < 0 {
         return;
     }

@@ -115,7 +115,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 assignments.insert((group, owner), assignment);
             }
             Event::OffsetAsked { group, part, offset, owner: Some(owner), .. } => {
-                let (client, requested_us) = (entry.client, entry.at_us);
+                let client = entry.client;
+                let requested_us = entry.at_us;
                 commits.push(InFlightCommit { client, group, part, offset, owner, requested_us });
             }
             Event::OffsetEnded { group, part, offset, outcome } => {

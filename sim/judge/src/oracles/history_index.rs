@@ -387,7 +387,8 @@ fn spans(batches: &[ObservedBatch]) -> Vec<TxnSpan> {
             BatchKind::Transactional if batch.apps.is_empty() => {}
             BatchKind::Transactional => {
                 let at = *open.entry(batch.pid).or_insert_with(|| {
-                    let (pid, first) = (batch.pid, batch.base);
+                    let pid = batch.pid;
+                    let first = batch.base;
                     spans.push(TxnSpan { pid, first, marker: None, batches: Vec::new() });
                     spans.len() - 1
                 });

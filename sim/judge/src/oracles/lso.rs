@@ -116,7 +116,9 @@ fn check_list_offsets(index: &HistoryIndex<'_>, entry: &HistoryEntry, violations
             && committed
             && asked.is_some_and(|asked_us| asked_us > at_us)
     });
-    if let Some(span) = open.filter(|_| committed) {
+    if let Some(span) = open
+        && committed
+    {
         violations.add(LISTED_LSO_IS_STABLE, || {
             Report::new(format!(
                 "partition {part}: ListOffsets with read_committed returned {offset} at \

@@ -193,7 +193,8 @@ impl Member {
             config: all.then(|| self.heartbeat_config()),
             owned: owned.then_some(&self.consumer_state.owned),
         };
-        let (epoch, version) = (self.membership.generation, self.plan.heartbeat_version);
+        let epoch = self.membership.generation;
+        let version = self.plan.heartbeat_version;
         let request = consumer_requests::heartbeat(&self.membership, epoch, version, fields);
         self.send_consumer(env, ConsumerCall::Heartbeat, request);
     }

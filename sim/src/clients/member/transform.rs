@@ -146,14 +146,16 @@ impl Member {
         let (Some(identity), Some(transform)) = (self.identity, &self.transform_txn) else {
             return;
         };
-        let (id, group) = (&self.plan.id.0, &transform.membership.group);
+        let id = &self.plan.id.0;
+        let group = &transform.membership.group;
         let v2 = self.plan.kind == ProducerKind::V2;
         let (version, request) = match step {
             TxnStep::AddPartition => (3, add_partition(id, identity, transform.output)),
             TxnStep::Produce => return self.produce(env, identity),
             TxnStep::AddOffsets => (3, add_offsets(id, identity, group)),
             TxnStep::Offsets => {
-                let (part, offset) = (transform.part, transform.next);
+                let part = transform.part;
+                let offset = transform.next;
                 let txn = Some(transform.txn);
                 let group = self.plan.group;
                 let owner = self.sends_group_metadata.then_some(transform.owner);
@@ -181,7 +183,8 @@ impl Member {
         let next = self.sequences.entry(transform.output).or_insert(0);
         let first = *next;
         *next = first.wrapping_add(transform.apps.len() as i32) & i32::MAX;
-        let (part, txn) = (transform.output, Some(transform.txn));
+        let part = transform.output;
+        let txn = Some(transform.txn);
         for (index, &(app, from)) in (0_i32..).zip(&transform.apps) {
             let sequence = first.wrapping_add(index) & i32::MAX;
             env.note(self.client, Event::Derived { app, group: self.plan.group, from });
@@ -253,7 +256,8 @@ impl Member {
 
     fn initialized(&mut self, env: &mut Env, response: &Response) {
         let Response::InitProducerId(data) = response else { return };
-        let (pid, epoch) = (data.producer_id, data.producer_epoch);
+        let pid = data.producer_id;
+        let epoch = data.producer_epoch;
         self.identity = Some(ProducerIdAndEpoch::new(pid, epoch));
         self.sequences.clear();
         env.note(self.client, Event::Initialized { id: self.plan.id.1, pid, epoch });
@@ -268,7 +272,8 @@ impl Member {
         asked_us: u64,
     ) {
         let offset = fetched_offset(response).unwrap_or(-1);
-        let (group, is_final) = (self.plan.group, false);
+        let group = self.plan.group;
+        let is_final = false;
         env.note(self.client, Event::OffsetSeen { group, part, offset, asked_us, is_final });
         if self.requires_stable {
             env.note(self.client, Event::StableRead);
@@ -297,7 +302,8 @@ impl Member {
         let Ok(Some(fetched)) = read_fetch(response, from, true, asked_us) else { return };
         let next = fetched.batches.last().map_or(from, |batch| batch.last + 1);
         let inputs: Vec<u64> = deliver(&fetched).iter().map(|seen| seen.app).collect();
-        let (stable, watermark) = (fetched.last_stable, fetched.high_watermark);
+        let stable = fetched.last_stable;
+        let watermark = fetched.high_watermark;
         env.note(self.client, Event::Fetched(Box::new(fetched)));
         if from >= watermark && stable == watermark {
             self.drained.insert(part);
@@ -456,7 +462,9 @@ impl Member {
                 }
             }
             TxnStep::Offsets => {
-                let (group, part, offset) = (self.plan.group, transform.part, transform.next);
+                let group = self.plan.group;
+                let part = transform.part;
+                let offset = transform.next;
                 env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
             }
             TxnStep::End(commit) => {

@@ -390,7 +390,8 @@ impl Producer {
         let code = code_of(&response);
         self.last_code = code;
         if let (&ProducerCall::Contradict { txn }, NONE) = (&call.kind, code) {
-            let (commit, outcome) = (true, OpOutcome::Ok);
+            let commit = true;
+            let outcome = OpOutcome::Ok;
             env.note(self.client, Event::Ended { txn, commit, outcome });
         }
         if let ProducerCall::Other | ProducerCall::Plain { .. } | ProducerCall::Contradict { .. } =

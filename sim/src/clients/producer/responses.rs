@@ -69,7 +69,8 @@ impl Producer {
 
     fn initialized(&mut self, env: &mut Env, response: &Response) {
         let Response::InitProducerId(data) = response else { return };
-        let (pid, epoch) = (data.producer_id, data.producer_epoch);
+        let pid = data.producer_id;
+        let epoch = data.producer_epoch;
         env.trace_line(self.client, || format!("is initialized as producer {pid} epoch {epoch}"));
         self.identity = Some(ProducerIdAndEpoch::new(pid, epoch));
         self.sequences.clear();

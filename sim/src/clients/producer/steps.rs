@@ -305,7 +305,8 @@ impl Producer {
         }
         open.failed = true;
         self.bump = true;
-        let (app, txn) = (env.next_app(), Some(open.txn));
+        let app = env.next_app();
+        let txn = Some(open.txn);
         let sequence = self.sequences.get(&part).copied().unwrap_or(0);
         env.note(self.client, Event::Sent { app, part, txn, pid, epoch, sequence });
         let writer = BatchProducer { pid, epoch, sequence, transactional: true };

@@ -308,7 +308,8 @@ impl Env {
     }
 
     fn bucket_fate(&mut self, broker: usize, op: &BucketOp) -> BucketOpFate {
-        let (now_us, cut) = (self.now_us, self.profile.rate(Fault::BucketCut));
+        let now_us = self.now_us;
+        let cut = self.profile.rate(Fault::BucketCut);
         if self.choices.chance(Label::BucketCut, cut) {
             self.begin_bucket_outage(broker);
         }

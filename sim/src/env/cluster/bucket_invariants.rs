@@ -116,8 +116,8 @@ impl BucketInvariants {
             !self.seals.contains(key),
             "seal {key} was deleted, so the fenced incarnation could write again"
         );
-        if let Some(object) =
-            JournalKey::parse(key).filter(|_| self.observer.owner_of(key).is_some())
+        if let Some(object) = JournalKey::parse(key)
+            && self.observer.owner_of(key).is_some()
         {
             assert!(
                 object.is_replaced(bucket),

@@ -180,7 +180,8 @@ impl Env {
             }
         }
         let Some(cluster) = &self.cluster else { return };
-        let (size, topic) = (cluster.size as u32, cluster.topic_of(id));
+        let size = cluster.size as u32;
+        let topic = cluster.topic_of(id);
         let (version, lookup_request) = match coordinator_key(request) {
             Some((kind, key)) => (4, find_coordinator(key, kind)),
             None => (12, metadata(topic)),

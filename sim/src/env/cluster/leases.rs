@@ -110,7 +110,9 @@ impl SimCluster {
         let name = || format!("{topic}-{}", partition.partition);
         let is_other = |it: &PartitionLeader| it.epoch >= 0 && it.node != broker as i32 + 1;
         if let Some(other) = leader.filter(|it| is_other(it) && leader == self.leader(partition)) {
-            let (name, node, epoch) = (name(), other.node - 1, other.epoch);
+            let name = name();
+            let node = other.node - 1;
+            let epoch = other.epoch;
             return Some(format!(
                 "b{node} has led {name} at epoch {epoch} since before it arrived"
             ));

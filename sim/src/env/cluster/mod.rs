@@ -379,7 +379,9 @@ impl SimCluster {
             for (partition, leader) in (0..).zip(&topic.leaders) {
                 let partition = PartitionId { topic_id: topic.id, partition };
                 let log = self.logs.get(&partition).cloned().unwrap_or_default();
-                let (epoch, log_start, batches) = (leader.epoch, log.log_start, log.batches);
+                let epoch = leader.epoch;
+                let log_start = log.log_start;
+                let batches = log.batches;
                 leads.push(ClusterInput::Lead(LeaderAssignment {
                     partition,
                     epoch,

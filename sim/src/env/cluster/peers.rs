@@ -161,7 +161,8 @@ impl Env {
             arrives_us = self.complete_peer_request(conn, &Ok(response.clone()));
             self.queue.push(self.now_us + 1, ScheduledEvent::ConnClosed { conn });
         }
-        let (from, to) = (peer.to, peer.from);
+        let from = peer.to;
+        let to = peer.from;
         self.trace.update_timeline(|timeline| {
             timeline.broker_response(
                 self.now_us,
@@ -197,7 +198,9 @@ impl Env {
         if std::mem::replace(&mut peer.given_up, true) {
             return None;
         }
-        let (broker, incarnation, id) = (peer.from, peer.incarnation, peer.id);
+        let broker = peer.from;
+        let incarnation = peer.incarnation;
+        let id = peer.id;
         let mut at = self.now_us + self.choices.between(Label::Latency, 50, 1_000);
         if self.choices.chance(Label::PeerSlow, self.profile.rate(Fault::PeerSlow)) {
             at += self.choices.between(Label::PeerFate, 1_000, 80_000);

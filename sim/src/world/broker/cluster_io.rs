@@ -75,7 +75,8 @@ impl Broker {
             if leads && env.choices.chance(Label::NewsLate, env.profile.rate(Fault::NewsLate)) {
                 // The broker may learn that it has lost the leadership before this input arrives.
                 let at = env.now_us + env.choices.between(Label::News, 10_000, 1_000_000);
-                let (broker, input) = (self.index, Box::new(input));
+                let broker = self.index;
+                let input = Box::new(input);
                 env.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
             } else if self.incarnation == incarnation {
                 self.cluster_input(env, input);

@@ -22,7 +22,8 @@ impl Broker {
         } else {
             0
         };
-        let (name, path) = (op_name(&op), op_path(&op));
+        let name = op_name(&op);
+        let path = op_path(&op);
         let path_hash = hash_bytes(path.as_bytes());
         env.trace.event(
             env.now_us,

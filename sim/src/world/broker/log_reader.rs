@@ -66,7 +66,8 @@ impl BrokerCopy<'_> {
 
     /// Handles an input, and completes all file operations and reads from the bucket.
     fn run(&mut self, input: Option<Input>) {
-        let (profile, mut choices) = (FaultProfile::no_faults(), ChoiceSource::all_default());
+        let profile = FaultProfile::no_faults();
+        let mut choices = ChoiceSource::all_default();
         let mut inputs: VecDeque<Input> = input.into_iter().collect();
         for _ in 0..MAX_INPUTS {
             let input = inputs.pop_front().or_else(|| {

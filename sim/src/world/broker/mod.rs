@@ -261,7 +261,9 @@ impl Broker {
         self.upgrade(env);
         self.clock = MonotonicClock::start(env);
         self.incarnation += 1;
-        if let Some(size) = self.restart_group_size.filter(|_| self.incarnation > 1) {
+        if let Some(size) = self.restart_group_size
+            && self.incarnation > 1
+        {
             self.config.group_max_size = size;
         }
         self.ready = false;
@@ -288,7 +290,9 @@ impl Broker {
         }
         let config = self.incarnation_config();
         (self.bucket_queue, self.bucket_timer_us) = (BucketQueue::new(&config), None);
-        if let Some(cluster) = env.cluster.as_mut().filter(|_| self.role == BrokerMode::InBucket) {
+        if let Some(cluster) = env.cluster.as_mut()
+            && self.role == BrokerMode::InBucket
+        {
             cluster.set_lease(self.index, config.verdict_lease_ms);
         }
         self.syncs = config.verdict_durability == Durability::Fsync;
@@ -459,7 +463,8 @@ impl Broker {
 
     fn submit_recompression(&self, env: &mut Env, id: RequestId, job: RecompressionJob) {
         let us = env.choices.between(Label::Recompression, 5, 3_000);
-        let (broker, incarnation) = (self.index, self.incarnation);
+        let broker = self.index;
+        let incarnation = self.incarnation;
         let event = ScheduledEvent::Recompressed { broker, incarnation, id, done: job.run() };
         env.queue.push(env.now_us + us, event);
     }
@@ -624,7 +629,8 @@ impl Broker {
                 // random.
                 let done = Box::new(job.run());
                 let us = env.choices.between(Label::DiskLatency, 5, 3_000);
-                let (broker, incarnation) = (self.index, self.incarnation);
+                let broker = self.index;
+                let incarnation = self.incarnation;
                 let event = ScheduledEvent::JobDone { broker, incarnation, ticket, done };
                 env.queue.push(env.now_us + us, event);
             }

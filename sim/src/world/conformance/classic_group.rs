@@ -115,7 +115,8 @@ impl ClassicMember {
             group_instance_id: self.instance.as_deref().map(text),
             ..Default::default()
         };
-        let (group_id, members) = (text(&self.group), vec![member]);
+        let group_id = text(&self.group);
+        let members = vec![member];
         k::LeaveGroupRequestData { group_id, members, ..Default::default() }
     }
 
@@ -315,7 +316,8 @@ pub(super) fn list_group(
     let actual = request!(harness, 5, ListGroups(request));
     let found = actual.groups.iter().find(|listed| listed.group_id.as_str() == group);
     Ok(found.map(|listed| {
-        let (protocol, state) = (listed.protocol_type.as_str(), listed.group_state.as_str());
+        let protocol = listed.protocol_type.as_str();
+        let state = listed.group_state.as_str();
         (protocol.to_owned(), state.to_owned(), listed.group_type.as_str().to_owned())
     }))
 }
@@ -462,7 +464,8 @@ pub(crate) fn commit(group: &str, member: &str, generation: i32) -> Request {
 /// Checks that only members of the current generation can commit offsets.
 fn check_commits(harness: &mut BrokerHarness<'_>, clients: &[ClassicMember]) -> CheckResult {
     let group = &clients[0].group;
-    let (member, generation) = (&clients[0].member, clients[0].generation);
+    let member = &clients[0].member;
+    let generation = clients[0].generation;
     harness.expect_code(8, commit(group, member, generation), NONE)?;
     harness.expect_code(8, commit(group, member, generation + 1), ILLEGAL_GENERATION)?;
     harness.expect_code(8, commit(group, "stranger", generation), UNKNOWN_MEMBER_ID)?;

@@ -49,8 +49,8 @@ fn change(
     topics: &[TestTopic],
     step: u32,
 ) -> CheckResult<bool> {
-    let (at, subscription) =
-        (harness.pick(clients.len() as u32) as usize, SUBSCRIPTIONS[harness.pick(5) as usize]);
+    let at = harness.pick(clients.len() as u32) as usize;
+    let subscription = SUBSCRIPTIONS[harness.pick(5) as usize];
     let mut heartbeat = clients[at].heartbeat_request(topics);
     let mut changed = false;
     match harness.pick(6) {

@@ -299,7 +299,8 @@ pub(crate) fn check_balanced(
     check_complete(clients, topics)?;
     if assignor == "uniform" {
         let counts = clients.iter().map(partition_count);
-        let (most, least) = (counts.clone().max(), counts.min());
+        let most = counts.clone().max();
+        let least = counts.min();
         return check_that(
             &format!("assignment sizes must differ by at most one: {clients:?}"),
             most <= least.map(|least| least + 1),
@@ -310,7 +311,8 @@ pub(crate) fn check_balanced(
     for (at, topic) in topics.iter().enumerate() {
         let of_topic: Vec<&&ConsumerMember> =
             order.iter().filter(|client| client.topics.contains(&at)).collect();
-        let (count, mut next) = (of_topic.len() as i32, 0);
+        let count = of_topic.len() as i32;
+        let mut next = 0;
         for (place, client) in (0..).zip(of_topic) {
             let more = i32::from(place < topic.2 % count);
             let expected = next..next + topic.2 / count + more;

@@ -16,7 +16,8 @@ use crate::world::conformance::request_helpers::text;
 use crate::world::conformance::{BrokerHarness, CheckResult};
 
 pub(crate) fn heartbeat_handling(harness: &mut BrokerHarness<'_>) -> CheckResult {
-    let (group, topics) = (harness.name("beats"), create_topics(harness, &[2])?);
+    let group = harness.name("beats");
+    let topics = create_topics(harness, &[2])?;
     let mut clients = vec![ConsumerMember::new(&group, "m1", &[0])];
     check_malformed(harness, &clients[0].heartbeat_request(&topics))?;
     let first = stabilize(harness, &mut clients, &topics)?;
@@ -86,7 +87,8 @@ fn check_malformed(harness: &mut BrokerHarness<'_>, join: &Beat) -> CheckResult 
     }
     // In version 0 the coordinator generates the member id.
     for (member_epoch, expected) in [(1, INVALID_REQUEST), (-1, INVALID_REQUEST), (0, NONE)] {
-        let (group_id, member_id) = (text(&harness.name("nameless")), text(""));
+        let group_id = text(&harness.name("nameless"));
+        let member_id = text("");
         let heartbeat = Beat { group_id, member_id, member_epoch, ..join.clone() };
         harness.expect_code(0, Request::ConsumerGroupHeartbeat(heartbeat), expected)?;
     }
@@ -147,7 +149,8 @@ fn check_rebalance_timeout(
 /// Checks that regexes are resolved when they are new or when topics change, at most every ten
 /// seconds, and that each change of the matched topics bumps the epoch once.
 pub(crate) fn regex_refresh(harness: &mut BrokerHarness<'_>) -> CheckResult {
-    let (group, mut topics) = (harness.name("matched"), create_topics(harness, &[2])?);
+    let group = harness.name("matched");
+    let mut topics = create_topics(harness, &[2])?;
     let client = |member, pattern| ConsumerMember {
         pattern: Some(pattern),
         ..ConsumerMember::new(&group, member, &[])

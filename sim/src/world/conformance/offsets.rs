@@ -33,7 +33,8 @@ pub(super) struct CommittedOffset {
 }
 
 fn committed_offset(topic: &str, partition: i32, offset: i64, metadata: &str) -> CommittedOffset {
-    let (topic, metadata) = (topic.to_owned(), metadata.to_owned());
+    let topic = topic.to_owned();
+    let metadata = metadata.to_owned();
     CommittedOffset { topic, partition, offset, leader_epoch: offset as i32 % 3, metadata }
 }
 
@@ -141,15 +142,15 @@ fn expect_offsets(
 /// Checks the lifecycle of offsets: commit, overwrite, transactional commit, deletion and
 /// expiration.
 pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
-    let (group, other) = (harness.name("offsets"), harness.name("more-offsets"));
-    let (a, b) = (harness.name("a"), harness.name("b"));
+    let group = harness.name("offsets");
+    let other = harness.name("more-offsets");
+    let a = harness.name("a");
+    let b = harness.name("b");
     create(harness, &a, 3, &[])?;
     create(harness, &b, 1, &[])?;
-    let (a0, a1, b0) = (
-        committed_offset(&a, 0, 10, "one"),
-        committed_offset(&a, 1, 20, ""),
-        committed_offset(&b, 0, 30, "three"),
-    );
+    let a0 = committed_offset(&a, 0, 10, "one");
+    let a1 = committed_offset(&a, 1, 20, "");
+    let b0 = committed_offset(&b, 0, 30, "three");
     harness.expect_code(8, commit(&group, &[&a0, &a1, &b0], -1), NONE)?;
     harness.expect_code(
         8,
@@ -161,10 +162,8 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
         commit(&group, &[&committed_offset("nowhere", 0, 1, "")], -1),
         UNKNOWN_TOPIC_OR_PARTITION,
     )?;
-    let (most, more) = (
-        committed_offset(&a, 2, 40, &"m".repeat(4096)),
-        committed_offset(&a, 2, 41, &"m".repeat(4097)),
-    );
+    let most = committed_offset(&a, 2, 40, &"m".repeat(4096));
+    let more = committed_offset(&a, 2, 41, &"m".repeat(4097));
     harness.expect_code(8, commit(&group, &[&most], -1), NONE)?;
     harness.expect_code(8, commit(&group, &[&more], -1), OFFSET_METADATA_TOO_LARGE)?;
     harness.maybe_restart()?;
@@ -218,7 +217,8 @@ pub(super) fn offset_delete_request(group: &str, topic: &str, partition: i32) ->
         partitions: vec![partition],
         ..Default::default()
     };
-    let (group_id, topics) = (text(group), vec![topic]);
+    let group_id = text(group);
+    let topics = vec![topic];
     Request::OffsetDelete(k::OffsetDeleteRequestData { group_id, topics, ..Default::default() })
 }
 
@@ -280,7 +280,8 @@ fn check_pending_offset(
         fetch_offsets(harness, group, false)?,
         Ok(all(&before)),
     )?;
-    let (commits, is_overtaken) = (harness.pick(2) == 0, harness.pick(3) == 2);
+    let commits = harness.pick(2) == 0;
+    let is_overtaken = harness.pick(3) == 2;
     let mut left = if commits { after } else { before };
     // The offset that is later in the log wins, even if the transaction commits after it.
     if is_overtaken {

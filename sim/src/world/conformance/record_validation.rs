@@ -22,7 +22,8 @@ const MINUTE_MS: i64 = 60_000;
 
 /// Checks that the Produce response lists each rejected record with its reason.
 pub(super) fn validation(harness: &mut BrokerHarness<'_>) -> CheckResult {
-    let (topic, is_compacted) = (harness.name("strict"), harness.pick(3) > 0);
+    let topic = harness.name("strict");
+    let is_compacted = harness.pick(3) > 0;
     let configs = [
         ("cleanup.policy", if is_compacted { "compact" } else { "delete" }),
         ("message.timestamp.before.max.ms", "120000"),
@@ -30,7 +31,8 @@ pub(super) fn validation(harness: &mut BrokerHarness<'_>) -> CheckResult {
     ];
     create(harness, &topic, 1, &configs)?;
     for _ in 0..8 {
-        let (now_ms, mut expected) = (harness.wall_ms(), Vec::new());
+        let now_ms = harness.wall_ms();
+        let mut expected = Vec::new();
         let mut builder = BatchBuilder::new(now_ms);
         for index in 0..2 {
             let minutes = [0, -1, 1, -3, 3][harness.pick(5) as usize];
@@ -119,7 +121,8 @@ fn check_sequence_after_rejection(harness: &mut BrokerHarness<'_>) -> CheckResul
 /// Checks that a log is compacted when its configuration requires it, and not earlier.
 pub(super) fn compaction_schedule(harness: &mut BrokerHarness<'_>) -> CheckResult {
     let topic = harness.name("cleaned");
-    let (ratio, hour) = ("min.cleanable.dirty.ratio", "3600000");
+    let ratio = "min.cleanable.dirty.ratio";
+    let hour = "3600000";
     let (dirty_ratio, lag) = [
         ("1", ("min.compaction.lag.ms", "0")),
         ("1", ("max.compaction.lag.ms", hour)),

@@ -185,9 +185,11 @@ impl SingleBroker {
 
     /// Reads a partition as a `read_committed` consumer does, up to its end or the first error.
     pub(super) fn read(&mut self, partition: i32) -> CheckResult<PartitionRead> {
-        let (name, view) = (TopicPartition::new(TOPIC, partition), self.node.view());
+        let name = TopicPartition::new(TOPIC, partition);
+        let view = self.node.view();
         let log_start = view.partitions().find(|it| *it.topic() == name).map(Partition::log_start);
-        let (mut read, mut next) = (PartitionRead::default(), log_start.unwrap_or(0));
+        let mut read = PartitionRead::default();
+        let mut next = log_start.unwrap_or(0);
         loop {
             let Response::Fetch(response) = self.request(12, fetch(partition, next))? else {
                 return Err(CheckFailure("unexpected response to Fetch".into()));
@@ -200,7 +202,8 @@ impl SingleBroker {
                 return Ok(PartitionRead { end: Some(next), ..read });
             }
             let mut pending = result.aborted_transactions.clone().unwrap_or_default();
-            let (mut aborted, from) = (ChunkSet::new(), next);
+            let mut aborted = ChunkSet::new();
+            let from = next;
             for batch in batch::batches(batch::join(&response.records[0][0])) {
                 let batch = batch.map_err(|it| CheckFailure(format!("invalid batch: {it:?}")))?;
                 let header = batch.header();

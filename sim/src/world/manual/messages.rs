@@ -196,11 +196,13 @@ impl World {
                 self.disk_write(position, broker, lane)
             }
             ScheduledEvent::Confirm { broker, ref changes, .. } => {
-                let (to, text) = ("store".to_owned(), format!("commit {} changes", changes.len()));
+                let to = "store".to_owned();
+                let text = format!("commit {} changes", changes.len());
                 Some(Message::request(broker_name(broker), to, "commit", text, String::new()))
             }
             ScheduledEvent::Bucket { broker, incarnation, ticket, ref op, .. } if is_write(op) => {
-                let (method, key) = (method(op), op.key().to_owned());
+                let method = method(op);
+                let key = op.key().to_owned();
                 let sender = BrokerIncarnation { broker, incarnation };
                 self.manual.bucket_writes.insert((sender, ticket), (method, key.clone()));
                 let to = "bucket".to_owned();

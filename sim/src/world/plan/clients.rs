@@ -50,7 +50,8 @@ pub(super) fn draw_clients(
         let own = (choices.below(Label::Target, 4) == 3).then_some(parts);
         parts += PartitionNumber::from(own.is_some());
         let v2 = kind == ProducerKind::V2;
-        let (long, late_markers) = ((scale.long.min, scale.long.span), scale.late_markers);
+        let long = (scale.long.min, scale.long.span);
+        let late_markers = scale.late_markers;
         let races = !params.standalone;
         let workload =
             TxnWorkload { parts: common, groups, count, late_markers, races, long, v2, own };

@@ -66,7 +66,8 @@ impl FileFault {
         let used = original.iter().rposition(|byte| *byte != 0)? + 1;
         let kind =
             [BitFlip, BitFlip, ZeroedSector, MisdirectedSector, Truncation, Deletion][pick(6)];
-        let (at, mut changed) = (pick(used), original.to_vec());
+        let at = pick(used);
+        let mut changed = original.to_vec();
         let sector = at / SECTOR * SECTOR..(at / SECTOR * SECTOR + SECTOR).min(changed.len());
         let is_end = kind == ZeroedSector && path.starts_with("journal-") && pick(2) == 1;
         let kind = if is_end { ZeroedEnd } else { kind };

@@ -58,7 +58,8 @@ pub(super) fn check(
     wall_ms: i64,
     seed: u64,
 ) -> ExperimentResult {
-    let (mut disk, is_synced) = (disk.clone(), config.verdict_durability == Durability::Fsync);
+    let mut disk = disk.clone();
+    let is_synced = config.verdict_durability == Durability::Fsync;
     let crash = if is_synced && seed.is_multiple_of(2) { SimDisk::crash } else { SimDisk::kill };
     crash(&mut disk, &mut ChoiceSource::all_default());
     disk.fill_until(0);

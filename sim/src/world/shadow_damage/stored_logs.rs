@@ -60,8 +60,8 @@ impl StoredLogs {
         reader.run();
         let recovered = std::mem::take(&mut reader.recovered);
         let logs = recovered.iter().map(|log| (log.topic.clone(), reader.read_log(log))).collect();
-        let (damage, last_turn) =
-            (reader.store.damage().since(0).cloned().collect(), reader.store.turns().1.0);
+        let damage = reader.store.damage().since(0).cloned().collect();
+        let last_turn = reader.store.turns().1.0;
         Self { is_recovered: reader.is_recovered, last_turn, logs, damage }
     }
 }

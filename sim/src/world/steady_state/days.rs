@@ -241,7 +241,8 @@ impl World {
             for log in node.partitions() {
                 if let Some(idle) = log.producers().find(|it| it.last_timestamp_ms < idle_before_ms)
                 {
-                    let (id, log) = (idle.producer_id, log.topic());
+                    let id = idle.producer_id;
+                    let log = log.topic();
                     return Err(format!("the state of producer {id} in {log} remains, {REASON}"));
                 }
             }

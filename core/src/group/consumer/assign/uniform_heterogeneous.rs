@@ -88,7 +88,8 @@ impl HeterogeneousAssignmentBuilder {
             .collect();
         topics.order_by(|(id, parts, subs), (other_id, other_parts, other_subs)| {
             // Compare parts / subs with other_parts / other_subs, descending, without division.
-            let (left, right) = (other_parts * subs, parts * other_subs);
+            let left = other_parts * subs;
+            let right = parts * other_subs;
             left.cmp(&right).then(subs.cmp(other_subs)).then(id.cmp(other_id))
         });
         topics.into_iter().map(|(topic, ..)| topic).collect()

@@ -140,10 +140,11 @@ impl ConsumerGroupUpdate<'_> {
         if member.current.epoch == epoch && !subscription_changed {
             return member.current.clone();
         }
-        let (mut target, subscribed) =
-            (self.group.target(id), self.group.topic_ids_of(&member, self.topics));
+        let mut target = self.group.target(id);
+        let subscribed = self.group.topic_ids_of(&member, self.topics);
         target.retain(|topic, _| subscribed.contains(topic));
-        let (previous_epoch, assigned) = (member.current.epoch, with_epoch(&target, epoch));
+        let previous_epoch = member.current.epoch;
+        let assigned = with_epoch(&target, epoch);
         let current =
             CurrentAssignment { epoch, previous_epoch, assigned, ..CurrentAssignment::default() };
         self.put(

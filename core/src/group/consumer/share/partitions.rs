@@ -69,8 +69,8 @@ impl GroupCoordinator {
     /// Returns the partitions that must be initialized before they can be assigned, if there are any.
     pub(crate) fn share_initialization(&self, id: &str) -> Option<ShareInitialization> {
         let (found, group) = self.share_group(id).ok()??;
-        let (persisted, newest) =
-            (&group.share_partitions, &found.consumer.as_ref()?.share_partitions);
+        let persisted = &group.share_partitions;
+        let newest = &found.consumer.as_ref()?.share_partitions;
         // A partition that is added to a topic starts at 0, so that the group misses no record.
         let start =
             |id: PartitionId| if persisted.initialized.contains_key(&id.topic_id) { 0 } else { -1 };

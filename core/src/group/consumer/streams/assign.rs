@@ -140,7 +140,9 @@ impl<'a> Assignor<'a> {
             });
         }
         for task in tasks {
-            if let Some(least) = self.by_load.first().filter(|_| !self.holders.contains_key(task)) {
+            if let Some(least) = self.by_load.first()
+                && !self.holders.contains_key(task)
+            {
                 self.give(least.member, *task, Role::Active);
             }
         }

@@ -39,7 +39,8 @@ impl GroupCoordinator {
         let layout =
             Layout::of(&topology, &self.topics).ok().filter(|_| group.streams.is_configured);
         let members = group.members.iter().map(|(member_id, member)| {
-            let (metadata, own) = (&member.metadata, member.metadata.streams());
+            let metadata = &member.metadata;
+            let own = member.metadata.streams();
             let offsets = group.streams.offsets.get(member_id).cloned().unwrap_or_default();
             DescribedMember {
                 member_id: member_id.clone(),
@@ -89,8 +90,8 @@ impl GroupCoordinator {
                 }));
             }
             let metadata = &member.metadata;
-            let (client_id, client_host) =
-                (metadata.client_id.clone(), metadata.client_host.clone());
+            let client_id = metadata.client_id.clone();
+            let client_host = metadata.client_host.clone();
             MemberView {
                 id: id.clone(),
                 instance: metadata.instance.clone(),

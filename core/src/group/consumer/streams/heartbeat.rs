@@ -36,7 +36,8 @@ impl GroupCoordinator {
         to: RequestId,
         beat: &StreamsHeartbeat<'_>,
     ) {
-        let (group, epoch) = (&beat.request.group_id, beat.request.member_epoch);
+        let group = &beat.request.group_id;
+        let epoch = beat.request.member_epoch;
         let access = GroupAccess { kind: GroupKind::Streams, create: epoch == 0, to: Some(to) };
         let done =
             beat.check().and_then(|()| self.membership_partition(group)).and_then(|partition| {
@@ -68,7 +69,8 @@ impl ConsumerGroupUpdate<'_> {
         self.remove_leaving(&beat.membership())?;
         crate::mark!(StreamsMemberLeft);
         self.remember(beat.request);
-        let (member_id, member_epoch) = (beat.request.member_id.clone(), beat.request.member_epoch);
+        let member_id = beat.request.member_id.clone();
+        let member_epoch = beat.request.member_epoch;
         let response = HeartbeatResponse { member_id, member_epoch, ..Default::default() };
         Ok(StreamsHeartbeatReply { response, missing_topics: Vec::new() })
     }

@@ -123,7 +123,8 @@ impl StreamsHeartbeat<'_> {
     pub(super) fn check(&self) -> Result<(), GroupError> {
         let it = self.request;
         let is_id = |text: &Arc<str>| !text.trim().is_empty() && text.len() <= STRING_BYTES_MAX;
-        let (epoch, joins) = (it.member_epoch, it.member_epoch == 0);
+        let epoch = it.member_epoch;
+        let joins = it.member_epoch == 0;
         let lists = [&it.active_tasks, &it.standby_tasks, &it.warmup_tasks];
         let rules = [
             (

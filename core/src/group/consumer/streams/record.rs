@@ -79,8 +79,9 @@ impl ConsumerRecord {
         Ok(match key {
             _ if version != 0 => return Err(RecordDecodeError::UnknownVersion(version.into())),
             ConsumerKey::Group => {
-                let (epoch, topics_hash, mut inputs) =
-                    (reader.i32()?, reader.i64()?, AssignmentInputs::default());
+                let epoch = reader.i32()?;
+                let topics_hash = reader.i64()?;
+                let mut inputs = AssignmentInputs::default();
                 reader.tagged_fields(|tag, mut field| {
                     match tag {
                         0 => inputs.validated_topology_epoch = field.i32()?,
@@ -108,13 +109,15 @@ impl ConsumerRecord {
                 ])))
             }
             ConsumerKey::Current(_) => {
-                let (epoch, previous_epoch, code) = (reader.i32()?, reader.i32()?, reader.i8()?);
+                let epoch = reader.i32()?;
+                let previous_epoch = reader.i32()?;
+                let code = reader.i8()?;
                 let state = (1..)
                     .zip(STATES)
                     .find(|(it, _)| *it == code)
                     .map_or(MemberState::Unknown, |(_, state)| state);
-                let (assigned, revoking) =
-                    (read_tasks(reader, epoch.max(0))?, read_tasks(reader, epoch.max(0))?);
+                let assigned = read_tasks(reader, epoch.max(0))?;
+                let revoking = read_tasks(reader, epoch.max(0))?;
                 Self::Current(Arc::new(CurrentAssignment {
                     epoch,
                     previous_epoch,

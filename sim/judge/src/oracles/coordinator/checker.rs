@@ -129,7 +129,8 @@ impl<'c> LinearizabilityChecker<'c> {
             let after = earliest(known.into_iter().filter_map(fits));
             if after.is_empty() {
                 let states = before;
-                let (history, levels) = (self.history, self.levels);
+                let history = self.history;
+                let levels = self.levels;
                 return Some(
                     UnexplainedResponse { history, request, at_us, reply, states, levels }.report(),
                 );

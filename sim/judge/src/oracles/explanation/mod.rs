@@ -127,7 +127,8 @@ impl Report {
             text.push_str("\n  events:");
         }
         for entry in entries {
-            let (seconds, micros) = (entry.at_us / 1_000_000, entry.at_us % 1_000_000);
+            let seconds = entry.at_us / 1_000_000;
+            let micros = entry.at_us % 1_000_000;
             let actor = if is_client_event(&entry.event) {
                 format!("c{}", entry.client)
             } else {

@@ -50,8 +50,9 @@ fn find_damage(bucket: &InMemoryBucket) -> CheckResult<Vec<Damage>> {
 /// Runs a workload over one or two runs of a broker, damages an object during or after the last
 /// run, and checks the recovery.
 pub(super) fn damage_one_object(env: &mut Env) -> CheckResult {
-    let (mut workload, mut bucket, mut damaged) =
-        (Workload::default(), InMemoryBucket::default(), None);
+    let mut workload = Workload::default();
+    let mut bucket = InMemoryBucket::default();
+    let mut damaged = None;
     let runs = 1 + pick(env, 2) as u32;
     for run in 0..runs {
         let mut broker = SingleBroker::start(bucket, run)?;
@@ -106,7 +107,8 @@ fn damage(env: &mut Env, bucket: &mut InMemoryBucket) -> CheckResult<DamagedObje
     let (kind, keys) = kinds.iter().nth(pick(env, kinds.len())).expect("the index is in range");
     let key = keys[pick(env, keys.len())].clone();
     let original = bucket.objects[&key].clone();
-    let (mut bytes, at) = (original.to_vec(), pick(env, original.len()));
+    let mut bytes = original.to_vec();
+    let at = pick(env, original.len());
     // Only journal and metadata objects record their own number.
     let how = ["deleted", "flipped", "zeroed", "truncated", "misdirected"];
     let how = how[pick(env, if *kind <= 2 { 5 } else { 4 })];
@@ -207,8 +209,8 @@ fn check_losses_are_named(
     partition: usize,
     report: &RepairReport,
 ) -> CheckResult {
-    let (name, written) =
-        (TopicPartition::new(TOPIC, partition as i32), &workload.written[partition]);
+    let name = TopicPartition::new(TOPIC, partition as i32);
+    let written = &workload.written[partition];
     let read = broker.read(name.partition)?;
     check_that(&format!("{name} is served after the repair"), read.end.is_some())?;
     for (offset, payload) in &read.visible {

@@ -68,7 +68,8 @@ impl Workload {
             replication_factor: 1,
             ..Default::default()
         };
-        let (topics, timeout_ms) = (vec![topic], 5_000);
+        let topics = vec![topic];
+        let timeout_ms = 5_000;
         let request = k::CreateTopicsRequestData { topics, timeout_ms, ..Default::default() };
         broker.request(7, Request::CreateTopics(request))?;
         let coordinator_keys = vec![text("0")];
@@ -109,24 +110,25 @@ impl Workload {
         let mut writer = PLAIN;
         if let Some(name) = name {
             let mut producer = self.producer(broker, name)?;
-            let (pid, epoch, sequence) =
-                (producer.id, producer.epoch, producer.sequences[partition]);
+            let pid = producer.id;
+            let epoch = producer.epoch;
+            let sequence = producer.sequences[partition];
             writer = BatchProducer { pid, epoch, sequence, transactional: true };
             producer.sequences[partition] += 1;
             self.producers.insert(name, producer);
         }
         self.records += 1;
         let batch = padded(writer, broker.now.wall_ms, &[self.records], 900);
-        let (id, to) =
-            (name.map(|it| it.to_string()), TopicPartitionRef::new(TOPIC, partition as i32));
+        let id = name.map(|it| it.to_string());
+        let to = TopicPartitionRef::new(TOPIC, partition as i32);
         let request = produce_bytes(id.as_deref(), to, batch.clone());
         let offset = retry(broker, 12, &request, |response| {
             let Response::Produce(data) = response else { return None };
             let result = &data.responses[0].partition_responses[0];
             (result.error_code == 0).then_some(result.base_offset)
         })?;
-        let (payload, transaction) =
-            (batch.slice(BatchHeader::LENGTH..), name.map(|_| (writer.pid, writer.epoch)));
+        let payload = batch.slice(BatchHeader::LENGTH..);
+        let transaction = name.map(|_| (writer.pid, writer.epoch));
         let written = WrittenBatch { payload, transaction, is_visible: name.is_none() };
         self.written[partition].insert(offset, written);
         Ok(offset)

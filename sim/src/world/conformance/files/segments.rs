@@ -67,7 +67,8 @@ impl ParsedSegment {
     /// Parses all segments of a directory, in order. They must consist of complete batches with
     /// increasing offsets.
     pub(crate) fn parse_all(dir: &LogDirCopy) -> CheckResult<Vec<Self>> {
-        let (mut all, mut end) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut end = 0;
         for (name, bytes) in &dir.0 {
             let Some((base, "log")) = parse_file_name(name) else { continue };
             let batches = ParsedBatch::parse_all(bytes.clone());

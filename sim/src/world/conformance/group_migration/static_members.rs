@@ -48,7 +48,8 @@ fn expect_stable(harness: &mut BrokerHarness<'_>, group: &str, kind: &str) -> Ch
 /// Downgrades a group to the classic protocol member by member and upgrades it again. No member may
 /// lose a partition.
 pub(crate) fn rolling_migration(harness: &mut BrokerHarness<'_>) -> CheckResult {
-    let (group, topics) = (harness.name("rolled"), create_topics(harness, &[2, 1])?);
+    let group = harness.name("rolled");
+    let topics = create_topics(harness, &[2, 1])?;
     let new = |member: &str, instance: &str| {
         let mut client = consumer_group::ConsumerMember::new(&group, member, &[0]);
         client.instance = Some(instance.to_owned());
@@ -114,7 +115,8 @@ fn check_rejections(
     old: &ClassicConsumer,
     topics: &[TestTopic],
 ) -> CheckResult {
-    let (sync, other) = (old.client.sync(&[]), Some(text("other")));
+    let sync = old.client.sync(&[]);
+    let other = Some(text("other"));
     for (invalid, expected) in [
         (k::SyncGroupRequestData { generation_id: 77, ..sync.clone() }, ILLEGAL_GENERATION),
         (

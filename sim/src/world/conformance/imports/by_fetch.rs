@@ -15,7 +15,8 @@ pub(super) fn check_import_by_fetch(
     segments: &[ParsedSegment],
 ) -> CheckResult {
     let log = KafkaLog { log_start: 0, ..log.clone() };
-    let (mut copied, mut dir) = (CopiedLog::new(&log, 0), LogDirCopy::default());
+    let mut copied = CopiedLog::new(&log, 0);
+    let mut dir = LogDirCopy::default();
     let mut expected: Vec<ParsedSegment> = Vec::new();
     for (at, segment) in segments.iter().enumerate() {
         let restarts = pick(env, 2) == 1;
@@ -41,8 +42,9 @@ pub(super) fn check_import_by_fetch(
             None => expected.push(segment.clone()),
         }
     }
-    let (mut overtaken, mut left, past_end) =
-        (copied.clone(), dir.clone(), kafka_log::end_offset(segments) + 1);
+    let mut overtaken = copied.clone();
+    let mut left = dir.clone();
+    let past_end = kafka_log::end_offset(segments) + 1;
     overtaken.skip_to(past_end).into_iter().for_each(|change| left.change(change));
     check_eq(
         "file count and next offset after retention overtook the copy",

@@ -20,7 +20,8 @@ pub(super) fn draw(env: &mut Env) -> Vec<ParsedSegment> {
         let mut segment = ParsedSegment { base: offset, batches: Vec::new() };
         for _ in 0..=pick(env, 6) {
             let at_ms = (count - i64::from(pick(env, 3))).max(0);
-            let (producer, kind) = (pick(env, 2) as usize, pick(env, 6));
+            let producer = pick(env, 2) as usize;
+            let kind = pick(env, 6);
             let batch = if kind < 4 {
                 let builder =
                     BatchBuilder::new(at_ms).producer(producer as i64, 0, sequences[producer]);
@@ -71,7 +72,8 @@ pub(super) fn epochs(segments: &[ParsedSegment]) -> Vec<(i32, i64)> {
 
 /// Returns the files that a clean shutdown leaves for these segments.
 pub(super) fn log_dir(segments: &[ParsedSegment]) -> LogDirCopy {
-    let (mut dir, mut producers) = (LogDirCopy::default(), ProducerModel::default());
+    let mut dir = LogDirCopy::default();
+    let mut producers = ProducerModel::default();
     let mut put = |name: String, bytes: Vec<u8>| drop(dir.0.insert(name, bytes.into()));
     for (at, segment) in segments.iter().enumerate() {
         let [offsets, times] = segment.indexes(INDEX_INTERVAL, true);

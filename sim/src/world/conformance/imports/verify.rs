@@ -22,7 +22,8 @@ pub(super) fn check_imported(
     from: &LogDirCopy,
     imported: ImportedLog,
 ) -> CheckResult {
-    let (expected, end) = (kafka_log::log_dir(all), kafka_log::end_offset(all));
+    let expected = kafka_log::log_dir(all);
+    let end = kafka_log::end_offset(all);
     let kept = &all[all.partition_point(|segment| segment.base <= log.log_start) - 1..];
     let segments = kept.iter().enumerate().map(|(at, segment)| ImportedSegment {
         base: segment.base,
@@ -44,7 +45,8 @@ pub(super) fn check_imported(
         (newest..=newest + begun).contains(&imported.leader_epoch),
     )?;
 
-    let (mut disk, folder_name) = (SimDisk::default(), import::folder_name(&log.topic));
+    let mut disk = SimDisk::default();
+    let folder_name = import::folder_name(&log.topic);
     disk.put(&folder_name, from, &imported).map_err(CheckFailure)?;
     let dir = disk.copy_dir(&folder_name);
     check_eq(

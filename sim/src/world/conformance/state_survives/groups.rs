@@ -240,7 +240,9 @@ fn heartbeat(run: &mut Run<'_>, mut member: Member, mut request: Value) -> Check
     let header = json!({"group_id": member.group, "member_id": member.id,
         "member_epoch": member.epoch});
     [&header, &member.attributes, &member.owned].iter().for_each(|it| merge(&mut request, it));
-    if let Some(epoch) = member.old_epoch.take().filter(|_| member.epoch > 0) {
+    if let Some(epoch) = member.old_epoch.take()
+        && member.epoch > 0
+    {
         request["member_epoch"] = epoch.into();
         for (name, _) in member.owned.as_object().into_iter().flatten() {
             request[name] = json!([]);

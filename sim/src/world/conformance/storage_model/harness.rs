@@ -144,7 +144,8 @@ impl<'e> StoreHarness<'e> {
     fn submit(&mut self) -> CheckResult {
         while let Some((ticket, op)) = self.store.poll_op() {
             self.incarnation.io_audit.on_submit(&op, &self.disk, &self.config)?;
-            let (profile, choices) = (&self.profile, &mut self.env.choices);
+            let profile = &self.profile;
+            let choices = &mut self.env.choices;
             let changes = !matches!(op, FileOp::Read { .. });
             if let Some(left) = self.incarnation.ops_until_failure.take_if(|_| changes) {
                 self.incarnation.ops_until_failure = left.checked_sub(1);

@@ -179,8 +179,8 @@ impl StoreHarness<'_> {
             return check_eq("number of cleanable segments", 0, count);
         };
         check_that("a cleanable range must contain at least one eligible segment", count > 0)?;
-        let (end, cleaned) =
-            (segments[count].base, self.cleaned.get(&id).copied().unwrap_or_default());
+        let end = segments[count].base;
+        let cleaned = self.cleaned.get(&id).copied().unwrap_or_default();
         let [min, max] = [cleaned.at_least, cleaned.at_most].map(|to| to.max(log.start).min(end));
         let first_dirty = actual.first_dirty.clamp(min, max);
         let clean = segments[1..=count].partition_point(|next| next.base <= first_dirty);

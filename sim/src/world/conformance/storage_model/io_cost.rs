@@ -17,11 +17,13 @@ impl StoreHarness<'_> {
     /// Checks that one batch is written where and when the configuration requires.
     pub(super) fn check_single_batch(&mut self) -> CheckResult {
         let Some((id, log)) = self.any_log() else { return Ok(()) };
-        let (dir, config) = (log.dir_name(), self.config);
+        let dir = log.dir_name();
+        let config = self.config;
         let before = self.disk.copy_dir(&dir);
         let Some(active) = ParsedSegment::parse_all(&before)?.pop() else { return Ok(()) };
         let Some(first) = active.batches.first() else { return Ok(()) };
-        let (at_ms, size) = (log.batches.len() as i64, UNIT * (1 + self.pick(3)));
+        let at_ms = log.batches.len() as i64;
+        let size = UNIT * (1 + self.pick(3));
         let age_ms = at_ms - first.header.max_timestamp;
         let limit_ms = age_ms + 2 - i64::from(self.pick(4));
         self.store.set_segment_limits(id, self.segment_bytes, limit_ms);
@@ -35,7 +37,8 @@ impl StoreHarness<'_> {
         self.drain()?;
         self.store.set_segment_limits(id, self.segment_bytes, i64::MAX);
 
-        let (size, audit) = (u64::from(size), &self.incarnation.io_audit);
+        let size = u64::from(size);
+        let audit = &self.incarnation.io_audit;
         let rolls = active.size() + size > self.segment_bytes.into()
             || (first.header.max_timestamp >= 0 && age_ms > limit_ms);
         let is_direct = size >= config.place_bytes_min;

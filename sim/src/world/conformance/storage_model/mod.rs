@@ -129,7 +129,8 @@ pub(super) fn without_checkpoints(env: &mut Env) -> CheckResult {
 /// stale frame.
 pub(super) fn lost_frames(env: &mut Env) -> CheckResult {
     const SECTOR: u64 = 512;
-    let (durability, journal_bytes) = (Durability::Os, 3 * SECTOR);
+    let durability = Durability::Os;
+    let journal_bytes = 3 * SECTOR;
     let config = StoreConfig { durability, journal_bytes, ..StoreConfig::default() };
     let mut harness = StoreHarness::new(env, config, SimDisk::default());
     harness.await_recovery()?;

@@ -119,7 +119,8 @@ impl StoreHarness<'_> {
     /// Deletes, truncates or extends a file, or flips one of its bits.
     fn damage_file(&mut self, path: &str) {
         let mut bytes = self.disk.bytes(path).to_vec();
-        let (mode, at) = (self.pick(4), self.pick(bytes.len().max(1) as u32) as usize);
+        let mode = self.pick(4);
+        let at = self.pick(bytes.len().max(1) as u32) as usize;
         self.trace_line(|| format!("damages {path} (mode {mode}, position {at})"));
         match (mode, bytes.get_mut(at)) {
             (0, _) => return self.disk.replace(path, None),

@@ -55,7 +55,9 @@ impl StoreHarness<'_> {
     pub(super) fn append(&mut self, id: PartitionId, batch: CheckedBatch) -> CheckResult {
         let Some(log) = self.model.newest.get_mut(&id).map(Rc::make_mut) else { return Ok(()) };
         let stored = batch.store_at(log.end(), (log.batches.len() / 4) as i32, None);
-        let (base, size, topic) = (log.end(), stored.size() as u64, log.topic.clone());
+        let base = log.end();
+        let size = stored.size() as u64;
+        let topic = log.topic.clone();
         log.batches
             .push(Rc::new(ParsedBatch { header: *stored.header(), bytes: stored.to_bytes() }));
         self.trace_line(|| format!("appends {size} bytes to {topic} at {base}"));

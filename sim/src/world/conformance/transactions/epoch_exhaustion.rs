@@ -14,7 +14,8 @@ const LAST_EPOCH: i16 = i16::MAX - 1;
 
 impl TxnProducer {
     fn reinit_request(&self) -> k::InitProducerIdRequestData {
-        let (producer_id, producer_epoch) = (self.pid, self.epoch);
+        let producer_id = self.pid;
+        let producer_epoch = self.epoch;
         let request = init(Some(&self.id), TIMEOUT_MS);
         k::InitProducerIdRequestData { producer_id, producer_epoch, ..request }
     }

@@ -201,7 +201,8 @@ fn describe_producer(
 
 /// Runs two transactions that write to two partitions and end, followed by one that times out.
 pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
-    let (id, topic) = (harness.name("txn"), harness.name("log"));
+    let id = harness.name("txn");
+    let topic = harness.name("log");
     create(harness, &topic, 2, &[("cleanup.policy", "delete"), ("retention.ms", "-1")])?;
     harness.expect_code(
         4,
@@ -425,7 +426,8 @@ fn check_timeout(
 
 /// Checks that idle producer ids and transactional ids expire, and not too early.
 pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
-    let (id, topic) = (harness.name("idle"), harness.name("log"));
+    let id = harness.name("idle");
+    let topic = harness.name("log");
     create(harness, &topic, 1, &[("cleanup.policy", "delete"), ("retention.ms", "-1")])?;
     let at = TopicPartitionRef::new(&topic, 0);
     let txn_producer = TxnProducer::new(harness, &id, TIMEOUT_MS)?;

@@ -123,7 +123,7 @@ pub(super) fn growth_limits(config: &BrokerConfig) -> GrowthLimits {
 ///
 /// With fsync, direct writes are off by default: each log in a turn would need its own sync before
 /// the journal's, which costs more than writing its batches twice.
-fn direct_write_bytes_min(config: &BrokerConfig) -> u64 {
+pub(super) fn direct_write_bytes_min(config: &BrokerConfig) -> u64 {
     match (config.verdict_place_bytes, config.verdict_durability) {
         (i64::MAX, _) | (..0, Durability::Fsync) => u64::MAX,
         (..0, Durability::Os) => DIRECT_WRITE_BYTES,

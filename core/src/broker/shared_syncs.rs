@@ -9,6 +9,7 @@ use alloc::vec;
 
 use bytes::Bytes;
 
+use super::component_configs::direct_write_bytes_min;
 use super::effects::coordinator_batch;
 use super::{Broker, EventSink, MarkerReply, Message, OnPersisted};
 use crate::mark;
@@ -30,6 +31,11 @@ impl<L: EventSink> Broker<L> {
     /// Starts what follows from a record that has just been appended to the transaction log.
     pub(super) fn follow_txn_append(&mut self, append: AppendId, key: &Bytes, log_partition: i32) {
         if !self.config.shares_txn_syncs || self.cluster.is_some() || self.held_markers.is_some() {
+            return;
+        }
+        // A direct write reaches its segment before the earlier turns reach the journal. A recovery
+        // without checkpoints could then find a marker without its decision.
+        if direct_write_bytes_min(&self.config) != u64::MAX {
             return;
         }
         if let Some(verify) = self.txn.verification_after(append) {

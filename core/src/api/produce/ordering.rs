@@ -1,7 +1,7 @@
 //! Keeps a producer's appends to a partition in the order in which the requests arrived on the
 //! connection.
 //!
-//! A coordinator on another broker may complete verifications in any order. A later batch that is
+//! Verifications may complete in any order, even on one broker. A later batch that is
 //! verified first would be rejected as out of sequence, and the earlier one then accepted. franz-go
 //! treats this as data loss, because Apache Kafka processes one request per connection at a time. A
 //! Produce request is therefore queued until earlier requests for the same partition are appended.
@@ -30,9 +30,6 @@ pub(super) fn must_wait(
         if produce.is_recompressing || earlier.any(|(_, earlier)| earlier.is_queued) {
             return true;
         }
-    } else if !broker.is_clustered() {
-        // The local coordinator has responded to the earlier requests before this one arrived.
-        return false;
     }
     if produce.transactional_id.is_none() {
         return false;

@@ -162,13 +162,17 @@ pub(super) fn may_retry(
         top_level => is_concurrent(top_level),
     };
     let waited_ms = produce.verifying_since.map_or(0, |since| broker.now.at.ms_since(since));
-    // The markers take a PUT, which can be longer than Kafka's default for the bound.
-    let least_ms =
-        if broker.is_in_bucket() && held::may_hold(broker, context) { held::HOLD_MS } else { 0 };
+    // A PUT or a slow sync can take longer than Kafka's default for the bound.
+    let is_extended =
+        broker.is_in_bucket() || retry_bound_ms(&broker.config) == DEFAULT_RETRY_BOUND_MS;
+    let least_ms = if is_extended && held::may_hold(broker, context) { held::HOLD_MS } else { 0 };
     has_concurrent
         && context.version >= IMPLICIT_ADD_VERSION
         && waited_ms < retry_bound_ms(&broker.config).max(least_ms)
 }
+
+/// The default of `add.partitions.to.txn.retry.backoff.max.ms`.
+const DEFAULT_RETRY_BOUND_MS: u64 = 100;
 
 /// Returns how long the broker retries on `CONCURRENT_TRANSACTIONS`, in ms.
 fn retry_bound_ms(config: &BrokerConfig) -> u64 {

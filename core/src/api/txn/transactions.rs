@@ -17,7 +17,7 @@ use crate::wire::Response;
 
 pub(in crate::api) fn init_producer_id(
     broker: &mut ApiBroker,
-    context: RequestContext,
+    mut context: RequestContext,
     request: InitProducerIdRequestData,
 ) {
     let is_unset =
@@ -25,6 +25,14 @@ pub(in crate::api) fn init_producer_id(
     if is_unset.0 != is_unset.1 {
         let error = init_response(Err(ErrorCode::InvalidRequest));
         return broker.respond(context.id, error);
+    }
+    // As in Kafka, the request that fences a producer gets CONCURRENT_TRANSACTIONS.
+    if request
+        .transactional_id
+        .as_ref()
+        .is_some_and(|id| broker.txn.is_idle_in_transaction(id.as_str()))
+    {
+        context.held_until = Some(broker.now.at);
     }
     broker.txn.init_producer_id(
         broker.now,

@@ -24,6 +24,7 @@ mod leaks;
 mod log_cleaning;
 mod long_life;
 mod lost_while_loading;
+mod low_latency;
 mod marker_ordering;
 mod metadata_snapshot;
 mod metrics;

@@ -13,13 +13,13 @@ use super::in_flight::{Continuation, MarkerTask, RetryTimer};
 use super::metadata::TransactionMetadata;
 use super::shard::PendingTransition;
 use super::{AppendId, MarkerToken, TransactionalId, TxnCoordinator, TxnEffect};
-#[cfg(feature = "protocol")]
-use crate::error::ErrorCode;
 use crate::invariants::impossible;
 use crate::mark;
 use crate::partition::AppendError;
 use crate::time::Now;
 use crate::types::{TopicPartition, TxnMarker};
+#[cfg(feature = "protocol")]
+use kacrab_protocol::generated::ErrorCode;
 
 /// The initial retry backoff in milliseconds. It doubles with each attempt, up to the maximum.
 const INITIAL_BACKOFF_MS: u64 = 20;

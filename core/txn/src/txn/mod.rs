@@ -281,6 +281,14 @@ impl TxnCoordinator {
         self.effects.pop_front()
     }
 
+    /// Returns whether this id has an open transaction with no record being written, which an
+    /// InitProducerId request would therefore abort.
+    #[must_use]
+    pub fn is_idle_in_transaction(&self, transactional_id: &str) -> bool {
+        let entry = self.lookup_entry(transactional_id);
+        entry.is_ok_and(|(_, it)| it.metadata.state == TxnState::Ongoing && it.pending.is_none())
+    }
+
     /// Returns when [`tick`](Self::tick) should next be called, if ever.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {

@@ -1,0 +1,43 @@
+//! Tests held transaction requests and shared syncs.
+
+use super::requests::{batch, produce, produced};
+use crate::node::testing::TestNode;
+use crate::wire::Request;
+
+fn open() -> TestNode {
+    let mut node = TestNode::open_with(|config| {
+        config.holds_txn_requests = true;
+        config.shares_txn_syncs = true;
+    });
+    node.topic("t", 2);
+    node
+}
+
+#[test]
+fn batch_does_not_overtake_a_request_that_waits_to_add_another_partition() {
+    let mut node = open();
+    let producer = node.init("a").unwrap();
+    let request = |sequence| produce(12, Some("a"), "t-0", batch(producer, sequence, 1, true));
+    let Request::Produce(mut second) = request(1) else { panic!() };
+    second.topics[0].partitions.push((1, batch(producer, 0, 1, true)));
+    node.files.hold_after(0);
+    let ids =
+        [request(0), Request::Produce(second), request(2)].map(|it| node.send_over(1, 12, it));
+    node.release();
+    assert_eq!(ids.map(|id| produced(node.await_response(id))), [Ok(0), Ok(1), Ok(2)]);
+}
+
+#[test]
+fn second_partition_waits_for_a_slow_sync_without_an_error() {
+    let mut node = open();
+    let producer = node.init("a").unwrap();
+    node.files.hold_after(0);
+    let ids = ["t-0", "t-1"]
+        .map(|to| node.send(12, produce(12, Some("a"), to, batch(producer, 0, 1, true))));
+    for _ in 0..15 {
+        node.pass_ms(20);
+    }
+    assert!(ids.iter().all(|id| node.take(*id).is_none()));
+    node.release();
+    assert_eq!(ids.map(|id| produced(node.await_response(id))), [Ok(0), Ok(0)]);
+}

@@ -52,7 +52,8 @@ pub fn run(
     {
         let times =
             (0..rounds.max(1)).map(|_| round(partitions, id, time)).collect::<Result<_, _>>();
-        let (workload, address) = (name.to_owned(), "the core".to_owned());
+        let workload = name.to_owned();
+        let address = "the core".to_owned();
         let times = times.map_err(|error| BenchError::Workload { workload, address, error })?;
         let us = median(times).expect("at least one round ran");
         writeln!(out, "| {name} | {:.0} | {us:.2} |", 1e6 / us)?;
@@ -75,7 +76,10 @@ fn round(partitions: i32, id: Option<&str>, time: Duration) -> Result<f64, Conne
         work();
         u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX)
     });
-    let (start, limits, mut done, mut sequence) = (Instant::now(), DecodeLimits::default(), 0, 0);
+    let start = Instant::now();
+    let limits = DecodeLimits::default();
+    let mut done = 0;
+    let mut sequence = 0;
     while done == 0 || (start.elapsed() < time && done * template.records() < RECORDS_MAX) {
         let frame = Bytes::copy_from_slice(&template.frame(0, identity, sequence)[4..]);
         check_produce_response(call(

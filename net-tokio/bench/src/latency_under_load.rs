@@ -26,7 +26,9 @@ pub(super) fn run(
     let topic = run.name("large");
     create_topic(&run.address, &topic, CONNECTIONS)?;
     let is_done = AtomicBool::new(false);
-    let (address, topic, is_done) = (&run.address, &topic, &is_done);
+    let address = &run.address;
+    let topic = &topic;
+    let is_done = &is_done;
     let write = move |partition| {
         let mut connection = BlockingConnection::connect(address)?;
         let identity = init_producer(&mut connection, None)?;

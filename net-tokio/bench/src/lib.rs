@@ -125,7 +125,8 @@ impl Bench {
         for (name, target) in NAMES.iter().zip(&self.targets) {
             writeln!(out, "{name}: {}", target.address)?;
         }
-        let (rounds, ms) = (self.rounds, self.round_ms);
+        let rounds = self.rounds;
+        let ms = self.round_ms;
         writeln!(out, "medians of {rounds} rounds of {ms} ms each\n\n{}", report::header())?;
         for workload in &workloads {
             let results = self.measure(workload, security, &mut prepared)?;

@@ -86,8 +86,9 @@ fn transactions(
     per_second: u32,
     end: Instant,
 ) -> Result<RunSample, ConnectionError> {
-    let (start, mut sample, mut pacer) =
-        (Instant::now(), RunSample::default(), Pacer::new(per_second));
+    let start = Instant::now();
+    let mut sample = RunSample::default();
+    let mut pacer = Pacer::new(per_second);
     while Instant::now() < end {
         let intended = pacer.wait();
         writer.transaction()?;
@@ -112,7 +113,8 @@ impl PacedSender {
         end: Instant,
         listeners: &[mpsc::Sender<Instant>],
     ) -> Result<(), ConnectionError> {
-        let (mut pacer, mut sequence) = (Pacer::new(self.per_second), 0);
+        let mut pacer = Pacer::new(self.per_second);
+        let mut sequence = 0;
         while Instant::now() < end {
             let intended = pacer.wait();
             // A receiver is gone only if its thread failed, and that error is reported instead.

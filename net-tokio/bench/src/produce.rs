@@ -80,8 +80,10 @@ pub(super) fn produce_round_robin(
     let start = Instant::now();
     let mut sample = RunSample::default();
     let mut in_flight = VecDeque::with_capacity(in_flight_max);
-    let (mut sent, mut correlation_id) = (0, 0_i32);
-    let (records, bytes) = (templates[0].records(), templates[0].bytes());
+    let mut sent = 0;
+    let mut correlation_id = 0_i32;
+    let records = templates[0].records();
+    let bytes = templates[0].bytes();
     loop {
         while in_flight.len() < in_flight_max && !is_over(sent) {
             let source = &mut sources[sent % sources.len()];

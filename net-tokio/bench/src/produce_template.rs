@@ -73,7 +73,8 @@ impl ProduceTemplate {
             .with_topic_data(vec![topic]);
         let frame = client::encode_produce(&data, PRODUCE_VERSION, 0, Some(CLIENT_ID))?.to_vec();
         let head = &batch[..BatchHeader::LENGTH];
-        let (mut batches, mut from) = (Vec::with_capacity(partitions.len()), 0);
+        let mut batches = Vec::with_capacity(partitions.len());
+        let mut from = 0;
         for _ in partitions {
             let found = frame[from..].windows(head.len()).position(|window| window == head);
             let at = from + found.expect("the encoded request contains its batches unchanged");

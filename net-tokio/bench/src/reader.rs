@@ -73,7 +73,8 @@ impl BenchConsumer {
     /// Fetches once and advances the positions. Control batches count only towards the bytes.
     pub(super) fn fetch(&mut self) -> Result<FetchCounts, ConnectionError> {
         self.connection.send_request(FETCH_VERSION, &Request::Fetch(self.request()))?;
-        let (mut counts, offsets) = (FetchCounts::default(), &mut self.offsets);
+        let mut counts = FetchCounts::default();
+        let offsets = &mut self.offsets;
         read_fetch_response(&mut self.connection, |partition, header| {
             let position = offsets.binary_search_by_key(&partition, |(index, _)| *index);
             let (_, offset) = &mut offsets[position.map_err(|_| ConnectionError::Unexpected)?];

@@ -106,7 +106,8 @@ pub(super) fn ratio_row(
     second: &WorkloadResults,
 ) -> String {
     let ratio = |of: &dyn Fn(&WorkloadResults) -> Option<f64>| {
-        let (first, second) = (of(first)?, of(second)?);
+        let first = of(first)?;
+        let second = of(second)?;
         (second > 0.0).then_some(first / second)
     };
     let mut row = format!("| {workload} | A / B |");

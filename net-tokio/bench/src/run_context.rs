@@ -55,7 +55,8 @@ impl RunContext<'_> {
 }
 
 fn difference(before: Option<ProcessUsage>, after: Option<ProcessUsage>) -> Option<ProcessUsage> {
-    let (before, after) = (before?, after?);
+    let before = before?;
+    let after = after?;
     Some(ProcessUsage {
         cpu: after.cpu.saturating_sub(before.cpu),
         resident_kib: after.resident_kib,

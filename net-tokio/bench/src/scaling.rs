@@ -127,7 +127,8 @@ fn connections(run: &RunContext<'_>, count: i32) -> Result<RunSample, Connection
     // Keep finished connections open, so that closing them is not measured.
     let mut done = Vec::new();
     run.measure(|end| {
-        let (start, mut sample) = (Instant::now(), RunSample::default());
+        let start = Instant::now();
+        let mut sample = RunSample::default();
         while let Some((mut connection, identity, sequence, sent)) = queue.pop_front() {
             if let Some(since) = sent {
                 receive_produce_response(&mut connection)?;

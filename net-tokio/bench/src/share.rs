@@ -165,7 +165,8 @@ impl ShareConsumer {
     /// Counts each record when the broker has confirmed its acceptance.
     fn consume(mut self, end: Instant) -> Result<RunSample, ConnectionError> {
         let start = Instant::now();
-        let (mut sample, mut heartbeat) = (RunSample::default(), start);
+        let mut sample = RunSample::default();
+        let mut heartbeat = start;
         let total = BATCHES as u64 * u64::from(LOAD.records);
         let mut is_last = false;
         while !is_last {

@@ -47,7 +47,8 @@ impl StreamWorkload {
         };
         let connection = BlockingConnection::connect(&run.address)?;
         let mut consumer = BenchConsumer::new(connection, &topic, 0..self.partitions, options);
-        let (produced, panicked) = (OnceLock::new(), "a benchmark thread panicked");
+        let produced = OnceLock::new();
+        let panicked = "a benchmark thread panicked";
         run.measure(|end| {
             thread::scope(|scope| {
                 let start = Instant::now();
@@ -58,7 +59,8 @@ impl StreamWorkload {
                     thread.join().expect(panicked).map(|sample| sum.merge(&sample))
                 });
                 produced.get_or_init(|| sum.as_ref().map_or(0, |sum| sum.records));
-                let (consumed, sum) = (consuming.join().expect(panicked), sum?);
+                let consumed = consuming.join().expect(panicked);
+                let sum = sum?;
                 consumed.map(|()| RunSample { elapsed: start.elapsed(), ..sum })
             })
         })
@@ -88,7 +90,8 @@ fn consume_all(
     consumer: &mut BenchConsumer,
     produced: &OnceLock<u64>,
 ) -> Result<(), ConnectionError> {
-    let (mut consumed, mut progressed_at) = (0, Instant::now());
+    let mut consumed = 0;
+    let mut progressed_at = Instant::now();
     loop {
         let records = consumer.fetch()?.records;
         consumed += records;

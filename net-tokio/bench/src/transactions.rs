@@ -110,7 +110,8 @@ impl TxnProducer {
         interval: Duration,
         end: Instant,
     ) -> Result<RunSample, ConnectionError> {
-        let (mut sample, mut begun) = (RunSample::default(), Instant::now());
+        let mut sample = RunSample::default();
+        let mut begun = Instant::now();
         loop {
             let since = Instant::now();
             self.produce()?;
@@ -138,7 +139,8 @@ impl TxnProducer {
     pub(super) fn produce(&mut self) -> Result<(), ConnectionError> {
         retry(|| {
             self.correlation_id += 1;
-            let (identity, sequence) = (self.identity, self.sequence);
+            let identity = self.identity;
+            let sequence = self.sequence;
             self.connection.send(self.template.frame(self.correlation_id, identity, sequence))?;
             receive_produce_response(&mut self.connection)
         })?;

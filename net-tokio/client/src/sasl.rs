@@ -33,7 +33,7 @@ pub enum SaslClientError {
     /// The broker supports only these mechanisms.
     #[error(
         "the broker does not support the configured SASL mechanism; it supports: {}",
-        .0.join(", ")
+        if _0.is_empty() { "none on this listener".to_owned() } else { _0.join(", ") }
     )]
     UnsupportedMechanism(Vec<String>),
     /// The broker rejected the credentials, with this message if it sent one.
@@ -132,7 +132,8 @@ impl SaslCredentials {
                 let user = user.replace('=', "=3D").replace(',', "=2C");
                 let extension = if *is_token { ",tokenauth=true" } else { "" };
                 let bare = format!("n={user},r={nonce}{extension}");
-                let (mechanism, password) = (*mechanism, password.clone());
+                let mechanism = *mechanism;
+                let password = password.clone();
                 let first = format!("n,,{bare}").into_bytes();
                 (first, ClientExchange::Challenge { mechanism, password, bare, nonce })
             }

@@ -11,7 +11,7 @@
 //!   replaced by symbolic names ([`names`]) or omitted.
 //! * Responses are compared as text, so the file shows exactly what is compared.
 //!
-//! `docs/manual/recordings.md` describes the file format.
+//! `docs/recordings.md` describes the file format.
 
 pub mod args;
 mod compat;

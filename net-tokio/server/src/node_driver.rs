@@ -219,7 +219,8 @@ impl NodeDriver {
     fn admit_queued(&mut self, now: Timestamp) -> bool {
         let mut any = false;
         loop {
-            let (load, small_waits) = (self.node.view().load(), self.pending_requests.has_small());
+            let load = self.node.view().load();
+            let small_waits = self.pending_requests.has_small();
             let snapshot = LoadSnapshot { now, load, small_pending: small_waits };
             let Some(event) = self.scheduler.next(snapshot).filter(|_| !self.is_over()) else {
                 self.scheduler.publish_hints(snapshot);
@@ -281,7 +282,8 @@ impl NodeDriver {
     }
 
     fn complete_request(&mut self, id: RequestId, reply: RequestOutcome) {
-        let (node, clock) = (&self.node, &self.clock);
+        let node = &self.node;
+        let clock = &self.clock;
         let memory = match &reply {
             RequestOutcome::Respond(response, _) => self.fetches.reserve(response),
             _ => None,
@@ -296,7 +298,8 @@ impl NodeDriver {
     /// that they do.
     fn warn_about_unenforced_metadata(&self) {
         let view = self.node.view();
-        let (entries, tokens) = (view.access().acls.len(), view.access().tokens().len());
+        let entries = view.access().acls.len();
+        let tokens = view.access().tokens().len();
         if entries > 0 && !self.has_authorizer {
             tracing::warn!(
                 acls = entries,
@@ -469,9 +472,12 @@ impl NodeDriver {
     /// have changed if `may_change_membership` is set.
     fn publish_changes(&mut self, may_change_membership: bool) {
         let view = self.node.view();
-        if let Some(cluster_io) = self.cluster_io.as_ref().filter(|_| may_change_membership) {
+        if let Some(cluster_io) = self.cluster_io.as_ref()
+            && may_change_membership
+        {
             cluster_io.set_brokers(view.members());
-            let (is_member, meter) = (view.is_in_bucket(), &self.metrics.bucket);
+            let is_member = view.is_in_bucket();
+            let meter = &self.metrics.bucket;
             if is_member != meter.has_joined() {
                 // The server may already have stopped.
                 let _ = self.notices.send(NodeNotice::InCluster(is_member));
@@ -570,7 +576,8 @@ impl StateMachine for NodeDriver {
 
 /// Runs the owner thread: starts the node and drives it until it stops or is killed.
 pub(crate) async fn own(mut driver: NodeDriver, node: Arc<Combiner<NodeDriver>>) {
-    let (mut clock, mut phase) = (driver.clock.clone(), driver.phase.clone());
+    let mut clock = driver.clock.clone();
+    let mut phase = driver.phase.clone();
     driver.feed(Input::Start);
     node.install(driver);
     while !node.drive_as_owner() {

@@ -176,7 +176,8 @@ fn log_start(settings: &ServerConfig, local_addresses: &[SocketAddr]) {
     let protocols = settings.listener_protocols().into_iter();
     let protocols: Vec<_> =
         protocols.map(|(name, protocol)| format!("{name}:{}", protocol.name())).collect();
-    let (version, protocols) = (env!("CARGO_PKG_VERSION"), protocols.join(","));
+    let version = env!("CARGO_PKG_VERSION");
+    let protocols = protocols.join(",");
     tracing::info!(version, listeners, advertised, protocols, "starting Verdict");
 }
 

@@ -66,7 +66,8 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
         return run_cluster(args, brokers, Duration::from_millis(round_ms));
     }
     if args.core {
-        let (round, out) = (Duration::from_millis(round_ms), &mut std::io::stdout());
+        let round = Duration::from_millis(round_ms);
+        let out = &mut std::io::stdout();
         let result = core_only::run(&args.workloads, args.rounds, round, out);
         return result.map_err(|error| CliError::new(EXIT_FAILURE, error));
     }

@@ -25,7 +25,8 @@ pub(super) struct Options {
 pub(super) fn run(args: Options) -> Result<(), CliError> {
     let Options { target, data, node_id } = args;
     let exported = Exporter { data, target, node_id }.run()?;
-    let (partitions, node_id) = (exported.partitions, exported.node_id);
+    let partitions = exported.partitions;
+    let node_id = exported.node_id;
     // A closed stdout must not change the exit code.
     let _ = writeln!(
         std::io::stdout(),

@@ -38,7 +38,8 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
     let (phase, phases) = watch::channel(LifecycleState::Run);
     let security = client_security(args.command_config.as_deref())?;
     let mirror = ClusterMirror { from: args.from, target: args.data, entry: security };
-    let (once, mut printed_ms) = (args.once, 0);
+    let once = args.once;
+    let mut printed_ms = 0;
     let report = runtime.block_on(async {
         tokio::spawn(handle_signals(phase).map_err(failed)?);
         let should_stop = || once || *phases.borrow() != LifecycleState::Run;

@@ -38,8 +38,8 @@ impl ProgressBar {
         label: &'static str,
         work: impl FnOnce(&mut dyn FnMut(Progress)) -> T,
     ) -> T {
-        let (mut bar, is_terminal) =
-            (Self { label, drawn_ms: None }, std::io::stderr().is_terminal());
+        let mut bar = Self { label, drawn_ms: None };
+        let is_terminal = std::io::stderr().is_terminal();
         let result = work(&mut |progress| {
             if is_terminal {
                 bar.draw(progress);
@@ -64,7 +64,8 @@ impl ProgressBar {
         let Progress { done_bytes, total_bytes } = progress;
         let share = done_bytes.min(total_bytes) as f64 / total_bytes.max(1) as f64;
         let filled = "#".repeat((share * BAR_WIDTH as f64) as usize);
-        let (done, total) = (ByteSize(done_bytes), ByteSize(total_bytes));
+        let done = ByteSize(done_bytes);
+        let total = ByteSize(total_bytes);
         format!("{} [{filled:BAR_WIDTH$}] {done} of {total}", self.label)
     }
 }

@@ -102,7 +102,8 @@ impl RunningWorkload {
         let mut clients = JoinSet::new();
         clients.spawn(workload::read(target.clone(), recorder.clone(), stopped.clone()));
         for client in 1..=producers {
-            let (target, recorder) = (target.clone(), recorder.clone());
+            let target = target.clone();
+            let recorder = recorder.clone();
             clients.spawn(workload::produce(target, recorder, client, stopped.clone()));
         }
         for member in 1..=workload::MEMBERS {

@@ -113,7 +113,9 @@ impl SslPrincipalMapper {
 /// Replaces all matches of a pattern. As in Java, an empty match directly after another match
 /// counts. Returns `None` if the replacement refers to a group that does not exist.
 fn replace_all(text: &str, pattern: &Regex, replacement: &str) -> Option<String> {
-    let (mut result, mut copied, mut from) = (String::new(), 0, 0);
+    let mut result = String::new();
+    let mut copied = 0;
+    let mut from = 0;
     while let Some(found) = pattern.captures_at(text, from) {
         let range = found.get(0)?.range();
         result.push_str(&text[copied..range.start]);

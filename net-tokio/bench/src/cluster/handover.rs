@@ -30,7 +30,8 @@ pub(super) async fn rows(cluster: &mut LocalCluster) -> Result<ResultRows, Clien
     drop(client);
     let mut producers = commits::producers(cluster, PRODUCERS).await?;
     let mut leaving = cluster.brokers.remove(0);
-    let (is_over, longest) = (Cell::new(false), Cell::new(Duration::ZERO));
+    let is_over = Cell::new(false);
+    let longest = Cell::new(Duration::ZERO);
     let load = producers.iter_mut().map(async |producer| {
         while let Some(partition) = fastrand::choice(&moving).filter(|_| !is_over.get()) {
             let (took, _) = commits::commit(producer, *partition).await?;

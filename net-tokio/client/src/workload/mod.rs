@@ -268,7 +268,8 @@ pub async fn judge(
                 cluster.fetch(&target.topic, position, recorder.now_us()).await
             };
             let mut fetch = retry_step("reading the partitions for the final check", fetch).await?;
-            let (next, open) = (next_offset(&fetch), fetch.last_stable < fetch.high_watermark);
+            let next = next_offset(&fetch);
+            let open = fetch.last_stable < fetch.high_watermark;
             let bound = if position.committed { fetch.last_stable } else { fetch.high_watermark };
             let is_late = open || (next == position.from && next < bound);
             if is_late && waits < STEP_ATTEMPTS_MAX {

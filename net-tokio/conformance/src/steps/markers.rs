@@ -82,7 +82,8 @@ pub(super) fn show_producers(
                     offset => format!(" open@{offset}"),
                 };
                 let producer = names.producer(state.producer_id);
-                let (epoch, last) = (state.producer_epoch, state.last_sequence);
+                let epoch = state.producer_epoch;
+                let last = state.last_sequence;
                 shown.push(format!("[{producer}/{epoch} last={last}{open}]"));
             }
             shown.sort();

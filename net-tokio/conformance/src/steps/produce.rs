@@ -22,7 +22,8 @@ pub(super) fn produce(
     let known = args.find(|word| word.contains('/').then_some(word));
     let producer = known.map(|word| names.writer(word)).transpose()?;
     let count = args.find(|word| word.strip_prefix('x')?.parse::<usize>().ok()).unwrap_or(1);
-    let (plain, flagged) = (args.flag("plain"), args.flag("flagged"));
+    let plain = args.flag("plain");
+    let flagged = args.flag("flagged");
     let topics = take_partitions(args)?;
     let id = args.find(Some);
     let at_ms = names.time_ms(args.named("at")?.unwrap_or(0));

@@ -137,7 +137,8 @@ fn show_partition(
 /// Formats a batch as `[0..2 tx P1/0 seq=0]`, `[3 COMMIT P1/1]` or `[4]`.
 fn show_batch(batch: &CheckedBatch, names: &mut SymbolTable) -> String {
     let header = batch.header();
-    let (first, last) = (header.base_offset, header.last_offset());
+    let first = header.base_offset;
+    let last = header.last_offset();
     let mut words =
         vec![if first == last { first.to_string() } else { format!("{first}..{last}") }];
     if let Some((decision, coordinator_epoch)) = parse_marker(batch) {
@@ -197,7 +198,8 @@ fn show_bytes(batch: &CheckedBatch, names: &mut SymbolTable) -> Result<Vec<Strin
         timed.to_owned(),
     ];
     for record in all_records(batch)? {
-        let (key, value) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
+        let key = record.key.unwrap_or_default();
+        let value = record.value.unwrap_or_default();
         let (version, rest) = value.split_at(value.len().min(2));
         let epoch = match <[u8; 4]>::try_from(rest) {
             Ok(bytes) if i32::from_be_bytes(bytes) >= 0 => "epoch".to_owned(),

@@ -187,7 +187,8 @@ pub(super) fn show_describe(
             places.sort();
             places.dedup();
             let producer = names.producer(state.producer_id);
-            let (epoch, timeout) = (state.producer_epoch, state.transaction_timeout_ms);
+            let epoch = state.producer_epoch;
+            let timeout = state.transaction_timeout_ms;
             let mut words = vec![
                 state.transaction_state.to_string(),
                 format!("{producer}/{epoch}"),

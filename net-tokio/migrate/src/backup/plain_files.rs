@@ -64,7 +64,8 @@ fn perform_at(path: &Path, op: &FileOp) -> io::Result<FileOutcome> {
             };
         }
         FileOp::Read { position, length, .. } => {
-            let (mut file, mut bytes) = (File::open(path)?, Vec::with_capacity(*length as usize));
+            let mut file = File::open(path)?;
+            let mut bytes = Vec::with_capacity(*length as usize);
             file.seek(SeekFrom::Start(*position))?;
             file.take((*length).into()).read_to_end(&mut bytes)?;
             return Ok(FileOutcome::Bytes(bytes.into()));

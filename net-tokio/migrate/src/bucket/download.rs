@@ -19,8 +19,8 @@ pub fn download(bucket: &str, root: &Path) -> Result<MigrationReport, MigrationE
     let BucketDownload { metadata: kafka, logs, leader_epoch, next_key } =
         BucketDownload::read(&mut |op| client.perform(&op))?;
     let target = TargetDir::begin_from_bucket(root, bucket)?;
-    let (mut report, mut progress) =
-        (MigrationReport::default(), ProgressReporter::new(logs.len()));
+    let mut report = MigrationReport::default();
+    let mut progress = ProgressReporter::new(logs.len());
     let mut copies = Vec::new();
     for log in logs {
         let copy = download_log(&client, target.root(), log, &mut progress)?;
@@ -53,7 +53,8 @@ fn download_log(
         progress.add(bytes.len() as u64, TransferMethod::Copied);
         copy.append(bytes)?;
         if copy.next_offset() != *end {
-            let (topic, key) = (&log.topic, read.key());
+            let topic = &log.topic;
+            let key = read.key();
             return Err(client.error(format_args!(
                 "records of {topic} are missing: object {key} does not exist or is corrupt"
             )));

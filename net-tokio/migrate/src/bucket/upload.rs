@@ -39,7 +39,8 @@ pub fn upload(
     journal: Option<&str>,
     config: &BrokerConfig,
 ) -> Result<PathBuf, MigrationError> {
-    let (marker, cache) = (root.join(MOVED_MARKER_FILE), root.join(CACHE_DIR));
+    let marker = root.join(MOVED_MARKER_FILE);
+    let cache = root.join(CACHE_DIR);
     let previous = match fs::read_to_string(&marker) {
         Ok(_) if cache.exists() => return Ok(cache),
         Ok(text) => Some(text),
@@ -107,7 +108,8 @@ fn upload_logs(
         let mut log_upload = upload.begin(log);
         for file in log.files.iter().filter(|file| file.size > 0 && file.target.ends_with(".log")) {
             let path = source_path(&dir, file);
-            let (mut batches, mut position) = (FileBatches::open(&path)?, 0);
+            let mut batches = FileBatches::open(&path)?;
+            let mut position = 0;
             while position < file.size {
                 let truncated = || ImportFailure::Damaged { path: path.clone(), position };
                 let batch = batches.next().ok_or_else(truncated)??;

@@ -271,7 +271,8 @@ impl fmt::Display for MigrationReport {
             writeln!(f, "{:width$}  partitions  offsets  MiB", "topic")?;
             for (name, count) in &self.topics {
                 let mib = count.bytes as f64 / MIB;
-                let (partitions, offsets) = (count.partitions, count.offsets);
+                let partitions = count.partitions;
+                let offsets = count.offsets;
                 writeln!(f, "{name:width$}  {partitions:>10}  {offsets:>7}  {mib:.1}")?;
             }
         }

@@ -120,7 +120,8 @@ impl TargetDir {
         progress: &mut ProgressReporter,
     ) -> Result<(), ImportFailure> {
         let name = folder_name(&log.topic);
-        let (from, to) = (source.root.join(&name), self.root.join(&name));
+        let from = source.root.join(&name);
+        let to = self.root.join(&name);
         create_partition_dir(&to)?;
         let ends = log.segments.iter().skip(1).map(|next| next.base).chain([log.log_end]);
         for (segment, end) in log.segments.iter().zip(ends) {

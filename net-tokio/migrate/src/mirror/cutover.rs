@@ -86,7 +86,9 @@ fn config_record(
     resource: &str,
     (name, value): (String, String),
 ) -> MetadataRecord {
-    let (resource, name, value) = (resource.into(), name.into(), Some(value.into()));
+    let resource = resource.into();
+    let name = name.into();
+    let value = Some(value.into());
     MetadataRecord::Config { resource_type, resource, name, value }
 }
 
@@ -96,7 +98,8 @@ impl CutoverState {
         overview: &ClusterMetadata,
         copies: &PartitionCopies,
     ) -> Result<Self, ClientError> {
-        let (mut configs, mut log_starts) = (BTreeMap::new(), BTreeMap::new());
+        let mut configs = BTreeMap::new();
+        let mut log_starts = BTreeMap::new();
         for (topic, id) in copies.keys() {
             if let Entry::Vacant(vacant) = configs.entry(id.topic_id) {
                 vacant.insert(source.configs(topic.topic.as_str()).await?);

@@ -79,11 +79,12 @@ impl ClusterMirror {
         check_permissions(&mut source, &overview).await.map_err(from)?;
         let target = TargetDir::mirror(&self.target, &overview.cluster_id)?;
         let mut copies = PartitionCopies::new();
-        let (mut pass, mut failures) = (0_u32, 0_u32);
+        let mut pass = 0_u32;
+        let mut failures = 0_u32;
         loop {
             let is_stopping = should_stop();
             let done = async {
-                if is_stopping || pass % PASSES_PER_METADATA_REFRESH == 0 {
+                if is_stopping || pass.is_multiple_of(PASSES_PER_METADATA_REFRESH) {
                     let current = source.metadata().await.map_err(from)?;
                     self.check_same_cluster(&current, &overview)?;
                     overview = current;
@@ -137,7 +138,8 @@ impl ClusterMirror {
         if current.cluster_id == known.cluster_id {
             return Ok(());
         }
-        let (current, known) = (current.cluster_id.clone(), known.cluster_id.clone());
+        let current = current.cluster_id.clone();
+        let known = known.cluster_id.clone();
         Err(MirrorFailure::OtherCluster { from: self.from.clone(), told: current, known })
     }
 

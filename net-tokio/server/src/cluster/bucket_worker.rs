@@ -84,7 +84,8 @@ impl BucketWorker {
         }
         // One channel keeps the data of a request ahead of its result.
         let (sender, mut events) = mpsc::unbounded_channel();
-        let (bucket, sender) = (&bucket, &sender);
+        let bucket = &bucket;
+        let sender = &sender;
         let send = |request: BucketTicket, op: BucketOp| async move {
             // The receiver outlives the requests.
             let report = |event| drop(sender.send((request, event)));
@@ -138,7 +139,8 @@ impl BucketWorker {
     /// operation. Returns `false` if the broker has given up.
     async fn check_bucket(&mut self, bucket: &BucketClient, node_id: i32) -> bool {
         let first_timeout = Duration::from_millis(self.queue.idle_timeout_ms());
-        let (mut timeout, mut backoff) = (first_timeout, Duration::from_millis(10));
+        let mut timeout = first_timeout;
+        let mut backoff = Duration::from_millis(10);
         loop {
             let (permissions, layout) = tokio::join!(
                 bucket.check_permissions(node_id, timeout),
@@ -185,7 +187,8 @@ impl BucketWorker {
     }
 
     fn on_event(&mut self, request: BucketTicket, event: RequestEvent) {
-        let (now, metrics) = (self.now(), &self.metrics.bucket);
+        let now = self.now();
+        let metrics = &self.metrics.bucket;
         match event {
             RequestEvent::Progress(Progress::Listed) => self.queue.on_progress(now, request),
             RequestEvent::Progress(Progress::Data(version, bytes)) => {

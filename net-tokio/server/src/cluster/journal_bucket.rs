@@ -178,7 +178,8 @@ async fn create_markers(main: Bucket<'_>, journal: Bucket<'_>) -> Result<(), Buc
 /// probe reaches only the main bucket. The node deletes the objects that remain after a failure.
 async fn probe(journal: Bucket<'_>) -> Result<(), BucketError> {
     let nonce = entropy().map_err(|error| journal.retry(error.to_string()))?;
-    let (mut probe, clock) = (ConditionalPutProbe::new(nonce), Clock::start());
+    let mut probe = ConditionalPutProbe::new(nonce);
+    let clock = Clock::start();
     let perform = |op| journal.store.perform_below(DATA_PREFIX, op, journal.timeout);
     let mut result = None;
     while result.is_none() {

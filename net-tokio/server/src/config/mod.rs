@@ -160,7 +160,8 @@ impl ServerConfig {
                 warnings.extend(self.listeners.unknown_listener_warnings(properties));
                 self.guards.clear();
                 for listener in &all {
-                    let (name, protocol) = (listener.name.as_str(), listener.protocol);
+                    let name = listener.name.as_str();
+                    let protocol = listener.protocol;
                     match ListenerSecurity::read(name, protocol, properties, &mut warnings) {
                         Ok(security) => self.guards.push(Arc::new(security)),
                         Err(more) => errors.extend(more),

@@ -60,7 +60,8 @@ impl<'a> ConfigProviders<'a> {
         environment: EnvLookup<'a>,
     ) -> (Self, Vec<InvalidConfig>) {
         let variable = Regex::new(VARIABLE).expect("the pattern is a constant");
-        let (mut by_name, mut errors) = (BTreeMap::new(), Vec::new());
+        let mut by_name = BTreeMap::new();
+        let mut errors = Vec::new();
         let names = value("config.providers").unwrap_or_default().split(',').map(str::trim);
         for name in names.filter(|name| !name.is_empty()) {
             let Some(class) = value(&format!("config.providers.{name}.class")) else { continue };
@@ -83,7 +84,8 @@ impl<'a> ConfigProviders<'a> {
     /// # Errors
     /// Returns the reason if a lookup fails.
     pub(super) fn resolve(&self, value: &str) -> Result<String, ProviderError> {
-        let (mut resolved, mut done) = (String::new(), 0);
+        let mut resolved = String::new();
+        let mut done = 0;
         for found in self.variable.captures_iter(value) {
             let part = |index| found.get(index).map(|part| part.as_str());
             let (Some(whole), Some(name), Some(key)) = (found.get(0), part(1), part(3)) else {

@@ -136,7 +136,8 @@ async fn run_jobs<M: StateMachine<Urgent = UrgentInput, Event: Send> + Send + 's
     let processors = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let recompressions = Arc::new(Semaphore::new(processors));
     while let Some(job) = jobs.recv().await {
-        let (node, phase) = (Arc::clone(&node), phase.clone());
+        let node = Arc::clone(&node);
+        let phase = phase.clone();
         let limit = matches!(job, Job::Recompress(..)).then(|| Arc::clone(&recompressions));
         tokio::spawn(async move {
             let _permit = match &limit {

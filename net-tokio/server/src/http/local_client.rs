@@ -70,7 +70,8 @@ impl LocalClient {
 
 impl Drop for LocalClient {
     fn drop(&mut self) {
-        let (context, conn) = (Arc::clone(&self.context), self.conn);
+        let context = Arc::clone(&self.context);
+        let conn = self.conn;
         // Without a runtime, the broker is shutting down.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move { context.submit(NodeEvent::Closed(conn)).await });

@@ -33,7 +33,8 @@ pub(super) fn share_partitions<'a>(
     broker_metrics: &'a BrokerMetrics,
     group: &GroupMetrics,
 ) -> &'a [SharePartitionMetrics] {
-    let (all, id) = (&broker_metrics.share.partitions, &group.group.id);
+    let all = &broker_metrics.share.partitions;
+    let id = &group.group.id;
     &all[all.partition_point(|it| it.group < *id)..all.partition_point(|it| it.group <= *id)]
 }
 

@@ -36,7 +36,8 @@ impl ThroughputHistory {
         let history = Self::default();
         let writer = history.clone();
         tokio::spawn(async move {
-            let (mut before, mut since) = (Totals::new(), Instant::now());
+            let mut before = Totals::new();
+            let mut since = Instant::now();
             loop {
                 tokio::time::sleep(INTERVAL).await;
                 let Some(now) = context.inspect(|view| view.topic_traffic().collect()).await else {

@@ -31,7 +31,8 @@ impl ClientSoftwareCounts {
 
     /// Counts a connection under the client software named in its ApiVersions request.
     pub(crate) fn register(&self, request: &ApiVersionsRequest) -> ClientSoftwareGuard<'_> {
-        let (name, version) = (&request.client_software_name, &request.client_software_version);
+        let name = &request.client_software_name;
+        let version = &request.client_software_version;
         let mut kind = (name.as_str().to_owned(), version.as_str().to_owned());
         let mut entries = self.lock();
         let is_long = kind.0.len() > TEXT_BYTES_MAX || kind.1.len() > TEXT_BYTES_MAX;

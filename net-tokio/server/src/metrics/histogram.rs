@@ -74,7 +74,8 @@ fn bucket(us: u64) -> usize {
 
 /// Returns the upper bound of a bucket, in microseconds.
 fn upper_bound_us(bucket: usize) -> f64 {
-    let (doublings, part) = (bucket / SUB_BUCKETS, bucket % SUB_BUCKETS);
+    let doublings = bucket / SUB_BUCKETS;
+    let part = bucket % SUB_BUCKETS;
     2_f64.powi(i32::try_from(doublings).unwrap_or(i32::MAX))
         * (1.0 + (part + 1) as f64 / SUB_BUCKETS as f64)
 }

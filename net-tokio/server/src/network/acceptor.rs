@@ -48,7 +48,8 @@ impl Acceptor {
     ) -> Result<Self, ServeError> {
         let additional =
             settings.further.iter().map(|listener| listeners::bind_address(&listener.listen));
-        let (mut listeners, mut local_addresses) = (Vec::new(), Vec::new());
+        let mut listeners = Vec::new();
+        let mut local_addresses = Vec::new();
         for address in std::iter::once(settings.listen.clone()).chain(additional) {
             let to_serve_error = |error| listen_error(&address, error);
             let (listener, local) = bind(&address).await.map_err(to_serve_error)?;

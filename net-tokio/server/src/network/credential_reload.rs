@@ -25,7 +25,8 @@ pub(crate) fn start(
 ) -> std::io::Result<()> {
     let listeners = states.borrow().listeners.clone();
     if listeners.iter().any(|listener| listener.security.tls.is_some()) {
-        let (states, mut phase) = (states.clone(), phase.clone());
+        let states = states.clone();
+        let mut phase = phase.clone();
         runtime::dedicated("certificates", async move {
             tokio::select! {
                 biased;
@@ -37,7 +38,8 @@ pub(crate) fn start(
     for (listener_index, _) in
         listeners.iter().enumerate().filter(|(_, listener)| listener.security.sasl.is_some())
     {
-        let (mut states, mut phase) = (states.clone(), phase.clone());
+        let mut states = states.clone();
+        let mut phase = phase.clone();
         runtime::dedicated("token keys", async move {
             tokio::select! {
                 biased;

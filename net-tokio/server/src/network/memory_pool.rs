@@ -23,7 +23,8 @@ impl MemoryPool {
     /// Creates a pool of `total` bytes, with a minimum of one.
     pub(crate) fn new(total: usize) -> Self {
         let total = total.clamp(1, Semaphore::MAX_PERMITS);
-        let (bytes, overdraft) = (Semaphore::new(total), Semaphore::new(1));
+        let bytes = Semaphore::new(total);
+        let overdraft = Semaphore::new(1);
         Self { bytes, overdraft, total, waiting: AtomicUsize::new(0) }
     }
 
@@ -112,8 +113,9 @@ mod tests {
     #[test]
     fn dropped_reservation_returns_its_memory() {
         let pool = MemoryPool::new(10);
-        let (mut one, mut two, mut three) =
-            (pool.empty_reservation(), pool.empty_reservation(), pool.empty_reservation());
+        let mut one = pool.empty_reservation();
+        let mut two = pool.empty_reservation();
+        let mut three = pool.empty_reservation();
         assert!(is_ready(one.grow_to(10)));
         assert!(!pool.has_waiters(), "no reservation is waiting");
         assert!(is_ready(two.grow_to(1)), "one reservation may exceed the limit");

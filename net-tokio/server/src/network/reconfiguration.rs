@@ -47,8 +47,8 @@ pub(crate) fn start(
             let Some(config) = updates.borrow_and_update().clone() else { continue };
             let mut next = states.borrow().clone();
             for (index, overrides) in listeners.iter_mut().enumerate() {
-                let (listener, is_blocked) =
-                    (Arc::clone(&next.listeners[index]), !next.are_configured[index]);
+                let listener = Arc::clone(&next.listeners[index]);
+                let is_blocked = !next.are_configured[index];
                 if let Some(listener) = overrides.apply(
                     &settings,
                     &listener,
@@ -68,7 +68,8 @@ pub(crate) fn start(
                     .iter()
                     .map(|listener| config.listener_limits(&listener.name, &listener.security))
                     .collect();
-                let (broker, rates) = (config.apply_to(&settings.broker), config.rates.clone());
+                let broker = config.apply_to(&settings.broker);
+                let rates = config.rates.clone();
                 quotas.set_limits(ConnectionLimits::read(
                     &broker,
                     listener_limits,

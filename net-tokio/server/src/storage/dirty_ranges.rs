@@ -76,8 +76,8 @@ impl DirtyRanges {
         loop {
             let path = self.due.pop_front()?;
             let Some(range) = self.files.get_mut(&path) else { continue };
-            let (start, bytes) =
-                (range.bytes.start, range.due_bytes().min(chunk_size(chunk_bytes)));
+            let start = range.bytes.start;
+            let bytes = range.due_bytes().min(chunk_size(chunk_bytes));
             self.due_bytes -= range.due_bytes();
             range.bytes.start += bytes;
             range.is_due = range.full_block_bytes() >= chunk_size(chunk_bytes);

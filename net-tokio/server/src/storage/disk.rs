@@ -431,7 +431,8 @@ impl FileSystem for DiskFiles {
             Some(file) => file,
             None => Arc::new(File::open(self.resolve(path).ok()?).ok()?),
         };
-        let (position, length) = (region.position, region.length);
+        let position = region.position;
+        let length = region.length;
         Some(OpenRegion { file, position, length, _open: Arc::clone(&self.open_regions) })
     }
 

@@ -148,7 +148,8 @@ impl Selection {
             .principal
             .iter()
             .map(|it| if it.contains(':') { text(it) } else { text(&format!("User:{it}")) });
-        let (principals, mut filters) = (or_any(principals), Vec::new());
+        let principals = or_any(principals);
+        let mut filters = Vec::new();
         for resource in
             or_any(named.chain(self.cluster.then_some((ResourceType::Cluster, CLUSTER_NAME))))
         {
@@ -198,10 +199,8 @@ pub(in crate::cli) fn run(Options { command, common }: Options) -> Result<(), Cl
 
 fn add_row(table: &mut Table, acl: &AclCreation) {
     let permission = Permission::from_code(acl.permission_type).map(name_of);
-    let (operation, resource) = (
-        Operation::from_code(acl.operation).map(name_of),
-        ResourceType::from_code(acl.resource_type).map(name_of),
-    );
+    let operation = Operation::from_code(acl.operation).map(name_of);
+    let resource = ResourceType::from_code(acl.resource_type).map(name_of);
     let pattern = PatternType::from_code(acl.resource_pattern_type).map(name_of);
     row!(
         table,
@@ -232,7 +231,8 @@ async fn create(cluster: &mut Cluster, filters: Vec<DeleteAclsFilter>) -> Result
         usage_error("an ACL needs --principal, --operation and one of --topic, --group, --transactional-id and --cluster")
     })?;
     let request = CreateAclsRequestData::default().with_creations(acls.clone());
-    let (mut table, mut errors) = (Table::new(COLUMNS), Vec::new());
+    let mut table = Table::new(COLUMNS);
+    let mut errors = Vec::new();
     for (acl, result) in
         acls.iter().zip(call!(cluster, Target::Controller, CreateAcls 2, request).results)
     {
@@ -283,7 +283,8 @@ async fn list(cluster: &mut Cluster, filters: Vec<DeleteAclsFilter>) -> Result<R
 }
 
 async fn delete(cluster: &mut Cluster, filters: Vec<DeleteAclsFilter>) -> Result<Report, CliError> {
-    let (mut table, mut errors) = (Table::new(COLUMNS), Vec::new());
+    let mut table = Table::new(COLUMNS);
+    let mut errors = Vec::new();
     for result in call!(cluster, Target::Controller, DeleteAcls 2, DeleteAclsRequestData::default().with_filters(filters)).filter_results {
         errors.extend(check("cannot delete the ACLs", result.error_code, result.error_message.as_ref()).err().map(|it| it.message));
         for acl in result.matching_acls {

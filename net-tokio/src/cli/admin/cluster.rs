@@ -254,7 +254,8 @@ impl Cluster {
         request: impl Fn(&[TopicPartition]) -> Request,
         mut collect: impl FnMut(Response) -> Vec<(TopicPartition, i16)>,
     ) -> Result<(), CliError> {
-        let (mut left, deadline) = (partitions.to_vec(), Instant::now() + self.timeout);
+        let mut left = partitions.to_vec();
+        let deadline = Instant::now() + self.timeout;
         while !left.is_empty() {
             let is_last = Instant::now() >= deadline;
             for group in self.by_leader(&std::mem::take(&mut left)) {

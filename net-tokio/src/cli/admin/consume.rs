@@ -113,6 +113,7 @@ pub(super) async fn run(
         cluster.commit_offsets(group, &positions).await?;
     }
     let ends = match options.until {
+        Some(Position::End) => end_offsets(cluster, &partitions, isolation).await?,
         Some(until) => cluster.resolve(&partitions, until, isolation).await?,
         None if options.until_end => end_offsets(cluster, &partitions, isolation).await?,
         None => Offsets::new(),
@@ -143,8 +144,9 @@ pub(super) async fn run(
         }
         let before = consumer.positions.clone();
         is_open = consumer.poll(cluster).await?;
-        if let Some(group) =
-            options.group.as_ref().filter(|_| is_open && before != consumer.positions)
+        if let Some(group) = options.group.as_ref()
+            && is_open
+            && before != consumer.positions
         {
             cluster.commit_offsets(group, &consumer.positions).await?;
         }
@@ -195,13 +197,15 @@ impl Consumer<'_> {
 
     /// Fetches and prints once from every leader. Returns whether stdout is still open.
     async fn poll(&mut self, cluster: &mut Cluster) -> Result<bool, CliError> {
-        let (partitions, before) = (self.unfinished(), self.positions.clone());
+        let partitions = self.unfinished();
+        let before = self.positions.clone();
         // Only a read_committed fetch lists the aborted transactions, and only the other kind returns
         // the unstable records.
         if !self.fetch(cluster, &partitions, IsolationLevel::Committed, false).await? {
             return Ok(false);
         }
-        let (mut partitions, is_idle) = (self.unfinished(), before == self.positions);
+        let mut partitions = self.unfinished();
+        let is_idle = before == self.positions;
         if self.options.all {
             partitions.retain(|it| {
                 self.stable.get(it).is_some_and(|stable| self.positions[it] >= *stable)

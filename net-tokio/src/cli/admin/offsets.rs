@@ -58,13 +58,23 @@ impl FromStr for Position {
         Ok(match (text, text.parse::<Offset>()) {
             ("beginning" | "earliest" | "start", _) => Self::Beginning,
             ("end" | "latest", _) => Self::End,
-            (_, Ok(offset @ 0..)) => Self::Offset(offset),
+            (_, Ok(0..)) if text.starts_with('+') => {
+    super::warn(format_args!("{text} is taken as an absolute offset"));
+    text[1..].parse()?
+}
+(_, Ok(offset @ 0..)) => Self::Offset(offset),
             (_, Ok(negative)) => Self::BeforeEnd(negative.saturating_neg()),
             _ => Self::TimeMs(at().or_else(ago).ok_or(
                 "expected beginning, end, an offset, -N for N offsets before the end, a time such as \
                  2026-01-31T09:30:00Z, or a time ago such as -15min",
             )?),
         })
+    }
+}
+
+impl Position {
+    pub(super) fn is_in_the_future(self) -> bool {
+        matches!(self, Self::TimeMs(time) if time > wall_ms())
     }
 }
 
@@ -132,7 +142,7 @@ impl Cluster {
                 )));
             }
             super::warn(format_args!(
-                "offset {offset} is beyond the end of the log, which is used instead"
+                "offset {offset} is beyond the readable end of the log, which is used instead"
             ));
         }
         let by_time = match position {
@@ -140,7 +150,8 @@ impl Cluster {
             _ => Offsets::new(),
         };
         let offset = |partition: &TopicPartition| {
-            let (start, end) = (starts[partition], ends[partition].max(starts[partition]));
+            let start = starts[partition];
+            let end = ends[partition].max(starts[partition]);
             let offset = match position {
                 Position::Beginning => start,
                 Position::End => end,

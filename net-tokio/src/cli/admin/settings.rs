@@ -10,6 +10,13 @@ use crate::cli::CliError;
 const PROTOCOL: &str = "security.protocol";
 const SERVERS: [&str; 3] = ["bootstrap.servers", "metadata.broker.list", "brokers"];
 
+const SECURITY_PROPERTIES: &str = "sasl.jaas.config sasl.mechanism sasl.mechanisms sasl.password \
+    sasl.username ssl.ca.location ssl.ca.pem ssl.certificate.location ssl.certificate.pem \
+    ssl.cipher.suites ssl.enabled.protocols ssl.endpoint.identification.algorithm ssl.key.location \
+    ssl.key.password ssl.key.pem ssl.keystore.certificate.chain ssl.keystore.key \
+    ssl.keystore.location ssl.keystore.password ssl.keystore.type ssl.truststore.certificates \
+    ssl.truststore.location ssl.truststore.password ssl.truststore.type";
+
 /// Properties of librdkafka, each with the Java property that takes precedence.
 const EQUIVALENTS: [(&str, &str); 5] = [
     ("sasl.mechanisms", "sasl.mechanism"),
@@ -49,9 +56,10 @@ impl ConnectionSettings {
         for (name, value) in &options.properties {
             if SERVERS.contains(&name.as_str()) {
                 servers = Some(value.clone());
-            } else if name != PROTOCOL && !name.starts_with("ssl.") && !name.starts_with("sasl.") {
+            } else if name != PROTOCOL && !SECURITY_PROPERTIES.split(' ').any(|known| known == name)
+            {
                 return Err(usage_error(format_args!(
-                    "-X {name} would have no effect; -X sets bootstrap.servers, {PROTOCOL}, ssl.* and sasl.*"
+                    "-X {name} would have no effect; -X sets bootstrap.servers, {PROTOCOL} and these: {SECURITY_PROPERTIES}"
                 )));
             }
             if let Some((_, other)) =
@@ -86,6 +94,13 @@ impl ConnectionSettings {
             }
             None => usage_error(format_args!("invalid configuration: {error}")),
         })?;
+        let is_unused = |name: &str| {
+            (name.starts_with("sasl.") && security.login.is_none())
+                || (name.starts_with("ssl.") && security.tls.is_none())
+        };
+        if let Some((name, _)) = options.properties.iter().find(|(name, _)| is_unused(name)) {
+            return Err(usage_error(format_args!("-X {name} needs a {PROTOCOL} that uses it")));
+        }
         Ok(Self { bootstrap, security })
     }
 }

@@ -47,6 +47,14 @@ impl FromStr for Template {
                 letter.ok_or("unknown field after %; --help lists the fields")?,
             ));
             text = &after[1..];
+            if text.starts_with('{') {
+                return Err(
+                    "fields have no modifiers; use --output json, or write a brace as \\x7b",
+                );
+            }
+        }
+        if fields.is_empty() {
+            return Err("expected a field such as %v; for JSON, use --output json");
         }
         Ok(Self { fields, end: unescape(text) })
     }

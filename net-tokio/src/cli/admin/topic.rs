@@ -151,7 +151,8 @@ async fn create(cluster: &mut Cluster, options: &CreateOptions) -> Result<Report
     let topics = names_or_stdin(&options.topics)?.iter().map(topic).collect();
     let request =
         CreateTopicsRequestData::default().with_topics(topics).with_timeout_ms(CHANGE_TIMEOUT_MS);
-    let (mut table, mut errors) = (Table::new(&["topic", "partitions", "result"]), Vec::new());
+    let mut table = Table::new(&["topic", "partitions", "result"]);
+    let mut errors = Vec::new();
     for topic in call!(cluster, Target::Controller, CreateTopics 5, request).topics {
         let name = topic.name.as_str();
         match check(format_args!("topic {name}"), topic.error_code, topic.error_message.as_ref()) {
@@ -253,7 +254,8 @@ async fn describe(
 
 async fn alter(cluster: &mut Cluster, options: &AlterOptions) -> Result<Report, CliError> {
     let (topic, subject) = (&options.topic, format!("topic {}", options.topic));
-    let (mut table, mut errors) = (Table::new(&["topic", "setting", "value"]), Vec::new());
+    let mut table = Table::new(&["topic", "setting", "value"]);
+    let mut errors = Vec::new();
     let sets = options.config.iter().map(|(name, value)| (name, Some(value)));
     let changes: Vec<_> =
         sets.chain(options.delete_config.iter().map(|name| (name, None))).collect();
@@ -300,7 +302,8 @@ async fn delete(cluster: &mut Cluster, topics: &[String]) -> Result<Report, CliE
     let request = DeleteTopicsRequestData::default()
         .with_topic_names(names)
         .with_timeout_ms(CHANGE_TIMEOUT_MS);
-    let (mut table, mut errors) = (Table::new(&["topic", "result"]), Vec::new());
+    let mut table = Table::new(&["topic", "result"]);
+    let mut errors = Vec::new();
     for topic in call!(cluster, Target::Controller, DeleteTopics 5, request).responses {
         let name = topic.name.unwrap_or_default();
         match check(format_args!("topic {name}"), topic.error_code, None) {
@@ -317,6 +320,11 @@ async fn delete_records(
 ) -> Result<Report, CliError> {
     let partitions =
         cluster.select_partitions(std::slice::from_ref(&options.topic), &options.partition).await?;
+    if options.before.is_in_the_future() {
+        return Err(super::usage_error(
+            "that time is in the future; to delete all records, write `end`",
+        ));
+    }
     // `resolve` would move a mistyped offset to the end, and everything would be deleted.
     if let Position::Offset(offset) = options.before {
         let ends = cluster.list_offsets(&partitions, LATEST, IsolationLevel::Uncommitted).await?;

@@ -162,7 +162,9 @@ impl Options {
     /// Adds the options of the configuration file or the replayed file. The command line wins.
     pub(super) fn resolve(mut self) -> Result<ResolvedOptions, CliError> {
         let current = std::env::current_dir().map_err(config_error)?;
-        let (mut directory, mut replayed, mut table) = (current.clone(), None, Table::new());
+        let mut directory = current.clone();
+        let mut replayed = None;
+        let mut table = Table::new();
         let default_file = Some(PathBuf::from(DEFAULT_FILE))
             .filter(|file| self.command.is_empty() && file.exists());
         if let Some(file) = &self.replay {

@@ -217,6 +217,10 @@ fn load_config(set: &[String], is_service: bool) -> Result<ServerConfig, CliErro
         raw.add_option("group.streams.min.heartbeat.interval.ms=500");
         raw.add_option("group.streams.heartbeat.interval.ms=500");
     }
+    // Captured input may be older than the default retention time.
+    if !set.iter().any(|setting| setting.starts_with("log.retention.")) {
+        raw.add_option("log.retention.ms=-1");
+    }
     set.iter().for_each(|setting| raw.add_option(setting));
     let mut settings = ServerConfig::default();
     let config_error =

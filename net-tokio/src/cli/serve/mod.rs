@@ -270,7 +270,9 @@ fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, C
         // Log this first so that other warnings do not hide it.
         warnings.insert(0, no_authentication_warning(&addresses));
     }
-    if let Some(warning) = environment.unused_security_warning().filter(|_| !args.config_from_env) {
+    if let Some(warning) = environment.unused_security_warning()
+        && !args.config_from_env
+    {
         warnings.insert(0, warning);
     }
     for warning in warnings {
@@ -318,7 +320,8 @@ fn data_dir(args: &ServeFlags, config: &ServerConfig) -> Result<PathBuf, CliErro
 /// Returns the warnings about a configured data directory that may not be the intended one.
 fn data_dir_warnings(configured: &Path, default_dir: &Path) -> Vec<String> {
     let is_empty = |path: &Path| path.read_dir().map_or(true, |mut names| names.next().is_none());
-    let (configured_path, default_path) = (configured.display(), default_dir.display());
+    let configured_path = configured.display();
+    let default_path = default_dir.display();
     let mut warnings = Vec::new();
     if is_empty(configured) && !is_empty(default_dir) {
         warnings.push(format!(

@@ -141,7 +141,7 @@ impl RunBroker {
         let start_error = |error| RunError::Command(words[0].clone(), error);
         let dependencies = match role {
             ProcessRole::Program(number) => {
-                self.dependencies.proxy_for(number).map_err(start_error)?
+                self.dependencies.proxy_for(listener, number).map_err(start_error)?
             }
             _ => self.dependencies.addresses.clone(),
         };

@@ -59,6 +59,8 @@ pub(super) struct ProxyState {
     pub(super) pending_faults: Vec<Fault>,
     pub(super) kills: Vec<KillRequest>,
     counts: BTreeMap<String, u64>,
+    /// The current process and the proxy addresses of each instance of the service.
+    instances: BTreeMap<usize, (ProcessNumber, BTreeMap<String, String>)>,
     tasks: JoinSet<()>,
 }
 
@@ -96,8 +98,17 @@ impl Dependencies {
         lock(&self.state)
     }
 
-    /// Starts a proxy to each dependency for one process. Returns their addresses by name.
-    pub(super) fn proxy_for(&self, process: ProcessNumber) -> io::Result<BTreeMap<String, String>> {
+    /// Returns the addresses of the proxies for a process, by name. An instance keeps them across
+    /// restarts, so that a repeated HTTP request has the same `Host` header.
+    pub(super) fn proxy_for(
+        &self,
+        instance: usize,
+        process: ProcessNumber,
+    ) -> io::Result<BTreeMap<String, String>> {
+        if let Some((current, proxies)) = self.state().instances.get_mut(&instance) {
+            *current = process;
+            return Ok(proxies.clone());
+        }
         let mut proxies = BTreeMap::new();
         for (name, target) in &self.addresses {
             let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
@@ -106,12 +117,13 @@ impl Dependencies {
             let proxy = Arc::new(Proxy {
                 name: name.clone(),
                 target: target.clone(),
-                process,
+                instance,
                 clock: Arc::clone(&self.clock),
                 state: Arc::clone(&self.state),
             });
             self.state().tasks.spawn(proxy.serve(TcpListener::from_std(listener)?));
         }
+        self.state().instances.insert(instance, (process, proxies.clone()));
         Ok(proxies)
     }
 }
@@ -128,11 +140,11 @@ enum Direction {
     Response,
 }
 
-/// The proxy from one process to one dependency.
+/// The proxy from one instance to one dependency.
 struct Proxy {
     name: String,
     target: String,
-    process: ProcessNumber,
+    instance: usize,
     clock: Arc<FaultInjector>,
     state: Arc<Mutex<ProxyState>>,
 }
@@ -177,12 +189,10 @@ impl Proxy {
             if length == 0 {
                 return to.shutdown().await;
             }
-            if let Some(fault) = self.record(direction, open, &buffer[..length]) {
+            if let Some((fault, process)) = self.record(direction, open, &buffer[..length]) {
                 if fault.act == "kill" {
                     let (done, killed) = oneshot::channel();
-                    lock(&self.state)
-                        .kills
-                        .push(KillRequest { process: self.process, _done: done });
+                    lock(&self.state).kills.push(KillRequest { process, _done: done });
                     let _ = killed.await;
                 }
                 return Err(io::ErrorKind::ConnectionAborted.into());
@@ -191,8 +201,13 @@ impl Proxy {
         }
     }
 
-    /// Records bytes that are about to be forwarded. Returns the fault that they trigger, if any.
-    fn record(&self, direction: Direction, open: &OpenExchange, bytes: &[u8]) -> Option<Fault> {
+    /// Records bytes that are about to be forwarded. Returns the fault that they trigger, and its process.
+    fn record(
+        &self,
+        direction: Direction,
+        open: &OpenExchange,
+        bytes: &[u8],
+    ) -> Option<(Fault, ProcessNumber)> {
         let now_us = self.clock.now_us();
         let state = &mut *lock(&self.state);
         let mut open = open.lock().unwrap_or_else(PoisonError::into_inner);
@@ -206,7 +221,7 @@ impl Proxy {
             state.exchanges.push(Exchange {
                 dependency: self.name.clone(),
                 nth: *count,
-                process: self.process,
+                process: state.instances.get(&self.instance).map_or(0, |it| it.0),
                 request_us: now_us,
                 request_bytes: 0,
                 request_hash: DefaultHasher::new(),
@@ -232,6 +247,6 @@ impl Proxy {
         })?;
         let fault = state.pending_faults.remove(index);
         exchange.fault = Some(fault.clone());
-        Some(fault)
+        Some((fault, exchange.process))
     }
 }

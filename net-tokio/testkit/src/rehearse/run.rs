@@ -57,8 +57,18 @@ pub(super) async fn run_first(
         let result = execute(&mut run, &[], fired).await;
         let has_skipped = run.broker.traffic().has_started_at_end(&plan.preloaded_topics());
         run.stop().await?;
-        if !has_skipped || !preset_topics.is_empty() {
+        if !has_skipped {
             return result;
+        }
+        if !preset_topics.is_empty() {
+            // A program that passes has chosen its start offsets itself.
+            let advice =
+                "the program skips its input; set auto.offset.reset=earliest or a group.id";
+            let result = result?;
+            return match result.outcome {
+                RunOutcome::Passed => Ok(result),
+                _ => Err(RunError::NothingToCheck(advice.to_owned())),
+            };
         }
         preset_topics = plan.preloaded_topics();
     }

@@ -265,7 +265,7 @@ mod tests {
     fn value_is_a_string_json_base64_or_null() {
         let value = |json| parse(json).unwrap().value;
         assert_eq!(value(r#"{"value": "a\"b"}"#).unwrap(), "a\"b");
-        assert_eq!(value(r#"{"value": {"id": [1]}}"#).unwrap(), r#"{"id":[1]}"#);
+        assert_eq!(value(r#"{"value": {"id": [1]}}"#).unwrap(), r#"{"id": [1]}"#);
         assert_eq!(value(r#"{"value_base64": "AP8="}"#).unwrap(), &[0, 255][..]);
         assert_eq!(value(r#"{"value": null}"#), None);
     }

@@ -71,7 +71,8 @@ pub async fn run(
     let properties = properties.rev().find(|(name, _)| name.trim() == LEASE);
     let lease_ms = properties.and_then(|(_, ms)| ms.trim().parse().ok()).unwrap_or(LEASE_MS);
     let lease = Duration::from_millis(lease_ms);
-    let (program, bucket) = (torture.program.clone(), options.bucket.clone());
+    let program = torture.program.clone();
+    let bucket = options.bucket.clone();
     let cluster = LocalCluster::start(&LocalClusterConfig {
         program,
         brokers: options.count,
@@ -117,7 +118,8 @@ impl ClusterRun<'_> {
         faults: &[Nemesis],
         recorder: &HistoryRecorder,
     ) -> Result<ClusterReport, TortureError> {
-        let (address, topic) = (self.cluster.bootstrap(), "torture".to_owned());
+        let address = self.cluster.bootstrap();
+        let topic = "torture".to_owned();
         let target = WorkloadTarget { address, topic, partitions: self.options.count };
         let load = RunningWorkload::start(&target, recorder, self.torture.producers).await?;
         self.stalls.wait_for_progress().await?;
@@ -161,14 +163,17 @@ impl ClusterRun<'_> {
 impl fmt::Display for ClusterReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "fault           count  longest stall  after the fault")?;
-        let (mut faults, mut longest) = (0, StallTimes::default());
+        let mut faults = 0;
+        let mut longest = StallTimes::default();
         for (fault, (count, stall)) in &self.stalls {
-            let (total, after_fault) = (stall.total.as_secs_f64(), stall.after_fault.as_secs_f64());
+            let total = stall.total.as_secs_f64();
+            let after_fault = stall.after_fault.as_secs_f64();
             writeln!(f, "{fault:<15} {count:>5} {total:>12.1} s {after_fault:>14.1} s")?;
             faults += count;
             longest.update_max(*stall);
         }
-        let (longest, lease) = (longest.total.as_secs_f64(), self.lease.as_secs_f64());
+        let longest = longest.total.as_secs_f64();
+        let lease = self.lease.as_secs_f64();
         writeln!(f, "the longest client stall was {longest:.1} s; the lease is {lease:.1} s")?;
         write!(f, "{faults} faults survived: {}", self.summary)
     }

@@ -18,7 +18,8 @@ pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
 
 /// Parses a list and returns its valid entries and an error for each invalid one.
 pub(super) fn read(key: &str, list: &str) -> (Vec<ListenerEntry>, Vec<InvalidConfig>) {
-    let (mut found, mut errors) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut errors = Vec::new();
     for item in items(list) {
         let read = match item.split_once("://") {
             Some((name, address)) => host_and_port(address)
@@ -39,7 +40,8 @@ pub(super) fn conflicts(listeners: &[ListenerEntry]) -> Vec<InvalidConfig> {
     let mut errors = Vec::new();
     for (index, one) in listeners.iter().enumerate() {
         for other in listeners.iter().skip(index + 1) {
-            let (name, port) = (&one.name, one.address.1);
+            let name = &one.name;
+            let port = one.address.1;
             if other.name == *name {
                 errors
                     .push(InvalidConfig::new(LISTENERS, format!("duplicate listener name {name}")));

@@ -62,7 +62,8 @@ impl SaslConfig {
         scope: &PropertyScope<'_>,
         warnings: &mut Vec<String>,
     ) -> Result<Self, Vec<InvalidConfig>> {
-        let (mut mechanisms, mut errors) = (Vec::new(), Vec::new());
+        let mut mechanisms = Vec::new();
+        let mut errors = Vec::new();
         let mut names: Vec<&str> = scope.list(ENABLED).collect();
         names.sort_unstable();
         names.dedup();

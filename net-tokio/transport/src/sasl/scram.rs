@@ -50,7 +50,9 @@ impl ClientFirstMessage {
         let text = std::str::from_utf8(token).ok()?;
         let found = CLIENT_FIRST.captures(text)?;
         let part = |index| found.get(index).map_or("", |part| part.as_str());
-        let (name, nonce, extensions) = (part(2), part(3), part(4));
+        let name = part(2);
+        let nonce = part(3);
+        let extensions = part(4);
         Some(Self {
             user: name.replace("=2C", ",").replace("=3D", "="),
             authorization_id: part(1).to_owned(),
@@ -79,7 +81,8 @@ impl ClientFirstMessage {
         }
         let server_nonce = entropy().map_err(|_| AuthenticationError::Disconnect)?;
         let nonce = format!("{}{server_nonce:032x}", self.nonce);
-        let (salt, iterations) = (LENIENT.encode(&credential.salt), credential.iterations);
+        let salt = LENIENT.encode(&credential.salt);
+        let iterations = credential.iterations;
         let challenge = format!("r={nonce},s={salt},i={iterations}");
         let signed = format!("{},{challenge}", self.bare);
         let step = SaslStep::Challenge(challenge.into_bytes());

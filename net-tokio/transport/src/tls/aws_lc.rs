@@ -160,7 +160,8 @@ pub(super) fn matches_host(certificate: &[u8], host: &ServerName<'_>) -> bool {
     match host {
         ServerName::DnsName(name) => {
             let name = name.as_ref().trim_end_matches('.');
-            let (start, length) = (name.as_ptr().cast(), name.len());
+            let start = name.as_ptr().cast();
+            let length = name.len();
             // SAFETY: the function reads `length` bytes, and the output is optional.
             unsafe { sys::X509_check_host(certificate.get(), start, length, 0, null_mut()) == 1 }
         }

@@ -70,8 +70,10 @@ pub(super) fn identity(
     listener: &str,
     scope: &PropertyScope<'_>,
 ) -> Result<StoreSource, InvalidConfig> {
-    let (key, chain) = ("ssl.keystore.key", "ssl.keystore.certificate.chain");
-    let (location, password) = ("ssl.keystore.location", "ssl.keystore.password");
+    let key = "ssl.keystore.key";
+    let chain = "ssl.keystore.certificate.chain";
+    let location = "ssl.keystore.location";
+    let password = "ssl.keystore.password";
     let is_pem = is_pem(scope, "ssl.keystore.type")?;
     let owned = |name| scope.get(name).map(str::to_owned);
     let passwords = StorePasswords { store: owned(password), key: owned("ssl.key.password") };
@@ -105,7 +107,8 @@ pub(super) fn identity(
 }
 
 pub(super) fn trusted(scope: &PropertyScope<'_>) -> Result<Option<StoreSource>, InvalidConfig> {
-    let (certificates, location) = ("ssl.truststore.certificates", "ssl.truststore.location");
+    let certificates = "ssl.truststore.certificates";
+    let location = "ssl.truststore.location";
     let password = "ssl.truststore.password";
     let is_pem = is_pem(scope, "ssl.truststore.type")?;
     let passwords = StorePasswords { store: scope.get(password).map(str::to_owned), key: None };
@@ -204,7 +207,8 @@ fn suites(
     if scope.get(name).is_none() {
         return Ok(ALL_CIPHER_SUITES.to_vec());
     }
-    let (mut suites, mut unsupported) = (Vec::new(), Vec::new());
+    let mut suites = Vec::new();
+    let mut unsupported = Vec::new();
     for word in scope.list(name) {
         match ALL_CIPHER_SUITES.iter().find(|suite| java_name(**suite) == word) {
             Some(suite) => suites.push(*suite),

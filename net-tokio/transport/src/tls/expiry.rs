@@ -33,7 +33,8 @@ pub(super) fn warn(listener: &str, expiries: &[CertificateExpiry]) {
 
 /// Returns the warning for a certificate at `now_s` seconds since the Unix epoch, if one is due.
 pub(super) fn warning(expiry: &CertificateExpiry, now_s: i64) -> Option<String> {
-    let (subject, left_s) = (&expiry.subject, expiry.not_after_s - now_s);
+    let subject = &expiry.subject;
+    let left_s = expiry.not_after_s - now_s;
     match left_s / DAY_S {
         WARNING_DAYS.. => None,
         _ if left_s < 0 => Some(format!(

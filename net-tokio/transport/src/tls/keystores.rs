@@ -50,7 +50,8 @@ pub(super) fn identity_of_pem(
     text: &str,
     passwords: &StorePasswords,
 ) -> Result<KeyAndChain, KeyStoreError> {
-    let (mut key, mut chain) = (None, Vec::new());
+    let mut key = None;
+    let mut chain = Vec::new();
     for pem::PemBlock { label, der } in pem::blocks(text)? {
         match label {
             "CERTIFICATE" => chain.push(CertificateDer::from(der)),

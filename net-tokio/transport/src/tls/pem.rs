@@ -18,7 +18,8 @@ const DASHES: &str = "-----";
 
 /// Parses all blocks. Text between the blocks is ignored.
 pub(super) fn blocks(text: &str) -> Result<Vec<PemBlock<'_>>, KeyStoreError> {
-    let (mut blocks, mut rest) = (Vec::new(), text);
+    let mut blocks = Vec::new();
+    let mut rest = text;
     while let Some((_, after)) = rest.split_once(BEGIN) {
         let (label, after) = after.split_once(DASHES).ok_or(KeyStoreError::IncompletePemHeader)?;
         let (body, after) = after

@@ -36,7 +36,8 @@ fn verify_signature(
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
     let certificate = trust::parse(certificate).map_err(|_| CertificateError::BadEncoding)?;
-    let (key, signature) = (certificate.public_key(), signed.signature());
+    let key = certificate.public_key();
+    let signature = signed.signature();
     let key_info = SubjectPublicKeyInfoDer::from(key.raw);
     let is_valid = if key.algorithm.algorithm == OID_PKCS1_RSASSAPSS {
         PSS_SCHEMES.iter().filter(|(code, _)| *code == u16::from(signed.scheme)).any(

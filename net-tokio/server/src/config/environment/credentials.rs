@@ -135,7 +135,9 @@ impl Mapper<'_> {
         };
         let key = find(if is_pem { "kafka.keystore.key" } else { "kafka.keystore.jks" });
         let is_bitnami = key.is_some() || conventions.contains_key(CLIENT_AUTH);
-        if let Some(key) = key.filter(|_| self.get("ssl.keystore.location").is_none()) {
+        if let Some(key) = key
+            && self.get("ssl.keystore.location").is_none()
+        {
             let trusted = conventions.get(TLS_TRUSTSTORE).map(Into::into);
             let trusted = trusted.or_else(|| {
                 find(if is_pem { "kafka.truststore.pem" } else { "kafka.truststore.jks" })

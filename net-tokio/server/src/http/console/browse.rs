@@ -289,7 +289,9 @@ pub(super) async fn read_page(
             log => log?,
         };
         let from = match start {
-            Start::Newest => log.end - depth,
+            Start::Newest => {
+                log.end - depth.min(affordable_offsets(client, &partition, &log, count).await?)
+            }
             Start::Offset(offset) => offset,
             Start::TimeMs(time) => match offset_at(client, &partition, time).await? {
                 ..0 => log.end,
@@ -326,6 +328,27 @@ pub(super) async fn read_page(
         page.entries.truncate(ROWS_PER_PAGE);
     }
     Ok(page)
+}
+
+/// Estimates how many of a log's newest offsets fit into its share of the bytes that a page reads,
+/// so that the size limit omits old records and not new ones or whole partitions.
+async fn affordable_offsets(
+    client: &LocalClient,
+    partition: &TopicPartition,
+    log: &Range<Offset>,
+    partitions: usize,
+) -> Result<Offset, BrowseError> {
+    if log.is_empty() {
+        return Ok(0);
+    }
+    let from = log.start.max(log.end - ROWS_PER_PAGE as Offset);
+    let sample = fetch(client, partition, from, IsolationLevel::Uncommitted).await?.batches;
+    let bytes = sample.len();
+    let headers = batch::batches(sample).map_while(Result::ok).map(|it| *it.header());
+    let offsets: Offset = headers.map(|it| it.last_offset() + 1 - it.base_offset).sum();
+    // The other half allows for sizes that vary.
+    let share = (SCAN_BYTES_MAX / 2 / partitions) as Offset;
+    Ok((share.saturating_mul(offsets.max(1)) / bytes.max(1) as Offset).max(1))
 }
 
 fn matches(query: &PageQuery, entry: &LogEntry) -> bool {
@@ -371,7 +394,8 @@ fn apply_marker(earlier: &mut VecDeque<ShownEntry>, marker: &LogEntry) {
 /// Copies the part of an entry that is shown, so that its batch does not stay in memory.
 fn shorten(partition: i32, mut entry: LogEntry) -> ShownEntry {
     let record = &mut entry.record;
-    let (mut full_bytes, mut is_cut) = (0, record.headers.len() > HEADERS_MAX);
+    let mut full_bytes = 0;
+    let mut is_cut = record.headers.len() > HEADERS_MAX;
     let headers =
         record.headers.iter_mut().flat_map(|header| [Some(&mut header.key), header.value.as_mut()]);
     for field in [record.key.as_mut(), record.value.as_mut()].into_iter().chain(headers).flatten() {

@@ -122,7 +122,8 @@ pub(super) fn bytes(bytes: u64) -> String {
     if bytes < 1_024 {
         return format!("{bytes} B");
     }
-    let (mut size, mut unit) = (bytes as f64 / 1_024.0, UNITS[0]);
+    let mut size = bytes as f64 / 1_024.0;
+    let mut unit = UNITS[0];
     for next in &UNITS[1..] {
         if size < 1_024.0 {
             break;
@@ -135,7 +136,9 @@ pub(super) fn bytes(bytes: u64) -> String {
 /// Formats a duration with its two largest units.
 pub(super) fn duration(ms: i64) -> String {
     let seconds = ms.max(0) / 1_000;
-    let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
+    let minutes = seconds / 60;
+    let hours = seconds / 3_600;
+    let days = seconds / 86_400;
     let (large, small) = match seconds {
         ..60 => return format!("{seconds} s"),
         60..3_600 => ((minutes, "min"), (seconds % 60, "s")),
@@ -164,7 +167,8 @@ pub(super) fn timestamp(ms: i64, now_ms: i64) -> String {
 fn date(day: i64) -> (i64, i64, i64) {
     const ERA_DAYS: i64 = 146_097;
     let since = day + 719_468;
-    let (era, of_era) = (since.div_euclid(ERA_DAYS), since.rem_euclid(ERA_DAYS));
+    let era = since.div_euclid(ERA_DAYS);
+    let of_era = since.rem_euclid(ERA_DAYS);
     let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
     let of_year = of_era - (365 * year + year / 4 - year / 100);
     let month = (5 * of_year + 2) / 153;

@@ -30,7 +30,8 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
     let groups = &context.snapshot.broker_metrics.group_figures;
     let at =
         groups.binary_search_by(|group| (*group.group.id).cmp(context.query.name.as_str())).ok()?;
-    let (group, group_lag) = (&groups[at], context.snapshot.group_lags[at]);
+    let group = &groups[at];
+    let group_lag = context.snapshot.group_lags[at];
     let name = display_name(&group.group.id);
     let rows = partition_progress(context, group);
     let log_start =

@@ -17,6 +17,8 @@ use crate::http::local_client::LocalClient;
 
 /// The number of offsets before and after a position that are searched for a transaction.
 const WINDOW: Offset = 2_000;
+/// The most by which the timestamps of one transaction's markers are assumed to differ.
+const MARKER_SPREAD_MS: u64 = 2;
 
 /// The batches of one transaction in one partition.
 struct Span {
@@ -143,7 +145,7 @@ async fn transaction(
         }))
         p.quiet {
             "This covers " (number(WINDOW)) " offsets around the transaction in the partitions that this broker leads and you may read. "
-            "Transactions that share an epoch are told apart by their timestamps."
+            "Below transaction version 2, the other partitions are inferred from the times of their markers, and may be wrong."
             @if scanner.is_exhausted() { strong { " The search stopped at its size limit." } }
         }
     })
@@ -172,10 +174,10 @@ async fn matching_span(
                 decision == own_decision && marker.producer_epoch == own_marker.producer_epoch;
             // Only one transaction ends an epoch.
             let has_own_epoch = marker.producer_epoch != own.first.producer_epoch;
-            let overlaps =
-                span.last.max_timestamp <= time && marker.max_timestamp >= own.last.max_timestamp;
-            (is_same_end && (has_own_epoch || overlaps))
-                .then(|| marker.max_timestamp.abs_diff(time))
+            // Records may carry event times, but the markers of a transaction are written together.
+            let distance_ms = marker.max_timestamp.abs_diff(time);
+            (is_same_end && (has_own_epoch || distance_ms <= MARKER_SPREAD_MS))
+                .then_some(distance_ms)
         }
         _ => None,
     };

@@ -12,8 +12,9 @@ const PATH: &str = "/transactions";
 
 /// Renders the open transactions, oldest first, each with the command that aborts it.
 pub(super) fn list(context: &PageContext<'_>) -> Option<(String, Markup)> {
-    let (metrics, query, now_ms) =
-        (&context.snapshot.broker_metrics, &context.query, context.snapshot.wall_ms);
+    let metrics = &context.snapshot.broker_metrics;
+    let query = &context.query;
+    let now_ms = context.snapshot.wall_ms;
     let open = metrics.transactions.iter().filter(|open| query.matches(&open.transactional_id));
     let rows: Vec<_> = open.collect();
     let blocking_by_id: ChunkMap<&str, BlockingTransaction<'_>> = blocking_transactions(metrics)

@@ -8,7 +8,8 @@ use crate::platform::platform;
 
 pub(super) fn write(out: &mut MetricsWriter) {
     if let Some(usage) = process::usage(std::process::id()) {
-        let (cpu, memory) = (usage.cpu.as_secs_f64(), usage.resident_kib * 1_024);
+        let cpu = usage.cpu.as_secs_f64();
+        let memory = usage.resident_kib * 1_024;
         out.single(
             "process_cpu_seconds_total",
             "counter",

@@ -388,6 +388,7 @@ impl<'s> Connection<'s> {
 
 fn principal_changed_message(previous: &Principal, now: &Principal) -> String {
     let dotted = |principal: &Principal| principal.as_str().replacen(':', ".", 1);
-    let (previous, now) = (dotted(previous), dotted(now));
+    let previous = dotted(previous);
+    let now = dotted(now);
     format!("Cannot change principals during re-authentication from {previous}: {now}")
 }

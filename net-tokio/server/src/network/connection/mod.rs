@@ -426,7 +426,8 @@ impl<'s> Connection<'s> {
         pool: &'s MemoryPool,
     ) -> Result<(Bytes, MemoryReservation<'s>), CloseReason> {
         let mut reservation = pool.empty_reservation();
-        let (mut reading, mut progress) = (Duration::ZERO, ProgressWindow::default());
+        let mut reading = Duration::ZERO;
+        let mut progress = ProgressWindow::default();
         loop {
             let missing = self.frames.missing(length);
             let arrived = length.saturating_sub(missing);
@@ -560,14 +561,16 @@ impl<'s> Connection<'s> {
     }
 
     async fn write(&mut self, mut out: ResponseSend) -> Result<(), CloseReason> {
-        let (bytes, start, mut progress) =
-            (out.remaining(), Instant::now(), ProgressWindow::default());
+        let bytes = out.remaining();
+        let start = Instant::now();
+        let mut progress = ProgressWindow::default();
         let written = loop {
             // `write_to` is cancel safe, because it removes the written bytes from `out`.
             if let Ok(written) = timeout(WINDOW, out.write_to(&mut self.stream)).await {
                 break written;
             }
-            let (elapsed, transferred) = (start.elapsed(), bytes - out.remaining());
+            let elapsed = start.elapsed();
+            let transferred = bytes - out.remaining();
             let is_blocking_others = progress.was_slow(elapsed, transferred)
                 && self.context.response_memory.has_waiters();
             if is_blocking_others || elapsed > transfer_timeout(bytes) {

@@ -76,7 +76,8 @@ mod tests {
     #[tokio::test]
     async fn lower_limit_blocks_new_permits_and_higher_limit_wakes_waiters() {
         let limit = SlotLimit::new(2);
-        let (first, second) = (limit.acquire().await, limit.acquire().await);
+        let first = limit.acquire().await;
+        let second = limit.acquire().await;
         limit.set(1);
         drop(first);
         assert!(timeout(SHORT_TIMEOUT, limit.acquire()).await.is_err(), "the only slot is in use");

@@ -141,7 +141,8 @@ impl RegionSend {
             // Files are read and evicted in long runs, so the two ends represent the range.
             let is_cached = |position| crate::platform::platform().is_cached(file, position);
             if !(is_cached(range.start) && is_cached(range.end - 1)) {
-                let (file, range) = (Arc::clone(file), range.clone());
+                let file = Arc::clone(file);
+                let range = range.clone();
                 runtime::compute(move || read_into_page_cache(&file, range)).await;
             }
             self.cached_end = range.end;

@@ -81,7 +81,8 @@ impl WriteBack {
             has_work: Condvar::new(),
             disk: Mutex::new(DiskState { write_out, yield_budget: YIELD_MAX, failed: None }),
         });
-        let (thread, thread_shared) = (std::thread::Builder::new(), Arc::clone(&shared));
+        let thread = std::thread::Builder::new();
+        let thread_shared = Arc::clone(&shared);
         let thread = thread.name("write-back".to_owned()).spawn(move || thread_shared.run());
         if let Err(error) = &thread {
             tracing::warn!(

@@ -127,7 +127,8 @@ async fn list(cluster: &mut Cluster) -> Result<Report, CliError> {
 
 /// Returns the group, or `None` if it does not exist.
 async fn find(cluster: &mut Cluster, id: &str) -> Result<Option<Group>, CliError> {
-    let (coordinator, subject) = (Target::GroupCoordinator(id.to_owned()), format!("group {id}"));
+    let coordinator = Target::GroupCoordinator(id.to_owned());
+    let subject = format!("group {id}");
     if cluster.supports(ApiKey::ConsumerGroupDescribe) {
         let request = ConsumerGroupDescribeRequestData::default().with_group_ids(vec![text(id)]);
         let is_other = |code: i16| {
@@ -148,8 +149,8 @@ async fn find(cluster: &mut Cluster, id: &str) -> Result<Option<Group>, CliError
                     .flat_map(|it| of_topic(it.topic_name.as_str(), &it.partitions))
                     .collect(),
             });
-            let (state, assignor) =
-                (group.group_state.to_string(), group.assignor_name.to_string());
+            let state = group.group_state.to_string();
+            let assignor = group.assignor_name.to_string();
             return Ok(Some(Group {
                 kind: "consumer",
                 state,
@@ -180,7 +181,8 @@ async fn find(cluster: &mut Cluster, id: &str) -> Result<Option<Group>, CliError
             .flatten()
             .unwrap_or_default(),
     });
-    let (state, assignor) = (group.group_state.to_string(), group.protocol_data.to_string());
+    let state = group.group_state.to_string();
+    let assignor = group.protocol_data.to_string();
     Ok((state != "Dead").then(|| Group {
         kind: "classic",
         state,
@@ -225,8 +227,9 @@ async fn describe(cluster: &mut Cluster, id: &str) -> Result<Report, CliError> {
     let mut readable = cluster.partitions(None).await?;
     readable.retain(|it| partitions.contains(it) && cluster.has_leader(it));
     let ends = cluster.list_offsets(&readable, LATEST, IsolationLevel::Uncommitted).await?;
-    let (mut offsets, mut total) =
-        (Table::new(&["topic", "partition", "committed_offset", "end_offset", "lag", "member"]), 0);
+    let mut offsets =
+        Table::new(&["topic", "partition", "committed_offset", "end_offset", "lag", "member"]);
+    let mut total = 0;
     for key in partitions {
         let lag = committed.get(key).zip(ends.get(key)).map(|(offset, end)| (end - offset).max(0));
         let lag = share_lags.get(key).copied().or(lag);
@@ -310,7 +313,8 @@ async fn reset(cluster: &mut Cluster, options: &ResetOptions) -> Result<Report, 
 }
 
 async fn delete(cluster: &mut Cluster, groups: Vec<String>) -> Result<Report, CliError> {
-    let (mut table, mut errors) = (Table::new(&["group", "result"]), Vec::new());
+    let mut table = Table::new(&["group", "result"]);
+    let mut errors = Vec::new();
     for group in groups {
         let deleted = async {
             let request = DeleteGroupsRequestData::default().with_groups_names(vec![text(&group)]);

@@ -42,7 +42,8 @@ pub(super) async fn find(cluster: &mut Cluster, id: &str) -> Result<Option<Group
             .flat_map(|it| of_topic(it.topic_name.as_str(), &it.partitions))
             .collect(),
     });
-    let (state, assignor) = (group.group_state.to_string(), group.assignor_name.to_string());
+    let state = group.group_state.to_string();
+    let assignor = group.assignor_name.to_string();
     Ok(Some(Group { kind: KIND, state, assignor, members: members.collect() }))
 }
 
@@ -56,7 +57,8 @@ pub(super) async fn offsets(
         .with_topics(None);
     let request =
         describe::DescribeShareGroupOffsetsRequestData::default().with_groups(vec![group]);
-    let (mut starts, mut lags) = (Offsets::new(), Offsets::new());
+    let mut starts = Offsets::new();
+    let mut lags = Offsets::new();
     for group in call!(cluster, Target::GroupCoordinator(id.to_owned()), DescribeShareGroupOffsets 1, request).groups {
         check(format_args!("group {id}"), group.error_code, None)?;
         for (topic, it) in group.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {

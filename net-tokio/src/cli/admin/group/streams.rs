@@ -44,7 +44,7 @@ pub(super) async fn find(cluster: &mut Cluster, id: &str) -> Result<Option<Group
             partitions: partitions.filter(|it| existing.contains(it)).collect(),
         }
     });
-    let (state, assignor) =
-        (group.group_state.to_string(), group.assignor_name.as_deref().unwrap_or("").to_owned());
+    let state = group.group_state.to_string();
+    let assignor = group.assignor_name.as_deref().unwrap_or("").to_owned();
     Ok(Some(Group { kind: "streams", state, assignor, members: members.collect() }))
 }

@@ -74,7 +74,8 @@ impl JsonWebKey {
         }
         // An uncompressed point. Both coordinates must have their full length.
         let point = |half: usize| {
-            let (x, y) = (bytes("x")?, bytes("y")?);
+            let x = bytes("x")?;
+            let y = bytes("y")?;
             (x.len() == half && y.len() == half).then(|| [&[4], &*x, &*y].concat())
         };
         let material = match (text("kty")?, text("crv")) {

@@ -124,7 +124,8 @@ impl JwksSource {
         match from_file(path) {
             Ok(keys) => cache.keys = keys,
             Err(error) => {
-                let (path, reason) = (path.display(), error.to_string());
+                let path = path.display();
+                let reason = error.to_string();
                 tracing::error!(%path, reason, "failed to reload the JWKS file; using cached keys");
             }
         }

@@ -27,8 +27,8 @@ impl JwtValidator {
         scope: &PropertyScope<'_>,
         options: &PropertyScope<'_>,
     ) -> Result<Self, InvalidConfig> {
-        let (audience, issuer) =
-            ("sasl.oauthbearer.expected.audience", "sasl.oauthbearer.expected.issuer");
+        let audience = "sasl.oauthbearer.expected.audience";
+        let issuer = "sasl.oauthbearer.expected.issuer";
         for (expected, unverified, what) in [
             (
                 audience,

@@ -84,7 +84,9 @@ impl BearerExchange {
         validator: &TokenValidator,
         now_ms: i64,
     ) -> Result<SaslStep, AuthenticationError> {
-        if let Some(error_json) = self.sent_error.take().filter(|_| message == ERROR_ACK) {
+        if let Some(error_json) = self.sent_error.take()
+            && message == ERROR_ACK
+        {
             return Err(AuthenticationError::Message(error_json));
         }
         let (authorization_id, token) = read(message).ok_or(AuthenticationError::Hidden)?;

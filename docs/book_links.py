@@ -8,22 +8,24 @@ import json
 import os
 import re
 import sys
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 DOCS = Path(__file__).resolve().parent
 SOURCE_URL = os.environ.get("BOOK_SOURCE_URL", DOCS.parent.as_uri()).rstrip("/")
 RELATIVE_LINK = re.compile(r"(?<=\]\()([^)#:\s]+)(#[^)]*)?(?=\))")
 
 
-def chapters(items):
+def chapters(items: list[Any]) -> Iterator[dict[str, Any]]:
     for item in items:
         if "Chapter" in item:
             yield item["Chapter"]
             yield from chapters(item["Chapter"]["sub_items"])
 
 
-def rewrite_links(page, text):
-    def rewrite(link):
+def rewrite_links(page: Path, text: str) -> str:
+    def rewrite(link: re.Match[str]) -> str:
         path, anchor = link.groups("")
         target = (page.parent / path).resolve()
         if not target.is_relative_to(DOCS) or target.is_dir():
@@ -35,7 +37,7 @@ def rewrite_links(page, text):
     return RELATIVE_LINK.sub(rewrite, text)
 
 
-def main():
+def main() -> None:
     if sys.argv[1:2] == ["supports"]:
         return
     _context, book = json.load(sys.stdin)

@@ -32,6 +32,11 @@ impl Env {
         self.held.push(Some(held));
     }
 
+    pub(super) fn hold_peer_request(&mut self, conn: ConnId, version: i16, request: Box<Request>) {
+        let route = HeldRoute::Peer(self.peer_request(conn));
+        self.hold(HeldRequest { route, key: RequestKey { conn, corr: 0 }, version, request });
+    }
+
     /// Returns the numbers of the requests that are still held. The first to be held has number 1.
     pub(crate) fn held_requests(&self) -> impl Iterator<Item = usize> {
         (1..).zip(&self.held).filter(|(_, held)| held.is_some()).map(|(number, _)| number)

@@ -115,7 +115,7 @@ fn events_that_are_not_points_add_no_outcome() {
 
 #[test]
 fn healthy_producer_is_never_told_to_retry() {
-    let ops = "begin, send p0, send p1, offsets g0 p0, commit, begin, offsets g0 p1, send p0, abort, begin, send p1, flush, init, begin, send p0, commit";
+    let ops = "begin, send p0, send p1, offsets g0 p0, commit, begin, offsets g0 p1, send p0, abort, begin, send p1, commit, init, begin, send p0, commit";
     for cluster in [
         "low_latency = true",
         "low_latency = false\nproperties = { 'sim.held.requests' = 1 }",
@@ -125,10 +125,14 @@ fn healthy_producer_is_never_told_to_retry() {
             let search = search(kind, ops, &format!("[cluster]\n{cluster}"));
             let mut world = search.scenario.world(Trace::quiet()).unwrap();
             world.run();
+            // The final checks follow a long idle time, in which a cluster balances its leaders.
+            let entries = world.observed_history().entries.iter();
             let codes =
-                world.observed_history().entries.iter().filter_map(|entry| match entry.event {
-                    crate::history::Event::TxnAnswered { code, .. } => Some(code),
-                    _ => None,
+                entries.take_while(|it| it.at_us < 5_000_000).filter_map(|entry| {
+                    match entry.event {
+                        crate::history::Event::TxnAnswered { code, .. } => Some(code),
+                        _ => None,
+                    }
                 });
             // The first requests can precede the coordinator's start.
             let codes: Vec<i16> = codes.skip_while(|code| *code != 0).collect();

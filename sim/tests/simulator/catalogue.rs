@@ -56,3 +56,24 @@ fn no_single_fault_breaks_a_protected_workload() {
         assert_eq!(exhaust(&[&file, "--save", env!("CARGO_TARGET_TMPDIR")]), Some(0), "{name}");
     }
 }
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn readme_commands_print_what_it_shows() {
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("readme");
+    let examples: Vec<&str> =
+        include_str!("../../../README.md").split("$ cargo sim ").skip(1).collect();
+    assert!(!examples.is_empty());
+    for example in examples {
+        let (line, shown) = example.split("```").next().unwrap().split_once('\n').unwrap();
+        let (_, file) = line.split_once(' ').unwrap();
+        std::fs::create_dir_all(directory.join(file).parent().unwrap()).unwrap();
+        std::fs::copy(catalogue().join("../..").join(file), directory.join(file)).unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_verdict-sim"));
+        let output = command.current_dir(&directory).args(line.split(' ')).output().unwrap();
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        for part in shown.split('…') {
+            assert!(printed.contains(part.trim()), "no `{part}` in: {printed}");
+        }
+    }
+}

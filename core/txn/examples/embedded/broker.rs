@@ -17,7 +17,7 @@ use verdict_txn::types::{PartitionId, RequestId, TopicId, TopicPartition, TxnDec
 
 pub(crate) type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-/// Time stands still here. A real broker reads its clocks, and calls `TxnCoordinator::tick`.
+/// Time does not advance here. A real broker reads its clocks, and calls `TxnCoordinator::tick`.
 const NOW: Now = Now { at: Timestamp(0), wall_ms: 0 };
 /// Each request completes before the next, so they can share an id.
 const REQUEST: RequestId = RequestId(0);

@@ -151,7 +151,9 @@ fn group_without_its_offsets_starts_again() {
 fn epoch_milliseconds_are_not_taken_for_an_offset() {
     let broker = with_orders("a\n", "");
     broker.run("topic consume orders -g g -e");
-    assert_contains(&broker.error_of("group reset g --to 1700000000000"), &["@1700000000000"]);
+    let outcome = broker.try_run("group reset g --to 1700000000000", "");
+    assert_eq!(outcome.code, Some(2));
+    assert_contains(&outcome.stderr, &["@1700000000000"]);
 }
 
 #[test]
@@ -169,4 +171,34 @@ fn list_of_topics_creates_an_acl_for_each() {
     broker.run("acl create --principal bob --operation read --topic one,two");
     let acls = broker.run("acl list");
     assert!(acls.contains("two") && !acls.contains("one,two"), "{acls}");
+}
+
+#[test]
+fn readme_commands_print_what_it_shows() {
+    let broker = Broker::start(&[]);
+    let readme = include_str!("../../../../README.md");
+    let block = readme.split("```").find(|it| it.contains("$ verdict topic")).unwrap();
+    for example in block.split("$ ").skip(1) {
+        let (line, shown) = example.split_once('\n').unwrap();
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", &line.replace("verdict ", "\"$0\" "), super::VERDICT]).env_clear();
+        let output = shell.env("VERDICT_BOOTSTRAP", &broker.address).output().unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
+        assert!(shown == "…\n" || output.stdout == shown.as_bytes(), "{line}: {output:?}");
+    }
+}
+
+#[test]
+fn options_that_would_silently_do_something_else_are_rejected() {
+    let broker = with_orders("a\n", "");
+    for (line, hint) in [
+        ("topic consume orders -e -f json", "--output json"),
+        ("topic consume orders -e -f %v{hex}", "modifiers"),
+        ("topic delete-records orders --before 2962-01-01", "future"),
+        ("topic list -X sasl.mechanism=PLAIN", "security.protocol"),
+        ("topic list -X ssl.ca.locaton=x", "ssl.ca.location"),
+    ] {
+        let outcome = broker.try_run(line, "");
+        assert!(outcome.code == Some(2) && outcome.stderr.contains(hint), "{line}: {outcome:?}");
+    }
 }

@@ -367,7 +367,7 @@ fn service_with_a_fixed_address_and_sasl_meets_a_zombie() {
     let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let login =
         "security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN sasl.username=a sasl.password=b";
-    let project = Project::new(&format!("correct bootstrap.servers={address} {login}"));
+    let project = Project::new(&format!("correct bootstrap.servers={address} {credentials}"));
     let users = "-olistener.name.sasl_plaintext.plain.sasl.jaas.config=\
                  org.apache.kafka.common.security.plain.PlainLoginModule required user_a=\"b\";";
     let listeners = format!("-olisteners=SASL_PLAINTEXT://{address}");

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// The kind of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BatchKind {
     /// Non-transactional records.
@@ -28,6 +29,7 @@ impl BatchKind {
 
 /// A batch as a consumer sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ObservedBatch {
     /// Offset of the first record.
     pub base: i64,
@@ -110,7 +112,9 @@ fn parse_batch(mut bytes: Bytes) -> Option<ObservedBatch> {
     let attributes = bytes.get_i16();
     let last = base + i64::from(bytes.get_i32());
     bytes.advance(16);
-    let (pid, epoch, sequence) = (bytes.get_i64(), bytes.get_i16(), bytes.get_i32());
+    let pid = bytes.get_i64();
+    let epoch = bytes.get_i16();
+    let sequence = bytes.get_i32();
     let count = bytes.get_i32();
     let mut batch = ObservedBatch {
         base,
@@ -193,7 +197,8 @@ fn field(record: &mut Bytes) -> Option<Bytes> {
 }
 
 fn varint(bytes: &mut Bytes) -> Option<i64> {
-    let (mut raw, mut shift) = (0_u64, 0);
+    let mut raw = 0_u64;
+    let mut shift = 0;
     loop {
         if bytes.is_empty() || shift > 63 {
             return None;

@@ -6,6 +6,7 @@ macro_rules! exemptions {
     ($($name:ident = $text:literal { scope: $scope:literal, reason: $reason:literal })*) => {
         /// A case in which an oracle accepts what it would otherwise report.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[cfg_attr(test, derive(schemars::JsonSchema))]
         #[non_exhaustive]
         pub enum Exemption {
             $(#[doc = $scope] #[serde(rename = $text)] $name,)*

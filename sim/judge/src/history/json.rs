@@ -68,4 +68,17 @@ mod tests {
         let bad = History::from_json_lines(text).expect_err("line 3 is not valid JSON");
         assert_eq!(bad.line, 3);
     }
+
+    #[test]
+    #[allow(clippy::disallowed_methods, reason = "the test maintains a file of the repository")]
+    fn schema_file_describes_the_current_format() {
+        let schema = schemars::schema_for!(HistoryEntry).to_value();
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/history.schema.json");
+        if std::env::var_os("VERDICT_BLESS").is_some() {
+            std::fs::write(file, format!("{schema:#}\n")).unwrap();
+        }
+        let stored: serde_json::Value =
+            serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
+        assert!(stored == schema, "run this test with VERDICT_BLESS=1");
+    }
 }

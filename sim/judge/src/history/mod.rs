@@ -43,6 +43,7 @@ pub use crate::compat::history::*;
 
 /// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum OpOutcome {
     /// The operation was applied and acknowledged.
@@ -55,6 +56,7 @@ pub enum OpOutcome {
 
 /// The protocol that a group member uses with the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum GroupProtocol {
     /// JoinGroup, SyncGroup, Heartbeat, LeaveGroup.
@@ -72,6 +74,7 @@ pub type ClientId = u16;
 
 /// An event with its time and client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HistoryEntry {
     /// The time of the event, in microseconds.
     pub at_us: u64,
@@ -85,6 +88,7 @@ pub struct HistoryEntry {
 /// The kind of a transactional request. It goes to the transaction coordinator, or to a partition
 /// leader that contacts the coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum TxnRequestKind {
     /// InitProducerId.
@@ -128,6 +132,7 @@ pub enum TxnRequestKind {
 
 /// An event in a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum Event {
     /// A record was sent for the first time.
@@ -562,6 +567,7 @@ pub enum Event {
 
 /// A successful Fetch response for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ObservedFetch {
     /// The partition.
     pub part: PartitionNumber,

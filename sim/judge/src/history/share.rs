@@ -7,6 +7,7 @@ use super::{ObservedBatch, PartitionNumber};
 
 /// An observation of a member of the share group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "share", rename_all = "snake_case")]
 pub enum ShareEvent {
     /// A ShareFetch response with records.

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// A task that a member runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RunningTask {
     /// The subtopology.
     pub subtopology: u8,
@@ -17,6 +18,7 @@ pub struct RunningTask {
 
 /// A heartbeat succeeded, which proves that its member was in the group when it sent the request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct StreamsHeartbeat {
     /// The application instance of the member.
     pub process: u8,

@@ -6,40 +6,8 @@
 //! A compacted topic may lack the records that compaction is allowed to remove: see `compaction`.
 //!
 //! The oracles use only what clients observed and the final contents of the logs, never the
-//! broker's internal state, and depend only on [`crate::history`]. Documentation and reports use
-//! these numbers:
-//!
-//! | oracle | name | guarantee |
-//! | --- | --- | --- |
-//! | O1 | durability | no acknowledged record is lost or preceded by an offset gap |
-//! | O2 | duplicates | no record appears twice |
-//! | O3 | ordering | a producer's records appear in each partition in send order |
-//! | O4 | isolation | read_committed returns no record of an open or aborted transaction |
-//! | O5 | atomicity | a transaction is visible in all its partitions or in none |
-//! | O6 | last-stable-offset | the LSO is the first offset of the oldest open transaction or the high watermark, and never decreases |
-//! | O7 | aborted-transactions | a Fetch response lists every relevant aborted transaction and hides no other record |
-//! | O8 | stable-decisions | an acknowledged commit or abort is never reversed |
-//! | O9 | epochs | producer, coordinator and leader epochs never decrease, and a transaction has one outcome |
-//! | O10 | fencing | once a new epoch is acknowledged, no write from an older epoch is accepted |
-//! | O11 | groups | offsets commit atomically with their transaction, each consumed record is processed once, and a partition has one owner |
-//! | O12 | recovery | a node started from only the durable data serves everything that was acknowledged or fetched |
-//! | O13 | coordinator-linearizability | a sequential coordinator could have returned every response, and a correct producer is not rejected |
-//! | O14 | liveness | after faults stop, all open transactions end and all clients make progress |
-//! | O15 | two-phase-commit | a transaction is visible if and only if the external database committed it |
-//! | O16 | file-regions | a file region in a response contains complete batches |
-//! | O17 | unknown-files | the broker does not change files in its data directory that are not its own |
-//! | O18 | internal-records | the broker's internal records fit the size limits of its logs |
-//! | O19 | authorization | a read or write is served if and only if the ACLs allow it |
-//! | O20 | conformance | a client with exclusive use of its topics, groups and transactional ids gets exactly the expected responses |
-//! | O21 | damage | damaged data is reported, never served and not made worse; a repair and a backup are complete |
-//! | O22 | expectations | a scenario has the outcome that its checks state (the simulator evaluates these) |
-//! | O23 | leaks | an idle broker releases its requests, timers, files and objects |
-//! | O24 | expiration | offsets, producers and transactional ids expire if and only if they are idle |
-//! | O25 | leases | a broker with a bucket serves a partition only while no other broker can have taken over |
-//! | O26 | share-groups | a share group delivers each committed record until it is finished, to one member at a time |
-//! | O27 | streams-groups | a task is active in one member at a time, and a process has one copy of it |
-//! | O28 | state-survival | the describe APIs return what was set, also after a restart, snapshot, takeover, restore, import or conversion |
-//! | O29 | reads | every read agrees with a model of the log, and no waiting reader starves |
+//! broker's internal state, and depend only on [`crate::history`].
+//! `docs/manual/oracles.md` lists them.
 
 mod account;
 mod authorization;
@@ -258,5 +226,13 @@ fn run_oracles(
         violations: violations.0.into_iter().map(to_violation).collect(),
         incomplete: evidence::missing(&index),
         account: Account::of(&index),
+    }
+}
+
+#[test]
+fn manual_lists_every_oracle() {
+    let page = include_str!("../../../../docs/manual/oracles.md");
+    for (number, name) in (1..).zip(NAMES) {
+        assert!(page.contains(&format!("| O{number} | {name} |")), "O{number} {name}");
     }
 }

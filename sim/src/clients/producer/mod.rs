@@ -469,7 +469,7 @@ impl Producer {
             let outcome = if call.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed };
             self.record_outcome(env, &call, outcome);
         }
-        self.skip = self.open.take().is_some();
+        self.skip |= self.open.take().is_some();
         self.identity = None;
         self.coordinator_found = false;
         self.groups_found.clear();

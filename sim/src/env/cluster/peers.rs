@@ -8,16 +8,18 @@ use verdict_core::wire::{Request, Response};
 
 use super::{PEER_TIMEOUT_US, PeerRequest};
 use crate::choices::{Choices, Fault, Label};
-use crate::env::RequestKey;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::ScheduledEvent;
-use crate::env::held_requests::{HeldRequest, HeldRoute};
 use crate::env::{Env, scripted_faults};
 use crate::history::ClientId;
 use crate::timeline::ApiResponse;
 use crate::timeline::display::api_name;
 
 impl Env {
+    pub(in crate::env) fn peer_request(&mut self, conn: ConnId) -> PeerRequest {
+        self.cluster_mut().peers[&conn].clone()
+    }
+
     /// Sends an inter-broker request, which the network may drop or delay.
     pub(crate) fn send_to_peer(
         &mut self,
@@ -60,13 +62,7 @@ impl Env {
                 timeline.broker_request(now_us, from, to, conn, &request, None);
             });
             if is_held {
-                let route = HeldRoute::Peer(self.cluster_mut().peers[&conn].clone());
-                self.hold(HeldRequest {
-                    route,
-                    key: RequestKey { conn, corr: 0 },
-                    version,
-                    request,
-                });
+                self.hold_peer_request(conn, version, request);
             }
             return;
         }

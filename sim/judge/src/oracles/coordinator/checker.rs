@@ -162,6 +162,15 @@ impl<'c> LinearizabilityChecker<'c> {
         if others.any(|&other| self.history.requests[other].effect() == RequestEffect::Decided) {
             return;
         }
+        // A concurrent request may have been applied later, although its response arrived first.
+        let sent_us = self.history.requests[position].sent_us;
+        let is_concurrent = |other: &TrackedRequest| {
+            other.effect() == RequestEffect::Decided
+                && other.response.is_some_and(|(at_us, _)| at_us > sent_us)
+        };
+        if self.history.requests[..position].iter().any(is_concurrent) {
+            return;
+        }
         let params = &self.history.requests[position].params;
         let state = CoordinatorState::initialized(reply.pid, reply.epoch, params.pid, params.epoch);
         self.states = Some(ChunkMap::from([(state, 0)]));
@@ -314,14 +323,6 @@ impl<'c> LinearizabilityChecker<'c> {
                     let since = began(&after);
                     (after, since)
                 }));
-            }
-            // A broker may hold an InitProducerId while it aborts the open transaction, and then apply it again.
-            if matches!(request.params.kind, TxnRequestKind::Init { .. })
-                && state.phase == TxnPhase::Ongoing
-                && !state.applied.contains(&position)
-            {
-                let outcomes = state.outcomes(&request.params, false, self.levels);
-                next.extend(outcomes.into_iter().filter_map(|(after, _)| Some((after?, since))));
             }
             let after = match request.effect() {
                 RequestEffect::Decided => self.decided(state, position, overdue),

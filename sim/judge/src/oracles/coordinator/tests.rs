@@ -433,3 +433,44 @@ fn id_with_an_unknown_state_is_checked_again_from_its_next_initialization() {
         assert!(!check_history(&history).is_empty());
     }
 }
+
+#[test]
+fn tracking_does_not_resume_from_an_init_whose_response_was_overtaken() {
+    let mut history = History::default();
+    let ask = |request, ask, (pid, epoch)| Event::TxnAsked {
+        request,
+        conn: request,
+        id: 1,
+        pid,
+        epoch,
+        ask,
+    };
+    let ok =
+        |request, (pid, epoch)| Event::TxnAnswered { request, code: 0, pid, epoch, of_old: false };
+    history.push(
+        0,
+        0,
+        Event::ProducerSettings {
+            producer_expiration_ms: 100,
+            id_expiration_ms: 100,
+            first_epoch: 0,
+        },
+    );
+    history.push(1, 1, ask(1, INIT, NO_PRODUCER));
+    history.push(2, 1, ok(1, A0));
+    // The id may have expired by now, so its state is unknown.
+    history.push(200_000, 1, ask(2, add(), A0));
+    history.push(200_001, 1, ok(2, NO_PRODUCER));
+    let race = [
+        (1, ask(3, INIT, NO_PRODUCER)),
+        (2, ask(4, INIT, NO_PRODUCER)),
+        (1, ok(3, (7, 3))),
+        (2, ok(4, A2)),
+        (1, ask(5, add(), (7, 3))),
+        (1, ok(5, NO_PRODUCER)),
+    ];
+    for (at_us, (client, event)) in (4_000_000..).zip(race) {
+        history.push(at_us, client, event);
+    }
+    assert!(check_history(&history).is_empty());
+}

@@ -47,7 +47,10 @@ pub(super) fn append_all(
         record_stats(broker, &produce.parts[index], &result);
         match result {
             Ok(appended) => produce.parts[index].appended = Some(appended),
-            Err(result) => produce.set_result(index, result),
+            Err(result) => {
+                produce.set_result(index, result);
+                wait_for_addition(broker, context.id, produce, index);
+            }
         }
     }
     let is_cached = |part: &ProducePartitionStatus| {
@@ -61,6 +64,25 @@ pub(super) fn append_all(
     // and a client that got a timeout would write them again.
     if produce.pending > 0 && produce.acks != 0 && broker.is_clustered() {
         broker.timers.set(produce.deadline, BrokerTimer::Deadline(context.id));
+    }
+}
+
+/// Delays the response for a rejected batch until its partition has been added to the transaction,
+/// which the client's next request may rely on. With shared syncs, that record is still being written.
+fn wait_for_addition(
+    broker: &mut ApiBroker,
+    request: RequestId,
+    produce: &mut DelayedProduce,
+    index: usize,
+) {
+    let part = &produce.parts[index];
+    if broker.config.shares_txn_syncs
+        && !broker.is_clustered()
+        && part.guard.is_some()
+        && let Some(partition) = part.id
+    {
+        produce.pending += 1;
+        broker.when_persisted(OnPersisted::Part { request, part: index, partition });
     }
 }
 

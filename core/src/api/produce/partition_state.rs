@@ -25,7 +25,7 @@ pub(crate) struct DelayedProduce {
     /// The topics of the response: name, id and number of partitions.
     pub(super) topics: Vec<(TopicName, TopicId, usize)>,
     pub(super) parts: Vec<ProducePartitionStatus>,
-    /// The number of partitions without a result.
+    /// The number of partitions whose result is unknown or cannot be sent yet.
     pub(super) pending: usize,
     /// The deadline of the `VerifyAgain` timer, while one is set.
     pub(super) retry_at: Option<Timestamp>,
@@ -83,6 +83,11 @@ impl DelayedProduce {
         result: Result<(), ErrorCode>,
     ) -> bool {
         let part = self.parts.get(index);
+        if part.is_some_and(|part| part.appended.is_none() && part.result.is_some()) {
+            // The batch was rejected, and only the addition of its partition was awaited.
+            self.pending -= 1;
+            return self.pending == 0;
+        }
         let result = match (result, part.and_then(|part| part.appended.as_ref())) {
             (Err(code), _) => Some(ProducePartitionResult::code(code)),
             (Ok(()), Some(appended)) => {

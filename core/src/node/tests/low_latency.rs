@@ -1,5 +1,6 @@
 //! Tests held transaction requests and shared syncs.
 
+use super::error_codes::OUT_OF_ORDER_SEQUENCE_NUMBER;
 use super::requests::{batch, produce, produced};
 use crate::node::testing::TestNode;
 use crate::wire::Request;
@@ -40,4 +41,15 @@ fn second_partition_waits_for_a_slow_sync_without_an_error() {
     assert!(ids.iter().all(|id| node.take(*id).is_none()));
     node.release();
     assert_eq!(ids.map(|id| produced(node.await_response(id))), [Ok(0), Ok(0)]);
+}
+
+#[test]
+fn rejected_batch_gets_its_response_once_its_partition_has_been_added() {
+    let mut node = open();
+    let producer = node.init("a").unwrap();
+    node.files.hold_after(0);
+    let id = node.send(12, produce(12, Some("a"), "t-0", batch(producer, 5, 1, true)));
+    assert!(node.take(id).is_none());
+    node.release();
+    assert_eq!(produced(node.await_response(id)), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
 }

@@ -166,7 +166,9 @@ pub async fn run_recorded(
             workload::wait_for_broker(&target).await?;
         }
         tokio::time::sleep(uptime(round, torture.life_ms)).await;
-        recorder.note(0, Event::Crashed);
+        if external.is_none_or(|it| it.deaths.is_some()) {
+            recorder.note(0, Event::Crashed);
+        }
         broker.kill_and_restart().await?;
     }
     workload::wait_for_broker(&target).await?;

@@ -4,7 +4,7 @@
 //! The handler validates the topics and has the transaction coordinator verify the group's
 //! partition of the offsets topic (KAFKA-15449), or add it from v5 on. The group coordinator then
 //! validates and appends the offsets, and the response is sent once they are persisted.
-//! While the transaction has another record in flight, the request is [held](crate::api::held).
+//! While the transaction has another record in flight, the request is [held].
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;

@@ -70,7 +70,8 @@ exemptions! {
         reason: "The partition no longer has the producer's state (KAFKA-7190)."
     }
     TransactionalIdExpired = "transactional-id-expired" {
-        scope: "From `transactional.id.expiration.ms` after an InitProducerId until the next one, \
+        scope: "From `transactional.id.expiration.ms` after an InitProducerId until the next one \
+                that overlaps no other request, \
                 the coordinator's responses for that id are not checked.",
         reason: "A client cannot observe when the id expires."
     }
@@ -91,7 +92,7 @@ exemptions! {
     }
     TooManyStates = "too-many-states" {
         scope: "A transactional id with over 300 possible states is not checked until its next \
-                InitProducerId.",
+                InitProducerId that overlaps no other request.",
         reason: "This limit of the checker bounds the time of a run."
     }
     EditedEpoch = "edited-epoch" {
@@ -165,7 +166,8 @@ exemptions! {
     }
     CrashLeftovers = "crash-leftovers" {
         scope: "Extra producer snapshots remain after a crash, a directory after a power loss with \
-                `os`, or an object after a late PUT or the last broker's shutdown.",
+                `os` or the loss of both checkpoints, or an object after a late PUT or \
+                the last broker's shutdown.",
         reason: "The broker has no record of them."
     }
     FollowerLag = "follower-lag" {

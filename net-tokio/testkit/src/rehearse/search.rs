@@ -139,7 +139,9 @@ impl Search<'_> {
         let first = run_first(plan, &mut self.report.first_run_log).await;
         self.report.first_run_log = None;
         let first = first?;
-        if !first.traffic.preset_topics.is_empty() {
+        if first.traffic.has_started_at_end(&plan.preloaded_topics()) {
+            self.print("warning: the program skips input records, which are therefore not tested");
+        } else if !first.traffic.preset_topics.is_empty() {
             self.print("the program skipped its input, as with auto.offset.reset=latest, so its groups start with a committed offset of 0");
         }
         if !self.record_baseline(&first) {

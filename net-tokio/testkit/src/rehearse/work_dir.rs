@@ -64,9 +64,8 @@ impl WorkDir {
             for part in word.split(is_separator).filter(|part| !part.is_empty()) {
                 self.provide_path(part)?;
                 // `python -m shop.main` needs `shop` or `shop.py`.
-                if let Some(module) = part.split('.').next().filter(|_| follows_module_flag) {
-                    self.provide_path(module)?;
-                    self.provide_path(&format!("{module}.py"))?;
+                if follows_module_flag {
+                    self.provide_module(part)?;
                 }
                 if PACKAGE_RUNNERS.contains(&part) {
                     self.provide_package()?;
@@ -75,12 +74,17 @@ impl WorkDir {
             }
             // `uvicorn shop.main:app` needs the same.
             for (path, _) in word.split_whitespace().filter_map(|part| part.split_once(':')) {
-                let module = path.split('.').next().unwrap_or_default();
-                self.provide_path(module)?;
-                self.provide_path(&format!("{module}.py"))?;
+                self.provide_module(path)?;
             }
         }
         Ok(())
+    }
+
+    /// Provides the top-level package or file of a Python module.
+    fn provide_module(&self, module: &str) -> io::Result<()> {
+        let top = module.split('.').next().unwrap_or_default();
+        self.provide_path(top)?;
+        self.provide_path(&format!("{top}.py"))
     }
 
     /// Provides a Node.js package with the paths that its scripts name.

@@ -364,7 +364,7 @@ fn service_that_starts_at_the_latest_offset_receives_its_input() {
 
 #[test]
 fn service_with_a_fixed_address_and_sasl_meets_a_zombie() {
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let address = crate::support::reserved_address();
     let credentials =
         "security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN sasl.username=a sasl.password=b";
     let project = Project::new(&format!("correct bootstrap.servers={address} {credentials}"));

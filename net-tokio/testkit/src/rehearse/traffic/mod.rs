@@ -179,12 +179,13 @@ impl Traffic {
     /// Returns whether the program has skipped the first records of one of these topics, as it does
     /// with `auto.offset.reset=latest`.
     pub(super) fn has_started_at_end(&self, topics: &[String]) -> bool {
-        let fetches = || self.processes.values().flat_map(|process| &process.fetched);
-        self.has_listed_end
-            && fetches().any(|(partition, _)| {
-                topics.iter().any(|topic| topic == partition.topic.as_str())
-                    && fetches().all(|(other, (first, _))| other != partition || *first > 0)
-            })
+        let mut lowest: BTreeMap<&TopicPartition, Offset> = BTreeMap::new();
+        for (partition, &(first, _)) in self.processes.values().flat_map(|it| &it.fetched) {
+            let known = lowest.entry(partition).or_insert(first);
+            *known = first.min(*known);
+        }
+        lowest.retain(|it, _| topics.iter().any(|topic| topic == it.topic.as_str()));
+        self.has_listed_end && lowest.values().any(|first| *first > 0)
     }
     pub(super) fn write_index(&self, request: &RequestInfo) -> Option<usize> {
         self.by_request.get(&key_of(request)).copied()

@@ -18,6 +18,10 @@ const LOAD_CHUNK_BYTES: u32 = 1 << 20;
 /// The delay before a failed read is retried, in ms.
 const LOAD_RETRY_MS: u64 = 1_000;
 
+#[derive(Debug, thiserror::Error)]
+#[error("a record at or after offset {0} is corrupt, or was written by a later release")]
+struct UnreadableRecord(Offset);
+
 impl<L: EventSink> Broker<L> {
     /// Reads the next chunk of a log that is being loaded, or finishes the load at the end of the
     /// log.
@@ -31,7 +35,7 @@ impl<L: EventSink> Broker<L> {
             match self.store.read(id, ReadRequest::all(next, end, LOAD_CHUNK_BYTES)) {
                 ReadOutcome::Ready(found) => match self.load_parts(loading, &found.parts) {
                     Some(after) if after > next => next = after,
-                    _ => return self.load_failed(loading, &"no valid batch at the next offset"),
+                    _ => return self.load_failed(loading, &UnreadableRecord(next)),
                 },
                 ReadOutcome::Pending(read) => {
                     self.loads.insert(read, LogLoad { into: loading, partition: id, next });
@@ -55,7 +59,7 @@ impl<L: EventSink> Broker<L> {
         match result {
             Ok(found) => match self.load_parts(loading, &found.parts) {
                 Some(after) if after > next => self.continue_load(loading, partition, after),
-                _ => self.load_failed(loading, &"no valid batch at the next offset"),
+                _ => self.load_failed(loading, &UnreadableRecord(next)),
             },
             Err(error) => self.load_read_failed(load, error),
         }

@@ -50,6 +50,20 @@ impl Impact {
     }
 }
 
+/// The kinds of damage that the repair or the simulator treats differently from the rest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[doc(hidden)]
+#[non_exhaustive]
+pub enum DamageKind {
+    /// Lost journal turns may have assigned the offsets.
+    PossiblyLost,
+    /// An earlier start took the log offline.
+    OfflineSinceEarlierStart,
+    /// There is no room for the markers of the transactions whose outcome is lost.
+    UnknownOutcomes,
+    Other,
+}
+
 /// One corrupt or missing file or object, and its effect on one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -64,13 +78,19 @@ pub struct Damage {
     pub offsets: Option<Range<Offset>>,
     /// The consequence.
     pub impact: Impact,
+    #[doc(hidden)]
+    pub kind: DamageKind,
 }
 
 impl Damage {
     pub(crate) fn new(file: impl fmt::Display, problem: impl Into<String>, impact: Impact) -> Self {
         let file = alloc::format!("{file}");
         let problem = problem.into();
-        Self { file, problem, partition: None, offsets: None, impact }
+        Self { file, problem, partition: None, offsets: None, impact, kind: DamageKind::Other }
+    }
+
+    pub(crate) fn of_kind(self, kind: DamageKind) -> Self {
+        Self { kind, ..self }
     }
 
     pub(crate) fn in_partition(self, partition: &TopicPartition) -> Self {

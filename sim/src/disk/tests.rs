@@ -240,3 +240,14 @@ fn slow_sync_does_not_undo_a_later_sync() {
     disk.crash(&mut ChoiceSource::all_default());
     assert_eq!(read(&mut disk, "a").as_deref(), Some(&b"hello, world, again"[..]));
 }
+
+impl SimDisk {
+    /// Leaves the end of a file only in clean pages of the cache, as a failed sync does.
+    pub(crate) fn undo_sync_from(&mut self, path: &str, position: usize) {
+        let contents = self.contents(&path.into()).unwrap();
+        let end = Bytes::copy_from_slice(contents.read(position, usize::MAX));
+        contents.change(|bytes| bytes[position..].fill(0));
+        contents.write_all(position, &[end], usize::MAX);
+        contents.fail_sync();
+    }
+}

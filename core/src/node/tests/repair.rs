@@ -1,7 +1,9 @@
 //! Tests the repair of a data directory.
 
 use crate::node::testing::TestNode;
+use crate::store::export::JOURNAL_STATE_FILE;
 use crate::store::maintenance::{check, repair};
+use alloc::vec::Vec;
 
 #[test]
 fn corrupt_journal_batch_that_was_deleted_is_repaired_without_loss() {
@@ -27,4 +29,29 @@ fn corrupt_journal_batch_that_was_deleted_is_repaired_without_loss() {
     assert_eq!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
     let mut node = TestNode::on_files(|disk| *disk = files);
     assert_eq!(node.plain("t-0", 1), 3);
+}
+
+#[test]
+fn topic_that_was_recreated_in_a_truncated_journal_is_repaired() {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    node.plain("t-0", 3);
+    let mut node = node.restart();
+    let before = node.files.clone();
+    node.delete_topic("t");
+    node.topic("t", 1);
+    node.plain("t-0", 1);
+    // The segments have the new topic, but the checkpoint is from before its creation.
+    let journal_state = node.files.get(JOURNAL_STATE_FILE).unwrap().clone();
+    let mut files = node.restart().files;
+    for path in before.paths("verdict-checkpoint") {
+        files.put(&path, before.get(&path).unwrap().clone());
+    }
+    files.tamper("journal-", |_| Some(Vec::new()));
+    files.put(JOURNAL_STATE_FILE, journal_state);
+
+    let report = repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    assert_eq!(report.unrepairable, []);
+    assert_eq!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
+    assert!(TestNode::on_files(|disk| *disk = files).plain("t-0", 1) >= 1);
 }

@@ -91,7 +91,9 @@ impl SegmentCopy<'_, '_> {
         }
         let mut position = 0;
         for chunk in chunks {
-            if !writer.has(*chunk)
+            // The last chunk can be as short as one batch, which says little about the others.
+            let is_in_tail = !known.is_own && chunk != last && end - position <= TAIL_BYTES as u64;
+            if (is_in_tail || !writer.has(*chunk))
                 && writer.add(self.read(position, chunk.length.into())?)? != *chunk
             {
                 return Ok(false);

@@ -15,11 +15,11 @@ use self::offline_store::OfflineStore;
 use self::overlay::Overlay;
 use self::survey::Survey;
 use crate::damage::{CheckReport, Progress, RepairReport};
-use crate::io::{FileError, FileOp, FileOutcome, FileResult};
+use crate::io::{FileError, FileOp, FileOutcome};
 use crate::metadata::import::KafkaMetadata;
 
 /// Performs a file operation in the data directory.
-pub type PerformFileOp<'a> = dyn FnMut(FileOp) -> FileResult + 'a;
+pub type PerformFileOp<'a> = crate::backup::io::FileIo<'a>;
 
 /// An error that ends a check or a repair.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

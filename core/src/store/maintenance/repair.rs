@@ -19,13 +19,13 @@ use super::offline_store::OfflineStore;
 use super::survey::{Survey, SurveyedLog};
 use super::{MaintenanceError, PerformFileOp, perform, read};
 use crate::batch::{BatchBuilder, control_batch};
+use crate::damage::DamageKind;
 use crate::damage::{AffectedTransaction, Damage, Impact, LostRecords, OffsetRange, RepairReport};
 use crate::io::{FileOp, FilePath, IoQueue};
 use crate::store::files::checkpoint::{CheckpointImage, LogImage, SegmentImage};
 use crate::store::files::{self, LogFileKind};
 use crate::store::log::block::LogBatch;
 use crate::store::log::walk::{DamagedRange, SegmentSpan};
-use crate::store::recovery::POSSIBLY_LOST;
 use crate::types::{Offset, PartitionId, TxnDecision, TxnMarker};
 
 /// The size of each read and write while a segment is copied.
@@ -66,9 +66,8 @@ impl RepairPlan {
         let mut report = RepairReport { damage: survey.damage.clone(), ..RepairReport::default() };
         for log in survey.logs.extract_if(.., |log| !log.has_room_for_markers()) {
             let problem = "has more transactions with an unknown outcome than damaged offsets for their markers";
-            report
-                .unrepairable
-                .push(Damage::new(&log.topic, problem, Impact::Offline).in_partition(&log.topic));
+            let damage = Damage::new(&log.topic, problem, Impact::Offline).in_partition(&log.topic);
+            report.unrepairable.push(damage.of_kind(DamageKind::UnknownOutcomes));
         }
         let is_left = |damage: &&Damage| {
             let is_unlisted =
@@ -94,7 +93,7 @@ impl RepairPlan {
         report.actions.extend(actions.collect::<ChunkSet<_>>());
         let rescanned = survey.damaged_below_start.difference(&survey.unlisted);
         report.actions.extend(rescanned.map(|it| format!("rebuild the producer state of {it}")));
-        let guessed = survey.damage.iter().filter(|damage| damage.problem == POSSIBLY_LOST);
+        let guessed = survey.damage.iter().filter(|damage| damage.kind == DamageKind::PossiblyLost);
         let guessed: ChunkSet<_> = guessed
             .filter_map(|it| Some((it.partition.as_ref()?, it.offsets.as_ref()?.end)))
             .collect();

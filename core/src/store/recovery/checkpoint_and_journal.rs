@@ -19,6 +19,7 @@ use super::plan::{self, LogOrigin, LogRecoveryPlan};
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::unknown_dirs;
 use crate::damage::{Damage, Impact};
+use crate::io::FileError;
 use crate::io::{FileOp, FilePath};
 use crate::mark;
 use crate::store::config::Durability;
@@ -220,7 +221,15 @@ impl RecoveryState {
         let mut set = self.references.files();
         set.files.extend(files::JOURNAL.map(FilePath::from));
         set.dirs.push(FilePath::from(""));
-        self.results.run(|steps| steps.perform(set.into_op()))?;
+        let rewrite = self.journal.rewrite_of_last_write();
+        self.results.run(|steps| {
+            match rewrite.map(|op| steps.perform(op)) {
+                // A full copy-on-write file system must not prevent the start.
+                None | Some(Ok(_) | Err(StepInterrupt::Failed(_, FileError::NoSpace))) => {}
+                Some(Err(interrupt)) => return Err(interrupt),
+            }
+            steps.perform(set.into_op())
+        })?;
         self.step = RecoveryStep::FindUnknownDirs;
         Ok(())
     }
@@ -236,6 +245,11 @@ impl RecoveryState {
             // in the journal may have more data in its directory.
             known.extend(created_dirs(&self.tail));
         }
+        self.read_dirs_except(&known);
+    }
+
+    /// Begins to read the topic ids of the other log directories.
+    pub(super) fn read_dirs_except(&mut self, known: &ChunkSet<String>) {
         self.unknown = self
             .names
             .iter()

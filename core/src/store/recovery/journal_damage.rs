@@ -23,6 +23,7 @@ use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 use super::journal_gaps::{JournalGap, MissingTurns};
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::salvage::{self, RebuiltTail, SalvageInput, SalvagedLog};
+use crate::damage::DamageKind;
 use crate::damage::{Damage, Impact};
 use crate::io::{FileError, FileOp, FilePath, IoQueue};
 use crate::metadata::starts_snapshot;
@@ -354,9 +355,12 @@ impl GapHandler {
         let mut reports: Vec<Damage> =
             gaps.map(|gap| gap.report(suffix, Impact::CannotStart)).collect();
         let file = reports.first().map(|first| first.file.clone()).unwrap_or_default();
-        for (problem, ranges) in [(LOST, &rebuilt.lost), (POSSIBLY_LOST, &rebuilt.possibly_lost)] {
+        for (problem, kind, ranges) in [
+            (LOST, DamageKind::Other, &rebuilt.lost),
+            (POSSIBLY_LOST, DamageKind::PossiblyLost, &rebuilt.possibly_lost),
+        ] {
             reports.extend(ranges.iter().map(|(partition, offsets)| {
-                let damage = Damage::new(&file, problem, Impact::CannotStart);
+                let damage = Damage::new(&file, problem, Impact::CannotStart).of_kind(kind);
                 damage.in_partition(partition).at_offsets(offsets.clone())
             }));
         }
@@ -414,7 +418,7 @@ fn remove_topics_in(batch: &LogBatch, topics: &mut ChunkSet<TopicId>) {
 /// The problem of a report that names lost records.
 const LOST: &str = "had the only copy of these records";
 /// The problem of a report that names offsets which lost turns may have assigned.
-pub(crate) const POSSIBLY_LOST: &str = "may have had the only copy of records at these offsets";
+const POSSIBLY_LOST: &str = "may have had the only copy of records at these offsets";
 
 impl JournalGap {
     pub(super) fn report(&self, suffix: &str, impact: Impact) -> Damage {

@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::resumable_step::{StepInterrupt, StepResults};
 use crate::io::FilePath;
+use crate::io::{FileOp, IoQueue};
 use crate::mark;
 use crate::store::files;
 use crate::store::files::checkpoint::CheckpointImage;
@@ -39,6 +40,10 @@ pub(super) struct JournalFileContents {
     pub(super) truncated_to: Option<u64>,
     /// Whether nothing shows that the file ends after its leading frames.
     pub(super) is_end_unproven: bool,
+    /// The position up to which a later write or the checkpoint shows that the file was synced.
+    synced_end: u64,
+    /// The chunks that reach beyond it, by position. Only kept for a journal that is synced.
+    unsynced_chunks: Vec<(u64, Bytes)>,
 }
 
 impl JournalFileContents {
@@ -108,6 +113,33 @@ impl JournalFiles {
         Ok(true)
     }
 
+    /// Returns an operation that writes the frames of the last write again. If its sync failed, the
+    /// kernel has marked its pages clean, so they are readable but no later sync stores them.
+    pub(super) fn rewrite_of_last_write(&self) -> Option<FileOp> {
+        let generation = |file: usize| self.contents[file].last.map(|stamp| stamp.generation);
+        let file = usize::from(generation(1) > generation(0));
+        let contents = &self.contents[file];
+        let mut data = Vec::new();
+        for (at, chunk) in &contents.unsynced_chunks {
+            let start = contents.synced_end.max(*at);
+            let end = contents.end.min(at + chunk.len() as u64);
+            if start < end {
+                data.push(chunk.slice((start - at) as usize..(end - at) as usize));
+            }
+        }
+        if data.is_empty() {
+            return None;
+        }
+        let path = files::JOURNAL[file].into();
+        Some(FileOp::Write {
+            path,
+            position: contents.synced_end,
+            data,
+            sync: false,
+            lane: IoQueue::Data,
+        })
+    }
+
     /// Returns whether the state shows that the checkpoint covers every turn in the file.
     fn is_covered(&self, file: usize, checkpoint: Option<&CheckpointImage>) -> bool {
         self.state.zip(checkpoint).is_some_and(|(state, checkpoint)| {
@@ -124,6 +156,12 @@ impl JournalFiles {
     ) -> bool {
         let covered = checkpoint.map_or(0, |image| image.sequence);
         let contents = &mut self.contents[file];
+        if self.state.is_some_and(|state| state.syncs) {
+            contents
+                .unsynced_chunks
+                .retain(|(at, chunk)| at + chunk.len() as u64 > contents.synced_end);
+            contents.unsynced_chunks.push((self.read_bytes - part.len() as u64, part.clone()));
+        }
         self.scan.push(part);
         loop {
             match self.scan.next() {
@@ -136,7 +174,13 @@ impl JournalFiles {
                         contents.previous = frame.stamp.previous;
                     }
                     contents.last = Some(frame.stamp);
+                    let start = contents.end;
                     contents.end = self.read_bytes - self.scan.rest().len() as u64;
+                    if frame.stamp.sequence <= covered {
+                        contents.synced_end = contents.end;
+                    } else if frame.stamp.follows_sync {
+                        contents.synced_end = start;
+                    }
                     contents.frames.push(frame);
                 }
                 FrameScanResult::More => return true,

@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::vec::Vec;
+use verdict_collections::ChunkSet;
 
 use super::checkpoint_and_journal::{RecoveryState, RecoveryStep};
 use super::journal_damage::{GapHandler, decode_rebuilt, encode_rebuilt, write_quarantine};
@@ -74,7 +75,11 @@ impl RecoveryState {
     }
 
     /// Selects the turns after the checkpoint from the journal files, in order, and looks for gaps.
-    pub(super) fn take_tail(&mut self, durability: Durability) -> Result<(), StepInterrupt> {
+    pub(super) fn take_tail(
+        &mut self,
+        durability: Durability,
+        accepts_loss: bool,
+    ) -> Result<(), StepInterrupt> {
         let (begun, covered) = self.checkpointed();
         self.note_highest_numbers();
         self.step = RecoveryStep::OtherCheckpoint;
@@ -97,7 +102,12 @@ impl RecoveryState {
         }
         if has_checkpoint {
             self.gaps = missing;
-            self.find_unknown();
+            if accepts_loss {
+                // The lost turns may have given the directory of a known log to a new topic.
+                self.read_dirs_except(&ChunkSet::new());
+            } else {
+                self.find_unknown();
+            }
         } else if let Some(gap) = gaps.iter().find(|gap| gap.is_damage) {
             let damage = gap.report("and there is no checkpoint", Impact::CannotStart);
             self.reports.push(damage.clone());

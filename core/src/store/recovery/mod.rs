@@ -46,7 +46,6 @@ use bytes::Bytes;
 
 pub(crate) use self::checkpoint_and_journal::RecoveryState;
 use self::checkpoint_and_journal::RecoveryStep;
-pub(crate) use self::journal_damage::POSSIBLY_LOST;
 use self::log::LogRecoveryResult;
 use self::recovered::BatchSummary;
 use self::resumable_step::{StepInterrupt, StepResults};
@@ -164,7 +163,7 @@ impl Store {
             }
             RecoveryStep::Frames => {
                 self.unknown_dirs.durability = recovery.durability(self.config.durability);
-                recovery.take_tail(self.unknown_dirs.durability)?;
+                recovery.take_tail(self.unknown_dirs.durability, self.damage.accepts_loss)?;
             }
             RecoveryStep::Gaps(_) => {
                 recovery.handle_gaps(&self.config, self.damage.accepts_loss)?;

@@ -128,7 +128,7 @@ pub(crate) fn reconcile_leader_epochs(
         }
         end = Some(after);
     }
-    if end.is_none() { file.to_vec() } else { epochs }
+    epochs
 }
 
 /// A log's batches in the journal, whether stored or referenced.
@@ -228,8 +228,13 @@ mod tests {
     }
 
     #[test]
+    fn empty_log_takes_no_epoch_from_the_file() {
+        // One flipped bit could raise an epoch above those of the following leaders.
+        assert_eq!(reconcile_leader_epochs(&[(9, 0)], [].into_iter()), []);
+    }
+
+    #[test]
     fn epochs_before_first_batch_come_from_file() {
-        assert_eq!(reconcile_leader_epochs(&[(0, 3), (2, 8)], [].into_iter()), [(0, 3), (2, 8)]);
         let after = [(3, 20, 25)];
         assert_eq!(
             reconcile_leader_epochs(&[(0, 3), (2, 8), (3, 15)], after.into_iter()),

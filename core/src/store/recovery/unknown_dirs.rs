@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::{FileOpPurpose, Store, StorePhase};
+use crate::damage::DamageKind;
 use crate::damage::{Damage, Impact};
 use crate::io::{FileError, FileOp, FilePath, FileResult};
 use crate::mark;
@@ -78,7 +79,8 @@ impl Store {
                         &dir,
                         "was found corrupt by an earlier startup",
                         Impact::Offline,
-                    );
+                    )
+                    .of_kind(DamageKind::OfflineSinceEarlierStart);
                     self.damage
                         .log
                         .report(Damage { partition: files::parse_dir_name(&dir), ..damage });

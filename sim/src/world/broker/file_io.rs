@@ -1,5 +1,6 @@
 //! Submits the node's file operations to the simulated disk and applies scripted faults to them.
 
+use verdict_core::io::Input;
 use verdict_core::io::{FileOp, IoQueue, Ticket};
 
 use verdict_core::store::export::{JOURNAL_FILES, JOURNAL_STATE_FILE};
@@ -17,6 +18,14 @@ static ZERO_BLOCK: [u8; 4096] = [0; _];
 impl Broker {
     /// Traces a file operation, submits it to the disk and schedules its completion.
     pub(super) fn submit(&mut self, env: &mut Env, ticket: Ticket, mut op: FileOp) {
+        if !self.ready && self.rewrites_journal(&op) {
+            // This write only marks pages dirty. It takes no time, no choice and no scripted fault,
+            // so that the runs that were recorded without it still replay.
+            let result = self.disk.perform_now(op);
+            let now = self.now(env);
+            let node = self.node.as_mut().expect("a running node submitted the operation");
+            return node.handle(now, Input::FileDone { ticket, result });
+        }
         let data = if let FileOp::Write { position, data, .. } = &op {
             data.iter().fold(*position, |hash, part| mix(hash, hash_bytes(part)))
         } else {
@@ -69,6 +78,19 @@ impl Broker {
             // Crash after the operation completes on disk and before the node sees the result.
             self.crash_when_done = Some((ticket, restart_us));
         }
+    }
+
+    /// Returns whether an operation writes bytes that a journal file already has, without a sync.
+    fn rewrites_journal(&self, op: &FileOp) -> bool {
+        let FileOp::Write { path, position, data, sync: false, lane: IoQueue::Data } = op else {
+            return false;
+        };
+        if !JOURNAL_FILES.contains(&path.as_str()) {
+            return false;
+        }
+        let bytes = data.concat();
+        bytes.starts_with(b"VJ")
+            && self.disk.as_read(path, *position, bytes.len() as u64) == Some(&bytes)
     }
 
     /// Fills the last block of a synced journal write with zeros, as the server's direct I/O does.

@@ -12,8 +12,11 @@
 
 mod fault;
 mod stored_logs;
+#[cfg(test)]
+mod tests;
 
 use verdict_core::config::{BrokerConfig, Durability};
+use verdict_core::damage::DamageKind;
 use verdict_core::damage::{Impact, RepairReport};
 use verdict_core::io::FileOp;
 use verdict_core::store::export::{JOURNAL_FILES, JOURNAL_STATE_FILE};
@@ -185,7 +188,7 @@ fn undo_compactions(
 /// report such a log, because only the metadata shows that its directory is needed.
 fn has_offline_log(mut disk: SimDisk) -> bool {
     read_only(&mut disk, |files| maintenance::check(files, &mut |_| {})).is_ok_and(|report| {
-        report.damage.iter().any(|it| it.problem.contains("an earlier startup"))
+        report.damage.iter().any(|it| it.kind == DamageKind::OfflineSinceEarlierStart)
     })
 }
 
@@ -347,7 +350,7 @@ impl Experiment<'_> {
         if before.damage.is_empty() {
             return Ok(None);
         }
-        if plan.unrepairable.iter().any(|it| it.problem.contains("unknown outcome")) {
+        if plan.unrepairable.iter().any(|it| it.kind == DamageKind::UnknownOutcomes) {
             return Ok(Some(Exemption::UnrepairableDamage));
         }
         // The first turn of a new broker may have been the only copy of its metadata.

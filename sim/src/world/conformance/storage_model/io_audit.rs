@@ -72,6 +72,14 @@ impl IoAudit {
                         config.durability == Durability::Fsync,
                     )?;
                 }
+                if is_journal && *lane == IoQueue::Data && data.concat().starts_with(b"VJ") {
+                    let bytes = data.concat();
+                    let stored = disk.as_read(path, *position, bytes.len() as u64);
+                    return check_that(
+                        "recovery rewrites frames unchanged",
+                        stored == Some(&bytes),
+                    );
+                }
                 if is_journal {
                     check_eq("segment with an unsynced direct write", self.unsynced.first(), None)?;
                     return self.check_journal_write(*position, data, config);

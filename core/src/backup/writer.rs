@@ -194,13 +194,19 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
             self.open.push((chunk, bytes));
         }
         if self.open_bytes >= self.piece_bytes {
-            self.close_piece();
+            self.end_piece()?;
         }
+        Ok(chunk)
+    }
+
+    /// Makes the next chunk begin a new piece.
+    pub(crate) fn end_piece(&mut self) -> Result<(), BackupError> {
+        self.close_piece();
         if self.uploads.len() >= UPLOADS_MAX {
             self.upload()?;
             self.record_upload()?;
         }
-        Ok(chunk)
+        Ok(())
     }
 
     /// Stores a file in chunks of `chunk_bytes`.
@@ -216,6 +222,9 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
     }
 
     fn close_piece(&mut self) {
+        if self.open.is_empty() {
+            return;
+        }
         let mut chunks = Vec::new();
         let mut data = Vec::new();
         let mut digests = Vec::new();
@@ -251,9 +260,7 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
         let used: ChunkSet<&Chunk> = files.iter().flat_map(|file| &file.chunks).collect();
         self.open.retain(|(chunk, _)| used.contains(chunk));
         self.open_bytes = total_bytes(self.open.iter().map(|(chunk, _)| chunk));
-        if !self.open.is_empty() {
-            self.close_piece();
-        }
+        self.close_piece();
         self.upload()?;
         let lists = list_keys(self.target, UPLOADS)?.into_iter();
         perform_all(self.target, lists.map(|key| BucketOp::Delete { key }))?;

@@ -154,6 +154,9 @@ mod tests {
         for (name, value, used) in [
             ("group.share.max.size", "5000", "1000"),
             ("group.share.max.size", "0", "1"),
+            ("delegation.token.max.lifetime.ms", "0", "604800000"),
+            ("delegation.token.expiry.time.ms", "-1", "86400000"),
+            ("delegation.token.expiry.check.interval.ms", "0", "3600000"),
             ("compression.gzip.level", "0", "1"),
             ("group.share.max.share.sessions", "99999999999", "2147483647"),
             ("group.share.max.size", "many", "200"),

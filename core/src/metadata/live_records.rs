@@ -84,6 +84,22 @@ pub(crate) fn may_concern_secret(record: &[u8]) -> bool {
     }
 }
 
+/// If a record sets a secret, returns the record that removes it.
+pub(crate) fn removal_of_secret(record: &[u8]) -> Option<Bytes> {
+    let removal = match MetadataRecord::decode(record).ok()? {
+        MetadataRecord::Access(AccessRecord::Scram { user, mechanism, .. }) => {
+            MetadataRecord::Access(AccessRecord::RemoveScram { user, mechanism })
+        }
+        MetadataRecord::Config { resource_type, resource, name, value: Some(_) }
+            if may_concern_secret(record) =>
+        {
+            MetadataRecord::Config { resource_type, resource, name, value: None }
+        }
+        _ => return None,
+    };
+    Some(removal.encode())
+}
+
 fn put<K: Ord>(records: &mut ChunkMap<K, LogRecord>, key: K, record: Option<LogRecord>) {
     match record {
         Some(record) => records.insert(key, record),

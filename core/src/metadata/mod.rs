@@ -59,7 +59,9 @@ pub use self::features::{
 pub(crate) use self::features::{SHARE_VERSION, STREAMS_VERSION};
 pub use self::group_configs::{GROUP_CONFIGS, GroupConfigKey};
 pub use self::listener_configs::ListenerConfigEntry;
-pub(crate) use self::live_records::{LiveRecords, LogRecord, may_concern_secret, starts_snapshot};
+pub(crate) use self::live_records::{
+    LiveRecords, LogRecord, may_concern_secret, removal_of_secret, starts_snapshot,
+};
 use self::records::MetadataRecord;
 use self::recreated_topics::RecreatedTopics;
 pub(crate) use self::replication::{DefaultReplicationFactors, changes_leader_rack};

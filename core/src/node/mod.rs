@@ -319,6 +319,13 @@ impl<'a> NodeView<'a> {
         self.cluster.map(|cluster| cluster.membership.inter_broker_client_id()).unwrap_or_default()
     }
 
+    /// Returns the configuration, including the dynamic broker configs.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn config(&self) -> &'a BrokerConfig {
+        &self.broker.config
+    }
+
     /// Returns whether the node uses a bucket and, as far as it knows, is currently part of the
     /// cluster. If it is not, other brokers take over its partitions.
     #[must_use]

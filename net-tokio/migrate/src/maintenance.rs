@@ -70,6 +70,15 @@ pub fn repair(
     }
 }
 
+/// Plans the erasure of obsolete credentials from a bucket, and carries it out if `apply` is set.
+///
+/// # Errors
+/// As for [`repair`], and if the metadata is damaged.
+#[doc(hidden)]
+pub fn erase_credentials(url: &str, apply: bool) -> Result<RepairReport, MaintenanceFailure> {
+    Ok(with_bucket(url, |bucket| bucket_maintenance::erase_credentials(bucket, apply))?)
+}
+
 /// Moves the journal of a restored directory into its segments, which an export or an upload needs.
 pub(crate) fn recover_restored(root: &Path) -> Result<(), MaintenanceFailure> {
     with_files(root, maintenance::recover).map(drop)

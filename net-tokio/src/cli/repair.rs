@@ -3,6 +3,7 @@
 use clap::Args;
 use serde_json::{Value, json};
 use verdict_core::damage::{AffectedTransaction, LostRecords, OffsetRange, RepairReport};
+use verdict_migrate::backup::DataLocation;
 use verdict_migrate::maintenance;
 
 use super::backup::ReportFormat;
@@ -17,13 +18,25 @@ pub(super) struct Options {
     /// Carry out the repair and accept the listed losses. Without it, nothing is changed
     #[arg(long)]
     apply: bool,
+    /// Erase replaced and deleted credentials from a bucket, instead of repairing it
+    #[arg(long, requires = "bucket", conflicts_with_all = ["data", "dir"])]
+    erase_credentials: bool,
     /// Report format
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t)]
     output: ReportFormat,
 }
 
-pub(super) fn run(Options { storage, apply, output }: Options) -> Result<(), CliError> {
+pub(super) fn run(options: Options) -> Result<(), CliError> {
+    let Options { storage, apply, erase_credentials, output } = options;
     let storage = storage.location();
+    if erase_credentials {
+        let DataLocation::Bucket(url) = &storage else {
+            unreachable!("the flag requires --bucket")
+        };
+        let report = maintenance::erase_credentials(url, apply)?;
+        output.print(&erasure_text(&report, apply), &to_json(&report, apply));
+        return Ok(());
+    }
     let report =
         ProgressBar::show("repair", |progress| maintenance::repair(&storage, apply, progress))?;
     output.print(&to_text(&report, apply, &command_option(&storage)), &to_json(&report, apply));
@@ -34,6 +47,20 @@ pub(super) fn run(Options { storage, apply, output }: Options) -> Result<(), Cli
         EXIT_DAMAGE,
         "some damage cannot be repaired; put the original files back, or run `verdict restore`",
     ))
+}
+
+fn erasure_text(report: &RepairReport, apply: bool) -> String {
+    if report.actions.is_empty() {
+        return "the bucket has no obsolete credentials\n".into();
+    }
+    let mut text = String::new();
+    if apply {
+        write_list(&mut text, "changes made", &report.actions);
+        text + "erased; backups, `quarantine/` and old object versions may still have the credentials\n"
+    } else {
+        write_list(&mut text, "changes to make", &report.actions);
+        text + "nothing was changed; to accept this, add --apply\n"
+    }
 }
 
 fn to_text(report: &RepairReport, apply: bool, option: &str) -> String {

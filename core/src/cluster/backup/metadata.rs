@@ -12,15 +12,17 @@ use crate::backup::io::{BucketIo, get, get_all, list_keys};
 use crate::backup::manifest::{Chunk, FileEntry};
 use crate::backup::source_id::SourceId;
 use crate::backup::writer::{BackupWriter, KnownFile};
-use crate::cluster::chain::{envelope, evidence};
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::metadata::{bundle, scan, snapshot};
-use crate::cluster::{BucketOutcome, Incarnation, keys};
+use crate::cluster::{BucketOutcome, keys};
 
 /// The number of objects that are read together.
 pub(super) const READS_MAX: usize = 256;
+/// This many objects get a piece of their own. In a piece with short-lived chunks, every backup
+/// would have to read them again.
+pub(super) const OWN_PIECE_OBJECTS_MIN: usize = 16;
 /// The suffix of the key of a metadata object's redundant copy.
 const COPY_SUFFIX: &str = ".copy";
 
@@ -28,8 +30,8 @@ const COPY_SUFFIX: &str = ".copy";
 #[derive(Debug, Default)]
 pub(super) struct MetadataCopy {
     pub(super) state: ClusterMetadata,
-    /// The ended incarnations, with the numbers of their seals.
-    pub(super) ended: ChunkMap<Incarnation, u64>,
+    /// Whether one of the objects was written by a repair, which may have replaced older ones.
+    has_repair: bool,
     /// The objects of the chain and a snapshot.
     chunks: ChunkMap<String, Chunk>,
     pub(super) warnings: Vec<String>,
@@ -42,8 +44,10 @@ impl MetadataCopy {
         bucket: &mut BucketIo<'_>,
         writer: &mut BackupWriter<'_, '_>,
     ) -> Result<(), CopyError> {
+        let mut covered_end = 0;
         if self.state.next() == 0 {
             self.read_snapshot(bucket, writer)?;
+            covered_end = self.state.next();
         }
         let listed = list_keys(bucket, keys::METADATA)?;
         let numbers = listed.iter().filter_map(|key| {
@@ -57,11 +61,12 @@ impl MetadataCopy {
                 self.add(bucket, writer, object)?;
             }
         }
+        self.copy_covered(bucket, writer, covered_end)?;
         self.forget_other_history(writer);
         Ok(())
     }
 
-    /// Copies the newest valid snapshot and the objects that it covers, and continues from its state.
+    /// Copies the newest valid snapshot, and continues from its state.
     fn read_snapshot(
         &mut self,
         bucket: &mut BucketIo<'_>,
@@ -76,20 +81,61 @@ impl MetadataCopy {
                 continue;
             };
             self.chunks.insert(key.clone(), writer.add(bytes)?);
-            for first in (0..end).step_by(READS_MAX) {
-                let numbers = (first..end).take(READS_MAX);
-                let objects = get_all(bucket, numbers.clone().map(keys::metadata))?;
-                for (number, object) in numbers.zip(objects) {
-                    let object = valid_or_copy(bucket, number, object)?.unwrap_or_else(|| {
-                        let lost = keys::metadata(number);
-                        self.warnings.push(format!("{lost} is lost, but {key} holds its changes"));
-                        scan::placeholder(number)
-                    });
-                    self.copy(writer, number, &object)?;
-                }
-            }
             self.state = state;
             break;
+        }
+        Ok(())
+    }
+
+    /// Copies the objects below `end`, which the snapshot covers. Nonces are unique, so if the last
+    /// object of the previous backup is still in the chain, its predecessors need not be read.
+    fn copy_covered(
+        &mut self,
+        bucket: &mut BucketIo<'_>,
+        writer: &mut BackupWriter<'_, '_>,
+        end: u64,
+    ) -> Result<(), BackupError> {
+        let known = (0..).take_while(|number| writer.known(&keys::metadata(*number), 0).is_some());
+        let last_known = known.last().unwrap_or(0);
+        self.read_covered(bucket, writer, &Vec::from_iter(last_known..end))?;
+
+        let key = keys::metadata(last_known);
+        let previous = writer.known(&key, 0).and_then(|known| known.entry.chunks.first());
+        let is_same_history = previous == self.chunks.get(&key) && !self.has_repair;
+        let mut unread = Vec::new();
+        for number in 0..last_known.min(end) {
+            let entry = writer.reusable(&keys::metadata(number), 0);
+            match entry.as_ref().map(|entry| &entry.chunks[..]) {
+                Some([chunk]) if is_same_history => self.set_chunk(number, *chunk),
+                _ => unread.push(number),
+            }
+        }
+        self.read_covered(bucket, writer, &unread)
+    }
+
+    fn read_covered(
+        &mut self,
+        bucket: &mut BucketIo<'_>,
+        writer: &mut BackupWriter<'_, '_>,
+        numbers: &[u64],
+    ) -> Result<(), BackupError> {
+        let has_own_piece = numbers.len() >= OWN_PIECE_OBJECTS_MIN;
+        if has_own_piece {
+            writer.end_piece()?;
+        }
+        for group in numbers.chunks(READS_MAX) {
+            let objects = get_all(bucket, group.iter().copied().map(keys::metadata))?;
+            for (&number, object) in group.iter().zip(objects) {
+                let object = valid_or_copy(bucket, number, object)?.unwrap_or_else(|| {
+                    let lost = keys::metadata(number);
+                    self.warnings.push(format!("{lost} is lost, but a snapshot holds its changes"));
+                    scan::placeholder(number)
+                });
+                self.copy(writer, number, &object)?;
+            }
+        }
+        if has_own_piece {
+            writer.end_piece()?;
         }
         Ok(())
     }
@@ -143,14 +189,13 @@ impl MetadataCopy {
         number: u64,
         object: &VerifiedObject,
     ) -> Result<(), BackupError> {
-        for entry in entry::decode(&object.content).into_iter().flatten() {
-            if let MetadataEntry::End { incarnation, end } = entry {
-                self.ended.entry(incarnation).or_insert(end);
-            }
-        }
-        let chunk = writer.add(object.bytes.clone())?;
-        self.chunks.extend([(keys::metadata(number), chunk), (keys::metadata_copy(number), chunk)]);
+        self.has_repair |= object.nonce(number).is_none();
+        self.set_chunk(number, writer.add(object.bytes.clone())?);
         Ok(())
+    }
+
+    fn set_chunk(&mut self, number: u64, chunk: Chunk) {
+        self.chunks.extend([(keys::metadata(number), chunk), (keys::metadata_copy(number), chunk)]);
     }
 
     pub(super) fn files(&self) -> impl Iterator<Item = FileEntry> {
@@ -169,11 +214,7 @@ pub(crate) fn identify_bucket(bucket: &mut BucketIo<'_>) -> Result<SourceId, Cop
     if let Some(first) = valid_or_copy(bucket, 0, first)?
         && !scan::is_placeholder(&first.bytes)
     {
-        let (header, _) = envelope::unpack(&first.bytes).expect("the object was verified");
-        // An object that was rebuilt from a bundle has lost its nonce.
-        if header.nonce != evidence::with_number(0, 0) {
-            id.storage_id = Some(header.nonce);
-        }
+        id.storage_id = first.nonce(0);
         for entry in entry::decode(&first.content).into_iter().flatten() {
             if let MetadataEntry::Records { records, .. } = entry {
                 records.iter().for_each(|record| id.read_record(record));

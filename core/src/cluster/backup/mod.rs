@@ -42,6 +42,8 @@ use crate::store::CORRUPT_INDEX;
 /// units of the piece size.
 const SEGMENTS_MAX: usize = 64;
 const SEGMENT_PIECES_MAX: u64 = 8;
+/// The version of a seal in the manifest, which tells it from a journal object with the same key.
+const SEAL_VERSION: u128 = 1;
 
 /// Returns whether a broker can start the metadata chain from this object.
 pub(crate) fn starts_metadata(key: &str) -> bool {
@@ -192,22 +194,43 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
         &mut self,
         writer: &mut BackupWriter<'_, '_>,
     ) -> Result<Vec<FileEntry>, BackupError> {
-        let listed: ChunkSet<String> =
-            list_keys(self.bucket, keys::INCARNATIONS)?.into_iter().collect();
-        let candidates = self.metadata.ended.iter().flat_map(|(incarnation, end)| {
-            let numbers = end.saturating_sub(UNCOMMITTED_MAX as u64)..=*end;
-            numbers.map(|number| keys::journal(*incarnation, number))
-        });
-        let candidates: Vec<_> = candidates
-            .filter(|key| listed.contains(key) && !self.objects.objects.contains_key(key))
-            .collect();
+        let state = &self.metadata.state;
         let mut entries = Vec::new();
+        let mut candidates = Vec::new();
+        for key in list_keys(self.bucket, keys::INCARNATIONS)? {
+            let Some(incarnation) = keys::incarnation_of(&key) else { continue };
+            let may_be_seal = match state.journal_end(incarnation) {
+                Some(end) => {
+                    let first =
+                        keys::journal(incarnation, end.saturating_sub(UNCOMMITTED_MAX as u64));
+                    (first..=keys::journal(incarnation, end)).contains(&key)
+                }
+                None => state.is_collected(incarnation) && BucketOp::is_journal_key(&key),
+            };
+            if !may_be_seal || self.objects.objects.contains_key(&key) {
+                continue;
+            }
+            match writer.reusable(&key, SEAL_VERSION) {
+                Some(entry) => entries.push(entry),
+                None => candidates.push(key),
+            }
+        }
+        let has_own_piece = candidates.len() >= metadata::OWN_PIECE_OBJECTS_MIN;
+        if has_own_piece {
+            writer.end_piece()?;
+        }
         for group in candidates.chunks(SEGMENTS_MAX) {
             for (key, object) in group.iter().zip(get_all(self.bucket, group.iter().cloned())?) {
                 if let Some(seal) = object.filter(envelope::is_seal) {
-                    entries.push(add_object(writer, key, seal)?);
+                    entries.push(FileEntry {
+                        version: SEAL_VERSION,
+                        ..add_object(writer, key, seal)?
+                    });
                 }
             }
+        }
+        if has_own_piece {
+            writer.end_piece()?;
         }
         Ok(entries)
     }

@@ -49,6 +49,9 @@ pub enum MaintenanceError {
     /// Every pass of a check found other objects missing.
     #[error("the bucket changes faster than it can be verified; run the check again")]
     KeepsChanging,
+    /// This metadata object is damaged, which prevents the erasure of credentials.
+    #[error("{0} is corrupt or missing; repair the bucket first")]
+    NeedsRepair(String),
 }
 
 /// The content of a segment object.

@@ -4,6 +4,7 @@
 //! until its outcome is known.
 
 mod access;
+mod credentials;
 mod inspection;
 mod pieces;
 mod rebuild;
@@ -70,4 +71,24 @@ pub fn repair(
         plan.apply(&mut bucket)?;
     }
     Ok(plan.report)
+}
+
+/// Plans the erasure of replaced and deleted credentials from the metadata objects, and performs it
+/// if `apply` is set.
+///
+/// # Errors
+/// As for [`repair`], and if the metadata is damaged.
+#[doc(hidden)]
+pub fn erase_credentials(
+    perform: &mut PerformOp<'_>,
+    apply: bool,
+) -> Result<RepairReport, MaintenanceError> {
+    let progress = &mut |_| {};
+    let mut bucket = BucketAccess::new(perform, progress);
+    let plan = credentials::ErasurePlan::new(&mut bucket)?;
+    let report = RepairReport { actions: plan.actions(), ..RepairReport::default() };
+    if apply {
+        plan.apply(&mut bucket)?;
+    }
+    Ok(report)
 }

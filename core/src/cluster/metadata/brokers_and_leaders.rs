@@ -190,6 +190,11 @@ impl ClusterMetadata {
         incarnations
     }
 
+    /// Returns the end of the journal of an incarnation that awaits garbage collection.
+    pub(crate) fn journal_end(&self, incarnation: Incarnation) -> Option<u64> {
+        self.ended.get(&incarnation).copied()
+    }
+
     /// Returns whether a broker's incarnation has ended and has been garbage collected.
     pub(crate) fn is_collected(&self, incarnation: Incarnation) -> bool {
         incarnation.0 < self.next

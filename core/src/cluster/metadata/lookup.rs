@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::brokers_and_leaders::{ClusterMetadata, UnsupportedBucketFormat};
 use super::entry;
+use crate::cluster::chain::envelope::{self, ObjectHeader};
 use crate::cluster::chain::envelope::{BucketObjectKind, MISSING, ObjectError};
 use crate::cluster::chain::evidence;
 use crate::cluster::{BucketOp, Incarnation, keys};
@@ -30,6 +31,16 @@ impl VerifiedObject {
     pub(crate) fn new(bytes: Bytes, number: u64) -> Result<Self, ObjectError> {
         let (header, content) = evidence::unpack_at(&bytes, number, &[BucketObjectKind::Metadata])?;
         Ok(Self { bytes, writer: header.writer, content })
+    }
+
+    pub(crate) fn header(&self) -> ObjectHeader {
+        envelope::unpack(&self.bytes).expect("the object was verified").0
+    }
+
+    /// Returns the random nonce, which the objects that a repair writes do not have.
+    pub(crate) fn nonce(&self, number: u64) -> Option<u128> {
+        let nonce = self.header().nonce;
+        (nonce != evidence::with_number(0, number)).then_some(nonce)
     }
 
     /// Applies the object to the state after its predecessor.

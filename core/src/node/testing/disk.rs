@@ -40,6 +40,9 @@ pub(crate) struct TestDisk {
     pub(crate) changes: u32,
     /// The number of checkpoints that were written.
     pub(crate) checkpoints: u32,
+    /// The number of operations that were performed, and (next field) their bytes.
+    pub(crate) operations: usize,
+    pub(crate) transferred_bytes: usize,
 }
 
 const fn is_change(op: &FileOp) -> bool {
@@ -162,7 +165,7 @@ impl TestDisk {
         self.checkpoints += u32::from(
             matches!(&op, FileOp::Rename { target, .. } if target.as_str() == "verdict-checkpoint"),
         );
-        Some(self.stored.perform(op))
+        Some(self.perform(op))
     }
 
     /// Returns the paths that contain `part`.
@@ -193,7 +196,15 @@ impl TestDisk {
     }
 
     pub(crate) fn perform(&mut self, op: FileOp) -> FileResult {
-        self.stored.perform(op)
+        self.operations += 1;
+        if let FileOp::Write { data, .. } = &op {
+            self.transferred_bytes += data.iter().map(Bytes::len).sum::<usize>();
+        }
+        let result = self.stored.perform(op);
+        if let Ok(crate::io::FileOutcome::Bytes(bytes)) = &result {
+            self.transferred_bytes += bytes.len();
+        }
+        result
     }
 
     pub(crate) fn get(&self, path: &str) -> Option<&Vec<u8>> {

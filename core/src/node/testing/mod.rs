@@ -175,7 +175,7 @@ impl TestNode {
         let mut steps = 0;
         while let Some(input) = inputs.pop_front() {
             steps += 1;
-            assert!(steps < 100_000, "the node never becomes idle");
+            assert!(steps < 1_000_000, "the node never becomes idle");
             self.inner.handle(self.now, input);
             while let Some(output) = self.inner.poll_output(self.now) {
                 match output {

@@ -451,6 +451,25 @@ fn update_features_lowers_only_transaction_version() {
     assert_eq!(move_to("transaction.version", 2, 1), 0, "the current level is accepted");
 }
 
+#[test]
+fn update_features_enables_a_feature_that_an_imported_cluster_lacked() {
+    const SHARE: &str = "share.version";
+    let mut node = TestNode::open();
+    let disabled =
+        crate::metadata::records::MetadataRecord::FeatureLevel { name: SHARE.into(), level: 0 };
+    node.inner.broker.meta.replay(0, &disabled.encode()).unwrap();
+    assert_eq!(node.inner.broker.meta.feature_level(SHARE), 0);
+    let update = FeatureUpdateKey {
+        feature: text(SHARE),
+        max_version_level: 1,
+        upgrade_type: 1,
+        ..Default::default()
+    };
+    let data = UpdateFeaturesRequestData { feature_updates: vec![update], ..Default::default() };
+    node.call(2, Request::UpdateFeatures(data));
+    assert_eq!(node.inner.broker.meta.feature_level(SHARE), 1);
+}
+
 const GROUP: i8 = 32;
 
 #[test]

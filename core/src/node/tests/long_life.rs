@@ -63,7 +63,12 @@ fn a_year_of_churn_costs_no_more_than_the_second_month() {
         work_for_a_day(&mut node, day);
         let mut paths = node.files.paths("");
         paths.retain(|path| !path.starts_with("journal-"));
+        let started = node.clone().restart();
         days.push([
+            (
+                "bytes that a restart reads and writes",
+                started.files.transferred_bytes - node.files.transferred_bytes,
+            ),
             ("size of the state in memory", format!("{:?}", node.inner).len()),
             ("files", paths.len()),
             ("stored bytes", paths.iter().map(|path| node.files.length(path)).sum()),
@@ -76,9 +81,69 @@ fn a_year_of_churn_costs_no_more_than_the_second_month() {
             _ => node,
         };
     }
+    assert_no_growth(&days);
+}
+
+/// Compares the last month with the second. In the first, the weekly expiry has only begun.
+pub(super) fn assert_no_growth<const N: usize>(days: &[[(&str, usize); N]]) {
     for (index, (name, _)) in days[0].iter().enumerate() {
         let [early, late] = [30, 335]
             .map(|first| days[first..first + 30].iter().map(|day| day[index].1).max().unwrap());
+        std::println!("{name}: {early} in the second month, {late} in the last");
         assert!(late * 5 <= early * 6, "{name} grew from {early} to {late}");
     }
+}
+
+/// Returns the file operations of each background job, and their bytes.
+fn job_costs(partitions: i32) -> Vec<(&'static str, usize, usize)> {
+    let mut node = TestNode::open();
+    node.topic_with("t", partitions, &[("retention.ms", "3600000")]);
+    let producer = node.idempotent();
+    for partition in 0..partitions {
+        node.write(&format!("t-{partition}"), producer, 0, 1).unwrap();
+    }
+    node = node.restart();
+    let mut backups = InMemoryBucket::default();
+    let mut costs = Vec::new();
+    let mut measure = |name, job: &mut dyn FnMut(&mut TestNode)| {
+        (node.files.operations, node.files.transferred_bytes) = (0, 0);
+        job(&mut node);
+        costs.push((name, node.files.operations, node.files.transferred_bytes));
+    };
+    measure("start", &mut |node| *node = node.clone().crash());
+    measure("ten idle minutes, with scrubbing", &mut |node| node.pass_ms(600_000));
+    measure("backup", &mut |node| _ = back_up(node, &mut backups));
+    measure("incremental backup", &mut |node| _ = back_up(node, &mut backups));
+    measure("check", &mut |node| {
+        crate::store::maintenance::check(&mut |op| node.files.perform(op), &mut |_| {}).unwrap();
+    });
+    measure("retention and expiry", &mut |node| {
+        node.now.wall_ms += 2 * DAY_MS;
+        node.pass_ms(700_000);
+        assert_eq!(node.log_bytes("t"), 0);
+    });
+    measure("topic deletion", &mut |node| {
+        node.delete_topic("t");
+        node.pass_ms(130_000);
+        assert!(!node.files.has_dir("t-0"));
+    });
+    costs
+}
+
+/// Asserts that ten times the partitions cost at most twelve times the operations and bytes.
+/// Both sizes exceed one tick of retention, below which there is one checkpoint less.
+pub(super) fn assert_linear(costs: fn(i32) -> Vec<(&'static str, usize, usize)>) {
+    #[expect(clippy::disallowed_methods, reason = "the manual's figures need larger sizes than CI")]
+    let partitions = std::env::var("VERDICT_TEST_PARTITIONS").map_or(600, |it| it.parse().unwrap());
+    let pairs: Vec<_> = costs(partitions).into_iter().zip(costs(10 * partitions)).collect();
+    pairs.iter().for_each(|pair| std::println!("{pair:?}"));
+    for (few, many) in pairs {
+        assert!(many.1 <= 12 * few.1 && many.2 <= 12 * few.2, "{few:?} grew to {many:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run test` runs it"]
+fn background_jobs_grow_linearly_with_the_partitions() {
+    assert_linear(job_costs);
 }

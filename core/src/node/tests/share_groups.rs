@@ -323,3 +323,19 @@ fn metrics_have_the_same_lag_with_and_without_a_session() {
     assert_eq!(progress(&node), [(0, 2, 3)]);
     assert_eq!(progress(&node.crash()), [(0, 2, 0)]);
 }
+
+#[test]
+fn share_fetch_acquires_only_what_the_quota_allows() {
+    use kafka::alter_client_quotas_request::{EntityData, EntryData, OpData};
+    let mut node = start(&[EARLIEST]);
+    (0..50).for_each(|_| _ = node.plain("t-0", 3));
+    let entry = EntryData::default()
+        .with_entity(vec![
+            EntityData::default().with_entity_type(text("client-id")).with_entity_name(None),
+        ])
+        .with_ops(vec![OpData::default().with_key(text("consumer_byte_rate")).with_value(50.0)]);
+    let quota = kafka::AlterClientQuotasRequestData::default().with_entries(vec![entry]);
+    node.succeed(1, Request::AlterClientQuotas(quota));
+    let delivered = node.share_fetch(2);
+    assert!(matches!(delivered[..], [(0, ..30, 1)]), "{delivered:?}");
+}

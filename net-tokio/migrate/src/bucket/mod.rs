@@ -124,11 +124,21 @@ impl RetryingBucket {
         self.perform(op).map(BucketOutcome::into_bytes)
     }
 
-    /// Sends a conditional PUT and returns once the key exists, regardless of which writer created
-    /// it.
-    fn put_if_absent(&self, op: &BucketOp) -> Result<(), MigrationError> {
+    /// Sends a conditional PUT. Returns whether the key then has these contents.
+    fn put_if_absent(&self, op: &BucketOp) -> Result<bool, MigrationError> {
         let perform = &mut |op| self.perform(&op).map_err(|error| error.to_string());
-        verdict_core::cluster::create_object(perform, op).map(drop).map_err(MigrationError::Bucket)
+        verdict_core::cluster::create_object(perform, op).map_err(MigrationError::Bucket)
+    }
+
+    /// Sends a conditional PUT, and fails if the key has other contents.
+    fn create(&self, op: &BucketOp) -> Result<(), MigrationError> {
+        if self.put_if_absent(op)? {
+            return Ok(());
+        }
+        Err(self.error(format_args!(
+            "already has a different {}; upload to an unused bucket",
+            op.key()
+        )))
     }
 }
 

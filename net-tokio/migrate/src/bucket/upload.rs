@@ -114,16 +114,16 @@ fn upload_logs(
                 let truncated = || ImportFailure::Damaged { path: path.clone(), position };
                 let batch = batches.next().ok_or_else(truncated)??;
                 position += batch.size() as u64;
-                log_upload.add(batch.into()).map_or(Ok(()), |op| client.put_if_absent(&op))?;
+                log_upload.add(batch.into()).map_or(Ok(()), |op| client.create(&op))?;
             }
-            log_upload.cut().map_or(Ok(()), |op| client.put_if_absent(&op))?;
+            log_upload.cut().map_or(Ok(()), |op| client.create(&op))?;
             progress.add(file.size, TransferMethod::Copied);
         }
         upload.end(log_upload, read_snapshot(&dir, log));
         progress.next_log();
     }
     let [checkpoint, first_put] = upload.finish(&source.metadata.kafka);
-    client.put_if_absent(&checkpoint)?;
+    client.create(&checkpoint)?;
     Ok(first_put)
 }
 

@@ -21,7 +21,7 @@ impl TestCluster {
         check(&mut perform, &mut |_| {}).unwrap().damage
     }
 
-    fn try_repair(&mut self, apply: bool) -> Result<RepairReport, MaintenanceError> {
+    pub(super) fn try_repair(&mut self, apply: bool) -> Result<RepairReport, MaintenanceError> {
         repair(&mut |op| Ok(self.bucket.perform(op)), apply, &mut |_| {})
     }
 

@@ -102,6 +102,7 @@ impl Workload {
 }
 
 #[test]
+#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn evenly_busy_partitions_need_fewer_than_30_puts_a_second() {
     let configure = |config: &mut _| configure(config, 512 << 10);
     Workload { configure, partitions: 400, value_bytes: 1_200 }.assert_bounded(&[24, 240]);

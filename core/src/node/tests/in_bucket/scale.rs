@@ -56,6 +56,7 @@ fn idle_bucket_requests_per_broker_do_not_grow_with_cluster_size() {
 }
 
 #[test]
+#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn failover_does_not_need_a_request_per_partition() {
     let cost = cost_of(&mut idle_cluster(3, 3_000), crash_one_broker);
     assert!(cost.puts < 30 && cost.lists < 100 && cost.reads < 700, "{cost:?}");

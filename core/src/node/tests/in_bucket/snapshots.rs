@@ -16,7 +16,7 @@ use crate::node::tests::requests::{create_topics, delete_topics};
 
 impl TestCluster {
     /// Appends at least this many metadata objects without growing the state.
-    fn add_history(&mut self, objects: usize) {
+    pub(super) fn add_history(&mut self, objects: usize) {
         for _ in 0..objects.div_ceil(2) {
             self.call(1, 7, create_topics("temporary", 4, &[("retention.ms", "1")]));
             self.call(1, 5, delete_topics("temporary"));

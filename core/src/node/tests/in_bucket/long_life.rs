@@ -1,0 +1,168 @@
+//! Tests how the work of a cluster grows with its age and its partitions.
+
+use alloc::format;
+use alloc::vec::Vec;
+use core::num::NonZeroUsize;
+
+use super::backup::restored;
+use super::test_cluster::TestCluster;
+use crate::backup::testing::{TestBackups, TestObserver, bucket_io};
+use crate::backup::{self, BackupOptions, Storage};
+use crate::cluster::{BucketOp, BucketOutcome, maintenance};
+use crate::node::tests::long_life::{assert_linear, assert_no_growth};
+use crate::node::tests::requests::{
+    COMMIT, create_topics, delete_topics, end, ended, find_coordinator, txn_offset, txn_offsets,
+};
+
+const DAY_MS: i64 = 86_400_000;
+const SEAL_BYTES: usize = 33;
+
+impl TestCluster {
+    fn perform_for_tool(&mut self, op: BucketOp) -> BucketOutcome {
+        self.bucket_ops.push((op.name(), op.key().into()));
+        let outcome = self.bucket.perform(op);
+        if let BucketOutcome::Bytes(bytes) = &outcome {
+            self.read_bytes += bytes.len();
+        }
+        outcome
+    }
+
+    /// Takes a backup, keeps those of a week, and returns the requests to the cluster's bucket.
+    fn take_daily_backup(&mut self, backups: &mut TestBackups) -> usize {
+        self.bucket_ops.clear();
+        let options = BackupOptions::new(self.now.wall_ms, 7);
+        let mut source =
+            |ops: Vec<BucketOp>| Ok(ops.into_iter().map(|op| self.perform_for_tool(op)).collect());
+        let target = &mut bucket_io(&mut backups.0);
+        backup::create(Storage::Bucket(&mut source), target, options, &mut TestObserver::default())
+            .unwrap();
+        backup::prune(target, NonZeroUsize::new(7).unwrap()).unwrap();
+        self.bucket_ops.len()
+    }
+
+    /// Uses a new producer, transactional id and group, and replaces the topic of a week ago.
+    fn work_for_a_day(&mut self, day: usize) {
+        let topic = format!("day-{}", day % 7);
+        self.call(1, 5, delete_topics(&topic));
+        self.call(1, 7, create_topics(&topic, 1, &[]));
+        let id = format!("client-{day:03}");
+        let producer = self.init(&id);
+        self.call(1, 4, find_coordinator(&id, 0));
+        self.write("t-0", Some(&id), producer, 0).unwrap();
+        self.write(&format!("{topic}-0"), Some(&id), producer, 0).unwrap();
+        assert_eq!(txn_offsets(self.call(1, 5, txn_offset(&id, producer, &id, "t-0", 1, ""))), 0);
+        ended(self.call(1, 5, end(&id, producer, COMMIT))).unwrap();
+        self.pass_ms(70_000);
+    }
+}
+
+#[test]
+fn incremental_backup_reads_only_the_recent_metadata() {
+    let mut cluster = TestCluster::with(&[1], |config| config.metadata_snapshot_interval = 8);
+    let mut backups = TestBackups::default();
+    cluster.add_history(100);
+    cluster.take_daily_backup(&mut backups);
+    for _ in 0..9 {
+        cluster.add_history(6);
+        cluster.take_daily_backup(&mut backups);
+        assert!(cluster.count("get", "metadata/") < 45, "{:?}", cluster.bucket_ops);
+    }
+    assert_eq!(restored(&mut backups).check(), []);
+}
+
+#[test]
+fn incremental_backup_reuses_no_metadata_of_another_history() {
+    let mut cluster = TestCluster::with(&[1], |config| config.metadata_snapshot_interval = 8);
+    let mut backups = TestBackups::default();
+    let mut copy = cluster.copy();
+    cluster.add_history(40);
+    cluster.take_daily_backup(&mut backups);
+    copy.configure = cluster.configure;
+    copy.join(1);
+    copy.add_history(60);
+    copy.take_daily_backup(&mut backups);
+    let restored = restored(&mut backups).bucket.objects;
+    assert!(copy.bytes("metadata") > 0);
+    assert!(copy.bucket.with_prefix("metadata").all(|(key, bytes)| restored[key] == bytes));
+}
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run test` runs it"]
+fn a_year_of_churn_adds_only_metadata_objects_and_seals() {
+    let mut cluster = TestCluster::with(&[1], |config| {
+        config.metadata_snapshot_interval = 32;
+        for name in [
+            "log.retention.check.interval.ms",
+            "offsets.retention.check.interval.ms",
+            "producer.id.expiration.check.interval.ms",
+            "transaction.remove.expired.transaction.cleanup.interval.ms",
+        ] {
+            config.set(name, "10000").unwrap();
+        }
+        config.set("log.cleaner.min.cleanable.ratio", "0.05").unwrap();
+    });
+    cluster.create(1, &[]);
+    let mut backups = TestBackups::default();
+    let mut days = Vec::new();
+    for day in 0..365 {
+        cluster.now.wall_ms += DAY_MS;
+        cluster.bucket_ops.clear();
+        cluster.join(1);
+        let start_requests = cluster.bucket_ops.len();
+        cluster.work_for_a_day(day);
+        let objects = cluster.bucket.objects.iter();
+        let data = objects
+            .filter(|(key, bytes)| !key.starts_with("metadata/") && bytes.len() != SEAL_BYTES);
+        let stored_bytes = data.map(|(_, bytes)| bytes.len()).sum();
+        days.push([
+            ("requests of a start", start_requests),
+            ("backup requests", cluster.take_daily_backup(&mut backups)),
+            ("size of the state in memory", format!("{:?}", cluster.broker(1).inner).len()),
+            ("stored bytes", stored_bytes),
+        ]);
+    }
+    assert_no_growth(&days);
+    let metadata_bytes = cluster.bytes("metadata");
+    std::println!("metadata objects: {metadata_bytes} bytes");
+    assert!((365 * 200..365 * 2_000).contains(&metadata_bytes));
+}
+
+/// Returns the requests of each background job, and the bytes that they read.
+fn job_costs(partitions: i32) -> Vec<(&'static str, usize, usize)> {
+    let mut cluster = TestCluster::with(&[1, 2], |config| {
+        config.set("log.retention.check.interval.ms", "10000").unwrap();
+    });
+    cluster.create(partitions, &[("retention.ms", "3600000")]);
+    for partition in 0..partitions {
+        cluster.produce_record(&format!("t-{partition}"), 0, 30_000);
+    }
+    cluster.pass_ms(30_000);
+    let mut costs = Vec::new();
+    let mut measure = |name, job: &dyn Fn(&mut TestCluster)| {
+        cluster.bucket_ops.clear();
+        cluster.read_bytes = 0;
+        job(&mut cluster);
+        costs.push((name, cluster.bucket_ops.len(), cluster.read_bytes));
+    };
+    measure("backup", &|cluster| _ = cluster.take_daily_backup(&mut TestBackups::default()));
+    measure("check", &|cluster| {
+        maintenance::check(&mut |op| Ok(cluster.perform_for_tool(op)), &mut |_| {}).unwrap();
+    });
+    measure("takeover", &|cluster| {
+        cluster.brokers.remove(&2);
+        cluster.pass_ms(60_000);
+    });
+    measure("retention and garbage collection", &|cluster| {
+        cluster.now.wall_ms += DAY_MS;
+        cluster.broker(1).now.wall_ms += DAY_MS;
+        cluster.pass_ms(300_000);
+        assert!(cluster.bytes("segments") < 100 * partitions as usize);
+    });
+    costs
+}
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run test` runs it"]
+fn background_jobs_grow_linearly_with_the_partitions() {
+    assert_linear(job_costs);
+}

@@ -248,6 +248,8 @@ labels! {
     Read: Workload = "client.read",
     /// Whether the steps of a transaction share journal syncs.
     SharedSyncs: Config = "config.shared_syncs",
+    /// An idempotent or version 2 producer bumps its epoch.
+    EpochBump: Workload = "client.epoch_bump",
 }
 
 impl Label {

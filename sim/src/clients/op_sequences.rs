@@ -91,7 +91,7 @@ fn check_kind(kind: ProducerKind, op: &ClientOp) -> Result<(), InvalidOpReason> 
         | Op::Resume => {
             require(kind != ProducerKind::Idempotent, InvalidOpReason::NotTransactional)
         }
-        Op::Contradict | Op::Bump | Op::AddBad { .. } | Op::Straggler { .. } => {
+        Op::Contradict | Op::AddBad { .. } | Op::Straggler { .. } => {
             require(kind == ProducerKind::Classic, InvalidOpReason::NotClassic)
         }
         Op::Plain { .. } | Op::Side { .. } | Op::LateMarker { .. } => {
@@ -101,6 +101,7 @@ fn check_kind(kind: ProducerKind, op: &ClientOp) -> Result<(), InvalidOpReason> 
             require((1..=MAX_BATCH_RECORDS).contains(count), InvalidOpReason::BatchSize)
         }
         Op::Init
+        | Op::Bump
         | Op::Flush
         | Op::Sleep { .. }
         | Op::Until { .. }
@@ -162,7 +163,11 @@ impl PlannedState {
                 self.has_data = true;
             }
             ClientOp::Plain { .. } | ClientOp::AddBad { .. } => inside?,
-            ClientOp::Bump => outside?,
+            ClientOp::Bump => {
+                outside?;
+                // The epochs of earlier markers no longer follow from the number of transactions.
+                self.decisions.clear();
+            }
             ClientOp::Contradict => {
                 outside?;
                 require(self.last_end == Some(false), Reason::NoAbortedTransaction)?;

@@ -51,7 +51,7 @@ pub enum ClientOp {
     /// Tries to commit the transaction that was just aborted. Only for
     /// [`ProducerKind::Classic`](super::ProducerKind::Classic).
     Contradict,
-    /// Bumps the epoch and keeps the producer ID, as a classic producer does when its sequence
+    /// Bumps the epoch and keeps the producer ID, as a producer does when its sequence
     /// numbers are uncertain.
     Bump,
     /// Sends a non-transactional batch while a transaction is open. The broker must reject it.
@@ -204,6 +204,8 @@ pub(crate) fn draw_sends(
             _ => draw_send(choices, parts),
         });
         match choices.below(Label::Operation, 8) {
+            // A new epoch starts at sequence 0.
+            4 if !high && choices.below(Label::EpochBump, 3) == 1 => ops.push(ClientOp::Bump),
             5 => ops.push(ClientOp::Flush),
             6 | 7 => ops.push(draw_sleep(choices)),
             _ => {}
@@ -298,7 +300,7 @@ pub(crate) fn draw_transactions(choices: &mut impl Choices, of: TxnWorkload) -> 
         }
         match choices.below(Label::Operation, 20) {
             0..=9 => {}
-            17 if !v2 => ops.push(ClientOp::Bump),
+            17 if !v2 || choices.below(Label::EpochBump, 2) == 1 => ops.push(ClientOp::Bump),
             18 => ops.push(ClientOp::Describe),
             19 => ops.push(ClientOp::Init),
             _ => ops.push(draw_sleep(choices)),

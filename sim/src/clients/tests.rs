@@ -84,6 +84,7 @@ fn random_ops(choices: &mut ChoiceSource, kind: ProducerKind) -> Vec<ClientOp> {
 }
 
 #[test]
+#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn random_operations_do_not_blame_a_correct_broker() {
     for seed in 0..200 {
         let mut choices = ChoiceSource::seeded(seed);
@@ -117,7 +118,7 @@ fn invalid_operation_is_reported_with_its_index_and_reason() {
     for (kind, text, index, reason) in [
         (idempotent, "send p0, begin", 1, Reason::NotTransactional),
         (idempotent, "send p0 0", 0, Reason::BatchSize),
-        (v2, "bump", 0, Reason::NotClassic),
+        (v2, "add-bad p0", 0, Reason::NotClassic),
         (classic, "begin, side p0", 1, Reason::NotV2),
         (v2, "commit", 0, Reason::NoOpenTransaction),
         (v2, "begin, crash, send p0", 2, Reason::NoOpenTransaction),

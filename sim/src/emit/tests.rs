@@ -41,6 +41,7 @@ fn random_crash_becomes_one_crash_at_a_named_event() {
 }
 
 #[test]
+#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn lost_response_becomes_a_drop_of_that_response() {
     let mark = mark("partition.dedup.hit");
     let text = convert(&run_with_fault(Label::ResponseLost, mark), mark);

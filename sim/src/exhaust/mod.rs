@@ -274,6 +274,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "a long simulated run; `.ci/run test` runs it"]
     fn no_crash_point_causes_a_violation() {
         for ids in [TxnIdSharing::Own, TxnIdSharing::Same] {
             let bound = SearchBound { ids, ..SearchBound::default() };
@@ -285,6 +286,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "a long simulated run; `.ci/run test` runs it"]
     fn lying_disk_is_detected_and_its_schedule_reproduces_it() {
         let bound = SearchBound { lying_disk: true, ..SearchBound::default() };
         let covered = exhaust(bound, || true).expect("the world should build");

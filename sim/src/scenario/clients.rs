@@ -15,12 +15,13 @@ use crate::clients::{
 use crate::env::observations::OpKey;
 use crate::history::ClientId;
 
-const OP_FORMS: [&str; 24] = [
+const OP_FORMS: [&str; 25] = [
     "save",
     "resume",
     "begin",
     "commit",
     "abort",
+    "commit|abort anyway",
     "send pN",
     "send pN COUNT",
     "send pN [COUNT] key KEY",
@@ -79,6 +80,8 @@ const KINDS: [(&str, ClientKind); 10] = [
 pub(super) struct NamedOp {
     pub(super) key: OpKey,
     pub(super) op: ClientOp,
+    /// Whether it ends a transaction without data, and therefore sends no request.
+    pub(super) is_empty_end: bool,
 }
 
 /// The clients of a scenario.
@@ -198,10 +201,19 @@ impl ScenarioClients {
                 split_value(op_text).map_err(|message| op_error(text, message))?;
             values.extend(value.map(|value| (entry.ops.len() - ops.len(), value)));
             let op = checked_op(op_text, cluster).map_err(|message| op_error(text, message))?;
+            if op == ClientOp::Bump && entry.kind.get_ref() == "plain" {
+                return Err(op_error(text, "a plain producer has no epoch"));
+            }
             if let Some(name) = name {
                 check_name(name).map_err(|message| op_error(text, message))?;
                 let key = OpKey { client, remaining: entry.ops.len() - ops.len() };
-                if self.ops.insert(name.to_owned(), NamedOp { key, op: op.clone() }).is_some() {
+                let is_end = matches!(op, ClientOp::Commit | ClientOp::Abort);
+                let is_empty_end = is_end && value.is_none() && !has_open_data(&ops);
+                if self
+                    .ops
+                    .insert(name.to_owned(), NamedOp { key, op: op.clone(), is_empty_end })
+                    .is_some()
+                {
                     return Err(op_error(text, format!("another operation is named {name:?}")));
                 }
             }
@@ -246,11 +258,23 @@ pub(super) fn op_error(op: &Text, message: impl Into<String>) -> ParseError {
     ParseError::at(op, message).of_kind(|message| ScenarioError::Op(OpError(message)))
 }
 
-/// Splits the chosen key off a `send`, or the chosen offset off an `offsets`.
+/// Returns whether the last transaction in these operations has reached the coordinator.
+fn has_open_data(ops: &[ClientOp]) -> bool {
+    use ClientOp::{Begin, Offsets, Resume, Send, Side, Straggler};
+    let mut open = ops.iter().rev().take_while(|op| **op != Begin);
+    open.any(|op| {
+        matches!(op, Send { .. } | Offsets { .. } | Side { .. } | Straggler { .. } | Resume)
+    })
+}
+
+/// Splits the chosen key off a `send`, the offset off an `offsets`, or `anyway` off an ending.
 fn split_value(op: &str) -> Result<(&str, Option<u32>), String> {
     let (separator, most) = match op.split_whitespace().next() {
         Some("send") => (" key ", 6),
         Some("offsets") => (" at ", u32::MAX),
+        Some(end @ ("commit" | "abort")) if op.split_whitespace().eq([end, "anyway"]) => {
+            return Ok((end, Some(0)));
+        }
         _ => return Ok((op, None)),
     };
     let Some((op, value)) = op.split_once(separator) else { return Ok((op, None)) };

@@ -77,6 +77,10 @@ impl Invariant {
         let mut previous_part = None;
         for (index, name) in names.iter().enumerate() {
             let named = clients.find_op(name)?;
+            if named.is_empty_end {
+                let message = "an empty transaction sends no EndTxn; use \"commit anyway\" or \"abort anyway\"";
+                return Err(ParseError::at(name, message));
+            }
             let part = match named.op {
                 ClientOp::Send { part, .. }
                 | ClientOp::Straggler { part, .. }

@@ -82,6 +82,7 @@ fn restarted_producer_commits_with_its_saved_id_and_epoch() {
 }
 
 #[test]
+#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn copied_world_runs_like_the_scenario_of_its_schedule() {
     let own_fault = "[[fault]]\nat = { mark = 'txn.prepare.persisted' }\ndo = 'crash'";
     for (rest, stride) in [(own_fault, 17), ("[cluster]\nbrokers = 2\nbucket = true", 41)] {
@@ -114,6 +115,7 @@ fn events_that_are_not_points_add_no_outcome() {
 }
 
 #[test]
+#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn healthy_producer_is_never_told_to_retry() {
     let ops = "begin, send p0, send p1, offsets g0 p0, commit, begin, offsets g0 p1, send p0, abort, begin, send p1, commit, init, begin, send p0, commit";
     for cluster in [
@@ -155,4 +157,27 @@ fn transaction_needs_two_journal_syncs() {
         world.scripted_faults().take_events().iter().filter(is_sync).count()
     };
     assert_eq!(syncs(11) - syncs(1), 20);
+}
+
+#[test]
+fn empty_transaction_is_ended_only_on_request() {
+    let rule = "[[invariant]]\nalways = ['end']";
+    let text = format!(
+        "title = 't'\n[[client]]\nkind = 'v2'\nid = 't'\nops = ['begin', 'abort as end']\n{rule}"
+    );
+    assert!(Scenario::parse(&text).unwrap_err().to_string().contains("sends no EndTxn"));
+    assert!(exhaust(&search("v2", "begin, abort anyway as end", rule), 0).is_complete);
+    // A classic coordinator rejects it.
+    assert!(
+        exhaust(&search("classic", "begin, abort anyway as end", rule), 0).counterexample.is_some()
+    );
+}
+
+#[test]
+fn late_batch_of_an_idempotent_producer_is_fenced_by_its_next_epoch() {
+    let text = format!(
+        "title = 't'\n[[client]]\nkind = 'idempotent'\nops = ['send p0', 'bump', 'send p0', 'flush', 'send p0']\n{ONLY_LATE}"
+    );
+    let report = exhaust(&Search::new(&text, Bounds::default()).unwrap(), 1);
+    assert!(report.is_complete && report.coverage.account.runs > 3, "{report:?}");
 }

@@ -40,6 +40,7 @@ fn shrunk_run_is_smaller_and_has_the_same_kind_of_failure() {
 }
 
 #[test]
+#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn passing_run_is_not_shrunk() {
     let (recorded, run) = RecordedRun::of_seed(0);
     assert_eq!(run.failure, None);

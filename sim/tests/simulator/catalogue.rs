@@ -77,3 +77,15 @@ fn readme_commands_print_what_it_shows() {
         }
     }
 }
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn no_single_fault_breaks_a_standard_workload() {
+    let files: Vec<_> =
+        std::fs::read_dir(catalogue().join("../workloads")).unwrap().flatten().collect();
+    assert!(files.len() >= 7);
+    for file in files {
+        let code = exhaust(&[file.path().to_str().unwrap(), "--save", env!("CARGO_TARGET_TMPDIR")]);
+        assert_eq!(code, Some(0), "{file:?}");
+    }
+}

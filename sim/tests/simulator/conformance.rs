@@ -2,10 +2,14 @@
 
 use verdict_sim::choices::ChoiceSource;
 use verdict_sim::clients::{Client, ConformanceClient};
+use verdict_sim::clients::{Producer, ProducerKind};
 use verdict_sim::env::scripted_faults::ScriptedFaults;
 use verdict_sim::explore::run_world;
 use verdict_sim::trace::Trace;
 use verdict_sim::world::{FAULT_FREE_CHECKS, Plan, STATE_SURVIVES_CHECK, World, base_properties};
+
+/// For the checks that hundreds of random worlds also run in `.ci/run sim`.
+const SEEDS_WITHOUT_OPTIMIZATION: u64 = 5;
 
 fn assert_passes(check: u32, seeds: u64) {
     for seed in 0..seeds {
@@ -49,5 +53,26 @@ fn import_rebuilds_the_state_of_a_kafka_log() {
 
 #[test]
 fn state_survives_restarts_and_offline_tools() {
-    assert_passes(STATE_SURVIVES_CHECK, 20);
+    assert_passes(STATE_SURVIVES_CHECK, SEEDS_WITHOUT_OPTIMIZATION);
+}
+
+#[test]
+fn features_match_their_models() {
+    assert_passes(STATE_SURVIVES_CHECK + 1, SEEDS_WITHOUT_OPTIMIZATION);
+}
+
+#[test]
+fn rejected_producer_is_excused_only_if_its_version_is_declared_unsupported() {
+    for is_declared in [true, false] {
+        let run = run_world(|| {
+            let producer =
+                Producer::new(1, ProducerKind::V2, Some(("id".into(), 1)), 10_000, Vec::new());
+            let clients =
+                vec![Client::Producer(Box::new(producer.with_unsupported_version(is_declared)))];
+            let mut plan = Plan { properties: base_properties(), clients, ..Plan::dull() };
+            plan.properties.push(("verdict.feature.transaction.version".into(), "1".into()));
+            World::new(plan, ChoiceSource::all_default(), Trace::quiet(), ScriptedFaults::default())
+        });
+        assert_eq!(run.failure.is_none(), is_declared, "{:?}", run.failure);
+    }
 }

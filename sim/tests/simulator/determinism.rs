@@ -22,6 +22,7 @@ fn same_seed_gives_same_trace() {
 }
 
 #[test]
+#[ignore = "a long simulated run; `.ci/run sim` runs it"]
 fn keeping_trace_lines_does_not_change_the_run() {
     for seed in 0..3 {
         let (quiet, kept) = (run_seed(seed, Trace::quiet()), run_seed(seed, Trace::kept()));
@@ -47,6 +48,7 @@ fn hash_is_independent_of_thread_count() {
 }
 
 #[test]
+#[ignore = "a long simulated run; `.ci/run sim` runs it"]
 fn hash_is_the_same_across_processes() {
     let hash = || {
         let output = Command::new(env!("CARGO_BIN_EXE_verdict-sim"))

@@ -67,6 +67,7 @@ fn cluster_makes_progress_despite_a_permanent_fault() {
 }
 
 #[test]
+#[ignore = "a long simulated run; `.ci/run sim` runs it"]
 fn cluster_makes_progress_on_the_slowest_supported_bucket() {
     // Startup is a sequence of bucket requests. The length of the whole run depends more on the
     // clients' timers than on the bucket.

@@ -166,12 +166,12 @@ exemptions! {
     }
     CrashLeftovers = "crash-leftovers" {
         scope: "Extra producer snapshots remain after a crash, a directory after a power loss with \
-                `os` or the loss of both checkpoints, or an object after a late PUT or \
+                `os`, that of a deleted topic after the loss of both checkpoints, or an object after a late PUT or \
                 the last broker's shutdown.",
         reason: "The broker has no record of them."
     }
     FollowerLag = "follower-lag" {
-        scope: "A Fetch with a rack returns offsets that are behind those of the leader.",
+        scope: "A broker in the rack of a Fetch returns offsets behind those of the leader.",
         reason: "A follower may serve it (KIP-392)."
     }
 }

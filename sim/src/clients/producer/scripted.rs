@@ -21,7 +21,7 @@ pub(super) struct ScriptState {
     pub(super) is_plain: bool,
     /// The time for which an offset commit is retried, if it differs from the default.
     pub(super) give_up_us: Option<u64>,
-    /// The chosen keys and offsets, by the length of the queue at their operation.
+    /// The chosen keys and offsets, and the uses of `anyway`, by the length of the queue at their operation.
     pub(super) values: BTreeMap<usize, u32>,
     pub(super) resumed: Option<TxnNumber>,
     saved: Option<SavedTransaction>,

@@ -150,8 +150,9 @@ impl Producer {
             ClientOp::Commit => self.end(env, !failed),
             ClientOp::Abort => self.end(env, false),
             ClientOp::Describe => self.describe(env),
+            ClientOp::Bump if self.kind == ProducerKind::Idempotent => self.bump_locally(),
             ClientOp::Bump => {
-                self.bump |= self.kind == ProducerKind::Classic && self.open.is_none();
+                self.bump |= self.open.is_none();
                 env.observations.defer_op();
                 OpProgress::Next
             }
@@ -220,6 +221,18 @@ impl Producer {
         };
         let request = ask::init_producer_id(id, self.timeout_ms, known);
         self.session.call(env, ProducerCall::Init, 4, request);
+    }
+
+    /// Starts the next epoch without a request, as an idempotent producer does (KIP-360).
+    fn bump_locally(&mut self) -> OpProgress {
+        if !self.session.is_idle() {
+            return OpProgress::Wait;
+        }
+        let ProducerIdAndEpoch { pid, epoch } = self.identity.expect("the producer is initialized");
+        self.identity = epoch.checked_add(1).map(|epoch| ProducerIdAndEpoch::new(pid, epoch));
+        self.sequences.clear();
+        self.accepted_parts.clear();
+        OpProgress::Next
     }
 
     fn begin_transaction(&mut self, env: &mut Env) -> OpProgress {
@@ -481,7 +494,7 @@ impl Producer {
         else {
             return OpProgress::Next;
         };
-        if !open.touched {
+        if !open.touched && !self.script.values.contains_key(&self.ops.len()) {
             self.open = None;
             return OpProgress::Next;
         }

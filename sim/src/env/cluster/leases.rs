@@ -102,6 +102,11 @@ impl SimCluster {
         self.leases.requests.insert((key.conn, key.corr), request);
     }
 
+    fn needs_no_lease(&self, request: LedRequest) -> bool {
+        // A broker may not know yet that the side topic has been deleted or recreated.
+        request.is_heartbeat || [SIDE_TOPIC, ""].contains(&self.topic_of(request.partition))
+    }
+
     /// Returns the reason why a broker had no right to serve a request, if there is one.
     fn lease_violation(&self, request: LedRequest) -> Option<String> {
         let LedRequest { broker, partition, leader, arrived_us, .. } = request;
@@ -139,9 +144,7 @@ impl Env {
             return;
         }
         let violation = cluster.lease_violation(request);
-        // A broker may not know yet that the side topic has been deleted or recreated.
-        let is_exempt =
-            request.is_heartbeat || [SIDE_TOPIC, ""].contains(&cluster.topic_of(request.partition));
+        let is_exempt = cluster.needs_no_lease(request);
         self.note_checked(25);
         if let Some(reason) = violation
             && !self.exempts(Exemption::UncheckedLease, is_exempt)
@@ -177,6 +180,17 @@ mod tests {
     fn leader_may_serve_only_until_it_can_be_sealed() {
         assert_eq!(violation(1, 1_099_999), None);
         assert!(violation(1, 1_100_000).unwrap().contains("another broker may take over t-0"));
+    }
+
+    #[test]
+    fn only_a_heartbeat_needs_no_lease_for_a_permanent_topic() {
+        let cluster = SimCluster::new(2, Vec::new(), 1, (1, 1), 0);
+        let partition = cluster.partition_named(TOPIC, 0).unwrap();
+        for is_heartbeat in [false, true] {
+            let request =
+                LedRequest { is_heartbeat, broker: 0, partition, leader: None, arrived_us: 0 };
+            assert_eq!(cluster.needs_no_lease(request), is_heartbeat);
+        }
     }
 
     #[test]

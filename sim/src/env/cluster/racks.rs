@@ -21,7 +21,7 @@ impl SimCluster {
     }
 
     /// Returns whether a broker may serve a request without being the leader.
-    pub(super) fn may_follow(&self, broker: usize, request: &Request) -> bool {
+    pub(crate) fn may_follow(&self, broker: usize, request: &Request) -> bool {
         let (Some(prefix), Request::Fetch(fetch)) = (&self.rack_prefix, request) else {
             return false;
         };

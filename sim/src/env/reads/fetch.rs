@@ -65,8 +65,7 @@ impl ReadModel {
                 "a Fetch waited for its timeout although {bytes} bytes were available"
             ));
         }
-        // A consumer with a rack may read from a follower, which lags.
-        if request.rack_id.as_str().is_empty() {
+        if !read.may_lag {
             check_offsets(&read.known, &mut wanted, &served)?;
             self.check_progress(read, request, &mut wanted, &served)?;
         }

@@ -49,6 +49,8 @@ pub(crate) struct PendingRead {
     request: WatchedRequest,
     known: Vec<KnownOffsets>,
     arrived_us: u64,
+    /// Whether the broker is in the consumer's rack, and may therefore respond as a follower.
+    pub(crate) may_lag: bool,
 }
 
 /// The circumstances in which a broker responds.
@@ -103,7 +105,7 @@ impl ReadModel {
             }
             _ => return None,
         };
-        Some(PendingRead { request, known: self.known.clone(), arrived_us: now_us })
+        Some(PendingRead { request, known: self.known.clone(), arrived_us: now_us, may_lag: false })
     }
 
     /// Checks a response, and adds what it confirms to the model.

@@ -6,9 +6,19 @@ use crate::clients::records::{BatchProducer, batch};
 
 /// Checks the response to a Fetch from offset 0 of a log that is known to have one record.
 fn check(high_watermark: i64, has_record: bool, is_timeout: bool) -> ReadResult {
+    check_at(false, high_watermark, has_record, is_timeout)
+}
+
+fn check_at(
+    is_follower: bool,
+    high_watermark: i64,
+    has_record: bool,
+    is_timeout: bool,
+) -> ReadResult {
     let mut model = ReadModel::new(1, false);
     model.known[0].end = 1;
-    let read = model.on_request(&fetch(0, 0, false, 200, 1_000), 0).unwrap();
+    let mut read = model.on_request(&fetch(0, 0, false, 200, 1_000), 0).unwrap();
+    read.may_lag = is_follower;
     let mut partition = k::fetch_response::PartitionData {
         high_watermark,
         last_stable_offset: 0,
@@ -49,4 +59,10 @@ fn withheld_record_is_reported() {
 #[test]
 fn missed_wake_up_is_reported() {
     assert!(check(1, true, true).unwrap_err().contains("waited for its timeout"));
+}
+
+#[test]
+fn follower_may_lag_but_not_miss_a_wake_up() {
+    assert_eq!(check_at(true, 0, false, false), Ok(()));
+    assert!(check_at(true, 1, true, true).is_err());
 }

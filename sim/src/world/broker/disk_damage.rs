@@ -64,9 +64,7 @@ impl Broker {
         if env.choices.chance(Label::Rot, env.profile.rate(Fault::Rot))
             && let Some(path) = self.disk.rot(&mut env.choices)
         {
-            self.trace_notable(env, StepKind::Fault, || {
-                format!("disk fault: bit flipped in {path}")
-            });
+            self.trace_notable(env, StepKind::Fault, || format!("disk fault: {path} is corrupted"));
             // A clustered broker's disk is not the only copy of the data.
             if self.is_clustered() {
                 self.has_rot = true;
@@ -83,21 +81,22 @@ impl Broker {
         }
     }
 
-    /// Handles a fatal error. Recovery without a checkpoint may fail if batches were written directly
-    /// or a compaction was interrupted (`docs/fault-model.md`).
+    /// Handles a fatal error.
     pub(super) fn note_failed_recovery(&self, env: &mut Env) {
-        if self.ready
-            || self.has_io_error
-            || self.disk.has_checkpoint()
-            || !env.has_lost_checkpoints()
-        {
-            return;
+        if !self.has_io_error && self.may_fail_to_recover(env) {
+            env.note_destroyed();
+        }
+    }
+
+    /// Recovery without a checkpoint may fail if batches were written directly or a compaction was
+    /// interrupted (`docs/fault-model.md`).
+    pub(super) fn may_fail_to_recover(&self, env: &Env) -> bool {
+        if self.ready || self.disk.has_checkpoint() || !env.has_lost_checkpoints() {
+            return false;
         }
         let is_compacting =
             self.disk.durable_files().any(|(path, _)| path.as_str().ends_with(".cleaned"));
-        if is_compacting || self.has_replaced_segment() || marks::count(Mark::BatchesPlaced) > 0 {
-            env.note_destroyed();
-        }
+        is_compacting || self.has_replaced_segment() || marks::count(Mark::BatchesPlaced) > 0
     }
 
     /// Returns whether a compacted segment is in place, next to a segment that it replaces.

@@ -38,6 +38,7 @@ use crate::env::event_queue::ScheduledEvent;
 use crate::env::scripted_faults::{FaultAction, FiredFault};
 use crate::env::snapshot::Snapshot;
 use crate::history::Event;
+use crate::history::Exemption;
 use crate::marks;
 use crate::trace::TraceEventKind;
 
@@ -567,6 +568,11 @@ impl Broker {
             }
             _ => shadow_recovery::recover(&self.config, &self.disk, wall_ms, env.parts),
         };
+        let has_failed = events.iter().any(|event| matches!(event, Event::Unrecovered { .. }));
+        let is_expected = has_failed && !self.is_clustered() && self.may_fail_to_recover(env);
+        if env.exempts(Exemption::DataDestroyed, is_expected) {
+            return;
+        }
         for event in events {
             env.history.push(env.now_us, 0, event);
         }

@@ -88,13 +88,15 @@ impl Broker {
         env.note_begun(self.index, RequestKey { conn, corr }, &request);
         note_deletion(env, &request);
         // The fetches of a follower are not those of a consumer.
-        let read = match env.peer_client_id(conn) {
+        let mut read = match env.peer_client_id(conn) {
             None => env.reads.on_request(&request, env.now_us),
             Some(_) => None,
         };
-        let has_rack =
-            matches!(&*request, Request::Fetch(fetch) if !fetch.rack_id.as_str().is_empty());
-        env.exempts(Exemption::FollowerLag, has_rack && read.is_some());
+        if let Some(read) = &mut read {
+            let may_follow =
+                env.cluster.as_ref().is_some_and(|it| it.may_follow(self.index, &request));
+            read.may_lag = env.exempts(Exemption::FollowerLag, may_follow);
+        }
         if env.encodes_messages
             && let Some(node) = &self.node
         {

@@ -98,7 +98,7 @@ const FIRST_COMPONENT_CHECK: u32 = 1_000;
 pub const STATE_SURVIVES_CHECK: u32 = FIRST_COMPONENT_CHECK + 6;
 
 /// All component checks, with their weights for random selection.
-const COMPONENT_CHECKS: [(&str, ComponentCheck, usize); 7] = [
+const COMPONENT_CHECKS: [(&str, ComponentCheck, usize); 8] = [
     ("storage model without faults", storage_model::without_faults, 0),
     ("storage model with faults", storage_model::with_faults, 3),
     ("storage recovery without checkpoints", storage_model::without_checkpoints, 3),
@@ -106,6 +106,7 @@ const COMPONENT_CHECKS: [(&str, ComponentCheck, usize); 7] = [
     ("import of an Apache Kafka log", imports::import_log, 0),
     ("damage in a bucket", bucket_damage::damage_one_object, 1),
     ("state survives", state_survives::random_sequence, 4),
+    ("model of one feature", state_survives::feature_model, 3),
 ];
 
 /// The broker's configuration during checks: low limits, and expiration times of up to a day.

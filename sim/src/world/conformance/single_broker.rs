@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kacrab_protocol::generated as k;
 use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::batch::{self, parse_marker};
+use verdict_core::cluster::{BucketOp, UnknownOutcome};
 use verdict_core::cluster::{ClusterInput, ClusterOutput};
 use verdict_core::config::BrokerConfig;
 use verdict_core::damage::Damage;
@@ -38,6 +39,8 @@ pub(super) struct PartitionRead {
 /// A broker process and its bucket.
 pub(super) struct SingleBroker {
     pub(super) bucket: InMemoryBucket,
+    /// A key whose DELETE always fails.
+    pub(super) undeletable: Option<String>,
     pub(super) node: Node,
     pub(super) files: InMemoryFiles,
     pub(super) now: Now,
@@ -77,6 +80,7 @@ impl SingleBroker {
             files,
             now,
             faults: Vec::new(),
+            undeletable: None,
             is_ready: false,
             is_stopped: false,
             response: None,
@@ -129,7 +133,8 @@ impl SingleBroker {
             }
             Output::Job { ticket, job } => return Some(Input::JobDone { ticket, done: job.run() }),
             Output::Cluster(ClusterOutput::Bucket { ticket, op }) => {
-                let result = Ok(self.bucket.perform(op));
+                let fails = matches!(&op, BucketOp::Delete { key } if Some(key) == self.undeletable.as_ref());
+                let result = if fails { Err(UnknownOutcome) } else { Ok(self.bucket.perform(op)) };
                 return Some(Input::Cluster(Box::new(ClusterInput::Bucket { ticket, result })));
             }
             Output::Respond { mut response, .. } => {

@@ -8,6 +8,7 @@ use verdict_core::marks::Mark;
 use verdict_core::node::NodeView;
 
 use super::{CheckResult, TIMEOUT_US};
+use crate::client_requests::SIDE_TOPIC;
 use crate::disk::BYSTANDER;
 use crate::env::cluster::bucket::SimBucket;
 use crate::history::Exemption;
@@ -32,7 +33,10 @@ type Held = ChunkMap<String, usize>;
 /// What the faults of a run may have left on a disk.
 #[derive(Clone, Copy, Default)]
 struct Leftovers {
+    /// A power loss can discard the turn that created a log.
     directories: bool,
+    /// Only the checkpoints may know of a deletion.
+    directories_of_deleted_topic: bool,
     snapshots: bool,
 }
 
@@ -102,7 +106,8 @@ impl World {
         for (index, node) in self.working_nodes() {
             let broker = &self.brokers[index];
             let allowed = Leftovers {
-                directories: self.env.loses_power || self.env.has_lost_checkpoints(),
+                directories: self.env.loses_power,
+                directories_of_deleted_topic: self.env.has_lost_checkpoints(),
                 snapshots: broker.incarnation > 1,
             };
             let files = unneeded_files(node, broker, allowed).into_iter();
@@ -134,8 +139,8 @@ fn unneeded_files(node: NodeView<'_>, broker: &Broker, allowed: Leftovers) -> He
     for dir in disk.dir_names().filter(|dir| !is_other(dir)) {
         let files = disk.copy_dir(dir).0;
         let Some(&log_start) = log_starts.get(dir) else {
-            // A power loss can discard the turn that created a log, and a lost checkpoint its deletion.
-            if !allowed.directories {
+            let is_deleted = dir.rsplit_once('-').is_some_and(|(topic, _)| topic == SIDE_TOPIC);
+            if !(allowed.directories || (allowed.directories_of_deleted_topic && is_deleted)) {
                 held.insert(format!("files in {dir}, which is not one of its logs"), files.len());
             }
             continue;
@@ -190,6 +195,20 @@ mod tests {
     #[test]
     fn idle_broker_has_no_leaks() {
         assert_eq!(idle_world().check_leaks(), Ok(()));
+    }
+
+    #[test]
+    fn lost_checkpoints_excuse_only_the_directory_of_a_deleted_topic() {
+        let mut world = idle_world();
+        for topic in [SIDE_TOPIC, "other"] {
+            world.brokers[0]
+                .disk
+                .replace(&format!("{topic}-0/partition.metadata"), Some("x".into()));
+        }
+        let (_, node) = world.working_nodes().next().unwrap();
+        let allowed = Leftovers { directories_of_deleted_topic: true, ..Leftovers::default() };
+        let held = unneeded_files(node, &world.brokers[0], allowed);
+        assert!(held.keys().eq(["files in other-0, which is not one of its logs"]), "{held:?}");
     }
 
     #[test]

@@ -245,6 +245,7 @@ mod tests {
     use crate::world::{Plan, World, base_properties};
 
     #[test]
+    #[ignore = "a long simulated run; `.ci/run test` runs it"]
     fn recovery_rules_hold_for_many_seeds() {
         let index = COMPONENT_CHECKS.iter().position(|(name, ..)| *name == "damage in a bucket");
         let check = FIRST_COMPONENT_CHECK + index.unwrap() as u32;

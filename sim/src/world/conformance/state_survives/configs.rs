@@ -12,7 +12,7 @@ const GROUP: i64 = 32;
 
 const SET: i64 = 0;
 const DELETE: i64 = 1;
-const APPEND: i64 = 2;
+pub(super) const APPEND: i64 = 2;
 
 /// Configs with two values each.
 type Configs = &'static [(&'static str, [&'static str; 2])];

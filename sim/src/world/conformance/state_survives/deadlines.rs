@@ -2,8 +2,10 @@
 
 use serde_json::json;
 use verdict_core::batch::BatchBuilder;
+use verdict_core::config::BrokerConfig;
 
 use super::json::{field, from_bytes, int, text};
+use super::topics::{create_with, send_batch};
 use super::{CheckResult, Run, TOPICS, USERS, check_eq, check_that, failure, transitions};
 
 /// Checks that a transaction times out although its producer keeps adding partitions.
@@ -119,9 +121,6 @@ pub(super) fn check_erasure(run: &mut Run<'_>) -> CheckResult {
         transitions::crash(run)?;
     }
     run.broker.pass_ms(8_000)?;
-    let has = |bytes: &[u8], part: &[u8]| {
-        bytes.windows(part.len()).any(|it| it[0] == part[0] && it == part)
-    };
     let mut left = Vec::new();
     run.broker.files.change(|path, bytes| {
         if has(bytes, &[b'v'; 20]) || has(bytes, b"other salt") {
@@ -130,4 +129,61 @@ pub(super) fn check_erasure(run: &mut Run<'_>) -> CheckResult {
         true
     });
     check_eq("files with deleted data", left, Vec::new())
+}
+
+/// Checks the documented bound: with the default intervals, deleted records leave a bucket within two
+/// hours, even if an older object cannot be deleted.
+pub(super) fn check_erasure_in_bucket(run: &mut Run<'_>) -> CheckResult {
+    const BOUND_MS: u64 = 2 * 3_600_000;
+    let verdict_journal_bytes = run.config.verdict_journal_bytes;
+    run.config =
+        BrokerConfig { verdict_lease_ms: 60_000, verdict_journal_bytes, ..BrokerConfig::default() };
+    run.broker = transitions::first_start(&run.config, true)?;
+    let kept = create_with(run, "kept", &[])?;
+    let deleted = create_with(run, "deleted", &[])?;
+    if run.one_in(2) {
+        run.broker.undeletable =
+            run.broker.bucket.objects.keys().find(|it| it.starts_with("lives/")).cloned();
+        transitions::crash(run)?;
+    }
+    let write = |run: &mut Run<'_>, at, byte, size| {
+        let batch = BatchBuilder::new(run.broker.now.wall_ms).record(
+            None,
+            Some(vec![byte; size].into()),
+            &[],
+        );
+        super::check_code("Produce", &send_batch(run, at, &batch.build())?, 0)
+    };
+    for _ in 0..=run.below(12) {
+        write(run, &deleted, b'x', run.pick(&[50, 9_000]))?;
+        write(run, &kept, b'k', run.pick(&[50, 9_000]))?;
+    }
+    // These batches are too small for a segment, so checkpoints would carry them on.
+    let trimmed = create_with(run, "trimmed", &[])?;
+    write(run, &trimmed, b'y', 50)?;
+    write(run, &trimmed, b'k', 50)?;
+    let topic = json!({"name": trimmed.topic, "partitions": {"offset": 1}});
+    run.call("DeleteRecords", 0, &json!({"timeout_ms": 5_000, "topics": topic}))?;
+    run.send_at("DeleteTopics", 5, &json!({"topic_names": deleted.topic, "timeout_ms": 5_000}))?;
+    if run.one_in(2) {
+        transitions::crash(run)?;
+    }
+    let find = |run: &Run<'_>| {
+        let mut objects = run.broker.bucket.objects.iter();
+        // A segment that also has a remaining record is kept.
+        let found = objects.find(|(key, bytes)| {
+            has(bytes, &[b'x'; 50]) || (key.starts_with("lives/") && has(bytes, &[b'y'; 50]))
+        });
+        found.map(|(key, _)| key.clone())
+    };
+    for _ in 0..24 {
+        if find(run).is_some() {
+            run.broker.pass_ms(BOUND_MS / 24)?;
+        }
+    }
+    check_eq("an object with deleted records", find(run), None)
+}
+
+fn has(bytes: &[u8], part: &[u8]) -> bool {
+    bytes.windows(part.len()).any(|it| it[0] == part[0] && it == part)
 }

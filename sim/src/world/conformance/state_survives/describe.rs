@@ -34,6 +34,9 @@ pub(super) fn metadata(run: &mut Run<'_>) -> CheckResult<Value> {
     state["SCRAM keys"] = credentials
         .map(|(.., it)| format!("{:?}", (&it.salt, &it.stored_key, &it.server_key)))
         .collect();
+    let config = run.broker.node.view().config();
+    state["effective config"] =
+        format!("{:?}", (config.log_retention_ms, config.message_max_bytes)).into();
     // Every start begins a leader epoch.
     remove(&mut state["Metadata"], "leader_epoch");
     // This is an offset in the metadata log, which snapshots and conversions rewrite.

@@ -7,6 +7,7 @@
 //! A run is shorter than every session, lock and retention time, so nothing expires.
 
 mod access;
+mod compaction;
 mod configs;
 mod deadlines;
 mod describe;
@@ -14,7 +15,9 @@ mod groups;
 mod json;
 mod record_types;
 mod share;
+mod share_locks;
 mod share_recovery;
+mod stale_brokers;
 mod topics;
 mod transactions;
 mod transitions;
@@ -44,8 +47,8 @@ const CLIENT_IDS: [&str; 2] = ["app", "tool"];
 const TOPICS: [&str; 3] = ["orders", "orders.eu", "payments"];
 /// As the least version of a request, selects the latest one.
 const LATEST: i16 = i16::MAX;
-/// The errors of a leader or a coordinator that is not ready, and CONCURRENT_TRANSACTIONS.
-const RETRIABLE: [i64; 6] = [5, 6, 14, 15, 16, 51];
+/// The errors of a leader or a coordinator that is not ready, NOT_CONTROLLER and CONCURRENT_TRANSACTIONS.
+const RETRIABLE: [i64; 7] = [5, 6, 14, 15, 16, 41, 51];
 
 const PROPERTIES: &str = "
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
@@ -136,7 +139,20 @@ struct Model {
     deliveries: Table,
 }
 
-pub(super) fn random_sequence(env: &mut Env) -> CheckResult {
+/// Compares one feature of a new broker with a detailed model.
+pub(super) fn feature_model(env: &mut Env) -> CheckResult {
+    let mut run = new_run(env)?;
+    let checks: [Step; 5] = [
+        compaction::check,
+        compaction::check,
+        share_locks::check,
+        stale_brokers::check,
+        deadlines::check_erasure_in_bucket,
+    ];
+    run.pick(&checks)(&mut run)
+}
+
+fn new_run(env: &mut Env) -> CheckResult<Run<'_>> {
     let mut flip = || env.choices.below(Label::Exam, 2) == 1;
     let mut config = BrokerConfig {
         allow_everyone_if_no_acl_found: flip(),
@@ -160,9 +176,6 @@ pub(super) fn random_sequence(env: &mut Env) -> CheckResult {
         used_apis: ChunkSet::new(),
         model: Model { transaction_version: 2, ..Model::default() },
     };
-    // A run that concentrates on some of the steps reaches deeper states.
-    let weighted = STEPS.map(|(step, weight)| vec![step; weight * run.pick(&[1, 1, 1, 8])]);
-    let steps = weighted.concat();
     // This creates the internal topics.
     for (key_type, key) in ["group", "id", "group:AAAAAAAAAAAAAAAAAAAAAw:0"].iter().enumerate() {
         run.call(
@@ -171,6 +184,14 @@ pub(super) fn random_sequence(env: &mut Env) -> CheckResult {
             &json!({"key_type": key_type, "coordinator_keys": key}),
         )?;
     }
+    Ok(run)
+}
+
+pub(super) fn random_sequence(env: &mut Env) -> CheckResult {
+    let mut run = new_run(env)?;
+    // A run that concentrates on some of the steps reaches deeper states.
+    let weighted = STEPS.map(|(step, weight)| vec![step; weight * run.pick(&[1, 1, 1, 8])]);
+    let steps = weighted.concat();
     topics::change_topic(&mut run)?;
     for _ in 0..2 + run.below(3) {
         for _ in 0..5 + run.below(50) {

@@ -5,30 +5,15 @@ use serde_json::{Value, json};
 use verdict_collections::ChunkMap;
 use verdict_core::batch::{self, BatchBuilder, RecordHeader};
 
-use super::json::{Table, field, from_bytes, int};
-use super::topics::Partition;
-use super::{CheckResult, LATEST, Run, check_eq, check_that, describe, share, transitions};
+use super::json::{Table, int};
+use super::topics::{Partition, create_with, send_batch, to_configs};
+use super::{CheckResult, Run, check_eq, check_that, describe, share, transitions};
 
 const GROUP: &str = "workers";
 const OFFSET_HEADER: &[u8] = b"__dlq.errors.offset";
 const RECORDS: i64 = 6;
 const ACCEPT: i64 = 1;
 const REJECT: i64 = 3;
-
-fn create(
-    run: &mut Run<'_>,
-    topic: &'static str,
-    configs: &[(&str, &str)],
-) -> CheckResult<Partition> {
-    let request = json!({"timeout_ms": 5_000, "topics": {"name": topic, "num_partitions": 1,
-        "replication_factor": 1, "configs": to_configs(configs)}});
-    let id = field(&run.call("CreateTopics", LATEST, &request)?, "topic_id").clone();
-    Ok(Partition { topic, id, index: 0 })
-}
-
-fn to_configs(configs: &[(&str, &str)]) -> Value {
-    configs.iter().map(|(name, value)| json!({"name": name, "value": value})).collect()
-}
 
 fn heartbeat(run: &mut Run<'_>, epoch: i64) -> CheckResult {
     let request = json!({"group_id": GROUP, "member_id": "only", "member_epoch": epoch,
@@ -39,7 +24,7 @@ fn heartbeat(run: &mut Run<'_>, epoch: i64) -> CheckResult {
 
 /// Creates a topic with records of random sizes, and a group with one member. Returns the sizes.
 fn set_up(run: &mut Run<'_>) -> CheckResult<(Partition, Vec<usize>)> {
-    let at = create(run, "jobs", &[])?;
+    let at = create_with(run, "jobs", &[])?;
     let sizes: Vec<usize> = (0..RECORDS).map(|_| run.pick(&[10, 400, 1_500])).collect();
     for size in &sizes {
         let old =
@@ -50,9 +35,7 @@ fn set_up(run: &mut Run<'_>) -> CheckResult<(Partition, Vec<usize>)> {
             Some(&vec![b'j'; *size]),
             &old[..run.pick(&[0, 1])],
         );
-        let request = json!({"acks": -1, "timeout_ms": 5_000, "topic_data": {"name": at.topic,
-            "topic_id": at.id, "partition_data": {"records": from_bytes(batch.build().bytes())}}});
-        run.call("Produce", 3, &request)?;
+        super::check_code("Produce", &send_batch(run, &at, &batch.build())?, 0)?;
     }
     let configs = to_configs(&[
         ("share.auto.offset.reset", "earliest"),
@@ -90,7 +73,7 @@ fn consume(run: &mut Run<'_>, at: &Partition, types: &[i64]) -> CheckResult<i64>
 /// Checks that exactly the rejected records get a dead letter, with their value if it fits.
 pub(super) fn check_dead_letters(run: &mut Run<'_>) -> CheckResult {
     let bytes_max = run.pick(&[100_000, 1_000, 2_000]);
-    let queue = create(
+    let queue = create_with(
         run,
         "dlq.jobs",
         &[

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use verdict_collections::ChunkMap;
 use verdict_core::batch::BatchBuilder;
+use verdict_core::batch::CheckedBatch;
 
 use super::json::{Table, field, from_bytes, int, items, text};
 use super::transactions::{self, Producer};
@@ -20,8 +21,8 @@ pub(super) struct Log {
     /// The first offset of each producer's open transaction.
     pub(super) open: ChunkMap<i64, i64>,
     next_sequences: ChunkMap<Producer, i32>,
-    /// The last request of an idempotent producer, and its base offset.
-    last_request: Option<(Value, i64)>,
+    /// The requests of idempotent producers, and their base offsets.
+    requests: Vec<(Value, i64)>,
 }
 
 impl Log {
@@ -99,6 +100,32 @@ fn create(run: &mut Run<'_>, name: &'static str, validate_only: bool) -> CheckRe
     Ok(())
 }
 
+/// Creates a topic with one partition that is not part of the model.
+pub(super) fn create_with(
+    run: &mut Run<'_>,
+    topic: &'static str,
+    configs: &[(&str, &str)],
+) -> CheckResult<Partition> {
+    let request = json!({"timeout_ms": 5_000, "topics": {"name": topic, "num_partitions": 1,
+        "replication_factor": 1, "configs": to_configs(configs)}});
+    let id = field(&run.call("CreateTopics", super::LATEST, &request)?, "topic_id").clone();
+    Ok(Partition { topic, id, index: 0 })
+}
+
+pub(super) fn to_configs(configs: &[(&str, &str)]) -> Value {
+    configs.iter().map(|(name, value)| json!({"name": name, "value": value})).collect()
+}
+
+pub(super) fn send_batch(
+    run: &mut Run<'_>,
+    at: &Partition,
+    batch: &CheckedBatch,
+) -> CheckResult<Value> {
+    let request = json!({"acks": -1, "timeout_ms": 5_000, "topic_data": {"name": at.topic,
+        "topic_id": at.id, "partition_data": {"records": from_bytes(batch.bytes())}}});
+    run.send("Produce", 3, &request)
+}
+
 pub(super) fn produce(run: &mut Run<'_>) -> CheckResult {
     if run.model.idempotent.is_none() || run.one_in(6) {
         let request = json!({"producer_id": -1, "producer_epoch": -1});
@@ -142,7 +169,7 @@ pub(super) fn append(
     configs::check_produce(run, at.topic, batch.size() as i64, &response)?;
     run.log(at).end += count;
     if producer.is_some() && transactional_id.is_none() {
-        run.log(at).last_request = Some((request, offset));
+        run.log(at).requests.push((request, offset));
     }
     Ok(())
 }
@@ -227,9 +254,18 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     for at in run.partitions() {
         expected.0.push(json!([at.topic, at.id, at.index]));
         let log = run.log(&at).clone();
-        if let Some((request, offset)) = &log.last_request {
+        // A partition remembers five batches of each producer.
+        for (request, offset) in log.requests.iter().rev().take(5) {
             let response = run.call("Produce", 0, request)?;
             check_eq("base offset of a retry", int(field(&response, "base_offset")), *offset)?;
+        }
+        if log.last_stable_offset() <= log.start {
+            let response = run.call("ListOffsets", 2, &list_offsets(&at, 0, true))?;
+            check_eq(
+                "offset in a log without stable records",
+                int(field(&response, "offset")),
+                -1,
+            )?;
         }
         for (timestamp, is_committed, offset) in
             [(-2, false, log.start), (-1, false, log.end), (-1, true, log.last_stable_offset())]

@@ -37,7 +37,7 @@ enum Stored {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Transition {
+pub(super) enum Transition {
     MetadataSnapshot,
     Compaction,
     /// In a bucket, the next broker takes the partitions over.
@@ -79,7 +79,9 @@ fn entropy(run: &mut Run<'_>) -> u128 {
 
 fn restart(run: &mut Run<'_>, stored: Stored) -> CheckResult {
     entropy(run);
+    let undeletable = run.broker.undeletable.take();
     run.broker = start(&run.config, stored, run.broker.now)?;
+    run.broker.undeletable = undeletable;
     run.model.has_produced = false;
     check_eq("damage after a start", run.broker.damage().next(), None)
 }
@@ -88,6 +90,15 @@ fn restart(run: &mut Run<'_>, stored: Stored) -> CheckResult {
 pub(super) fn crash(run: &mut Run<'_>) -> CheckResult {
     let stored = take_stored(run);
     restart(run, stored)
+}
+
+/// Starts another broker on the bucket, and returns the first.
+pub(super) fn start_second_broker(run: &mut Run<'_>) -> CheckResult<SingleBroker> {
+    entropy(run);
+    run.config.node_id += 1;
+    let stored = take_stored(run);
+    let second = start(&run.config, stored, run.broker.now)?;
+    Ok(std::mem::replace(&mut run.broker, second))
 }
 
 fn take_stored(run: &mut Run<'_>) -> Stored {
@@ -112,7 +123,7 @@ pub(super) fn check_survival(run: &mut Run<'_>) -> CheckResult {
     Err(CheckFailure(format!("after {done:?} of a {origin}: {problem}")))
 }
 
-fn apply(run: &mut Run<'_>, done: &mut Vec<Transition>) -> CheckResult {
+pub(super) fn apply(run: &mut Run<'_>, done: &mut Vec<Transition>) -> CheckResult {
     use Transition::{BackupAndRestore, Conversion, ExportAndImport, Repair};
     if run.one_in(3) {
         done.push(Transition::MetadataSnapshot);
@@ -172,10 +183,24 @@ pub(super) fn check_lost_journal(run: &mut Run<'_>) -> CheckResult {
     if run.broker.node.view().is_in_bucket() {
         return Ok(());
     }
-    cause_snapshot(run)?;
+    // The journal is either missing, or ends in zeros that hide the last changes.
+    let zeroed_bytes = run.pick(&[0, 600, 2_000]);
+    if zeroed_bytes == 0 {
+        cause_snapshot(run)?;
+    } else {
+        super::access::alter_acls(run)?;
+        super::access::alter_scram(run)?;
+    }
     let before = describe::metadata(run)?;
     let mut files = std::mem::take(&mut run.broker.files);
-    files.change(|path, _| !JOURNAL_FILES.contains(&path));
+    files.change(|path, bytes| {
+        if !JOURNAL_FILES.contains(&path) {
+            return true;
+        }
+        let used = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+        bytes[used.saturating_sub(zeroed_bytes) / 512 * 512..].fill(0);
+        zeroed_bytes > 0
+    });
     let report = maintenance::repair(&mut |op| files.perform(op), true, &mut |_| {});
     check_eq("unrepairable damage", report.map_err(failure)?.unrepairable.last(), None)?;
     restart(run, Stored::Directory(files))?;
@@ -192,6 +217,8 @@ fn repair(mut stored: Stored) -> CheckResult<Stored> {
             maintenance::repair(&mut |op| files.perform(op), true, &mut |_| {}).map_err(failure)?
         }
         Stored::Bucket(bucket) => {
+            cluster::maintenance::erase_credentials(&mut |op| Ok(bucket.perform(op)), true)
+                .map_err(failure)?;
             cluster::maintenance::repair(&mut |op| Ok(bucket.perform(op)), true, &mut |_| {})
                 .map_err(failure)?
         }
@@ -233,9 +260,17 @@ impl Stored {
 fn back_up_and_restore(run: &mut Run<'_>, mut stored: Stored) -> CheckResult<Stored> {
     let mut options = BackupOptions::new(run.broker.now.wall_ms, entropy(run));
     options.allows_other_cluster = true;
+    if run.one_in(4) {
+        options.piece_bytes = 200;
+        check_resumption(&mut stored, options, 6 + run.below(12) as usize)?;
+    }
     let target = &mut bucket_io(&mut run.backups);
     let report = stored.with_storage(|it| backup::create(it, target, options, &mut Clock(0)));
     let number = report.map_err(failure)?.backup.number;
+    backup::prune(target, std::num::NonZeroUsize::new(2).expect("2 is not 0")).map_err(failure)?;
+    for kept in backup::list(target).map_err(failure)? {
+        backup::verify(target, kept, &mut Clock(0)).map_err(failure)?;
+    }
     match &mut stored {
         Stored::Directory(files) => files.change(|_, _| false),
         Stored::Bucket(bucket) => bucket.objects.clear(),
@@ -247,6 +282,31 @@ fn back_up_and_restore(run: &mut Run<'_>, mut stored: Stored) -> CheckResult<Sto
         maintenance::recover(&mut |op| files.perform(op)).map_err(failure)?;
     }
     Ok(stored)
+}
+
+/// Interrupts a backup after some pieces, and checks that the next one repeats only the last upload.
+fn check_resumption(stored: &mut Stored, options: BackupOptions, pieces: usize) -> CheckResult {
+    const PIECES_PER_UPLOAD: usize = 4;
+    let mut backups = InMemoryBucket::default();
+    let mut repeated = 0;
+    for objects_max in [pieces, usize::MAX] {
+        let target = &mut |ops: Vec<BucketOp>| {
+            if backups.objects.len() >= objects_max {
+                return Err("interrupted".to_owned());
+            }
+            let outcomes = bucket_io(&mut backups)(ops)?;
+            repeated += outcomes.iter().filter(|it| **it == BucketOutcome::Exists).count();
+            Ok(outcomes)
+        };
+        let result = stored.with_storage(|it| backup::create(it, target, options, &mut Clock(0)));
+        if objects_max == usize::MAX {
+            result.map_err(failure)?;
+        }
+    }
+    super::check_that(
+        &format!("a resumed backup does not repeat {repeated} PUTs"),
+        repeated <= PIECES_PER_UPLOAD,
+    )
 }
 
 /// The files of a partition directory.

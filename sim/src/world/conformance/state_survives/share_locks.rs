@@ -1,0 +1,169 @@
+//! A model of the locks that two members of a share group hold on one partition.
+
+use serde_json::{Value, json};
+use verdict_core::batch::BatchBuilder;
+
+use super::json::{Table, error_code, int};
+use super::topics::{Partition, create_with, send_batch};
+use super::{CheckResult, LATEST, Run, check_eq, check_that, transitions};
+
+const GROUP: &str = "pair";
+const MEMBERS: [&str; 2] = ["one", "two"];
+const LOCK_MS: i32 = 2_000;
+const DELIVERIES_MAX: i64 = 3;
+const RELEASE: i64 = 2;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+enum State {
+    #[default]
+    Available,
+    HeldBy(usize),
+    Finished,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Record {
+    state: State,
+    deliveries: i64,
+}
+
+impl Record {
+    const fn release(&mut self) {
+        self.state =
+            if self.deliveries < DELIVERIES_MAX { State::Available } else { State::Finished };
+    }
+}
+
+struct Model {
+    at: Partition,
+    records: Vec<Record>,
+    /// The next epoch of each member's session, which is 0 if it has none.
+    epochs: [i64; 2],
+}
+
+/// Checks that only its holder settles a record, and that exactly the unlocked ones are delivered.
+pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
+    let mut model = set_up(run)?;
+    for _ in 0..40 {
+        let member = run.pick(&[0, 1]);
+        match run.below(12) {
+            _ if model.epochs[member] == 0 => model.fetch(run, member)?,
+            0..4 => model.fetch(run, member)?,
+            4..10 => model.acknowledge(run, member)?,
+            10 => {
+                model.epochs[member] = -1;
+                run.call("ShareAcknowledge", 0, &model.request(member))?;
+                model.release_all(member);
+            }
+            _ => {
+                run.broker.pass_ms(LOCK_MS as u64 + 200)?;
+                model.release_all(0);
+                model.release_all(1);
+            }
+        }
+        run.broker.pass_ms(2)?;
+    }
+    Ok(())
+}
+
+fn set_up(run: &mut Run<'_>) -> CheckResult<Model> {
+    run.config.group_share_min_record_lock_duration_ms = LOCK_MS;
+    run.config.group_share_record_lock_duration_ms = LOCK_MS;
+    run.config.group_share_delivery_count_limit = DELIVERIES_MAX as i32;
+    transitions::crash(run)?;
+    let at = create_with(run, "tasks", &[])?;
+    let mut records = Vec::new();
+    for _ in 0..8 {
+        let mut batch = BatchBuilder::new(run.broker.now.wall_ms);
+        for _ in 0..=run.below(3) {
+            batch.push(None, Some(b"task"), &[]);
+            records.push(Record::default());
+        }
+        send_batch(run, &at, &batch.build())?;
+    }
+    let config = json!({"name": "share.auto.offset.reset", "value": "earliest"});
+    let group = json!({"resource_type": 32, "resource_name": GROUP, "configs": config});
+    run.call("IncrementalAlterConfigs", 0, &json!({"resources": group}))?;
+    for member in MEMBERS {
+        let request =
+            json!({"group_id": GROUP, "member_id": member, "subscribed_topic_names": at.topic});
+        run.call("ShareGroupHeartbeat", 0, &request)?;
+    }
+    run.broker.pass_ms(300)?;
+    Ok(Model { at, records, epochs: [0; 2] })
+}
+
+impl Model {
+    fn request(&mut self, member: usize) -> Value {
+        let epoch = self.epochs[member];
+        self.epochs[member] += 1;
+        json!({"group_id": GROUP, "member_id": MEMBERS[member], "share_session_epoch": epoch})
+    }
+
+    fn release_all(&mut self, member: usize) {
+        let held = self.records.iter_mut().filter(|record| record.state == State::HeldBy(member));
+        held.for_each(Record::release);
+    }
+
+    fn fetch(&mut self, run: &mut Run<'_>, member: usize) -> CheckResult {
+        let limit = 1 + run.below(5);
+        let is_strict = run.one_in(2);
+        let mut request = self.request(member);
+        request["topics"] = json!({"topic_id": self.at.id, "partitions": {}});
+        for (name, value) in [
+            ("max_bytes", 1 << 20),
+            ("min_bytes", 1),
+            ("max_wait_ms", 10),
+            ("batch_size", 3),
+            ("max_records", limit),
+            ("share_acquire_mode", is_strict.into()),
+        ] {
+            request[name] = value.into();
+        }
+        let first = self.records.iter().position(|record| record.state == State::Available);
+        let response = run.call("ShareFetch", LATEST, &request)?;
+        let mut acquired = Vec::new();
+        for range in Table::of(&response, "first_offset last_offset delivery_count").0 {
+            for offset in int(&range[0]) as usize..=int(&range[1]) as usize {
+                let record = &mut self.records[offset];
+                check_eq("state of an acquired record", record.state, State::Available)?;
+                *record =
+                    Record { state: State::HeldBy(member), deliveries: record.deliveries + 1 };
+                check_eq("delivery count", int(&range[2]), record.deliveries)?;
+                acquired.push(offset);
+            }
+        }
+        check_that("a strict limit holds", !is_strict || acquired.len() as i64 <= limit)?;
+        check_eq("first acquired offset", acquired.first().copied(), first)
+    }
+
+    fn acknowledge(&mut self, run: &mut Run<'_>, member: usize) -> CheckResult {
+        let in_flight = |record: &Record| record.deliveries > 0 && record.state != State::Finished;
+        let offsets: Vec<_> =
+            (0..self.records.len()).filter(|it| in_flight(&self.records[*it])).collect();
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        let first = run.pick(&offsets);
+        let last = (first + run.pick(&[0, 0, 1, 2])).min(offsets[offsets.len() - 1]);
+        let kind = run.pick(&[1, RELEASE, RELEASE, 3]);
+        let mut request = self.request(member);
+        request["topics"] = json!({"topic_id": self.at.id, "partitions": {"acknowledgement_batches": {
+            "first_offset": first, "last_offset": last, "acknowledge_types": kind}}});
+        let is_accepted = error_code(&run.send("ShareAcknowledge", 0, &request)?) == 0;
+        let records = &mut self.records[first..=last];
+        let holds_all = records.iter().all(|record| record.state == State::HeldBy(member));
+        check_eq("success of an acknowledgement", is_accepted, holds_all)?;
+        if !is_accepted {
+            return Ok(());
+        }
+        for record in records {
+            if kind == RELEASE {
+                record.release();
+            } else {
+                record.state = State::Finished;
+            }
+        }
+        Ok(())
+    }
+}

@@ -5,6 +5,8 @@
 //! encodes record batches itself ([`batch`]) and decodes them with the oracles' parser, so that its
 //! checks are independent of the core's implementation.
 
+#[doc(hidden)]
+pub mod assignments;
 pub mod batch;
 pub mod client_properties;
 mod cluster_client;

@@ -21,6 +21,7 @@ use verdict_transport::listeners::SecurityProtocol;
 use verdict_transport::runtime::WorkerHandle;
 use verdict_transport::{listeners, runtime};
 
+use crate::cluster::InterBrokerConfig;
 use crate::cluster::{ClusterIo, ClusterIoConfig};
 use crate::config::connection_limits::{ConnectionLimits, IpConnectionRates};
 use crate::config::dynamic::DynamicConfig;
@@ -202,6 +203,8 @@ fn bootstrap_info(settings: &ServerConfig, local_addresses: &[SocketAddr]) -> Bo
     BootstrapInfo {
         hosts: advertised.chain(settings.asked.console_hosts()).collect(),
         bootstrap: listeners::address(&advertised_address),
+        // A clustered broker does not start with an invalid configuration.
+        inter_broker: settings.bucket().and_then(|_| InterBrokerConfig::read(settings).ok()),
         is_plaintext,
         has_authorizer: settings.broker.authorizer_class_name.is_some(),
         shows_records: settings.asked.console_shows_records(),

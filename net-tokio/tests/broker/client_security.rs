@@ -24,7 +24,7 @@ async fn try_connect(address: &str, properties: &str) -> Result<(), String> {
 }
 
 /// Returns the path of a file in `tests/stores`, which `make.sh` in that directory generates.
-fn path(name: &str) -> String {
+pub(crate) fn path(name: &str) -> String {
     format!("{}/tests/stores/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 

@@ -62,12 +62,14 @@ fn markdown_links_lead_to_existing_files_and_headings() {
 
 #[test]
 fn cited_repository_paths_exist() {
-    let pattern = format!(r"`((?:{})/[\w./-]*)`", ROOTS.join("|"));
-    let cited = Regex::new(&pattern).expect("a valid pattern");
+    let is_path = |text: &&str| {
+        text.split_once('/').is_some_and(|(root, _)| ROOTS.contains(&root))
+            && text.chars().all(|it| it.is_alphanumeric() || "_./-".contains(it))
+    };
     let mut missing = Vec::new();
     for (file, text) in files(&["md", "rs", "toml"]) {
-        for found in cited.captures_iter(&text).filter(|it| !repository().join(&it[1]).exists()) {
-            missing.push(format!("{}: {}", file.display(), &found[1]));
+        for path in text.split('`').filter(is_path).filter(|it| !repository().join(it).exists()) {
+            missing.push(format!("{}: {path}", file.display()));
         }
     }
     assert!(missing.is_empty(), "paths that do not exist:\n{}", missing.join("\n"));

@@ -5,6 +5,7 @@
 //! connections: its trust store, its key store, and the credentials in the JAAS configuration of
 //! its SASL mechanism.
 
+use verdict_client::{Client, ClientError};
 use verdict_client::{ClientSecurity, SaslCredentials};
 use verdict_core::cluster::BrokerRegistration;
 use verdict_transport::config_error::InvalidConfig;
@@ -77,6 +78,16 @@ impl InterBrokerConfig {
             login: login.transpose()?,
         };
         Ok(Self { listener: listener.clone(), security: entry })
+    }
+
+    pub(crate) async fn connect(
+        &self,
+        broker: &BrokerRegistration,
+        client_id: &str,
+    ) -> Result<Client, ClientError> {
+        let address =
+            self.address(broker).map_err(|error| ClientError::Protocol(error.to_string()))?;
+        Client::connect_with_security(&self.security, &address, client_id).await
     }
 
     /// Returns the address of a broker's inter-broker listener.

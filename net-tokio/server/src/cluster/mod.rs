@@ -32,7 +32,7 @@ pub use self::backends::register_store;
 pub use self::bucket_client::{BucketClient, OpenBucketError};
 pub use self::bucket_error::BucketError;
 use self::bucket_worker::BucketWorker;
-use self::inter_broker_config::InterBrokerConfig;
+pub(crate) use self::inter_broker_config::InterBrokerConfig;
 use self::peers::{OutboundRequest, PeerContext};
 use crate::config::ServerConfig;
 use crate::dispatch::combiner::{Combiner, StateMachine};

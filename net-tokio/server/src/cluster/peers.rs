@@ -213,12 +213,7 @@ impl PeerPool {
     }
 
     async fn handshake(&self, context: &PeerContext) -> Result<PeerConnection, ClientError> {
-        let address = context
-            .inter_broker
-            .address(&self.broker)
-            .map_err(|error| ClientError::Protocol(error.to_string()))?;
-        let mut client =
-            Client::connect_with_security(&context.inter_broker.security, &address, "").await?;
+        let mut client = context.inter_broker.connect(&self.broker, "").await?;
         client.set_request_timeout(context.request_timeout);
         let request = ApiVersionsRequest {
             client_software_name: KafkaString::from_static("verdict"),

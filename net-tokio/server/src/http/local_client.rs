@@ -6,10 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::oneshot;
+use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 use verdict_core::access::Principal;
 use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 
+use super::AppState;
+use super::cluster_client::{ClusterClient, ClusterError};
+use crate::cluster::InterBrokerConfig;
 use crate::dispatch::events::{NodeEvent, RequestEnvelope};
 use crate::dispatch::pending_requests::RequestOutcome;
 use crate::dispatch::scheduler::SizeClass;
@@ -22,23 +26,41 @@ static NEXT_ID: AtomicU64 = AtomicU64::new(u64::MAX);
 pub(super) struct LocalClient {
     context: Arc<ConnectionContext>,
     conn: ConnId,
+    inter_broker: Option<InterBrokerConfig>,
+    cluster: Mutex<Option<ClusterClient>>,
 }
 
 impl LocalClient {
     /// Returns `None` if the node has stopped.
     pub(super) async fn connect(
-        context: &Arc<ConnectionContext>,
+        state: &AppState,
         address: IpAddr,
         principal: Principal,
     ) -> Option<Self> {
         let conn = ConnId(NEXT_ID.fetch_sub(1, Ordering::Relaxed));
-        let client = Self { context: Arc::clone(context), conn };
+        let context = &state.shared;
+        let inter_broker = state.bootstrap_info.inter_broker.clone();
+        let client =
+            Self { context: Arc::clone(context), conn, inter_broker, cluster: Mutex::new(None) };
         context
             .submit(NodeEvent::Opened(conn, format!("/{}", address.to_canonical()).into()))
             .await
             .ok()?;
         context.submit(NodeEvent::Authenticated(conn, principal)).await.ok()?;
         Some(client)
+    }
+
+    /// Returns the connections to the other brokers, in a cluster. The user's ACLs do not apply to them.
+    pub(super) async fn cluster(
+        &self,
+    ) -> Result<Option<MappedMutexGuard<'_, ClusterClient>>, ClusterError> {
+        let mut cluster = self.cluster.lock().await;
+        if cluster.is_none()
+            && let Some(config) = &self.inter_broker
+        {
+            *cluster = Some(ClusterClient::connect(&self.context, config).await?);
+        }
+        Ok(MutexGuard::try_map(cluster, Option::as_mut).ok())
     }
 
     /// Returns `None` if the node has stopped or a segment file cannot be read.

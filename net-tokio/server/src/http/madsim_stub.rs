@@ -17,6 +17,7 @@ pub(crate) struct BootstrapInfo {
     pub(crate) shows_records: bool,
     /// The host names under which records are shown.
     pub(crate) hosts: Vec<String>,
+    pub(crate) inter_broker: Option<crate::cluster::InterBrokerConfig>,
 }
 
 /// Always fails, because HTTP is not supported.

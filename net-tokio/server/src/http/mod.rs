@@ -5,6 +5,8 @@
 //! therefore runs on its own thread ([`listener`]), and scans the node at most once per second
 //! ([`ttl_cache`]), in small steps. All routes are read-only.
 
+mod cluster_client;
+mod cluster_view;
 mod console;
 mod exposition;
 mod listener;
@@ -30,10 +32,12 @@ use tokio::time::timeout;
 use verdict_transport::runtime;
 use verdict_transport::runtime::WorkerHandle;
 
+use self::cluster_client::{ClusterClient, ClusterError};
 use self::one_minute_rates::RateSampler;
 use self::snapshot::{BrokerSnapshot, NODE_TIMEOUT};
 use self::throughput::ThroughputHistory;
 use self::ttl_cache::TtlCache;
+use crate::cluster::InterBrokerConfig;
 use crate::error::ServeError;
 use crate::network::connection::ConnectionContext;
 use crate::network::listener_state::ListenerStates;
@@ -50,6 +54,8 @@ pub(crate) struct BootstrapInfo {
     pub(crate) shows_records: bool,
     /// The host names under which records are shown.
     pub(crate) hosts: Vec<String>,
+    /// How to connect to the other brokers, in a cluster.
+    pub(crate) inter_broker: Option<InterBrokerConfig>,
 }
 
 /// The state shared by the HTTP handlers.
@@ -57,6 +63,8 @@ pub(crate) struct BootstrapInfo {
 struct AppState {
     shared: Arc<ConnectionContext>,
     snapshot: TtlCache<Option<Arc<BrokerSnapshot>>>,
+    /// The snapshot of all brokers, in a cluster.
+    cluster: Option<TtlCache<Result<Arc<BrokerSnapshot>, ClusterError>>>,
     alive: TtlCache<bool>,
     rates: RateSampler,
     throughput: ThroughputHistory,
@@ -109,8 +117,15 @@ fn routes(
 ) -> Router {
     let for_snapshot = Arc::clone(&shared);
     let for_liveness = Arc::clone(&shared);
+    let snapshot = TtlCache::new(move || BrokerSnapshot::capture(Arc::clone(&for_snapshot)));
+    let cluster = bootstrap_info.inter_broker.clone().map(|config| {
+        let shared = Arc::clone(&shared);
+        let local = snapshot.clone();
+        TtlCache::new(move || capture_cluster(Arc::clone(&shared), config.clone(), local.clone()))
+    });
     let state = AppState {
-        snapshot: TtlCache::new(move || BrokerSnapshot::capture(Arc::clone(&for_snapshot))),
+        snapshot,
+        cluster,
         alive: TtlCache::new(move || is_alive(Arc::clone(&for_liveness))),
         throughput: ThroughputHistory::start(Arc::clone(&shared)),
         shared,
@@ -125,6 +140,15 @@ fn routes(
         .route("/live", get(live))
         .merge(console::routes())
         .with_state(state)
+}
+
+async fn capture_cluster(
+    shared: Arc<ConnectionContext>,
+    config: InterBrokerConfig,
+    local: TtlCache<Option<Arc<BrokerSnapshot>>>,
+) -> Result<Arc<BrokerSnapshot>, ClusterError> {
+    let local = local.get().await.flatten().ok_or(ClusterError::NotJoined)?;
+    cluster_view::capture(ClusterClient::connect(&shared, &config).await?, &local).await
 }
 
 async fn is_alive(shared: Arc<ConnectionContext>) -> bool {

@@ -101,24 +101,24 @@ pub(super) struct BrokerSnapshot {
 impl BrokerSnapshot {
     /// Scans the node. Returns `None` if it does not respond in time.
     pub(super) async fn capture(shared: Arc<ConnectionContext>) -> Option<Arc<Self>> {
-        let (mut broker_metrics, wall_ms) =
+        let (broker_metrics, wall_ms) =
             timeout(NODE_TIMEOUT, shared.scan_metrics()).await.ok()??;
-        broker_metrics.group_figures.order_by(|one, other| one.group.id.cmp(&other.group.id));
-        let shares = &mut broker_metrics.share.partitions;
-        shares.order_by(|one, other| {
-            (&one.group, &one.partition).cmp(&(&other.group, &other.partition))
-        });
-        shares.dedup_by(|one, other| one.group == other.group && one.partition == other.partition);
         let total_traffic =
             timeout(NODE_TIMEOUT, shared.inspect(|view| view.total_traffic())).await.ok()??;
         Some(Arc::new(Self::new(broker_metrics, total_traffic, wall_ms)))
     }
 
     pub(super) fn new(
-        broker_metrics: BrokerMetrics,
+        mut broker_metrics: BrokerMetrics,
         total_traffic: TopicTraffic,
         wall_ms: i64,
     ) -> Self {
+        broker_metrics.group_figures.order_by(|one, other| one.group.id.cmp(&other.group.id));
+        let shares = &mut broker_metrics.share.partitions;
+        shares.order_by(|one, other| {
+            (&one.group, &one.partition).cmp(&(&other.group, &other.partition))
+        });
+        shares.dedup_by(|one, other| one.group == other.group && one.partition == other.partition);
         let group_lags = group_lags(&broker_metrics);
         Self { broker_metrics, total_traffic, wall_ms, group_lags, metrics_text: OnceLock::new() }
     }

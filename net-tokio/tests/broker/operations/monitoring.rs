@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::{Broker, VERDICT, assert_contains};
+use crate::client_security::path;
 
 /// `alice:alice-secret` and `alice:wrong` in Base64.
 const ALICE: &str = "YWxpY2U6YWxpY2Utc2VjcmV0";
@@ -153,6 +154,23 @@ fn record_browser_requires_a_user_with_read_permission() {
     assert_contains(&broker.get("/records?name=orders", Some(ALICE)), &["third"]);
 }
 
+#[test]
+fn record_browser_rejects_the_password_of_a_listener_that_requires_a_certificate() {
+    for (client_auth, is_rejected) in [("required", true), ("none", false)] {
+        let broker = Broker::with_acls(&[
+            ("KAFKA_VERDICT_CONSOLE_RECORDS", "true"),
+            ("KAFKA_LISTENERS", "SASL_SSL://localhost:0"),
+            ("KAFKA_LISTENER_NAME_SASL__SSL_SSL_CLIENT_AUTH", client_auth),
+            ("KAFKA_SSL_KEYSTORE_TYPE", "PEM"),
+            ("KAFKA_SSL_KEYSTORE_LOCATION", &path("server.pem")),
+            ("KAFKA_SSL_TRUSTSTORE_TYPE", "PEM"),
+            ("KAFKA_SSL_TRUSTSTORE_LOCATION", &path("ca.pem")),
+        ]);
+        let page = broker.get("/records?name=orders", Some(ALICE));
+        assert_eq!(page.starts_with("HTTP/1.1 401"), is_rejected, "{page}");
+    }
+}
+
 fn with_visible_transactions() -> Broker {
     let broker = Broker::start(&[("KAFKA_VERDICT_CONSOLE_RECORDS", "true")]);
     broker.write_transactions();
@@ -186,4 +204,74 @@ fn whole_value_needs_the_same_permission_as_the_list_of_records() {
     }
     broker.run("acl create --principal alice --operation read --topic orders");
     assert!(get("/value", Some(ALICE)).ends_with("\r\n\r\nfirst"));
+}
+
+/// Starts two brokers, with the topic `wide` and a committed transaction in all its partitions.
+fn cluster(start: fn(&[(&str, &str)]) -> Broker, bucket: &tempfile::TempDir) -> [Broker; 2] {
+    let jaas = format!(
+        "{} username=\"admin\" password=\"admin-secret\" user_admin=\"admin-secret\" user_alice=\"alice-secret\";",
+        super::PLAIN_MODULE
+    );
+    let brokers = ["1", "2"].map(|id| {
+        start(&[
+            ("KAFKA_NODE_ID", id),
+            ("KAFKA_VERDICT_BUCKET", bucket.path().to_str().unwrap()),
+            ("KAFKA_VERDICT_LEASE_MS", "60000"),
+            ("KAFKA_VERDICT_CONSOLE_RECORDS", "true"),
+            ("KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS", "2"),
+            ("KAFKA_TRANSACTION_STATE_LOG_NUM_PARTITIONS", "2"),
+            ("KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL", "PLAIN"),
+            ("KAFKA_LISTENER_NAME_SASL__PLAINTEXT_PLAIN_SASL_JAAS_CONFIG", &jaas),
+        ])
+    });
+    brokers[1].run("topic create wide --partitions 2");
+    let records: String = (0..8).map(|key| format!("{key}=value-{key}\n")).collect();
+    brokers[1].pipe(&records, "topic produce wide --key-separator = --transaction commit");
+    brokers
+}
+
+/// Waits until a page has all of these texts.
+#[expect(clippy::disallowed_methods, reason = "polls a real process")]
+fn await_page(broker: &Broker, path: &str, credentials: Option<&str>, texts: &[&str]) {
+    for _ in 0..600 {
+        let page = broker.get(path, credentials);
+        if texts.iter().all(|text| page.contains(text)) {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    assert_contains(&broker.get(path, credentials), texts);
+}
+
+#[test]
+fn console_of_any_broker_shows_the_whole_cluster() {
+    let bucket = tempfile::tempdir().unwrap();
+    let brokers = cluster(Broker::start, &bucket);
+    brokers[0].run("group reset readers --topic wide --to earliest");
+    brokers[0].pipe("pending\n", "topic produce wide --transaction open --transactional-id stuck");
+    for broker in &brokers {
+        await_page(broker, "/transactions", None, &["stuck", "This transaction blocks"]);
+        await_page(broker, "/group?name=readers", None, &["wide-0", "wide-1"]);
+        await_page(
+            broker,
+            "/record?name=wide&partition=0&from=0",
+            None,
+            &["Committed", "wide-1", "Transactional id"],
+        );
+    }
+}
+
+#[test]
+fn records_of_another_broker_need_the_permission_of_the_console_user() {
+    let bucket = tempfile::tempdir().unwrap();
+    let [broker, _other] = &cluster(Broker::with_acls, &bucket);
+    let paths = [0, 1].map(|partition| format!("/value?name=wide&partition={partition}&from=0"));
+    broker.run("acl create --principal alice --operation describe --topic wide");
+    for path in &paths {
+        await_page(broker, path, Some(ALICE), &["HTTP/1.1 403"]);
+    }
+    broker.run("acl create --principal alice --operation read --topic wide");
+    for path in &paths {
+        await_page(broker, path, Some(ALICE), &["value-"]);
+    }
 }

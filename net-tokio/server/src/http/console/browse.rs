@@ -25,6 +25,7 @@ use verdict_core::wire::{Request, Response, code_name};
 use super::query::PageQuery;
 use super::query::ROWS_PER_PAGE;
 use crate::http::AppState;
+use crate::http::cluster_client::ClusterError;
 use crate::http::local_client::LocalClient;
 
 /// The number of bytes of a key, a value or a header that a page shows.
@@ -63,10 +64,16 @@ pub(super) enum BrowseError {
     NoRecord,
     #[error("Start at an offset, or at a time in UTC such as 2026-01-31 09:30:00.")]
     InvalidStart,
-    #[error("This broker does not lead the partition. Open the console of its leader.")]
+    #[error("The partition has no leader that serves it. Try again in a moment.")]
     NotLeader,
     #[error("The records cannot be read: {0}")]
     Failed(String),
+}
+
+impl From<ClusterError> for BrowseError {
+    fn from(error: ClusterError) -> Self {
+        Self::Failed(error.to_string())
+    }
 }
 
 /// The position of the first record on a page.
@@ -111,8 +118,8 @@ pub(super) struct RecordPage {
     /// The number of offsets that were read, and (next field) that the partitions have.
     pub(super) scanned: Offset,
     pub(super) total: Offset,
-    /// The partitions that other brokers lead.
-    pub(super) elsewhere: usize,
+    /// The partitions that no leader serves.
+    pub(super) leaderless: usize,
     /// Whether the page lacks records because of [`SCAN_BYTES_MAX`].
     pub(super) is_cut: bool,
     pub(super) entries: Vec<ShownEntry>,
@@ -283,7 +290,7 @@ pub(super) async fn read_page(
         let partition = TopicPartition::new(&*query.name, index);
         let log = match offsets(client, &partition).await {
             Err(BrowseError::NotLeader) if count > 1 => {
-                page.elsewhere += 1;
+                page.leaderless += 1;
                 continue;
             }
             log => log?,
@@ -407,12 +414,24 @@ fn shorten(partition: i32, mut entry: LogEntry) -> ShownEntry {
     ShownEntry { partition, entry, full_bytes: is_cut.then_some(full_bytes) }
 }
 
+/// Sends a request to the partition's leader. This broker authorizes it before it checks the leader.
 async fn call(
     client: &LocalClient,
+    partition: &TopicPartition,
     version: i16,
     request: Request,
 ) -> Result<Response, BrowseError> {
-    let response = client.call(version, request).await.ok_or_else(no_response)?;
+    let local = checked(client.call(version, request.clone()).await.ok_or_else(no_response)?);
+    if matches!(local, Err(BrowseError::NotLeader))
+        && let Some(mut cluster) = client.cluster().await?
+        && let Some(leader) = cluster.leader(partition)
+    {
+        return checked(cluster.call(leader, version, &request).await?);
+    }
+    local
+}
+
+fn checked(response: Response) -> Result<Response, BrowseError> {
     let mut error = None;
     response.for_each_error(|code| error = Some(code));
     Err(match error.map(ErrorCode::from) {
@@ -459,7 +478,8 @@ async fn list_offset(
     isolation: IsolationLevel,
 ) -> Result<Offset, BrowseError> {
     let request = list_offsets_request(std::slice::from_ref(partition), timestamp, isolation);
-    let Response::ListOffsets(response) = call(client, 5, Request::ListOffsets(request)).await?
+    let Response::ListOffsets(response) =
+        call(client, partition, 5, Request::ListOffsets(request)).await?
     else {
         return Err(no_response());
     };
@@ -480,7 +500,8 @@ async fn fetch(
 ) -> Result<FetchedPartition, BrowseError> {
     let request =
         fetch_request(&[(partition.clone(), offset)], 0, isolation).with_max_bytes(FETCH_BYTES);
-    let Response::Fetch(response) = call(client, 12, Request::Fetch(request)).await? else {
+    let Response::Fetch(response) = call(client, partition, 12, Request::Fetch(request)).await?
+    else {
         return Err(no_response());
     };
     if response.data.responses.is_empty() && response.data.throttle_time_ms > 0 {

@@ -20,10 +20,8 @@ pub(super) async fn without_markers_and_deleted(
     snapshot: &BrokerSnapshot,
     reads_logs: bool,
 ) -> BrokerSnapshot {
-    // With an authorizer, only the record browser has a user who may read the logs.
-    let client = if reads_logs && !state.bootstrap_info.has_authorizer {
-        LocalClient::connect(&state.shared, Ipv4Addr::LOCALHOST.into(), Principal::anonymous())
-            .await
+    let client = if reads_logs {
+        LocalClient::connect(state, Ipv4Addr::LOCALHOST.into(), Principal::anonymous()).await
     } else {
         None
     };

@@ -36,6 +36,7 @@ use verdict_core::metadata::DescribedConfig;
 
 use self::query::PageQuery;
 use super::AppState;
+use super::cluster_client::ClusterError;
 use super::one_minute_rates::MinuteRates;
 use super::snapshot::BrokerSnapshot;
 
@@ -98,13 +99,7 @@ async fn respond(state: &AppState, uri: &Uri, page: PageRenderer) -> Response {
             let query = PageQuery::parse(uri.query().unwrap_or(""));
             let rates = state.rates.rates_between();
             let shows_lag = !matches!(uri.path(), "/topics" | "/transactions");
-            let exact = lag::without_markers_and_deleted(state, snapshot, shows_lag);
-            // The console must stay usable while reads hang.
-            let snapshot =
-                &match tokio::time::timeout(std::time::Duration::from_secs(2), exact).await {
-                    Ok(exact) => exact,
-                    Err(_) => lag::without_markers_and_deleted(state, snapshot, false).await,
-                };
+            let (snapshot, notices) = &shown_snapshot(state, Arc::clone(snapshot), shows_lag).await;
             let mut topic_configs = Vec::new();
             if uri.path() == "/topic" {
                 let name = query.name.clone();
@@ -115,9 +110,11 @@ async fn respond(state: &AppState, uri: &Uri, page: PageRenderer) -> Response {
                     .unwrap_or_default();
             }
             match page(&PageContext { snapshot, state, rates, query, topic_configs }) {
-                Some((title, content)) => {
-                    (StatusCode::OK, title, html! { (cluster_notice(snapshot)) (content) })
-                }
+                Some((title, content)) => (
+                    StatusCode::OK,
+                    title,
+                    html! { @for notice in notices { p.quiet { (notice) } } (content) },
+                ),
                 None => {
                     let content = html! {
                         h1 { "Not found" }
@@ -132,16 +129,37 @@ async fn respond(state: &AppState, uri: &Uri, page: PageRenderer) -> Response {
     html_response(state, uri, status, &title, &content, wall_ms)
 }
 
-fn cluster_notice(snapshot: &BrokerSnapshot) -> Markup {
-    let mut partitions = snapshot.broker_metrics.topics.iter().flat_map(|topic| &topic.partitions);
-    html! {
-        @if partitions.any(|partition| partition.is_led_elsewhere) {
-            p.quiet {
-                "This page covers only the partitions, groups and transactions of this broker. "
-                code { "verdict group" } " and " code { "verdict txn" } " show the whole cluster."
+/// Returns what a page shows, and a sentence for each way in which that is incomplete.
+async fn shown_snapshot(
+    state: &AppState,
+    mut snapshot: Arc<BrokerSnapshot>,
+    shows_lag: bool,
+) -> (BrokerSnapshot, Vec<String>) {
+    let mut notices = Vec::new();
+    if let Some(cluster) = &state.cluster {
+        match cluster.get().await.unwrap_or(Err(ClusterError::NotJoined)) {
+            Ok(whole) => snapshot = whole,
+            Err(error) => {
+                notices.push(format!("This page covers only this broker, because {error}."));
             }
         }
     }
+    // With an authorizer, only the record browser has a user who may read the logs.
+    if shows_lag && !state.bootstrap_info.has_authorizer {
+        let exact = lag::without_markers_and_deleted(state, &snapshot, true);
+        // The console must stay usable while reads hang.
+        if let Ok(exact) = tokio::time::timeout(std::time::Duration::from_secs(2), exact).await {
+            return (exact, notices);
+        }
+    }
+    let counted = lag::without_markers_and_deleted(state, &snapshot, false).await;
+    if shows_lag && counted.group_lags.iter().any(|it| it.lag > 0) {
+        notices.push(
+            "The lag includes transaction markers, because the console could not read the logs."
+                .into(),
+        );
+    }
+    (counted, notices)
 }
 
 fn html_response(

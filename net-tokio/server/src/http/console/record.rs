@@ -13,12 +13,15 @@ use super::format::{display_name, field, indented_json, number, timestamp};
 use super::layout::table;
 use super::query::{PageQuery, records_url};
 use crate::http::AppState;
+use crate::http::cluster_view::{self, ProducerUse};
 use crate::http::local_client::LocalClient;
 
 /// The number of offsets before and after a position that are searched for a transaction.
 const WINDOW: Offset = 2_000;
 /// The most by which the timestamps of one transaction's markers are assumed to differ.
 const MARKER_SPREAD_MS: u64 = 2;
+/// The same in a cluster, where it applies only if the times of the records agree.
+const CLUSTER_MARKER_SPREAD_MS: u64 = 30_000;
 
 /// The batches of one transaction in one partition.
 struct Span {
@@ -95,6 +98,27 @@ pub(super) async fn page(
     })
 }
 
+async fn find_producer(
+    state: &AppState,
+    client: &LocalClient,
+    id: i64,
+) -> Result<ProducerUse, BrowseError> {
+    if let Some(mut cluster) = client.cluster().await? {
+        return Ok(cluster_view::find_producer(&mut cluster, id).await?);
+    }
+    let known = state.shared.inspect(move |view| {
+        let written =
+            view.partitions().filter(|log| log.producers().any(|it| it.producer_id == id));
+        let ids = view.txn().list(0, &ListFilters::default()).unwrap_or_default().transactions;
+        let owner = ids.into_iter().find(|it| it.producer_id == id);
+        ProducerUse {
+            partitions: written.map(|log| log.topic().clone()).collect(),
+            transactional_id: owner.map(|it| it.transactional_id.to_string()),
+        }
+    });
+    known.await.ok_or_else(browse::no_response)
+}
+
 async fn transaction(
     state: &AppState,
     scanner: &mut Scanner<'_>,
@@ -102,14 +126,8 @@ async fn transaction(
     now_ms: i64,
 ) -> Result<Markup, BrowseError> {
     let BatchHeader { producer_id, producer_epoch, .. } = own.first;
-    let known = state.shared.inspect(move |view| {
-        let written =
-            view.partitions().filter(|log| log.producers().any(|it| it.producer_id == producer_id));
-        let partitions: Vec<TopicPartition> = written.map(|log| log.topic().clone()).collect();
-        let ids = view.txn().list(0, &ListFilters::default()).unwrap_or_default().transactions;
-        (partitions, ids.into_iter().find(|it| it.producer_id == producer_id))
-    });
-    let (partitions, owner) = known.await.ok_or_else(browse::no_response)?;
+    let ProducerUse { partitions, transactional_id } =
+        find_producer(state, scanner.client, producer_id).await?;
     let mut spans = vec![own];
     for partition in partitions {
         if partition == spans[0].partition {
@@ -123,7 +141,7 @@ async fn transaction(
     let began_ms = spans.iter().map(|span| span.first.base_timestamp).min().unwrap_or(now_ms);
     Ok(html! {
         p {
-            @if let Some(owner) = owner { "Transactional id " strong { bdi { (display_name(&owner.transactional_id)) } } ". " }
+            @if let Some(id) = transactional_id { "Transactional id " strong { bdi { (display_name(&id)) } } ". " }
             "Producer " (producer_id) ", epoch " (producer_epoch) ". "
             @match spans[0].marker {
                 Some((marker, decision)) => {
@@ -144,7 +162,7 @@ async fn transaction(
             } } }
         }))
         p.quiet {
-            "This covers " (number(WINDOW)) " offsets around the transaction in the partitions that this broker leads and you may read. "
+            "This covers " (number(WINDOW)) " offsets around the transaction in the partitions that you may read. "
             "Below transaction version 2, the other partitions are inferred from the times of their markers, and may be wrong."
             @if scanner.is_exhausted() { strong { " The search stopped at its size limit." } }
         }
@@ -166,6 +184,7 @@ async fn matching_span(
         if at < 0 { Offset::MAX } else { at },
     )
     .await?;
+    let is_cluster = scanner.client.cluster().await?.is_some();
     let distance = |span: &Span| match (span.marker, own.marker) {
         _ if span.first.producer_epoch != own.first.producer_epoch => None,
         (None, None) => Some(0),
@@ -176,8 +195,12 @@ async fn matching_span(
             let has_own_epoch = marker.producer_epoch != own.first.producer_epoch;
             // Records may carry event times, but the markers of a transaction are written together.
             let distance_ms = marker.max_timestamp.abs_diff(time);
-            (is_same_end && (has_own_epoch || distance_ms <= MARKER_SPREAD_MS))
-                .then_some(distance_ms)
+            // A producer has one transaction at a time.
+            let overlaps =
+                span.last.max_timestamp <= time && own.last.max_timestamp <= marker.max_timestamp;
+            let spread_ms =
+                if is_cluster && overlaps { CLUSTER_MARKER_SPREAD_MS } else { MARKER_SPREAD_MS };
+            (is_same_end && (has_own_epoch || distance_ms <= spread_ms)).then_some(distance_ms)
         }
         _ => None,
     };

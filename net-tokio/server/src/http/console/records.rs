@@ -49,7 +49,7 @@ pub(super) async fn respond(
     let now_ms = wall_ms();
     let read = async {
         let principal = browse::authenticate(&state, peer, &headers).await?;
-        let client = LocalClient::connect(&state.shared, peer.ip(), principal)
+        let client = LocalClient::connect(&state, peer.ip(), principal)
             .await
             .ok_or_else(browse::no_response)?;
         Ok(match uri.path() {
@@ -150,7 +150,7 @@ async fn list(
                 "Searched the keys, values and headers at " (number(page.scanned)) " of " (number(page.total)) " offsets. "
             }
             @if page.is_cut { strong { "Reading stopped after " (bytes(browse::SCAN_BYTES_MAX as u64)) ". Choose a partition or a start. " } }
-            @if page.elsewhere > 0 { strong { "Other brokers lead " (count(page.elsewhere, "partition", "partitions")) ", which their consoles show. " } }
+            @if page.leaderless > 0 { strong { "This omits " (count(page.leaderless, "partition", "partitions")) " that no leader serves. " } }
             a href=(format!("{PATH}?{}", toggled.encode())) { @if query.follows { "Stop following" } @else { "Follow new records" } }
         }
         (listing(query, &page, now_ms))

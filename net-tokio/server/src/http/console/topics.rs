@@ -81,7 +81,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
         h1 { "Topic " (topic.name) }
         p {
             (number(records)) " offsets (records and transaction markers), " (bytes(size)) " on disk. "
-            (number(topic.traffic.messages_in)) " records produced since the broker started."
+            (number(topic.traffic.messages_in)) " records produced to this broker since it started."
         }
         p { a href=(detail_url(records::PATH, name)) { "Browse records" } }
         (chart::throughput(&context.state.throughput.of(Some(topic.id))))
@@ -112,7 +112,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
                         td.number { (number(partition.high_watermark)) }
                         td.number { (bytes(partition.bytes)) }
                     } @else if partition.is_led_elsewhere {
-                        td colspan="4" { "Another broker leads this partition." }
+                        td colspan="4" { "Another broker leads this partition, and has not reported its offsets." }
                     } @else {
                         td colspan="4" { strong { "Offline" } ": its files are corrupt or missing." }
                     }

@@ -5,11 +5,11 @@ mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use clap::{Args, Subcommand};
 use kacrab_protocol::generated::{
-    ApiKey, ConsumerGroupDescribeRequestData, ConsumerProtocolAssignmentData,
-    DeleteGroupsRequestData, DescribeGroupsRequestData, ErrorCode, ListGroupsRequestData,
+    ApiKey, ConsumerGroupDescribeRequestData, DeleteGroupsRequestData, DescribeGroupsRequestData,
+    ErrorCode, ListGroupsRequestData,
 };
 use kacrab_protocol::generated::{
     OffsetDeleteRequestData, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
@@ -19,6 +19,7 @@ use verdict_client::consumer::IsolationLevel;
 use verdict_core::types::TopicPartition;
 
 use super::cluster::{Cluster, Target, call, check};
+use super::offsets::EARLIEST;
 use super::offsets::{LATEST, Position};
 use super::output::{Report, Table, row};
 use super::{CommonOptions, failure, names_or_stdin, text};
@@ -176,10 +177,11 @@ async fn find(cluster: &mut Cluster, id: &str) -> Result<Option<Group>, CliError
         instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
         client_id: member.client_id.to_string(),
         host: member.client_host.to_string(),
-        partitions: is_consumer
-            .then(|| classic_assignment(member.member_assignment.clone()))
-            .flatten()
-            .unwrap_or_default(),
+        partitions: if is_consumer {
+            classic_assignment(member.member_assignment.clone())
+        } else {
+            Vec::new()
+        },
     });
     let state = group.group_state.to_string();
     let assignor = group.protocol_data.to_string();
@@ -196,16 +198,9 @@ fn of_topic(topic: &str, partitions: &[i32]) -> impl Iterator<Item = TopicPartit
 }
 
 /// Decodes an assignment of the consumer protocol. Later versions only append fields.
-fn classic_assignment(mut bytes: Bytes) -> Option<Vec<TopicPartition>> {
-    bytes.try_get_i16().ok()?;
-    let assignment = ConsumerProtocolAssignmentData::read(&mut bytes, 0).ok()?;
-    Some(
-        assignment
-            .assigned_partitions
-            .iter()
-            .flat_map(|it| of_topic(it.topic.as_str(), &it.partitions))
-            .collect(),
-    )
+fn classic_assignment(bytes: Bytes) -> Vec<TopicPartition> {
+    let assigned = verdict_client::assignments::classic(bytes);
+    assigned.iter().flat_map(|(topic, indexes)| of_topic(topic.as_str(), indexes)).collect()
 }
 
 async fn describe(cluster: &mut Cluster, id: &str) -> Result<Report, CliError> {
@@ -227,11 +222,14 @@ async fn describe(cluster: &mut Cluster, id: &str) -> Result<Report, CliError> {
     let mut readable = cluster.partitions(None).await?;
     readable.retain(|it| partitions.contains(it) && cluster.has_leader(it));
     let ends = cluster.list_offsets(&readable, LATEST, IsolationLevel::Uncommitted).await?;
+    let starts = cluster.list_offsets(&readable, EARLIEST, IsolationLevel::Uncommitted).await?;
     let mut offsets =
         Table::new(&["topic", "partition", "committed_offset", "end_offset", "lag", "member"]);
     let mut total = 0;
     for key in partitions {
-        let lag = committed.get(key).zip(ends.get(key)).map(|(offset, end)| (end - offset).max(0));
+        // Deleted records are not left to read.
+        let next = committed.get(key).map(|offset| offset.max(starts.get(key).unwrap_or(&0)));
+        let lag = next.zip(ends.get(key)).map(|(offset, end)| (end - offset).max(0));
         let lag = share_lags.get(key).copied().or(lag);
         total += lag.unwrap_or(0);
         row!(

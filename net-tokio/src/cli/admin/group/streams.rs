@@ -22,20 +22,13 @@ pub(super) async fn find(cluster: &mut Cluster, id: &str) -> Result<Option<Group
         return Ok(None);
     };
     check(format_args!("group {id}"), group.error_code, None)?;
-    let subtopologies = group.topology.and_then(|it| it.subtopologies).unwrap_or_default();
     // A source topic can have fewer partitions than its subtopology has tasks.
     let existing =
         cluster.partitions(None).await?.into_iter().collect::<std::collections::BTreeSet<_>>();
     let members = group.members.iter().map(|member| {
-        let partitions = member.assignment.active_tasks.iter().flat_map(|tasks| {
-            let own = subtopologies.iter().filter(|it| it.subtopology_id == tasks.subtopology_id);
-            let topics = own.flat_map(|it| {
-                it.source_topics
-                    .iter()
-                    .chain(it.repartition_source_topics.iter().map(|topic| &topic.name))
-            });
-            topics.flat_map(|topic| of_topic(topic, &tasks.partitions))
-        });
+        let assigned = verdict_client::assignments::streams(&group, member);
+        let partitions =
+            assigned.iter().flat_map(|(topic, indexes)| of_topic(topic.as_str(), indexes));
         Member {
             id: member.member_id.to_string(),
             instance_id: member.instance_id.as_deref().map(str::to_owned),

@@ -1,0 +1,124 @@
+//! Sends the console's requests to all brokers of a cluster, as the inter-broker principal.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kacrab_protocol::generated::MetadataRequestData;
+use tokio::time::timeout;
+use verdict_client::Client;
+use verdict_core::cluster::{BrokerRegistration, NodeId};
+use verdict_core::error::ErrorCode;
+use verdict_core::types::TopicPartition;
+use verdict_core::wire::{Request, Response, code_name};
+
+use crate::cluster::InterBrokerConfig;
+use crate::network::connection::ConnectionContext;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The reason why the console cannot show another broker's part of the cluster.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum ClusterError {
+    #[error("this broker has not joined its cluster")]
+    NotJoined,
+    #[error("broker {0} did not respond: {1}")]
+    Unreachable(NodeId, String),
+    #[error("broker {0} responded with {name}", name = code_name(*.1))]
+    Rejected(NodeId, i16),
+    #[error("the inter-broker principal lacks Describe or Read permissions; add it to super.users")]
+    Denied,
+}
+
+/// Sends a request, and returns the body of its response.
+macro_rules! call {
+    ($client:expr, $node:expr, $api:ident $version:literal, $request:expr) => {
+        match $client.call($node, $version, &verdict_core::wire::Request::$api($request)).await? {
+            verdict_core::wire::Response::$api(body) => body,
+            _ => unreachable!("the client decodes the response to its request"),
+        }
+    };
+}
+pub(super) use call;
+
+/// Connections to the live brokers, and the leaders of all partitions.
+pub(super) struct ClusterClient {
+    config: InterBrokerConfig,
+    brokers: Vec<BrokerRegistration>,
+    connections: BTreeMap<NodeId, Client>,
+    leaders: BTreeMap<TopicPartition, NodeId>,
+}
+
+impl ClusterClient {
+    pub(super) async fn connect(
+        context: &ConnectionContext,
+        config: &InterBrokerConfig,
+    ) -> Result<Self, ClusterError> {
+        let known = context.inspect(|view| (view.config().node_id, view.members().to_vec())).await;
+        let (own, brokers) = known.ok_or(ClusterError::NotJoined)?;
+        let mut client = Self {
+            config: config.clone(),
+            brokers,
+            connections: BTreeMap::new(),
+            leaders: BTreeMap::new(),
+        };
+        let request = MetadataRequestData::default().with_topics(None);
+        for topic in call!(client, own, Metadata 9, request).topics {
+            let name = topic.name.unwrap_or_default();
+            for partition in topic.partitions {
+                let key = TopicPartition::new(name.as_str(), partition.partition_index);
+                client.leaders.insert(key, partition.leader_id);
+            }
+        }
+        Ok(client)
+    }
+
+    pub(super) fn nodes(&self) -> Vec<NodeId> {
+        self.brokers.iter().map(|broker| broker.id).collect()
+    }
+
+    pub(super) fn leader(&self, partition: &TopicPartition) -> Option<NodeId> {
+        self.leaders.get(partition).copied().filter(|node| *node >= 0)
+    }
+
+    /// Returns the partitions of a leader in order.
+    pub(super) fn led_by(&self, node: NodeId) -> Vec<TopicPartition> {
+        let led = self.leaders.iter().filter(|(_, leader)| **leader == node);
+        led.map(|(partition, _)| partition.clone()).collect()
+    }
+
+    /// Fails if the response would be incomplete for lack of a permission or of a loaded coordinator.
+    pub(super) async fn call(
+        &mut self,
+        node: NodeId,
+        version: i16,
+        request: &Request,
+    ) -> Result<Response, ClusterError> {
+        let broker = self.brokers.iter().find(|it| it.id == node).ok_or(ClusterError::NotJoined)?;
+        let exchange = async {
+            let mut connection = match self.connections.remove(&node) {
+                Some(connection) => connection,
+                None => self.config.connect(broker, "verdict-console").await?,
+            };
+            let response = connection.call(version, request).await?;
+            self.connections.insert(node, connection);
+            Ok::<_, verdict_client::ClientError>(response)
+        };
+        let response = match timeout(REQUEST_TIMEOUT, exchange).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(error)) => return Err(ClusterError::Unreachable(node, error.to_string())),
+            Err(_) => return Err(ClusterError::Unreachable(node, "the request timed out".into())),
+        };
+        let mut failure = None;
+        response.for_each_error(|code| match code.into() {
+            ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::GroupAuthorizationFailed
+            | ErrorCode::ClusterAuthorizationFailed
+            | ErrorCode::TransactionalIdAuthorizationFailed => failure = Some(ClusterError::Denied),
+            ErrorCode::CoordinatorLoadInProgress => {
+                failure = Some(ClusterError::Rejected(node, code));
+            }
+            _ => {}
+        });
+        failure.map_or(Ok(response), Err)
+    }
+}

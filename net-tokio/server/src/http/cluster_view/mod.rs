@@ -1,0 +1,237 @@
+//! Extends this broker's snapshot with the partitions, transactions and groups of the other brokers.
+
+mod groups;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kacrab_protocol::generated as kafka;
+use verdict_client::consumer::list_offsets_request;
+use verdict_core::cluster::NodeId;
+use verdict_core::node::{BlockedPartition, BrokerMetrics, PartitionMetrics};
+use verdict_core::partition::ProducerDescription;
+use verdict_core::txn::{OpenTransaction, TxnState};
+use verdict_core::types::{Offset, ProducerId, TopicPartition};
+
+use super::cluster_client::{ClusterClient, ClusterError, call};
+use super::snapshot::{BrokerSnapshot, partition_metrics};
+use verdict_client::consumer::IsolationLevel;
+
+/// The lists omit what the principal may not describe. A request for this name reveals that.
+const UNUSED_NAME: &str = "verdict-console-permission-check";
+
+pub(super) async fn capture(
+    mut client: ClusterClient,
+    local: &BrokerSnapshot,
+) -> Result<Arc<BrokerSnapshot>, ClusterError> {
+    let client = &mut client;
+    let mut metrics = local.broker_metrics.clone();
+    metrics.transactions.clear();
+    metrics.transactional_ids = 0;
+    metrics.group_figures.clear();
+    metrics.share.partitions.clear();
+    for node in client.nodes() {
+        read_partitions(client, node, &mut metrics).await?;
+    }
+    let blocked_before = blocked_partitions(client, &metrics).await?;
+    for node in client.nodes() {
+        read_transactions(client, node, &mut metrics).await?;
+        groups::read(client, node, &mut metrics).await?;
+    }
+    // A transaction that has ended meanwhile would look as if no coordinator knew it.
+    metrics.held = blocked_partitions(client, &metrics).await?;
+    metrics.held.retain(|it| blocked_before.iter().any(|before| before.partition == it.partition));
+    let internal = metrics.topics.iter().filter(|topic| topic.name.is_internal());
+    let has_coordinators = internal.flat_map(|topic| &topic.partitions).all(|it| it.is_led);
+    metrics.knows_transactions = has_coordinators;
+    metrics.knows_groups = has_coordinators;
+    metrics.groups = metrics.group_figures.len();
+    Ok(Arc::new(BrokerSnapshot::new(metrics, local.total_traffic, local.wall_ms)))
+}
+
+fn partition_mut<'a>(
+    metrics: &'a mut BrokerMetrics,
+    partition: &TopicPartition,
+) -> Option<&'a mut PartitionMetrics> {
+    let at = metrics.topics.binary_search_by(|topic| topic.name.cmp(&partition.topic)).ok()?;
+    metrics.topics[at].partitions.get_mut(usize::try_from(partition.partition).ok()?)
+}
+
+async fn list_offsets(
+    client: &mut ClusterClient,
+    node: NodeId,
+    timestamp: i64,
+    isolation: IsolationLevel,
+) -> Result<BTreeMap<TopicPartition, Offset>, ClusterError> {
+    let request = list_offsets_request(&client.led_by(node), timestamp, isolation);
+    let mut offsets = BTreeMap::new();
+    for topic in call!(client, node, ListOffsets 5, request).topics {
+        for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
+            offsets.insert(TopicPartition::new(topic.name.as_str(), it.partition_index), it.offset);
+        }
+    }
+    Ok(offsets)
+}
+
+async fn read_partitions(
+    client: &mut ClusterClient,
+    node: NodeId,
+    metrics: &mut BrokerMetrics,
+) -> Result<(), ClusterError> {
+    // Offsets only grow, so in this order none exceeds the next.
+    let starts = list_offsets(client, node, -2, IsolationLevel::Uncommitted).await?;
+    let stable = list_offsets(client, node, -1, IsolationLevel::Committed).await?;
+    for (partition, end) in list_offsets(client, node, -1, IsolationLevel::Uncommitted).await? {
+        if let Some(log) = partition_mut(metrics, &partition)
+            && let Some(&log_start) = starts.get(&partition)
+            && let Some(&last_stable_offset) = stable.get(&partition)
+        {
+            *log = PartitionMetrics {
+                is_led: true,
+                is_led_elsewhere: false,
+                log_start,
+                last_stable_offset,
+                high_watermark: end,
+                log_end: end,
+                ..*log
+            };
+        }
+    }
+    let request = kafka::DescribeLogDirsRequestData::default().with_topics(None);
+    for topic in
+        call!(client, node, DescribeLogDirs 4, request).results.iter().flat_map(|it| &it.topics)
+    {
+        for it in &topic.partitions {
+            let partition = TopicPartition::new(topic.name.as_str(), it.partition_index);
+            if client.leader(&partition) == Some(node)
+                && let Some(log) = partition_mut(metrics, &partition)
+            {
+                log.bytes = it.partition_size.try_into().unwrap_or(0);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the producers of the selected partitions.
+async fn producers(
+    client: &mut ClusterClient,
+    is_selected: impl Fn(&TopicPartition) -> bool,
+) -> Result<Vec<(TopicPartition, ProducerDescription)>, ClusterError> {
+    let mut found = Vec::new();
+    for node in client.nodes() {
+        let mut partitions = client.led_by(node);
+        partitions.retain(&is_selected);
+        let mut request = kafka::DescribeProducersRequestData::default();
+        for of_topic in partitions.chunk_by(|one, other| one.topic == other.topic) {
+            request.topics.push(kafka::describe_producers_request::TopicRequest {
+                name: of_topic[0].topic.to_string().into(),
+                partition_indexes: of_topic.iter().map(|it| it.partition).collect(),
+                ..Default::default()
+            });
+        }
+        for topic in call!(client, node, DescribeProducers 0, request).topics {
+            for partition in topic.partitions {
+                let key = TopicPartition::new(topic.name.as_str(), partition.partition_index);
+                for it in partition.active_producers {
+                    let producer = ProducerDescription {
+                        producer_id: it.producer_id,
+                        producer_epoch: it.producer_epoch,
+                        last_sequence: it.last_sequence,
+                        last_timestamp_ms: it.last_timestamp,
+                        coordinator_epoch: it.coordinator_epoch,
+                        current_txn_start_offset: it.current_txn_start_offset,
+                    };
+                    found.push((key.clone(), producer));
+                }
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the partitions in which the transaction at the last stable offset is still open.
+async fn blocked_partitions(
+    client: &mut ClusterClient,
+    metrics: &BrokerMetrics,
+) -> Result<Vec<BlockedPartition>, ClusterError> {
+    let is_unstable = |partition: &TopicPartition| {
+        partition_metrics(metrics, partition)
+            .is_some_and(|it| it.last_stable_offset < it.high_watermark)
+    };
+    let mut blocked = BTreeMap::new();
+    for (partition, producer) in producers(client, is_unstable).await? {
+        let Some(log) = partition_metrics(metrics, &partition) else { continue };
+        let last_stable_offset = log.last_stable_offset;
+        if (0..=last_stable_offset).contains(&producer.current_txn_start_offset) {
+            let hidden = log.high_watermark.abs_diff(last_stable_offset);
+            blocked.insert(
+                partition.clone(),
+                BlockedPartition { partition, last_stable_offset, hidden, producer },
+            );
+        }
+    }
+    Ok(blocked.into_values().collect())
+}
+
+async fn read_transactions(
+    client: &mut ClusterClient,
+    node: NodeId,
+    metrics: &mut BrokerMetrics,
+) -> Result<(), ClusterError> {
+    use TxnState::{Ongoing, PrepareAbort, PrepareCommit, PrepareEpochFence};
+    let open_state = |name: &str| {
+        TxnState::from_name(name).filter(|state| {
+            matches!(state, Ongoing | PrepareAbort | PrepareCommit | PrepareEpochFence)
+        })
+    };
+    let request = kafka::ListTransactionsRequestData::default();
+    let mut listed = call!(client, node, ListTransactions 0, request).transaction_states;
+    metrics.transactional_ids += listed.len();
+    listed.retain(|it| open_state(it.transaction_state.as_str()).is_some());
+    let mut request = kafka::DescribeTransactionsRequestData::default();
+    request.transactional_ids.extend(listed.into_iter().map(|it| it.transactional_id));
+    request.transactional_ids.push(UNUSED_NAME.to_owned().into());
+    for it in call!(client, node, DescribeTransactions 0, request).transaction_states {
+        let Some(state) = open_state(it.transaction_state.as_str()) else { continue };
+        metrics.transactions.push(OpenTransaction {
+            transactional_id: it.transactional_id.as_str().into(),
+            producer_id: it.producer_id,
+            producer_epoch: it.producer_epoch,
+            state,
+            start_ms: it.transaction_start_time_ms,
+            timeout_ms: (it.transaction_timeout_ms != i32::MAX)
+                .then_some(it.transaction_timeout_ms),
+            partitions: it.topics.iter().map(|topic| topic.partitions.len()).sum(),
+        });
+    }
+    Ok(())
+}
+
+/// The partitions that know a producer id, and its transactional id.
+pub(super) struct ProducerUse {
+    pub(super) partitions: Vec<TopicPartition>,
+    pub(super) transactional_id: Option<String>,
+}
+
+pub(super) async fn find_producer(
+    client: &mut ClusterClient,
+    id: ProducerId,
+) -> Result<ProducerUse, ClusterError> {
+    let mut all = producers(client, |_| true).await?;
+    all.retain(|(_, producer)| producer.producer_id == id);
+    let mut transactional_id = None;
+    for node in client.nodes() {
+        let request =
+            kafka::ListTransactionsRequestData::default().with_producer_id_filters(vec![id]);
+        if let Some(owner) =
+            call!(client, node, ListTransactions 0, request).transaction_states.pop()
+        {
+            transactional_id = Some(owner.transactional_id.to_string());
+        }
+    }
+    Ok(ProducerUse {
+        partitions: all.into_iter().map(|(partition, _)| partition).collect(),
+        transactional_id,
+    })
+}

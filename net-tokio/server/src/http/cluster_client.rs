@@ -21,6 +21,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) enum ClusterError {
     #[error("this broker has not joined its cluster")]
     NotJoined,
+    #[error("the other brokers did not respond in time")]
+    TimedOut,
     #[error("broker {0} did not respond: {1}")]
     Unreachable(NodeId, String),
     #[error("broker {0} responded with {name}", name = code_name(*.1))]
@@ -46,6 +48,8 @@ pub(super) struct ClusterClient {
     brokers: Vec<BrokerRegistration>,
     connections: BTreeMap<NodeId, Client>,
     leaders: BTreeMap<TopicPartition, NodeId>,
+    /// The brokers that have not responded. A page waits for each of them only once.
+    failures: BTreeMap<NodeId, ClusterError>,
 }
 
 impl ClusterClient {
@@ -60,6 +64,7 @@ impl ClusterClient {
             brokers,
             connections: BTreeMap::new(),
             leaders: BTreeMap::new(),
+            failures: BTreeMap::new(),
         };
         let request = MetadataRequestData::default().with_topics(None);
         for topic in call!(client, own, Metadata 9, request).topics {
@@ -94,6 +99,9 @@ impl ClusterClient {
         request: &Request,
     ) -> Result<Response, ClusterError> {
         let broker = self.brokers.iter().find(|it| it.id == node).ok_or(ClusterError::NotJoined)?;
+        if let Some(failure) = self.failures.get(&node) {
+            return Err(failure.clone());
+        }
         let exchange = async {
             let mut connection = match self.connections.remove(&node) {
                 Some(connection) => connection,
@@ -103,11 +111,15 @@ impl ClusterClient {
             self.connections.insert(node, connection);
             Ok::<_, verdict_client::ClientError>(response)
         };
-        let response = match timeout(REQUEST_TIMEOUT, exchange).await {
-            Ok(Ok(response)) => response,
-            Ok(Err(error)) => return Err(ClusterError::Unreachable(node, error.to_string())),
-            Err(_) => return Err(ClusterError::Unreachable(node, "the request timed out".into())),
+        let result = match timeout(REQUEST_TIMEOUT, exchange).await {
+            Ok(result) => result.map_err(|error| error.to_string()),
+            Err(_) => Err("the request timed out".into()),
         };
+        let response = result.map_err(|reason| {
+            let failure = ClusterError::Unreachable(node, reason);
+            self.failures.insert(node, failure.clone());
+            failure
+        })?;
         let mut failure = None;
         response.for_each_error(|code| match code.into() {
             ErrorCode::TopicAuthorizationFailed

@@ -50,6 +50,12 @@ pub(super) async fn read(
         let id = listed.group_id.as_str();
         let kind = listed.group_type.as_str().to_lowercase();
         let members = members.remove(id).unwrap_or_default();
+        let mut offsets = offsets.remove(id).unwrap_or_default();
+        let is_served = |it: &CommittedOffset| {
+            partition_metrics(metrics, &it.partition).is_some_and(|log| log.is_led)
+        };
+        let is_cut = !offsets.iter().all(is_served);
+        offsets.retain(is_served);
         let state =
             STATES.into_iter().find(|it| *it == listed.group_state.as_str()).unwrap_or("Unknown");
         metrics.group_figures.push(GroupMetrics {
@@ -60,8 +66,8 @@ pub(super) async fn read(
                 members: members.len(),
             },
             members,
-            offsets: offsets.remove(id).unwrap_or_default(),
-            is_cut: false,
+            offsets,
+            is_cut,
             is_share: kind == "share",
         });
     }
@@ -141,7 +147,7 @@ async fn committed_offsets(
         for topic in group.topics {
             for it in topic.partitions.iter().filter(|it| it.committed_offset >= 0) {
                 let partition = TopicPartition::new(topic.name.as_str(), it.partition_index);
-                if let Some(log) = partition_metrics(metrics, &partition).filter(|log| log.is_led) {
+                if let Some(log) = partition_metrics(metrics, &partition) {
                     offsets.push(CommittedOffset {
                         partition,
                         offset: it.committed_offset,

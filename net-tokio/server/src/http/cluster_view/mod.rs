@@ -4,6 +4,7 @@ mod groups;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use verdict_collections::IndirectSort;
 
 use kacrab_protocol::generated as kafka;
 use verdict_client::consumer::list_offsets_request;
@@ -42,9 +43,16 @@ pub(super) async fn capture(
     metrics.held = blocked_partitions(client, &metrics).await?;
     metrics.held.retain(|it| blocked_before.iter().any(|before| before.partition == it.partition));
     let internal = metrics.topics.iter().filter(|topic| topic.name.is_internal());
-    let has_coordinators = internal.flat_map(|topic| &topic.partitions).all(|it| it.is_led);
+    let mut has_coordinators = internal.flat_map(|topic| &topic.partitions).all(|it| it.is_led);
+    // A coordinator that has moved meanwhile may have been missed on both brokers.
+    for node in client.nodes() {
+        let served = list_offsets(client, node, -1, IsolationLevel::Uncommitted).await?;
+        has_coordinators &=
+            client.led_by(node).iter().all(|it| !it.topic.is_internal() || served.contains_key(it));
+    }
+    metrics.transactions.order_by_key(|open| open.start_ms);
     metrics.knows_transactions = has_coordinators;
-    metrics.knows_groups = has_coordinators;
+    metrics.knows_groups = has_coordinators && metrics.group_figures.iter().all(|it| !it.is_cut);
     metrics.groups = metrics.group_figures.len();
     Ok(Arc::new(BrokerSnapshot::new(metrics, local.total_traffic, local.wall_ms)))
 }
@@ -212,6 +220,8 @@ async fn read_transactions(
 pub(super) struct ProducerUse {
     pub(super) partitions: Vec<TopicPartition>,
     pub(super) transactional_id: Option<String>,
+    /// The reason why the other brokers of the cluster were not asked.
+    pub(super) failure: Option<ClusterError>,
 }
 
 pub(super) async fn find_producer(
@@ -233,5 +243,6 @@ pub(super) async fn find_producer(
     Ok(ProducerUse {
         partitions: all.into_iter().map(|(partition, _)| partition).collect(),
         transactional_id,
+        failure: None,
     })
 }

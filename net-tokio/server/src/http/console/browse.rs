@@ -1,5 +1,6 @@
 //! Reads one page of records for the record browser, as the authenticated user.
 
+use kacrab_protocol::generated::{MetadataRequestData, metadata_request::MetadataRequestTopic};
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::ControlFlow;
@@ -414,7 +415,7 @@ fn shorten(partition: i32, mut entry: LogEntry) -> ShownEntry {
     ShownEntry { partition, entry, full_bytes: is_cut.then_some(full_bytes) }
 }
 
-/// Sends a request to the partition's leader. This broker authorizes it before it checks the leader.
+/// Sends a request to the partition's leader.
 async fn call(
     client: &LocalClient,
     partition: &TopicPartition,
@@ -426,9 +427,36 @@ async fn call(
         && let Some(mut cluster) = client.cluster().await?
         && let Some(leader) = cluster.leader(partition)
     {
-        return checked(cluster.call(leader, version, &request).await?);
+        require_read_permission(client, partition).await?;
+        return match cluster.call(leader, version, &request).await {
+            Err(ClusterError::Unreachable(..)) => Err(BrowseError::NotLeader),
+            response => checked(response?),
+        };
     }
     local
+}
+
+/// The leader sees only the inter-broker principal. NOT_LEADER_OR_FOLLOWER does not prove that the
+/// user may read, because a broker that is stopping returns it before it authorizes a request.
+async fn require_read_permission(
+    client: &LocalClient,
+    partition: &TopicPartition,
+) -> Result<(), BrowseError> {
+    const READ_BIT: i32 = 1 << 3;
+    let topic = MetadataRequestTopic::default().with_name(Some(partition.topic.to_string().into()));
+    let request = MetadataRequestData::default()
+        .with_topics(Some(vec![topic]))
+        .with_allow_auto_topic_creation(false)
+        .with_include_topic_authorized_operations(true);
+    let Some(Response::Metadata(response)) = client.call(9, Request::Metadata(request)).await
+    else {
+        return Err(no_response());
+    };
+    let may_read = response
+        .topics
+        .iter()
+        .any(|it| it.error_code == 0 && it.topic_authorized_operations & READ_BIT != 0);
+    if may_read { Ok(()) } else { Err(BrowseError::Denied) }
 }
 
 fn checked(response: Response) -> Result<Response, BrowseError> {

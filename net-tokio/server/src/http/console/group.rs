@@ -55,7 +55,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
         }
         @if group.is_cut {
             p.bad { "This page is incomplete because the broker has too many groups, members and \
-                 offsets to list." }
+                 offsets to list, or because a partition has no leader." }
         }
         h2 { "Partitions" }
         @if rows.is_empty() {

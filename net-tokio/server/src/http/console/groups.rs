@@ -31,7 +31,7 @@ pub(super) fn by_lag(snapshot: &BrokerSnapshot) -> Vec<GroupRow<'_>> {
 pub(super) fn loading_notice(snapshot: &BrokerSnapshot) -> Markup {
     html! {
         @if !snapshot.broker_metrics.knows_groups {
-            p { "The broker is still loading the consumer groups. Reload this page in a moment." }
+            p { "Some groups or their partitions are not loaded yet. Reload this page in a moment." }
         }
     }
 }

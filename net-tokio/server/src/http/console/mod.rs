@@ -137,8 +137,17 @@ async fn shown_snapshot(
 ) -> (BrokerSnapshot, Vec<String>) {
     let mut notices = Vec::new();
     if let Some(cluster) = &state.cluster {
-        match cluster.get().await.unwrap_or(Err(ClusterError::NotJoined)) {
-            Ok(whole) => snapshot = whole,
+        let captured = tokio::time::timeout(std::time::Duration::from_secs(5), cluster.get()).await;
+        match captured.ok().flatten().unwrap_or(Err(ClusterError::TimedOut)) {
+            Ok(whole) => {
+                let partitions =
+                    whole.broker_metrics.topics.iter().flat_map(|topic| &topic.partitions);
+                let unserved = partitions.filter(|it| it.is_led_elsewhere).count();
+                if unserved > 0 {
+                    notices.push(format!("Partitions of other brokers that are offline or moving, and are omitted: {unserved}."));
+                }
+                snapshot = whole;
+            }
             Err(error) => {
                 notices.push(format!("This page covers only this broker, because {error}."));
             }

@@ -103,8 +103,12 @@ async fn find_producer(
     client: &LocalClient,
     id: i64,
 ) -> Result<ProducerUse, BrowseError> {
+    let mut failure = None;
     if let Some(mut cluster) = client.cluster().await? {
-        return Ok(cluster_view::find_producer(&mut cluster, id).await?);
+        match cluster_view::find_producer(&mut cluster, id).await {
+            Ok(found) => return Ok(found),
+            Err(error) => failure = Some(error),
+        }
     }
     let known = state.shared.inspect(move |view| {
         let written =
@@ -114,6 +118,7 @@ async fn find_producer(
         ProducerUse {
             partitions: written.map(|log| log.topic().clone()).collect(),
             transactional_id: owner.map(|it| it.transactional_id.to_string()),
+            failure,
         }
     });
     known.await.ok_or_else(browse::no_response)
@@ -126,7 +131,7 @@ async fn transaction(
     now_ms: i64,
 ) -> Result<Markup, BrowseError> {
     let BatchHeader { producer_id, producer_epoch, .. } = own.first;
-    let ProducerUse { partitions, transactional_id } =
+    let ProducerUse { partitions, transactional_id, failure } =
         find_producer(state, scanner.client, producer_id).await?;
     let mut spans = vec![own];
     for partition in partitions {
@@ -164,6 +169,7 @@ async fn transaction(
         p.quiet {
             "This covers " (number(WINDOW)) " offsets around the transaction in the partitions that you may read. "
             "Below transaction version 2, the other partitions are inferred from the times of their markers, and may be wrong."
+            @if let Some(failure) = failure { strong { " The partitions of other brokers are missing, because " (failure) "." } }
             @if scanner.is_exhausted() { strong { " The search stopped at its size limit." } }
         }
     })

@@ -33,6 +33,8 @@ pub(super) struct ErasurePlan {
     replacements: Vec<Replacement>,
     /// The keys of the snapshots and bundles that may repeat the credentials.
     redundant: ChunkSet<String>,
+    /// The objects without a copy. Release 1a65ad1 wrote bundles instead.
+    uncopied: Vec<u64>,
 }
 
 impl ErasurePlan {
@@ -53,10 +55,23 @@ impl ErasurePlan {
                 }
             }
         }
-        if !replacements.is_empty() {
-            redundant.extend(bucket.list(keys::SNAPSHOTS)?);
+        for number in snapshot::listed(bucket.perform(snapshot::list())?) {
+            let key = keys::snapshot(number);
+            let bytes = bucket.get(&key)?.unwrap_or_default();
+            let old = snapshot::decode(&bytes, number)
+                .map_err(|_| MaintenanceError::Conflict(key.clone()))?;
+            let is_obsolete =
+                |record: &Bytes| !live.contains(record) && removal_of_secret(record).is_some();
+            if !replacements.is_empty()
+                || old.records().iter().any(|(_, record)| is_obsolete(record))
+            {
+                redundant.insert(key);
+            }
         }
-        Ok(Self { state, replacements, redundant })
+        let listed: ChunkSet<String> = bucket.list(keys::METADATA)?.into_iter().collect();
+        let uncopied =
+            (0..state.next()).filter(|it| !listed.contains(&keys::metadata_copy(*it))).collect();
+        Ok(Self { state, replacements, redundant, uncopied })
     }
 
     pub(super) fn actions(&self) -> Vec<String> {
@@ -69,18 +84,24 @@ impl ErasurePlan {
         mut self,
         bucket: &mut BucketAccess<'_, '_>,
     ) -> Result<(), MaintenanceError> {
-        if self.replacements.is_empty() {
+        for &number in &self.uncopied {
+            let key = keys::metadata(number);
+            let bytes = bucket.get(&key)?.ok_or(MaintenanceError::Conflict(key))?;
+            bucket.create(&keys::metadata_copy(number), &bytes)?;
+        }
+        if self.replacements.is_empty() && self.redundant.is_empty() {
             return Ok(());
         }
-        // This PUT fails if a broker has joined. It also makes the next backup read all objects.
-        let number = self.state.next();
-        let empty = repack(number, Incarnation(0), &entry::encode(&[]));
-        bucket.create(&keys::metadata(number), &empty.bytes)?;
-        bucket.create(&keys::metadata_copy(number), &empty.bytes)?;
-        empty.apply_to(&mut self.state).expect("an object without entries applies");
-
-        // With this snapshot, brokers can start even if the erasure is interrupted.
-        bucket.create(&keys::snapshot(self.state.next()), &snapshot::encode(&self.state))?;
+        // An interruption can lose the object that is being replaced, so two snapshots cover it.
+        for _ in 0..2 {
+            // This PUT fails if a broker has joined. It also makes the next backup read all objects.
+            let number = self.state.next();
+            let empty = repack(number, Incarnation(0), &entry::encode(&[]));
+            bucket.create(&keys::metadata(number), &empty.bytes)?;
+            bucket.create(&keys::metadata_copy(number), &empty.bytes)?;
+            empty.apply_to(&mut self.state).expect("an object without entries applies");
+            bucket.create(&keys::snapshot(self.state.next()), &snapshot::encode(&self.state))?;
+        }
         for key in self.redundant {
             bucket.perform(BucketOp::Delete { key })?;
         }

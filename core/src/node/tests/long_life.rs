@@ -97,10 +97,13 @@ pub(super) fn assert_no_growth<const N: usize>(days: &[[(&str, usize); N]]) {
 /// Returns the file operations of each background job, and their bytes.
 fn job_costs(partitions: i32) -> Vec<(&'static str, usize, usize)> {
     let mut node = TestNode::open();
-    node.topic_with("t", partitions, &[("retention.ms", "3600000")]);
     let producer = node.idempotent();
-    for partition in 0..partitions {
-        node.write(&format!("t-{partition}"), producer, 0, 1).unwrap();
+    // One request creates at most 10,000 partitions.
+    for topic in ["t", "u"] {
+        node.topic_with(topic, partitions / 2, &[("retention.ms", "3600000")]);
+        for partition in 0..partitions / 2 {
+            node.write(&format!("{topic}-{partition}"), producer, 0, 1).unwrap();
+        }
     }
     node = node.restart();
     let mut backups = InMemoryBucket::default();

@@ -108,6 +108,18 @@ fn interrupted_erasure_leaves_a_usable_bucket_and_can_be_repeated() {
         cluster.stop(1);
         cluster.try_repair(true).unwrap();
         cluster.erase(true).unwrap();
+        assert_eq!(cluster.keys("metadata/").len(), 2 * cluster.keys(".copy").len());
         cluster.assert_only_the_old_credential_is_gone();
     }
+}
+
+#[test]
+fn credential_that_only_a_snapshot_still_has_is_erased() {
+    let mut cluster = with_replaced_credential();
+    let has_salt = |bytes: &Bytes| bytes.windows(8).any(|it| it == b"old salt");
+    cluster.bucket.objects.retain(|key, bytes| !(key.starts_with("metadata/") && has_salt(bytes)));
+    cluster.try_repair(true).unwrap();
+    assert!(cluster.stores("old salt"));
+    cluster.erase(true).unwrap();
+    cluster.assert_only_the_old_credential_is_gone();
 }

@@ -52,7 +52,7 @@ impl TestCluster {
         self.write(&format!("{topic}-0"), Some(&id), producer, 0).unwrap();
         assert_eq!(txn_offsets(self.call(1, 5, txn_offset(&id, producer, &id, "t-0", 1, ""))), 0);
         ended(self.call(1, 5, end(&id, producer, COMMIT))).unwrap();
-        self.pass_ms(70_000);
+        self.pass_ms(8_000);
     }
 }
 
@@ -90,25 +90,33 @@ fn incremental_backup_reuses_no_metadata_of_another_history() {
 #[ignore = "slow without optimization; `.ci/run test` runs it"]
 fn a_year_of_churn_adds_only_metadata_objects_and_seals() {
     let mut cluster = TestCluster::with(&[1], |config| {
-        config.metadata_snapshot_interval = 32;
+        config.metadata_snapshot_interval = 8;
         for name in [
+            "verdict.lease.ms",
+            "log.cleaner.backoff.ms",
+            "log.initial.task.delay.ms",
             "log.retention.check.interval.ms",
             "offsets.retention.check.interval.ms",
             "producer.id.expiration.check.interval.ms",
             "transaction.remove.expired.transaction.cleanup.interval.ms",
         ] {
-            config.set(name, "10000").unwrap();
+            config.set(name, "1000").unwrap();
         }
         config.set("log.cleaner.min.cleanable.ratio", "0.05").unwrap();
     });
     cluster.create(1, &[]);
     let mut backups = TestBackups::default();
     let mut days = Vec::new();
+    let mut start_requests = 0;
     for day in 0..365 {
         cluster.now.wall_ms += DAY_MS;
-        cluster.bucket_ops.clear();
-        cluster.join(1);
-        let start_requests = cluster.bucket_ops.len();
+        cluster.broker(1).now.wall_ms += DAY_MS;
+        // As in Kafka, each restart adds a leader epoch to the compacted logs for good.
+        if day % 30 == 29 {
+            cluster.bucket_ops.clear();
+            cluster.join(1);
+            start_requests = cluster.bucket_ops.len();
+        }
         cluster.work_for_a_day(day);
         let objects = cluster.bucket.objects.iter();
         let data = objects
@@ -130,11 +138,14 @@ fn a_year_of_churn_adds_only_metadata_objects_and_seals() {
 /// Returns the requests of each background job, and the bytes that they read.
 fn job_costs(partitions: i32) -> Vec<(&'static str, usize, usize)> {
     let mut cluster = TestCluster::with(&[1, 2], |config| {
+        config.verdict_journal_bytes = 8 << 20;
         config.set("log.retention.check.interval.ms", "10000").unwrap();
     });
-    cluster.create(partitions, &[("retention.ms", "3600000")]);
-    for partition in 0..partitions {
-        cluster.produce_record(&format!("t-{partition}"), 0, 30_000);
+    for topic in ["t", "u"] {
+        cluster.call(2, 7, create_topics(topic, partitions / 2, &[("retention.ms", "3600000")]));
+        for partition in 0..partitions / 2 {
+            cluster.produce_record(&format!("{topic}-{partition}"), 0, 30_000);
+        }
     }
     cluster.pass_ms(30_000);
     let mut costs = Vec::new();

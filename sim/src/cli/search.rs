@@ -111,7 +111,7 @@ impl SearchCommand<'_> {
             return TestCase::new(name, took, None);
         }
         let reason = match unfinished {
-            0 => format!("the search stopped after {schedules}"),
+            0 => format!("the search stopped after {schedules}, at its time limit or on a signal"),
             _ => format!(
                 "in {unfinished} schedules the clients did not finish within cluster.work_ms"
             ),

@@ -236,6 +236,9 @@ impl ScenarioClients {
         if entry.kind.get_ref() == "plain" {
             producer.disable_idempotence();
         }
+        if entry.pipeline.as_ref().is_some_and(|pipeline| *pipeline.get_ref()) {
+            producer.pipeline_first_batch();
+        }
         if entry.delivery_ms.is_some() {
             producer.give_up_after(number(entry.delivery_ms.as_ref(), 0, 1..=12_000)? * 1_000);
         }
@@ -307,6 +310,11 @@ fn check_keys(entry: &ClientEntry, kind: ClientKind) -> ParseResult<()> {
                 .map(|key| ParseError::at(key, FOR_MEMBERS)),
         )
         .find(|_| kind != ClientKind::Member);
+    if let Some(key) = &entry.pipeline
+        && !matches!(kind, ClientKind::Producer(_))
+    {
+        return Err(ParseError::at(key, "this key applies only to producers"));
+    }
     if let Some(key) = &entry.delivery_ms
         && !matches!(kind, ClientKind::Producer(_))
     {

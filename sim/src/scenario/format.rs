@@ -125,6 +125,8 @@ pub(super) struct ClientEntry {
     /// Whether requests may arrive after their connection has closed. Always the case except for
     /// `classic`.
     pub(super) late: Option<Spanned<bool>>,
+    /// Whether a producer sends further batches before a partition has accepted its first.
+    pub(super) pipeline: Option<Spanned<bool>>,
     /// The time for which a producer retries a batch or an offset commit.
     pub(super) delivery_ms: Option<Spanned<u64>>,
     pub(super) require_stable: Option<Spanned<bool>>,

@@ -19,6 +19,8 @@ struct SavedTransaction {
 pub(super) struct ScriptState {
     /// Whether batches have no producer ID and no sequence number.
     pub(super) is_plain: bool,
+    /// Whether a second batch may follow before the partition has accepted the first.
+    pub(super) pipelines_first_batch: bool,
     /// The time for which an offset commit is retried, if it differs from the default.
     pub(super) give_up_us: Option<u64>,
     /// The chosen keys and offsets, and the uses of `anyway`, by the length of the queue at their operation.
@@ -30,6 +32,10 @@ pub(super) struct ScriptState {
 impl Producer {
     pub(crate) const fn disable_idempotence(&mut self) {
         self.script.is_plain = true;
+    }
+
+    pub(crate) const fn pipeline_first_batch(&mut self) {
+        self.script.pipelines_first_batch = true;
     }
 
     pub(crate) const fn is_plain(&self) -> bool {

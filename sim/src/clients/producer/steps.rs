@@ -268,7 +268,7 @@ impl Producer {
         let overtakes = self.own_partition == Some(part) && env.is_first_producer(part, pid);
         let first =
             self.kind != ProducerKind::V2 && !self.accepted_parts.contains(&part) && !overtakes;
-        if first && !self.session.is_idle() {
+        if first && !self.script.pipelines_first_batch && !self.session.is_idle() {
             return OpProgress::Wait;
         }
         let transactional = self.open.is_some();

@@ -11,6 +11,7 @@ use super::state;
 use crate::api::state::ApiBroker;
 use crate::broker::{BrokerTimer, Message, PeerCall};
 use crate::error::ErrorCode;
+use crate::error::is_retriable;
 use crate::io::RequestId;
 use crate::share::{ShareKey, StateOperation};
 use crate::types::{Offset, SHARE_GROUP_STATE_TOPIC, TopicPartition};
@@ -23,7 +24,7 @@ const RETRY_MS_MAX: u64 = 500;
 /// retriable, but only with new metadata, so the caller handles them.
 fn is_worth_repeating(code: ErrorCode) -> bool {
     use ErrorCode::{FencedLeaderEpoch, UnknownTopicId, UnknownTopicOrPartition};
-    code.is_retriable()
+    is_retriable(code)
         && !matches!(code, FencedLeaderEpoch | UnknownTopicId | UnknownTopicOrPartition)
 }
 

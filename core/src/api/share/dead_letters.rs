@@ -13,6 +13,7 @@ use crate::api::purgatory::ReadTarget;
 use crate::api::state::ApiBroker;
 use crate::batch::ValidatedRecords;
 use crate::error::ErrorCode;
+use crate::error::is_retriable;
 use crate::io::RequestId;
 use crate::mark;
 use crate::share::{ShareConfig, SharePartition, StateBatch};
@@ -171,7 +172,7 @@ pub(super) fn on_produced(
     let partition = state.key.partition;
     match result {
         Ok(()) => mark!(ShareDeadLettersWritten),
-        Err(error) if error.is_retriable() => return pause(broker, id, RETRY_MS),
+        Err(error) if is_retriable(error) => return pause(broker, id, RETRY_MS),
         Err(error) => {
             if let Some(reduced) = state.dead_letter_contents.reduced() {
                 state.dead_letter_contents = reduced;

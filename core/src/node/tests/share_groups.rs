@@ -256,6 +256,19 @@ fn start_with_dead_letter_copies() -> TestNode {
 }
 
 #[test]
+fn dead_letter_waits_until_the_disk_has_space() {
+    let mut node = start_with_dead_letter_copies();
+    node.files.fail(FailingOps::Reads, FileError::Io, None);
+    assert_eq!(node.share_acknowledge(1, 0, &[REJECT; 3]), 0);
+    node.files.fail(FailingOps::Journal, FileError::NoSpace, None);
+    node.pass_ms(8_000);
+    assert_eq!(node.ends("dlq.t-0"), (0, 0));
+    node.files.clear_fault();
+    node.pass_ms(3_000);
+    assert_eq!(node.ends("dlq.t-0"), (3, 3));
+}
+
+#[test]
 fn dead_letter_waits_until_its_record_can_be_read() {
     let mut expected = start_with_dead_letter_copies();
     expected.share_acknowledge(1, 0, &[REJECT; 3]);

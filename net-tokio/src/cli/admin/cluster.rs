@@ -13,6 +13,7 @@ use kacrab_protocol::generated::{
 use tokio::time::{Instant, sleep};
 use verdict_client::consumer::ClusterReader;
 use verdict_client::{ClientError, ClientSecurity};
+use verdict_core::error::is_retriable;
 use verdict_core::types::TopicPartition;
 use verdict_core::wire::{Request, Response, code_name};
 use verdict_transport::listeners;
@@ -159,8 +160,7 @@ impl Cluster {
                 Err(Attempt::Retry(error) | Attempt::Failed(error)) => return Err(error),
                 Ok(topics) => Some(topics),
             };
-            let is_new =
-                |topic: &MetadataResponseTopic| ErrorCode::from(topic.error_code).is_retriable();
+            let is_new = |topic: &MetadataResponseTopic| is_retriable(topic.error_code.into());
             if let Some(mut topics) =
                 topics.filter(|it| waited >= NEW_TOPIC_DELAY || !it.iter().any(is_new))
             {

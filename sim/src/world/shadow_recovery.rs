@@ -61,7 +61,7 @@ pub(super) fn recover(
     wall_ms: i64,
     parts: PartitionNumber,
 ) -> Vec<Event> {
-    let mut shadow = ShadowNode::new(Node::new(config.clone()), disk.clone(), wall_ms);
+    let mut shadow = ShadowNode::new(Node::new(without_retention(config)), disk.clone(), wall_ms);
     match config.verdict_durability {
         Durability::Fsync => shadow.disk.crash(&mut shadow.choices),
         Durability::Os => shadow.disk.kill(&mut shadow.choices),
@@ -71,6 +71,16 @@ pub(super) fn recover(
     shadow.disk.fill_until(0);
     shadow.start();
     shadow.read_all(parts)
+}
+
+/// A shadow's clock runs ahead of the history, so it must not expire records. The cleaner enforces
+/// the retention of compacted logs.
+fn without_retention(config: &BrokerConfig) -> BrokerConfig {
+    BrokerConfig {
+        log_cleaner_enable: false,
+        log_initial_task_delay_ms: 3_600_000,
+        ..config.clone()
+    }
 }
 
 /// Starts a node on the disk and stops it. Returns the disk, and whether the node became ready.
@@ -118,15 +128,8 @@ pub(super) fn take_over(
     wall_ms: i64,
     parts: PartitionNumber,
 ) -> Vec<Event> {
-    let config = BrokerConfig {
-        node_id: 99,
-        entropy: !config.entropy,
-        // Its clock runs ahead of the history while it waits for the leases, so it must not expire records.
-        // The cleaner enforces the retention of compacted logs.
-        log_cleaner_enable: false,
-        log_initial_task_delay_ms: 3_600_000,
-        ..config.clone()
-    };
+    let config =
+        BrokerConfig { node_id: 99, entropy: !config.entropy, ..without_retention(config) };
     let mut shadow = ShadowNode::new(Node::in_bucket(config), SimDisk::default(), wall_ms);
     shadow.bucket = bucket;
     shadow.start();

@@ -42,7 +42,7 @@ use crate::store::CORRUPT_INDEX;
 /// units of the piece size.
 const SEGMENTS_MAX: usize = 64;
 const SEGMENT_PIECES_MAX: u64 = 8;
-/// The version of a seal in the manifest, which tells it from a journal object with the same key.
+/// The version of a seal in the manifest, which differs from that of a journal object.
 const SEAL_VERSION: u128 = 1;
 
 /// Returns whether a broker can start the metadata chain from this object.

@@ -136,7 +136,7 @@ fn job_costs(partitions: i32) -> Vec<(&'static str, usize, usize)> {
 /// Asserts that ten times the partitions cost at most twelve times the operations and bytes.
 /// Both sizes exceed one tick of retention, below which there is one checkpoint less.
 pub(super) fn assert_linear(costs: fn(i32) -> Vec<(&'static str, usize, usize)>) {
-    #[expect(clippy::disallowed_methods, reason = "the manual's figures need larger sizes than CI")]
+    #[expect(clippy::disallowed_methods, reason = "the manual's results need larger sizes than CI")]
     let partitions = std::env::var("VERDICT_TEST_PARTITIONS").map_or(600, |it| it.parse().unwrap());
     let pairs: Vec<_> = costs(partitions).into_iter().zip(costs(10 * partitions)).collect();
     pairs.iter().for_each(|pair| std::println!("{pair:?}"));

@@ -12,6 +12,7 @@ use verdict_core::config::BrokerConfig;
 use verdict_core::damage::Damage;
 use verdict_core::in_memory::{self, InMemoryBucket, InMemoryFiles};
 use verdict_core::io::{ConnId, Input, Output, RequestId};
+use verdict_core::io::{FileError, FileOp, IoQueue};
 use verdict_core::node::Node;
 use verdict_core::partition::Partition;
 use verdict_core::time::{Now, Timestamp};
@@ -41,6 +42,8 @@ pub(super) struct SingleBroker {
     pub(super) bucket: InMemoryBucket,
     /// A key whose DELETE always fails.
     pub(super) undeletable: Option<String>,
+    /// Journal writes that contain these bytes fail for lack of space.
+    pub(super) unwritable: Option<&'static [u8]>,
     pub(super) node: Node,
     pub(super) files: InMemoryFiles,
     pub(super) now: Now,
@@ -81,6 +84,7 @@ impl SingleBroker {
             now,
             faults: Vec::new(),
             undeletable: None,
+            unwritable: None,
             is_ready: false,
             is_stopped: false,
             response: None,
@@ -129,6 +133,12 @@ impl SingleBroker {
     fn perform(&mut self, output: Output) -> Option<Input> {
         match output {
             Output::File { ticket, op } => {
+                if let Some(part) = self.unwritable
+                    && let FileOp::Write { data, lane: IoQueue::Journal, .. } = &op
+                    && data.concat().windows(part.len()).any(|it| it == part)
+                {
+                    return Some(Input::FileDone { ticket, result: Err(FileError::NoSpace) });
+                }
                 return Some(Input::FileDone { ticket, result: self.files.perform(op) });
             }
             Output::Job { ticket, job } => return Some(Input::JobDone { ticket, done: job.run() }),

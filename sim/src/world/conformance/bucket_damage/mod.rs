@@ -70,10 +70,36 @@ pub(super) fn damage_one_object(env: &mut Env) -> CheckResult {
         (0..PRODUCERS).try_for_each(|name| workload.end(&mut broker, name, pick(env, 2) == 0))?;
         bucket = if pick(env, 2) == 0 { broker.stop()? } else { broker.kill()? };
     }
+    if damaged.is_none() && pick(env, 4) == 3 {
+        check_misplaced_seal(bucket.clone())?;
+    }
     let damaged = damaged.map_or_else(|| damage(env, &mut bucket), Ok)?;
     check_recovery(workload, bucket, &damaged).map_err(|CheckFailure(what)| {
         CheckFailure(format!("{} was {}: {what}", damaged.key, damaged.how))
     })
+}
+
+/// Checks that a seal is reported if only corrupt objects follow it, because it may hide records.
+fn check_misplaced_seal(bucket: InMemoryBucket) -> CheckResult {
+    let mut broker = SingleBroker::start(bucket, RECOVERY_RUN)?;
+    broker.pass_ms(4 * LEASE_MS)?;
+    let earlier = broker.bucket.clone();
+    let mut successor = SingleBroker::start(earlier.clone(), RECOVERY_RUN + 1)?;
+    let sealed = std::mem::take(&mut successor.bucket);
+    broker.pass_ms(LEASE_MS)?;
+    let mut bucket = broker.kill()?;
+    let is_later = |key: &&String| key.contains("/journal/") && !earlier.objects.contains_key(*key);
+    let later: Vec<String> = bucket.objects.keys().filter(is_later).cloned().collect();
+    for key in later {
+        let bytes = sealed.objects.get(&key).cloned().unwrap_or(Bytes::from_static(b"corrupt"));
+        bucket.objects.insert(key, bytes);
+    }
+    let mut broker = SingleBroker::start(bucket, RECOVERY_RUN + 2)?;
+    broker.pass_ms(LEASE_MS)?;
+    check_that(
+        "a seal that only corrupt objects follow is reported",
+        broker.damage().next().is_some(),
+    )
 }
 
 fn run_step(env: &mut Env, workload: &mut Workload, broker: &mut SingleBroker) -> CheckResult {

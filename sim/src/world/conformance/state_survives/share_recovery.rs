@@ -85,7 +85,16 @@ pub(super) fn check_dead_letters(run: &mut Run<'_>) -> CheckResult {
     )?;
     let (at, sizes) = set_up(run)?;
     let types: Vec<i64> = (0..RECORDS).map(|_| run.pick(&[REJECT, REJECT, ACCEPT])).collect();
+    let has_outage = !run.broker.node.view().is_in_bucket() && run.one_in(3);
+    if has_outage {
+        run.broker.unwritable = Some(b"__dlq.errors.group");
+    }
     consume(run, &at, &types)?;
+    if has_outage {
+        run.broker.pass_ms(6_000)?;
+        run.broker.unwritable = None;
+        run.broker.pass_ms(2_000)?;
+    }
     if run.one_in(3) {
         transitions::crash(run)?;
         check_eq("offsets that are delivered again", fetch(run, &at, 0)?, Vec::new())?;

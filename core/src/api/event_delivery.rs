@@ -72,6 +72,10 @@ impl EventSink for ApiState {
                 fetch::on_partition_changed(broker, partition);
                 share::on_partition_changed(broker, partition);
             }
+            BrokerEvent::PartitionOpened { partition } => {
+                follower_events::on_became_leader(broker, partition);
+                Self::notify(broker, BrokerEvent::PartitionChanged { partition });
+            }
             BrokerEvent::ReadDone { read, result } => {
                 if let Some(reader) = broker.clients.purgatory.reads.remove(&read) {
                     on_read_done(broker, reader, result);

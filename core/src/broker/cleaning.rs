@@ -40,6 +40,7 @@ impl<L: EventSink> Broker<L> {
                 .partitions
                 .compacted()
                 .filter(|partition| !self.store.is_cleaning_log(partition.id()))
+                .filter(|partition| !self.is_replaying(partition.id()))
                 .filter_map(|partition| self.dirty_ratio(partition))
                 .collect();
             eligible.order_by_key(|(dirty, id, _)| (core::cmp::Reverse(*dirty), *id));

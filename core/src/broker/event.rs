@@ -31,8 +31,10 @@ pub(crate) enum BrokerEvent {
     /// The group coordinator has applied a marker.
     OffsetsSettled,
     /// A partition changed: its high watermark, last stable offset or log start offset advanced, or
-    /// it was opened or removed.
+    /// it was removed.
     PartitionChanged { partition: PartitionId },
+    /// This broker has become the leader of a partition.
+    PartitionOpened { partition: PartitionId },
     /// An asynchronous read from the store completed.
     ReadDone { read: ReadId, result: Result<ReadBatches, StorageError> },
     /// A topic creation, topic deletion or config change completed or failed.

@@ -49,6 +49,12 @@ impl<L: EventSink> Broker<L> {
         }
     }
 
+    /// Returns whether a log is being replayed. It must not be compacted meanwhile: the replay could
+    /// read a record and then miss the tombstone or the marker that follows it.
+    pub(crate) fn is_replaying(&self, id: PartitionId) -> bool {
+        self.failed_loads.contains_key(&id) || self.loads.values().any(|load| load.partition == id)
+    }
+
     /// Handles a completed read of a log that is being loaded.
     pub(super) fn load_read(&mut self, load: LogLoad, result: Result<ReadBatches, StorageError>) {
         let LogLoad { into: loading, partition, next } = load;

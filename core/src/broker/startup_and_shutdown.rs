@@ -333,7 +333,7 @@ impl<L: EventSink> Broker<L> {
                 self.share.load(topic.partition);
                 self.continue_load(LoadTarget::ShareState(topic.partition), id, start);
             }
-            _ => L::notify(self, BrokerEvent::PartitionChanged { partition: id }),
+            _ => L::notify(self, BrokerEvent::PartitionOpened { partition: id }),
         }
     }
 

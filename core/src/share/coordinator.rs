@@ -303,7 +303,12 @@ fn plan(
         StateOperation::Summarize => Ok(None),
         StateOperation::Delete => Ok(stored.map(|_| ShareRecord::Tombstone)),
         StateOperation::Snapshot => Ok(stored.and_then(|it| snapshot(it.state.clone()))),
-        StateOperation::Initialize { state_epoch, start } => {
+        StateOperation::Create { .. } if stored.is_some() => {
+            crate::mark!(ShareStateKept);
+            Ok(None)
+        }
+        StateOperation::Initialize { state_epoch, start }
+        | StateOperation::Create { state_epoch, start } => {
             stored.map_or(Ok(()), |it| it.state.check_epochs(state_epoch, -1))?;
             // A repeated request must not erase the deliveries since the first.
             let is_repeated = stored

@@ -72,7 +72,14 @@ pub(crate) struct StateUpdate {
 /// A request to the share coordinator about one share partition. An epoch of -1 is not checked.
 #[derive(Clone, Debug)]
 pub(crate) enum StateOperation {
+    /// Replaces any state that has a lower epoch.
     Initialize {
+        state_epoch: i32,
+        start: Offset,
+    },
+    /// Like `Initialize`, but keeps existing state. The group epoch may grow between two attempts,
+    /// so the epoch does not tell a late attempt from a reset of the offset.
+    Create {
         state_epoch: i32,
         start: Offset,
     },

@@ -609,6 +609,10 @@ marks! {
     TxnCompletedInOneSync = "txn.complete.shared_sync",
     /// A request waits for a transaction instead of getting a retriable error.
     RequestHeldForTransaction = "api.held_for_transaction",
+    /// A log that was rebuilt from its batches kept the state of producers whose records were deleted.
+    RecoveryDeletedProducers = "store.recovery.deleted_producers",
+    /// A late or repeated initialization of a share partition kept the existing state.
+    ShareStateKept = "share.state.kept",
 }
 
 impl Mark {

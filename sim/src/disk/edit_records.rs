@@ -45,6 +45,10 @@ fn each_batch(mut file: &mut [u8], mut act: impl FnMut(&mut [u8])) {
             return;
         }
         let (batch, rest) = file.split_at_mut(size);
+        // A new checksum would hide the corruption from the broker.
+        if batch[17..21] != crc32c::crc32c(&batch[21..]).to_be_bytes() {
+            return;
+        }
         act(batch);
         file = rest;
     }

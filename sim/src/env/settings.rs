@@ -13,6 +13,15 @@ const BYTES_PER_OFFSET_MAX: i64 = 90;
 const DAY_MS: i64 = 86_400_000;
 
 impl Env {
+    /// Returns the epoch that a new transactional id gets.
+    pub(crate) fn first_epoch(&self) -> i16 {
+        let found = self.history.entries.iter().find_map(|entry| match entry.event {
+            Event::ProducerSettings { first_epoch, .. } => Some(first_epoch),
+            _ => None,
+        });
+        found.expect("the oracles are set up")
+    }
+
     /// Derives the settings of the oracles from those of the brokers.
     pub(crate) fn set_up_oracles(&mut self, config: &BrokerConfig) {
         let settings = Event::ProducerSettings {

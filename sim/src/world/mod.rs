@@ -236,8 +236,11 @@ impl World {
     pub(crate) fn run_to_end(&mut self) {
         while self.step() {}
         self.env.encodes_messages = false;
-        if let Err(what) = core::mem::take(&mut self.env.reads).finish(&self.env.history) {
-            self.env.note(0, Event::Misanswered { what: format!("read: {what}") });
+        match core::mem::take(&mut self.env.reads).finish(&self.env.history) {
+            Ok(has_skipped) => {
+                _ = self.env.exempts(crate::history::Exemption::Deleted, has_skipped)
+            }
+            Err(what) => self.env.note(0, Event::Misanswered { what: format!("read: {what}") }),
         }
         self.check_steady_state();
         self.run_conformance_checks();

@@ -95,6 +95,20 @@ fn on_changed(broker: &mut ApiBroker, leader: NodeId, changed: &[PartitionId]) {
     }
 }
 
+/// Stops waiting for the former leader of a partition, which has probably failed.
+pub(in crate::api) fn on_became_leader(broker: &mut ApiBroker, partition: PartitionId) {
+    let mut former_leaders = Vec::new();
+    for (&leader, followed) in &broker.clients.followers.leaders {
+        let in_flight = followed.locate.iter().flat_map(|it| &it.queries);
+        if in_flight.chain(&followed.queued).any(|(_, query)| query.partition == partition) {
+            former_leaders.push(leader);
+        }
+    }
+    for leader in former_leaders {
+        unfollow(broker, leader);
+    }
+}
+
 /// Sends a poll to a leader, unless one is in flight.
 fn poll(broker: &mut ApiBroker, leader: NodeId) {
     let followed = broker.clients.followers.leaders.get(&leader).filter(|it| it.poll.is_none());

@@ -5,6 +5,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
+use kacrab_protocol::RawTaggedField;
 use kacrab_protocol::generated::{
     delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
     read_share_group_state_request as read, read_share_group_state_response as was_read,
@@ -23,6 +24,10 @@ use crate::share::{
 };
 use crate::types::PartitionId;
 use crate::wire::{self, Request, Response};
+
+/// The tagged field that makes a partition of InitializeShareGroupState a
+/// [`StateOperation::Create`]. Kafka and earlier releases ignore it.
+const CREATE_TAG: u32 = 10_002;
 
 /// Builds the request for one operation, and returns it with its version.
 pub(super) fn request(key: &ShareKey, operation: StateOperation) -> (i16, Request) {
@@ -45,6 +50,14 @@ pub(super) fn request(key: &ShareKey, operation: StateOperation) -> (i16, Reques
                 InitializeStateData { state_epoch, start_offset: start }
             ),
         ),
+        StateOperation::Create { state_epoch, start } => {
+            let field = RawTaggedField { tag: CREATE_TAG, data: bytes::Bytes::new() };
+            let mut built = request(key, StateOperation::Initialize { state_epoch, start });
+            if let (_, Request::InitializeShareGroupState(data)) = &mut built {
+                data.topics[0].partitions[0]._unknown_tagged_fields.push(field);
+            }
+            built
+        }
         StateOperation::Read { leader_epoch } => (
             0,
             one!(
@@ -131,8 +144,13 @@ fn parts(request: &Request) -> Vec<Part> {
         Request::InitializeShareGroupState(data) => each!(data, |part| {
             let state_epoch = part.state_epoch;
             let start = part.start_offset;
-            (state_epoch >= -1 && start >= -1)
-                .then_some(StateOperation::Initialize { state_epoch, start })
+            if state_epoch < -1 || start < -1 {
+                None
+            } else if part._unknown_tagged_fields.iter().any(|field| field.tag == CREATE_TAG) {
+                Some(StateOperation::Create { state_epoch, start })
+            } else {
+                Some(StateOperation::Initialize { state_epoch, start })
+            }
         }),
         Request::ReadShareGroupState(data) => {
             each!(data, |part| (part.leader_epoch >= -1)

@@ -55,7 +55,12 @@ pub(super) fn initialize(broker: &mut ApiBroker, group: &GroupId) {
     };
     if broker.clients.share.changing.insert(group.clone()) {
         let id = create(broker, group, TaskKind::Initialize, None);
-        call_all(broker, id, initializations(&wanted.starts, wanted.state_epoch));
+        let state_epoch = wanted.state_epoch;
+        let operations = wanted
+            .starts
+            .iter()
+            .map(|&(partition, start)| (partition, StateOperation::Create { state_epoch, start }));
+        call_all(broker, id, operations.collect());
     }
 }
 

@@ -17,6 +17,7 @@ use alloc::string::String;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
+use super::BrokerView;
 use super::{Membership, RetriedOpKind};
 use crate::cluster::logs::checkpoint::{BucketCheckpoint, CheckpointContext};
 use crate::cluster::logs::shared_registry::SharedObjectRegistry;
@@ -102,7 +103,8 @@ impl BucketCheckpointer {
 
 impl Membership {
     /// Starts the checkpoints, rewrites and deletions that are due.
-    pub(super) fn maintain_logs(&mut self, now: Timestamp, open: &OpenPartitionMap) {
+    pub(super) fn maintain_logs(&mut self, now: Timestamp, node: BrokerView<'_>) {
+        let open = node.open;
         let Some(journal) = self.journal.as_ref().filter(|_| !self.phase.is_leaving()) else {
             return;
         };
@@ -112,7 +114,7 @@ impl Membership {
             self.checkpointer.check_at = now.after_ms(self.config.log_check_interval_ms);
             self.check_logs(open);
         }
-        self.advance_rewrites(now, open);
+        self.advance_rewrites(now, node);
         self.advance_repacks(open);
         self.begin_checkpoint(open);
         let checkpointer = &mut self.checkpointer;

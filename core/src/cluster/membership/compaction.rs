@@ -6,7 +6,7 @@ use core::ops::Bound;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::checkpointing::OpenPartitionMap;
+use super::BrokerView;
 use super::{Membership, MembershipOutput, RetriedOpKind};
 use crate::clean::{CleanerJobResult, UnreadableBatch};
 use crate::cluster::logs::rewrite::{self, SegmentRewrite};
@@ -82,7 +82,7 @@ impl Membership {
 
     /// Advances the rewrites in progress, and starts the next ones. A merge that is throttled
     /// waits until its log is a candidate again.
-    pub(super) fn advance_rewrites(&mut self, now: Timestamp, open: &OpenPartitionMap) {
+    pub(super) fn advance_rewrites(&mut self, now: Timestamp, node: BrokerView<'_>) {
         for leadership in self.rewriter.running.keys().copied().collect::<Vec<_>>() {
             if self.leads(leadership) {
                 self.finish_rewrite_if_written(leadership);
@@ -96,8 +96,9 @@ impl Membership {
             let may_merge = self.rewriter.throttle.may_merge(now);
             if self.leads(leadership)
                 && !self.repacker.busy.contains(&leadership)
-                && let (Some(image), Some(log)) =
-                    (self.logs.get_mut(&leadership), open.get(&leadership.partition))
+                && !(node.is_replaying)(leadership.partition)
+                && let Some(image) = self.logs.get_mut(&leadership)
+                && let Some(log) = node.open.get(&leadership.partition)
                 && let Some(rewrite) =
                     SegmentRewrite::begin(leadership, image, log, &self.config.policy, may_merge)
             {

@@ -86,7 +86,7 @@ const PRODUCER_IDS: i64 = 1_000;
 const MONITORED_MAX: usize = 3;
 
 /// The broker state that the membership state machine reads.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct BrokerView<'a> {
     pub(crate) open: &'a OpenPartitionMap,
     pub(crate) topics: &'a dyn LeaderRacks,
@@ -94,6 +94,8 @@ pub(crate) struct BrokerView<'a> {
     pub(crate) has_more: bool,
     /// Whether the broker is still loading partitions that it has been assigned to lead.
     pub(crate) is_loading_logs: bool,
+    /// Whether a coordinator is reading a log, which must not be compacted meanwhile.
+    pub(crate) is_replaying: &'a dyn Fn(crate::types::PartitionId) -> bool,
 }
 
 /// An output of the membership state machine.

@@ -70,7 +70,7 @@ impl Membership {
             self.emit(BucketOpKind::FailureDetector(incarnation), op);
         }
         self.advance_takeovers(now);
-        self.maintain_logs(now, node.open);
+        self.maintain_logs(now, node);
         self.collect_garbage(now);
         while let Some((block, op)) = self.reads.poll_op() {
             self.rewriter.throttle.on_consumer_download(now);

@@ -139,8 +139,10 @@ impl ClassicGroup {
         assignment: &PendingAssignment,
         outcome: Result<(), GroupError>,
     ) {
+        // A group that was deleted and created again repeats generations, but not member ids.
         let is_current = self.state == GroupState::CompletingRebalance
-            && self.generation == assignment.generation;
+            && self.generation == assignment.generation
+            && self.members.keys().eq(assignment.members.keys());
         if !is_current {
             crate::mark!(GroupMovedOnBeforeAssignment);
             return;

@@ -160,6 +160,7 @@ impl ClusterRuntime {
                 topics: &broker.meta,
                 has_more: broker.has_unsubmitted_turns(),
                 is_loading_logs: broker.has_pending_leader_loads(),
+                is_replaying: &|id| broker.is_replaying(id),
             };
             if let Some(membership_output) = self.membership.poll(now.at, node) {
                 if let Some(output) = self.on_membership_output(broker, now, membership_output) {

@@ -73,6 +73,18 @@ impl OutputBarrier {
         output: Output,
         membership: &Membership,
     ) {
+        // A broker that has left leads nothing, but could still respond as a follower.
+        if membership.has_no_incarnation()
+            && let Output::Respond { id, response: Response::Fetch(fetch) } = &output
+            && fetch
+                .data
+                .responses
+                .iter()
+                .flat_map(|it| &it.partitions)
+                .any(|it| it.error_code == 0)
+        {
+            return self.disconnect(*id);
+        }
         if !requires_lease(&output) || membership.may_respond(now, produced_at) {
             return self.released.push_back(output);
         }

@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use verdict_collections::{ChunkSet, IndirectSort};
 
+use super::deleted_producers;
 use super::direct_writes;
 use super::direct_writes::LogSuffix;
 use super::log_damage::LogFindings;
@@ -188,8 +189,19 @@ impl LogRecovery {
                 self.truncate(steps, segment, position)?;
             }
             LogRecoveryStep::End => {
-                self.remove_empty_later_segments(steps)?;
-                return Ok(Some(self.end()));
+                let newest_snapshot = steps.run(|steps| {
+                    self.remove_replaced_segments(steps)?;
+                    self.read_untrusted_snapshot(steps)
+                })?;
+                let mut result = self.end();
+                if self.may_lack_producers() {
+                    result.recovered.snapshot = deleted_producers::restore(
+                        &result.recovered,
+                        newest_snapshot,
+                        &result.entries,
+                    );
+                }
+                return Ok(Some(result));
             }
         }
         Ok(None)

@@ -22,6 +22,7 @@
 //! | nothing, although there is a checkpoint | | are left unchanged | unknown directory |
 
 mod checkpoint_and_journal;
+mod deleted_producers;
 mod direct_writes;
 mod journal_damage;
 mod journal_files;

@@ -122,24 +122,28 @@ impl LogRecovery {
         Ok(())
     }
 
-    /// Removes the empty segments that follow the offset at which the journal restarts the log. If
-    /// the checkpoint were lost again, they would appear to end the segment that is written there.
-    pub(super) fn remove_empty_later_segments(
+    /// Removes the segments of a log that the journal restarts at another offset. The earlier ones
+    /// hold only deleted records. If the checkpoint were lost again, the empty later ones would appear
+    /// to end the segment that is written there.
+    pub(super) fn remove_replaced_segments(
         &self,
         steps: &mut StepResults,
     ) -> Result<(), StepInterrupt> {
-        if self.plan.origin != LogOrigin::Files || !self.tail.is_empty() {
+        if self.plan.origin != LogOrigin::Files {
             return Ok(());
         }
         let start = self.log.durable.log_start.max(self.start_offset());
-        let Some(restart) = self.end_by_journal(self.log.log_end, start) else { return Ok(()) };
-        let segments = self.log.segments.iter().zip(&self.sizes);
-        let later = segments.filter(|(segment, size)| segment.base > restart && **size == 0);
-        let mut paths = later
-            .flat_map(|(segment, _)| SEGMENT_KINDS.map(|kind| kind.path(&self.dir, segment.base)));
-        steps.run(|steps| {
-            paths.try_for_each(|path| steps.perform(FileOp::Remove { path }).map(drop))
-        })
+        let log_end = end_of(&self.tail).unwrap_or(self.log.log_end);
+        let Some(restart) = self.end_by_journal(log_end, start) else { return Ok(()) };
+        for (segment, &size) in self.log.segments.iter().zip(&self.sizes).rev() {
+            let is_earlier = segment.base < restart && self.corruption.is_none();
+            if is_earlier || (segment.base > restart && size == 0) {
+                for kind in SEGMENT_KINDS {
+                    steps.perform(FileOp::Remove { path: kind.path(&self.dir, segment.base) })?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Builds a checkpoint entry from what was scanned.

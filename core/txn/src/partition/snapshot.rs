@@ -79,6 +79,23 @@ pub fn empty() -> Bytes {
     encode(core::iter::empty())
 }
 
+/// Returns a snapshot of the producers whose batches are all below `offset`, without their open
+/// transactions. A replay of the log from `offset` cannot rebuild them.
+///
+/// Returns `None` if there are no such producers, or if `snapshot` is unreadable.
+#[must_use]
+pub fn producers_below(snapshot: &[u8], offset: crate::types::Offset) -> Option<Bytes> {
+    let mut entries = decode(snapshot).ok()?;
+    entries.retain(|(_, entry)| entry.window.last().is_some_and(|it| it.last_offset < offset));
+    if entries.is_empty() {
+        return None;
+    }
+    for (_, entry) in &mut entries {
+        entry.current_txn_first_offset = None;
+    }
+    Some(encode(entries.iter().map(|(id, entry)| (*id, entry))))
+}
+
 /// Returns the retained batches that Kafka's entry alone can represent.
 fn window_of(last: Option<&BatchMeta>, last_timestamp_ms: i64) -> RetainedBatches {
     let mut window = RetainedBatches::default();

@@ -60,7 +60,8 @@ exemptions! {
         reason: "The only copy is unreadable, and transactions wait for their markers in it."
     }
     DataDestroyed = "data-destroyed" {
-        scope: "After data of unknown extent is destroyed, only received records are checked.",
+        scope: "After data of unknown extent is destroyed, only received records are checked, and \
+                earlier ones may have lost their abort marker.",
         reason: "Without a checkpoint, recovery cannot tell corruption from a torn write, and may \
                  fail on direct writes or an interrupted compaction."
     }

@@ -75,7 +75,9 @@ fn check_against_requests(
             continue;
         };
         let pid = known.pid;
-        if txn.commit_asked_us.is_none_or(|asked| asked > at_us) {
+        // If recovery has truncated the abort marker, the producer's next commit covers the record.
+        let may_lack_marker = index.may_be_truncated(at_us) && index.is_intact_at(known.sent_us);
+        if !may_lack_marker && txn.commit_asked_us.is_none_or(|asked| asked > at_us) {
             violations.add(VISIBLE_AFTER_COMMIT_REQUEST, || {
                 Report::new(format!(
                     "read_committed returned record {} at {}-{}, but the commit of its \

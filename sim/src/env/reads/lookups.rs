@@ -14,6 +14,7 @@ const MAX_TIMESTAMP: i64 = -3;
 /// A lookup by timestamp, with its result.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lookup {
+    at_us: u64,
     partition: i32,
     requested: i64,
     /// The offset up to which the lookup must have seen the log.
@@ -23,6 +24,18 @@ pub(super) struct Lookup {
 }
 
 impl Lookup {
+    /// Returns whether a client had requested the deletion of a record. As in Kafka, the leader
+    /// hides it at once, and the next leader has it again if the request never completed.
+    fn follows_deletion(self, history: &History, record: i64) -> bool {
+        let mut earlier = history.entries.iter().take_while(|entry| entry.at_us <= self.at_us);
+        earlier.any(|entry| match entry.event {
+            Event::DeletionRequested { part, offset } => {
+                i32::from(part) == self.partition && (offset == LATEST || record < offset)
+            }
+            _ => false,
+        })
+    }
+
     /// Returns whether the result is possible in a log that has this record.
     const fn agrees_with(self, offset: i64, timestamp: i64) -> bool {
         if offset == self.offset {
@@ -45,6 +58,7 @@ impl ReadModel {
         requested: i64,
         isolation_level: i8,
         data: &ListOffsetsPartitionResponse,
+        at_us: u64,
     ) -> ReadResult {
         let &ListOffsetsPartitionResponse { partition_index: partition, offset, timestamp, .. } =
             data;
@@ -64,14 +78,16 @@ impl ReadModel {
             )),
             _ if self.is_audited => Ok(()),
             _ => {
-                self.lookups.push(Lookup { partition, requested, bound, offset, timestamp });
+                self.lookups.push(Lookup { at_us, partition, requested, bound, offset, timestamp });
                 Ok(())
             }
         }
     }
 
     /// Checks the lookups by timestamp against the records that remain at the end of the run.
-    pub(crate) fn finish(self, history: &History) -> ReadResult {
+    /// Returns whether a lookup has skipped a record whose deletion was requested.
+    pub(crate) fn finish(self, history: &History) -> Result<bool, String> {
+        let mut has_skipped = false;
         // A simulated client stamps a record with the time at which it first sends it.
         let mut timestamps = ChunkMap::new();
         for entry in &history.entries {
@@ -88,19 +104,33 @@ impl ReadModel {
                             continue;
                         }
                         let timestamp = timestamps.get(&app).copied().unwrap_or(-1);
-                        self.check_record(fetch.part.into(), offset, timestamp)?;
+                        has_skipped |=
+                            self.check_record(history, fetch.part.into(), offset, timestamp)?;
                     }
                 }
                 _ => {}
             }
         }
-        Ok(())
+        Ok(has_skipped)
     }
 
-    fn check_record(&self, partition: i32, offset: i64, timestamp: i64) -> ReadResult {
-        let mut lookups = self.lookups.iter().filter(|it| it.partition == partition);
-        let Some(wrong) = lookups.find(|it| !it.agrees_with(offset, timestamp)) else {
-            return Ok(());
+    fn check_record(
+        &self,
+        history: &History,
+        partition: i32,
+        offset: i64,
+        timestamp: i64,
+    ) -> Result<bool, String> {
+        let mut differing = self
+            .lookups
+            .iter()
+            .filter(|it| it.partition == partition && !it.agrees_with(offset, timestamp))
+            .peekable();
+        let has_skipped = differing.peek().is_some();
+        let Some(wrong) =
+            differing.find(|it| it.offset == offset || !it.follows_deletion(history, offset))
+        else {
+            return Ok(has_skipped);
         };
         Err(format!(
             "ListOffsets for timestamp {} in partition {partition} returned offset {} with \

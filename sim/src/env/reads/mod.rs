@@ -141,7 +141,7 @@ impl ReadModel {
                 let partitions = response.topics.iter().flat_map(|it| &it.partitions);
                 for data in partitions.filter(|it| it.error_code == 0) {
                     let known = read.known[data.partition_index as usize];
-                    self.on_listed(known, timestamp, isolation_level, data)?;
+                    self.on_listed(known, timestamp, isolation_level, data, context.now_us)?;
                 }
             }
             _ => return Err("the response belongs to another API".to_owned()),

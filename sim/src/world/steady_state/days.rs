@@ -200,9 +200,10 @@ impl World {
     }
 
     fn knows_id(&self, id: &str) -> bool {
-        // An id has epoch -1 until its first record is written, and a restart then forgets it.
+        // An id has this epoch until its first record is written, and a restart then forgets it.
+        let unwritten = self.env.first_epoch() - 1;
         self.working_nodes()
-            .any(|(_, node)| node.txn().describe(id).is_ok_and(|it| it.producer_epoch >= 0))
+            .any(|(_, node)| node.txn().describe(id).is_ok_and(|it| it.producer_epoch != unwritten))
     }
 
     fn check_kept(&self, live: &LiveState) -> CheckResult {

@@ -8,7 +8,9 @@ use alloc::vec::Vec;
 
 use verdict_collections::ChunkMap;
 
-use super::Membership;
+use super::outbox::Outbox;
+use super::view::ClusterView;
+use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::{Leadership, MembershipEvent, NodeId, keys};
 use crate::damage::{Damage, Impact};
@@ -24,31 +26,39 @@ pub(super) struct DamageReports {
     offline: ChunkMap<Leadership, TopicPartition>,
 }
 
-impl Membership {
+impl DamageReports {
     /// Collects new damage from the takeovers, and passes confirmed and resolved damage on.
-    pub(super) fn report_damage(&mut self, now: Timestamp) {
-        let reports = &mut self.damage_reports;
-        let known = reports.pending.len();
-        for takeover in self.takeovers.values_mut() {
-            reports.pending.extend(takeover.take_harmless());
+    pub(super) fn update(
+        &mut self,
+        now: Timestamp,
+        takeovers: &mut ChunkMap<u64, Takeover>,
+        view: &ClusterView,
+        out: &mut Outbox,
+    ) {
+        let known = self.pending.len();
+        for takeover in takeovers.values_mut() {
+            self.pending.extend(takeover.take_harmless());
             for (leadership, log) in takeover.take_damaged() {
-                reports.pending.extend(log.damage.into_iter().map(|damage| (leadership, damage)));
+                self.pending.extend(log.damage.into_iter().map(|damage| (leadership, damage)));
             }
         }
-        if reports.pending.len() > known {
-            reports.found_at = now;
-            self.metadata.poll_now();
+        if self.pending.len() > known {
+            self.found_at = now;
+            out.metadata.poll_now();
         }
-        let is_damaged = |leadership| self.takeovers.values().any(|it| it.is_damaged(leadership));
-        let resolved = reports.offline.extract_if(.., |leadership, _| !is_damaged(*leadership));
+        let is_damaged = |leadership| takeovers.values().any(|it| it.is_damaged(leadership));
+        let resolved = self.offline.extract_if(.., |leadership, _| !is_damaged(*leadership));
         let mut events: Vec<_> =
             resolved.map(|(_, partition)| MembershipEvent::NoLongerOffline(partition)).collect();
-        if self.metadata.read_to_end_at() >= reports.found_at {
-            for (leadership, damage) in reports.pending.drain(..) {
-                let partition = self.state.topic_partition(leadership.partition);
-                match partition.filter(|_| self.state.is_current(leadership)) {
+        if out.metadata.read_to_end_at() >= self.found_at {
+            for (leadership, damage) in self.pending.drain(..) {
+                let partition = view.state.topic_partition(leadership.partition);
+                if !view.state.is_current(leadership) {
+                    continue;
+                }
+                match partition {
                     Some(_) if damage.impact == Impact::Recovered => {
-                        if !is_shared(&self.state, self.config.member.id, &damage) {
+                        if !is_shared(&view.state, view.config.member.id, &damage) {
                             events.push(MembershipEvent::Damage(damage));
                             continue;
                         }
@@ -64,13 +74,13 @@ impl Membership {
                     }
                     Some(partition) if is_damaged(leadership) => {
                         events.push(MembershipEvent::Damage(damage.in_partition(&partition)));
-                        reports.offline.insert(leadership, partition);
+                        self.offline.insert(leadership, partition);
                     }
                     _ => {}
                 }
             }
         }
-        events.into_iter().for_each(|event| self.notify_broker(event));
+        events.into_iter().for_each(|event| out.notify_broker(event));
     }
 }
 

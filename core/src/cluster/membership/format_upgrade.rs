@@ -6,6 +6,8 @@
 use alloc::vec::Vec;
 
 use super::Membership;
+use super::outbox::Outbox;
+use super::view::ClusterView;
 use crate::cluster::NodeId;
 use crate::cluster::metadata::entry::{FORMAT, MetadataEntry};
 use crate::mark;
@@ -26,39 +28,7 @@ pub(super) enum FormatStatus {
 impl Membership {
     /// Returns the format of the bucket, once metadata has been read.
     pub(crate) fn bucket_format(&self) -> Option<i16> {
-        (self.state.next() > 0).then(|| self.state.format())
-    }
-
-    /// Submits or withdraws the upgrade. Call this after every metadata object, before the next PUT.
-    pub(super) fn check_format(&mut self) {
-        if self.format_status == FormatStatus::Upgrading {
-            self.metadata.retain(|entry| !matches!(entry, MetadataEntry::Bootstrap { .. }));
-        }
-        if self.journal.is_none() {
-            return;
-        }
-        let format = self.state.format();
-        let configured = self.config.format;
-        let status = match configured {
-            Some(wanted) if wanted > format => {
-                let members = self.state.members().iter();
-                let older = members.filter(|(_, broker)| broker.properties.format_max < wanted);
-                let older: Vec<_> = older.map(|(node, _)| *node).collect();
-                if older.is_empty() {
-                    self.metadata.submit(MetadataEntry::Bootstrap { format: wanted });
-                    FormatStatus::Upgrading
-                } else {
-                    FormatStatus::WaitingFor(older)
-                }
-            }
-            Some(wanted) if wanted < format => FormatStatus::NewerThanConfigured,
-            _ if format < FORMAT => FormatStatus::UpgradeNotRequested,
-            _ => FormatStatus::Newest,
-        };
-        if status != self.format_status {
-            status.log(format);
-            self.format_status = status;
-        }
+        (self.view.state.next() > 0).then(|| self.view.state.format())
     }
 }
 
@@ -86,6 +56,38 @@ impl FormatStatus {
                 "the bucket has a newer format than verdict.bucket.format and cannot be \
                  downgraded; using the format of the bucket"
             ),
+        }
+    }
+
+    /// Submits or withdraws the upgrade. Call this after every metadata object, before the next PUT.
+    pub(super) fn update(&mut self, view: &ClusterView, out: &mut Outbox) {
+        if *self == FormatStatus::Upgrading {
+            out.metadata.retain(|entry| !matches!(entry, MetadataEntry::Bootstrap { .. }));
+        }
+        if view.journal.is_none() {
+            return;
+        }
+        let format = view.state.format();
+        let configured = view.config.format;
+        let status = match configured {
+            Some(wanted) if wanted > format => {
+                let members = view.state.members().iter();
+                let older = members.filter(|(_, broker)| broker.properties.format_max < wanted);
+                let older: Vec<_> = older.map(|(node, _)| *node).collect();
+                if older.is_empty() {
+                    out.metadata.submit(MetadataEntry::Bootstrap { format: wanted });
+                    FormatStatus::Upgrading
+                } else {
+                    FormatStatus::WaitingFor(older)
+                }
+            }
+            Some(wanted) if wanted < format => FormatStatus::NewerThanConfigured,
+            _ if format < FORMAT => FormatStatus::UpgradeNotRequested,
+            _ => FormatStatus::Newest,
+        };
+        if status != *self {
+            status.log(format);
+            *self = status;
         }
     }
 }

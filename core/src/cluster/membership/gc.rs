@@ -13,7 +13,9 @@ use alloc::vec::Vec;
 
 use verdict_collections::ChunkSet;
 
-use super::{Membership, RetriedOpKind};
+use super::RetriedOpKind;
+use super::outbox::Outbox;
+use super::view::ClusterView;
 use crate::cluster::chain::envelope::{self, BucketObjectKind};
 use crate::cluster::chain::evidence::UNCOMMITTED_MAX;
 use crate::cluster::metadata::entry::{FORMAT_2, MetadataEntry};
@@ -62,54 +64,52 @@ impl GarbageCollector {
         let in_flight = retries.count(|kind| matches!(kind, RetriedOpKind::Gc(_)));
         assert_eq!(self.in_flight, in_flight, "garbage collection slots in use");
     }
-}
 
-impl Membership {
     /// Advances the current garbage collection round, or starts one.
-    pub(super) fn collect_garbage(&mut self, now: Timestamp) {
-        let is_first = self.state.members().keys().next() == Some(&self.config.member.id);
+    pub(super) fn advance(&mut self, now: Timestamp, view: &ClusterView, out: &mut Outbox) {
+        let is_first = view.state.members().keys().next() == Some(&view.config.member.id);
         if !is_first {
             // The broker that has taken over finds them again.
-            self.gc.marked.clear();
+            self.marked.clear();
         }
-        if is_first && self.journal.is_some() && self.gc.due.is_empty() && self.gc.check_at <= now {
-            self.gc.check_at = now.after_ms(self.config.lease_ms);
-            if self.gc.marked.is_empty() {
-                self.gc.marked = self.unneeded_prefixes();
-                self.gc.check_at = now.after_ms(self.cleanup_delay_ms());
+        if is_first && view.journal.is_some() && self.due.is_empty() && self.check_at <= now {
+            self.check_at = now.after_ms(view.config.lease_ms);
+            if self.marked.is_empty() {
+                self.marked = Self::unneeded_prefixes(view);
+                self.check_at = now.after_ms(view.cleanup_delay_ms());
             } else {
-                self.gc.due = core::mem::take(&mut self.gc.marked);
+                self.due = core::mem::take(&mut self.marked);
                 let is_incarnation = |it: &&mut GcPrefix| {
                     matches!(it.entry, MetadataEntry::IncarnationCollected { .. })
                 };
-                if let Some(prefix) = self.gc.due.iter_mut().find(is_incarnation)
-                    && self.state.format() > FORMAT_2
+                if let Some(prefix) = self.due.iter_mut().find(is_incarnation)
+                    && view.state.format() > FORMAT_2
                 {
                     prefix.ops.push(BucketOp::List { folder: keys::SHARED.into() });
                 }
             }
         }
-        let gc = &mut self.gc;
-        if let Some(prefix) = gc.due.pop_if(|prefix| prefix.ops.is_empty() && gc.in_flight == 0) {
+        if let Some(prefix) = self.due.pop_if(|prefix| prefix.ops.is_empty() && self.in_flight == 0)
+        {
             if !prefix.has_failed {
-                gc.done.push(prefix.entry);
+                self.done.push(prefix.entry);
             }
-            if gc.due.is_empty() {
-                gc.done.drain(..).for_each(|entry| self.metadata.submit(entry));
-                gc.check_at = now.after_ms(self.config.lease_ms);
+            if self.due.is_empty() {
+                self.done.drain(..).for_each(|entry| out.metadata.submit(entry));
+                self.check_at = now.after_ms(view.config.lease_ms);
             }
         }
-        while gc.in_flight < IN_FLIGHT_MAX
-            && let Some(op) = gc.due.last_mut().and_then(|prefix| prefix.ops.pop())
+        while self.in_flight < IN_FLIGHT_MAX
+            && let Some(op) = self.due.last_mut().and_then(|prefix| prefix.ops.pop())
         {
-            gc.in_flight += 1;
-            self.retries.push(RetriedOpKind::Gc(op.key().into()), op);
+            self.in_flight += 1;
+            out.retries.push(RetriedOpKind::Gc(op.key().into()), op);
         }
     }
 
-    fn unneeded_prefixes(&self) -> Vec<GcPrefix> {
+    fn unneeded_prefixes(view: &ClusterView) -> Vec<GcPrefix> {
         let list = |prefix| alloc::vec![BucketOp::List { folder: prefix }];
-        let incarnations = self.state.unneeded().into_iter().map(|(incarnation, end)| {
+        let incarnations = view.state.unneeded().into_iter().map(|(incarnation, end)| {
             let numbers = end.saturating_sub(UNCOMMITTED_MAX as u64)..=end;
             let possible_seals = numbers.map(|number| keys::journal(incarnation, number)).collect();
             GcPrefix {
@@ -119,7 +119,7 @@ impl Membership {
                 ops: list(keys::incarnation(incarnation)),
             }
         });
-        let topics = self.state.removed().iter().map(|&id| GcPrefix {
+        let topics = view.state.removed().iter().map(|&id| GcPrefix {
             entry: MetadataEntry::TopicCollected { id },
             possible_seals: ChunkSet::new(),
             has_failed: false,
@@ -130,20 +130,25 @@ impl Membership {
 
     /// Returns whether a shared object belongs to an incarnation that this round or an earlier one
     /// collects.
-    fn is_shared_garbage(&self, key: &str) -> bool {
+    fn is_shared_garbage(&self, key: &str, view: &ClusterView) -> bool {
         keys::SharedObjectId::parse(key).is_some_and(|id| {
             let entry = MetadataEntry::IncarnationCollected { incarnation: id.owner };
-            let mut round = self.gc.due.iter().map(|prefix| &prefix.entry).chain(&self.gc.done);
-            round.any(|it| *it == entry) || self.state.is_collected(id.owner)
+            let mut round = self.due.iter().map(|prefix| &prefix.entry).chain(&self.done);
+            round.any(|it| *it == entry) || view.state.is_collected(id.owner)
         })
     }
 
-    pub(super) fn on_gc_result(&mut self, key: String, mut outcome: BucketOutcome) {
-        self.gc.in_flight -= 1;
+    pub(super) fn on_result(
+        &mut self,
+        key: String,
+        mut outcome: BucketOutcome,
+        view: &ClusterView,
+    ) {
+        self.in_flight -= 1;
         if let (keys::SHARED, BucketOutcome::Keys(listed)) = (key.as_str(), &mut outcome) {
-            listed.retain(|key| self.is_shared_garbage(key));
+            listed.retain(|key| self.is_shared_garbage(key, view));
         }
-        let Some(GcPrefix { possible_seals, ops, has_failed, .. }) = self.gc.due.last_mut() else {
+        let Some(GcPrefix { possible_seals, ops, has_failed, .. }) = self.due.last_mut() else {
             return impossible("no prefix is being deleted");
         };
         match outcome {

@@ -7,7 +7,10 @@
 use verdict_collections::ChunkMap;
 
 use super::Membership;
-use super::checkpointing::OpenPartitionMap;
+use super::join_and_leave::MembershipPhase;
+use super::led_logs::OpenPartitionMap;
+use super::outbox::Outbox;
+use super::view::ClusterView;
 use crate::cluster::metadata::balance::{self, LeaderRacks, PartitionLoads};
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{Leadership, MembershipEvent, NodeId};
@@ -70,6 +73,76 @@ impl Handover {
 }
 
 impl Membership {
+    /// Leaves the cluster, but first moves the groups that commit offsets in transactions, and stays
+    /// until their busy producers have received `NOT_COORDINATOR`. librdkafka hangs if a coordinator
+    /// in its cache disappears from Metadata responses (confluentinc/librdkafka#5511).
+    pub(crate) fn begin_shutdown(&mut self, open: &OpenPartitionMap) {
+        let since_ms = self.now.wall_ms.saturating_sub(COORDINATOR_CACHE_MS);
+        let cached = open.values().filter(|log| {
+            log.topic().topic.as_str() == CONSUMER_OFFSETS_TOPIC
+                && self.view.leads(Leadership::new(log.id(), log.leader_epoch()))
+                && log.producers().any(|it| it.last_timestamp_ms > since_ms)
+        });
+        let others =
+            self.view.state.members().keys().copied().filter(|node| {
+                *node != self.view.config.member.id && self.view.state.can_lead(*node)
+            });
+        let moves: ChunkMap<_, _> =
+            cached.map(crate::partition::Partition::id).zip(others.cycle()).collect();
+        if moves.is_empty() {
+            return self.leave();
+        }
+        self.view.hand_over(moves);
+        self.leave_at = Some(self.now.at.after_ms(REDIRECT_MS_MAX.min(self.view.config.lease_ms)));
+    }
+
+    /// Returns the time of the next rebalance, or `None` while partitions are moving to or from
+    /// this broker.
+    pub(super) fn balance_at(&self) -> Option<Timestamp> {
+        let Handover { to, balance_at, load_check_at: weigh_at, .. } = &self.view.handover;
+        let is_taking_over = self.takeovers.values().any(|takeover| !takeover.is_blocked());
+        let is_stable = self.leave_at.is_none()
+            && to.is_empty()
+            && !is_taking_over
+            && self.out.metadata.is_idle();
+        (is_stable && matches!(self.view.phase, MembershipPhase::Joined))
+            .then(|| balance_at.map_or(*weigh_at, |at| at.min(*weigh_at)))
+    }
+
+    /// Runs a rebalance if one is due, and submits the handovers whose changes are committed.
+    pub(super) fn hand_over_due(&mut self, now: Timestamp, topics: &dyn LeaderRacks) {
+        if self.balance_at().is_some_and(|at| at <= now) {
+            self.view.balance(now, topics, &mut self.out);
+        }
+        let (Some(journal), handover) = (&self.view.journal, &mut self.view.handover) else {
+            return;
+        };
+        if !handover.to.is_empty() && journal.committed() >= handover.end {
+            let to = core::mem::take(&mut handover.to);
+            handover.submitted.extend(to.clone());
+            let lost = MembershipEvent::LeadershipLost(to.keys().copied().collect());
+            let entry = MetadataEntry::Move { to: to.into_iter().collect(), end: handover.end };
+            self.out.metadata.submit_as(journal.incarnation(), entry);
+            // The new leaders may serve the partitions as soon as the entry is written.
+            self.out.notify_broker(lost);
+        }
+    }
+}
+
+impl ClusterView {
+    /// Schedules an immediate rebalance if this broker leads a partition whose preferred leader is
+    /// another broker.
+    pub(super) fn check_preferred_leader(&mut self, now: Timestamp, id: PartitionId) {
+        let own = self.config.member.id;
+        let placement = self.state.partitions().get(&id).filter(|it| it.leader == Some(own));
+        if placement
+            .and_then(|it| self.state.preferred_leader(it))
+            .is_some_and(|preferred| preferred != own)
+        {
+            self.handover.balance_by(now);
+        }
+    }
+
     /// Hands over a partition that the broker can no longer write to its disk. If there is no other
     /// broker, this one reloads it at a new epoch.
     pub(super) fn resigned(&mut self, id: PartitionId, epoch: i32) {
@@ -80,66 +153,13 @@ impl Membership {
         }
     }
 
-    /// Leaves the cluster, but first moves the groups that commit offsets in transactions, and stays
-    /// until their busy producers have received `NOT_COORDINATOR`. librdkafka hangs if a coordinator
-    /// in its cache disappears from Metadata responses (confluentinc/librdkafka#5511).
-    pub(crate) fn begin_shutdown(&mut self, open: &OpenPartitionMap) {
-        let since_ms = self.now.wall_ms.saturating_sub(COORDINATOR_CACHE_MS);
-        let cached = open.values().filter(|log| {
-            log.topic().topic.as_str() == CONSUMER_OFFSETS_TOPIC
-                && self.leads(Leadership::new(log.id(), log.leader_epoch()))
-                && log.producers().any(|it| it.last_timestamp_ms > since_ms)
-        });
-        let others = self
-            .state
-            .members()
-            .keys()
-            .copied()
-            .filter(|node| *node != self.config.member.id && self.state.can_lead(*node));
-        let moves: ChunkMap<_, _> =
-            cached.map(crate::partition::Partition::id).zip(others.cycle()).collect();
-        if moves.is_empty() {
-            return self.leave();
-        }
-        self.hand_over(moves);
-        self.leave_at = Some(self.now.at.after_ms(REDIRECT_MS_MAX.min(self.config.lease_ms)));
-    }
-
     fn hand_over(&mut self, to: impl IntoIterator<Item = (PartitionId, NodeId)>) {
         let Some(journal) = &self.journal else { return };
         self.handover.to.extend(to);
         self.handover.end = journal.end();
     }
 
-    /// Returns the time of the next rebalance, or `None` while partitions are moving to or from
-    /// this broker.
-    pub(super) fn balance_at(&self) -> Option<Timestamp> {
-        let Handover { to, balance_at, load_check_at: weigh_at, .. } = &self.handover;
-        let is_taking_over = self.takeovers.values().any(|takeover| !takeover.is_blocked());
-        let is_stable =
-            self.leave_at.is_none() && to.is_empty() && !is_taking_over && self.metadata.is_idle();
-        (is_stable && matches!(self.phase, super::MembershipPhase::Joined))
-            .then(|| balance_at.map_or(*weigh_at, |at| at.min(*weigh_at)))
-    }
-
-    /// Runs a rebalance if one is due, and submits the handovers whose changes are committed.
-    pub(super) fn hand_over_due(&mut self, now: Timestamp, topics: &dyn LeaderRacks) {
-        if self.balance_at().is_some_and(|at| at <= now) {
-            self.balance(now, topics);
-        }
-        let (Some(journal), handover) = (&self.journal, &mut self.handover) else { return };
-        if !handover.to.is_empty() && journal.committed() >= handover.end {
-            let to = core::mem::take(&mut handover.to);
-            handover.submitted.extend(to.clone());
-            let lost = MembershipEvent::LeadershipLost(to.keys().copied().collect());
-            let entry = MetadataEntry::Move { to: to.into_iter().collect(), end: handover.end };
-            self.metadata.submit_as(journal.incarnation(), entry);
-            // The new leaders may serve the partitions as soon as the entry is written.
-            self.notify_broker(lost);
-        }
-    }
-
-    fn balance(&mut self, now: Timestamp, topics: &dyn LeaderRacks) {
+    fn balance(&mut self, now: Timestamp, topics: &dyn LeaderRacks, out: &mut Outbox) {
         let own = self.config.member.id;
         let lease_ms = self.config.lease_ms;
         let incarnation = self.writer();
@@ -157,7 +177,7 @@ impl Membership {
         };
         // Publish the load first, so that all brokers compute with the same values.
         if let Some(change) = balance::load_change_to_report(&self.state, own, &weights) {
-            return self.metadata.submit_as(incarnation, MetadataEntry::Load { node: own, change });
+            return out.metadata.submit_as(incarnation, MetadataEntry::Load { node: own, change });
         }
         if handover.load_check_at <= now {
             handover.load_check_at = now.after_ms(LOAD_CHECK_LEASES * lease_ms);
@@ -174,7 +194,7 @@ impl Membership {
         tracing::info!(partitions = moves.len(), "handing over partitions to other brokers");
         handover.balance_by(now.after_ms(lease_ms));
         for (node, change) in balance::load_changes(&self.state, own, &weights, &moves) {
-            self.metadata.submit_as(incarnation, MetadataEntry::Load { node, change });
+            out.metadata.submit_as(incarnation, MetadataEntry::Load { node, change });
         }
         self.hand_over(moves);
     }

@@ -58,63 +58,63 @@ impl MembershipPhase {
 impl Membership {
     /// Performs the next step of the current phase, if it is due.
     pub(super) fn advance(&mut self, now: Timestamp) {
-        let has_metadata = self.metadata.is_current() && self.integrity.is_end_verified();
-        match &mut self.phase {
+        let has_metadata = self.out.metadata.is_current() && self.integrity.is_end_verified();
+        match &mut self.view.phase {
             MembershipPhase::Starting => {
-                self.phase = MembershipPhase::Probing(ConditionalPutProbe::new(self.nonce()));
+                self.view.phase = MembershipPhase::Probing(ConditionalPutProbe::new(self.nonce()));
                 self.advance(now);
             }
             MembershipPhase::Probing(probe) => {
                 for op in probe.poll_ops(Now { at: now, ..self.now }) {
-                    self.emit(BucketOpKind::Probe, op);
+                    self.out.emit(BucketOpKind::Probe, op);
                 }
             }
             MembershipPhase::ProbeFailed if !self.probe_cleanup.is_deleting(now) => {
-                self.phase = MembershipPhase::BucketUnusable;
+                self.view.phase = MembershipPhase::BucketUnusable;
                 let reason = "the bucket cannot be used: a conditional PUT overwrote an existing \
                               object, so two brokers could both lead a partition; use an object \
                               store that applies If-None-Match atomically";
-                self.outputs.push_back(MembershipOutput::Error(reason.into()));
+                self.out.outputs.push_back(MembershipOutput::Error(reason.into()));
             }
-            MembershipPhase::ReadingMetadata if has_metadata && self.state.next() == 0 => {
-                let records = self.config.bootstrap_records.clone();
-                let format = self.config.format.unwrap_or(FORMAT);
-                self.metadata.submit(MetadataEntry::Bootstrap { format });
-                self.metadata.submit(MetadataEntry::Records { proposal: u64::MAX, records });
-                self.phase = MembershipPhase::Bootstrapping;
+            MembershipPhase::ReadingMetadata if has_metadata && self.view.state.next() == 0 => {
+                let records = self.view.config.bootstrap_records.clone();
+                let format = self.view.config.format.unwrap_or(FORMAT);
+                self.out.metadata.submit(MetadataEntry::Bootstrap { format });
+                self.out.metadata.submit(MetadataEntry::Records { proposal: u64::MAX, records });
+                self.view.phase = MembershipPhase::Bootstrapping;
             }
-            MembershipPhase::Bootstrapping if self.state.next() > 0 => {
+            MembershipPhase::Bootstrapping if self.view.state.next() > 0 => {
                 // The cluster now exists, whichever broker wrote the first object.
-                self.metadata.retain(|_| false);
-                self.phase = MembershipPhase::ReadingMetadata;
+                self.out.metadata.retain(|_| false);
+                self.view.phase = MembershipPhase::ReadingMetadata;
             }
             MembershipPhase::ReadingMetadata if has_metadata => {
                 self.join_or_seal_predecessor();
             }
             MembershipPhase::SealingPredecessor(incarnation, _)
-                if !self.state.is_live(*incarnation) =>
+                if !self.view.state.is_live(*incarnation) =>
             {
                 self.join_or_seal_predecessor();
             }
             MembershipPhase::SealingPredecessor(_, detector) => {
                 if let Some(op) = detector.poll_op(now) {
-                    self.emit(BucketOpKind::Predecessor, op);
+                    self.out.emit(BucketOpKind::Predecessor, op);
                 }
             }
-            MembershipPhase::Joining if self.metadata.is_idle() => self.on_join_written(now),
+            MembershipPhase::Joining if self.out.metadata.is_idle() => self.on_join_written(now),
             MembershipPhase::Leaving(_) => self.continue_leaving(now),
             _ => {}
         }
     }
 
     pub(super) fn on_probe_result(&mut self, now: Timestamp, result: &BucketResult) {
-        let MembershipPhase::Probing(probe) = &mut self.phase else { return };
+        let MembershipPhase::Probing(probe) = &mut self.view.phase else { return };
         let Some(result) = probe.on_result(self.now, result) else { return };
         self.probe_cleanup.add_own(now, probe);
-        self.phase = match result {
+        self.view.phase = match result {
             ProbeResult::Passed => {
                 let list = BucketOp::List { folder: keys::PROBES.into() };
-                self.retries.push(RetriedOpKind::ListProbes, list);
+                self.out.retries.push(RetriedOpKind::ListProbes, list);
                 MembershipPhase::ReadingMetadata
             }
             ProbeResult::Failed => MembershipPhase::ProbeFailed,
@@ -125,13 +125,13 @@ impl Membership {
     /// Joins, or first seals the previous incarnation. The seal is immediate if that process is
     /// known to be dead.
     fn join_or_seal_predecessor(&mut self) {
-        let own = &self.config.member;
-        let Some(previous) = self.state.members().get(&own.id) else {
-            self.metadata.submit(MetadataEntry::Join {
+        let own = &self.view.config.member;
+        let Some(previous) = self.view.state.members().get(&own.id) else {
+            self.out.metadata.submit(MetadataEntry::Join {
                 member: own.clone(),
-                properties: self.config.properties.clone(),
+                properties: self.view.config.properties.clone(),
             });
-            self.phase = MembershipPhase::Joining;
+            self.view.phase = MembershipPhase::Joining;
             return;
         };
         // Two processes cannot listen on the same address.
@@ -145,29 +145,29 @@ impl Membership {
                 address = %alloc::format!("{}:{}", previous.registration.host, previous.registration.port),
                 "node.id is in use by another broker; waiting for its lease to expire"
             );
-            FailureDetector::new(incarnation, self.leases.of(previous))
+            FailureDetector::new(incarnation, self.view.leases.of(previous))
         };
-        self.phase = MembershipPhase::SealingPredecessor(incarnation, detector);
-        self.ignore_results(|kind| matches!(kind, BucketOpKind::Predecessor));
+        self.view.phase = MembershipPhase::SealingPredecessor(incarnation, detector);
+        self.out.ignore_results(|kind| matches!(kind, BucketOpKind::Predecessor));
     }
 
     /// Records the seal of the previous incarnation and joins.
     pub(super) fn on_predecessor_sealed(&mut self, end: u64) {
-        let MembershipPhase::SealingPredecessor(incarnation, _) = self.phase else {
+        let MembershipPhase::SealingPredecessor(incarnation, _) = self.view.phase else {
             return impossible("no predecessor is being sealed");
         };
-        self.metadata.submit(MetadataEntry::End { incarnation, end });
-        self.metadata.submit(MetadataEntry::Join {
-            member: self.config.member.clone(),
-            properties: self.config.properties.clone(),
+        self.out.metadata.submit(MetadataEntry::End { incarnation, end });
+        self.out.metadata.submit(MetadataEntry::Join {
+            member: self.view.config.member.clone(),
+            properties: self.view.config.properties.clone(),
         });
-        self.phase = MembershipPhase::Joining;
+        self.view.phase = MembershipPhase::Joining;
     }
 
     /// Starts a new incarnation once the `Join` entry is written, unless another process joined
     /// first.
     fn on_join_written(&mut self, now: Timestamp) {
-        let joined = self.state.members().get(&self.config.member.id);
+        let joined = self.view.state.members().get(&self.view.config.member.id);
         let Some(incarnation) = joined
             .map(|joined| joined.incarnation)
             .filter(|incarnation| Some(*incarnation) == self.joined_as)
@@ -176,26 +176,26 @@ impl Membership {
             return self.join_or_seal_predecessor();
         };
         mark!(MemberJoined);
-        self.phase = MembershipPhase::Joined;
-        self.journal = Some(BucketJournal::new(now, incarnation, self.config.linger_ms));
+        self.view.phase = MembershipPhase::Joined;
+        self.view.journal = Some(BucketJournal::new(now, incarnation, self.view.config.linger_ms));
         self.notify_all_leaders(now);
         self.members_changed(now);
-        self.check_format();
+        self.format_status.update(&self.view, &mut self.out);
     }
 
     /// Ends the incarnation after its journal was sealed. Its uncommitted turns will never be
     /// committed.
     pub(super) fn end_incarnation(&mut self) {
-        let Some(mut journal) = self.journal.take() else { return };
+        let Some(mut journal) = self.view.journal.take() else { return };
         mark!(MemberSealed);
         let incarnation = journal.incarnation();
-        if !self.phase.is_leaving() {
+        if !self.view.phase.is_leaving() {
             tracing::warn!(
                 "this broker's lease expired and it was sealed; other brokers take over its \
                  partitions"
             );
         }
-        self.outputs.retain(|output| {
+        self.out.outputs.retain(|output| {
             !matches!(
                 output,
                 MembershipOutput::Event(
@@ -203,75 +203,74 @@ impl Membership {
                 )
             )
         });
-        self.outputs.push_front(MembershipOutput::Event(MembershipEvent::Sealed));
+        self.out.outputs.push_front(MembershipOutput::Event(MembershipEvent::Sealed));
         let lost = journal.take_uncommitted().into_iter().map(|turn| {
             let PendingTurn { id, mut fenced, changed } = turn;
             fenced.extend(changed);
             PendingTurn { id, fenced, changed: Vec::new() }
         });
         let lost: Vec<_> = lost.collect();
-        self.confirmed(lost);
+        self.out.confirmed(lost);
         if let Some(end) = journal.sealed_at()
-            && self.state.is_live(incarnation)
+            && self.view.state.is_live(incarnation)
         {
             // The broker that wrote the seal may crash before recording it in the metadata.
-            self.metadata.submit(MetadataEntry::End { incarnation, end });
+            self.out.metadata.submit(MetadataEntry::End { incarnation, end });
         }
-        self.logs.clear();
-        self.checkpointer = Default::default();
-        self.retries.cancel(RetriedOpKind::ends_with_incarnation);
+        self.led = Default::default();
+        self.out.retries.cancel(RetriedOpKind::ends_with_incarnation);
         self.takeovers.clear();
-        self.detectors.clear();
-        self.ignore_results(|kind| matches!(kind, BucketOpKind::FailureDetector(_)));
-        self.rewriter = Default::default();
-        self.repacker = Default::default();
-        self.handover = Default::default();
-        if self.phase.is_leaving() {
+        self.view.detectors.clear();
+        self.out.ignore_results(|kind| matches!(kind, BucketOpKind::FailureDetector(_)));
+        self.view.handover = Default::default();
+        if self.view.phase.is_leaving() {
             // Do not retry the broker's own seal: the incarnation has ended either way.
-            self.phase = MembershipPhase::Leaving(None);
+            self.view.phase = MembershipPhase::Leaving(None);
         } else {
-            self.is_replaced = self.state.members().contains_key(&self.config.member.id)
-                && !self.state.is_live(incarnation);
-            self.phase = MembershipPhase::ReadingMetadata;
+            self.is_replaced = self.view.state.members().contains_key(&self.view.config.member.id)
+                && !self.view.state.is_live(incarnation);
+            self.view.phase = MembershipPhase::ReadingMetadata;
         }
     }
 
     /// Advances a graceful leave: waits until all turns are committed, then seals the journal. The
     /// seal is recorded in the metadata afterwards.
     fn continue_leaving(&mut self, now: Timestamp) {
-        let Some(journal) = &mut self.journal else { return };
+        let Some(journal) = &mut self.view.journal else { return };
         let incarnation = journal.incarnation();
-        let MembershipPhase::Leaving(seal) = &mut self.phase else {
+        let MembershipPhase::Leaving(seal) = &mut self.view.phase else {
             return impossible("the broker is not leaving");
         };
         if seal.is_none() && journal.is_idle() && journal.sealed_at().is_none() {
             let nonce = journal.next_nonce();
             let end = journal.close();
-            let own = self.config.member.id;
-            let led = self.state.partitions().iter().filter(|(_, it)| it.leader == Some(own));
+            let own = self.view.config.member.id;
+            let led = self.view.state.partitions().iter().filter(|(_, it)| it.leader == Some(own));
             let lost = led.map(|(id, _)| *id).collect();
-            self.outputs.push_back(MembershipOutput::Event(MembershipEvent::LeadershipLost(lost)));
+            self.out
+                .outputs
+                .push_back(MembershipOutput::Event(MembershipEvent::LeadershipLost(lost)));
             let header = ObjectHeader { kind: BucketObjectKind::Seal, writer: incarnation, nonce };
             let put = ConditionalPut::new(keys::journal(incarnation, end), header, Vec::new());
             let op = put.op();
             *seal = Some(put);
             self.retry_at = Timestamp(u64::MAX);
-            return self.emit(BucketOpKind::Seal, op);
+            return self.out.emit(BucketOpKind::Seal, op);
         }
         if let Some(put) = seal.as_ref()
             && self.retry_at <= now
         {
             let op = put.op();
             self.retry_at = Timestamp(u64::MAX);
-            self.emit(BucketOpKind::Seal, op);
+            self.out.emit(BucketOpKind::Seal, op);
         }
     }
 
     /// Handles the result of sealing this broker's own journal.
     pub(super) fn on_own_seal_result(&mut self, now: Timestamp, result: BucketResult) {
-        let MembershipPhase::Leaving(Some(seal)) = &mut self.phase else { return };
+        let MembershipPhase::Leaving(Some(seal)) = &mut self.view.phase else { return };
         match seal.on_result(now, result) {
-            PutStep::Op(op) => self.emit(BucketOpKind::Seal, op),
+            PutStep::Op(op) => self.out.emit(BucketOpKind::Seal, op),
             PutStep::RetryAt(at) => self.retry_at = at,
             // Ending the incarnation also writes its `End` entry to the metadata.
             PutStep::Won | PutStep::Lost(_) => self.end_incarnation(),

@@ -11,7 +11,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Membership, RetriedOpKind};
+use super::RetriedOpKind;
+use super::outbox::Outbox;
+use super::view::ClusterView;
 use crate::cluster::metadata::bundle;
 use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::{BucketOp, BucketOutcome, Incarnation, MembershipEvent, keys};
@@ -59,28 +61,25 @@ impl MetadataIntegrity {
         }
         self.unchecked.push_back((number, bytes));
     }
-}
 
-impl Membership {
     /// Starts the end check or the next check of a copy, if one is due.
-    pub(super) fn check_metadata_integrity(&mut self) {
-        let integrity = &mut self.integrity;
-        match integrity.end_check {
-            EndCheck::NotStarted => self.probe_past_end(),
-            EndCheck::Failed if self.metadata.is_current() => self.probe_past_end(),
-            EndCheck::Passed if !integrity.is_checking_copy && self.journal.is_some() => {
-                if let Some((number, bytes)) = integrity.unchecked.pop_back() {
-                    integrity.is_checking_copy = true;
+    pub(super) fn advance(&mut self, view: &ClusterView, out: &mut Outbox) {
+        match self.end_check {
+            EndCheck::NotStarted => self.probe_past_end(view, out),
+            EndCheck::Failed if out.metadata.is_current() => self.probe_past_end(view, out),
+            EndCheck::Passed if !self.is_checking_copy && view.journal.is_some() => {
+                if let Some((number, bytes)) = self.unchecked.pop_back() {
+                    self.is_checking_copy = true;
                     let op = BucketOp::Get { key: keys::metadata_copy(number) };
-                    self.retries.push(RetriedOpKind::CheckCopy(number, bytes), op);
+                    out.retries.push(RetriedOpKind::CheckCopy(number, bytes), op);
                 }
             }
             _ => {}
         }
     }
 
-    fn probe_past_end(&mut self) {
-        let end = self.state.next();
+    fn probe_past_end(&mut self, view: &ClusterView, out: &mut Outbox) {
+        let end = view.state.next();
         // An incarnation is named after the object in which it joined.
         let folder =
             if end == 0 { keys::INCARNATIONS.into() } else { keys::incarnation(Incarnation(end)) };
@@ -88,12 +87,17 @@ impl Membership {
             PROBE_DISTANCES.map(|distance| BucketOp::look_for(keys::metadata(end + distance)));
         let bundle = BucketOp::look_for(keys::bundle(end / bundle::OBJECTS));
         let ops: Vec<_> = later.into_iter().chain([bundle, BucketOp::List { folder }]).collect();
-        self.integrity.end_check = EndCheck::Probing(ops.len());
-        ops.into_iter().for_each(|op| self.retries.push(RetriedOpKind::ProbePastEnd(end), op));
+        self.end_check = EndCheck::Probing(ops.len());
+        ops.into_iter().for_each(|op| out.retries.push(RetriedOpKind::ProbePastEnd(end), op));
     }
 
     /// Handles the outcome of looking for evidence that the object `end` has existed.
-    pub(super) fn on_probed_past_end(&mut self, end: u64, outcome: &BucketOutcome) {
+    pub(super) fn on_probed_past_end(
+        &mut self,
+        end: u64,
+        outcome: &BucketOutcome,
+        out: &mut Outbox,
+    ) {
         let is_found = match outcome {
             // An incomplete upload leaves a synthetic incarnation without metadata.
             BucketOutcome::Keys(listed) => listed
@@ -102,10 +106,10 @@ impl Membership {
                 .any(|it| !it.is_synthetic()),
             other => *other != BucketOutcome::Absent,
         };
-        self.integrity.end_check = match self.integrity.end_check {
+        self.end_check = match self.end_check {
             _ if is_found => {
-                self.retries.cancel(|kind| matches!(kind, RetriedOpKind::ProbePastEnd(_)));
-                self.metadata.expect_object(end);
+                out.retries.cancel(|kind| matches!(kind, RetriedOpKind::ProbePastEnd(_)));
+                out.metadata.expect_object(end);
                 EndCheck::Failed
             }
             EndCheck::Probing(in_flight @ 2..) => EndCheck::Probing(in_flight - 1),
@@ -114,24 +118,35 @@ impl Membership {
     }
 
     /// Writes a copy of a metadata object, or restores the object from its copy.
-    pub(super) fn write_metadata_copy(&mut self, key: alloc::string::String, bytes: Bytes) {
-        self.integrity.writing += 1;
-        self.retries.push(RetriedOpKind::WriteCopy, BucketOp::Create { key, data: vec![bytes] });
+    pub(super) fn write_copy(
+        &mut self,
+        key: alloc::string::String,
+        bytes: Bytes,
+        out: &mut Outbox,
+    ) {
+        self.writing += 1;
+        out.retries.push(RetriedOpKind::WriteCopy, BucketOp::Create { key, data: vec![bytes] });
     }
 
     pub(super) const fn on_copy_written(&mut self) {
-        self.integrity.writing -= 1;
+        self.writing -= 1;
     }
 
-    pub(super) fn on_copy_checked(&mut self, number: u64, bytes: Bytes, outcome: BucketOutcome) {
-        self.integrity.is_checking_copy = false;
+    pub(super) fn on_copy_checked(
+        &mut self,
+        number: u64,
+        bytes: Bytes,
+        outcome: BucketOutcome,
+        out: &mut Outbox,
+    ) {
+        self.is_checking_copy = false;
         let key = keys::metadata_copy(number);
         match outcome.into_bytes().map(|copy| VerifiedObject::new(copy, number)) {
-            None => self.write_metadata_copy(key, bytes),
+            None => self.write_copy(key, bytes, out),
             Some(Ok(_)) => {}
             Some(Err(error)) => {
                 let damage = Damage::new(key, error.problem(), Impact::Recovered);
-                self.notify_broker(MembershipEvent::Damage(damage));
+                out.notify_broker(MembershipEvent::Damage(damage));
             }
         }
     }

@@ -4,6 +4,8 @@
 use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
+use super::outbox::Outbox;
+use super::view::ClusterView;
 use super::{Membership, RetriedOpKind};
 use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::metadata::writer::MetadataObject;
@@ -41,27 +43,6 @@ pub(super) struct MetadataPrefetch {
 }
 
 impl Membership {
-    /// Requests the next objects. The window grows with the number of objects already read.
-    pub(super) fn prefetch_metadata(&mut self) {
-        let prefetch = &mut self.prefetch;
-        let name = match prefetch.stage {
-            PrefetchStage::NotStarted => {
-                prefetch.stage = PrefetchStage::Snapshot;
-                return self.retries.push(RetriedOpKind::Prefetch(0), snapshot::list());
-            }
-            PrefetchStage::Snapshot | PrefetchStage::Done => return,
-            PrefetchStage::Bundles => keys::bundle,
-            PrefetchStage::Objects => keys::metadata,
-        };
-        while prefetch.requested <= prefetch.next + (4 * prefetch.next).min(READ_AHEAD_MAX) {
-            self.retries.push(
-                RetriedOpKind::Prefetch(prefetch.requested),
-                BucketOp::Get { key: name(prefetch.requested) },
-            );
-            prefetch.requested += 1;
-        }
-    }
-
     pub(super) fn on_prefetched(&mut self, now: Timestamp, number: u64, outcome: BucketOutcome) {
         if self.prefetch.stage == PrefetchStage::Snapshot {
             return self.on_snapshot_result(now, number, outcome);
@@ -72,11 +53,12 @@ impl Membership {
             match (self.prefetch.stage, bytes) {
                 (PrefetchStage::Bundles, bytes) => self.apply_bundle(now, bytes),
                 // A missing or corrupt object is left to the chain, which also reads its copy.
-                (_, bytes) => match bytes.map(|it| VerifiedObject::new(it, self.state.next())) {
+                (_, bytes) => match bytes.map(|it| VerifiedObject::new(it, self.view.state.next()))
+                {
                     Some(Ok(object)) => {
                         self.apply_metadata_object(now, MetadataObject::Fetched(object, None));
                     }
-                    _ => self.start_prefetch_stage(PrefetchStage::Done),
+                    _ => self.prefetch.start_stage(PrefetchStage::Done, &self.view, &mut self.out),
                 },
             }
         }
@@ -89,18 +71,22 @@ impl Membership {
                 self.prefetch.snapshots = snapshot::listed(outcome);
                 // Even a damaged snapshot shows that the objects before it have existed.
                 if let Some(newest) = self.prefetch.snapshots.last() {
-                    self.metadata.expect_object(newest - 1);
+                    self.out.metadata.expect_object(newest - 1);
                 }
             }
             BucketOutcome::Bytes(bytes) => match snapshot::decode(&bytes, number) {
                 Ok(state) => {
                     self.load_snapshot(now, state);
-                    return self.start_prefetch_stage(PrefetchStage::Objects);
+                    return self.prefetch.start_stage(
+                        PrefetchStage::Objects,
+                        &self.view,
+                        &mut self.out,
+                    );
                 }
                 Err(error) => {
                     let key = keys::snapshot(number);
                     let damage = Damage::new(key, error.problem(), Impact::Recovered);
-                    self.notify_broker(MembershipEvent::Damage(damage));
+                    self.out.notify_broker(MembershipEvent::Damage(damage));
                 }
             },
             // Another broker has deleted the snapshot since the LIST.
@@ -109,15 +95,15 @@ impl Membership {
         match self.prefetch.snapshots.pop_last() {
             Some(number) => {
                 let get = BucketOp::Get { key: keys::snapshot(number) };
-                self.retries.push(RetriedOpKind::Prefetch(number), get);
+                self.out.retries.push(RetriedOpKind::Prefetch(number), get);
             }
-            None => self.start_prefetch_stage(PrefetchStage::Bundles),
+            None => self.prefetch.start_stage(PrefetchStage::Bundles, &self.view, &mut self.out),
         }
     }
 
     /// Applies the next bundle. If it is missing or corrupt, the chain has the same entries.
     fn apply_bundle(&mut self, now: Timestamp, bytes: Option<Bytes>) {
-        let number = self.state.next() / bundle::OBJECTS;
+        let number = self.view.state.next() / bundle::OBJECTS;
         match bytes.map(|bytes| bundle::decode(&bytes, number)) {
             Some(Ok(objects)) => {
                 for (writer, entries) in objects {
@@ -127,17 +113,38 @@ impl Membership {
             }
             Some(Err(error)) => {
                 let damage = Damage::new(keys::bundle(number), error.problem(), Impact::Recovered);
-                self.notify_broker(MembershipEvent::Damage(damage));
+                self.out.notify_broker(MembershipEvent::Damage(damage));
             }
             None => {}
         }
-        self.start_prefetch_stage(PrefetchStage::Objects);
+        self.prefetch.start_stage(PrefetchStage::Objects, &self.view, &mut self.out);
+    }
+}
+
+impl MetadataPrefetch {
+    /// Requests the next objects. The window grows with the number of objects already read.
+    pub(super) fn advance(&mut self, out: &mut Outbox) {
+        let name = match self.stage {
+            PrefetchStage::NotStarted => {
+                self.stage = PrefetchStage::Snapshot;
+                return out.retries.push(RetriedOpKind::Prefetch(0), snapshot::list());
+            }
+            PrefetchStage::Snapshot | PrefetchStage::Done => return,
+            PrefetchStage::Bundles => keys::bundle,
+            PrefetchStage::Objects => keys::metadata,
+        };
+        while self.requested <= self.next + (4 * self.next).min(READ_AHEAD_MAX) {
+            out.retries.push(
+                RetriedOpKind::Prefetch(self.requested),
+                BucketOp::Get { key: name(self.requested) },
+            );
+            self.requested += 1;
+        }
     }
 
-    fn start_prefetch_stage(&mut self, stage: PrefetchStage) {
-        self.retries.cancel(|kind| matches!(kind, RetriedOpKind::Prefetch(_)));
-        let next = self.state.next();
-        self.prefetch =
-            MetadataPrefetch { stage, next, requested: next, ..MetadataPrefetch::default() };
+    fn start_stage(&mut self, stage: PrefetchStage, view: &ClusterView, out: &mut Outbox) {
+        out.retries.cancel(|kind| matches!(kind, RetriedOpKind::Prefetch(_)));
+        let next = view.state.next();
+        *self = MetadataPrefetch { stage, next, requested: next, ..MetadataPrefetch::default() };
     }
 }

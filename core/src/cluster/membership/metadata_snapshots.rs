@@ -16,9 +16,11 @@ impl Membership {
     /// Replaces the empty state of a starting broker with that of a snapshot.
     pub(super) fn load_snapshot(&mut self, now: Timestamp, state: ClusterMetadata) {
         mark!(BucketSnapshotLoaded);
-        (self.snapshot_number, self.state) = (state.next(), state);
-        self.notify_broker(MembershipEvent::MetadataSnapshot(self.state.records()));
-        let assigned = self.state.partitions().iter().filter(|(_, it)| !it.assigned.is_empty());
+        self.snapshot_number = state.next();
+        self.view.state = state;
+        self.out.notify_broker(MembershipEvent::MetadataSnapshot(self.view.state.records()));
+        let assigned =
+            self.view.state.partitions().iter().filter(|(_, it)| !it.assigned.is_empty());
         let deltas = assigned.map(|(id, it)| MetadataDelta::Assigned(*id, it.assigned.clone()));
         self.apply_deltas(now, deltas.collect(), false);
         self.members_changed(now);
@@ -28,28 +30,24 @@ impl Membership {
     /// joined also writes one if it had to read more than an interval: the snapshot was damaged, or
     /// its writer crashed or was an earlier release.
     pub(super) fn write_snapshot_if_due(&mut self) {
-        let next = self.state.next();
-        let interval = snapshot::interval(&self.state, self.config.snapshot_interval);
+        let next = self.view.state.next();
+        let interval = snapshot::interval(&self.view.state, self.view.config.snapshot_interval);
         let has_joined = self.joined_as.is_some_and(|Incarnation(number)| number + 1 == next);
         if next.is_multiple_of(interval) || (has_joined && next - self.snapshot_number > interval) {
             mark!(BucketSnapshotWritten);
             self.snapshot_number = next;
             // Only the newest snapshot is retried, so that failures do not accumulate memory.
-            self.retries.cancel(|kind| matches!(kind, RetriedOpKind::WriteSnapshot));
+            self.out.retries.cancel(|kind| matches!(kind, RetriedOpKind::WriteSnapshot));
             let key = keys::snapshot(next);
-            let data = vec![snapshot::encode(&self.state)];
-            self.retries.push(RetriedOpKind::WriteSnapshot, BucketOp::Create { key, data });
+            let data = vec![snapshot::encode(&self.view.state)];
+            self.out.retries.push(RetriedOpKind::WriteSnapshot, BucketOp::Create { key, data });
         }
-    }
-
-    pub(super) fn on_snapshot_written(&mut self) {
-        self.retries.push(RetriedOpKind::ListSnapshots, snapshot::list());
     }
 
     pub(super) fn delete_old_snapshots(&mut self, listing: BucketOutcome) {
         for number in snapshot::listed(listing).into_iter().rev().skip(SNAPSHOTS_KEPT) {
             let delete = BucketOp::Delete { key: keys::snapshot(number) };
-            self.retries.push(RetriedOpKind::DeleteSnapshot, delete);
+            self.out.retries.push(RetriedOpKind::DeleteSnapshot, delete);
         }
     }
 }

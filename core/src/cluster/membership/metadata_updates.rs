@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use verdict_collections::ChunkSet;
 
+use super::join_and_leave::MembershipPhase;
 use super::lease::Leases;
 use super::op_kind::BucketOpKind;
 use super::{MONITORED_MAX, Membership, MembershipOutput};
@@ -32,10 +33,14 @@ const METADATA_OBJECTS_PER_LEASE: u64 = 60;
 impl Membership {
     /// Applies the next object of the metadata chain.
     pub(super) fn apply_metadata_object(&mut self, now: Timestamp, object: MetadataObject) {
-        let number = self.state.next();
+        let number = self.view.state.next();
         match object {
             MetadataObject::Own(bytes, writer, entries) => {
-                self.write_metadata_copy(keys::metadata_copy(number), bytes.clone());
+                self.integrity.write_copy(
+                    keys::metadata_copy(number),
+                    bytes.clone(),
+                    &mut self.out,
+                );
                 self.apply_entries(now, writer, &entry::encode(&entries), true);
                 self.record_join(number, &bytes);
             }
@@ -43,8 +48,8 @@ impl Membership {
                 if let Some(damage) = damage {
                     // This restores a missing object. A corrupt one stays in place, because another
                     // broker could take its number while it is being replaced.
-                    self.write_metadata_copy(keys::metadata(number), bytes.clone());
-                    self.notify_broker(MembershipEvent::Damage(damage));
+                    self.integrity.write_copy(keys::metadata(number), bytes.clone(), &mut self.out);
+                    self.out.notify_broker(MembershipEvent::Damage(damage));
                 } else if self.joined_as.is_none() {
                     self.integrity.check_copy_later(number, bytes.clone());
                 }
@@ -52,22 +57,22 @@ impl Membership {
                 self.record_join(number, &bytes);
             }
             MetadataObject::Lost(damage) => {
-                self.phase = super::MembershipPhase::BucketUnusable;
+                self.view.phase = MembershipPhase::BucketUnusable;
                 let reason = alloc::format!(
                     "the cluster metadata in the bucket is damaged: {} {}; restore the object, \
                      or restore the cluster from a backup",
                     damage.file,
                     damage.problem
                 );
-                self.notify_broker(MembershipEvent::Damage(damage));
-                self.outputs.push_back(MembershipOutput::Error(reason));
+                self.out.notify_broker(MembershipEvent::Damage(damage));
+                self.out.outputs.push_back(MembershipOutput::Error(reason));
             }
         }
     }
 
     /// Records the object that was just applied, if a broker joined in it.
     fn record_join(&mut self, number: u64, object: &Bytes) {
-        if self.joined_as.is_some() && self.state.is_live(Incarnation(number)) {
+        if self.joined_as.is_some() && self.view.state.is_live(Incarnation(number)) {
             let (header, _) = envelope::unpack(object).expect("an applied object is valid");
             self.joins.record(JoinId { number, nonce: header.nonce });
         }
@@ -81,57 +86,52 @@ impl Membership {
         is_own: bool,
     ) {
         let entries = match entry::decode(content) {
-            _ if matches!(self.phase, super::MembershipPhase::BucketUnusable) => return,
+            _ if matches!(self.view.phase, MembershipPhase::BucketUnusable) => return,
             Ok(entries) => entries,
             Err(error) => return self.fail_on_bad_metadata(&error.to_string()),
         };
         if is_own && entries.iter().any(|entry| matches!(entry, MetadataEntry::Join { .. })) {
-            self.joined_as = Some(Incarnation(self.state.next()));
+            self.joined_as = Some(Incarnation(self.view.state.next()));
         }
         let outdated = if is_own { Vec::new() } else { self.withdraw_conflicting(&entries) };
-        let members: Vec<_> = self.incarnations().collect();
+        let members: Vec<_> = self.view.incarnations().collect();
         let is_urgent = is_own && entries.iter().any(MetadataEntry::is_urgent);
         let pause_ms = super::pause::requested_pause_ms(&entries);
-        let deltas = match self.state.apply(writer, entries) {
+        let deltas = match self.view.state.apply(writer, entries) {
             Ok(deltas) => deltas,
             Err(other) => return self.fail_on_bad_metadata(&other.to_string()),
         };
         self.pause_journal(now, pause_ms);
         if is_urgent {
-            self.propagate_metadata(now);
+            self.reachability.propagate_metadata(now, &self.view);
         }
-        if self.journal.is_some() && !self.state.is_live(self.writer()) {
+        if self.view.journal.is_some() && !self.view.state.is_live(self.view.writer()) {
             self.end_incarnation();
         }
         self.apply_deltas(now, deltas, is_own);
         for takeover in self.takeovers.values_mut() {
-            takeover.retain(|leadership| self.state.is_current(leadership));
+            takeover.retain(|leadership| self.view.state.is_current(leadership));
         }
         // Queue the rejections after the changes, so that rejected requests see the updated
         // metadata.
         let rejected = outdated
             .into_iter()
             .map(|id| MembershipOutput::Event(MembershipEvent::ProposalRejected(id)));
-        self.outputs.extend(rejected);
-        if !self.incarnations().eq(members) {
+        self.out.outputs.extend(rejected);
+        if !self.view.incarnations().eq(members) {
             self.members_changed(now);
         }
-        self.check_format();
+        self.format_status.update(&self.view, &mut self.out);
         if is_own {
             self.write_snapshot_if_due();
         }
     }
 
     fn fail_on_bad_metadata(&mut self, why: &str) {
-        self.phase = super::MembershipPhase::BucketUnusable;
-        let key = keys::metadata(self.state.next());
+        self.view.phase = MembershipPhase::BucketUnusable;
+        let key = keys::metadata(self.view.state.next());
         let reason = alloc::format!("failed to apply metadata object {key} from the bucket: {why}");
-        self.outputs.push_back(MembershipOutput::Error(reason));
-    }
-
-    /// Returns the live incarnations and whether each is isolated.
-    fn incarnations(&self) -> impl Iterator<Item = (Incarnation, bool)> {
-        self.state.members().values().map(|joined| (joined.incarnation, joined.is_isolated))
+        self.out.outputs.push_back(MembershipOutput::Error(reason));
     }
 
     /// Withdraws and returns this broker's proposals that conflict with entries that another broker
@@ -141,14 +141,14 @@ impl Membership {
         let mut touched = ChunkSet::new();
         for entry in theirs {
             if let MetadataEntry::Records { records, .. } = entry {
-                touched.extend(conflicts::touched(&self.state, records));
+                touched.extend(conflicts::touched(&self.view.state, records));
             }
         }
         if touched.is_empty() {
             return outdated;
         }
-        let state = &self.state;
-        self.metadata.retain(|entry| {
+        let state = &self.view.state;
+        self.out.metadata.retain(|entry| {
             let MetadataEntry::Records { proposal, records } = entry else { return true };
             let keeps = conflicts::touched(state, records).is_disjoint(&touched);
             if !keeps {
@@ -163,18 +163,20 @@ impl Membership {
     /// Submits a metadata change from the broker. It is rejected if it conflicts with a change that
     /// the broker has not yet received.
     pub(crate) fn propose(&mut self, id: ProposalId, records: Vec<Bytes>) {
-        let touched = conflicts::touched(&self.state, &records);
-        let is_outdated = self.outputs.iter().any(|output| match output {
+        let touched = conflicts::touched(&self.view.state, &records);
+        let is_outdated = self.out.outputs.iter().any(|output| match output {
             MembershipOutput::Event(MembershipEvent::Metadata { records, .. }) => {
-                !conflicts::touched(&self.state, records).is_disjoint(&touched)
+                !conflicts::touched(&self.view.state, records).is_disjoint(&touched)
             }
             _ => false,
         });
         if is_outdated {
             mark!(ProposalOutdated);
-            self.outputs.push_back(MembershipOutput::Event(MembershipEvent::ProposalRejected(id)));
+            self.out
+                .outputs
+                .push_back(MembershipOutput::Event(MembershipEvent::ProposalRejected(id)));
         } else {
-            self.metadata.submit(MetadataEntry::Records { proposal: id.0, records });
+            self.out.metadata.submit(MetadataEntry::Records { proposal: id.0, records });
         }
     }
 
@@ -189,8 +191,10 @@ impl Membership {
         for delta in deltas {
             match delta {
                 MetadataDelta::Records { offset, records, proposal } => {
-                    if self.journal.is_some() && records.iter().any(|it| changes_leader_rack(it)) {
-                        self.handover.balance_by(now);
+                    if self.view.journal.is_some()
+                        && records.iter().any(|it| changes_leader_rack(it))
+                    {
+                        self.view.handover.balance_by(now);
                     }
                     let proposal = is_own.then_some(ProposalId(proposal));
                     changes.push(MembershipOutput::Event(MembershipEvent::Metadata {
@@ -201,11 +205,11 @@ impl Membership {
                 }
                 MetadataDelta::LeaderChanged(id, leader) => leaders.push((id, leader)),
                 MetadataDelta::Assigned(id, nodes) => {
-                    self.check_preferred_leader(now, id);
-                    self.notify_broker(MembershipEvent::Assigned(id, nodes));
+                    self.view.check_preferred_leader(now, id);
+                    self.out.notify_broker(MembershipEvent::Assigned(id, nodes));
                 }
                 MetadataDelta::ProducerIds { first, count } if is_own => {
-                    self.notify_broker(MembershipEvent::Input(ClusterInput::ProducerIds {
+                    self.out.notify_broker(MembershipEvent::Input(ClusterInput::ProducerIds {
                         first,
                         count,
                     }));
@@ -218,15 +222,15 @@ impl Membership {
         if !self.brokers.is_empty() {
             self.notify_leaders(leaders.clone());
         }
-        self.outputs.extend(changes);
-        if self.journal.is_some() {
+        self.out.outputs.extend(changes);
+        if self.view.journal.is_some() {
             self.start_takeovers(now, leaders);
         }
     }
 
     /// Sends the leaders of all partitions to the broker.
     pub(super) fn notify_all_leaders(&mut self, now: Timestamp) {
-        let led = self.state.partitions().iter().filter_map(|(id, placement)| {
+        let led = self.view.state.partitions().iter().filter_map(|(id, placement)| {
             placement.leader.map(|node| (*id, PartitionLeader { node, epoch: placement.epoch }))
         });
         let leaders: Vec<_> = led.collect();
@@ -235,53 +239,54 @@ impl Membership {
     }
 
     fn notify_leaders(&mut self, leaders: Vec<(PartitionId, PartitionLeader)>) {
-        if !self.state.members().is_empty() {
+        if !self.view.state.members().is_empty() {
             self.brokers =
-                self.state.members().values().map(|it| it.registration.clone()).collect();
-            self.notify_broker(MembershipEvent::Racks(self.state.racks()));
+                self.view.state.members().values().map(|it| it.registration.clone()).collect();
+            self.out.notify_broker(MembershipEvent::Racks(self.view.state.racks()));
         }
         let members = self.brokers.iter().map(BrokerEndpoint::from).collect();
-        self.notify_broker(MembershipEvent::Leaders { members, leaders });
+        self.out.notify_broker(MembershipEvent::Leaders { members, leaders });
     }
 
     /// Handles a membership change. Each broker monitors its successors in a ring ordered by node
     /// id.
     pub(super) fn members_changed(&mut self, now: Timestamp) {
-        self.leases = Leases::new(self.config.lease_ms, &self.state);
-        self.update_peers(now);
-        if self.journal.is_none() {
+        self.view.leases = Leases::new(self.view.config.lease_ms, &self.view.state);
+        self.reachability.update_peers(now, &self.view);
+        if self.view.journal.is_none() {
             return;
         }
-        let own = self.config.member.id;
-        let lease_ms = self.config.lease_ms;
-        let members = self.state.members();
+        let own = self.view.config.member.id;
+        let lease_ms = self.view.config.lease_ms;
+        let members = self.view.state.members();
         let ring = members.range(own..).skip(1).chain(members.range(..own));
-        let mut known = core::mem::take(&mut self.detectors);
+        let mut known = core::mem::take(&mut self.view.detectors);
         for (at, (_, joined)) in ring.take(MONITORED_MAX).enumerate() {
-            let their_lease_ms = self.leases.of(joined);
+            let their_lease_ms = self.view.leases.of(joined);
             let mut detector = known
                 .remove(&joined.incarnation)
                 .unwrap_or_else(|| FailureDetector::new(joined.incarnation, their_lease_ms));
             // Later successors are polled less often. They matter only if their first monitor fails
             // too.
             detector.poll_interval_ms = (their_lease_ms / if at == 0 { 12 } else { 3 }).max(1);
-            self.detectors.insert(joined.incarnation, detector);
+            self.view.detectors.insert(joined.incarnation, detector);
         }
         let isolated: Vec<NodeId> =
             members.iter().filter(|(_, it)| it.is_isolated).map(|(node, _)| *node).collect();
         tracing::info!(brokers = ?Vec::from_iter(members.keys()), isolated = ?isolated, "cluster membership changed");
         if isolated.contains(&own) {
             mark!(MemberSteppedAside);
-            self.handover.balance_by(now);
+            self.view.handover.balance_by(now);
         }
         // Wait a lease, because a broker that has just joined may not stay. Brokers stagger their
         // handovers, because a partition is unavailable while its `Move` entry loses races for the
         // chain.
         let rank = members.range(..own).count() as u64;
-        self.handover
+        self.view
+            .handover
             .balance_by(now.after_ms(lease_ms + rank * lease_ms / METADATA_OBJECTS_PER_LEASE));
-        self.notify_broker(MembershipEvent::Isolated(isolated));
-        self.ignore_results(|kind| match kind {
+        self.out.notify_broker(MembershipEvent::Isolated(isolated));
+        self.out.ignore_results(|kind| match kind {
             BucketOpKind::FailureDetector(monitored) => known.contains_key(monitored),
             _ => false,
         });

@@ -1,86 +1,76 @@
 //! Issues the bucket operations that are due and dispatches their results.
 
+use super::join_and_leave::MembershipPhase;
 use super::metadata_prefetch::PrefetchStage;
 use super::op_kind::{BucketOpKind, RetriedOpKind};
-use super::{BrokerView, Membership, MembershipOutput, MembershipPhase};
+use super::{BrokerView, Membership, MembershipOutput};
+use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::chain::failure_detector::SealWriter;
-use crate::cluster::chain::journal::BucketJournal;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::entry::MetadataEntry;
-use crate::cluster::{BucketOp, BucketOutcome, BucketResult, BucketTicket, Incarnation};
+use crate::cluster::metadata::snapshot;
+use crate::cluster::{BucketOp, BucketOutcome, BucketResult, BucketTicket};
 use crate::paths_and_regions::FilePath;
 use crate::time::Timestamp;
 
 impl Membership {
-    pub(super) fn emit(&mut self, kind: BucketOpKind, op: BucketOp) {
-        let ticket = BucketTicket(self.next_number());
-        self.in_flight.insert(ticket, kind);
-        self.outputs.push_back(MembershipOutput::Op(ticket, op));
-    }
-
-    /// Ignores the results of the operations in flight for this purpose. A failure detector that
-    /// replaces another must not mistake them for the results of its own operations.
-    pub(super) fn ignore_results(&mut self, is_stale: impl Fn(&BucketOpKind) -> bool) {
-        self.in_flight.retain(|_, kind| !is_stale(kind));
-    }
-
-    fn heartbeat_ms(&self) -> u64 {
-        (self.leases.own_ms / 3).max(1)
-    }
-
     /// Starts all work that is due.
     pub(super) fn run_due_work(&mut self, now: Timestamp, node: BrokerView<'_>) {
-        if matches!(self.phase, MembershipPhase::BucketUnusable) {
+        if matches!(self.view.phase, MembershipPhase::BucketUnusable) {
             return;
         }
-        if self.leave_at.is_some_and(|at| at <= now || self.journal.is_none()) {
+        if self.leave_at.is_some_and(|at| at <= now || self.view.journal.is_none()) {
             self.leave();
         }
         self.advance(now);
         // A broker that is writing its own seal ends the incarnation when that PUT completes.
-        if self.journal.as_ref().is_some_and(|journal| journal.sealed_at().is_some())
-            && !matches!(self.phase, MembershipPhase::Leaving(Some(_)))
+        if self.view.journal.as_ref().is_some_and(|journal| journal.sealed_at().is_some())
+            && !matches!(self.view.phase, MembershipPhase::Leaving(Some(_)))
         {
             self.end_incarnation();
         }
         while let Some(key) = self.probe_cleanup.poll(now) {
-            self.emit(BucketOpKind::DeleteProbe(key.clone()), BucketOp::Delete { key });
+            self.out.emit(BucketOpKind::DeleteProbe(key.clone()), BucketOp::Delete { key });
         }
-        let is_probing = self.phase.is_probing();
+        let is_probing = self.view.phase.is_probing();
         if !is_probing && self.prefetch.stage != PrefetchStage::Done {
-            self.prefetch_metadata();
+            self.prefetch.advance(&mut self.out);
         } else if !is_probing {
-            self.check_metadata_integrity();
-            let writer = self.writer();
+            self.integrity.advance(&self.view, &mut self.out);
+            let writer = self.view.writer();
             let nonce = self.nonce();
-            if let Some(op) = self.metadata.poll_op(now, self.state.next(), writer, || nonce) {
-                self.emit(BucketOpKind::Metadata, op);
+            if let Some(op) =
+                self.out.metadata.poll_op(now, self.view.state.next(), writer, || nonce)
+            {
+                self.out.emit(BucketOpKind::Metadata, op);
             }
         }
-        if let Some(journal) = &mut self.journal {
+        if let Some(journal) = &mut self.view.journal {
             journal.expects_more = node.has_more;
         }
         self.write_journal(now);
         self.hand_over_due(now, node.topics);
         let due = self
+            .view
             .detectors
             .iter_mut()
             .filter_map(|(incarnation, detector)| Some((*incarnation, detector.poll_op(now)?)));
         for (incarnation, op) in due.collect::<alloc::vec::Vec<_>>() {
-            self.emit(BucketOpKind::FailureDetector(incarnation), op);
+            self.out.emit(BucketOpKind::FailureDetector(incarnation), op);
         }
         self.advance_takeovers(now);
-        self.maintain_logs(now, node);
-        self.collect_garbage(now);
+        self.view.config.policy.format = self.view.state.format();
+        self.led.maintain(now, node, &self.takeovers, &self.view, &mut self.out);
+        self.gc.advance(now, &self.view, &mut self.out);
         while let Some((block, op)) = self.reads.poll_op() {
-            self.rewriter.throttle.on_consumer_download(now);
-            self.retries.push(RetriedOpKind::Read(block), op);
+            self.led.on_consumer_download(now);
+            self.out.retries.push(RetriedOpKind::Read(block), op);
         }
         while let Some((ticket, read)) = self.reads.poll_completed() {
-            self.outputs.push_back(MembershipOutput::Read(ticket, read));
+            self.out.outputs.push_back(MembershipOutput::Read(ticket, read));
         }
-        while let Some((number, op)) = self.retries.poll_op(now) {
-            self.emit(BucketOpKind::RetriedOpKind(number), op);
+        while let Some((number, op)) = self.out.retries.poll_op(now) {
+            self.out.emit(BucketOpKind::RetriedOpKind(number), op);
         }
         self.process_pings(now, node.is_loading_logs);
     }
@@ -99,28 +89,24 @@ impl Membership {
         true
     }
 
-    pub(super) fn writer(&self) -> Incarnation {
-        self.journal.as_ref().map(BucketJournal::incarnation).unwrap_or_default()
-    }
-
     fn write_journal(&mut self, now: Timestamp) {
-        let heartbeat_ms = self.heartbeat_ms();
+        let heartbeat_ms = self.view.heartbeat_ms();
         loop {
-            let Some(journal) = &mut self.journal else { return };
-            journal.tracks_locations = self.config.properties.rack.is_some();
+            let Some(journal) = &mut self.view.journal else { return };
+            journal.tracks_locations = self.view.config.properties.rack.is_some();
             let Some((number, op)) = journal.poll_op(now, heartbeat_ms) else {
                 return;
             };
             let incarnation = journal.incarnation();
             let locations = core::mem::take(&mut journal.locations);
-            self.notify_batch_locations(locations);
-            self.emit(BucketOpKind::Journal(incarnation, number), op);
+            self.out.notify_batch_locations(locations, &self.view);
+            self.out.emit(BucketOpKind::Journal(incarnation, number), op);
         }
     }
 
     /// Returns the time at which work is next due, not counting results from the bucket.
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
-        let of_phase = match &self.phase {
+        let of_phase = match &self.view.phase {
             MembershipPhase::BucketUnusable => return None,
             MembershipPhase::Starting => Some(Timestamp::default()),
             MembershipPhase::Probing(probe) => probe.next_timeout(),
@@ -130,12 +116,16 @@ impl Membership {
             MembershipPhase::SealingPredecessor(_, detector) => detector.next_timeout(),
             _ => None,
         };
-        let is_probing = self.phase.is_probing();
+        let is_probing = self.view.phase.is_probing();
         let is_prefetching = self.prefetch.stage != PrefetchStage::Done;
-        let metadata = self.metadata.next_timeout().filter(|_| !is_probing && !is_prefetching);
-        let journal =
-            self.journal.as_ref().and_then(|journal| journal.next_timeout(self.heartbeat_ms()));
-        let detectors = self.detectors.values().filter_map(super::FailureDetector::next_timeout);
+        let metadata =
+            if is_probing || is_prefetching { None } else { self.out.metadata.next_timeout() };
+        let journal = self
+            .view
+            .journal
+            .as_ref()
+            .and_then(|journal| journal.next_timeout(self.view.heartbeat_ms()));
+        let detectors = self.view.detectors.values().filter_map(FailureDetector::next_timeout);
         let others = [
             of_phase,
             self.leave_at,
@@ -144,13 +134,10 @@ impl Membership {
             journal,
             self.balance_at(),
             self.reachability.next_timeout(),
-            self.cut_off_at().filter(|at| *at > self.now.at),
-            self.journal
-                .as_ref()
-                .filter(|_| !self.phase.is_leaving())
-                .map(|_| self.checkpointer.check_at),
+            self.view.cut_off_at().filter(|at| *at > self.now.at),
+            self.led.next_timeout(&self.view),
             self.takeovers.values().filter_map(Takeover::next_timeout).min(),
-            self.retries.next_timeout(),
+            self.out.retries.next_timeout(),
         ];
         others.into_iter().flatten().chain(detectors).min()
     }
@@ -162,41 +149,48 @@ impl Membership {
         ticket: BucketTicket,
         result: BucketResult,
     ) {
-        let Some(kind) = self.in_flight.remove(&ticket) else { return };
+        let Some(kind) = self.out.in_flight.remove(&ticket) else { return };
         let next = match kind.clone() {
             BucketOpKind::Metadata => {
-                let (next, object) =
-                    self.metadata.on_result(now, self.state.next(), self.config.poll_ms, result);
+                let (next, object) = self.out.metadata.on_result(
+                    now,
+                    self.view.state.next(),
+                    self.view.config.poll_ms,
+                    result,
+                );
                 if let Some(object) = object {
                     self.apply_metadata_object(now, object);
                 }
                 next
             }
             BucketOpKind::Journal(incarnation, number) => {
-                let journal =
-                    self.journal.as_mut().filter(|journal| journal.incarnation() == incarnation);
+                let journal = self
+                    .view
+                    .journal
+                    .as_mut()
+                    .filter(|journal| journal.incarnation() == incarnation);
                 let Some(journal) = journal else { return };
                 let (next, turns) = journal.on_result(now, number, result);
-                self.confirmed(turns);
+                self.out.confirmed(turns);
                 next
             }
             kind => return self.dispatch_result(now, kind, result),
         };
         if let Some(op) = next {
-            self.emit(kind, op);
+            self.out.emit(kind, op);
         }
     }
 
     /// Handles the result of an operation that needs no immediate follow-up operation.
     fn dispatch_result(&mut self, now: Timestamp, kind: BucketOpKind, result: BucketResult) {
-        let own = self.writer();
+        let own = self.view.writer();
         match kind {
             BucketOpKind::Probe => self.on_probe_result(now, &result),
             BucketOpKind::DeleteProbe(key) => self.probe_cleanup.on_result(now, key, &result),
             BucketOpKind::Seal => self.on_own_seal_result(now, result),
             BucketOpKind::Predecessor => {
                 let nonce = self.nonce();
-                let MembershipPhase::SealingPredecessor(_, detector) = &mut self.phase else {
+                let MembershipPhase::SealingPredecessor(_, detector) = &mut self.view.phase else {
                     return;
                 };
                 if let Some(end) =
@@ -207,19 +201,19 @@ impl Membership {
             }
             BucketOpKind::FailureDetector(incarnation) => {
                 let nonce = self.nonce();
-                let Some(detector) = self.detectors.get_mut(&incarnation) else { return };
+                let Some(detector) = self.view.detectors.get_mut(&incarnation) else { return };
                 if let Some(end) =
                     detector.on_result(now, SealWriter { incarnation: own, nonce }, result)
                 {
                     tracing::warn!(
-                        node_id = self.state.node_of(incarnation),
+                        node_id = self.view.state.node_of(incarnation),
                         "sealed a broker whose lease expired"
                     );
-                    self.metadata.submit(MetadataEntry::End { incarnation, end });
+                    self.out.metadata.submit(MetadataEntry::End { incarnation, end });
                 }
             }
             BucketOpKind::RetriedOpKind(number) => {
-                if let Some((retried, outcome)) = self.retries.on_result(now, number, result) {
+                if let Some((retried, outcome)) = self.out.retries.on_result(now, number, result) {
                     self.on_retried_op_done(now, retried, outcome);
                 }
             }
@@ -236,27 +230,37 @@ impl Membership {
         match retried {
             RetriedOpKind::ListProbes => self.probe_cleanup.add_listed(now, outcome.into_keys()),
             RetriedOpKind::Prefetch(number) => self.on_prefetched(now, number, outcome),
-            RetriedOpKind::ProbePastEnd(end) => self.on_probed_past_end(end, &outcome),
-            RetriedOpKind::CheckCopy(number, bytes) => self.on_copy_checked(number, bytes, outcome),
-            RetriedOpKind::WriteCopy => self.on_copy_written(),
-            RetriedOpKind::WriteSnapshot => self.on_snapshot_written(),
+            RetriedOpKind::ProbePastEnd(end) => {
+                self.integrity.on_probed_past_end(end, &outcome, &mut self.out);
+            }
+            RetriedOpKind::CheckCopy(number, bytes) => {
+                self.integrity.on_copy_checked(number, bytes, outcome, &mut self.out);
+            }
+            RetriedOpKind::WriteCopy => self.integrity.on_copy_written(),
+            RetriedOpKind::WriteSnapshot => {
+                self.out.retries.push(RetriedOpKind::ListSnapshots, snapshot::list());
+            }
             RetriedOpKind::ListSnapshots => self.delete_old_snapshots(outcome),
             RetriedOpKind::DeleteSnapshot => {}
             RetriedOpKind::Read(block) => self.reads.on_result(&block, outcome),
-            RetriedOpKind::Gc(key) => self.on_gc_result(key, outcome),
+            RetriedOpKind::Gc(key) => self.gc.on_result(key, outcome, &self.view),
             RetriedOpKind::Takeover(number, part) => {
                 if let Some(takeover) = self.takeovers.get_mut(&number) {
                     takeover.on_result(now, part, outcome);
                 }
             }
-            RetriedOpKind::Checkpoint => self.on_checkpoint_put_done(now),
-            RetriedOpKind::Rewrite(leadership, part) => {
-                self.on_rewrite_result(leadership, part, outcome);
+            RetriedOpKind::Checkpoint => {
+                self.led.on_checkpoint_put_done(now, &self.view, &mut self.out);
             }
-            RetriedOpKind::Repack(job, part) => self.on_repack_result(job, part, outcome),
-            RetriedOpKind::DeleteGarbage(key) => self.garbage_deleted(now, key, &outcome),
+            RetriedOpKind::Rewrite(leadership, part) => {
+                self.led.on_rewrite_result(leadership, part, outcome, &mut self.out);
+            }
+            RetriedOpKind::Repack(job, part) => self.led.on_repack_result(job, part, outcome),
+            RetriedOpKind::DeleteGarbage(key) => {
+                self.led.on_garbage_deleted(now, key, &outcome, &self.view);
+            }
             RetriedOpKind::ListOrphans(leadership) => {
-                self.on_log_prefix_listed(leadership, outcome);
+                self.led.on_log_prefix_listed(leadership, outcome);
             }
         }
     }

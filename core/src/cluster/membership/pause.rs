@@ -9,12 +9,12 @@ use crate::time::Timestamp;
 impl Membership {
     /// Starts the pause that the entries request, if any. Call this after they are applied.
     pub(super) fn pause_journal(&mut self, now: Timestamp, pause_ms: Option<u32>) {
-        let (Some(ms), Some(journal)) = (pause_ms, &mut self.journal) else { return };
+        let (Some(ms), Some(journal)) = (pause_ms, &mut self.view.journal) else { return };
         mark!(JournalPaused);
         // Heartbeats continue during a pause, so the lease is not at risk.
-        journal.paused_until = now.after_ms(u64::from(ms).min(self.config.lease_ms / 3));
+        journal.paused_until = now.after_ms(u64::from(ms).min(self.view.config.lease_ms / 3));
         // The pauses must overlap, so the other brokers cannot wait for their next poll.
-        self.propagate_metadata(now);
+        self.reachability.propagate_metadata(now, &self.view);
     }
 }
 

@@ -230,9 +230,12 @@ impl ProbeCleanup {
     }
 
     pub(super) fn on_result(&mut self, now: Timestamp, key: String, result: &BucketResult) {
-        let Some(failures) = self.in_flight.remove(&key).filter(|_| result.is_err()) else {
+        let Some(failures) = self.in_flight.remove(&key) else {
             return;
         };
+        if result.is_ok() {
+            return;
+        }
         if failures + 1 < DELETE_ATTEMPTS_MAX {
             self.waiting.insert((retry_at(now, failures), key, failures + 1));
         } else {

@@ -13,7 +13,10 @@ use alloc::collections::VecDeque;
 
 use verdict_collections::ChunkMap;
 
+use super::outbox::Outbox;
+use super::view::ClusterView;
 use super::{Membership, MembershipOutput};
+use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{Incarnation, NodeId};
 use crate::outstanding::OutstandingWork;
@@ -65,6 +68,79 @@ impl Reachability {
         work.add("metadata changes being announced", self.unpropagated.len());
         work.add("pings waiting for a response", self.incoming.len());
     }
+
+    /// Updates the set of peers after a membership change.
+    pub(super) fn update_peers(&mut self, now: Timestamp, view: &ClusterView) {
+        let own = view.config.member.id;
+        let mut known = core::mem::take(&mut self.peers);
+        for (&node, joined) in view.state.members().iter().filter(|(node, _)| **node != own) {
+            let peer = known
+                .remove(&joined.incarnation)
+                .unwrap_or(PeerState { node, ..PeerState::default() });
+            self.peers.insert(joined.incarnation, peer);
+        }
+        if view.journal.is_none() || view.state.can_lead(own) {
+            (self.reached_at, self.pinged_at) = (now, now);
+        }
+        self.next_at = Some(now);
+    }
+
+    /// Starts announcing a metadata change made by this broker.
+    pub(super) fn propagate_metadata(&mut self, now: Timestamp, view: &ClusterView) {
+        let until = now.after_ms(catch_up_ms(view.leases.longest_ms) * 3 / 2);
+        self.unpropagated.push_back((view.state.next(), until));
+        self.next_at = Some(now);
+    }
+
+    fn send_pings(&mut self, now: Timestamp, view: &ClusterView, out: &mut Outbox) {
+        let lease_ms = view.leases.own_ms;
+        let target_end = self.unpropagated.back().map_or(0, |(end, _)| *end);
+        for (incarnation, peer) in &mut self.peers {
+            let interval_ms = match peer.in_flight {
+                Some(_) => view.leases.longest_ms,
+                None if peer.has_read < target_end && !peer.is_unresponsive => 0,
+                None if peer.is_unresponsive || view.detectors.contains_key(incarnation) => {
+                    lease_ms / 6
+                }
+                None => continue,
+            };
+            if peer.last_at.after_ms(interval_ms) <= now {
+                let number = out.next_number();
+                peer.in_flight = Some((number, view.state.next()));
+                peer.last_at = now;
+                out.outputs.push_back(MembershipOutput::Ping(number, peer.node));
+            }
+        }
+        self.next_at = (!self.peers.is_empty()).then(|| now.after_ms(lease_ms / 12));
+    }
+
+    fn update_isolation(&self, now: Timestamp, view: &ClusterView, out: &mut Outbox) {
+        let own = view.config.member.id;
+        let lease_ms = view.leases.longest_ms;
+        if view.journal.is_none() || !out.metadata.is_idle() {
+            return;
+        }
+        let since = self.reached_at.min(self.pinged_at);
+        let is_isolated = now.ms_since(since) > lease_ms / 2;
+        // Crashed brokers do not respond either, and must not be handed partitions.
+        let others_live = || {
+            self.peers.iter().any(|(incarnation, peer)| {
+                let alive_at = view.detectors.get(incarnation).map(FailureDetector::alive_at);
+                alive_at > Some(since.after_ms(lease_ms / 4)) && view.state.can_lead(peer.node)
+            })
+        };
+        match (view.state.can_lead(own), is_isolated) {
+            (true, true) if others_live() => {
+                tracing::warn!(
+                    "this broker cannot reach any other broker or cannot be reached; \
+                         handing over its partitions"
+                );
+            }
+            (false, false) => tracing::info!("connectivity to other brokers restored"),
+            _ => return,
+        }
+        out.metadata.submit_as(view.writer(), MetadataEntry::Isolated { is_isolated });
+    }
 }
 
 fn catch_up_ms(lease_ms: u64) -> u64 {
@@ -72,30 +148,6 @@ fn catch_up_ms(lease_ms: u64) -> u64 {
 }
 
 impl Membership {
-    /// Updates the set of peers after a membership change.
-    pub(super) fn update_peers(&mut self, now: Timestamp) {
-        let reachability = &mut self.reachability;
-        let own = self.config.member.id;
-        let mut known = core::mem::take(&mut reachability.peers);
-        for (&node, joined) in self.state.members().iter().filter(|(node, _)| **node != own) {
-            let peer = known
-                .remove(&joined.incarnation)
-                .unwrap_or(PeerState { node, ..PeerState::default() });
-            reachability.peers.insert(joined.incarnation, peer);
-        }
-        if self.journal.is_none() || self.state.can_lead(own) {
-            (reachability.reached_at, reachability.pinged_at) = (now, now);
-        }
-        reachability.next_at = Some(now);
-    }
-
-    /// Starts announcing a metadata change made by this broker.
-    pub(super) fn propagate_metadata(&mut self, now: Timestamp) {
-        let until = now.after_ms(catch_up_ms(self.leases.longest_ms) * 3 / 2);
-        self.reachability.unpropagated.push_back((self.state.next(), until));
-        self.reachability.next_at = Some(now);
-    }
-
     /// Returns whether all responsive brokers have read this broker's metadata changes below `end`.
     pub(crate) fn has_propagated(&self, end: u64) -> bool {
         self.reachability.unpropagated.front().is_none_or(|(first, _)| *first > end)
@@ -105,14 +157,14 @@ impl Membership {
     /// because clients cannot use a new partition until then.
     pub(super) fn process_pings(&mut self, now: Timestamp, is_loading_logs: bool) {
         // Let the broker apply the metadata that was read first.
-        if !self.outputs.is_empty() {
+        if !self.out.outputs.is_empty() {
             return;
         }
         let Reachability { peers, unpropagated, incoming, next_at, .. } = &mut self.reachability;
         while let Some((id, ..)) = incoming.pop_front_if(|(_, end, until)| {
-            *until <= now || (*end <= self.state.next() && !is_loading_logs)
+            *until <= now || (*end <= self.view.state.next() && !is_loading_logs)
         }) {
-            self.outputs.push_back(MembershipOutput::PingResponse(id));
+            self.out.outputs.push_back(MembershipOutput::PingResponse(id));
         }
         let has_all = |peer: &PeerState, end| peer.is_unresponsive || peer.has_read >= end;
         while let Some((end, _)) = unpropagated.pop_front_if(|(end, until)| {
@@ -121,32 +173,9 @@ impl Membership {
             peers.values_mut().for_each(|peer| peer.is_unresponsive |= peer.has_read < end);
         }
         if next_at.take_if(|at| *at <= now).is_some() && !self.brokers.is_empty() {
-            self.send_pings(now);
-            self.update_isolation(now);
+            self.reachability.send_pings(now, &self.view, &mut self.out);
+            self.reachability.update_isolation(now, &self.view, &mut self.out);
         }
-    }
-
-    fn send_pings(&mut self, now: Timestamp) {
-        let reachability = &mut self.reachability;
-        let lease_ms = self.leases.own_ms;
-        let target_end = reachability.unpropagated.back().map_or(0, |(end, _)| *end);
-        for (incarnation, peer) in &mut reachability.peers {
-            let interval_ms = match peer.in_flight {
-                Some(_) => self.leases.longest_ms,
-                None if peer.has_read < target_end && !peer.is_unresponsive => 0,
-                None if peer.is_unresponsive || self.detectors.contains_key(incarnation) => {
-                    lease_ms / 6
-                }
-                None => continue,
-            };
-            if peer.last_at.after_ms(interval_ms) <= now {
-                self.last_number += 1;
-                (peer.in_flight, peer.last_at) = (Some((self.last_number, self.state.next())), now);
-                self.outputs.push_back(MembershipOutput::Ping(self.last_number, peer.node));
-            }
-        }
-        reachability.next_at =
-            (!reachability.peers.is_empty()).then(|| now.after_ms(lease_ms / 12));
     }
 
     /// Handles the completion of a ping that this broker sent.
@@ -166,39 +195,10 @@ impl Membership {
     /// Handles a ping from another broker that announces the metadata end `end`.
     pub(crate) fn on_ping(&mut self, now: Timestamp, id: u64, end: u64) {
         self.reachability.pinged_at = now;
-        let until = now.after_ms(catch_up_ms(self.config.lease_ms));
+        let until = now.after_ms(catch_up_ms(self.view.config.lease_ms));
         self.reachability.incoming.push_back((id, end, until));
-        if end > self.state.next() {
-            self.metadata.poll_now();
+        if end > self.view.state.next() {
+            self.out.metadata.poll_now();
         }
-    }
-
-    fn update_isolation(&mut self, now: Timestamp) {
-        let own = self.config.member.id;
-        let lease_ms = self.leases.longest_ms;
-        if self.journal.is_none() || !self.metadata.is_idle() {
-            return;
-        }
-        let since = self.reachability.reached_at.min(self.reachability.pinged_at);
-        let is_isolated = now.ms_since(since) > lease_ms / 2;
-        // Crashed brokers do not respond either, and must not be handed partitions.
-        let others_live = || {
-            self.reachability.peers.iter().any(|(incarnation, peer)| {
-                let alive_at =
-                    self.detectors.get(incarnation).map(super::FailureDetector::alive_at);
-                alive_at > Some(since.after_ms(lease_ms / 4)) && self.state.can_lead(peer.node)
-            })
-        };
-        match (self.state.can_lead(own), is_isolated) {
-            (true, true) if others_live() => {
-                tracing::warn!(
-                    "this broker cannot reach any other broker or cannot be reached; \
-                         handing over its partitions"
-                );
-            }
-            (false, false) => tracing::info!("connectivity to other brokers restored"),
-            _ => return,
-        }
-        self.metadata.submit_as(self.writer(), MetadataEntry::Isolated { is_isolated });
     }
 }

@@ -6,12 +6,14 @@ use core::ops::Bound;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::BrokerView;
-use super::{Membership, MembershipOutput, RetriedOpKind};
 use crate::clean::{CleanerJobResult, UnreadableBatch};
 use crate::cluster::logs::rewrite::{self, SegmentRewrite};
+use crate::cluster::membership::BrokerView;
+use crate::cluster::membership::led_logs::LedLogs;
+use crate::cluster::membership::outbox::Outbox;
+use crate::cluster::membership::view::ClusterView;
+use crate::cluster::membership::{MembershipOutput, RetriedOpKind};
 use crate::cluster::{BucketOutcome, Leadership, MembershipEvent};
-use crate::config::BrokerConfig;
 use crate::mark;
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
@@ -72,35 +74,34 @@ impl RewriteScheduler {
     }
 }
 
-impl Membership {
-    /// Applies the dynamic configs of compaction to the rewrites that begin from now on.
-    pub(crate) fn configure_cleaner(&mut self, config: &BrokerConfig) {
-        self.config.rewrites_max = config.cleaner_threads();
-        self.config.policy.map_bytes_max =
-            config.log_cleaner_enable.then(|| config.cleaner_map_bytes());
-    }
-
+impl LedLogs {
     /// Advances the rewrites in progress, and starts the next ones. A merge that is throttled
     /// waits until its log is a candidate again.
-    pub(super) fn advance_rewrites(&mut self, now: Timestamp, node: BrokerView<'_>) {
+    pub(super) fn advance_rewrites(
+        &mut self,
+        now: Timestamp,
+        node: BrokerView<'_>,
+        view: &ClusterView,
+        out: &mut Outbox,
+    ) {
         for leadership in self.rewriter.running.keys().copied().collect::<Vec<_>>() {
-            if self.leads(leadership) {
-                self.finish_rewrite_if_written(leadership);
+            if view.leads(leadership) {
+                self.finish_rewrite_if_written(leadership, out);
             } else {
-                self.abort_rewrite(leadership);
+                self.abort_rewrite(leadership, out);
             }
         }
-        while self.rewriter.running.len() < self.config.rewrites_max
+        while self.rewriter.running.len() < view.config.rewrites_max
             && let Some(leadership) = self.rewriter.next_candidate()
         {
             let may_merge = self.rewriter.throttle.may_merge(now);
-            if self.leads(leadership)
+            if view.leads(leadership)
                 && !self.repacker.busy.contains(&leadership)
                 && !(node.is_replaying)(leadership.partition)
                 && let Some(image) = self.logs.get_mut(&leadership)
                 && let Some(log) = node.open.get(&leadership.partition)
                 && let Some(rewrite) =
-                    SegmentRewrite::begin(leadership, image, log, &self.config.policy, may_merge)
+                    SegmentRewrite::begin(leadership, image, log, &view.config.policy, may_merge)
             {
                 if !rewrite.is_compaction() {
                     self.rewriter.throttle.on_merge_started(now);
@@ -114,63 +115,74 @@ impl Membership {
         let mut jobs = Vec::new();
         for (&leadership, rewrite) in &mut self.rewriter.running {
             while let Some((part, op)) = rewrite.poll_op() {
-                self.retries.push(RetriedOpKind::Rewrite(leadership, part), op);
+                out.retries.push(RetriedOpKind::Rewrite(leadership, part), op);
             }
             jobs.extend(rewrite.job().map(|job| (leadership, job)));
         }
         for (leadership, job) in jobs {
-            let number = self.next_number();
+            let number = out.next_number();
             self.rewriter.jobs.insert(number, leadership);
-            self.outputs.push_back(MembershipOutput::Job(number, job));
+            out.outputs.push_back(MembershipOutput::Job(number, job));
         }
     }
 
-    fn finish_rewrite_if_written(&mut self, leadership: Leadership) {
+    fn finish_rewrite_if_written(&mut self, leadership: Leadership, out: &mut Outbox) {
         // A checkpoint in progress derived its log state from data that compaction changes, so a
         // compaction must wait for it.
         let is_free = self.checkpointer.checkpoint.is_none();
         let is_done = |it: &SegmentRewrite| it.is_written() && (is_free || !it.is_compaction());
-        if self.rewriter.running.get(&leadership).is_some_and(is_done)
-            && let Some(rewrite) = self.take_rewrite(leadership)
-            && let Some(image) = self.logs.get_mut(&leadership)
-        {
-            self.rewriter.candidates.extend((!rewrite.is_compaction()).then_some(leadership));
+        if !self.rewriter.running.get(&leadership).is_some_and(is_done) {
+            return;
+        }
+        let rewrite = self.take_rewrite(leadership, out).expect("the rewrite is running");
+        if let Some(image) = self.logs.get_mut(&leadership) {
+            // The log may have more segments to merge.
+            if !rewrite.is_compaction() {
+                self.rewriter.candidates.insert(leadership);
+            }
             let uploaded = rewrite.finish(image);
-            self.notify_broker(MembershipEvent::SegmentsUploaded(Vec::from([uploaded])));
+            out.notify_broker(MembershipEvent::SegmentsUploaded(Vec::from([uploaded])));
         }
     }
 
     /// Handles a completed compaction job.
-    pub(crate) fn job_done(&mut self, number: u64, done: CleanerJobResult) {
-        if let Some(leadership) = self.rewriter.jobs.remove(&number)
-            && let Some(rewrite) = self.rewriter.running.get_mut(&leadership)
-            && rewrite.job_done(done) == Err(UnreadableBatch)
-        {
+    pub(in crate::cluster::membership) fn on_job_done(
+        &mut self,
+        number: u64,
+        done: CleanerJobResult,
+        out: &mut Outbox,
+    ) {
+        // The rewrite may have been aborted while its job ran.
+        let Some(leadership) = self.rewriter.jobs.remove(&number) else { return };
+        let rewrite = self.rewriter.running.get_mut(&leadership).expect("a job has a rewrite");
+        let result = rewrite.job_done(done);
+        if result == Err(UnreadableBatch) {
             let object = rewrite.current_key();
             tracing::warn!(
                 object,
                 "log compaction aborted: a remote segment contains a corrupt batch"
             );
-            self.abort_rewrite(leadership);
+            self.abort_rewrite(leadership, out);
         }
     }
 
-    pub(super) fn on_rewrite_result(
+    pub(in crate::cluster::membership) fn on_rewrite_result(
         &mut self,
         leadership: Leadership,
         part: rewrite::RewriteOpKind,
         outcome: BucketOutcome,
+        out: &mut Outbox,
     ) {
         let rewrite = self.rewriter.running.get_mut(&leadership);
         // Retention may have deleted a segment in the meantime.
         if rewrite.is_some_and(|it| it.on_result(part, outcome).is_err()) {
-            self.abort_rewrite(leadership);
+            self.abort_rewrite(leadership, out);
         }
     }
 
     /// Removes a rewrite and cancels its operations and its job.
-    fn take_rewrite(&mut self, leadership: Leadership) -> Option<SegmentRewrite> {
-        self.retries
+    fn take_rewrite(&mut self, leadership: Leadership, out: &mut Outbox) -> Option<SegmentRewrite> {
+        out.retries
             .cancel(|kind| matches!(kind, RetriedOpKind::Rewrite(of, _) if *of == leadership));
         self.rewriter.jobs.retain(|_, of| *of != leadership);
         // The copy of inherited segments may have skipped this log.
@@ -178,8 +190,8 @@ impl Membership {
         self.rewriter.running.remove(&leadership)
     }
 
-    fn abort_rewrite(&mut self, leadership: Leadership) {
-        if let Some(SegmentRewrite { new, .. }) = self.take_rewrite(leadership)
+    fn abort_rewrite(&mut self, leadership: Leadership, out: &mut Outbox) {
+        if let Some(SegmentRewrite { new, .. }) = self.take_rewrite(leadership, out)
             && let Some(image) = self.logs.get_mut(&leadership)
         {
             image.unneeded.extend(new.iter().map(|segment| segment.key(leadership.partition)));

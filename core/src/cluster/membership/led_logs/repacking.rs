@@ -11,10 +11,13 @@ use core::ops::Bound;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::checkpointing::OpenPartitionMap;
-use super::{Membership, RetriedOpKind};
 use crate::cluster::keys::SharedObjectId;
 use crate::cluster::logs::repack::{RepackJob, RepackOpKind, SegmentGroup, UnreadableSegment};
 use crate::cluster::logs::shared_registry::Repack;
+use crate::cluster::membership::RetriedOpKind;
+use crate::cluster::membership::led_logs::LedLogs;
+use crate::cluster::membership::outbox::Outbox;
+use crate::cluster::membership::view::ClusterView;
 use crate::cluster::{BucketOutcome, Leadership, MembershipEvent, UploadedSegments};
 use crate::outstanding::OutstandingWork;
 
@@ -40,6 +43,12 @@ pub(super) struct RepackScheduler {
 }
 
 impl RepackScheduler {
+    /// Takes a job that has completed its reads or its writes.
+    fn take_ready_job(&mut self) -> Option<(u64, RepackJob)> {
+        let (&number, _) = self.jobs.iter().find(|(_, job)| job.is_read() || job.is_written())?;
+        Some((number, self.jobs.remove(&number)?))
+    }
+
     pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
         work.add("repack jobs", self.jobs.len());
         work.add(
@@ -49,68 +58,72 @@ impl RepackScheduler {
     }
 }
 
-impl Membership {
+impl LedLogs {
     /// Advances the jobs in progress, and starts the next ones.
-    pub(super) fn advance_repacks(&mut self, open: &OpenPartitionMap) {
-        while let Some((&number, _)) =
-            self.repacker.jobs.iter().find(|(_, it)| it.is_read() || it.is_written())
-            && let Some(mut job) = self.repacker.jobs.remove(&number)
-        {
+    pub(super) fn advance_repacks(
+        &mut self,
+        open: &OpenPartitionMap,
+        view: &ClusterView,
+        out: &mut Outbox,
+    ) {
+        while let Some((number, mut job)) = self.repacker.take_ready_job() {
             if job.is_written() {
-                self.finish_repack_job(job);
+                self.finish_repack_job(job, view, out);
                 continue;
             }
-            let mut last_number = self.checkpointer.shared.last_number;
-            job.build(self.writer(), &mut last_number, &self.config.policy, |it| self.leads(it));
-            self.checkpointer.shared.last_number = last_number;
+            let last_number = &mut self.checkpointer.shared.last_number;
+            job.build(view.writer(), last_number, &view.config.policy, |it| view.leads(it));
             self.repacker.jobs.insert(number, job);
         }
         while self.repacker.jobs.len() < JOBS_MAX {
-            if self.repacker.planned.is_empty() && core::mem::take(&mut self.repacker.is_due) {
-                self.plan_repacks();
+            if self.repacker.planned.is_empty() && self.repacker.is_due {
+                self.repacker.is_due = false;
+                self.plan_repacks(view);
             }
-            let groups = self.next_groups(open);
+            let groups = self.next_groups(open, view);
             if !groups.is_empty() {
                 self.repacker.busy.extend(groups.iter().map(|group| group.leadership));
-                let number = self.next_number();
-                self.repacker.jobs.insert(number, RepackJob::new(groups, &self.config.policy));
-            } else if self.repacker.jobs.is_empty() && self.repacker.planned.pop_front().is_some() {
+                let number = out.next_number();
+                self.repacker.jobs.insert(number, RepackJob::new(groups, &view.config.policy));
+            } else if self.repacker.jobs.is_empty() && !self.repacker.planned.is_empty() {
+                // The first repack has examined every log, and its last job has ended.
+                self.repacker.planned.pop_front();
                 self.repacker.cursor = None;
-                self.update_inherited();
+                self.update_inherited(view);
             } else {
                 break;
             }
         }
         for (number, job) in &mut self.repacker.jobs {
             while let Some((kind, op)) = job.poll_op() {
-                self.retries.push(RetriedOpKind::Repack(*number, kind), op);
+                out.retries.push(RetriedOpKind::Repack(*number, kind), op);
             }
         }
     }
 
-    fn update_inherited(&mut self) {
-        let own = self.writer();
+    fn update_inherited(&mut self, view: &ClusterView) {
+        let own = view.writer();
         // This includes logs that are being handed over: a `Checkpointed` entry can precede their
         // `Move` entry, and then releases their earlier journals too.
         let current =
-            self.logs.iter().filter(|(leadership, _)| self.state.is_current(**leadership));
+            self.logs.iter().filter(|(leadership, _)| view.state.is_current(**leadership));
         self.repacker.has_inherited = self.repacker.has_inherited
             && current.flat_map(|(_, image)| image.shared_ranges()).any(|(id, _)| id.owner != own);
     }
 
-    fn plan_repacks(&mut self) {
-        let own = self.writer();
+    fn plan_repacks(&mut self, view: &ClusterView) {
+        let own = view.writer();
         let shared = &mut self.checkpointer.shared;
-        self.repacker
-            .planned
-            .extend(self.repacker.has_inherited.then(|| shared.plan_inherited(own)));
-        self.repacker.planned.extend(shared.plan(&self.logs, &self.config.policy));
+        if self.repacker.has_inherited {
+            self.repacker.planned.push_back(shared.plan_inherited(own));
+        }
+        self.repacker.planned.extend(shared.plan(&self.logs, &view.config.policy));
     }
 
     /// Returns the groups of the next job. A log that is being loaded or rewritten is left to a
     /// later repack, and so are the groups of a log that exceed the size of a job.
-    fn next_groups(&mut self, open: &OpenPartitionMap) -> Vec<SegmentGroup> {
-        let policy = self.config.policy;
+    fn next_groups(&mut self, open: &OpenPartitionMap, view: &ClusterView) -> Vec<SegmentGroup> {
+        let policy = view.config.policy;
         let mut groups = Vec::new();
         let mut bytes = 0;
         let after = |cursor: Option<_>| {
@@ -121,7 +134,7 @@ impl Membership {
             && let Some((&leadership, _)) = self.logs.range(after(self.repacker.cursor)).next()
         {
             self.repacker.cursor = Some(leadership);
-            if self.leads(leadership)
+            if view.leads(leadership)
                 && !self.rewriter.is_running(leadership)
                 && let (Some(image), Some(log)) =
                     (self.logs.get_mut(&leadership), open.get(&leadership.partition))
@@ -139,7 +152,7 @@ impl Membership {
         groups
     }
 
-    pub(super) fn on_repack_result(
+    pub(in crate::cluster::membership) fn on_repack_result(
         &mut self,
         job: u64,
         kind: RepackOpKind,
@@ -151,13 +164,17 @@ impl Membership {
     }
 
     /// Replaces the old segments of the logs that this incarnation still leads.
-    fn finish_repack_job(&mut self, job: RepackJob) {
-        job.groups.iter().for_each(|group| _ = self.repacker.busy.remove(&group.leadership));
-        job.unreadable.iter().for_each(|unreadable| self.log_unreadable(unreadable));
+    fn finish_repack_job(&mut self, job: RepackJob, view: &ClusterView, out: &mut Outbox) {
+        for group in &job.groups {
+            self.repacker.busy.remove(&group.leadership);
+        }
+        for unreadable in &job.unreadable {
+            self.log_unreadable(unreadable, view);
+        }
         let mut uploaded = Vec::new();
         for (leadership, segment) in job.segments {
             let id = leadership.partition;
-            let leads = self.leads(leadership);
+            let leads = view.leads(leadership);
             if let Some(image) = self.logs.get_mut(&leadership)
                 && leads
             {
@@ -176,18 +193,20 @@ impl Membership {
         self.checkpointer.shared.add(&job.objects, run);
         if !uploaded.is_empty() {
             self.repacker.is_due = true;
-            self.notify_broker(MembershipEvent::SegmentsUploaded(uploaded));
+            out.notify_broker(MembershipEvent::SegmentsUploaded(uploaded));
         }
     }
 
-    fn log_unreadable(&mut self, unreadable: &UnreadableSegment) {
+    fn log_unreadable(&mut self, unreadable: &UnreadableSegment, view: &ClusterView) {
         let UnreadableSegment { leadership, segment, problem } = *unreadable;
         // Retention may have deleted the segment in the meantime.
         let is_needed = self.logs.get(&leadership).is_some_and(|it| it.log_start < segment.end);
-        if is_needed
-            && self.leads(leadership)
-            && segment.shared.is_some_and(|it| self.repacker.logged.insert(it.object))
-        {
+        if !is_needed || !view.leads(leadership) {
+            return;
+        }
+        let Some(shared) = segment.shared else { return };
+        let is_first_report = self.repacker.logged.insert(shared.object);
+        if is_first_report {
             tracing::warn!(
                 object = segment.key(leadership.partition),
                 problem,

@@ -17,10 +17,14 @@ use alloc::string::String;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::BrokerView;
-use super::{Membership, RetriedOpKind};
 use crate::cluster::logs::checkpoint::{BucketCheckpoint, CheckpointContext};
 use crate::cluster::logs::shared_registry::SharedObjectRegistry;
+use crate::cluster::logs::takeover::Takeover;
+use crate::cluster::membership::BrokerView;
+use crate::cluster::membership::RetriedOpKind;
+use crate::cluster::membership::led_logs::LedLogs;
+use crate::cluster::membership::outbox::Outbox;
+use crate::cluster::membership::view::ClusterView;
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::retry_queue::RetryQueue;
 use crate::cluster::{BucketOp, BucketOutcome, Leadership, MembershipEvent, keys};
@@ -37,7 +41,7 @@ const JOURNAL_OBJECTS_MAX: u64 = 256;
 const DELETING_MAX: usize = 8;
 
 /// The broker's open partitions, which carry their topic configuration.
-pub(super) type OpenPartitionMap = ChunkMap<PartitionId, Partition>;
+pub(in crate::cluster::membership) type OpenPartitionMap = ChunkMap<PartitionId, Partition>;
 
 /// An object that is scheduled for deletion.
 #[derive(Clone, Debug)]
@@ -101,97 +105,109 @@ impl BucketCheckpointer {
     }
 }
 
-impl Membership {
+impl LedLogs {
     /// Starts the checkpoints, rewrites and deletions that are due.
-    pub(super) fn maintain_logs(&mut self, now: Timestamp, node: BrokerView<'_>) {
+    pub(in crate::cluster::membership) fn maintain(
+        &mut self,
+        now: Timestamp,
+        node: BrokerView<'_>,
+        takeovers: &ChunkMap<u64, Takeover>,
+        view: &ClusterView,
+        out: &mut Outbox,
+    ) {
         let open = node.open;
-        let Some(journal) = self.journal.as_ref().filter(|_| !self.phase.is_leaving()) else {
+        let Some(journal) = &view.journal else { return };
+        if view.phase.is_leaving() {
             return;
-        };
-        let committed = journal.committed();
-        self.config.policy.format = self.state.format();
-        if self.checkpointer.check_at <= now {
-            self.checkpointer.check_at = now.after_ms(self.config.log_check_interval_ms);
-            self.check_logs(open);
         }
-        self.advance_rewrites(now, node);
-        self.advance_repacks(open);
-        self.begin_checkpoint(open);
+        let committed = journal.committed();
+        if self.checkpointer.check_at <= now {
+            self.checkpointer.check_at = now.after_ms(view.config.log_check_interval_ms);
+            self.check_logs(open, view);
+        }
+        self.advance_rewrites(now, node, view, out);
+        self.advance_repacks(open, view, out);
+        self.begin_checkpoint(open, takeovers, view);
         let checkpointer = &mut self.checkpointer;
         while let Some(op) =
             checkpointer.checkpoint.as_mut().and_then(|(it, _)| it.poll_op(committed))
         {
-            self.retries.push(RetriedOpKind::Checkpoint, op);
+            out.retries.push(RetriedOpKind::Checkpoint, op);
         }
         while checkpointer.deleting < DELETING_MAX
             && let Some(PendingDelete { key, .. }) =
                 checkpointer.garbage.pop_front_if(|it| it.after_commit < committed && it.at <= now)
         {
             checkpointer.deleting += 1;
-            self.retries.push(RetriedOpKind::DeleteGarbage(key.clone()), BucketOp::Delete { key });
+            out.retries.push(RetriedOpKind::DeleteGarbage(key.clone()), BucketOp::Delete { key });
         }
         if !checkpointer.is_listing
             && let Some((_, leadership)) =
                 checkpointer.orphan_scans.pop_front_if(|(at, _)| *at <= now)
         {
             checkpointer.is_listing = true;
-            self.retries.push(
+            out.retries.push(
                 RetriedOpKind::ListOrphans(leadership),
                 BucketOp::List { folder: keys::log(leadership.partition) },
             );
         }
     }
 
-    fn led(&self) -> ChunkSet<Leadership> {
-        self.logs.keys().copied().filter(|leadership| self.leads(*leadership)).collect()
+    fn led(&self, view: &ClusterView) -> ChunkSet<Leadership> {
+        self.logs.keys().copied().filter(|leadership| view.leads(*leadership)).collect()
     }
 
-    fn check_logs(&mut self, open: &OpenPartitionMap) {
-        self.rewriter.candidates = self.led();
+    fn check_logs(&mut self, open: &OpenPartitionMap, view: &ClusterView) {
+        self.rewriter.candidates = self.led(view);
         self.repacker.is_due = true;
-        let incarnation = self.writer();
+        let incarnation = view.writer();
         for (leadership, image) in &mut self.logs {
             self.checkpointer.is_awaited |= if self.rewriter.candidates.contains(leadership) {
                 image.drop_deleted_segments(leadership.partition);
                 // An earlier release or a repair may have written segments without a time.
                 let mut changed = false;
                 for segment in &mut image.prefix.segments {
-                    changed |= segment.ensure_retention_time(self.config.policy.now_ms);
+                    changed |= segment.ensure_retention_time(view.config.policy.now_ms);
                 }
                 changed
                     || !image.unneeded.is_empty()
                     || !image.released.is_empty()
-                    || self.config.policy.is_tail_due(image, open.get(&leadership.partition))
+                    || view.config.policy.is_tail_due(image, open.get(&leadership.partition))
             } else {
-                !self.state.needs(incarnation, *leadership)
+                !view.state.needs(incarnation, *leadership)
             };
         }
     }
 
-    fn begin_checkpoint(&mut self, open: &OpenPartitionMap) {
-        let (Some(journal), checkpointer) = (&self.journal, &self.checkpointer) else {
+    fn begin_checkpoint(
+        &mut self,
+        open: &OpenPartitionMap,
+        takeovers: &ChunkMap<u64, Takeover>,
+        view: &ClusterView,
+    ) {
+        let checkpointer = &self.checkpointer;
+        let Some(journal) = &view.journal else {
             return impossible("the broker has no journal");
         };
         let incarnation = journal.incarnation();
         let covers = journal.end();
-        let releases_other_journals =
-            checkpointer.needs_other_journals && self.takeovers.is_empty();
+        let releases_other_journals = checkpointer.needs_other_journals && takeovers.is_empty();
         let releases_other_journals = releases_other_journals && !self.repacker.has_inherited;
         let is_wanted = releases_other_journals
             || checkpointer.is_awaited
             || covers - checkpointer.newest.unwrap_or(0) > JOURNAL_OBJECTS_MAX
-            || checkpointer.grown_bytes > self.config.policy.checkpoint_bytes;
+            || checkpointer.grown_bytes > view.config.policy.checkpoint_bytes;
         // Each checkpoint needs a distinct key, so it must cover more than the previous one.
         let is_free = checkpointer.checkpoint.is_none() && checkpointer.newest < Some(covers);
         if !(is_wanted && is_free && journal.has_no_open_turns()) {
             return;
         }
-        let led = self.led();
+        let led = self.led(view);
         let checkpointer = &mut self.checkpointer;
         for (leadership, image) in
-            self.logs.extract_if(.., |leadership, _| !self.state.needs(incarnation, *leadership))
+            self.logs.extract_if(.., |leadership, _| !view.state.needs(incarnation, *leadership))
         {
-            if !self.state.partitions().contains_key(&leadership.partition) {
+            if !view.state.partitions().contains_key(&leadership.partition) {
                 // Some objects may have been written after their topic's prefix was garbage
                 // collected.
                 let names =
@@ -200,30 +216,41 @@ impl Membership {
             }
         }
         let context =
-            CheckpointContext { incarnation, led: &led, open, policy: &self.config.policy };
+            CheckpointContext { incarnation, led: &led, open, policy: &view.config.policy };
         let checkpoint =
             BucketCheckpoint::begin(context, covers, &mut self.logs, &mut checkpointer.shared);
         checkpointer.checkpoint =
-            Some((checkpoint, releases_other_journals.then(|| self.state.next())));
+            Some((checkpoint, releases_other_journals.then(|| view.state.next())));
         checkpointer.needs_other_journals &= !releases_other_journals;
-        (checkpointer.grown_bytes, checkpointer.is_awaited) = (0, false);
+        checkpointer.grown_bytes = 0;
+        checkpointer.is_awaited = false;
     }
 
     /// Handles a completed PUT of the checkpoint in progress.
-    pub(super) fn on_checkpoint_put_done(&mut self, now: Timestamp) {
-        let mut written =
-            self.checkpointer.checkpoint.take_if(|(checkpoint, _)| checkpoint.on_put_done());
-        if let Some((checkpoint, _)) = &mut written {
-            self.notify_batch_locations(core::mem::take(&mut checkpoint.locations));
+    pub(in crate::cluster::membership) fn on_checkpoint_put_done(
+        &mut self,
+        now: Timestamp,
+        view: &ClusterView,
+        out: &mut Outbox,
+    ) {
+        let Some((checkpoint, _)) = &mut self.checkpointer.checkpoint else {
+            return impossible("no checkpoint is in progress");
+        };
+        let is_written = checkpoint.on_put_done();
+        if !is_written {
+            return;
         }
-        let (Some((checkpoint, through)), Some(journal)) = (written, &self.journal) else { return };
+        let (mut checkpoint, through) =
+            self.checkpointer.checkpoint.take().expect("it was just used");
+        out.notify_batch_locations(core::mem::take(&mut checkpoint.locations), view);
+        let Some(journal) = &view.journal else { return impossible("the broker has no journal") };
         let incarnation = journal.incarnation();
         let after_commit = journal.end();
         let covers = checkpoint.covers;
-        let led = self.led();
+        let led = self.led(view);
         let (uploaded, mut unneeded) =
             checkpoint.finish(&mut self.logs, &led, &mut self.checkpointer.shared);
-        unneeded.retain(|(leadership, _)| self.leads(*leadership));
+        unneeded.retain(|(leadership, _)| view.leads(*leadership));
         let shared = self.checkpointer.shared.take_unneeded(&self.logs);
         if !shared.is_empty() {
             mark!(SharedObjectUnneeded);
@@ -236,22 +263,28 @@ impl Membership {
             .chain(shared.into_iter().map(keys::SharedObjectId::key))
             .chain(before.map(|number| keys::checkpoint(incarnation, number)))
             .chain((before.unwrap_or(0)..covers).map(|number| keys::journal(incarnation, number)));
-        let at = now.after_ms(self.config.lease_ms / 2);
+        let at = now.after_ms(view.config.lease_ms / 2);
         self.checkpointer.garbage.extend(obsolete.map(|key| PendingDelete {
             key,
             after_commit,
             at,
         }));
         self.rewriter.candidates.extend(uploaded.iter().map(|uploaded| uploaded.leadership));
-        self.notify_broker(MembershipEvent::SegmentsUploaded(uploaded));
+        out.notify_broker(MembershipEvent::SegmentsUploaded(uploaded));
         if let Some(through) = through {
-            self.metadata.submit_as(incarnation, MetadataEntry::Checkpointed { through });
+            out.metadata.submit_as(incarnation, MetadataEntry::Checkpointed { through });
         }
     }
 
-    pub(super) fn garbage_deleted(&mut self, now: Timestamp, key: String, outcome: &BucketOutcome) {
+    pub(in crate::cluster::membership) fn on_garbage_deleted(
+        &mut self,
+        now: Timestamp,
+        key: String,
+        outcome: &BucketOutcome,
+        view: &ClusterView,
+    ) {
         if *outcome == BucketOutcome::Exists {
-            let at = now.after_ms(self.config.lease_ms / 2);
+            let at = now.after_ms(view.config.lease_ms / 2);
             self.checkpointer.garbage.push_back(PendingDelete { key, after_commit: 0, at });
         }
         self.checkpointer.deleting -= 1;
@@ -260,7 +293,11 @@ impl Membership {
     /// Handles the LIST of a log's prefix. An object of an earlier leader that this leader does not
     /// reference is an orphan, and is scheduled for deletion. If a referenced object is missing,
     /// nothing is deleted, because an orphan may hold its records.
-    pub(super) fn on_log_prefix_listed(&mut self, leadership: Leadership, outcome: BucketOutcome) {
+    pub(in crate::cluster::membership) fn on_log_prefix_listed(
+        &mut self,
+        leadership: Leadership,
+        outcome: BucketOutcome,
+    ) {
         self.checkpointer.is_listing = false;
         let (Some(image), BucketOutcome::Keys(found)) = (self.logs.get_mut(&leadership), outcome)
         else {

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::phase::MetadataLoad;
 use super::phase::{LoadTarget, LogLoad};
 use super::{Broker, BrokerTimer, EventSink};
 use crate::batch::{self, CheckedBatch, Record};
@@ -153,7 +154,7 @@ impl<L: EventSink> Broker<L> {
     fn load_ended(&mut self, loading: LoadTarget) {
         match loading {
             LoadTarget::Metadata => {
-                self.boot.metadata_read = true;
+                self.boot.metadata = MetadataLoad::Complete;
                 let log = self.partitions.get(&PartitionId::METADATA);
                 self.metadata_end = log.map_or(0, Partition::high_watermark);
                 self.notify_groups_of_all_topics();
@@ -206,7 +207,9 @@ impl<L: EventSink> Broker<L> {
             return self.metadata_snapshot_failed(error);
         }
         mark!(LoadFailed);
-        self.boot.is_metadata_unreadable |= loading == LoadTarget::Metadata;
+        if loading == LoadTarget::Metadata {
+            self.boot.metadata = MetadataLoad::Failed;
+        }
         self.report_fatal_error(alloc::format!("failed to load {loading:?}: {error}"));
     }
 }

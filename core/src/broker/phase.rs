@@ -25,6 +25,27 @@ pub(super) enum BrokerPhase {
     Stopped,
 }
 
+/// The steps of startup, in order. A shutdown does not change the step.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum BootStep {
+    #[default]
+    RecoveringLogs,
+    /// The store has recovered all logs, but the metadata is still being read.
+    AwaitingMetadata,
+    /// The partitions are rebuilt.
+    WritingBootRecord,
+    Booted,
+}
+
+/// The replay of the metadata log, which overlaps the recovery of the other logs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum MetadataLoad {
+    #[default]
+    Pending,
+    Complete,
+    Failed,
+}
+
 /// The progress of startup.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BootState {
@@ -33,20 +54,21 @@ pub(super) struct BootState {
     /// Partitions that are rebuilt but not yet open, internal ones first.
     pub(super) unopened: VecDeque<PartitionId>,
     pub(super) rebuilt: ChunkMap<PartitionId, Partition>,
-    pub(super) metadata_read: bool,
-    pub(super) is_metadata_unreadable: bool,
+    pub(super) step: BootStep,
+    pub(super) metadata: MetadataLoad,
     /// Whether the store is waiting to learn which of the logs it found belong to this broker.
     pub(super) needs_classification: bool,
-    pub(super) store_recovered: bool,
-    pub(super) prepared: bool,
-    pub(super) booted: bool,
     pub(super) wants_producer_ids: bool,
     pub(super) wants_checkpoint: bool,
 }
 
 impl BootState {
     pub(super) fn has_logs_to_open(&self) -> bool {
-        self.booted && !self.unopened.is_empty()
+        self.is_booted() && !self.unopened.is_empty()
+    }
+
+    pub(super) const fn is_booted(&self) -> bool {
+        matches!(self.step, BootStep::Booted)
     }
 
     pub(super) fn next_is_internal(&self) -> bool {

@@ -15,6 +15,7 @@
 
 use verdict_collections::ChunkMap;
 
+use super::phase::{BootStep, MetadataLoad};
 use super::phase::{BrokerPhase, LoadTarget};
 use super::{Broker, BrokerEvent, BrokerTimer, EventSink};
 use crate::io::Output;
@@ -63,7 +64,9 @@ impl<L: EventSink> Broker<L> {
     /// the metadata is damaged or lost, ownership is unknown and the files are left untouched.
     pub(super) fn classify_logs(&mut self) {
         let has_metadata_log = self.partitions.contains_key(&PartitionId::METADATA);
-        if self.boot.needs_classification && (self.boot.metadata_read || !has_metadata_log) {
+        if self.boot.needs_classification
+            && (self.boot.metadata == MetadataLoad::Complete || !has_metadata_log)
+        {
             self.boot.needs_classification = false;
             let meta = &self.meta;
             let is_standalone = self.cluster.is_none();
@@ -73,17 +76,17 @@ impl<L: EventSink> Broker<L> {
 
     /// Handles the end of log recovery. A data directory without a metadata log is treated as new.
     pub(super) fn recovered(&mut self) {
-        self.boot.store_recovered = true;
+        self.boot.step = BootStep::AwaitingMetadata;
         if !self.partitions.contains_key(&PartitionId::METADATA) {
             // A damaged metadata log must not be treated as missing: in a new directory all topics
             // would be strays and be deleted.
             if self.store.holds(PartitionId::METADATA) && self.cluster.is_none() {
-                self.boot.is_metadata_unreadable = true;
+                self.boot.metadata = MetadataLoad::Failed;
                 return self.report_fatal_error(alloc::format!(
                     "the metadata log {METADATA_TOPIC}-0 is corrupt"
                 ));
             }
-            self.boot.metadata_read = true;
+            self.boot.metadata = MetadataLoad::Complete;
         }
         self.prepare_logs();
     }
@@ -91,10 +94,12 @@ impl<L: EventSink> Broker<L> {
     /// Rebuilds the partitions once the logs are recovered and the metadata is loaded, then writes
     /// the boot record.
     pub(super) fn prepare_logs(&mut self) {
-        if !self.boot.metadata_read || !self.boot.store_recovered || self.boot.prepared {
+        if self.boot.step != BootStep::AwaitingMetadata
+            || self.boot.metadata != MetadataLoad::Complete
+        {
             return;
         }
-        self.boot.prepared = true;
+        self.boot.step = BootStep::WritingBootRecord;
         self.phase = BrokerPhase::Booting;
         let epoch = self.meta.leader_epoch();
         let now_ms = self.now.wall_ms;
@@ -137,7 +142,7 @@ impl<L: EventSink> Broker<L> {
 
     /// Writes the boot record, unless it is already persisted.
     pub(super) fn write_boot_record(&mut self) {
-        if self.is_booted() || !self.boot.prepared {
+        if self.boot.step != BootStep::WritingBootRecord {
             return;
         }
         // A clustered broker receives its epochs from the cluster.
@@ -190,9 +195,10 @@ impl<L: EventSink> Broker<L> {
     /// Completes startup once the boot record is persisted. Epochs are now higher than any written
     /// before.
     pub(super) fn booted(&mut self) {
-        if core::mem::replace(&mut self.boot.booted, true) {
+        if self.boot.is_booted() {
             return;
         }
+        self.boot.step = BootStep::Booted;
         self.phase = BrokerPhase::Serving;
         let epoch = self.meta.leader_epoch();
         if let Some(metadata) = self.partitions.get_mut(&PartitionId::METADATA) {
@@ -260,7 +266,8 @@ impl<L: EventSink> Broker<L> {
         self.timers.set(self.now.at.after_ms(SET_ASIDE_MS), BrokerTimer::CreateLogs);
     }
 
-    fn resign(&mut self, topic: &TopicPartition) {
+    /// Unloads the coordinator that a partition backs, if any.
+    pub(super) fn resign(&mut self, topic: &TopicPartition) {
         match topic.topic.as_str() {
             TRANSACTION_STATE_TOPIC => self.txn.resign(topic.partition),
             CONSUMER_OFFSETS_TOPIC => self.group.resign(topic.partition),
@@ -269,27 +276,20 @@ impl<L: EventSink> Broker<L> {
         }
     }
 
-    pub(super) fn is_booted(&self) -> bool {
-        self.boot.booted
-    }
-
     /// Returns whether startup has failed and cannot succeed without a restart.
     pub(crate) const fn has_failed_to_start(&self) -> bool {
-        !self.boot.booted && (self.boot.is_metadata_unreadable || self.store.has_failed())
+        !self.boot.is_booted()
+            && (matches!(self.boot.metadata, MetadataLoad::Failed) || self.store.has_failed())
     }
 
     /// Returns whether all client logs found at startup are open.
     pub(crate) fn has_opened_logs(&self) -> bool {
-        self.boot.booted && self.boot.unopened.is_empty()
-    }
-
-    pub(super) fn want_producer_ids(&mut self) {
-        self.boot.wants_producer_ids = true;
+        self.boot.is_booted() && self.boot.unopened.is_empty()
     }
 
     /// Opens a bounded number of client logs with each input.
     pub(crate) fn open_recovered_logs(&mut self) {
-        if !self.boot.booted {
+        if !self.boot.is_booted() {
             return;
         }
         for _ in 0..self.config.verdict_recovery_logs_per_turn {
@@ -340,7 +340,7 @@ impl<L: EventSink> Broker<L> {
     /// Begins a clean shutdown with a final checkpoint. Before startup completes, the journal
     /// already holds everything, so no checkpoint is needed.
     pub(crate) fn stop(&mut self) {
-        if !self.boot.booted {
+        if !self.boot.is_booted() {
             return self.stopped();
         }
         self.phase = BrokerPhase::Stopping;
@@ -354,7 +354,7 @@ impl<L: EventSink> Broker<L> {
 
     /// Begins a checkpoint, or defers it until the partitions have been rebuilt.
     pub(super) fn checkpoint(&mut self) {
-        if !self.boot.prepared {
+        if self.boot.step < BootStep::WritingBootRecord {
             self.boot.wants_checkpoint = true;
             return;
         }

@@ -75,7 +75,7 @@ impl<L: EventSink> Broker<L> {
         for (record, offset) in records {
             self.metadata_end = offset + 1;
             // At every start, a clustered broker replays past changes.
-            if self.is_booted() {
+            if self.boot.is_booted() {
                 self.meta.log_change(record);
             }
             match self.meta.replay(offset, record) {
@@ -99,7 +99,7 @@ impl<L: EventSink> Broker<L> {
                 )),
             }
         }
-        for (topic, partitions) in grown.iter().filter(|_| self.is_booted()) {
+        for (topic, partitions) in grown.iter().filter(|_| self.boot.is_booted()) {
             tracing::info!(%topic, partitions, "set the number of partitions");
         }
         if broker {
@@ -180,7 +180,7 @@ impl<L: EventSink> Broker<L> {
         if is_clustered
             || self.partitions.contains_key(&id)
             || self.store.holds(id)
-            || !self.is_booted()
+            || !self.boot.is_booted()
         {
             return;
         }
@@ -224,7 +224,7 @@ impl<L: EventSink> Broker<L> {
                 self.record_deleted_log(partition);
             }
             // At every start, a clustered broker replays all past topic deletions.
-            if self.is_booted() {
+            if self.boot.is_booted() {
                 self.delete_log(id);
             }
             L::notify(self, BrokerEvent::PartitionChanged { partition: id });
@@ -270,8 +270,9 @@ impl<L: EventSink> Broker<L> {
     }
 
     pub(super) fn allocate_producer_ids(&mut self) {
-        if !self.is_booted() {
-            return self.want_producer_ids();
+        if !self.boot.is_booted() {
+            self.boot.wants_producer_ids = true;
+            return;
         }
         match self.meta.plan_producer_ids() {
             Ok(records) => {

@@ -63,7 +63,7 @@ impl<L: EventSink> Broker<L> {
     pub(super) fn cancel_leader_load(&mut self, id: PartitionId) {
         let load = self.cluster.as_mut().and_then(|own| own.leader_loads.remove(&id));
         // No load begins before the broker has booted.
-        if load.is_some() && self.is_booted() {
+        if load.is_some() && self.boot.is_booted() {
             self.delete_log(id);
         }
     }
@@ -75,7 +75,7 @@ impl<L: EventSink> Broker<L> {
     /// Returns whether there are pending loads that this input may advance.
     pub(crate) fn has_pending_leader_loads(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| !cluster.leader_loads.is_empty())
-            && self.is_booted()
+            && self.boot.is_booted()
     }
 
     /// Advances every load that is not blocked.

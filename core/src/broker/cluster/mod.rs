@@ -34,9 +34,7 @@ use crate::io::Output;
 use crate::mark;
 use crate::metadata::DefaultReplicationFactors;
 use crate::partition::Partition;
-use crate::types::{
-    CONSUMER_OFFSETS_TOPIC, Offset, PartitionId, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
-};
+use crate::types::{Offset, PartitionId};
 
 impl<L: EventSink> Broker<L> {
     /// Creates a clustered broker, which leads only the partitions assigned to it.
@@ -201,12 +199,7 @@ impl<L: EventSink> Broker<L> {
     pub(super) fn stop_leading(&mut self, id: PartitionId) {
         let Some(partition) = self.partitions.remove(&id) else { return };
         self.delete_log(id);
-        match partition.topic().topic.as_str() {
-            TRANSACTION_STATE_TOPIC => self.txn.resign(partition.topic().partition),
-            CONSUMER_OFFSETS_TOPIC => self.group.resign(partition.topic().partition),
-            SHARE_GROUP_STATE_TOPIC => self.share.resign(partition.topic().partition),
-            _ => {}
-        }
+        self.resign(partition.topic());
         for action in self.take_waiting_for(id) {
             self.fail_one(action, PersistFailure::LeadershipLost);
         }

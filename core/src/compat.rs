@@ -1,4 +1,4 @@
-//! Former names of released public items. They stay available so that programs written against an
+//! Former names of released modules and methods. They stay available so that programs written against an
 //! earlier release still compile; new code must not use them.
 
 use alloc::string::String;
@@ -77,104 +77,6 @@ pub(crate) mod root {
                 RegisterBrokerRecord as RegisterBroker,
             };
         }
-    }
-}
-
-/// Released names in `verdict_core::access`.
-pub(crate) mod access {
-    pub use crate::access::{
-        AccessImage as Access, AclIndex as Acls, AclResource as Resource, RequestPrincipal as Who,
-    };
-}
-
-/// Released names in `verdict_core::clean`.
-pub(crate) mod clean {
-    pub use crate::clean::{
-        CleanedChunk as Piece, CleanerJob as Job, CleanerJobResult as JobDone,
-        UnreadableBatch as Unreadable,
-    };
-}
-
-/// Released names in `verdict_core::cluster`.
-pub(crate) mod cluster {
-    pub use crate::cluster::{
-        BrokerEndpoint as Member, BrokerRegistration as Contact, BucketLag as Lag,
-        ClusterPlacement as Placement, Incarnation as Life, LeaderAssignment as Lead,
-        LogChange as Change, MetadataObserver as Observer, PartitionLeader as Leader,
-        UnknownOutcome as BucketSilent,
-    };
-
-    #[deprecated]
-    #[doc(hidden)]
-    pub mod moving {
-        pub use crate::cluster::migration::{
-            BucketDownload as Departure, BucketDownloadError as DepartureError,
-            BucketUpload as Arrival, DownloadableLog as DepartingLog, UploadingLog as ArrivingLog,
-            founded_by, founding_key,
-        };
-    }
-}
-
-/// Released names in `verdict_core::config`.
-pub(crate) mod config {
-    pub use crate::config::{
-        ConfigDefType as OtherKind, ConnectionLimitOverrides as PerAddress,
-        DESCRIBE_ONLY_CONFIGS as OTHERS, DescribeOnlyConfig as Other,
-        DescribeOnlyValues as GivenOthers, HostPort as Address, PropertyDef as Property,
-        PropertyEntry as Entry, SERVER_KEYS as OF_THE_SERVER, UNIMPLEMENTED as PENDING,
-        is_server_key as is_of_the_server, suggest_property as likeliest,
-    };
-}
-
-/// Released names in `verdict_core::group`.
-pub(crate) mod group {
-    pub use crate::group::{
-        ConsumerHeartbeatReply as ConsumerBeat, FetchedPartition as Fetched,
-        GroupConfigOverrides as OwnSettings, GroupView as SeenGroup, JoinProtocol as Protocol,
-        MemberView as SeenMember, PartitionsByTopicId as Partitions, SyncReply as Synced,
-    };
-}
-
-/// Released names in `verdict_core::io`.
-pub(crate) mod io {
-    pub use crate::io::{FileRegion as FileRun, IoQueue as Lane, RemoteFile as Elsewhere};
-}
-
-/// Released names in `verdict_core::node`.
-pub(crate) mod node {
-    pub use crate::node::{
-        BlockedPartition as HeldPartition, BrokerMetrics as Figures, GroupMetrics as GroupFigures,
-        MetricsScan as Survey, NodeView as View, PartitionMetrics as PartitionFigures,
-        TopicMetrics as TopicFigures,
-    };
-}
-
-/// Released names in `verdict_core::quota`.
-pub(crate) mod quota {
-    pub use crate::quota::{
-        ClientQuotas as Quotas, QuotaEntity as Entity, QuotaEntityKey as Payer,
-        QuotaEntityName as Name, QuotaLimit as Limit, QuotaMeters as Meters, QuotaWindow as Window,
-    };
-}
-
-/// Released names in `verdict_core::store`.
-pub(crate) mod store {
-    pub use crate::store::{
-        CleanableRange as Cleanable, ReadBatches as Batches, ReadRequest as Wanted,
-        SegmentRange as Place, StorePressure as Load,
-    };
-}
-
-/// Released names in `verdict_core::wire`.
-pub(crate) mod wire {
-    pub use crate::wire::{
-        DecodeLimits as Limits, DecodedRequest as Decoded, SchemaError as ShapeFault,
-    };
-
-    #[deprecated]
-    #[doc(hidden)]
-    pub mod hostile {
-        pub use crate::wire::malformed::{KnownResources as Known, RequestFuzzer as Hostile};
     }
 }
 

@@ -14,9 +14,6 @@ use bytes::Bytes;
 use crate::access::Principal;
 use crate::clean::{CleanerJob, CleanerJobResult};
 use crate::cluster::{ClusterInput, ClusterOutput};
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::io::*;
 use crate::partition::{RecompressionJob, RecompressionResult};
 pub use crate::paths_and_regions::FilePath;
 pub use crate::paths_and_regions::FileRegion;
@@ -408,3 +405,11 @@ pub enum FileError {
 
 /// The result of a file operation.
 pub type FileResult = Result<FileOutcome, FileError>;
+
+// Names of earlier releases.
+renamed! {
+    FileRun => FileRegion,
+    Elsewhere => RemoteFile,
+}
+#[doc(hidden)]
+pub use self::IoQueue as Lane;

@@ -27,8 +27,17 @@
 
 #![no_std]
 #![forbid(unsafe_code)]
-
 extern crate alloc;
+
+/// Keeps the former names of structs with named fields, with a warning. Other items are re-exported,
+/// which cannot warn, because an alias would not name their constructors or import their variants.
+macro_rules! renamed {
+    ($($former:ident => $name:ident,)*) => {$(
+        #[deprecated = concat!("renamed to `", stringify!($name), "`")]
+        #[doc(hidden)]
+        pub type $former = $name;
+    )*};
+}
 #[cfg(test)]
 extern crate std;
 

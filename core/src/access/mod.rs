@@ -14,9 +14,6 @@ mod host;
 mod principal;
 mod records;
 mod scram;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::access::*;
 #[cfg(test)]
 mod tests;
 
@@ -89,3 +86,12 @@ impl AccessImage {
         self.users.iter().map(|((user, mechanism), credential)| (user, *mechanism, credential))
     }
 }
+
+// Names of earlier releases.
+renamed! {
+    Access => AccessImage,
+    Acls => AclIndex,
+    Who => RequestPrincipal,
+}
+#[doc(hidden)]
+pub use self::AclResource as Resource;

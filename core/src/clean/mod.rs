@@ -21,9 +21,6 @@
 
 mod job;
 mod offset_map;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::clean::*;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -231,3 +228,12 @@ fn next_batch(bytes: &mut Bytes) -> Result<Option<CheckedBatch>, UnreadableBatch
         None => Ok(None),
     }
 }
+
+// Names of earlier releases.
+renamed! {
+    Piece => CleanedChunk,
+    Job => CleanerJob,
+    JobDone => CleanerJobResult,
+}
+#[doc(hidden)]
+pub use self::UnreadableBatch as Unreadable;

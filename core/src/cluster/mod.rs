@@ -55,9 +55,6 @@ pub(crate) use self::membership_event::{
 pub(crate) use self::metadata::balance::LeaderRacks;
 pub use self::observer::MetadataObserver;
 use crate::batch::StoredBatch;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::cluster::*;
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName};
 use crate::wire::Response;
@@ -331,4 +328,27 @@ pub enum ClusterOutput {
     },
     /// Allocate a block of producer ids, and complete with [`ClusterInput::ProducerIds`].
     WantProducerIds,
+}
+
+// Names of earlier releases.
+renamed! {
+    Member => BrokerEndpoint,
+    Contact => BrokerRegistration,
+    Lag => BucketLag,
+    Placement => ClusterPlacement,
+    Lead => LeaderAssignment,
+    Observer => MetadataObserver,
+    Leader => PartitionLeader,
+}
+#[doc(hidden)]
+pub use self::{Incarnation as Life, LogChange as Change, UnknownOutcome as BucketSilent};
+
+#[deprecated]
+#[doc(hidden)]
+pub mod moving {
+    pub use crate::cluster::migration::{
+        BucketDownload as Departure, BucketDownloadError as DepartureError,
+        BucketUpload as Arrival, DownloadableLog as DepartingLog, UploadingLog as ArrivingLog,
+        founded_by, founding_key,
+    };
 }

@@ -10,6 +10,7 @@ mod describe_only;
 mod dynamic;
 mod file;
 mod formerly_ignored;
+pub(crate) mod group_keys;
 mod ignored;
 mod internal;
 mod log_levels;
@@ -21,11 +22,9 @@ mod racks;
 mod server_keys;
 mod suggest;
 mod table;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::config::*;
 #[cfg(test)]
 mod tests;
+pub(crate) mod topic_name;
 mod unimplemented;
 mod unrecognized_by_kafka;
 mod value;
@@ -293,7 +292,7 @@ impl BrokerConfig {
     /// Returns the constraints on the defaults of share and streams groups, each with whether it is satisfied.
     fn group_rules(&self) -> impl Iterator<Item = (bool, &'static str, &'static str)> {
         let bounded =
-            crate::metadata::GROUP_CONFIGS.iter().filter(|key| !key.name.starts_with("consumer."));
+            group_keys::GROUP_CONFIGS.iter().filter(|key| !key.name.starts_with("consumer."));
         let bounded = bounded.filter_map(|key| {
             let is_within =
                 key.bounds(self)?.contains(&self.get(key.broker_synonym)?.parse().ok()?);
@@ -357,3 +356,17 @@ pub fn fuzz_properties(data: &[u8]) {
         assert_eq!(config.validate(), Ok(()), "an applied configuration must be valid");
     }
 }
+
+// Names of earlier releases.
+renamed! {
+    Other => DescribeOnlyConfig,
+    Property => PropertyDef,
+    Entry => PropertyEntry,
+}
+#[doc(hidden)]
+pub use self::{
+    ConfigDefType as OtherKind, ConnectionLimitOverrides as PerAddress,
+    DESCRIBE_ONLY_CONFIGS as OTHERS, DescribeOnlyValues as GivenOthers, HostPort as Address,
+    SERVER_KEYS as OF_THE_SERVER, UNIMPLEMENTED as PENDING, is_server_key as is_of_the_server,
+    suggest_property as likeliest,
+};

@@ -36,9 +36,6 @@ mod offset_tombstones;
 pub mod records;
 mod shard_state;
 pub mod summary;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::group::*;
 #[cfg(test)]
 mod tests;
 mod timers;
@@ -741,3 +738,15 @@ impl GroupCoordinator {
         self.effects.push_back(GroupEffect::Reply { to, reply });
     }
 }
+
+// Names of earlier releases.
+renamed! {
+    ConsumerBeat => ConsumerHeartbeatReply,
+    OwnSettings => GroupConfigOverrides,
+    SeenGroup => GroupView,
+    Protocol => JoinProtocol,
+    SeenMember => MemberView,
+    Synced => SyncReply,
+}
+#[doc(hidden)]
+pub use self::{FetchedPartition as Fetched, PartitionsByTopicId as Partitions};

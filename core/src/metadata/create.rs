@@ -20,8 +20,6 @@ use crate::types::{
     TopicName,
 };
 
-/// The maximum length of a topic name in bytes, so that `name-partition` is a valid directory name.
-pub(crate) const NAME_BYTES_MAX: usize = 249;
 /// The maximum number of partitions that one request may create (Kafka's
 /// `MAX_PARTITIONS_PER_BATCH`).
 pub const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
@@ -417,17 +415,7 @@ fn unify_collision_chars(name: &str) -> impl Iterator<Item = u8> + Clone {
 /// # Errors
 /// Returns [`MetadataError::InvalidName`] with the violated rule.
 pub fn check_topic_name(name: &str) -> Result<(), MetadataError> {
-    let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    let reason = match name {
-        "" => "the empty string is not allowed",
-        "." | ".." => "'.' and '..' are not allowed",
-        _ if name.len() > NAME_BYTES_MAX => "it is longer than 249 characters",
-        _ if !name.bytes().all(legal) => {
-            "it contains a character other than ASCII alphanumerics, '.', '_' and '-'"
-        }
-        _ => return Ok(()),
-    };
-    Err(MetadataError::InvalidName(reason))
+    crate::config::topic_name::check(name).map_err(MetadataError::InvalidName)
 }
 
 fn check_configs(

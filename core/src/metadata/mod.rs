@@ -47,7 +47,6 @@ pub use self::alter::{AlterConfigOp, AlterConfigOpType, BrokerConfigPlan, NewPar
 use self::client_metrics::ClientMetricsSubscriptions;
 pub use self::cluster_id_and_registration::CLUSTER_ID_CONFIG;
 pub(crate) use self::compacted_log::{CompactedLog, yield_same_image};
-pub(crate) use self::create::NAME_BYTES_MAX;
 #[cfg(test)]
 pub(crate) use self::create::topic_records;
 pub use self::create::{PARTITIONS_PER_REQUEST_MAX, TopicPlan, TopicSpec, check_topic_name};
@@ -57,7 +56,6 @@ pub use self::features::{
     FinalizedFeatures, GROUP_VERSION, SUPPORTED_FEATURES, SupportedFeature, TRANSACTION_VERSION,
 };
 pub(crate) use self::features::{SHARE_VERSION, STREAMS_VERSION};
-pub use self::group_configs::{GROUP_CONFIGS, GroupConfigKey};
 pub use self::listener_configs::ListenerConfigEntry;
 pub(crate) use self::live_records::{
     LiveRecords, LogRecord, may_concern_secret, removal_of_secret, starts_snapshot,
@@ -71,6 +69,7 @@ pub use self::topic_configs::{
     UNIMPLEMENTED_TOPIC_CONFIGS, topic_config,
 };
 use crate::access::{AccessImage, AccessRecord, Acl};
+pub use crate::config::group_keys::{GROUP_CONFIGS, GroupConfigKey};
 pub use crate::id_generator::IdGenerator;
 use crate::quota::ClientQuotas;
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName, TopicPartition};

@@ -10,9 +10,6 @@ mod group_tests;
 mod metrics;
 #[cfg(test)]
 mod testing;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::node::*;
 #[cfg(test)]
 mod tests;
 
@@ -420,3 +417,15 @@ impl<'a> NodeView<'a> {
         }
     }
 }
+
+// Names of earlier releases.
+renamed! {
+    HeldPartition => BlockedPartition,
+    Figures => BrokerMetrics,
+    GroupFigures => GroupMetrics,
+    Survey => MetricsScan,
+    PartitionFigures => PartitionMetrics,
+    TopicFigures => TopicMetrics,
+}
+#[doc(hidden)]
+pub use self::NodeView as View;

@@ -13,9 +13,6 @@ use alloc::sync::Arc;
 pub use self::entity::{QuotaEntity, QuotaEntityName};
 pub use self::meter::{QuotaEntityKey, QuotaMeters, QuotaWindow};
 pub use self::record::{QUOTA, QuotaRecord};
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::quota::*;
 
 /// The type of a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -156,6 +153,16 @@ impl ClientQuotas {
         })
     }
 }
+
+// Names of earlier releases.
+renamed! {
+    Entity => QuotaEntity,
+    Payer => QuotaEntityKey,
+    Meters => QuotaMeters,
+    Window => QuotaWindow,
+}
+#[doc(hidden)]
+pub use self::{ClientQuotas as Quotas, QuotaEntityName as Name, QuotaLimit as Limit};
 
 #[cfg(test)]
 mod tests {

@@ -8,6 +8,7 @@ use super::Store;
 use super::events::StoreEvent;
 use super::writing::removals::FileRemoval;
 use crate::mark;
+use crate::store::StoreStatus;
 use crate::types::{METADATA_TOPIC, PartitionId, TopicName};
 
 /// The coordinators may append until less than this fraction of a journal file is free, so that
@@ -20,7 +21,7 @@ impl Store {
     /// Returns whether a write has failed for lack of space and no checkpoint has succeeded since.
     #[must_use]
     pub const fn is_disk_full(&self) -> bool {
-        self.retries.is_disk_full
+        self.status.retries.is_disk_full
     }
 
     /// Returns whether an append to this topic would use up the journal's reserve.
@@ -33,7 +34,7 @@ impl Store {
 
     /// Handles a write that failed for lack of space.
     pub(super) fn on_disk_full(&mut self) {
-        if !core::mem::replace(&mut self.retries.is_disk_full, true) {
+        if !core::mem::replace(&mut self.status.retries.is_disk_full, true) {
             tracing::error!(
                 "the disk is full; the broker rejects Produce requests until there is space, and \
                  still serves reads, DeleteTopics, DeleteRecords and retention"
@@ -52,35 +53,39 @@ impl Store {
         }
     }
 
-    pub(super) fn on_space_available(&mut self) {
-        if core::mem::take(&mut self.retries.is_disk_full) {
-            tracing::info!("the disk has space again; the broker accepts Produce requests");
-        }
-    }
-
     /// Removes the segments below the log start offset without writing their remaining batches
     /// first, which would need the space that the removal is meant to free.
     pub(super) fn discard_deleted_batches(&mut self, id: PartitionId) {
-        let is_disk_full = self.is_disk_full();
-        let Some(log) = self.logs.by_id.get_mut(&id).filter(|_| is_disk_full) else { return };
+        if !self.is_disk_full() {
+            return;
+        }
+        let Some(log) = self.logs.by_id.get_mut(&id) else { return };
         if log.discard_unwritten_below_start() {
             for segment in log.move_start(log.log_start) {
                 self.removals.queue.extend(FileRemoval::segment(log, segment.base));
             }
-            self.segment_written(id);
+            self.checkpoints.on_segment_written(id, &self.logs, &mut self.out);
         }
     }
 
     /// Ends a shutdown whose final checkpoint keeps failing. The journal has every persisted turn.
     pub(super) fn abandon_final_checkpoint(&mut self) {
-        let is_hopeless = self.retries.failed_while_stopping >= SHUTDOWN_ATTEMPTS_MAX;
-        if self.stopping && is_hopeless && !self.journal.is_busy() {
+        let is_hopeless = self.status.retries.failed_while_stopping >= SHUTDOWN_ATTEMPTS_MAX;
+        if self.status.stopping && is_hopeless && !self.journal.is_busy() {
             tracing::warn!(
-                error = %self.retries.last_error,
+                error = %self.status.retries.last_error,
                 "stopping without a final checkpoint; the next start replays the journal"
             );
-            self.stopping = false;
+            self.status.stopping = false;
             self.out.events.push_back(StoreEvent::Stopped);
+        }
+    }
+}
+
+impl StoreStatus {
+    pub(super) fn on_space_available(&mut self) {
+        if core::mem::take(&mut self.retries.is_disk_full) {
+            tracing::info!("the disk has space again; the broker accepts Produce requests");
         }
     }
 }

@@ -5,7 +5,7 @@ use super::{FileOpPurpose, Store};
 
 impl Store {
     pub(crate) fn check_invariants(&self) {
-        if !self.is_running() || self.faulted {
+        if !self.is_running() || self.status.faulted {
             return;
         }
         let count = |is_counted: fn(&FileOpPurpose) -> bool| {
@@ -20,7 +20,10 @@ impl Store {
         let removals =
             count(|it| matches!(it, FileOpPurpose::Removal | FileOpPurpose::RemovalSync(_)));
         if !self.removals.queue.is_empty() {
-            assert!(removals == 1 || self.retries.at.is_some(), "the removals do not continue");
+            assert!(
+                removals == 1 || self.status.retries.at.is_some(),
+                "the removals do not continue"
+            );
         }
         let dirs = self.removals.queue.iter().filter(|removal| removal.dir.is_some()).count();
         assert_eq!(
@@ -56,10 +59,7 @@ impl Store {
                 );
             }
             None if log.log_end > log.durable.end => {
-                assert!(
-                    self.checkpoints.dirty.contains(id),
-                    "the next checkpoint would omit {topic}"
-                );
+                assert!(self.logs.dirty.contains(id), "the next checkpoint would omit {topic}");
             }
             _ => {}
         }

@@ -10,9 +10,13 @@ use alloc::{format, vec};
 use bytes::Bytes;
 
 use super::files::JOURNAL;
+use super::journal::Journal;
 use super::{FileOpPurpose, Store};
 use crate::io::{FileError, FileOp, FileOutcome, FileResult, IoQueue};
 use crate::mark;
+use crate::store::StoreStatus;
+use crate::store::outbox::StoreOutbox;
+use crate::store::outbox::WriteFailure;
 use crate::time::Timestamp;
 
 /// The time between two erasures, in checkpoint intervals.
@@ -33,7 +37,7 @@ enum ErasureStep {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct JournalErasure {
+pub(crate) struct JournalErasure {
     step: ErasureStep,
     /// Whether nothing was deleted since the last erasure began. That is unknown after a start.
     is_current: bool,
@@ -43,6 +47,87 @@ pub(super) struct JournalErasure {
 
 impl JournalErasure {
     pub(super) const fn note_deletion(&mut self) {
+        self.is_current = false;
+    }
+
+    /// Returns whether it has queued a turn, which a checkpoint must then cover.
+    pub(super) fn advance(
+        &mut self,
+        status: &StoreStatus,
+        journal: &mut Journal,
+        out: &mut StoreOutbox,
+    ) -> bool {
+        if !matches!(self.step, ErasureStep::Renew) || status.stopping || status.faulted {
+            return false;
+        }
+        if !journal.has_retired_frames() {
+            self.measure(0, out);
+            return false;
+        }
+        if status.retries.at.is_some() {
+            return false;
+        }
+        journal.queue_turn_for_renewal()
+    }
+
+    fn measure(&mut self, file: usize, out: &mut StoreOutbox) {
+        self.step = ErasureStep::Measure { file };
+        out.emit(FileOpPurpose::JournalErasure, FileOp::Length { path: JOURNAL[file].into() });
+    }
+
+    /// Overwrites the chunk before `end`. Turns use the same I/O queue, so they are written after it.
+    fn erase_before(&mut self, file: usize, end: u64, journal: &Journal, out: &mut StoreOutbox) {
+        let position =
+            (end.saturating_sub(1) / CHUNK_BYTES * CHUNK_BYTES).max(journal.used_bytes(file));
+        if position < end {
+            self.step = ErasureStep::Overwrite { file, position };
+            let data = vec![Bytes::from(vec![0; (end - position) as usize])];
+            let path = JOURNAL[file].into();
+            let op = FileOp::Write { path, position, data, sync: true, lane: IoQueue::Journal };
+            out.emit(FileOpPurpose::JournalErasure, op);
+        } else if file == 0 {
+            self.measure(1, out);
+        } else {
+            mark!(JournalErased);
+            self.step = ErasureStep::Idle;
+        }
+    }
+
+    pub(super) fn on_result(
+        &mut self,
+        result: &FileResult,
+        status: &StoreStatus,
+        journal: &Journal,
+        out: &mut StoreOutbox,
+    ) -> Result<(), WriteFailure> {
+        match (core::mem::take(&mut self.step), result) {
+            _ if status.faulted => {}
+            // The error may be that of a turn's write, which the kernel reports only once.
+            (ErasureStep::Overwrite { .. }, Err(error)) if *error != FileError::NoSpace => {
+                return Err(WriteFailure::Fatal(format!("failed to sync the journal: {error}")));
+            }
+            _ if status.stopping => {}
+            (ErasureStep::Measure { file }, Ok(FileOutcome::Length(Some(length)))) => {
+                self.erase_before(file, *length, journal, out);
+            }
+            (ErasureStep::Overwrite { file, position }, Ok(_)) => {
+                self.erase_before(file, position, journal, out);
+            }
+            _ => self.postpone(),
+        }
+        Ok(())
+    }
+
+    /// Gives up an erasure whose turn has failed. Otherwise it would repeat the write at once.
+    pub(super) fn on_turn_failed(&mut self) {
+        if matches!(self.step, ErasureStep::Renew) {
+            self.postpone();
+        }
+    }
+
+    fn postpone(&mut self) {
+        tracing::warn!("failed to erase deleted records from the journal; trying again later");
+        self.step = ErasureStep::Idle;
         self.is_current = false;
     }
 }
@@ -59,68 +144,5 @@ impl Store {
                 JournalErasure { step: ErasureStep::Renew, is_current: true, began_at: Some(now) };
             self.journal.retire_generations();
         }
-    }
-
-    pub(super) fn continue_erasure(&mut self) {
-        if !matches!(self.erasure.step, ErasureStep::Renew) || self.stopping || self.faulted {
-            return;
-        }
-        if !self.journal.has_retired_frames() {
-            self.measure_for_erasure(0);
-        } else if self.retries.at.is_none() && self.journal.queue_turn_for_renewal() {
-            self.checkpoints.root_dirty = true;
-        }
-    }
-
-    fn measure_for_erasure(&mut self, file: usize) {
-        self.erasure.step = ErasureStep::Measure { file };
-        self.emit(FileOpPurpose::JournalErasure, FileOp::Length { path: JOURNAL[file].into() });
-    }
-
-    /// Overwrites the chunk before `end`. Turns use the same I/O queue, so they are written after it.
-    fn erase_before(&mut self, file: usize, end: u64) {
-        let position =
-            (end.saturating_sub(1) / CHUNK_BYTES * CHUNK_BYTES).max(self.journal.used_bytes(file));
-        if position < end {
-            self.erasure.step = ErasureStep::Overwrite { file, position };
-            let data = vec![Bytes::from(vec![0; (end - position) as usize])];
-            let path = JOURNAL[file].into();
-            let op = FileOp::Write { path, position, data, sync: true, lane: IoQueue::Journal };
-            self.emit(FileOpPurpose::JournalErasure, op);
-        } else if file == 0 {
-            self.measure_for_erasure(1);
-        } else {
-            mark!(JournalErased);
-            self.erasure.step = ErasureStep::Idle;
-        }
-    }
-
-    pub(super) fn erasure_op_done(&mut self, result: &FileResult) {
-        match (core::mem::take(&mut self.erasure.step), result) {
-            _ if self.faulted => {}
-            // The error may be that of a turn's write, which the kernel reports only once.
-            (ErasureStep::Overwrite { .. }, Err(error)) if *error != FileError::NoSpace => {
-                self.fail_fatally(format!("failed to sync the journal: {error}"));
-            }
-            _ if self.stopping => {}
-            (ErasureStep::Measure { file }, Ok(FileOutcome::Length(Some(length)))) => {
-                self.erase_before(file, *length);
-            }
-            (ErasureStep::Overwrite { file, position }, Ok(_)) => self.erase_before(file, position),
-            _ => self.postpone_erasure(),
-        }
-    }
-
-    /// Gives up an erasure whose turn has failed. Otherwise it would repeat the write at once.
-    pub(super) fn erasure_turn_failed(&mut self) {
-        if matches!(self.erasure.step, ErasureStep::Renew) {
-            self.postpone_erasure();
-        }
-    }
-
-    fn postpone_erasure(&mut self) {
-        tracing::warn!("failed to erase deleted records from the journal; trying again later");
-        self.erasure.step = ErasureStep::Idle;
-        self.erasure.is_current = false;
     }
 }

@@ -8,10 +8,14 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use super::files::JOURNAL;
+use super::journal::Journal;
 use super::journal::end_marker::file_length;
 use super::{FileOpPurpose, Store};
 use crate::io::{FileOp, FileOutcome, FilePath, FileResult};
 use crate::mark;
+use crate::store::StoreStatus;
+use crate::store::outbox::StoreOutbox;
+use crate::store::outbox::WriteFailure;
 
 /// The size of a journal file for each log that a checkpoint covers.
 const BYTES_PER_LOG: u64 = 2 << 20;
@@ -47,67 +51,86 @@ impl Store {
     pub(crate) const fn allow_growth(&mut self, limits: GrowthLimits) {
         self.growth.limits = limits;
     }
+}
 
+impl JournalGrowth {
     /// Starts to enlarge the journal, if a checkpoint of so many logs is due because it is filling.
-    pub(super) fn grow_journal_for(&mut self, logs: usize) {
+    pub(super) fn grow_for(
+        &mut self,
+        logs: usize,
+        status: &StoreStatus,
+        journal: &Journal,
+        out: &mut StoreOutbox,
+    ) {
         let wanted =
-            (logs as u64 * BYTES_PER_LOG).next_power_of_two().min(self.growth.limits.journal_bytes);
-        if self.journal.should_grow_to(wanted)
-            && self.growth.step.is_none()
-            && !(self.stopping || self.retries.is_disk_full || self.damage.is_cache)
+            (logs as u64 * BYTES_PER_LOG).next_power_of_two().min(self.limits.journal_bytes);
+        if journal.should_grow_to(wanted)
+            && self.step.is_none()
+            && !(status.stopping || status.retries.is_disk_full)
         {
-            (self.growth.target_bytes, self.growth.lengths) = (wanted, Vec::new());
-            self.begin_growth_step(GrowthStep::Measure(0));
+            self.target_bytes = wanted;
+            self.lengths.clear();
+            self.begin_step(GrowthStep::Measure(0), out);
         }
     }
 
-    fn begin_growth_step(&mut self, step: GrowthStep) {
-        let length = file_length(self.growth.target_bytes);
+    fn begin_step(&mut self, step: GrowthStep, out: &mut StoreOutbox) {
+        let length = file_length(self.target_bytes);
         let op = match step {
             GrowthStep::Measure(file) => FileOp::Length { path: JOURNAL[file].into() },
             GrowthStep::Allocate(file) => FileOp::Allocate {
                 path: JOURNAL[file].into(),
-                length: length.max(self.growth.lengths[file]),
+                length: length.max(self.lengths[file]),
             },
             GrowthStep::Sync => {
                 FileOp::SyncAll { files: JOURNAL.map(FilePath::from).into(), folders: Vec::new() }
             }
         };
-        self.growth.step = Some(step);
-        self.emit(FileOpPurpose::JournalGrowth, op);
+        self.step = Some(step);
+        out.emit(FileOpPurpose::JournalGrowth, op);
     }
 
-    pub(super) fn growth_step_done(&mut self, result: &FileResult) {
-        let Some(step) = self.growth.step.take().filter(|_| !self.faulted) else { return };
+    pub(super) fn on_result(
+        &mut self,
+        result: &FileResult,
+        status: &StoreStatus,
+        journal: &mut Journal,
+        out: &mut StoreOutbox,
+    ) -> Result<(), WriteFailure> {
+        let step = self.step.take().expect("a step is in flight");
+        if status.faulted {
+            return Ok(());
+        }
         match (step, result) {
             // The error may be that of a journal write, which the kernel reports only once.
             (GrowthStep::Sync, Err(error)) => {
-                self.fail_fatally(format!("failed to sync the journal: {error}"));
+                return Err(WriteFailure::Fatal(format!("failed to sync the journal: {error}")));
             }
-            _ if self.stopping => {}
+            _ if status.stopping => {}
             (GrowthStep::Measure(file), Ok(FileOutcome::Length(Some(length)))) => {
-                self.growth.lengths.push(*length);
-                self.begin_growth_step(GrowthStep::Allocate(file));
+                self.lengths.push(*length);
+                self.begin_step(GrowthStep::Allocate(file), out);
             }
-            (GrowthStep::Allocate(0), Ok(_)) => self.begin_growth_step(GrowthStep::Measure(1)),
-            (GrowthStep::Allocate(_), Ok(_)) => self.begin_growth_step(GrowthStep::Sync),
+            (GrowthStep::Allocate(0), Ok(_)) => self.begin_step(GrowthStep::Measure(1), out),
+            (GrowthStep::Allocate(_), Ok(_)) => self.begin_step(GrowthStep::Sync, out),
             (GrowthStep::Sync, Ok(_)) => {
                 mark!(JournalGrown);
-                let bytes = self.growth.target_bytes;
-                self.journal.grow_to(bytes);
+                let bytes = self.target_bytes;
+                journal.grow_to(bytes);
                 tracing::info!(bytes, "enlarged the journal files, because many logs are written");
             }
-            _ => self.abandon_growth(result),
+            _ => self.abandon(result, out),
         }
+        Ok(())
     }
 
     /// Keeps the current size until the next restart, and frees the space that the attempt took.
-    fn abandon_growth(&mut self, result: &FileResult) {
+    fn abandon(&mut self, result: &FileResult, out: &mut StoreOutbox) {
         let error = result.as_ref().err().map(tracing::field::display);
         tracing::warn!(error, "failed to enlarge the journal files; keeping their size");
-        self.growth.limits.journal_bytes = 0;
-        for (name, length) in JOURNAL.into_iter().zip(core::mem::take(&mut self.growth.lengths)) {
-            self.emit(FileOpPurpose::Cleanup, FileOp::Truncate { path: name.into(), length });
+        self.limits.journal_bytes = 0;
+        for (name, length) in JOURNAL.into_iter().zip(core::mem::take(&mut self.lengths)) {
+            out.emit(FileOpPurpose::Cleanup, FileOp::Truncate { path: name.into(), length });
         }
     }
 }

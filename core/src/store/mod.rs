@@ -59,24 +59,19 @@ mod journal_erasure;
 mod journal_growth;
 mod log;
 pub mod maintenance;
+mod outbox;
 mod reading;
 mod recovery;
 mod scrub;
 mod segment_cache;
 #[cfg(test)]
 mod testing;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::store::*;
 #[cfg(test)]
 mod tests;
 mod turns;
 mod writing;
 
-use alloc::collections::VecDeque;
 use alloc::string::String;
-
-use verdict_collections::ChunkMap;
 
 pub use self::backpressure::StorePressure;
 use self::checkpoint::CheckpointState;
@@ -91,54 +86,22 @@ use self::journal_growth::JournalGrowth;
 use self::log::registry::LogRegistry;
 pub(crate) use self::log::remote_index::{CORRUPT_INDEX, RemoteIndex, RemoteIndexEntry};
 pub(crate) use self::log::walk::{SegmentPart, SegmentSpan, SegmentWalk};
-use self::reading::PendingReads;
-use self::reading::damage::DamageState;
+use self::reading::LogReader;
 pub use self::reading::request::{ReadBatches, ReadRequest, SegmentRange};
 use self::recovery::StorePhase;
 pub use self::recovery::recovered;
 pub use self::recovery::recovered::{BatchSummary, RecoveredLog, summary_of};
 use self::recovery::unknown_dirs::UnknownDirs;
-use self::scrub::ScrubState;
+use self::scrub::Scrubber;
 use self::writing::WritebackState;
 use self::writing::removals::RemovalQueue;
 use crate::io::{FileError, FileOp, FileResult, Ticket};
 use crate::mark;
 use crate::outstanding::OutstandingWork;
+use crate::store::outbox::FileOpPurpose;
+use crate::store::outbox::StoreOutbox;
+use crate::store::outbox::WriteFailure;
 use crate::time::{Now, Timestamp};
-use crate::types::PartitionId;
-
-/// The purpose of an in-flight file operation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum FileOpPurpose {
-    Journal,
-    /// Direct segment writes that precede a journal write.
-    DirectWrite,
-    Writeback(PartitionId),
-    Removal,
-    /// A sync that must precede this many removals.
-    RemovalSync(usize),
-    /// An operation of the cleaning run with this number.
-    Cleaning(u64),
-    Read(ReadId),
-    Inspection,
-    Scrub,
-    Checkpoint,
-    /// The write that records a clean shutdown.
-    CleanShutdown,
-    /// The write of the journal state for a new generation.
-    JournalState,
-    JournalGrowth,
-    JournalErasure,
-    Recovery,
-    /// The rename that moves an unknown directory aside.
-    SetAside,
-    /// The sync that makes this rename durable.
-    SetAsideSync,
-    /// A write to the copy of the metadata log, which precedes the write to its segment.
-    MetadataCopy,
-    /// Best-effort cleanup. The result is ignored.
-    Cleanup,
-}
 
 /// Retry state for failed writes.
 #[derive(Clone, Copy, Debug)]
@@ -150,13 +113,14 @@ struct WriteRetryState {
     failed_while_stopping: u32,
 }
 
-/// Operations and events not yet polled, and the operations in flight.
-#[derive(Clone, Debug)]
-struct StoreOutbox {
-    next_ticket: u64,
-    in_flight: ChunkMap<Ticket, FileOpPurpose>,
-    ops: VecDeque<(Ticket, FileOp)>,
-    events: VecDeque<StoreEvent>,
+/// The conditions that stop or delay background work.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoreStatus {
+    /// Shutdown was requested, so a final checkpoint is due.
+    stopping: bool,
+    /// A sync failed. All further appends are rejected.
+    faulted: bool,
+    retries: WriteRetryState,
 }
 
 /// The log storage of a node.
@@ -168,10 +132,7 @@ struct StoreOutbox {
 pub struct Store {
     config: StoreConfig,
     phase: StorePhase,
-    /// Shutdown was requested, so a final checkpoint is due.
-    stopping: bool,
-    /// A sync failed. All further appends are rejected.
-    faulted: bool,
+    status: StoreStatus,
     journal: Journal,
     growth: JournalGrowth,
     erasure: JournalErasure,
@@ -180,11 +141,9 @@ pub struct Store {
     removals: RemovalQueue,
     checkpoints: CheckpointState,
     cleanings: CleaningState,
-    reads: PendingReads,
+    reads: LogReader,
     unknown_dirs: UnknownDirs,
-    damage: DamageState,
-    scrub: ScrubState,
-    retries: WriteRetryState,
+    scrub: Scrubber,
     out: StoreOutbox,
 }
 
@@ -197,8 +156,6 @@ impl Store {
         Self {
             config,
             phase: StorePhase::New,
-            stopping: false,
-            faulted: false,
             journal,
             growth: JournalGrowth::default(),
             erasure: JournalErasure::default(),
@@ -207,22 +164,20 @@ impl Store {
             removals: RemovalQueue::default(),
             checkpoints: CheckpointState::default(),
             cleanings: CleaningState::default(),
-            reads: PendingReads::default(),
+            reads: LogReader::default(),
             unknown_dirs: UnknownDirs::default(),
-            damage: DamageState::default(),
-            scrub: ScrubState::default(),
-            retries: WriteRetryState {
-                at: None,
-                last_error: StorageError::Io,
-                is_disk_full: false,
-                failed_while_stopping: 0,
+            scrub: Scrubber::default(),
+            status: StoreStatus {
+                stopping: false,
+                faulted: false,
+                retries: WriteRetryState {
+                    at: None,
+                    last_error: StorageError::Io,
+                    is_disk_full: false,
+                    failed_while_stopping: 0,
+                },
             },
-            out: StoreOutbox {
-                next_ticket: 1,
-                in_flight: ChunkMap::new(),
-                ops: VecDeque::new(),
-                events: VecDeque::new(),
-            },
+            out: StoreOutbox::default(),
         }
     }
 
@@ -233,7 +188,7 @@ impl Store {
 
     /// Returns whether recovery or a sync has failed, so that all appends are rejected.
     pub(crate) const fn has_failed(&self) -> bool {
-        self.faulted
+        self.status.faulted
     }
 
     /// Begins recovery: the metadata log first, then `__transaction_state` and
@@ -248,7 +203,8 @@ impl Store {
     /// Emits a journal write for the queued turns, unless one is in flight. Call this after the
     /// node has processed an input.
     pub fn flush(&mut self) {
-        self.continue_erasure();
+        self.checkpoints.root_dirty |=
+            self.erasure.advance(&self.status, &mut self.journal, &mut self.out);
         self.write_journal();
         self.pump();
     }
@@ -263,9 +219,9 @@ impl Store {
     /// Begins shutdown: writes the queued turns and a final checkpoint, then emits
     /// [`StoreEvent::Stopped`].
     pub fn stop(&mut self) {
-        self.stopping = true;
+        self.status.stopping = true;
         self.checkpoints.root_dirty = true;
-        if self.faulted || matches!(self.phase, StorePhase::Failed | StorePhase::New) {
+        if self.status.faulted || matches!(self.phase, StorePhase::Failed | StorePhase::New) {
             self.out.events.push_back(StoreEvent::Stopped);
         }
         self.pump();
@@ -298,28 +254,78 @@ impl Store {
 
     /// Handles the result of a file operation.
     pub fn done(&mut self, now: Now, ticket: Ticket, result: FileResult) {
-        match self.out.in_flight.remove(&ticket) {
-            Some(FileOpPurpose::Journal) => self.journal_done(&result),
-            Some(FileOpPurpose::DirectWrite) => self.direct_write_done(now.at, &result),
-            Some(FileOpPurpose::Writeback(id)) => self.write_done(now.at, id, &result),
-            Some(FileOpPurpose::Removal) => self.removal_done(now.at, &result),
-            Some(FileOpPurpose::RemovalSync(removals)) => self.removal_sync_done(removals, &result),
-            Some(FileOpPurpose::Cleaning(number)) => self.cleaning_op_done(now.at, number, result),
-            Some(FileOpPurpose::Read(id)) => self.read_done(id, result),
-            Some(FileOpPurpose::Inspection) => self.inspection_op_done(result),
-            Some(FileOpPurpose::Scrub) => self.scrub_read_done(result),
-            Some(FileOpPurpose::CleanShutdown) => self.out.events.push_back(StoreEvent::Stopped),
-            Some(FileOpPurpose::Checkpoint) => self.checkpoint_op_done(now.at, ticket, &result),
-            Some(FileOpPurpose::Recovery) => self.recovery_op_done(now.at, result),
-            Some(FileOpPurpose::SetAside) => self.set_aside_done(now.at, false, &result),
-            Some(FileOpPurpose::SetAsideSync) => self.set_aside_done(now.at, true, &result),
-            Some(FileOpPurpose::JournalState) => self.journal.state_written(result.is_ok()),
-            Some(FileOpPurpose::JournalGrowth) => self.growth_step_done(&result),
-            Some(FileOpPurpose::JournalErasure) => self.erasure_op_done(&result),
-            Some(FileOpPurpose::MetadataCopy) => self.writing.copy_error = result.err(),
-            Some(FileOpPurpose::Cleanup) | None => {}
+        if let Some(purpose) = self.out.in_flight.remove(&ticket) {
+            match self.dispatch_result(now.at, ticket, purpose, result) {
+                Ok(()) => {}
+                Err(WriteFailure::Fatal(reason)) => self.fail_fatally(reason),
+                Err(WriteFailure::Retry(error)) => self.retry_later(now.at, error),
+            }
         }
         self.pump();
+    }
+
+    fn dispatch_result(
+        &mut self,
+        now: Timestamp,
+        ticket: Ticket,
+        purpose: FileOpPurpose,
+        result: FileResult,
+    ) -> Result<(), WriteFailure> {
+        match purpose {
+            FileOpPurpose::Journal => self.journal_done(&result),
+            FileOpPurpose::DirectWrite => self.direct_write_done(now, &result),
+            FileOpPurpose::Writeback(id) => self.write_done(now, id, &result),
+            FileOpPurpose::Removal => {
+                // A new log may be waiting for the name of the removed directory.
+                let freed = self.removals.on_result(&result)?;
+                if let Some(&id) = freed.and_then(|dir| self.logs.by_dir.get(&dir)) {
+                    self.writing.queue_now(id, &mut self.logs);
+                }
+            }
+            FileOpPurpose::RemovalSync(removals) => {
+                self.removals.on_sync_result(removals, &result)?;
+            }
+            FileOpPurpose::Cleaning(number) => {
+                self.cleanings.on_result(number, result, &mut self.logs, &mut self.out)?;
+            }
+            FileOpPurpose::Read(id) => {
+                self.reads.on_result(id, result, &self.config, &mut self.logs, &mut self.out);
+            }
+            FileOpPurpose::Inspection => {
+                self.reads.on_inspection_result(
+                    result,
+                    &self.config,
+                    &mut self.logs,
+                    &mut self.out,
+                );
+            }
+            FileOpPurpose::Scrub => {
+                if let Some((id, span)) = self.scrub.on_result(result, &self.logs) {
+                    self.reads.inspect(id, span, None, &self.config, &mut self.logs, &mut self.out);
+                }
+                self.scrub.advance(&self.config, &self.status, &self.logs, &mut self.out);
+            }
+            FileOpPurpose::CleanShutdown => self.out.events.push_back(StoreEvent::Stopped),
+            FileOpPurpose::Checkpoint => {
+                let is_durable = self.checkpoints.on_result(ticket, &result, &mut self.logs)?;
+                if is_durable {
+                    self.checkpoint_durable(now);
+                }
+            }
+            FileOpPurpose::Recovery => self.recovery_op_done(now, result),
+            FileOpPurpose::SetAside => self.set_aside_done(now, false, &result),
+            FileOpPurpose::SetAsideSync => self.set_aside_done(now, true, &result),
+            FileOpPurpose::JournalState => self.journal.state_written(result.is_ok()),
+            FileOpPurpose::JournalGrowth => {
+                self.growth.on_result(&result, &self.status, &mut self.journal, &mut self.out)?;
+            }
+            FileOpPurpose::JournalErasure => {
+                self.erasure.on_result(&result, &self.status, &self.journal, &mut self.out)?;
+            }
+            FileOpPurpose::MetadataCopy => self.writing.copy_error = result.err(),
+            FileOpPurpose::Cleanup => {}
+        }
+        Ok(())
     }
 
     /// Returns when [`Store::tick`] should next be called.
@@ -327,13 +333,13 @@ impl Store {
     pub fn next_timeout(&self) -> Option<Timestamp> {
         let due = (self.has_changes() && self.may_checkpoint())
             .then(|| self.checkpoints.last_at.after_ms(self.config.checkpoint_interval_ms));
-        [self.retries.at, due].into_iter().flatten().min()
+        [self.status.retries.at, due].into_iter().flatten().min()
     }
 
     /// Handles the expiry of the deadline returned by [`Store::next_timeout`].
     pub fn tick(&mut self, now: Now) {
-        if self.retries.at.is_some_and(|at| at <= now.at) {
-            self.retries.at = None;
+        if self.status.retries.at.is_some_and(|at| at <= now.at) {
+            self.status.retries.at = None;
             self.removals.has_failed = false;
         }
         let interval = self.checkpoints.last_at.after_ms(self.config.checkpoint_interval_ms);
@@ -344,15 +350,15 @@ impl Store {
     }
 
     fn has_changes(&self) -> bool {
-        self.checkpoints.root_dirty || !self.checkpoints.dirty.is_empty()
+        self.checkpoints.root_dirty || !self.logs.dirty.is_empty()
     }
 
     fn may_checkpoint(&self) -> bool {
         self.phase == StorePhase::Running
             && self.checkpoints.current.is_none()
             && !self.checkpoints.requested
-            && !self.faulted
-            && self.retries.at.is_none()
+            && !self.status.faulted
+            && self.status.retries.at.is_none()
     }
 
     fn request_checkpoint(&mut self) {
@@ -364,20 +370,37 @@ impl Store {
 
     /// Advances all background work: write-back, checkpoint and cleaning.
     fn pump(&mut self) {
-        self.write_back();
+        if !self.status.faulted {
+            // Removals free the space that failed writes are waiting for, so they do not wait for a retry.
+            let has_unsynced_turns = self.config.durability == Durability::Os && self.is_running();
+            self.removals.advance(has_unsynced_turns, &self.cleanings, &self.logs, &mut self.out);
+            if self.status.retries.at.is_none() {
+                self.writing.advance(&self.removals, &mut self.logs, &mut self.out);
+            }
+        }
         self.run_checkpoint();
-        self.run_cleaning();
+        let needs_checkpoint = self.cleanings.advance(
+            self.checkpoints.current.is_some(),
+            &self.config,
+            &self.status,
+            &mut self.logs,
+            &mut self.out,
+        );
+        if needs_checkpoint {
+            self.request_checkpoint();
+        }
         let stalled = self.journal.is_stalled();
         if stalled {
             mark!(JournalStalled);
         }
-        if stalled && self.retries.at.is_some() {
-            self.journal.fail(self.retries.last_error);
+        if stalled && self.status.retries.at.is_some() {
+            self.journal.fail(self.status.retries.last_error);
             self.report_failed_turns();
         }
         self.abandon_final_checkpoint();
-        let last = self.stopping && !self.journal.is_busy();
-        let journal_filling = self.journal.is_half_full() || self.exceeds_direct_write_limit();
+        let last = self.status.stopping && !self.journal.is_busy();
+        let journal_filling =
+            self.journal.is_half_full() || self.writing.exceeds_direct_write_limit(&self.config);
         if last || stalled || self.checkpoints.needs_retry || journal_filling {
             self.request_checkpoint();
         }
@@ -386,33 +409,26 @@ impl Store {
     /// Handles a fatal error. All appends are rejected until a restart.
     fn fail_fatally(&mut self, reason: String) {
         mark!(StoreSyncFailed);
-        self.faulted = true;
+        self.status.faulted = true;
         self.checkpoints.current = None;
         self.cleanings = CleaningState::default();
         self.journal.fail_fatally(StorageError::Faulted);
         self.report_failed_turns();
         self.out.events.push_back(StoreEvent::Fault(reason));
-        if self.stopping {
+        if self.status.stopping {
             self.out.events.push_back(StoreEvent::Stopped);
         }
     }
 
     /// Schedules a retry after a failed write.
     fn retry_later(&mut self, now: Timestamp, error: FileError) {
-        self.retries.last_error = error.into();
-        self.retries.failed_while_stopping += u32::from(self.stopping && self.retries.at.is_none());
-        self.retries.at.get_or_insert(now.after_ms(self.config.retry_ms));
+        self.status.retries.last_error = error.into();
+        self.status.retries.failed_while_stopping +=
+            u32::from(self.status.stopping && self.status.retries.at.is_none());
+        self.status.retries.at.get_or_insert(now.after_ms(self.config.retry_ms));
         if error == FileError::NoSpace {
             self.on_disk_full();
         }
-    }
-
-    fn emit(&mut self, purpose: FileOpPurpose, op: FileOp) -> Ticket {
-        let ticket = Ticket(self.out.next_ticket);
-        self.out.next_ticket += 1;
-        self.out.in_flight.insert(ticket, purpose);
-        self.out.ops.push_back((ticket, op));
-        ticket
     }
 
     pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
@@ -423,6 +439,15 @@ impl Store {
         work.add("writeback slots in use", self.writing.in_flight as usize);
         work.add("checkpoints in progress", self.checkpoints.current.is_some().into());
         work.add("log cleanings in progress", self.cleanings.count());
-        work.add("storage retry timers", self.retries.at.is_some().into());
+        work.add("storage retry timers", self.status.retries.at.is_some().into());
     }
+}
+
+// Names of earlier releases.
+renamed! {
+    Cleanable => CleanableRange,
+    Batches => ReadBatches,
+    Wanted => ReadRequest,
+    Place => SegmentRange,
+    Load => StorePressure,
 }

@@ -18,7 +18,7 @@ impl Store {
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
         log.segments = alloc::vec![Segment::new(end)];
         log.log_end = end;
-        self.checkpoints.dirty.insert(id);
+        self.logs.dirty.insert(id);
     }
 
     /// Records that all offsets below `end` are remote, and adds `files` to the log's remote files.
@@ -85,7 +85,7 @@ impl Store {
         if end > bound.min(log.written_end()) {
             // Roll and flush the segment so that the next attempt can evict it.
             log.limits.roll_next |= log.segments.len() == 1;
-            self.write_now(id);
+            self.writing.queue_now(id, &mut self.logs);
             return None;
         }
         if log.segments.len() == 1 {
@@ -97,7 +97,7 @@ impl Store {
         let segment = log.segments.remove(0);
         log.cleaned.replaced = log.cleaned.replaced.wrapping_add(1);
         self.removals.queue.extend(FileRemoval::segment(log, segment.base));
-        self.checkpoints.dirty.insert(id);
+        self.logs.dirty.insert(id);
         Some(segment.size)
     }
 }

@@ -26,7 +26,7 @@ impl Store {
 
     /// Returns whether a log exists that [`Store::delete_log`] can delete.
     pub(crate) fn can_delete(&self, id: PartitionId) -> bool {
-        !self.faulted && self.logs.by_id.contains_key(&id)
+        !self.status.faulted && self.logs.by_id.contains_key(&id)
     }
 
     /// Advances the log start offset in the open turn (DeleteRecords, retention). Segments entirely
@@ -42,7 +42,7 @@ impl Store {
         log.limits.segment_ms = segment_ms;
         if log.limits.segment_bytes != segment_bytes {
             log.limits.segment_bytes = segment_bytes;
-            self.checkpoints.dirty.insert(id);
+            self.logs.dirty.insert(id);
         }
     }
 
@@ -65,7 +65,7 @@ impl Store {
     ) -> Option<Offset> {
         let log = self.logs.by_id.get_mut(&id).filter(|log| !log.offline)?;
         if log.age_segments_without_timestamps(now_ms) {
-            self.checkpoints.dirty.insert(id);
+            self.logs.dirty.insert(id);
         }
         log.retained_from(now_ms, retention_ms, retention_bytes, high_watermark)
     }
@@ -147,7 +147,7 @@ impl Store {
     /// is persisted, before the next [`Store::snapshot_taken`].
     pub fn record_aborted(&mut self, id: PartitionId, aborted: &AbortedTxn) {
         if self.logs.by_id.get_mut(&id).is_some_and(|log| log.record_aborted(aborted)) {
-            self.checkpoints.dirty.insert(id);
+            self.logs.dirty.insert(id);
         }
     }
 
@@ -157,9 +157,10 @@ impl Store {
                 let entries = self.journal.write_done();
                 let through = TurnId(self.journal.persisted());
                 self.out.events.push_back(StoreEvent::TurnsPersisted { through });
-                self.logs
-                    .cache
-                    .resize_for(self.checkpoints.written_logs(), self.growth.limits.cache_bytes);
+                self.logs.cache.resize_for(
+                    self.checkpoints.written_logs(&self.logs),
+                    self.growth.limits.cache_bytes,
+                );
                 for entry in entries {
                     self.apply(entry);
                 }
@@ -181,16 +182,16 @@ impl Store {
                 if rolls {
                     mark!(SegmentRolled);
                     // Cleaning and segment deletion wait until a closed segment is fully written.
-                    self.write_now(id);
+                    self.writing.queue_now(id, &mut self.logs);
                 }
-                self.checkpoints.dirty.insert(id);
-                self.maybe_queue_write(id);
-                self.evict();
+                self.logs.dirty.insert(id);
+                self.writing.queue_if_due(id, &self.config, &self.checkpoints, &mut self.logs);
+                self.writing.evict(&mut self.logs);
             }
             JournalEntry::Refer { id, at, block } => {
                 // `block` is `None` if recovery found the batch in its segment.
                 if let Some(block) = block {
-                    self.apply_direct(id, at.location, block);
+                    self.writing.apply_direct(id, at.location, block, &self.config, &mut self.logs);
                 }
             }
             JournalEntry::Create { id, topic, segment_bytes } => {
@@ -202,8 +203,8 @@ impl Store {
                     let log = Log { number: self.logs.created, ..new };
                     self.logs.by_dir.insert(log.dir.name.clone(), id);
                     slot.insert(log);
-                    self.checkpoints.dirty.insert(id);
-                    self.maybe_queue_write(id);
+                    self.logs.dirty.insert(id);
+                    self.writing.queue_if_due(id, &self.config, &self.checkpoints, &mut self.logs);
                 }
             }
             JournalEntry::Delete { id } => self.drop_log(id),
@@ -215,18 +216,18 @@ impl Store {
                     self.removals.queue.extend(FileRemoval::segment(log, segment.base));
                 }
                 let waits = log.segments.get(1).is_some_and(|second| second.base <= log.log_start);
-                self.damage.log.resolve(&log.topic, |damage| {
+                self.logs.damage.log.resolve(&log.topic, |damage| {
                     let is_deleted = damage.offsets.as_ref().is_some_and(|it| it.end <= offset);
                     damage.impact == Impact::Unreadable && is_deleted
                 });
                 if waits {
-                    self.write_now(id);
+                    self.writing.queue_now(id, &mut self.logs);
                     self.discard_deleted_batches(id);
                 }
                 if id == PartitionId::METADATA {
-                    self.remove_obsolete_metadata_copies();
+                    self.removals.remove_obsolete_metadata_copies(&self.logs);
                 }
-                self.checkpoints.dirty.insert(id);
+                self.logs.dirty.insert(id);
             }
         }
     }
@@ -246,24 +247,24 @@ impl Store {
     fn drop_log(&mut self, id: PartitionId) {
         let Some(log) = self.logs.remove(id) else { return };
         // A cached log is dropped whenever its leader changes, which repairs nothing in the bucket.
-        let is_deleted = !self.damage.is_cache;
-        self.damage.log.resolve(&log.topic, |damage| {
+        let is_deleted = !self.logs.damage.is_cache;
+        self.logs.damage.log.resolve(&log.topic, |damage| {
             damage.impact == Impact::Unreadable || (is_deleted && damage.impact == Impact::Offline)
         });
-        self.cancel_cleaning(id);
+        self.cleanings.cancel(id, &mut self.out);
         self.erasure.note_deletion();
-        self.checkpoints.dirty.remove(&id);
+        self.logs.dirty.remove(&id);
         if let Some(checkpoint) = &mut self.checkpoints.current {
             checkpoint.forget(id);
         }
         self.checkpoints.root_dirty = true;
-        self.queue_dir_removal(FileRemoval::dir(id.topic_id, log.dir.name));
+        self.removals.push_dir(FileRemoval::dir(id.topic_id, log.dir.name));
     }
 
     pub(super) fn report_failed_turns(&mut self) {
         if let Some((from, error)) = self.journal.take_failed() {
             self.out.events.push_back(StoreEvent::TurnsFailed { from, error });
-            self.erasure_turn_failed();
+            self.erasure.on_turn_failed();
         }
     }
 }

@@ -60,6 +60,17 @@ pub use self::schema::{
     schemas_of,
 };
 pub use self::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
+
+// Names of earlier releases.
+renamed! {
+    Limits => DecodeLimits,
+    Decoded => DecodedRequest,
+}
+#[doc(hidden)]
+pub use self::SchemaError as ShapeFault;
+
 #[deprecated]
 #[doc(hidden)]
-pub use crate::compat::wire::*;
+pub mod hostile {
+    pub use crate::wire::malformed::{KnownResources as Known, RequestFuzzer as Hostile};
+}

@@ -13,12 +13,12 @@
 
 use verdict_collections::{ChunkMap, ChunkSet, Entry};
 
+use crate::config::topic_name::NAME_BYTES_MAX;
 use crate::error::ErrorCode;
 use crate::id_generator::IdGenerator;
 use crate::invariants::impossible;
 use crate::io::{ConnId, RequestId};
 use crate::mark;
-use crate::metadata::NAME_BYTES_MAX;
 use crate::types::{Offset, PartitionId, TopicId, TopicName};
 
 /// The first Fetch version that identifies topics by id.

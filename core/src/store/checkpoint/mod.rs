@@ -30,10 +30,16 @@ use crate::invariants::impossible;
 use crate::io::{FileError, FileOp, FilePath, FileResult, IoQueue, Ticket};
 use crate::mark;
 use crate::store::config::Durability;
+use crate::store::config::StoreConfig;
 use crate::store::events::{LogSnapshot, StoreEvent};
 use crate::store::files::{self, LogFileKind, checkpoint, replace_ops};
+use crate::store::log::registry::LogRegistry;
 use crate::store::log::sync_set::SyncSet;
 use crate::store::log::{Log, LogDirState};
+use crate::store::outbox::StoreOutbox;
+use crate::store::outbox::WriteFailure;
+use crate::store::recovery::unknown_dirs::UnknownDirs;
+use crate::store::writing::removals::RemovalQueue;
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId};
 
@@ -48,8 +54,6 @@ const SNAPSHOTS_KEPT: usize = 2;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CheckpointState {
     pub(crate) current: Option<Box<Checkpoint>>,
-    /// Logs that have changed since the last checkpoint began.
-    pub(crate) dirty: ChunkSet<PartitionId>,
     /// The checkpoint file must be rewritten even if no log is dirty, e.g. after a log deletion or
     /// at startup.
     pub(crate) root_dirty: bool,
@@ -65,9 +69,192 @@ pub(crate) struct CheckpointState {
 
 impl CheckpointState {
     /// Returns roughly how many logs are being written.
-    pub(crate) fn written_logs(&self) -> usize {
+    pub(crate) fn written_logs(&self, logs: &LogRegistry) -> usize {
         let covered = self.current.as_ref().map_or(0, |it| it.remaining.len() + it.logs.len());
-        covered.max(self.dirty.len())
+        covered.max(logs.dirty.len())
+    }
+
+    /// Handles a completed segment write. If the checkpoint was waiting for it, writes the log's
+    /// other files.
+    pub(crate) fn on_segment_written(
+        &mut self,
+        id: PartitionId,
+        logs: &LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
+        let Some(checkpoint) = self.current.as_mut() else { return };
+        let (Some(&at), Some(log)) = (checkpoint.waiting.get(&id), logs.by_id.get(&id)) else {
+            return;
+        };
+        let files = &mut checkpoint.logs[at];
+        if is_behind(log, files.image.log_end) {
+            return;
+        }
+        checkpoint.waiting.remove(&id);
+        let ops = files.write(log, &mut checkpoint.set);
+        for op in ops {
+            self.emit(CheckpointOpTarget::Log(id, log_files::segment_of(&op)), op, out);
+        }
+    }
+
+    fn emit(&mut self, target: CheckpointOpTarget, op: FileOp, out: &mut StoreOutbox) {
+        let ticket = out.emit(FileOpPurpose::Checkpoint, op);
+        if let Some(checkpoint) = self.current.as_mut() {
+            checkpoint.in_flight.insert(ticket, target);
+        }
+    }
+
+    fn request_snapshots(&mut self, logs: &LogRegistry, out: &mut StoreOutbox) {
+        let Some(checkpoint) = self.current.as_mut() else {
+            return impossible("no checkpoint is in progress");
+        };
+        // With a small journal, capture logs one after another, as happens when there are many
+        // logs.
+        let in_progress_max = LOGS_IN_PROGRESS_MAX.min(checkpoint.sync_files_max);
+        while checkpoint.awaiting_snapshot.len() + checkpoint.waiting.len() < in_progress_max
+            && checkpoint.in_flight.len() < OPS_IN_FLIGHT_MAX
+            && !checkpoint.must_sync()
+        {
+            let Some(id) = checkpoint.remaining.pop_front() else { return };
+            if logs.by_id.contains_key(&id) {
+                checkpoint.awaiting_snapshot.insert(id);
+                out.events.push_back(StoreEvent::SnapshotWanted { id });
+            }
+        }
+    }
+
+    /// Syncs the written files once no log is in progress. For the last sync, the checkpoint file
+    /// is encoded before the sync begins: a log deleted later is still listed in it, and the
+    /// deletion follows in the journal.
+    fn sync_logs(
+        &mut self,
+        config: &StoreConfig,
+        removals: &RemovalQueue,
+        unknown_dirs: &UnknownDirs,
+        logs: &LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
+        let Some(checkpoint) = self.current.as_mut() else {
+            return impossible("no checkpoint is in progress");
+        };
+        let busy = !checkpoint.awaiting_snapshot.is_empty()
+            || !checkpoint.waiting.is_empty()
+            || !checkpoint.in_flight.is_empty();
+        let all = checkpoint.remaining.is_empty();
+        if busy || !(all || checkpoint.must_sync()) {
+            return;
+        }
+        let mut set = core::mem::take(&mut checkpoint.set);
+        if !all {
+            return self.emit(CheckpointOpTarget::Sync, set.into_op(), out);
+        }
+        // Sync the data directory to persist new and removed partition directories.
+        set.dirs.push(FilePath::from(""));
+        if config.durability == Durability::Os {
+            // One log's data must not survive a power loss without the same turns' changes to other
+            // logs.
+            set.add_turns(logs.by_id.values());
+        }
+        let entries = logs.by_id.values().map(|log| &log.durable.entry);
+        let removed: Vec<_> =
+            removals.queue.iter().filter_map(|removal| removal.dir.clone()).collect();
+        let generation = checkpoint.generation;
+        let sequence = checkpoint.sequence;
+        // No turns follow the final checkpoint.
+        let next_durability =
+            if checkpoint.is_final { Durability::Fsync } else { config.durability };
+        let next_durability = unknown_dirs.next_durability(next_durability);
+        let file = checkpoint::encode(generation, sequence, entries, &removed, next_durability);
+        checkpoint.stage = CheckpointStage::Sync(file);
+        self.emit(CheckpointOpTarget::Sync, set.into_op(), out);
+    }
+
+    /// Handles the result of a checkpoint operation. Returns whether it made the checkpoint durable.
+    pub(crate) fn on_result(
+        &mut self,
+        ticket: Ticket,
+        result: &FileResult,
+        logs: &mut LogRegistry,
+    ) -> Result<bool, WriteFailure> {
+        let is_abandoned_sync = self.abandoned_syncs.remove(&ticket);
+        if is_abandoned_sync && let Err(error) = result {
+            return Err(sync_failure(*error));
+        }
+        let Some(checkpoint) = self.current.as_mut() else { return Ok(false) };
+        let Some(target) = checkpoint.in_flight.remove(&ticket) else { return Ok(false) };
+        let deleted = match target {
+            CheckpointOpTarget::Log(id, segment) => logs.by_id.get(&id).is_none_or(|log| {
+                // The log was deleted, or the segment is now below the log start offset.
+                segment.is_some_and(|base| base < log.segments[0].base)
+            }),
+            CheckpointOpTarget::Sync | CheckpointOpTarget::Root(_) => false,
+        };
+        match (result, &mut checkpoint.stage) {
+            (_, CheckpointStage::Cleanup(_)) => {}
+            (Err(FileError::NotFound), _) if deleted => {}
+            (Err(error), _) => return Err(self.abandon(target, *error, logs)),
+            (Ok(_), CheckpointStage::Sync(file)) => {
+                checkpoint.stage = CheckpointStage::Root(checkpoint_file_ops(file));
+            }
+            (Ok(_), CheckpointStage::Root(queue)) if queue.is_empty() => return Ok(true),
+            (Ok(_), _) => {}
+        }
+        Ok(false)
+    }
+
+    fn abandon(
+        &mut self,
+        target: CheckpointOpTarget,
+        error: FileError,
+        logs: &mut LogRegistry,
+    ) -> WriteFailure {
+        let checkpoint = self.current.take().expect("a checkpoint is in progress");
+        let is_fatal = match target {
+            CheckpointOpTarget::Log(..) => false,
+            CheckpointOpTarget::Sync => true,
+            CheckpointOpTarget::Root(step) => step.is_fatal(error),
+        };
+        if is_fatal {
+            return sync_failure(error);
+        }
+        let syncs =
+            checkpoint.in_flight.iter().filter(|it| matches!(it.1, CheckpointOpTarget::Sync));
+        self.abandoned_syncs.extend(syncs.map(|(ticket, _)| *ticket));
+        mark!(CheckpointRetried);
+        let captured = checkpoint.logs.iter().map(|files| files.image.id);
+        let again = captured.chain(checkpoint.remaining).chain(checkpoint.awaiting_snapshot);
+        logs.dirty.extend(again.filter(|id| logs.by_id.contains_key(id)));
+        self.root_dirty = true;
+        self.needs_retry = true;
+        WriteFailure::Retry(error)
+    }
+
+    /// Marks the logs' files as durable and removes snapshots that no checkpoint references.
+    /// Returns whether that is complete.
+    fn remove_old_snapshots(&mut self, logs: &mut LogRegistry, out: &mut StoreOutbox) -> bool {
+        loop {
+            let checkpoint = self.current.as_mut().expect("a checkpoint is in progress");
+            let CheckpointStage::Cleanup(at) = &mut checkpoint.stage else {
+                unreachable!("the checkpoint is durable")
+            };
+            if checkpoint.in_flight.len() >= OPS_IN_FLIGHT_MAX {
+                return false;
+            }
+            let Some(files) = checkpoint.logs.get(*at) else {
+                return checkpoint.in_flight.is_empty();
+            };
+            *at += 1;
+            let id = files.image.id;
+            let Some(log) = logs.by_id.get_mut(&id) else { continue };
+            files.mark_durable(log);
+            let old = log.durable.snapshots.len().saturating_sub(SNAPSHOTS_KEPT);
+            let old: Vec<Offset> = log.durable.snapshots.drain(..old).collect();
+            let dir = log.dir.name.clone();
+            for offset in old {
+                let path = LogFileKind::Snapshot.path(&dir, offset);
+                self.emit(CheckpointOpTarget::Log(id, None), FileOp::Remove { path }, out);
+            }
+        }
     }
 }
 
@@ -175,10 +362,12 @@ impl Store {
     /// Begins a checkpoint of the persisted state. A [`StoreEvent::SnapshotWanted`] follows for
     /// every log that changed since the last one. Ignored while one is in progress.
     pub fn begin_checkpoint(&mut self) {
-        if self.checkpoints.current.is_some() || self.faulted {
+        if self.checkpoints.current.is_some() || self.status.faulted {
             return;
         }
-        self.grow_journal_for(self.checkpoints.dirty.len());
+        if !self.logs.damage.is_cache {
+            self.growth.grow_for(self.logs.dirty.len(), &self.status, &self.journal, &mut self.out);
+        }
         self.checkpoints.requested = false;
         self.checkpoints.needs_retry = false;
         self.checkpoints.root_dirty = false;
@@ -187,14 +376,14 @@ impl Store {
             generation: self.journal.generation(),
             sequence: self.journal.persisted(),
             stage: CheckpointStage::Logs,
-            remaining: core::mem::take(&mut self.checkpoints.dirty).into_iter().collect(),
+            remaining: core::mem::take(&mut self.logs.dirty).into_iter().collect(),
             awaiting_snapshot: ChunkSet::new(),
             waiting: ChunkMap::new(),
             logs: Vec::new(),
             in_flight: ChunkMap::new(),
             set: SyncSet::default(),
             sync_files_max: self.config.sync_files_max,
-            is_final: self.stopping && !self.journal.is_busy(),
+            is_final: self.status.stopping && !self.journal.is_busy(),
         }));
         self.pump();
     }
@@ -207,40 +396,15 @@ impl Store {
         if !checkpoint.awaiting_snapshot.remove(&id) {
             return;
         }
-        self.checkpoints.dirty.remove(&id);
+        self.logs.dirty.remove(&id);
         let files = CheckpointedLog::capture(log, snapshot);
         checkpoint.waiting.insert(id, checkpoint.logs.len());
         checkpoint.logs.push(files);
         if is_behind(log, log.log_end) {
-            self.write_now(id);
+            self.writing.queue_now(id, &mut self.logs);
         }
-        self.segment_written(id);
+        self.checkpoints.on_segment_written(id, &self.logs, &mut self.out);
         self.pump();
-    }
-
-    /// Handles a completed segment write. If the checkpoint was waiting for it, writes the log's
-    /// other files.
-    pub(crate) fn segment_written(&mut self, id: PartitionId) {
-        let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
-        let (Some(&at), Some(log)) = (checkpoint.waiting.get(&id), self.logs.by_id.get(&id)) else {
-            return;
-        };
-        let files = &mut checkpoint.logs[at];
-        if is_behind(log, files.image.log_end) {
-            return;
-        }
-        checkpoint.waiting.remove(&id);
-        let ops = files.write(log, &mut checkpoint.set);
-        for op in ops {
-            self.emit_for_checkpoint(CheckpointOpTarget::Log(id, log_files::segment_of(&op)), op);
-        }
-    }
-
-    fn emit_for_checkpoint(&mut self, target: CheckpointOpTarget, op: FileOp) {
-        let ticket = self.emit(FileOpPurpose::Checkpoint, op);
-        if let Some(checkpoint) = self.checkpoints.current.as_mut() {
-            checkpoint.in_flight.insert(ticket, target);
-        }
     }
 
     /// Advances the checkpoint as far as possible.
@@ -248,143 +412,32 @@ impl Store {
         let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
         match &mut checkpoint.stage {
             CheckpointStage::Logs => {
-                self.request_snapshots();
-                self.sync_logs();
+                self.checkpoints.request_snapshots(&self.logs, &mut self.out);
+                self.checkpoints.sync_logs(
+                    &self.config,
+                    &self.removals,
+                    &self.unknown_dirs,
+                    &self.logs,
+                    &mut self.out,
+                );
             }
             CheckpointStage::Root(queue) if checkpoint.in_flight.is_empty() => {
                 if let Some((step, op)) = queue.pop_front() {
-                    self.emit_for_checkpoint(CheckpointOpTarget::Root(step), op);
+                    self.checkpoints.emit(CheckpointOpTarget::Root(step), op, &mut self.out);
                 }
             }
             CheckpointStage::Sync(_) | CheckpointStage::Root(_) => {}
-            CheckpointStage::Cleanup(_) => self.remove_old_snapshots(),
-        }
-    }
-
-    fn request_snapshots(&mut self) {
-        let Some(checkpoint) = self.checkpoints.current.as_mut() else {
-            return impossible("no checkpoint is in progress");
-        };
-        // With a small journal, capture logs one after another, as happens when there are many
-        // logs.
-        let in_progress_max = LOGS_IN_PROGRESS_MAX.min(checkpoint.sync_files_max);
-        while checkpoint.awaiting_snapshot.len() + checkpoint.waiting.len() < in_progress_max
-            && checkpoint.in_flight.len() < OPS_IN_FLIGHT_MAX
-            && !checkpoint.must_sync()
-        {
-            let Some(id) = checkpoint.remaining.pop_front() else { return };
-            if self.logs.by_id.contains_key(&id) {
-                checkpoint.awaiting_snapshot.insert(id);
-                self.out.events.push_back(StoreEvent::SnapshotWanted { id });
+            CheckpointStage::Cleanup(_) => {
+                let is_complete =
+                    self.checkpoints.remove_old_snapshots(&mut self.logs, &mut self.out);
+                if is_complete {
+                    self.end_checkpoint();
+                }
             }
         }
     }
 
-    /// Syncs the written files once no log is in progress. For the last sync, the checkpoint file
-    /// is encoded before the sync begins: a log deleted later is still listed in it, and the
-    /// deletion follows in the journal.
-    fn sync_logs(&mut self) {
-        let Some(checkpoint) = self.checkpoints.current.as_mut() else {
-            return impossible("no checkpoint is in progress");
-        };
-        let busy = !checkpoint.awaiting_snapshot.is_empty()
-            || !checkpoint.waiting.is_empty()
-            || !checkpoint.in_flight.is_empty();
-        let all = checkpoint.remaining.is_empty();
-        if busy || !(all || checkpoint.must_sync()) {
-            return;
-        }
-        let mut set = core::mem::take(&mut checkpoint.set);
-        if !all {
-            return self.emit_for_checkpoint(CheckpointOpTarget::Sync, set.into_op());
-        }
-        // Sync the data directory to persist new and removed partition directories.
-        set.dirs.push(FilePath::from(""));
-        if self.config.durability == Durability::Os {
-            // One log's data must not survive a power loss without the same turns' changes to other
-            // logs.
-            set.add_turns(self.logs.by_id.values());
-        }
-        let entries = self.logs.by_id.values().map(|log| &log.durable.entry);
-        let removed: Vec<_> =
-            self.removals.queue.iter().filter_map(|removal| removal.dir.clone()).collect();
-        let generation = checkpoint.generation;
-        let sequence = checkpoint.sequence;
-        // No turns follow the final checkpoint.
-        let next_durability =
-            if checkpoint.is_final { Durability::Fsync } else { self.config.durability };
-        let next_durability = self.unknown_dirs.next_durability(next_durability);
-        let file = checkpoint::encode(generation, sequence, entries, &removed, next_durability);
-        checkpoint.stage = CheckpointStage::Sync(file);
-        self.emit_for_checkpoint(CheckpointOpTarget::Sync, set.into_op());
-    }
-
-    /// Handles the result of a checkpoint operation.
-    pub(crate) fn checkpoint_op_done(
-        &mut self,
-        now: Timestamp,
-        ticket: Ticket,
-        result: &FileResult,
-    ) {
-        if let (true, Err(error)) = (self.checkpoints.abandoned_syncs.remove(&ticket), result) {
-            return self.checkpoint_sync_failed(*error);
-        }
-        let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
-        let Some(target) = checkpoint.in_flight.remove(&ticket) else { return };
-        let deleted = match target {
-            CheckpointOpTarget::Log(id, segment) => self.logs.by_id.get(&id).is_none_or(|log| {
-                // The log was deleted, or the segment is now below the log start offset.
-                segment.is_some_and(|base| base < log.segments[0].base)
-            }),
-            CheckpointOpTarget::Sync | CheckpointOpTarget::Root(_) => false,
-        };
-        match (result, &mut checkpoint.stage) {
-            (_, CheckpointStage::Cleanup(_)) => {}
-            (Err(FileError::NotFound), _) if deleted => {}
-            (Err(error), _) => self.checkpoint_failed(now, target, *error),
-            (Ok(_), CheckpointStage::Sync(file)) => {
-                checkpoint.stage = CheckpointStage::Root(checkpoint_file_ops(file));
-            }
-            (Ok(_), CheckpointStage::Root(queue)) if queue.is_empty() => {
-                self.checkpoint_durable(now);
-            }
-            (Ok(_), _) => {}
-        }
-    }
-
-    /// After a failed sync, data may be lost although its pages are marked clean. Only replaying the
-    /// journal after a restart restores it.
-    fn checkpoint_sync_failed(&mut self, error: FileError) {
-        self.checkpoints.current = None;
-        self.fail_fatally(format!("sync failed during a checkpoint: {error}"));
-    }
-
-    fn checkpoint_failed(&mut self, now: Timestamp, target: CheckpointOpTarget, error: FileError) {
-        let Some(checkpoint) = self.checkpoints.current.take() else {
-            return impossible("no checkpoint is in progress");
-        };
-
-        let is_fatal = match target {
-            CheckpointOpTarget::Log(..) => false,
-            CheckpointOpTarget::Sync => true,
-            CheckpointOpTarget::Root(step) => step.is_fatal(error),
-        };
-        if is_fatal {
-            return self.checkpoint_sync_failed(error);
-        }
-        let syncs =
-            checkpoint.in_flight.iter().filter(|it| matches!(it.1, CheckpointOpTarget::Sync));
-        self.checkpoints.abandoned_syncs.extend(syncs.map(|(ticket, _)| *ticket));
-        mark!(CheckpointRetried);
-        let captured = checkpoint.logs.iter().map(|files| files.image.id);
-        let again = captured.chain(checkpoint.remaining).chain(checkpoint.awaiting_snapshot);
-        self.checkpoints.dirty.extend(again.filter(|id| self.logs.by_id.contains_key(id)));
-        self.checkpoints.root_dirty = true;
-        self.checkpoints.needs_retry = true;
-        self.retry_later(now, error);
-    }
-
-    fn checkpoint_durable(&mut self, now: Timestamp) {
+    pub(super) fn checkpoint_durable(&mut self, now: Timestamp) {
         let Some(checkpoint) = self.checkpoints.current.as_mut() else {
             return impossible("no checkpoint is in progress");
         };
@@ -392,48 +445,13 @@ impl Store {
         self.checkpoints.last_at = now;
         self.journal.checkpointed(checkpoint.sequence);
         checkpoint.stage = CheckpointStage::Cleanup(0);
-        self.cleaning_checkpointed();
-        self.on_space_available();
-        if core::mem::take(&mut self.damage.has_rebuilt_journal) {
-            self.emit(
+        self.cleanings.on_checkpoint_durable(&mut self.erasure, &mut self.out);
+        self.status.on_space_available();
+        if core::mem::take(&mut self.logs.damage.has_rebuilt_journal) {
+            self.out.emit(
                 FileOpPurpose::Cleanup,
                 FileOp::Remove { path: files::REBUILT_JOURNAL.into() },
             );
-        }
-    }
-
-    /// Marks the logs' files as durable and removes snapshots that no checkpoint references.
-    fn remove_old_snapshots(&mut self) {
-        loop {
-            let Some(checkpoint) = self.checkpoints.current.as_mut() else {
-                return impossible("no checkpoint is in progress");
-            };
-            let CheckpointStage::Cleanup(at) = &mut checkpoint.stage else {
-                return impossible("the checkpoint is not durable");
-            };
-            if checkpoint.in_flight.len() >= OPS_IN_FLIGHT_MAX {
-                return;
-            }
-            let Some(files) = checkpoint.logs.get(*at) else {
-                if checkpoint.in_flight.is_empty() {
-                    self.end_checkpoint();
-                }
-                return;
-            };
-            *at += 1;
-            let id = files.image.id;
-            let Some(log) = self.logs.by_id.get_mut(&id) else { continue };
-            files.mark_durable(log);
-            let old = log.durable.snapshots.len().saturating_sub(SNAPSHOTS_KEPT);
-            let old: Vec<Offset> = log.durable.snapshots.drain(..old).collect();
-            let dir = log.dir.name.clone();
-            for offset in old {
-                let path = LogFileKind::Snapshot.path(&dir, offset);
-                self.emit_for_checkpoint(
-                    CheckpointOpTarget::Log(id, None),
-                    FileOp::Remove { path },
-                );
-            }
         }
     }
 
@@ -444,18 +462,24 @@ impl Store {
         // A log described late in the checkpoint is clean although it includes later turns. Only
         // another checkpoint releases those turns from the journal.
         self.checkpoints.root_dirty |= self.journal.persisted() > checkpoint.sequence;
-        if !self.stopping {
+        if !self.status.stopping {
             return;
         }
         let last = checkpoint.is_final && !self.is_cleaning();
         if last && !self.has_changes() && !self.journal.is_busy() {
             let sync = self.config.durability == Durability::Fsync;
-            self.emit(FileOpPurpose::CleanShutdown, self.journal.state(true).write_op(sync));
-            self.stopping = false;
+            self.out.emit(FileOpPurpose::CleanShutdown, self.journal.state(true).write_op(sync));
+            self.status.stopping = false;
         } else {
             self.checkpoints.root_dirty = true;
         }
     }
+}
+
+/// After a failed sync, data may be lost although its pages are marked clean. Only replaying the
+/// journal after a restart restores it.
+fn sync_failure(error: FileError) -> WriteFailure {
+    WriteFailure::Fatal(format!("sync failed during a checkpoint: {error}"))
 }
 
 /// Returns whether the log's directory is missing or its segments are not written up to `end`.

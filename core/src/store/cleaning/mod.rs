@@ -29,11 +29,16 @@ use crate::invariants::impossible;
 use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, Ticket};
 use crate::mark;
 use crate::partition::AbortedTxn;
+use crate::store::StoreStatus;
+use crate::store::config::StoreConfig;
 use crate::store::events::StoreEvent;
 use crate::store::files::{LogFileKind, SEGMENT_KINDS};
+use crate::store::journal_erasure::JournalErasure;
 use crate::store::log::Log;
+use crate::store::log::registry::LogRegistry;
 use crate::store::log::segment::Segment;
-use crate::time::Timestamp;
+use crate::store::outbox::StoreOutbox;
+use crate::store::outbox::WriteFailure;
 use crate::types::{Offset, PartitionId};
 
 pub(crate) use self::schedule::CleaningState;
@@ -169,7 +174,11 @@ impl Store {
     /// Emits [`StoreEvent::CleaningEnded`] when the run ends.
     pub fn begin_cleaning(&mut self, id: PartitionId, plan: CleanPlan) {
         let Some(log) = self.logs.by_id.get(&id) else { return };
-        if self.is_cleaning_log(id) || self.faulted || self.stopping || !self.cleanings.allowed {
+        if self.is_cleaning_log(id)
+            || self.status.faulted
+            || self.status.stopping
+            || !self.cleanings.allowed
+        {
             return;
         }
         let sources: Vec<SourceSegment> = log
@@ -238,101 +247,131 @@ impl Store {
                 if let Some(log) = self.logs.by_id.get_mut(&id) {
                     log.cleaned.uncleanable = true;
                     if let Some(span) = source.and_then(|source| log.span_at(source.base, false)) {
-                        self.inspect(id, span, None);
+                        self.reads.inspect(
+                            id,
+                            span,
+                            None,
+                            &self.config,
+                            &mut self.logs,
+                            &mut self.out,
+                        );
                     }
                 }
-                self.abandon_cleaning(&cleaning);
+                self.cleanings.abandon(&cleaning, &mut self.out);
             }
         }
         self.pump();
     }
+}
 
-    /// Advances the cleaning runs as far as possible.
-    pub(crate) fn run_cleaning(&mut self) {
-        if !self.is_cleaning() {
-            return;
+impl CleaningState {
+    /// Advances the cleaning runs as far as possible. Returns whether they wait for a new checkpoint.
+    pub(crate) fn advance(
+        &mut self,
+        is_checkpointing: bool,
+        config: &StoreConfig,
+        status: &StoreStatus,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
+    ) -> bool {
+        if self.count() == 0 {
+            return false;
         }
-        if self.stopping {
-            for cleaning in self.cleanings.take_all(|run| run.stage < CleaningStage::Commit) {
-                self.abandon_cleaning(&cleaning);
+        if status.stopping {
+            for cleaning in self.take_all(|run| run.stage < CleaningStage::Commit) {
+                self.abandon(&cleaning, out);
             }
         }
-        if self.retries.at.is_some() {
-            return;
+        if status.retries.at.is_some() {
+            return false;
         }
-        while let Some(cleaning) = self.cleanings.take_runnable() {
-            self.advance_run(cleaning);
+        while let Some(cleaning) = self.take_runnable() {
+            self.advance_run(cleaning, config, logs, out);
         }
-        if self.checkpoints.current.is_some() {
-            return;
+        if is_checkpointing {
+            return false;
         }
-        for mut cleaning in core::mem::take(&mut self.cleanings.written) {
+        for mut cleaning in core::mem::take(&mut self.written) {
             if cleaning.stage == CleaningStage::Rename {
-                self.files_renamed(cleaning.id);
+                logs.files_renamed(cleaning.id);
                 cleaning.stage = CleaningStage::AwaitFinalCheckpoint;
-            } else if self.install(&mut cleaning) {
+            } else if logs.install_cleaned(&mut cleaning, out) {
                 cleaning.stage = CleaningStage::Commit;
             } else {
-                self.abandon_cleaning(&cleaning);
+                self.abandon(&cleaning, out);
                 continue;
             }
-            self.cleanings.awaiting_checkpoint.push(cleaning);
+            self.awaiting_checkpoint.push(cleaning);
         }
-        if self.cleanings.needs_checkpoint() {
-            self.request_checkpoint();
-        }
+        self.needs_checkpoint()
     }
 
     /// Starts the next file operation of a run, if its stage has one.
-    fn advance_run(&mut self, mut cleaning: CleaningRun) {
+    fn advance_run(
+        &mut self,
+        mut cleaning: CleaningRun,
+        config: &StoreConfig,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
         while cleaning.queue.is_empty() && cleaning.stage < CleaningStage::Install {
-            cleaning.next_chunk(self.config.scan_chunk_bytes);
+            cleaning.next_chunk(config.scan_chunk_bytes);
         }
         let Some(op) = cleaning.queue.front().cloned() else {
             // The next run needs the memory of the offset map.
             cleaning.cleaner = None;
-            return self.cleanings.written.push(cleaning);
+            return self.written.push(cleaning);
         };
         if cleaning.stage == CleaningStage::Rename {
-            self.read_from_final_path(&cleaning, &op);
+            logs.read_from_final_path(&cleaning, &op);
         }
         cleaning.busy = true;
-        self.emit(FileOpPurpose::Cleaning(cleaning.number), op);
-        self.cleanings.active.push(cleaning);
+        out.emit(FileOpPurpose::Cleaning(cleaning.number), op);
+        self.active.push(cleaning);
     }
 
     /// Handles the result of a file operation of a cleaning run.
-    pub(crate) fn cleaning_op_done(&mut self, now: Timestamp, number: u64, result: FileResult) {
-        let Some(mut cleaning) = self.cleanings.take_active(|it| it.number == number) else {
-            return;
+    pub(crate) fn on_result(
+        &mut self,
+        number: u64,
+        result: FileResult,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
+    ) -> Result<(), WriteFailure> {
+        let Some(mut cleaning) = self.take_active(|it| it.number == number) else {
+            return Ok(());
         };
         cleaning.busy = false;
-        let Some(op) = cleaning.queue.pop_front() else {
-            return self.cleanings.active.push(cleaning);
-        };
+        let op = cleaning.queue.pop_front().expect("the first operation was in flight");
         match (result, cleaning.stage) {
             (Ok(FileOutcome::Bytes(bytes)), CleaningStage::Collect | CleaningStage::Filter) => {
-                self.emit_job(&mut cleaning, bytes);
+                self.emit_job(&mut cleaning, bytes, out);
             }
             // `NotFound` means that an earlier attempt was reported as failed but did rename the
             // file.
             (Ok(_), _) | (Err(FileError::NotFound), CleaningStage::Rename) => {}
             (Err(_), CleaningStage::Rename) if matches!(op, FileOp::SyncFolder { .. }) => {
-                return self
-                    .fail_fatally(alloc::format!("sync failed after log cleaning: {op:.80?}"));
+                return Err(WriteFailure::Fatal(alloc::format!(
+                    "sync failed after log cleaning: {op:.80?}"
+                )));
             }
             (Err(error), CleaningStage::Rename) => {
                 mark!(CleaningRenameRetried);
-                self.read_from_cleaned_path(&cleaning, &op);
+                logs.read_from_cleaned_path(&cleaning, &op);
                 cleaning.queue.push_front(op);
-                self.retry_later(now, error);
+                self.active.push(cleaning);
+                return Err(WriteFailure::Retry(error));
             }
-            (Err(_), _) => return self.abandon_cleaning(&cleaning),
+            (Err(_), _) => {
+                self.abandon(&cleaning, out);
+                return Ok(());
+            }
         }
-        self.cleanings.active.push(cleaning);
+        self.active.push(cleaning);
+        Ok(())
     }
 
-    fn emit_job(&mut self, cleaning: &mut CleaningRun, bytes: Bytes) {
+    fn emit_job(&mut self, cleaning: &mut CleaningRun, bytes: Bytes, out: &mut StoreOutbox) {
         let Some(cleaner) = cleaning.cleaner.take() else {
             return impossible("another job has the cleaner");
         };
@@ -340,54 +379,72 @@ impl Store {
             CleaningStage::Collect => CleanerJob::collect(cleaner, bytes),
             _ => CleanerJob::filter(cleaner, bytes),
         };
-        let ticket = Ticket(self.out.next_ticket);
-        self.out.next_ticket += 1;
+        let ticket = out.next_ticket();
         cleaning.job = Some(ticket);
-        self.cleanings.jobs.push_back((ticket, job));
+        self.jobs.push_back((ticket, job));
     }
 
     /// Aborts a run whose segments are not installed yet and removes its files. It may be retried.
-    fn abandon_cleaning(&mut self, cleaning: &CleaningRun) {
+    fn abandon(&mut self, cleaning: &CleaningRun, out: &mut StoreOutbox) {
         mark!(CleaningAbandoned);
         let written = cleaning.outputs.iter().chain(cleaning.output.as_ref());
         for base in written.map(|segment| segment.base).collect::<Vec<_>>() {
             for kind in SEGMENT_KINDS {
                 let path = kind.cleaned_path(&cleaning.dir, base);
-                self.emit(FileOpPurpose::Cleanup, FileOp::Remove { path });
+                out.emit(FileOpPurpose::Cleanup, FileOp::Remove { path });
             }
         }
-        self.end_cleaning(cleaning.id, false);
+        self.finish(cleaning.id, false, out);
     }
 
-    fn end_cleaning(&mut self, id: PartitionId, done: bool) {
-        self.cleanings.end(id);
-        self.out.events.push_back(StoreEvent::CleaningEnded { id, done });
+    fn finish(&mut self, id: PartitionId, done: bool, out: &mut StoreOutbox) {
+        self.end(id);
+        out.events.push_back(StoreEvent::CleaningEnded { id, done });
     }
 
     /// Ends the run if its log was deleted. Results of operations in flight are ignored.
-    pub(crate) fn cancel_cleaning(&mut self, id: PartitionId) {
-        if self.is_cleaning_log(id) {
-            self.cleanings.take_all(|cleaning| cleaning.id == id);
-            self.end_cleaning(id, false);
+    pub(crate) fn cancel(&mut self, id: PartitionId, out: &mut StoreOutbox) {
+        if self.has_log(id) {
+            self.take_all(|cleaning| cleaning.id == id);
+            self.finish(id, false, out);
         }
     }
 
     /// Returns the segment files that a cleaning has replaced in memory but not yet in a durable
     /// checkpoint. Recovery still resolves the journal's references against them.
     pub(crate) fn replaced_segments(&self) -> impl Iterator<Item = FilePath> {
-        let installed = self
-            .cleanings
-            .awaiting_checkpoint
-            .iter()
-            .filter(|it| it.stage == CleaningStage::Commit);
+        let installed =
+            self.awaiting_checkpoint.iter().filter(|it| it.stage == CleaningStage::Commit);
         installed.flat_map(|cleaning| {
             cleaning.sources.iter().map(|source| LogFileKind::Log.path(&cleaning.dir, source.base))
         })
     }
 
+    /// Handles a durable checkpoint. Begins the rename of the runs whose new segments it includes,
+    /// and ends the runs whose rename it records.
+    pub(crate) fn on_checkpoint_durable(
+        &mut self,
+        erasure: &mut JournalErasure,
+        out: &mut StoreOutbox,
+    ) {
+        self.allowed = true;
+        for mut cleaning in core::mem::take(&mut self.awaiting_checkpoint) {
+            if cleaning.stage == CleaningStage::Commit {
+                cleaning.begin_rename();
+                self.to_rename.push(cleaning);
+            } else {
+                mark!(CleaningDone);
+                erasure.note_deletion();
+                self.finish(cleaning.id, true, out);
+            }
+        }
+    }
+}
+
+impl LogRegistry {
     /// Installs the new segments. Returns `false` if the source segments have changed meanwhile.
-    fn install(&mut self, cleaning: &mut CleaningRun) -> bool {
-        let Some(log) = self.logs.by_id.get_mut(&cleaning.id) else { return false };
+    fn install_cleaned(&mut self, cleaning: &mut CleaningRun, out: &mut StoreOutbox) -> bool {
+        let Some(log) = self.by_id.get_mut(&cleaning.id) else { return false };
         let count = cleaning.sources.len();
         let same = log.segments.len() > count
             && log.segments.iter().zip(&cleaning.sources).all(|(segment, source)| {
@@ -406,12 +463,12 @@ impl Store {
         log.cleaned.replaced = log.cleaned.replaced.wrapping_add(1);
         while log.recent.batches.front().is_some_and(|batch| batch.block.end() <= cleaning.end) {
             if let Some(batch) = log.recent.batches.pop_front() {
-                self.logs.cache.removed(&batch.block);
+                self.cache.removed(&batch.block);
             }
         }
         mark!(CleaningInstalled);
-        self.checkpoints.dirty.insert(cleaning.id);
-        self.out.events.push_back(StoreEvent::LogCleaned {
+        self.dirty.insert(cleaning.id);
+        out.events.push_back(StoreEvent::LogCleaned {
             id: cleaning.id,
             end: cleaning.end,
             aborted: core::mem::take(&mut cleaning.aborted),
@@ -419,27 +476,11 @@ impl Store {
         true
     }
 
-    /// Handles a durable checkpoint. Begins the rename of the runs whose new segments it includes,
-    /// and ends the runs whose rename it records.
-    pub(crate) fn cleaning_checkpointed(&mut self) {
-        self.cleanings.allowed = true;
-        for mut cleaning in core::mem::take(&mut self.cleanings.awaiting_checkpoint) {
-            if cleaning.stage == CleaningStage::Commit {
-                cleaning.begin_rename();
-                self.cleanings.to_rename.push(cleaning);
-            } else {
-                mark!(CleaningDone);
-                self.erasure.note_deletion();
-                self.end_cleaning(cleaning.id, true);
-            }
-        }
-    }
-
     /// Switches reads to the final file name. Operations in one I/O queue are ordered, so later
     /// reads run after the rename. Reads in flight are restarted if the rename fails.
     fn read_from_final_path(&mut self, cleaning: &CleaningRun, op: &FileOp) {
         let FileOp::Rename { source, .. } = op else { return };
-        let Some(log) = self.logs.by_id.get_mut(&cleaning.id) else { return };
+        let Some(log) = self.by_id.get_mut(&cleaning.id) else { return };
         for segment in &mut log.segments {
             if *source == LogFileKind::Log.cleaned_path(&cleaning.dir, segment.base) {
                 segment.uses_cleaned_path = false;
@@ -451,7 +492,7 @@ impl Store {
     /// Switches reads back to the `.cleaned` name after a failed rename.
     fn read_from_cleaned_path(&mut self, cleaning: &CleaningRun, op: &FileOp) {
         let FileOp::Rename { source, .. } = op else { return };
-        let Some(log) = self.logs.by_id.get_mut(&cleaning.id) else { return };
+        let Some(log) = self.by_id.get_mut(&cleaning.id) else { return };
         for segment in &mut log.segments {
             if *source == LogFileKind::Log.cleaned_path(&cleaning.dir, segment.base) {
                 segment.uses_cleaned_path = true;
@@ -462,12 +503,12 @@ impl Store {
 
     /// Records that all renames are durable.
     fn files_renamed(&mut self, id: PartitionId) {
-        if let Some(log) = self.logs.by_id.get_mut(&id) {
+        if let Some(log) = self.by_id.get_mut(&id) {
             for segment in &mut log.segments {
                 segment.cleaned = false;
                 segment.uses_cleaned_path = false;
             }
-            self.checkpoints.dirty.insert(id);
+            self.dirty.insert(id);
         }
     }
 }

@@ -6,7 +6,23 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::Log;
 use super::cache::BatchCache;
+use crate::damage::DamageLog;
 use crate::types::PartitionId;
+use alloc::vec::Vec;
+
+/// The damage that the store has found.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DamageState {
+    pub(crate) log: DamageLog,
+    /// Whether the local segments are only a cache of logs that are stored elsewhere.
+    pub(crate) is_cache: bool,
+    /// The logs whose cached segments are corrupt.
+    pub(crate) corrupt_caches: Vec<PartitionId>,
+    /// Whether recovery may skip journal turns that cannot be rebuilt. Only a repair sets this.
+    pub(crate) accepts_loss: bool,
+    /// Whether the file with a rebuilt journal must be removed after the next checkpoint.
+    pub(crate) has_rebuilt_journal: bool,
+}
 
 /// The logs, indexed by id and by directory name.
 #[derive(Clone, Debug)]
@@ -19,12 +35,17 @@ pub(crate) struct LogRegistry {
     /// Number of logs created since startup.
     pub(crate) created: u64,
     pub(crate) cache: BatchCache,
+    /// Logs that have changed since the last checkpoint began.
+    pub(crate) dirty: ChunkSet<PartitionId>,
+    pub(crate) damage: DamageState,
 }
 
 impl LogRegistry {
     /// Creates an empty registry with a batch cache of `cache_bytes`.
-    pub(crate) const fn new(cache_bytes: u64) -> Self {
+    pub(crate) fn new(cache_bytes: u64) -> Self {
         Self {
+            dirty: ChunkSet::new(),
+            damage: DamageState::default(),
             by_id: ChunkMap::new(),
             corrupt: ChunkSet::new(),
             by_dir: ChunkMap::new(),

@@ -52,7 +52,7 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
     ) -> Result<Self, MaintenanceError> {
         let journal_bytes = journal_bytes(files)?;
         let mut store = Store::new(StoreConfig { journal_bytes, ..StoreConfig::default() });
-        store.damage.accepts_loss = accepts_loss;
+        store.logs.damage.accepts_loss = accepts_loss;
         store.start();
         let mut open =
             Self { files, store, partitions: ChunkMap::new(), metadata: None, fault: None };

@@ -120,7 +120,7 @@ impl Survey {
             reports.extend(found);
             damaged.extend(inspection.damaged.into_iter().map(|range| (span.clone(), range)));
         }
-        reports.into_iter().for_each(|damage| open.store.damage.log.report(damage));
+        reports.into_iter().for_each(|damage| open.store.logs.damage.log.report(damage));
         let is_removed = |(span, (of, range)): &(&SegmentSpan, &(SegmentSpan, DamagedRange))| {
             *span == of && range.bytes.start == 0 && range.file_length == Some(0)
         };

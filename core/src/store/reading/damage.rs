@@ -2,7 +2,6 @@
 //! repeated: it succeeds if the segment was restored or the damage is in another batch.
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::PendingRead;
@@ -11,28 +10,16 @@ use crate::damage::{Damage, DamageLog, Impact};
 use crate::invariants::impossible;
 use crate::io::{FileError, FilePath, FileResult};
 use crate::mark;
+use crate::store::config::StoreConfig;
 use crate::store::events::{ReadId, ReadOutcome, StorageError};
 use crate::store::inspection::SegmentInspection;
 use crate::store::log::damaged::OtherCopy;
+use crate::store::log::registry::LogRegistry;
 use crate::store::log::walk::SegmentSpan;
+use crate::store::outbox::StoreOutbox;
+use crate::store::reading::LogReader;
 use crate::store::{FileOpPurpose, Store};
 use crate::types::PartitionId;
-
-/// The damage that the store has found, and the inspections that are pending.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct DamageState {
-    pub(crate) log: DamageLog,
-    /// The first inspection has an operation in flight.
-    inspections: VecDeque<Box<PendingInspection>>,
-    /// Whether the local segments are only a cache of logs that are stored elsewhere.
-    pub(crate) is_cache: bool,
-    /// The logs whose cached segments are corrupt.
-    pub(crate) corrupt_caches: Vec<PartitionId>,
-    /// Whether recovery may skip journal turns that cannot be rebuilt. Only a repair sets this.
-    pub(crate) accepts_loss: bool,
-    /// Whether the file with a rebuilt journal must be removed after the next checkpoint.
-    pub(crate) has_rebuilt_journal: bool,
-}
 
 /// Why a segment could not be read.
 #[derive(Clone, Copy)]
@@ -43,7 +30,7 @@ enum ReadProblem {
 }
 
 #[derive(Clone, Debug)]
-struct PendingInspection {
+pub(super) struct PendingInspection {
     id: PartitionId,
     /// The log's number and replacement count. If either changes, the file is no longer the same.
     version: (u64, u32),
@@ -55,60 +42,175 @@ impl Store {
     /// Returns the damage found since startup.
     #[must_use]
     pub const fn damage(&self) -> &DamageLog {
-        &self.damage.log
+        &self.logs.damage.log
     }
 
     pub(crate) const fn damage_mut(&mut self) -> &mut DamageLog {
-        &mut self.damage.log
+        &mut self.logs.damage.log
     }
 
     /// Declares that the local segments are a cache. Corruption in them is then reported through
     /// [`Store::poll_corrupt_cache`].
     pub(crate) const fn use_as_cache(&mut self) {
-        self.damage.is_cache = true;
+        self.logs.damage.is_cache = true;
     }
 
     /// Returns a log whose cached segments must be replaced.
     pub(crate) fn poll_corrupt_cache(&mut self) -> Option<PartitionId> {
-        self.damage.corrupt_caches.pop()
+        self.logs.damage.corrupt_caches.pop()
     }
+}
 
+impl LogReader {
     /// Handles a read that found an invalid batch or a file that is too short.
-    pub(super) fn on_corrupt_read(&mut self, read_id: ReadId, read: &PendingRead) {
+    pub(super) fn on_corrupt_read(
+        &mut self,
+        read_id: ReadId,
+        read: &PendingRead,
+        config: &StoreConfig,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
         mark!(ReadCorrupt);
-        let log = self.logs.by_id.get(&read.id);
+        let log = logs.by_id.get(&read.id);
         let span = log.and_then(|log| log.span_at(read.segment, read.remote_path.is_some()));
-        match span.filter(|_| !read.is_repeated) {
-            Some(span) => self.inspect(read.id, span, Some((read_id, read.request))),
-            None => self.on_failed_read(read_id, read, StorageError::Corrupt, ReadProblem::Corrupt),
+        match span {
+            Some(span) if !read.is_repeated => {
+                self.inspect(read.id, span, Some((read_id, read.request)), config, logs, out);
+            }
+            _ => {
+                logs.on_failed_read(
+                    read_id,
+                    read,
+                    StorageError::Corrupt,
+                    ReadProblem::Corrupt,
+                    out,
+                );
+            }
         }
     }
 
     /// Handles a read whose file operation failed.
-    pub(super) fn on_read_error(&mut self, read_id: ReadId, read: &PendingRead, error: FileError) {
+    pub(super) fn on_read_error(
+        &mut self,
+        read_id: ReadId,
+        read: &PendingRead,
+        error: FileError,
+        config: &StoreConfig,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
         match (error, &read.remote_path) {
             // The segment was deleted meanwhile, or nothing has been written to it yet.
-            (FileError::NotFound, None)
-                if read.end == 0 || !self.logs.by_id.contains_key(&read.id) =>
-            {
-                self.end_read(read_id, Err(error.into()));
+            (FileError::NotFound, None) if read.end == 0 || !logs.by_id.contains_key(&read.id) => {
+                out.end_read(read_id, Err(error.into()));
             }
-            (FileError::NotFound, None) => self.on_corrupt_read(read_id, read),
+            (FileError::NotFound, None) => self.on_corrupt_read(read_id, read, config, logs, out),
             (FileError::NotFound, Some(_)) => {
-                self.on_failed_read(read_id, read, error.into(), ReadProblem::Missing);
+                logs.on_failed_read(read_id, read, error.into(), ReadProblem::Missing, out);
             }
-            _ => self.on_failed_read(read_id, read, error.into(), ReadProblem::Io),
+            _ => logs.on_failed_read(read_id, read, error.into(), ReadProblem::Io, out),
         }
     }
 
+    /// Queues the inspection of a segment, optionally with a read to repeat afterwards.
+    pub(crate) fn inspect(
+        &mut self,
+        id: PartitionId,
+        span: SegmentSpan,
+        read: Option<(ReadId, ReadRequest)>,
+        config: &StoreConfig,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
+        let Some(log) = logs.by_id.get(&id) else { return };
+        let version = (log.number, log.cleaned.replaced);
+        let mut pending = self.inspections.iter_mut();
+        if let Some(same) =
+            pending.find(|it| it.version == version && it.inspection.span().path == span.path)
+        {
+            return same.reads.extend(read);
+        }
+        let other = if logs.damage.is_cache { OtherCopy::None } else { log.other_copy() };
+        let inspection = SegmentInspection::new(span, other, config.scan_chunk_bytes);
+        let reads = read.into_iter().collect();
+        self.inspections.push_back(Box::new(PendingInspection { id, version, inspection, reads }));
+        if self.inspections.len() == 1 {
+            self.continue_inspections(config, logs, out);
+        }
+    }
+
+    pub(crate) fn on_inspection_result(
+        &mut self,
+        result: FileResult,
+        config: &StoreConfig,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
+        let Some(first) = self.inspections.front_mut() else {
+            return impossible("no inspection is in progress");
+        };
+        if let Err(error) = first.inspection.on_result(result)
+            && let Some(failed) = self.inspections.pop_front()
+        {
+            if let Some(log) = logs.by_id.get(&failed.id) {
+                let span = failed.inspection.span();
+                let damage = Damage::new(&span.path, "returned an I/O error", Impact::Unreadable);
+                logs.damage
+                    .log
+                    .report(damage.in_partition(&log.topic).at_offsets(span.offsets.clone()));
+            }
+            failed.reads.into_iter().for_each(|(id, _)| out.end_read(id, Err(error.into())));
+        }
+        self.continue_inspections(config, logs, out);
+    }
+
+    fn continue_inspections(
+        &mut self,
+        config: &StoreConfig,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
+        while let Some(first) = self.inspections.front_mut() {
+            let is_current = logs.by_id.get(&first.id).is_some_and(|log| {
+                (log.number, log.cleaned.replaced) == first.version
+                    && log.log_start < first.inspection.span().offsets.end
+            });
+            if let Some(op) = first.inspection.next_op()
+                && is_current
+            {
+                out.emit(FileOpPurpose::Inspection, op);
+                return;
+            }
+            let Some(done) = self.inspections.pop_front() else {
+                return impossible("no inspection is in progress");
+            };
+            if is_current {
+                logs.record_inspection(done.id, &done.inspection);
+            }
+            for (read_id, request) in done.reads {
+                match self.read_as(read_id, done.id, request, config, logs, out) {
+                    ReadOutcome::Ready(found) => out.end_read(read_id, Ok(found)),
+                    ReadOutcome::Error(error) => out.end_read(read_id, Err(error)),
+                    ReadOutcome::Pending(_) => {
+                        self.pending.entry(read_id).and_modify(|it| it.is_repeated = is_current);
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl LogRegistry {
     fn on_failed_read(
         &mut self,
         id: ReadId,
         read: &PendingRead,
         error: StorageError,
         problem: ReadProblem,
+        out: &mut StoreOutbox,
     ) {
-        if let Some(log) = self.logs.by_id.get(&read.id)
+        if let Some(log) = self.by_id.get(&read.id)
             && let Some(span) = log.span_at(read.segment, read.remote_path.is_some())
         {
             let (text, start) = match problem {
@@ -121,12 +223,12 @@ impl Store {
                 .log
                 .report(damage.in_partition(&log.topic).at_offsets(start..span.offsets.end));
         }
-        self.end_read(id, Err(error));
+        out.end_read(id, Err(error));
     }
 
     /// Withdraws the reports for an offset that has now been read successfully.
     pub(super) fn on_successful_read(&mut self, read: &PendingRead) {
-        let Some(log) = self.logs.by_id.get(&read.id) else { return };
+        let Some(log) = self.by_id.get(&read.id) else { return };
         let offset = read.request.offset;
         self.damage.log.resolve(&log.topic, |damage| {
             damage.impact == Impact::Unreadable
@@ -134,89 +236,8 @@ impl Store {
         });
     }
 
-    /// Queues the inspection of a segment, optionally with a read to repeat afterwards.
-    pub(crate) fn inspect(
-        &mut self,
-        id: PartitionId,
-        span: SegmentSpan,
-        read: Option<(ReadId, ReadRequest)>,
-    ) {
-        let Some(log) = self.logs.by_id.get(&id) else { return };
-        let version = (log.number, log.cleaned.replaced);
-        let mut pending = self.damage.inspections.iter_mut();
-        if let Some(same) =
-            pending.find(|it| it.version == version && it.inspection.span().path == span.path)
-        {
-            return same.reads.extend(read);
-        }
-        let other = if self.damage.is_cache { OtherCopy::None } else { log.other_copy() };
-        let inspection = SegmentInspection::new(span, other, self.config.scan_chunk_bytes);
-        let reads = read.into_iter().collect();
-        self.damage.inspections.push_back(Box::new(PendingInspection {
-            id,
-            version,
-            inspection,
-            reads,
-        }));
-        if self.damage.inspections.len() == 1 {
-            self.continue_inspections();
-        }
-    }
-
-    pub(crate) fn inspection_op_done(&mut self, result: FileResult) {
-        let Some(first) = self.damage.inspections.front_mut() else {
-            return impossible("no inspection is in progress");
-        };
-        if let Err(error) = first.inspection.on_result(result)
-            && let Some(failed) = self.damage.inspections.pop_front()
-        {
-            if let Some(log) = self.logs.by_id.get(&failed.id) {
-                let span = failed.inspection.span();
-                let damage = Damage::new(&span.path, "returned an I/O error", Impact::Unreadable);
-                self.damage
-                    .log
-                    .report(damage.in_partition(&log.topic).at_offsets(span.offsets.clone()));
-            }
-            failed.reads.into_iter().for_each(|(id, _)| self.end_read(id, Err(error.into())));
-        }
-        self.continue_inspections();
-    }
-
-    fn continue_inspections(&mut self) {
-        while let Some(first) = self.damage.inspections.front_mut() {
-            let is_current = self.logs.by_id.get(&first.id).is_some_and(|log| {
-                (log.number, log.cleaned.replaced) == first.version
-                    && log.log_start < first.inspection.span().offsets.end
-            });
-            if let Some(op) = first.inspection.next_op()
-                && is_current
-            {
-                self.emit(FileOpPurpose::Inspection, op);
-                return;
-            }
-            let Some(done) = self.damage.inspections.pop_front() else {
-                return impossible("no inspection is in progress");
-            };
-            if is_current {
-                self.record_inspection(done.id, &done.inspection);
-            }
-            for (read_id, request) in done.reads {
-                match self.read_as(read_id, done.id, request) {
-                    ReadOutcome::Ready(found) => self.end_read(read_id, Ok(found)),
-                    ReadOutcome::Error(error) => self.end_read(read_id, Err(error)),
-                    ReadOutcome::Pending(_) => {
-                        self.reads
-                            .pending
-                            .entry(read_id)
-                            .and_modify(|it| it.is_repeated = is_current);
-                    }
-                }
-            }
-        }
-    }
-
     fn record_inspection(&mut self, id: PartitionId, inspection: &SegmentInspection) {
-        let Some(log) = self.logs.by_id.get_mut(&id) else { return };
+        let Some(log) = self.by_id.get_mut(&id) else { return };
         let path: &FilePath = &inspection.span().path;
         let is_cached = self.damage.is_cache && !path.is_object();
         let impact = if is_cached { Impact::Recovered } else { Impact::Unreadable };

@@ -22,22 +22,27 @@ use super::{FileOpPurpose, Store};
 use crate::batch::{BatchHeader, ContinuityCheck};
 use crate::io::{FileOp, FileOutcome, FilePath, FileResult};
 use crate::mark;
-use crate::store::events::{ReadId, ReadOutcome, StorageError, StoreEvent};
+use crate::store::config::StoreConfig;
+use crate::store::events::{ReadId, ReadOutcome, StorageError};
 use crate::store::files::{LogFileKind, index};
 use crate::store::log::block::{BatchDecodeError, LogBatch};
 use crate::store::log::boundaries::{BatchBoundary, BoundaryVerifier};
+use crate::store::log::registry::LogRegistry;
 use crate::store::log::{CachedBatch, Log};
+use crate::store::outbox::StoreOutbox;
 use crate::types::{Offset, PartitionId};
 
 /// Maximum size of one file read, unless a single batch is larger.
 const READ_BYTES_MAX: u64 = 4 << 20;
 
-/// The reads that are waiting for file I/O.
+/// Serves reads, and inspects the segments in which they find corruption.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct PendingReads {
+pub(crate) struct LogReader {
     pub(crate) pending: ChunkMap<ReadId, PendingRead>,
     /// The last read id assigned.
     last_id: u64,
+    /// The first inspection has an operation in flight.
+    inspections: VecDeque<alloc::boxed::Box<damage::PendingInspection>>,
 }
 
 /// A read that is waiting for file I/O.
@@ -82,58 +87,14 @@ impl Store {
     /// Reads batches of a log. A read never crosses a segment boundary.
     pub fn read(&mut self, id: PartitionId, request: ReadRequest) -> ReadOutcome {
         self.reads.last_id += 1;
-        self.read_as(ReadId(self.reads.last_id), id, request)
-    }
-
-    fn read_as(&mut self, read_id: ReadId, id: PartitionId, request: ReadRequest) -> ReadOutcome {
-        let Some(log) = self.logs.by_id.get(&id) else {
-            return ReadOutcome::Error(StorageError::UnknownLog);
-        };
-        if log.offline {
-            return ReadOutcome::Error(StorageError::Corrupt);
-        }
-        let request = ReadRequest { bound: request.bound.min(log.log_end), ..request };
-        let ReadRequest { offset, max_bytes, .. } = request;
-        if offset >= request.bound {
-            return ReadOutcome::Ready(ReadBatches::default());
-        }
-        if offset < log.log_start {
-            mark!(ReadBelowLogStart);
-            return ReadOutcome::Error(StorageError::BelowLogStart);
-        }
-        if max_bytes == 0 && !request.at_least_one {
-            return ReadOutcome::Ready(ReadBatches::default());
-        }
-        if log.is_remote(offset) {
-            return self.read_remote(read_id, id, request, None);
-        }
-        if let Some(found) = log.try_zero_copy(request, self.config.unread_bytes_min) {
-            return ReadOutcome::Ready(found);
-        }
-        if let Some(from) = log.cached_from(offset) {
-            return ReadOutcome::Ready(read_from_cache(&log.recent.batches, from, request));
-        }
-        let Some((segment, position)) = locate(log, offset) else {
-            return ReadOutcome::Ready(ReadBatches::default());
-        };
-        // The maximum distance between an in-memory index entry and the requested batch.
-        let interval = u64::from(self.config.index_interval_bytes) * index::SPARSE as u64;
-        let length = u64::from(max_bytes).saturating_add(interval).min(READ_BYTES_MAX);
-        mark!(ReadFromFile);
-        let read = PendingRead {
+        self.reads.read_as(
+            ReadId(self.reads.last_id),
             id,
             request,
-            segment,
-            position,
-            length,
-            end: 0,
-            replaced: 0,
-            remote_path: None,
-            remote_step: RemoteReadStep::Sequential,
-            is_repeated: false,
-        };
-        self.emit_read(read_id, read);
-        ReadOutcome::Pending(read_id)
+            &self.config,
+            &self.logs,
+            &mut self.out,
+        )
     }
 
     /// Returns an upper bound on the bytes that [`Store::read`] with `at_least_one` would return,
@@ -181,10 +142,78 @@ impl Store {
         let all = remote.chain(local).filter(|(_, offset)| *offset >= 0);
         all.rev().max_by_key(|(timestamp, _)| *timestamp)
     }
+}
 
-    fn emit_read(&mut self, read_id: ReadId, mut read: PendingRead) {
-        let Some(log) = self.logs.by_id.get(&read.id) else {
-            return self.end_read(read_id, Err(StorageError::UnknownLog));
+impl LogReader {
+    fn read_as(
+        &mut self,
+        read_id: ReadId,
+        id: PartitionId,
+        request: ReadRequest,
+        config: &StoreConfig,
+        logs: &LogRegistry,
+        out: &mut StoreOutbox,
+    ) -> ReadOutcome {
+        let Some(log) = logs.by_id.get(&id) else {
+            return ReadOutcome::Error(StorageError::UnknownLog);
+        };
+        if log.offline {
+            return ReadOutcome::Error(StorageError::Corrupt);
+        }
+        let request = ReadRequest { bound: request.bound.min(log.log_end), ..request };
+        let ReadRequest { offset, max_bytes, .. } = request;
+        if offset >= request.bound {
+            return ReadOutcome::Ready(ReadBatches::default());
+        }
+        if offset < log.log_start {
+            mark!(ReadBelowLogStart);
+            return ReadOutcome::Error(StorageError::BelowLogStart);
+        }
+        if max_bytes == 0 && !request.at_least_one {
+            return ReadOutcome::Ready(ReadBatches::default());
+        }
+        if log.is_remote(offset) {
+            let query = remote::RemoteQuery { id, request, timestamp: None };
+            return self.read_remote(read_id, query, config, logs, out);
+        }
+        if let Some(found) = log.try_zero_copy(request, config.unread_bytes_min) {
+            return ReadOutcome::Ready(found);
+        }
+        if let Some(from) = log.cached_from(offset) {
+            return ReadOutcome::Ready(read_from_cache(&log.recent.batches, from, request));
+        }
+        let Some((segment, position)) = locate(log, offset) else {
+            return ReadOutcome::Ready(ReadBatches::default());
+        };
+        // The maximum distance between an in-memory index entry and the requested batch.
+        let interval = u64::from(config.index_interval_bytes) * index::SPARSE as u64;
+        let length = u64::from(max_bytes).saturating_add(interval).min(READ_BYTES_MAX);
+        mark!(ReadFromFile);
+        let read = PendingRead {
+            id,
+            request,
+            segment,
+            position,
+            length,
+            end: 0,
+            replaced: 0,
+            remote_path: None,
+            remote_step: RemoteReadStep::Sequential,
+            is_repeated: false,
+        };
+        self.emit_read(read_id, read, logs, out);
+        ReadOutcome::Pending(read_id)
+    }
+
+    fn emit_read(
+        &mut self,
+        read_id: ReadId,
+        mut read: PendingRead,
+        logs: &LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
+        let Some(log) = logs.by_id.get(&read.id) else {
+            return out.end_read(read_id, Err(StorageError::UnknownLog));
         };
         let segment = log.segments.iter().find(|s| s.base == read.segment);
         read.end = segment.map_or(0, |segment| segment.written);
@@ -194,83 +223,94 @@ impl Store {
             |segment| segment.log_path(&log.dir.name),
         );
         if !read.avoid_damage(log, &path) {
-            return self.end_read(read_id, Err(StorageError::Corrupt));
+            return out.end_read(read_id, Err(StorageError::Corrupt));
         }
         let length = u32::try_from(read.length).unwrap_or(u32::MAX);
         let op = FileOp::Read { path, position: read.position, length };
-        self.reads.pending.insert(read_id, read);
-        self.emit(FileOpPurpose::Read(read_id), op);
-    }
-
-    fn end_read(&mut self, id: ReadId, result: Result<ReadBatches, StorageError>) {
-        self.out.events.push_back(StoreEvent::ReadDone { id, result });
+        self.pending.insert(read_id, read);
+        out.emit(FileOpPurpose::Read(read_id), op);
     }
 
     /// Handles the result of a file read.
-    pub(crate) fn read_done(&mut self, read_id: ReadId, result: FileResult) {
-        let Some(mut read) = self.reads.pending.remove(&read_id) else { return };
-        if let Some(log) = self.logs.by_id.get(&read.id)
+    pub(crate) fn on_result(
+        &mut self,
+        read_id: ReadId,
+        result: FileResult,
+        config: &StoreConfig,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
+        let Some(mut read) = self.pending.remove(&read_id) else { return };
+        if let Some(log) = logs.by_id.get(&read.id)
             && log.cleaned.replaced != read.replaced
             && let Some((segment, position)) = locate(log, read.request.offset)
         {
             // The file was replaced during the read, so discard the result and restart.
             mark!(ReadBegunAgain);
             if log.remote.is_some() {
-                return match self.read_as(read_id, read.id, read.request) {
-                    ReadOutcome::Ready(found) => self.end_read(read_id, Ok(found)),
-                    ReadOutcome::Error(error) => self.end_read(read_id, Err(error)),
+                return match self.read_as(read_id, read.id, read.request, config, logs, out) {
+                    ReadOutcome::Ready(found) => out.end_read(read_id, Ok(found)),
+                    ReadOutcome::Error(error) => out.end_read(read_id, Err(error)),
                     ReadOutcome::Pending(_) => {}
                 };
             }
             (read.segment, read.position) = (segment, position);
-            return self.emit_read(read_id, read);
+            return self.emit_read(read_id, read, logs, out);
         }
-        if self.logs.by_id.get(&read.id).is_some_and(|log| read.request.offset < log.log_start) {
+        if logs.by_id.get(&read.id).is_some_and(|log| read.request.offset < log.log_start) {
             mark!(ReadBelowLogStart);
-            return self.end_read(read_id, Err(StorageError::BelowLogStart));
+            return out.end_read(read_id, Err(StorageError::BelowLogStart));
         }
         let bytes = match result {
             Ok(FileOutcome::Bytes(bytes)) => bytes,
-            Ok(_) => return self.end_read(read_id, Err(StorageError::Io)),
-            Err(error) => return self.on_read_error(read_id, &read, error),
+            Ok(_) => return out.end_read(read_id, Err(StorageError::Io)),
+            Err(error) => return self.on_read_error(read_id, &read, error, config, logs, out),
         };
         if read.remote_path.is_some() {
-            return self.on_remote_bytes_read(read_id, read, bytes);
+            return self.on_remote_bytes_read(read_id, read, bytes, config, logs, out);
         }
-        self.on_bytes_read(read_id, read, bytes);
+        self.on_bytes_read(read_id, read, bytes, config, logs, out);
     }
 
     /// Verifies the bytes that were read, then completes the read or continues it.
-    fn on_bytes_read(&mut self, read_id: ReadId, mut read: PendingRead, bytes: Bytes) {
-        let Some(log) = self.logs.by_id.get_mut(&read.id) else {
-            return self.end_read(read_id, Err(StorageError::UnknownLog));
+    fn on_bytes_read(
+        &mut self,
+        read_id: ReadId,
+        mut read: PendingRead,
+        bytes: Bytes,
+        config: &StoreConfig,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
+        let Some(log) = logs.by_id.get_mut(&read.id) else {
+            return out.end_read(read_id, Err(StorageError::UnknownLog));
         };
         let Some(at) = log.index_of(read.segment) else {
             // The segment was deleted meanwhile. The caller will see the new log start offset.
-            return self.end_read(read_id, Ok(ReadBatches::default()));
+            return out.end_read(read_id, Ok(ReadBatches::default()));
         };
         let available = read.end.saturating_sub(read.position);
         if (bytes.len() as u64) < read.length.min(available) {
-            return self.on_corrupt_read(read_id, &read);
+            return self.on_corrupt_read(read_id, &read, config, logs, out);
         }
         let usable = usize::try_from(available).unwrap_or(usize::MAX).min(bytes.len());
         let is_first = read.position == 0;
         let end = log.end_of(at);
         let end_offset = end.map_or(log.log_end, |end| end.offset);
         let order = ContinuityCheck::new(read.segment, is_first, log.cleaned.holes_end, end_offset);
-        let mut verifier = log.segments[at].boundaries.walk(self.config.unread_bytes_min);
+        let mut verifier = log.segments[at].boundaries.walk(config.unread_bytes_min);
         let outcome = extract_batches(bytes.slice(..usable), &read, order, &mut verifier);
         verifier.finish(end);
         match outcome {
             ExtractOutcome::Found { bytes, .. } if bytes.is_empty() => {
-                self.end_read(read_id, Ok(ReadBatches::default()));
+                out.end_read(read_id, Ok(ReadBatches::default()));
             }
             ExtractOutcome::Found { from, bytes, end } => {
-                let found = log.verified_result(at, from, end, bytes, read.request, &self.config);
-                self.on_successful_read(&read);
-                self.end_read(read_id, Ok(found));
+                let found = log.verified_result(at, from, end, bytes, read.request, config);
+                logs.on_successful_read(&read);
+                out.end_read(read_id, Ok(found));
             }
-            ExtractOutcome::Corrupt => self.on_corrupt_read(read_id, &read),
+            ExtractOutcome::Corrupt => self.on_corrupt_read(read_id, &read, config, logs, out),
             ExtractOutcome::NeedMore { skipped, size } => {
                 read.position = read.position.saturating_add(skipped);
                 let left = available.saturating_sub(skipped);
@@ -283,15 +323,15 @@ impl Store {
                         let from = log.cached_from(offset);
                         let found = from
                             .map(|from| read_from_cache(&log.recent.batches, from, read.request));
-                        return self.end_read(read_id, Ok(found.unwrap_or_default()));
+                        return out.end_read(read_id, Ok(found.unwrap_or_default()));
                     };
                     read.segment = next.base;
                     read.position = 0;
                 } else if left > 0 && size > left {
-                    return self.on_corrupt_read(read_id, &read);
+                    return self.on_corrupt_read(read_id, &read, config, logs, out);
                 }
                 read.length = read.length.max(size);
-                self.emit_read(read_id, read);
+                self.emit_read(read_id, read, logs, out);
             }
         }
     }

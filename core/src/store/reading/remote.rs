@@ -8,9 +8,13 @@ use crate::batch::ContinuityCheck;
 use crate::damage::{Damage, Impact};
 use crate::io::FileOp;
 use crate::mark;
+use crate::store::config::StoreConfig;
 use crate::store::events::{ReadId, ReadOutcome, StorageError};
 use crate::store::log::boundaries::SegmentBoundaries;
+use crate::store::log::registry::LogRegistry;
 use crate::store::log::remote_index::{CORRUPT_INDEX, RemoteIndex, RemoteIndexEntry};
+use crate::store::outbox::StoreOutbox;
+use crate::store::reading::LogReader;
 use crate::store::{FileOpPurpose, Store};
 use crate::types::PartitionId;
 
@@ -24,6 +28,15 @@ pub(super) enum RemoteReadStep {
     /// The batches between this index entry and the next. Nothing is prefetched, because the reader
     /// may not continue.
     Interval(RemoteIndexEntry),
+}
+
+/// What a read from a remote file looks for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RemoteQuery {
+    pub(super) id: PartitionId,
+    pub(super) request: ReadRequest,
+    /// Batches that are older than this may be skipped.
+    pub(super) timestamp: Option<i64>,
 }
 
 impl Store {
@@ -42,28 +55,38 @@ impl Store {
             return self.read(id, request);
         }
         self.reads.last_id += 1;
-        self.read_remote(ReadId(self.reads.last_id), id, request, Some(timestamp))
+        self.reads.read_remote(
+            ReadId(self.reads.last_id),
+            RemoteQuery { id, request, timestamp: Some(timestamp) },
+            &self.config,
+            &self.logs,
+            &mut self.out,
+        )
     }
+}
 
+impl LogReader {
     /// Begins a read from a remote file.
     pub(super) fn read_remote(
         &mut self,
         read_id: ReadId,
-        id: PartitionId,
-        request: ReadRequest,
-        timestamp: Option<i64>,
+        RemoteQuery { id, request, timestamp }: RemoteQuery,
+        config: &StoreConfig,
+        logs: &LogRegistry,
+        out: &mut StoreOutbox,
     ) -> ReadOutcome {
-        let log = self.logs.by_id.get(&id);
+        let log = logs.by_id.get(&id);
         let remote = log.and_then(|log| log.remote.as_deref());
         let file = remote.and_then(|remote| remote.file_of(request.offset));
         let (Some(log), Some(remote), Some(file)) = (log, remote, file) else {
             // A log imported from Apache Kafka may end in an offset gap.
             let offset = remote.map_or(request.bound, |remote| remote.end);
-            return self.read_as(read_id, id, ReadRequest { offset, ..request });
+            return self.read_as(read_id, id, ReadRequest { offset, ..request }, config, logs, out);
         };
         mark!(ReadFromElsewhere);
         let seeks = timestamp.is_some() || !remote.knows_position(file.base, request.offset);
-        let index = file.path.object_range().filter(|_| seeks).and_then(|range| range.index());
+        let index =
+            if seeks { file.path.object_range().and_then(|range| range.index()) } else { None };
         let index = index.map(|index| (index.path(), index.bytes));
         let mut read = PendingRead {
             id,
@@ -80,20 +103,28 @@ impl Store {
         if let Some((path, bytes)) = index {
             read.remote_step = RemoteReadStep::Index { timestamp: timestamp.unwrap_or(i64::MIN) };
             let length = u32::try_from(bytes).unwrap_or(u32::MAX);
-            self.emit(FileOpPurpose::Read(read_id), FileOp::Read { path, position: 0, length });
-            self.reads.pending.insert(read_id, read);
+            out.emit(FileOpPurpose::Read(read_id), FileOp::Read { path, position: 0, length });
+            self.pending.insert(read_id, read);
         } else {
-            self.emit_remote_read(read_id, read);
+            self.emit_remote_read(read_id, read, logs, out);
         }
         ReadOutcome::Pending(read_id)
     }
 
     /// Continues a read at the position that the index gives, or without the index if it is corrupt.
-    fn on_index_read(&mut self, id: ReadId, mut read: PendingRead, timestamp: i64, bytes: &[u8]) {
-        let log = self.logs.by_id.get(&read.id);
+    fn on_index_read(
+        &mut self,
+        id: ReadId,
+        mut read: PendingRead,
+        timestamp: i64,
+        bytes: &[u8],
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
+        let log = logs.by_id.get(&read.id);
         let Some((log, span)) = log.and_then(|log| Some((log, log.span_at(read.segment, true)?)))
         else {
-            return self.end_read(id, Err(StorageError::UnknownLog));
+            return out.end_read(id, Err(StorageError::UnknownLog));
         };
         if let Some(index) = RemoteIndex::decode(bytes, &span.offsets, span.size) {
             mark!(RemoteIndexUsed);
@@ -103,16 +134,22 @@ impl Store {
             read.remote_step = RemoteReadStep::Interval(from);
         } else {
             let damage = Damage::new(span.path.display_name(), CORRUPT_INDEX, Impact::Recovered);
-            self.damage.log.report(damage.in_partition(&log.topic));
+            logs.damage.log.report(damage.in_partition(&log.topic));
             read.remote_step = RemoteReadStep::Sequential;
         }
-        self.emit_remote_read(id, read);
+        self.emit_remote_read(id, read, logs, out);
     }
 
-    fn emit_remote_read(&mut self, read_id: ReadId, mut read: PendingRead) {
+    fn emit_remote_read(
+        &mut self,
+        read_id: ReadId,
+        mut read: PendingRead,
+        logs: &LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
         let path = read.remote_path.clone().expect("a remote read has a path");
-        if self.logs.by_id.get(&read.id).is_some_and(|log| !read.avoid_damage(log, &path)) {
-            return self.end_read(read_id, Err(StorageError::Corrupt));
+        if logs.by_id.get(&read.id).is_some_and(|log| !read.avoid_damage(log, &path)) {
+            return out.end_read(read_id, Err(StorageError::Corrupt));
         }
         let length = u32::try_from(read.length).unwrap_or(u32::MAX);
         let op = match (read.remote_step, path.object_range()) {
@@ -122,8 +159,8 @@ impl Store {
             }
             _ => FileOp::Read { path: path.clone(), position: read.position, length },
         };
-        self.emit(FileOpPurpose::Read(read_id), op);
-        self.reads.pending.insert(read_id, read);
+        out.emit(FileOpPurpose::Read(read_id), op);
+        self.pending.insert(read_id, read);
     }
 
     /// Verifies the bytes that were read, then completes the read or continues it.
@@ -132,19 +169,22 @@ impl Store {
         read_id: ReadId,
         mut read: PendingRead,
         bytes: Bytes,
+        config: &StoreConfig,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
     ) {
         let (first, is_exact) = match read.remote_step {
             RemoteReadStep::Index { timestamp } => {
-                return self.on_index_read(read_id, read, timestamp, &bytes);
+                return self.on_index_read(read_id, read, timestamp, &bytes, logs, out);
             }
             RemoteReadStep::Interval(from) if from.position == read.position => (from.offset, true),
             _ => (read.segment, read.position == 0),
         };
-        let remote = self.logs.by_id.get_mut(&read.id).and_then(|log| log.remote.as_deref_mut());
+        let remote = logs.by_id.get_mut(&read.id).and_then(|log| log.remote.as_deref_mut());
         let end =
             remote.as_ref().and_then(|remote| remote.file_of(read.segment)).map(|file| file.end);
         let (Some(remote), Some(end)) = (remote, end) else {
-            return self.end_read(read_id, Err(StorageError::UnknownLog));
+            return out.end_read(read_id, Err(StorageError::UnknownLog));
         };
         let available = read.end.saturating_sub(read.position);
         let bytes =
@@ -167,13 +207,13 @@ impl Store {
             {
                 read.position += skipped;
                 read.length = (2 * read.length).min(READ_BYTES_MAX).max(size);
-                return self.emit_remote_read(read_id, read);
+                return self.emit_remote_read(read_id, read, logs, out);
             }
             ExtractOutcome::NeedMore { .. } | ExtractOutcome::Corrupt => {
-                return self.on_corrupt_read(read_id, &read);
+                return self.on_corrupt_read(read_id, &read, config, logs, out);
             }
         };
-        self.on_successful_read(&read);
-        self.end_read(read_id, found);
+        logs.on_successful_read(&read);
+        out.end_read(read_id, found);
     }
 }

@@ -60,6 +60,7 @@ use crate::store::events::{StorageError, StoreEvent};
 use crate::store::files;
 use crate::store::journal::end_marker::{JournalState, file_length};
 use crate::store::journal::frame::JournalEntry;
+use crate::store::log::registry::LogRegistry;
 use crate::time::Timestamp;
 use crate::types::{PartitionId, TopicPartition};
 
@@ -87,7 +88,7 @@ impl Store {
                 return impossible("the store is not recovering");
             };
             let result = self.recovery_step(&mut recovery);
-            recovery.reports.drain(..).for_each(|damage| self.damage.log.report(damage));
+            recovery.reports.drain(..).for_each(|damage| self.logs.damage.log.report(damage));
             match result {
                 Ok(true) => {
                     self.phase = StorePhase::Running;
@@ -96,7 +97,7 @@ impl Store {
                         .iter()
                         .filter_map(|name| files::parse_metadata_copy(name))
                         .collect();
-                    self.remove_obsolete_metadata_copies();
+                    self.removals.remove_obsolete_metadata_copies(&self.logs);
                     self.removals.durable_count = self.removals.queue.len();
                     self.checkpoints.root_dirty = true;
                     self.out.events.push_back(StoreEvent::Recovered);
@@ -106,7 +107,7 @@ impl Store {
                 Ok(false) => self.phase = StorePhase::Recovering(recovery),
                 Err(StepInterrupt::NeedsIo(op)) => {
                     self.phase = StorePhase::Recovering(recovery);
-                    self.emit(FileOpPurpose::Recovery, op);
+                    self.out.emit(FileOpPurpose::Recovery, op);
                     return;
                 }
                 Err(StepInterrupt::AwaitOwnership) => {
@@ -140,10 +141,10 @@ impl Store {
     fn recovery_failed(&mut self, reason: String) {
         self.phase = StorePhase::Failed;
         self.journal.fail_fatally(StorageError::Faulted);
-        self.faulted = true;
+        self.status.faulted = true;
         self.report_failed_turns();
         self.out.events.push_back(StoreEvent::Fault(reason));
-        if self.stopping {
+        if self.status.stopping {
             self.out.events.push_back(StoreEvent::Stopped);
         }
     }
@@ -164,24 +165,24 @@ impl Store {
             }
             RecoveryStep::Frames => {
                 self.unknown_dirs.durability = recovery.durability(self.config.durability);
-                recovery.take_tail(self.unknown_dirs.durability, self.damage.accepts_loss)?;
+                recovery.take_tail(self.unknown_dirs.durability, self.logs.damage.accepts_loss)?;
             }
             RecoveryStep::Gaps(_) => {
-                recovery.handle_gaps(&self.config, self.damage.accepts_loss)?;
+                recovery.handle_gaps(&self.config, self.logs.damage.accepts_loss)?;
             }
             RecoveryStep::SaveGaps(_) => recovery.save_gaps()?,
             RecoveryStep::References => recovery.check_references(self.unknown_dirs.durability)?,
             RecoveryStep::Sync => recovery.sync_what_was_read()?,
             RecoveryStep::FindUnknownDirs => recovery.find_unknown(),
             RecoveryStep::ReadUnknownDir => {
-                recovery.read_unknown(&self.config, self.damage.accepts_loss)?;
+                recovery.read_unknown(&self.config, self.logs.damage.accepts_loss)?;
             }
             RecoveryStep::Plan => {
                 self.journal.recovered(recovery.recovered_journal());
-                self.damage.has_rebuilt_journal = recovery.has_rebuilt_file;
+                self.logs.damage.has_rebuilt_journal = recovery.has_rebuilt_file;
                 recovery.log_plan();
                 for removal in recovery.plan() {
-                    self.queue_dir_removal(removal);
+                    self.removals.push_dir(removal);
                 }
                 self.unknown_dirs.unresolved = core::mem::take(&mut recovery.unresolved);
 
@@ -209,21 +210,13 @@ impl Store {
         Ok(false)
     }
 
-    fn report_log_damage(&mut self, id: PartitionId, mut damage: Damage) {
-        if self.damage.is_cache && damage.impact.needs_operator() {
-            // A clustered broker replaces its cached logs when it becomes their leader.
-            damage.impact = Impact::Recovered;
-        } else if id == PartitionId::METADATA && damage.impact.needs_operator() {
-            damage.impact = Impact::CannotStart;
-        }
-        self.damage.log.report(damage);
-    }
-
     /// Registers a recovered log, replays its part of the journal's tail and notifies the node.
     fn log_recovered(&mut self, end: LogRecoveryResult) -> Result<(), StepInterrupt> {
         let LogRecoveryResult { log, mut recovered, entries, corruption: damage, changed, reports } =
             end;
-        reports.into_iter().for_each(|report| self.report_log_damage(recovered.id, report));
+        reports
+            .into_iter()
+            .for_each(|report| self.logs.report_recovery_damage(recovered.id, report));
         let id = recovered.id;
         if let Some(reason) = &damage {
             mark!(RecoveryDamageFound);
@@ -244,7 +237,7 @@ impl Store {
                 return Err(StepInterrupt::Corrupt(reason));
             }
             if self.config.durability == Durability::Os {
-                self.emit(FileOpPurpose::Cleanup, mark_corrupt(&recovered.topic));
+                self.out.emit(FileOpPurpose::Cleanup, mark_corrupt(&recovered.topic));
             }
             return Ok(());
         };
@@ -255,8 +248,8 @@ impl Store {
         self.logs.by_dir.insert(log.dir.name.clone(), id);
         self.logs.by_id.insert(id, log);
         if changed {
-            self.checkpoints.dirty.insert(id);
-            self.maybe_queue_write(id);
+            self.logs.dirty.insert(id);
+            self.writing.queue_if_due(id, &self.config, &self.checkpoints, &mut self.logs);
         }
         for entry in entries {
             if let JournalEntry::Append { block, .. } = &entry {
@@ -275,6 +268,18 @@ impl Store {
             self.out.events.push_back(StoreEvent::LogRecovered(Box::new(recovered)));
         }
         Ok(())
+    }
+}
+
+impl LogRegistry {
+    fn report_recovery_damage(&mut self, id: PartitionId, mut damage: Damage) {
+        if self.damage.is_cache && damage.impact.needs_operator() {
+            // A clustered broker replaces its cached logs when it becomes their leader.
+            damage.impact = Impact::Recovered;
+        } else if id == PartitionId::METADATA && damage.impact.needs_operator() {
+            damage.impact = Impact::CannotStart;
+        }
+        self.damage.log.report(damage);
     }
 }
 

@@ -81,7 +81,8 @@ impl Store {
                         Impact::Offline,
                     )
                     .of_kind(DamageKind::OfflineSinceEarlierStart);
-                    self.damage
+                    self.logs
+                        .damage
                         .log
                         .report(Damage { partition: files::parse_dir_name(&dir), ..damage });
                 }
@@ -99,7 +100,7 @@ impl Store {
 
     fn release_log(&mut self, id: PartitionId) {
         self.logs.corrupt.remove(&id);
-        self.checkpoints.dirty.remove(&id);
+        self.logs.dirty.remove(&id);
         self.logs.remove(id);
     }
 
@@ -110,11 +111,14 @@ impl Store {
         if !self.unknown_dirs.dirs.contains(&dir) {
             return true;
         }
-        if self.unknown_dirs.moving.is_none() && self.retries.at.is_none() && !self.faulted {
+        if self.unknown_dirs.moving.is_none()
+            && self.status.retries.at.is_none()
+            && !self.status.faulted
+        {
             let target = FilePath::from(format!("{dir}.{:032x}{STRAY_SUFFIX}", id.topic_id.0));
             let source = FilePath::from(dir.as_str());
             self.unknown_dirs.moving = Some(dir);
-            self.emit(FileOpPurpose::SetAside, FileOp::Rename { source, target });
+            self.out.emit(FileOpPurpose::SetAside, FileOp::Rename { source, target });
         }
         false
     }
@@ -126,7 +130,7 @@ impl Store {
             // running.
             Ok(_) | Err(FileError::NotFound) if !is_sync => {
                 let dir = FilePath::from("");
-                self.emit(FileOpPurpose::SetAsideSync, FileOp::SyncFolder { folder: dir });
+                self.out.emit(FileOpPurpose::SetAsideSync, FileOp::SyncFolder { folder: dir });
             }
             Ok(_) => {
                 mark!(StrangerSetAside);

@@ -87,7 +87,7 @@ fn failed_sync_of_a_segment_is_fatal_but_its_failed_write_is_not() {
             world.step(0, (step == failing).then_some(FileError::Io));
         }
         while world.step(2, None) {}
-        assert_eq!(world.store.faulted, is_fatal, "operation {failing}");
+        assert_eq!(world.store.status.faulted, is_fatal, "operation {failing}");
         assert_eq!(world.confirmed[&id].end, 0, "operation {failing}");
     }
 }
@@ -518,7 +518,7 @@ fn direct_write_is_not_confirmed_after_another_sync_has_failed() {
     let (mut world, id) = checkpointed_log(LARGE);
     world.append(id, 1, &[7; 1000]);
     world.flush();
-    world.store.faulted = true;
+    world.store.status.faulted = true;
     writes(&mut world);
     assert_eq!(world.confirmed[&id].end, 0);
 }

@@ -33,13 +33,17 @@ use crate::invariants::impossible;
 use crate::io::{FileError, FileOp, FilePath, FileResult, IoQueue};
 use crate::mark;
 use crate::store::config::Durability;
+use crate::store::config::StoreConfig;
 use crate::store::events::StorageError;
 use crate::store::files::{self, LogFileKind};
 use crate::store::journal::frame::{BatchReference, JournalEntry};
 use crate::store::journal::{EndedTurn, JournalWrite};
 use crate::store::log::block::LogBatch;
+use crate::store::log::registry::LogRegistry;
 use crate::store::log::segment::{RollPolicy, Segment};
 use crate::store::log::{Log, LogDirState, SegmentLocation};
+use crate::store::outbox::StoreOutbox;
+use crate::store::writing::WritebackState;
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId, TopicName};
 
@@ -245,15 +249,15 @@ impl Store {
         }
         let JournalWrite { file, position, data, state, .. } = write;
         if let Some((state, sync)) = state {
-            self.emit(FileOpPurpose::JournalState, state.write_op(sync));
+            self.out.emit(FileOpPurpose::JournalState, state.write_op(sync));
         }
         let sync = self.config.durability == Durability::Fsync;
         let path = FilePath::from(files::JOURNAL[file]);
         let journal = FileOp::Write { path, position, data, sync, lane: IoQueue::Journal };
         if runs.is_empty() {
-            self.emit(FileOpPurpose::Journal, journal);
+            self.out.emit(FileOpPurpose::Journal, journal);
         } else {
-            self.defer_journal_write(journal, runs, sync);
+            self.writing.defer_journal_write(journal, runs, sync, &mut self.logs, &mut self.out);
         }
         if needs_checkpoint && is_late {
             mark!(PlacingAsksForCheckpoint);
@@ -261,18 +265,107 @@ impl Store {
         }
     }
 
+    /// Handles the result of a direct write or of a sync that precedes a journal write.
+    pub(crate) fn direct_write_done(&mut self, now: Timestamp, result: &FileResult) {
+        let Some(deferred) = self.writing.deferred.as_mut() else {
+            return impossible("no journal write is deferred");
+        };
+        deferred.in_flight = deferred.in_flight.saturating_sub(1);
+        if let Err(error) = *result {
+            // If several operations fail, prefer an error other than `NoSpace`, because it is more
+            // severe.
+            deferred.failed =
+                deferred.failed.filter(|known| *known != FileError::NoSpace).or(Some(error));
+        }
+        if deferred.in_flight > 0 {
+            return;
+        }
+        // The kernel reports a lost write only once, so another sync may have received its error.
+        if self.status.faulted {
+            deferred.failed.get_or_insert(FileError::Io);
+        }
+        if deferred.failed.is_none() && !(deferred.syncs.is_empty() && deferred.dirs.is_empty()) {
+            let mut syncs = core::mem::take(&mut deferred.syncs);
+            let dirs = core::mem::take(&mut deferred.dirs);
+            deferred.syncs_dirs = !dirs.is_empty();
+            syncs.extend(dirs.into_iter().map(|folder| FileOp::SyncFolder { folder }));
+            deferred.in_flight = syncs.len();
+            for sync in syncs {
+                self.out.emit(FileOpPurpose::DirectWrite, sync);
+            }
+            return;
+        }
+        let Some(deferred) = self.writing.deferred.take() else {
+            return impossible("no journal write is deferred");
+        };
+        for (id, segment) in &deferred.logs {
+            let Some(log) = self.logs.by_id.get_mut(id) else { continue };
+            log.recent.busy = false;
+            if deferred.failed.is_none() {
+                super::advance(log);
+                log.durable.named_base = Some(*segment);
+            } else {
+                log.recent.in_flight = 0;
+            }
+            self.checkpoints.on_segment_written(*id, &self.logs, &mut self.out);
+            self.writing.queue_if_due(*id, &self.config, &self.checkpoints, &mut self.logs);
+        }
+        match deferred.failed {
+            None => {
+                self.out.emit(FileOpPurpose::Journal, deferred.journal);
+            }
+            Some(error) => {
+                mark!(PlacingFailed);
+                if deferred.syncs.is_empty() {
+                    self.journal_write_failed(error);
+                } else {
+                    // The syncs were not emitted, so none of them can have failed.
+                    self.fail_turns(error);
+                }
+                self.report_failed_turns();
+                if !self.status.faulted {
+                    self.retry_later(now, error);
+                }
+            }
+        }
+    }
+
+    /// Handles the failure of a journal write, or of a direct write that preceded it.
+    pub(crate) fn journal_write_failed(&mut self, error: FileError) {
+        // A combined write and sync does not report which part failed, so assume that the sync did.
+        if error != FileError::NoSpace && self.config.durability == Durability::Fsync {
+            self.journal.fail(StorageError::Io);
+            self.fail_fatally(alloc::format!("failed to write and sync the journal: {error}"));
+        } else {
+            self.fail_turns(error);
+        }
+    }
+
+    /// Fails the unpersisted turns after an error that later writes can recover from.
+    fn fail_turns(&mut self, error: FileError) {
+        mark!(StoreWriteFailed);
+        if error != FileError::NoSpace {
+            mark!(JournalFailureSurvived);
+        }
+        self.journal.fail(error.into());
+    }
+}
+
+impl WritebackState {
     fn defer_journal_write(
         &mut self,
         journal: FileOp,
         runs: ChunkMap<PartitionId, LogDirectWrites>,
         sync: bool,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
     ) {
         mark!(BatchesPlaced);
         let mut deferred = DeferredJournalWrite::new(journal);
         let mut ops = Vec::new();
         let syncs_later = sync && (2..=LATER_SYNC_LOGS_MAX).contains(&runs.len());
         for (id, run) in runs {
-            if let Some(log) = self.logs.by_id.get_mut(&id) {
+            if let Some(log) = logs.by_id.get_mut(&id) {
                 log.recent.busy = true;
                 log.recent.in_flight = log.recent.unwritten;
             }
@@ -300,74 +393,9 @@ impl Store {
             }
         }
         deferred.in_flight = ops.len();
-        self.writing.deferred = Some(alloc::boxed::Box::new(deferred));
+        self.deferred = Some(alloc::boxed::Box::new(deferred));
         for op in ops {
-            self.emit(FileOpPurpose::DirectWrite, op);
-        }
-    }
-
-    /// Handles the result of a direct write or of a sync that precedes a journal write.
-    pub(crate) fn direct_write_done(&mut self, now: Timestamp, result: &FileResult) {
-        let Some(deferred) = self.writing.deferred.as_mut() else {
-            return impossible("no journal write is deferred");
-        };
-        deferred.in_flight = deferred.in_flight.saturating_sub(1);
-        if let Err(error) = *result {
-            // If several operations fail, prefer an error other than `NoSpace`, because it is more
-            // severe.
-            deferred.failed =
-                deferred.failed.filter(|known| *known != FileError::NoSpace).or(Some(error));
-        }
-        if deferred.in_flight > 0 {
-            return;
-        }
-        // The kernel reports a lost write only once, so another sync may have received its error.
-        if self.faulted {
-            deferred.failed.get_or_insert(FileError::Io);
-        }
-        if deferred.failed.is_none() && !(deferred.syncs.is_empty() && deferred.dirs.is_empty()) {
-            let mut syncs = core::mem::take(&mut deferred.syncs);
-            let dirs = core::mem::take(&mut deferred.dirs);
-            deferred.syncs_dirs = !dirs.is_empty();
-            syncs.extend(dirs.into_iter().map(|folder| FileOp::SyncFolder { folder }));
-            deferred.in_flight = syncs.len();
-            for sync in syncs {
-                self.emit(FileOpPurpose::DirectWrite, sync);
-            }
-            return;
-        }
-        let Some(deferred) = self.writing.deferred.take() else {
-            return impossible("no journal write is deferred");
-        };
-        for (id, segment) in &deferred.logs {
-            let Some(log) = self.logs.by_id.get_mut(id) else { continue };
-            log.recent.busy = false;
-            if deferred.failed.is_none() {
-                super::advance(log);
-                log.durable.named_base = Some(*segment);
-            } else {
-                log.recent.in_flight = 0;
-            }
-            self.segment_written(*id);
-            self.maybe_queue_write(*id);
-        }
-        match deferred.failed {
-            None => {
-                self.emit(FileOpPurpose::Journal, deferred.journal);
-            }
-            Some(error) => {
-                mark!(PlacingFailed);
-                if deferred.syncs.is_empty() {
-                    self.journal_write_failed(error);
-                } else {
-                    // The syncs were not emitted, so none of them can have failed.
-                    self.fail_turns(error);
-                }
-                self.report_failed_turns();
-                if !self.faulted {
-                    self.retry_later(now, error);
-                }
-            }
+            out.emit(FileOpPurpose::DirectWrite, op);
         }
     }
 
@@ -377,49 +405,30 @@ impl Store {
         id: PartitionId,
         location: SegmentLocation,
         block: LogBatch,
+        config: &StoreConfig,
+        logs: &mut LogRegistry,
     ) {
-        let Some(log) = self.logs.by_id.get_mut(&id) else { return };
-        self.logs.cache.added(id, &block);
-        self.writing.direct_write_bytes =
-            self.writing.direct_write_bytes.saturating_add(block.size());
-        let rolls = log.append_direct(block, location, self.config.index_interval_bytes);
-        log.record_boundary(self.config.unread_bytes_min);
+        let Some(log) = logs.by_id.get_mut(&id) else { return };
+        logs.cache.added(id, &block);
+        self.direct_write_bytes = self.direct_write_bytes.saturating_add(block.size());
+        let rolls = log.append_direct(block, location, config.index_interval_bytes);
+        log.record_boundary(config.unread_bytes_min);
         if rolls {
             mark!(SegmentRolled);
         }
-        self.checkpoints.dirty.insert(id);
-        self.evict();
+        logs.dirty.insert(id);
+        self.evict(logs);
     }
 
     /// Returns whether the journal references so much data that verifying it after a crash would
     /// take long. The limit is higher with `durability=os`, where a checkpoint's sync is the only
     /// thing that keeps the disk busy.
-    pub(crate) const fn exceeds_direct_write_limit(&self) -> bool {
-        let journal_files = match self.config.durability {
+    pub(crate) const fn exceeds_direct_write_limit(&self, config: &StoreConfig) -> bool {
+        let journal_files = match config.durability {
             Durability::Fsync => 4,
             Durability::Os => 16,
         };
-        self.writing.direct_write_bytes > self.config.journal_bytes.saturating_mul(journal_files)
-    }
-
-    /// Handles the failure of a journal write, or of a direct write that preceded it.
-    pub(crate) fn journal_write_failed(&mut self, error: FileError) {
-        // A combined write and sync does not report which part failed, so assume that the sync did.
-        if error != FileError::NoSpace && self.config.durability == Durability::Fsync {
-            self.journal.fail(StorageError::Io);
-            self.fail_fatally(alloc::format!("failed to write and sync the journal: {error}"));
-        } else {
-            self.fail_turns(error);
-        }
-    }
-
-    /// Fails the unpersisted turns after an error that later writes can recover from.
-    fn fail_turns(&mut self, error: FileError) {
-        mark!(StoreWriteFailed);
-        if error != FileError::NoSpace {
-            mark!(JournalFailureSurvived);
-        }
-        self.journal.fail(error.into());
+        self.direct_write_bytes > config.journal_bytes.saturating_mul(journal_files)
     }
 }
 

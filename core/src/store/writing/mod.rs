@@ -21,8 +21,13 @@ use super::{FileOpPurpose, Store};
 use crate::invariants::impossible;
 use crate::io::{FileOp, FilePath, FileResult, IoQueue};
 use crate::mark;
+use crate::store::checkpoint::CheckpointState;
+use crate::store::config::StoreConfig;
 use crate::store::files::{self, LogFileKind};
+use crate::store::log::registry::LogRegistry;
 use crate::store::log::{Log, LogDirState};
+use crate::store::outbox::StoreOutbox;
+use crate::store::writing::removals::RemovalQueue;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
@@ -46,82 +51,6 @@ pub(crate) struct WritebackState {
 }
 
 impl Store {
-    /// Queues a log for writing if it has enough unwritten data.
-    pub(crate) fn maybe_queue_write(&mut self, id: PartitionId) {
-        let Some(log) = self.logs.by_id.get_mut(&id) else { return };
-        if log.recent.queued || log.recent.busy {
-            // The log is checked again when the queued or in-flight write completes.
-            return;
-        }
-        let dir_exists = matches!(log.dir.state, LogDirState::Present { .. });
-        // The metadata log is written at once, so that the journal never has its only copy.
-        let is_urgent = (id == PartitionId::METADATA && log.recent.unwritten > 0)
-            || self.checkpoints.current.as_ref().is_some_and(|checkpoint| checkpoint.waits_for(id));
-        if dir_exists && !is_urgent && log.recent.unwritten_bytes < self.config.write_behind_bytes {
-            return;
-        }
-        log.recent.queued = true;
-        self.writing.queue.push_back(id);
-    }
-
-    /// Queues a log for writing, regardless of how much unwritten data it has.
-    pub(crate) fn write_now(&mut self, id: PartitionId) {
-        if let Some(log) = self.logs.by_id.get_mut(&id)
-            && !log.recent.queued
-        {
-            log.recent.queued = true;
-            self.writing.queue.push_back(id);
-        }
-    }
-
-    /// Evicts the oldest cached batches until the cache fits. If an unwritten batch blocks
-    /// eviction, queues its log for writing.
-    pub(crate) fn evict(&mut self) {
-        if let Some(unwritten) = self.logs.cache.evict(&mut self.logs.by_id) {
-            self.write_now(unwritten);
-        }
-    }
-
-    /// Emits the writes and removals that can start now.
-    pub(crate) fn write_back(&mut self) {
-        if self.faulted {
-            return;
-        }
-        // Removals free the space that failed writes are waiting for.
-        self.remove_next();
-        if self.retries.at.is_some() {
-            return;
-        }
-        for _ in 0..self.writing.queue.len() {
-            if self.writing.in_flight >= WRITES_IN_FLIGHT_MAX {
-                return;
-            }
-            let Some(id) = self.writing.queue.pop_front() else {
-                return impossible("the write queue is empty");
-            };
-            let Some(log) = self.logs.by_id.get_mut(&id) else { continue };
-            log.recent.queued = false;
-            let occupied = self.removals.dirs.contains_key(&log.dir.name);
-            if log.dir.state == LogDirState::Absent && occupied {
-                // A deleted log's directory with the same name must be removed first. Its removal
-                // queues this log again.
-                continue;
-            }
-            if log.recent.busy {
-                // The completion of the in-flight write queues the log again.
-                continue;
-            }
-            if let Some(op) = next_op(log) {
-                log.recent.busy = true;
-                self.writing.in_flight += 1;
-                if let Some(copy) = metadata_copy_op(log, &op) {
-                    self.emit(FileOpPurpose::MetadataCopy, copy);
-                }
-                self.emit(FileOpPurpose::Writeback(id), op);
-            }
-        }
-    }
-
     /// Handles the result of a segment write or of a step in creating a directory.
     pub(crate) fn write_done(&mut self, now: Timestamp, id: PartitionId, result: &FileResult) {
         self.writing.in_flight = self.writing.in_flight.saturating_sub(1);
@@ -143,9 +72,90 @@ impl Store {
                 self.discard_deleted_batches(id);
             }
         }
-        self.segment_written(id);
-        self.maybe_queue_write(id);
-        self.evict();
+        self.checkpoints.on_segment_written(id, &self.logs, &mut self.out);
+        self.writing.queue_if_due(id, &self.config, &self.checkpoints, &mut self.logs);
+        self.writing.evict(&mut self.logs);
+    }
+}
+
+impl WritebackState {
+    /// Queues a log for writing if it has enough unwritten data.
+    pub(crate) fn queue_if_due(
+        &mut self,
+        id: PartitionId,
+        config: &StoreConfig,
+        checkpoints: &CheckpointState,
+        logs: &mut LogRegistry,
+    ) {
+        let Some(log) = logs.by_id.get_mut(&id) else { return };
+        if log.recent.queued || log.recent.busy {
+            // The log is checked again when the queued or in-flight write completes.
+            return;
+        }
+        let dir_exists = matches!(log.dir.state, LogDirState::Present { .. });
+        // The metadata log is written at once, so that the journal never has its only copy.
+        let is_urgent = (id == PartitionId::METADATA && log.recent.unwritten > 0)
+            || checkpoints.current.as_ref().is_some_and(|checkpoint| checkpoint.waits_for(id));
+        if dir_exists && !is_urgent && log.recent.unwritten_bytes < config.write_behind_bytes {
+            return;
+        }
+        log.recent.queued = true;
+        self.queue.push_back(id);
+    }
+
+    /// Queues a log for writing, regardless of how much unwritten data it has.
+    pub(crate) fn queue_now(&mut self, id: PartitionId, logs: &mut LogRegistry) {
+        if let Some(log) = logs.by_id.get_mut(&id)
+            && !log.recent.queued
+        {
+            log.recent.queued = true;
+            self.queue.push_back(id);
+        }
+    }
+
+    /// Evicts the oldest cached batches until the cache fits. If an unwritten batch blocks
+    /// eviction, queues its log for writing.
+    pub(crate) fn evict(&mut self, logs: &mut LogRegistry) {
+        if let Some(unwritten) = logs.cache.evict(&mut logs.by_id) {
+            self.queue_now(unwritten, logs);
+        }
+    }
+
+    /// Emits the writes that can start now.
+    pub(crate) fn advance(
+        &mut self,
+        removals: &RemovalQueue,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
+        for _ in 0..self.queue.len() {
+            if self.in_flight >= WRITES_IN_FLIGHT_MAX {
+                return;
+            }
+            let Some(id) = self.queue.pop_front() else {
+                return impossible("the write queue is empty");
+            };
+            let Some(log) = logs.by_id.get_mut(&id) else { continue };
+            log.recent.queued = false;
+            let occupied = removals.dirs.contains_key(&log.dir.name);
+            if log.dir.state == LogDirState::Absent && occupied {
+                // A deleted log's directory with the same name must be removed first. Its removal
+                // queues this log again.
+                continue;
+            }
+            if log.recent.busy {
+                // The completion of the in-flight write queues the log again.
+                continue;
+            }
+            if let Some(op) = next_op(log) {
+                log.recent.busy = true;
+                self.in_flight += 1;
+                if let Some(copy) = metadata_copy_op(log, &op) {
+                    out.emit(FileOpPurpose::MetadataCopy, copy);
+                }
+                out.emit(FileOpPurpose::Writeback(id), op);
+            }
+        }
     }
 }
 
@@ -189,8 +199,10 @@ fn next_op(log: &mut Log) -> Option<FileOp> {
 /// Returns the write to the copy of the metadata log that corresponds to a write from [`next_op`].
 fn metadata_copy_op(log: &Log, op: &FileOp) -> Option<FileOp> {
     let FileOp::Write { data, .. } = op else { return None };
-    let is_segment = log.id == PartitionId::METADATA && log.recent.in_flight > 0;
-    let first = log.first_unwritten().filter(|_| is_segment)?;
+    if log.id != PartitionId::METADATA || log.recent.in_flight == 0 {
+        return None;
+    }
+    let first = log.first_unwritten()?;
     let path = files::metadata_copy(first.segment);
     let position = first.position;
     let data = data.clone();

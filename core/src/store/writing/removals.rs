@@ -11,14 +11,16 @@ use alloc::vec::Vec;
 
 use verdict_collections::ChunkMap;
 
-use super::{FileOpPurpose, Store};
+use super::FileOpPurpose;
 use crate::io::{FileOp, FilePath, FileResult};
 use crate::mark;
-use crate::store::config::Durability;
+use crate::store::cleaning::CleaningState;
 use crate::store::files::{self, SEGMENT_KINDS};
 use crate::store::log::Log;
+use crate::store::log::registry::LogRegistry;
 use crate::store::log::sync_set::SyncSet;
-use crate::time::Timestamp;
+use crate::store::outbox::StoreOutbox;
+use crate::store::outbox::WriteFailure;
 use crate::types::{Offset, PartitionId, TopicId};
 
 /// The queue of removals.
@@ -67,87 +69,87 @@ impl FileRemoval {
     }
 }
 
-impl Store {
+impl RemovalQueue {
     /// Queues the removal of a deleted log's directory.
-    pub(crate) fn queue_dir_removal(&mut self, removal: FileRemoval) {
+    pub(crate) fn push_dir(&mut self, removal: FileRemoval) {
         if let Some((_, dir)) = &removal.dir {
-            let count = self.removals.dirs.entry(dir.clone()).or_default();
+            let count = self.dirs.entry(dir.clone()).or_default();
             *count = count.saturating_add(1);
         }
-        self.removals.queue.push_back(removal);
+        self.queue.push_back(removal);
     }
 
     /// Removes the copies of metadata segments that no longer exist. A crash can leave them behind,
     /// and recovery can choose other segment boundaries.
-    pub(crate) fn remove_obsolete_metadata_copies(&mut self) {
-        let Some(log) = self.logs.by_id.get(&PartitionId::METADATA).filter(|log| !log.offline)
-        else {
+    pub(crate) fn remove_obsolete_metadata_copies(&mut self, logs: &LogRegistry) {
+        let Some(log) = logs.by_id.get(&PartitionId::METADATA).filter(|log| !log.offline) else {
             return;
         };
-        let deleted = self.removals.metadata_copies.extract_if(.., |base| *base < log.log_start);
+        let deleted = self.metadata_copies.extract_if(.., |base| *base < log.log_start);
         let obsolete = deleted.filter(|base| log.index_of(*base).is_none());
-        self.removals.queue.extend(obsolete.map(files::metadata_copy).map(FileRemoval::file));
+        self.queue.extend(obsolete.map(files::metadata_copy).map(FileRemoval::file));
     }
 
     /// Emits the next removal, or the sync that must precede it.
-    pub(super) fn remove_next(&mut self) {
-        let is_ready = !self.removals.busy && !self.removals.has_failed;
-        let Some(removal) = self.removals.queue.front().filter(|_| is_ready) else { return };
+    pub(crate) fn advance(
+        &mut self,
+        has_unsynced_turns: bool,
+        cleanings: &CleaningState,
+        logs: &LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
+        if self.busy || self.has_failed {
+            return;
+        }
+        let Some(removal) = self.queue.front() else { return };
         let op = removal.op.clone();
-        self.removals.busy = true;
-        if self.config.durability == Durability::Os
-            && self.is_running()
-            && self.removals.durable_count == 0
-        {
+        self.busy = true;
+        if has_unsynced_turns && self.durable_count == 0 {
             mark!(RemovalsWaitForSync);
             let dirs = alloc::vec![FilePath::from("")];
             let mut set = SyncSet { dirs, ..SyncSet::default() };
-            set.files.extend(self.replaced_segments());
-            set.add_turns(self.logs.by_id.values());
-            self.emit(FileOpPurpose::RemovalSync(self.removals.queue.len()), set.into_op());
+            set.files.extend(cleanings.replaced_segments());
+            set.add_turns(logs.by_id.values());
+            out.emit(FileOpPurpose::RemovalSync(self.queue.len()), set.into_op());
         } else {
-            self.emit(FileOpPurpose::Removal, op);
+            out.emit(FileOpPurpose::Removal, op);
         }
     }
 
     /// Handles the result of the sync that precedes `removals` removals.
-    pub(crate) fn removal_sync_done(&mut self, removals: usize, result: &FileResult) {
-        self.removals.busy = false;
-        match *result {
-            Ok(_) => self.removals.durable_count = removals,
-            Err(error) => self.fail_fatally(format!("sync failed before removing files: {error}")),
+    pub(crate) fn on_sync_result(
+        &mut self,
+        removals: usize,
+        result: &FileResult,
+    ) -> Result<(), WriteFailure> {
+        self.busy = false;
+        if let Err(error) = result {
+            return Err(WriteFailure::Fatal(format!("sync failed before removing files: {error}")));
         }
+        self.durable_count = removals;
+        Ok(())
     }
 
-    /// Handles the result of a removal.
-    pub(crate) fn removal_done(&mut self, now: Timestamp, result: &FileResult) {
-        self.removals.busy = false;
-        match *result {
-            Ok(_) => {
-                self.removals.durable_count = self.removals.durable_count.saturating_sub(1);
-                let removal = self.removals.queue.pop_front();
-                if let Some((_, dir)) = removal.and_then(|removal| removal.dir) {
-                    self.on_dir_removed(&dir);
-                }
-            }
-            Err(error) => {
-                self.removals.has_failed = true;
-                self.retry_later(now, error);
-            }
+    /// Handles the result of a removal. Returns the name of a directory that has become free.
+    pub(crate) fn on_result(
+        &mut self,
+        result: &FileResult,
+    ) -> Result<Option<String>, WriteFailure> {
+        self.busy = false;
+        if let Err(error) = *result {
+            self.has_failed = true;
+            return Err(WriteFailure::Retry(error));
         }
-    }
-
-    /// Queues any log that was waiting for this directory name to become free.
-    fn on_dir_removed(&mut self, dir: &str) {
-        if let Some(count) = self.removals.dirs.get_mut(dir) {
+        self.durable_count = self.durable_count.saturating_sub(1);
+        let removal = self.queue.pop_front();
+        let Some((_, dir)) = removal.and_then(|removal| removal.dir) else { return Ok(None) };
+        if let Some(count) = self.dirs.get_mut(&dir) {
             *count -= 1;
             if *count > 0 {
-                return;
+                return Ok(None);
             }
         }
-        self.removals.dirs.remove(dir);
-        if let Some(&id) = self.logs.by_dir.get(dir) {
-            self.write_now(id);
-        }
+        self.dirs.remove(&dir);
+        Ok(Some(dir))
     }
 }

@@ -48,7 +48,7 @@ impl GroupCoordinator {
             None => alloc::vec![GroupKey::Classic(group.clone())],
             Some(consumer) => {
                 let keys = consumer.keys().into_iter();
-                keys.map(|key| GroupKey::of(consumer.kind, group, key)).collect()
+                keys.map(|key| GroupKey::of(consumer.kind(), group, key)).collect()
             }
         };
         let group_keys = group_keys.into_iter().map(|key| GroupRecord { key, value: None });

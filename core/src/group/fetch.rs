@@ -82,7 +82,7 @@ impl GroupCoordinator {
         let found = self.find(group)?;
         match found
             .and_then(Group::persisted_consumer)
-            .filter(|it| it.kind != super::GroupKind::Share)
+            .filter(|it| it.kind() != super::GroupKind::Share)
         {
             Some(consumer) => consumer.check_fetch(member, epoch),
             None => Ok(()),

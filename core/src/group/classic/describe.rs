@@ -106,8 +106,8 @@ impl GroupCoordinator {
             Some(consumer) => ListedGroup {
                 id,
                 state: consumer.state_name(),
-                protocol_type: Arc::from(consumer.kind.name()),
-                kind: consumer.kind.name(),
+                protocol_type: Arc::from(consumer.kind().name()),
+                kind: consumer.kind().name(),
             },
             None => ListedGroup {
                 state: self.state_of(&id, found).name(),

@@ -35,7 +35,7 @@ impl GroupCoordinator {
     /// Returns the kind of a group whose assignment the coordinator computes.
     pub(in crate::group) fn kind_of(&self, partition: i32, id: &str) -> Option<GroupKind> {
         let Some(ShardState::Active(shard)) = self.shards.get(&partition) else { return None };
-        Some(shard.group(id)?.consumer.as_ref()?.kind)
+        Some(shard.group(id)?.consumer.as_ref()?.kind())
     }
 
     /// Deletes a consumer group or a streams group if it has no members.

@@ -67,7 +67,7 @@ impl GroupCoordinator {
     ) -> Result<DescribedConsumerGroup, GroupError> {
         let found = self
             .persisted_consumer(group)?
-            .filter(|found| found.kind == kind)
+            .filter(|found| found.kind() == kind)
             .ok_or(GroupError::GroupIdNotFound)?;
         let members =
             found.members.iter().map(|(id, member)| self.describe_member(found, id, member));

@@ -75,7 +75,7 @@ impl ConsumerGroupUpdate<'_> {
         for id in leaving {
             self.cancel_member_timers(id);
         }
-        if self.group.kind == super::GroupKind::Consumer && self.may_downgrade_without(leaving) {
+        if self.group.kind() == super::GroupKind::Consumer && self.may_downgrade_without(leaving) {
             return self.downgrade(leaving, true);
         }
         let is_last = leaving.len() == self.group.members.len();

@@ -17,7 +17,7 @@ impl ConsumerGroup {
         commit: &OffsetCommit,
         transactional: bool,
     ) -> Result<(), GroupError> {
-        if self.kind == super::GroupKind::Share {
+        if self.kind() == super::GroupKind::Share {
             return Err(GroupError::GroupIdNotFound);
         }
         if commit.generation < 0 && self.members.is_empty() {

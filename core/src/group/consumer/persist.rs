@@ -212,7 +212,7 @@ impl GroupCoordinator {
         let Some(ShardState::Active(shard)) = self.shards.get(&partition) else { return };
         let Some(found) = shard.group(id) else { return };
         let Some(consumer) = &found.consumer else { return };
-        let session_ms = self.membership_config(consumer.kind, id).session_timeout_ms;
+        let session_ms = self.membership_config(consumer.kind(), id).session_timeout_ms;
         let mut timers: Vec<(MemberTimeoutKind, MemberId, i32)> = vec![];
         for (member, known) in &consumer.members {
             timers.push((MemberTimeoutKind::Session, member.clone(), session_ms));

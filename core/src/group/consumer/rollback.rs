@@ -3,8 +3,9 @@
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 
+use super::kind::GroupKind;
 use super::record::{ConsumerKey, ConsumerRecord};
-use super::state::{ConsumerGroup, GroupKind};
+use super::state::ConsumerGroup;
 use crate::group::AppendId;
 use crate::group::classic::ClassicGroup;
 
@@ -27,7 +28,7 @@ pub(in crate::group) fn apply(
     key: &ConsumerKey,
     value: Option<&ConsumerRecord>,
 ) {
-    if group.as_ref().is_some_and(|group| group.kind != kind) {
+    if group.as_ref().is_some_and(|group| group.kind() != kind) {
         // An earlier release ignored the records of share and streams groups, and may have reused the id.
         if value.is_none() {
             return;

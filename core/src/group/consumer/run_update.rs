@@ -3,7 +3,8 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::state::{ConsumerGroup, GroupKind};
+use super::kind::GroupKind;
+use super::state::ConsumerGroup;
 use super::update::{ConsumerGroupUpdate, FinishedGroupUpdate, GroupUpdateResult};
 use crate::group::{GroupCoordinator, GroupError, GroupId, GroupState, ShardState};
 use crate::io::RequestId;
@@ -56,7 +57,7 @@ impl GroupCoordinator {
         let known = found.and_then(|found| found.consumer.clone());
         let upgrades = known.is_none();
         let is_taken = match (&known, kind) {
-            (Some(known), _) => known.kind != kind,
+            (Some(known), _) => known.kind() != kind,
             (None, GroupKind::Consumer) => false,
             (None, GroupKind::Share) => found.is_some(),
             (None, GroupKind::Streams) => {

@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
+use super::kind::{GroupKind, KindState};
 use super::member::{
     ConsumerGroupMember, CurrentAssignment, LEAVE_GROUP_MEMBER_EPOCH, PartitionsByTopicId,
 };
@@ -19,6 +20,7 @@ use super::topic_metadata::GroupTopicsImage;
 use crate::config::Assignors;
 use crate::group::MemberId;
 use crate::types::{TopicId, TopicName};
+use crate::wire::streams::Topology;
 
 /// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -46,33 +48,10 @@ impl ConsumerState {
     }
 }
 
-/// The protocol of a group whose assignment the coordinator computes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum GroupKind {
-    Consumer,
-    Share,
-    Streams,
-}
-
-impl GroupKind {
-    /// Returns the group type, which is also the protocol type and the prefix of the group's configs.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Consumer => crate::group::ids::CONSUMER,
-            Self::Share => "share",
-            Self::Streams => "streams",
-        }
-    }
-}
-
 /// A consumer group, a share group or a streams group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct ConsumerGroup {
-    pub(in crate::group) kind: GroupKind,
-    /// Empty in a consumer group.
-    pub(super) share_partitions: Arc<SharePartitions>,
-    /// Empty unless this is a streams group.
-    pub(in crate::group) streams: Arc<StreamsState>,
+    kind_state: KindState,
     /// The group epoch, bumped by every change that requires a new assignment.
     pub(in crate::group) epoch: i32,
     pub(in crate::group) topics_hash: i64,
@@ -83,9 +62,6 @@ pub(in crate::group) struct ConsumerGroup {
     pub(in crate::group) target_at_ms: i64,
     pub(in crate::group) targets: ChunkMap<MemberId, Arc<PartitionsByTopicId>>,
     pub(in crate::group) regexes: ChunkMap<Arc<str>, Arc<ResolvedRegex>>,
-    /// Whether the log has a partition metadata record from Kafka before 4.1, which must be
-    /// deleted.
-    pub(in crate::group) has_topics_record: bool,
     counts: SubscriptionCounts,
     /// Static members by instance id.
     static_members: ChunkMap<Arc<str>, MemberId>,
@@ -96,9 +72,7 @@ pub(in crate::group) struct ConsumerGroup {
 impl ConsumerGroup {
     pub(super) fn new(kind: GroupKind) -> Self {
         Self {
-            kind,
-            share_partitions: Arc::default(),
-            streams: Arc::default(),
+            kind_state: KindState::new(kind),
             epoch: 1,
             topics_hash: 0,
             members: ChunkMap::new(),
@@ -106,11 +80,47 @@ impl ConsumerGroup {
             target_at_ms: 0,
             targets: ChunkMap::new(),
             regexes: ChunkMap::new(),
-            has_topics_record: false,
             counts: SubscriptionCounts::default(),
             static_members: ChunkMap::new(),
             owners: ChunkMap::new(),
         }
+    }
+
+    pub(in crate::group) const fn kind(&self) -> GroupKind {
+        match self.kind_state {
+            KindState::Consumer { .. } => GroupKind::Consumer,
+            KindState::Share(_) => GroupKind::Share,
+            KindState::Streams(_) => GroupKind::Streams,
+        }
+    }
+
+    pub(super) const fn has_topics_record(&self) -> bool {
+        matches!(self.kind_state, KindState::Consumer { has_topics_record: true })
+    }
+
+    pub(super) const fn share_partitions(&self) -> Option<&Arc<SharePartitions>> {
+        match &self.kind_state {
+            KindState::Share(partitions) => Some(partitions),
+            _ => None,
+        }
+    }
+
+    pub(super) fn streams(&self) -> Option<&StreamsState> {
+        match &self.kind_state {
+            KindState::Streams(streams) => Some(streams),
+            _ => None,
+        }
+    }
+
+    pub(super) fn streams_mut(&mut self) -> Option<&mut StreamsState> {
+        match &mut self.kind_state {
+            KindState::Streams(streams) => Some(Arc::make_mut(streams)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn topology(&self) -> Option<&Arc<Topology>> {
+        self.streams()?.topology.as_ref()
     }
 
     /// Applies a record. The caller must handle the group's own tombstone, which deletes the whole
@@ -121,23 +131,14 @@ impl ConsumerGroup {
                 self.epoch = *epoch;
                 self.topics_hash = *topics_hash;
             }
-            (_, Some(ConsumerRecord::SharePartitions(partitions))) => {
-                self.share_partitions = partitions.clone();
-            }
-            (ConsumerKey::Topics, None) if self.kind == GroupKind::Share => {
-                self.share_partitions = Arc::default();
-            }
             (_, Some(ConsumerRecord::StreamsGroup { epoch, topics_hash, inputs })) => {
-                (self.epoch, self.topics_hash) = (*epoch, *topics_hash);
-                Arc::make_mut(&mut self.streams).inputs = inputs.clone();
+                self.epoch = *epoch;
+                self.topics_hash = *topics_hash;
+                if let Some(streams) = self.streams_mut() {
+                    streams.inputs = inputs.clone();
+                }
             }
-            (_, Some(ConsumerRecord::Topology(topology))) => {
-                Arc::make_mut(&mut self.streams).topology = Some(topology.clone());
-            }
-            (ConsumerKey::Topics, None) if self.kind == GroupKind::Streams => {
-                Arc::make_mut(&mut self.streams).topology = None;
-            }
-            (ConsumerKey::Topics, value) => self.has_topics_record = value.is_some(),
+            (ConsumerKey::Topics, value) => self.kind_state.replay_topics(value),
             (_, Some(ConsumerRecord::TargetEpoch { epoch, at_ms })) => {
                 self.target_epoch = *epoch;
                 self.target_at_ms = *at_ms;
@@ -231,7 +232,7 @@ impl ConsumerGroup {
     pub(in crate::group) fn state(&self) -> ConsumerState {
         if self.members.is_empty() {
             ConsumerState::Empty
-        } else if self.kind == GroupKind::Share {
+        } else if self.kind() == GroupKind::Share {
             ConsumerState::Stable
         } else if self.epoch > self.target_epoch {
             ConsumerState::Assigning
@@ -244,7 +245,7 @@ impl ConsumerGroup {
 
     /// Returns the name of the state in the wire protocol. Only streams groups can be NotReady.
     pub(in crate::group) fn state_name(&self) -> &'static str {
-        let lacks_topics = self.kind == GroupKind::Streams && !self.streams.is_ready();
+        let lacks_topics = self.streams().is_some_and(|streams| !streams.is_ready());
         if lacks_topics && !self.members.is_empty() { "NotReady" } else { self.state().name() }
     }
 
@@ -276,7 +277,7 @@ impl ConsumerGroup {
 
     /// Returns the key under which an assignment has the partitions of a topic that the group reads.
     pub(super) fn assignment_key(&self, name: &TopicName, id: TopicId) -> Option<TopicId> {
-        let Some(topology) = &self.streams.topology else { return Some(id) };
+        let Some(topology) = self.topology() else { return Some(id) };
         let reader = topology
             .subtopologies
             .iter()
@@ -323,7 +324,7 @@ impl ConsumerGroup {
         member: &ConsumerGroupMember,
         topics: &GroupTopicsImage,
     ) -> ChunkSet<TopicId> {
-        let Some(topology) = &self.streams.topology else {
+        let Some(topology) = self.topology() else {
             return topics.ids(&self.topics_of(member));
         };
         topology
@@ -337,16 +338,15 @@ impl ConsumerGroup {
     pub(in crate::group) fn subscribed(&self) -> ChunkSet<TopicName> {
         let by_regex = self.regexes.values().flat_map(|resolved| &resolved.topics);
         let by_topology = self
-            .streams
-            .topology
-            .iter()
+            .topology()
+            .into_iter()
             .flat_map(|it| it.topics())
             .map(|name| TopicName::from(&**name));
         self.counts.topics().chain(by_regex).cloned().chain(by_topology).collect()
     }
 
     pub(in crate::group) fn is_subscribed(&self, topic: &TopicName) -> bool {
-        if self.streams.topology.is_some() {
+        if self.topology().is_some() {
             return !self.members.is_empty()
                 && self.assignment_key(topic, TopicId::default()).is_some();
         }
@@ -356,7 +356,7 @@ impl ConsumerGroup {
 
     /// Returns the assignor that most members prefer, or else the first configured one.
     pub(super) fn assignor(&self, assignors: Assignors) -> &str {
-        match self.kind {
+        match self.kind() {
             GroupKind::Consumer => self.counts.assignor().unwrap_or(assignors.names()[0]),
             GroupKind::Share => "simple",
             GroupKind::Streams => "sticky",
@@ -388,7 +388,7 @@ impl ConsumerGroup {
                 static_members += 1;
             }
             for (key, at) in member.current.owned_partitions() {
-                let is_exclusive = match self.kind {
+                let is_exclusive = match self.kind() {
                     GroupKind::Consumer => true,
                     GroupKind::Share => false,
                     GroupKind::Streams => Role::Active.is_role_of(key),

@@ -64,7 +64,7 @@ impl GroupCoordinator {
         let Some(found) = active_group_mut(&mut self.shards, partition, id) else { return };
         found.member_deadlines.remove(&(kind, member.clone()));
         let Some(group) = &found.consumer else { return };
-        let access = super::GroupAccess { kind: group.kind, create: false, to: None };
+        let access = super::GroupAccess { kind: group.kind(), create: false, to: None };
         // No request waits for the result, and there is nothing to do if the group or member no
         // longer exists.
         let _ = self.update_group(now, partition, id, access, |update| {

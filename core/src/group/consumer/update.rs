@@ -9,7 +9,7 @@ use core::fmt::Arguments;
 use verdict_collections::ChunkSet;
 
 use super::record::{ConsumerKey, ConsumerRecord};
-use super::state::{ConsumerGroup, GroupKind};
+use super::state::ConsumerGroup;
 use super::streams::AssignmentInputs;
 use super::topic_metadata::GroupTopicsImage;
 use crate::group::classic::ClassicGroup;
@@ -83,7 +83,7 @@ impl ConsumerGroupUpdate<'_> {
     }
 
     fn push(&mut self, consumer_key: ConsumerKey, value: Option<ConsumerRecord>) {
-        let key = GroupKey::of(self.group.kind, self.id, consumer_key);
+        let key = GroupKey::of(self.group.kind(), self.id, consumer_key);
         let value = value.map(|value| GroupRecordValue::Consumer(Box::new(value)));
         self.entries.push(GroupRecord { key, value });
     }
@@ -114,15 +114,15 @@ impl ConsumerGroupUpdate<'_> {
     /// Bumps the group epoch if there is a `reason` or the hash of the subscribed topics changed. Also
     /// deletes the legacy partition metadata record, if there is one.
     pub(super) fn put_epoch(&mut self, reason: Option<Arguments<'_>>) {
-        let streams = self.group.streams.clone();
-        self.put_epoch_with(reason, &streams.inputs);
+        let inputs = self.group.streams().map(|streams| streams.inputs.clone());
+        self.put_epoch_with(reason, inputs);
     }
 
     /// Like [`Self::put_epoch`], with the inputs that a streams group stores with its epoch.
     pub(super) fn put_epoch_with(
         &mut self,
         reason: Option<Arguments<'_>>,
-        inputs: &AssignmentInputs,
+        inputs: Option<AssignmentInputs>,
     ) {
         let hash = self.topics.hash(&self.group.subscribed());
         self.topics_version = self.topics.version;
@@ -130,17 +130,13 @@ impl ConsumerGroupUpdate<'_> {
             let epoch = self.group.epoch.saturating_add(1);
             let reason = reason.unwrap_or(format_args!("the subscribed topics changed"));
             tracing::info!(group = %self.id, epoch, %reason, "rebalance started");
-            let record = match self.group.kind {
-                GroupKind::Streams => ConsumerRecord::StreamsGroup {
-                    epoch,
-                    topics_hash: hash,
-                    inputs: inputs.clone(),
-                },
-                _ => ConsumerRecord::Group { epoch, topics_hash: hash },
+            let record = match inputs {
+                Some(inputs) => ConsumerRecord::StreamsGroup { epoch, topics_hash: hash, inputs },
+                None => ConsumerRecord::Group { epoch, topics_hash: hash },
             };
             self.put(ConsumerKey::Group, record);
         }
-        if self.group.has_topics_record {
+        if self.group.has_topics_record() {
             crate::mark!(ConsumerTopicsRecordDropped);
             self.put_tombstone(ConsumerKey::Topics);
         }

@@ -109,7 +109,7 @@ impl ConsumerGroupUpdate<'_> {
         if topics_changed || subscription_changed {
             self.add_share_partitions();
         }
-        let initialized = self.group.share_partitions.clone();
+        let initialized = self.share_partitions().clone();
         self.assign_with(
             |_, topic| initialized.count(topic),
             |_, group| super::assign::assign(group),

@@ -7,7 +7,6 @@ use super::partition_metadata::{SharePartitions, contains, ids};
 use crate::codec::STRING_BYTES_MAX;
 use crate::group::consumer::update::ConsumerGroupUpdate;
 use crate::group::consumer::{ConsumerGroup, ConsumerKey, ConsumerRecord, GroupAccess, GroupKind};
-use crate::group::shard_state::Group;
 use crate::group::{GroupCoordinator, GroupError, GroupId, GroupReply};
 use crate::io::RequestId;
 use crate::time::Now;
@@ -32,14 +31,9 @@ pub(crate) struct ShareInitialization {
 }
 
 impl GroupCoordinator {
-    fn share_group(&self, id: &str) -> Result<Option<(&Group, &ConsumerGroup)>, GroupError> {
-        let found = self.find(id)?.and_then(|found| Some((found, &**found.persisted_consumer()?)));
-        Ok(found.filter(|(_, group)| group.kind == GroupKind::Share))
-    }
-
     /// Returns a share group with its changes that are not persisted yet.
     fn newest_share_group(&self, id: &str) -> Option<&ConsumerGroup> {
-        self.find(id).ok()??.consumer.as_deref().filter(|group| group.kind == GroupKind::Share)
+        self.find(id).ok()??.consumer.as_deref().filter(|group| group.kind() == GroupKind::Share)
     }
 
     pub(crate) fn is_share_group(&self, id: &str) -> bool {
@@ -52,25 +46,26 @@ impl GroupCoordinator {
 
     /// Returns the topics for which a group may have state.
     pub(crate) fn share_topics(&self, id: &str) -> Result<Vec<TopicId>, GroupError> {
-        Ok(self
-            .share_group(id)?
-            .iter()
-            .flat_map(|(_, group)| group.share_partitions.names.keys().copied())
-            .collect())
+        let group = self.find(id)?.and_then(|found| found.persisted_consumer());
+        let Some(partitions) = group.and_then(|group| group.share_partitions()) else {
+            return Ok(Vec::new());
+        };
+        Ok(partitions.names.keys().copied().collect())
     }
 
     pub(crate) fn initialized_share_partitions(&self, id: &str) -> Vec<PartitionId> {
-        self.newest_share_group(id)
-            .iter()
-            .flat_map(|group| ids(&group.share_partitions.initialized))
-            .collect()
+        match self.newest_share_group(id).and_then(ConsumerGroup::share_partitions) {
+            Some(partitions) => ids(&partitions.initialized).collect(),
+            None => Vec::new(),
+        }
     }
 
     /// Returns the partitions that must be initialized before they can be assigned, if there are any.
     pub(crate) fn share_initialization(&self, id: &str) -> Option<ShareInitialization> {
-        let (found, group) = self.share_group(id).ok()??;
-        let persisted = &group.share_partitions;
-        let newest = &found.consumer.as_ref()?.share_partitions;
+        let found = self.find(id).ok()??;
+        let group = found.persisted_consumer()?;
+        let persisted = group.share_partitions()?;
+        let newest = found.consumer.as_ref()?.share_partitions()?;
         // A partition that is added to a topic starts at 0, so that the group misses no record.
         let start =
             |id: PartitionId| if persisted.initialized.contains_key(&id.topic_id) { 0 } else { -1 };
@@ -106,9 +101,13 @@ impl GroupCoordinator {
 }
 
 impl ConsumerGroupUpdate<'_> {
+    pub(super) fn share_partitions(&self) -> &Arc<SharePartitions> {
+        self.group.share_partitions().expect("`update_group` checked the kind of the group")
+    }
+
     /// Lists the new partitions of the subscribed topics as initializing.
     pub(super) fn add_share_partitions(&mut self) {
-        let mut partitions = (*self.group.share_partitions).clone();
+        let mut partitions = SharePartitions::clone(self.share_partitions());
         for name in self.group.subscribed() {
             let Some(topic_id) = self.topics.id(&name) else { continue };
             for partition in 0..self.topics.partitions(topic_id) {
@@ -124,7 +123,7 @@ impl ConsumerGroupUpdate<'_> {
         {
             return Err(GroupError::NonEmptyGroup);
         }
-        let mut partitions = (*self.group.share_partitions).clone();
+        let mut partitions = SharePartitions::clone(self.share_partitions());
         match change {
             ShareChange::Alter(ids) => {
                 for id in ids {
@@ -135,9 +134,8 @@ impl ConsumerGroupUpdate<'_> {
                 }
             }
             ShareChange::Delete(topics) => {
-                for topic in topics
-                    .iter()
-                    .filter(|topic| self.group.share_partitions.names.contains_key(topic))
+                for topic in
+                    topics.iter().filter(|topic| self.share_partitions().names.contains_key(topic))
                 {
                     partitions.initializing.remove(topic);
                     partitions.initialized.remove(topic);
@@ -159,7 +157,7 @@ impl ConsumerGroupUpdate<'_> {
             ShareChange::Deleted(topics) => {
                 topics
                     .iter()
-                    .filter(|topic| self.group.share_partitions.deleting.contains(topic))
+                    .filter(|topic| self.share_partitions().deleting.contains(topic))
                     .for_each(|topic| partitions.forget(*topic));
             }
         }
@@ -178,7 +176,7 @@ impl ConsumerGroupUpdate<'_> {
             tracing::debug!(group = %self.id, topic = %name, "forgetting a deleted topic");
             partitions.forget(topic);
         }
-        if partitions != *self.group.share_partitions {
+        if partitions != **self.share_partitions() {
             self.put(ConsumerKey::Topics, ConsumerRecord::SharePartitions(Arc::new(partitions)));
         }
     }

@@ -8,7 +8,6 @@ use verdict_collections::ChunkSet;
 use super::layout::Layout;
 use super::tasks::{self, Role};
 use crate::group::consumer::member::without_epochs;
-use crate::group::consumer::{ConsumerGroup, GroupKind};
 use crate::group::{GroupCoordinator, GroupError, MemberView, ShardState};
 use crate::types::TopicName;
 use crate::wire::streams::{
@@ -23,25 +22,20 @@ impl GroupCoordinator {
         };
         shard
             .group(id)
-            .and_then(|found| found.consumer.as_ref()?.streams.topology.clone())
+            .and_then(|found| found.consumer.as_ref()?.topology().cloned())
             .unwrap_or_default()
     }
 
-    fn streams_group(&self, id: &str) -> Result<&Arc<ConsumerGroup>, GroupError> {
-        self.persisted_consumer(id)?
-            .filter(|it| it.kind == GroupKind::Streams)
-            .ok_or(GroupError::GroupIdNotFound)
-    }
-
     pub(crate) fn describe_streams(&self, id: &Arc<str>) -> Result<DescribedGroup, GroupError> {
-        let group = self.streams_group(id)?;
-        let topology = group.streams.topology.clone().unwrap_or_default();
+        let group = self.persisted_consumer(id)?.ok_or(GroupError::GroupIdNotFound)?;
+        let streams = group.streams().ok_or(GroupError::GroupIdNotFound)?;
+        let topology = streams.topology.clone().unwrap_or_default();
         let layout =
-            Layout::of(&topology, &self.topics).ok().filter(|_| group.streams.is_configured);
+            if streams.is_configured { Layout::of(&topology, &self.topics).ok() } else { None };
         let members = group.members.iter().map(|(member_id, member)| {
             let metadata = &member.metadata;
             let own = member.metadata.streams();
-            let offsets = group.streams.offsets.get(member_id).cloned().unwrap_or_default();
+            let offsets = streams.offsets.get(member_id).cloned().unwrap_or_default();
             DescribedMember {
                 member_id: member_id.clone(),
                 member_epoch: member.current.epoch,
@@ -74,8 +68,8 @@ impl GroupCoordinator {
 
     /// Returns the members of a streams group, each with the source partitions of its active tasks.
     pub(in crate::group) fn streams_member_views(&self, id: &str) -> Option<Vec<MemberView>> {
-        let group = self.streams_group(id).ok()?;
-        let topology = group.streams.topology.as_ref()?;
+        let group = self.persisted_consumer(id).ok()??;
+        let topology = group.topology()?;
         let views = group.members.iter().map(|(id, member)| {
             let mut partitions = Vec::new();
             for subtopology in &topology.subtopologies {

@@ -57,9 +57,14 @@ impl GroupCoordinator {
 }
 
 impl ConsumerGroupUpdate<'_> {
+    fn streams(&self) -> &StreamsState {
+        self.group.streams().expect("`update_group` checked the kind of the group")
+    }
+
     /// Returns the state for a change to a field that is not persisted.
     fn streams_mut(&mut self) -> &mut StreamsState {
-        Arc::make_mut(&mut Arc::make_mut(&mut self.group).streams)
+        let group = Arc::make_mut(&mut self.group);
+        group.streams_mut().expect("`update_group` checked the kind of the group")
     }
 
     fn leave_streams(
@@ -80,7 +85,7 @@ impl ConsumerGroupUpdate<'_> {
         beat: &StreamsHeartbeat<'_>,
     ) -> Result<StreamsHeartbeatReply, GroupError> {
         let (request, membership, settings) = (beat.request, beat.membership(), &beat.settings);
-        let (id, is_new_group) = (&request.member_id, self.group.streams.topology.is_none());
+        let (id, is_new_group) = (&request.member_id, self.streams().topology.is_none());
         if self.group.members.is_empty() {
             let assign_from = self.now.at.after_ms(settings.initial_delay_ms.unsigned_abs().into());
             let streams = self.streams_mut();
@@ -98,7 +103,7 @@ impl ConsumerGroupUpdate<'_> {
             crate::mark!(StreamsTopicsNotReady);
         }
         let validated_epoch = if layout.problem.is_none() { topology.epoch } else { -1 };
-        self.put_streams_epoch(is_member_changed, &settings.inputs(validated_epoch));
+        self.put_streams_epoch(is_member_changed, settings.inputs(validated_epoch));
         let delay = self.assign_tasks(&topology, &layout, settings);
         self.reconcile(id, false, membership.owned.as_deref())?;
         self.set_timer(
@@ -121,7 +126,7 @@ impl ConsumerGroupUpdate<'_> {
             let streams = self.streams_mut();
             streams.endpoints_epoch = streams.endpoints_epoch.wrapping_add(1);
         }
-        let endpoints_epoch = self.group.streams.endpoints_epoch;
+        let endpoints_epoch = self.streams().endpoints_epoch;
         let needs_endpoints = request.endpoint_information_epoch != endpoints_epoch
             || (is_new_group && endpoint(&member).is_some());
         let statuses = [layout.problem.clone(), delay]
@@ -153,17 +158,17 @@ impl ConsumerGroupUpdate<'_> {
     }
 
     /// Bumps the group epoch if an input of the assignment has changed.
-    fn put_streams_epoch(&mut self, is_member_changed: bool, inputs: &AssignmentInputs) {
+    fn put_streams_epoch(&mut self, is_member_changed: bool, inputs: AssignmentInputs) {
         if is_member_changed {
             self.put_epoch_with(
                 Some(format_args!("a member joined or changed its metadata")),
-                inputs,
+                Some(inputs),
             );
-        } else if *inputs != self.group.streams.inputs {
+        } else if inputs != self.streams().inputs {
             crate::mark!(StreamsInputsChanged);
             self.put_epoch_with(
                 Some(format_args!("the topics or the group configs changed")),
-                inputs,
+                Some(inputs),
             );
         } else if self.topics_version < self.topics.version {
             self.put_epoch(None);
@@ -176,7 +181,7 @@ impl ConsumerGroupUpdate<'_> {
             sent.subtopologies.order_by(Ord::cmp);
             Arc::new(sent)
         });
-        match (self.group.streams.topology.clone(), sent) {
+        match (self.streams().topology.clone(), sent) {
             (Some(known), Some(sent)) if sent.epoch >= known.epoch && sent != known => {
                 Err(GroupError::InvalidHeartbeat(
                     "the group has another topology; stop the application and delete the group to change it",
@@ -224,14 +229,14 @@ impl ConsumerGroupUpdate<'_> {
 
     /// Keeps the parts of a request that are not persisted.
     fn remember(&mut self, request: &HeartbeatRequest) {
-        if request.shutdown_application && self.group.streams.shutdown_by.is_none() {
+        if request.shutdown_application && self.streams().shutdown_by.is_none() {
             tracing::info!(group = %self.id, member = %request.member_id, "a member asked the application to shut down");
             self.streams_mut().shutdown_by = Some(request.member_id.clone());
         }
         if request.task_offsets.is_none() && request.task_end_offsets.is_none() {
             return;
         }
-        let mut all = self.group.streams.offsets.clone();
+        let mut all = self.streams().offsets.clone();
         let own = Arc::make_mut(all.entry(request.member_id.clone()).or_default());
         for (known, sent) in
             [(&mut own.current, &request.task_offsets), (&mut own.end, &request.task_end_offsets)]
@@ -254,7 +259,7 @@ impl ConsumerGroupUpdate<'_> {
         if self.group.target_epoch >= self.group.epoch {
             return None;
         }
-        if self.group.streams.assign_from.is_some_and(|from| self.now.at < from) {
+        if self.streams().assign_from.is_some_and(|from| self.now.at < from) {
             crate::mark!(StreamsAssignmentDelayed);
             return Some(status(
                 StatusCode::AssignmentDelayed,
@@ -314,7 +319,7 @@ impl ConsumerGroupUpdate<'_> {
             );
             status(StatusCode::StaleTopology, detail)
         });
-        let shutdown = self.group.streams.shutdown_by.as_ref().map(|by| {
+        let shutdown = self.streams().shutdown_by.as_ref().map(|by| {
             status(
                 StatusCode::ShutdownApplication,
                 format!("Member {by} had a fatal error and asked the application to shut down."),

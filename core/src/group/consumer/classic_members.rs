@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::assignment_key::AssignmentKey;
 use super::consumer_protocol::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use super::member::{
     ClassicMemberMetadata, ConsumerGroupMember, ConsumerMemberMetadata, CurrentAssignment,
@@ -23,7 +24,6 @@ use crate::group::{
 };
 use crate::io::RequestId;
 use crate::time::Now;
-use crate::types::TopicId;
 
 impl GroupCoordinator {
     /// Returns whether the group is a consumer group, for routing classic-protocol requests. A
@@ -158,7 +158,7 @@ impl ConsumerGroupUpdate<'_> {
             metadata_from_join(before.as_ref().map(|member| &member.metadata), join, &subscription);
         let before = before.unwrap_or_default();
         let changed = self.subscribe(&id, &before.metadata, member_metadata)?;
-        let owned: Vec<(TopicId, Vec<i32>)> = self
+        let owned: Vec<(AssignmentKey, Vec<i32>)> = self
             .partitions_by_id(subscription.owned)
             .into_iter()
             .map(|(topic, one)| (topic, one.into_iter().collect()))

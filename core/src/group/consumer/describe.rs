@@ -3,7 +3,8 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::member::{ConsumerGroupMember, PartitionsByTopicId, without_epochs};
+use super::assignment_key::PartitionsByKey;
+use super::member::{ConsumerGroupMember, without_epochs};
 use super::state::{ConsumerGroup, ConsumerState};
 use crate::group::{GroupCoordinator, GroupError, MemberId, ShardState};
 use crate::types::{TopicId, TopicName};
@@ -123,10 +124,11 @@ impl GroupCoordinator {
         }
     }
 
-    fn with_names(&self, partitions: &PartitionsByTopicId) -> Vec<(TopicId, TopicName, Vec<i32>)> {
-        let named = partitions.iter().filter_map(|(topic, one)| {
-            let name = self.topics.name(*topic)?.clone();
-            Some((*topic, name, one.iter().copied().collect()))
+    fn with_names(&self, partitions: &PartitionsByKey) -> Vec<(TopicId, TopicName, Vec<i32>)> {
+        let named = partitions.iter().filter_map(|(key, one)| {
+            let topic = key.topic_id();
+            let name = self.topics.name(topic)?.clone();
+            Some((topic, name, one.iter().copied().collect()))
         });
         named.collect()
     }

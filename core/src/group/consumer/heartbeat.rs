@@ -11,7 +11,7 @@ use super::heartbeat_messages::ConsumerHeartbeat;
 use super::heartbeat_messages::ConsumerHeartbeatReply;
 use super::member::{
     ConsumerGroupMember, ConsumerMemberMetadata, CurrentAssignment,
-    LEAVE_GROUP_STATIC_MEMBER_EPOCH, without_epochs,
+    LEAVE_GROUP_STATIC_MEMBER_EPOCH, OwnedPartitions, by_topic_id, without_epochs,
 };
 use super::record::{ConsumerKey, ConsumerRecord};
 use super::regex::RegexChange;
@@ -82,13 +82,14 @@ impl ConsumerGroupUpdate<'_> {
             "" => Arc::from(self.ids.next_id().to_kafka().to_string()),
             _ => request.member.clone(),
         };
-        let before = self.heartbeating_member(&id, request)?;
+        let owned = request.owned_by_key();
+        let before = self.heartbeating_member(&id, request, owned.as_deref())?;
         let metadata =
             metadata_from_heartbeat(before.as_ref().map(|member| &member.metadata), request);
         let before = before.unwrap_or_default();
         let subscription_changed = self.subscribe(&id, &before.metadata, metadata)?;
         self.assign();
-        self.reconcile(&id, subscription_changed, request.owned.as_deref())?;
+        self.reconcile(&id, subscription_changed, owned.as_deref())?;
         let session_ms = self.consumer_config.session_timeout_ms;
         self.set_timer(MemberTimeoutKind::Session, &id, Some(session_ms));
         let now = self.group.members.get(&id).map(|member| member.current.clone());
@@ -99,7 +100,7 @@ impl ConsumerGroupUpdate<'_> {
             member: id,
             epoch: now.epoch,
             interval_ms: self.consumer_config.heartbeat_interval_ms,
-            assignment: send_assignment.then(|| without_epochs(&now.assigned)),
+            assignment: send_assignment.then(|| by_topic_id(without_epochs(&now.assigned))),
         };
         Ok(Some(GroupReply::ConsumerHeartbeat(Box::new(Ok(reply)))))
     }
@@ -109,11 +110,12 @@ impl ConsumerGroupUpdate<'_> {
         &mut self,
         id: &MemberId,
         request: &ConsumerHeartbeat,
+        owned: OwnedPartitions<'_>,
     ) -> Result<Option<ConsumerGroupMember>, GroupError> {
         self.check_max_size(id, request.instance.as_deref())?;
         match &request.instance {
-            None => self.dynamic_member(id, request),
-            Some(instance) => self.static_member_of(instance, id, request),
+            None => self.dynamic_member(id, request, owned),
+            Some(instance) => self.static_member_of(instance, id, request, owned),
         }
     }
 
@@ -135,10 +137,11 @@ impl ConsumerGroupUpdate<'_> {
         &self,
         id: &MemberId,
         request: &ConsumerHeartbeat,
+        owned: OwnedPartitions<'_>,
     ) -> Result<Option<ConsumerGroupMember>, GroupError> {
         match self.group.members.get(id) {
             Some(member) => {
-                check_epoch(&member.current, request)?;
+                check_epoch(&member.current, request, owned)?;
                 Ok(Some((**member).clone()))
             }
             None if request.joins() => Ok(None),
@@ -151,10 +154,11 @@ impl ConsumerGroupUpdate<'_> {
         instance: &Arc<str>,
         id: &MemberId,
         request: &ConsumerHeartbeat,
+        owned: OwnedPartitions<'_>,
     ) -> Result<Option<ConsumerGroupMember>, GroupError> {
         if !request.joins() {
             let id = self.static_member(instance, id)?;
-            return self.dynamic_member(&id, request);
+            return self.dynamic_member(&id, request, owned);
         }
         let Some(old) = self.group.static_member(instance).cloned() else {
             return Ok(self.group.members.get(id).map(|member| (**member).clone()));
@@ -253,13 +257,17 @@ pub(super) fn metadata_from_heartbeat(
 
 /// Validates the member epoch. The previous epoch is also accepted, since the response with the new
 /// one may have been lost, provided that the member owns only partitions that are assigned to it.
-fn check_epoch(current: &CurrentAssignment, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
+fn check_epoch(
+    current: &CurrentAssignment,
+    request: &ConsumerHeartbeat,
+    owned: OwnedPartitions<'_>,
+) -> Result<(), GroupError> {
     if request.joins() || request.epoch == current.epoch {
         return Ok(());
     }
     let is_behind = request.epoch < current.epoch
         && request.epoch == current.previous_epoch
-        && current.covers(request.owned.as_deref());
+        && current.covers(owned);
     if is_behind {
         crate::mark!(ConsumerEpochAnswerLost);
         return Ok(());

@@ -3,6 +3,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use super::assignment_key::AssignmentKey;
 use super::member::{
     LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH, PartitionsByTopicId,
 };
@@ -58,6 +59,11 @@ pub struct ConsumerHeartbeatReply {
 impl ConsumerHeartbeat {
     pub(super) const fn joins(&self) -> bool {
         self.epoch == 0
+    }
+
+    pub(super) fn owned_by_key(&self) -> Option<Vec<(AssignmentKey, Vec<i32>)>> {
+        let owned = self.owned.as_ref()?.iter();
+        Some(owned.map(|(topic, all)| (AssignmentKey::Topic(*topic), all.clone())).collect())
     }
 
     /// Returns whether this is a full request, which gets a full response.

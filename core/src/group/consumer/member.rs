@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
+use super::assignment_key::{AssignmentKey, PartitionsByKey};
 use crate::group::JoinProtocol;
 use crate::types::{TopicId, TopicName};
 use crate::wire::streams::{Endpoint, KeyValue};
@@ -14,8 +15,11 @@ use crate::wire::streams::{Endpoint, KeyValue};
 /// Partitions by topic id. Topics without partitions are omitted.
 pub type PartitionsByTopicId = BTreeMap<TopicId, BTreeSet<i32>>;
 
-/// Partitions by topic id, each with the epoch in which it was assigned to the member.
-pub(in crate::group) type AssignmentEpochs = ChunkMap<TopicId, ChunkMap<i32, i32>>;
+/// Partitions or tasks, each with the epoch in which it was assigned to the member.
+pub(in crate::group) type AssignmentEpochs = ChunkMap<AssignmentKey, ChunkMap<i32, i32>>;
+
+/// The partitions that a member reports as owned; `None` if the request omits them.
+pub(super) type OwnedPartitions<'a> = Option<&'a [(AssignmentKey, Vec<i32>)]>;
 
 /// Epoch of a member that is not in the group.
 pub(super) const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
@@ -151,16 +155,25 @@ impl Default for CurrentAssignment {
 
 impl CurrentAssignment {
     /// Returns the partitions that the member owns: assigned or pending revocation.
-    pub(in crate::group) fn owned_partitions(&self) -> impl Iterator<Item = (TopicId, i32)> {
+    pub(in crate::group) fn owned_partitions(&self) -> impl Iterator<Item = (AssignmentKey, i32)> {
         let both = self.assigned.iter().chain(&self.revoking);
-        both.flat_map(|(topic, partitions)| partitions.keys().map(|partition| (*topic, *partition)))
+        both.flat_map(|(key, partitions)| partitions.keys().map(|partition| (*key, *partition)))
     }
 
     /// Returns the assignment epoch of a partition that is assigned or pending revocation.
-    pub(in crate::group) fn assignment_epoch(&self, topic: TopicId, partition: i32) -> Option<i32> {
+    pub(in crate::group) fn assignment_epoch(
+        &self,
+        key: AssignmentKey,
+        partition: i32,
+    ) -> Option<i32> {
         let of =
-            |all: &AssignmentEpochs| all.get(&topic).and_then(|one| one.get(&partition)).copied();
+            |all: &AssignmentEpochs| all.get(&key).and_then(|one| one.get(&partition)).copied();
         of(&self.assigned).or_else(|| of(&self.revoking))
+    }
+
+    /// Returns whether the member owns a task in any role.
+    pub(super) fn has_copy(&self, key: AssignmentKey, partition: i32) -> bool {
+        key.in_every_role().iter().any(|copy| self.assignment_epoch(*copy, partition).is_some())
     }
 
     /// Returns whether the member is Stable in this epoch.
@@ -169,10 +182,10 @@ impl CurrentAssignment {
     }
 
     /// Returns whether all of `owned` is assigned to the member. Returns false for `None`.
-    pub(super) fn covers(&self, owned: Option<&[(TopicId, Vec<i32>)]>) -> bool {
+    pub(super) fn covers(&self, owned: OwnedPartitions<'_>) -> bool {
         owned.is_some_and(|owned| {
-            owned.iter().all(|(topic, partitions)| {
-                let assigned = self.assigned.get(topic);
+            owned.iter().all(|(key, partitions)| {
+                let assigned = self.assigned.get(key);
                 assigned.is_some_and(|one| partitions.iter().all(|at| one.contains_key(at)))
             })
         })
@@ -193,14 +206,22 @@ impl ConsumerGroupMember {
 }
 
 /// Returns the partitions without their assignment epochs.
-pub(super) fn without_epochs(epochs: &AssignmentEpochs) -> PartitionsByTopicId {
-    epochs.iter().map(|(topic, one)| (*topic, one.keys().copied().collect())).collect()
+pub(super) fn without_epochs(epochs: &AssignmentEpochs) -> PartitionsByKey {
+    epochs.iter().map(|(key, one)| (*key, one.keys().copied().collect())).collect()
 }
 
 /// Returns the partitions, each with assignment epoch `epoch`.
-pub(super) fn with_epoch(partitions: &PartitionsByTopicId, epoch: i32) -> AssignmentEpochs {
-    let topic = |(topic, one): (&TopicId, &BTreeSet<i32>)| {
-        (*topic, one.iter().map(|partition| (*partition, epoch)).collect())
-    };
-    partitions.iter().map(topic).collect()
+pub(super) fn with_epoch(partitions: &PartitionsByKey, epoch: i32) -> AssignmentEpochs {
+    let epochs = |all: &BTreeSet<i32>| all.iter().map(|partition| (*partition, epoch)).collect();
+    partitions.iter().map(|(key, all)| (*key, epochs(all))).collect()
+}
+
+/// Converts an assignment of a consumer group or a share group for a response or an assignor.
+pub(super) fn by_topic_id(partitions: PartitionsByKey) -> PartitionsByTopicId {
+    partitions.into_iter().map(|(key, all)| (key.topic_id(), all)).collect()
+}
+
+/// The inverse of [`by_topic_id`].
+pub(super) fn by_key(partitions: PartitionsByTopicId) -> PartitionsByKey {
+    partitions.into_iter().map(|(topic, all)| (AssignmentKey::Topic(topic), all)).collect()
 }

@@ -8,12 +8,13 @@ use alloc::vec::Vec;
 
 use verdict_collections::ChunkSet;
 
+use super::assignment_key::{AssignmentKey, PartitionsByKey};
 use super::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, PartitionsByName,
 };
 use super::member::{
     ClassicMemberMetadata, ConsumerGroupMember, ConsumerMemberMetadata, CurrentAssignment,
-    MemberState, PartitionsByTopicId, with_epoch,
+    MemberState, with_epoch,
 };
 use super::record::{ConsumerKey, ConsumerRecord};
 use super::update::{ConsumerGroupUpdate, DowngradedGroup, LeavingMemberIds, MemberTimeoutKind};
@@ -69,7 +70,7 @@ impl ConsumerGroupUpdate<'_> {
     ) -> Result<ConsumerGroupMember, GroupError> {
         let unreadable = |_| GroupError::GroupIdNotFound;
         let assigned = if old.assignment.is_empty() {
-            PartitionsByTopicId::new()
+            PartitionsByKey::new()
         } else {
             let assignment =
                 ConsumerProtocolAssignment::decode(&old.assignment).map_err(unreadable)?;
@@ -127,13 +128,13 @@ impl ConsumerGroupUpdate<'_> {
         }
     }
 
-    pub(super) fn partitions_by_id(&self, named: PartitionsByName) -> PartitionsByTopicId {
-        let mut partitions = PartitionsByTopicId::new();
+    pub(super) fn partitions_by_id(&self, named: PartitionsByName) -> PartitionsByKey {
+        let mut partitions = PartitionsByKey::new();
         for (topic, of_topic) in named {
             if let Some(id) = self.topics.id(&topic)
                 && !of_topic.is_empty()
             {
-                partitions.entry(id).or_default().extend(of_topic);
+                partitions.entry(AssignmentKey::Topic(id)).or_default().extend(of_topic);
             }
         }
         partitions

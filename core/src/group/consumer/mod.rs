@@ -15,6 +15,7 @@
 //!   of a client's pattern is bounded.
 
 mod assign;
+mod assignment_key;
 mod classic_members;
 mod config;
 mod consumer_protocol;

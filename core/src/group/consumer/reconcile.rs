@@ -2,26 +2,22 @@
 //! partitions, then receives those that no other member owns (Kafka's `CurrentAssignmentBuilder`).
 
 use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::member::{AssignmentEpochs, CurrentAssignment, MemberState, PartitionsByTopicId};
+use super::assignment_key::{AssignmentKey, PartitionsByKey};
+use super::member::{AssignmentEpochs, CurrentAssignment, MemberState, OwnedPartitions};
 use crate::group::GroupError;
-use crate::types::TopicId;
-
-/// The partitions that a member reports as owned; `None` if the request omits them.
-pub(super) type OwnedPartitions<'a> = Option<&'a [(TopicId, Vec<i32>)]>;
 
 /// The inputs of a reconciliation step.
 pub(super) struct ReconcileStep<'a> {
     pub(super) target_epoch: i32,
-    pub(super) target: &'a PartitionsByTopicId,
-    pub(super) subscribed: &'a ChunkSet<TopicId>,
+    pub(super) target: &'a PartitionsByKey,
+    pub(super) subscribed: &'a ChunkSet<AssignmentKey>,
     pub(super) subscription_changed: bool,
     pub(super) owned: OwnedPartitions<'a>,
     /// Returns whether another member owns the partition.
-    pub(super) is_held: &'a dyn Fn(TopicId, i32) -> bool,
+    pub(super) is_held: &'a dyn Fn(AssignmentKey, i32) -> bool,
 }
 
 impl ReconcileStep<'_> {
@@ -50,8 +46,8 @@ impl ReconcileStep<'_> {
     /// Returns whether the member may still own any of the revoked partitions.
     fn still_owns(&self, revoked: &AssignmentEpochs) -> bool {
         let Some(owned) = self.owned else { return true };
-        owned.iter().any(|(topic, partitions)| {
-            let revoked = revoked.get(topic);
+        owned.iter().any(|(key, partitions)| {
+            let revoked = revoked.get(key);
             revoked.is_some_and(|one| partitions.iter().any(|at| one.contains_key(at)))
         })
     }
@@ -59,15 +55,15 @@ impl ReconcileStep<'_> {
     /// Revokes the partitions of unsubscribed topics immediately, without changing the member
     /// epoch.
     fn within_epoch(&self, member: &CurrentAssignment) -> CurrentAssignment {
-        let unsubscribed = |topic: &TopicId| !self.subscribed.contains(topic);
+        let unsubscribed = |key: &AssignmentKey| !self.subscribed.contains(key);
         if !self.subscription_changed || !member.assigned.keys().any(unsubscribed) {
             return member.clone();
         }
         let (revoked, assigned): (AssignmentEpochs, AssignmentEpochs) =
-            member.assigned.clone().into_iter().partition(|(topic, _)| unsubscribed(topic));
+            member.assigned.clone().into_iter().partition(|(key, _)| unsubscribed(key));
         let mut revoking = member.revoking.clone();
-        for (topic, partitions) in revoked {
-            revoking.entry(topic).or_default().extend(partitions);
+        for (key, partitions) in revoked {
+            revoking.entry(key).or_default().extend(partitions);
         }
         if self.still_owns(&revoking) {
             return moved(member, MemberState::Unrevoked, member.epoch, assigned, revoking);
@@ -77,35 +73,35 @@ impl ReconcileStep<'_> {
 
     fn towards_target(&self, member: &CurrentAssignment, epoch: i32) -> CurrentAssignment {
         let empty = BTreeSet::new();
-        let target_of = |topic: &TopicId| match self.subscribed.contains(topic) {
-            true => self.target.get(topic).unwrap_or(&empty),
+        let target_of = |key: &AssignmentKey| match self.subscribed.contains(key) {
+            true => self.target.get(key).unwrap_or(&empty),
             false => &empty,
         };
         let mut assigned = AssignmentEpochs::new();
         let mut revoking = AssignmentEpochs::new();
-        for (topic, partitions) in &member.assigned {
-            let target = target_of(topic);
+        for (key, partitions) in &member.assigned {
+            let target = target_of(key);
             for (partition, since) in partitions {
                 let to = if target.contains(partition) { &mut assigned } else { &mut revoking };
-                to.entry(*topic).or_default().insert(*partition, *since);
+                to.entry(*key).or_default().insert(*partition, *since);
             }
         }
         if !revoking.is_empty() && self.still_owns(&revoking) {
             return moved(member, MemberState::Unrevoked, epoch, assigned, revoking);
         }
         let mut state = MemberState::Stable;
-        for topic in self.target.keys() {
-            for partition in target_of(topic) {
+        for key in self.target.keys() {
+            for partition in target_of(key) {
                 let has = |all: &ChunkMap<i32, i32>| all.contains_key(partition);
-                if assigned.get(topic).is_some_and(has) {
+                if assigned.get(key).is_some_and(has) {
                     continue;
                 }
-                if (self.is_held)(*topic, *partition) {
+                if (self.is_held)(*key, *partition) {
                     crate::mark!(ConsumerWaitsForRelease);
                     state = MemberState::Unreleased;
                 } else {
-                    let topic_epochs = assigned.entry(*topic).or_default();
-                    topic_epochs.insert(*partition, self.target_epoch);
+                    let epochs = assigned.entry(*key).or_default();
+                    epochs.insert(*partition, self.target_epoch);
                 }
             }
         }
@@ -128,21 +124,22 @@ mod tests {
     use alloc::vec;
 
     use super::*;
+    use crate::types::TopicId;
 
-    const A: TopicId = TopicId(1);
-    const B: TopicId = TopicId(2);
+    const A: AssignmentKey = AssignmentKey::Topic(TopicId(1));
+    const B: AssignmentKey = AssignmentKey::Topic(TopicId(2));
 
-    fn partitions(all: &[(TopicId, &[i32])]) -> PartitionsByTopicId {
+    fn partitions(all: &[(AssignmentKey, &[i32])]) -> PartitionsByKey {
         all.iter().map(|(topic, one)| (*topic, one.iter().copied().collect())).collect()
     }
 
     /// Returns these partitions with assignment epoch 5.
-    fn since_5(all: &[(TopicId, &[i32])]) -> AssignmentEpochs {
+    fn since_5(all: &[(AssignmentKey, &[i32])]) -> AssignmentEpochs {
         let since = |one: &&[i32]| one.iter().map(|at| (*at, 5)).collect();
         all.iter().map(|(topic, one)| (*topic, since(one))).collect()
     }
 
-    fn stable(epoch: i32, assigned: &[(TopicId, &[i32])]) -> CurrentAssignment {
+    fn stable(epoch: i32, assigned: &[(AssignmentKey, &[i32])]) -> CurrentAssignment {
         CurrentAssignment {
             epoch,
             previous_epoch: 5,
@@ -155,7 +152,7 @@ mod tests {
     /// member owns them.
     fn step(
         member: &CurrentAssignment,
-        subscribed: &[TopicId],
+        subscribed: &[AssignmentKey],
         subscription_changed: bool,
         owned: OwnedPartitions<'_>,
     ) -> Result<CurrentAssignment, GroupError> {

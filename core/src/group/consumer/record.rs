@@ -11,9 +11,9 @@ use alloc::vec::Vec;
 use bytes::{BufMut, Bytes, BytesMut};
 use verdict_collections::{ChunkMap, ChunkSet};
 
+use super::assignment_key::{AssignmentKey, PartitionsByKey};
 use super::member::{
-    AssignmentEpochs, ClassicMemberMetadata, ConsumerMemberMetadata, CurrentAssignment,
-    MemberState, PartitionsByTopicId,
+    AssignmentEpochs, ClassicMemberMetadata, ConsumerMemberMetadata, CurrentAssignment, MemberState,
 };
 use crate::codec::{
     RecordDecodeError, RecordReader, put_compact_length, put_compact_nullable_string,
@@ -105,7 +105,7 @@ pub(in crate::group) enum ConsumerRecord {
     Topics,
     Member(Arc<ConsumerMemberMetadata>),
     TargetEpoch { epoch: i32, at_ms: i64 },
-    Target(Arc<PartitionsByTopicId>),
+    Target(Arc<PartitionsByKey>),
     Current(Arc<CurrentAssignment>),
     Regex(Arc<ResolvedRegex>),
     SharePartitions(Arc<super::share::SharePartitions>),
@@ -232,10 +232,10 @@ pub(super) fn numbers(reader: &mut RecordReader<'_>) -> Result<Vec<i32>, RecordD
     reader.compact_array(RecordReader::i32)
 }
 
-pub(super) fn put_partitions(out: &mut BytesMut, partitions: &PartitionsByTopicId) {
+pub(super) fn put_partitions(out: &mut BytesMut, partitions: &PartitionsByKey) {
     put_compact_length(out, partitions.len());
-    for (topic, partitions) in partitions {
-        out.put_u128(topic.0);
+    for (key, partitions) in partitions {
+        out.put_u128(key.topic_id().0);
         put_numbers(out, partitions.iter());
         put_uvarint(out, 0);
     }
@@ -243,13 +243,17 @@ pub(super) fn put_partitions(out: &mut BytesMut, partitions: &PartitionsByTopicI
 
 pub(super) fn read_partitions(
     reader: &mut RecordReader<'_>,
-) -> Result<PartitionsByTopicId, RecordDecodeError> {
+) -> Result<PartitionsByKey, RecordDecodeError> {
     let topics = reader.compact_array(|reader| {
-        let topic = (TopicId(reader.uuid()?), numbers(reader)?.into_iter().collect());
+        let topic = (read_topic_key(reader)?, numbers(reader)?.into_iter().collect());
         reader.tagged_fields(|_, _| Ok(()))?;
         Ok(topic)
     })?;
     Ok(topics.into_iter().collect())
+}
+
+fn read_topic_key(reader: &mut RecordReader<'_>) -> Result<AssignmentKey, RecordDecodeError> {
+    Ok(AssignmentKey::Topic(TopicId(reader.uuid()?)))
 }
 
 fn put_blob(out: &mut BytesMut, bytes: &[u8]) {
@@ -335,8 +339,8 @@ fn put_current_assignment(out: &mut BytesMut, current: &CurrentAssignment) {
     out.put_i8(current.state.code());
     for epochs in [&current.assigned, &current.revoking] {
         put_compact_length(out, epochs.len());
-        for (topic, partitions) in epochs {
-            out.put_u128(topic.0);
+        for (key, partitions) in epochs {
+            out.put_u128(key.topic_id().0);
             put_assigned(out, partitions);
         }
     }
@@ -361,7 +365,7 @@ fn epochs(
     default: i32,
 ) -> Result<AssignmentEpochs, RecordDecodeError> {
     let topics = reader
-        .compact_array(|reader| Ok((TopicId(reader.uuid()?), read_assigned(reader, default)?)))?;
+        .compact_array(|reader| Ok((read_topic_key(reader)?, read_assigned(reader, default)?)))?;
     Ok(topics.into_iter().filter(|(_, by_partition)| !by_partition.is_empty()).collect())
 }
 

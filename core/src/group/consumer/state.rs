@@ -8,13 +8,12 @@ use alloc::vec::Vec;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
+use super::assignment_key::{AssignmentKey, PartitionsByKey, Role};
 use super::kind::{GroupKind, KindState};
-use super::member::{
-    ConsumerGroupMember, CurrentAssignment, LEAVE_GROUP_MEMBER_EPOCH, PartitionsByTopicId,
-};
+use super::member::{ConsumerGroupMember, CurrentAssignment, LEAVE_GROUP_MEMBER_EPOCH};
 use super::record::{ConsumerKey, ConsumerRecord, ResolvedRegex};
 use super::share::SharePartitions;
-use super::streams::{Role, StreamsState, copies_of};
+use super::streams::StreamsState;
 use super::subscription_counts::SubscriptionCounts;
 use super::topic_metadata::GroupTopicsImage;
 use crate::config::Assignors;
@@ -60,13 +59,13 @@ pub(in crate::group) struct ConsumerGroup {
     pub(in crate::group) target_epoch: i32,
     /// Wall-clock time at which the target assignment was computed, in ms; 0 if never.
     pub(in crate::group) target_at_ms: i64,
-    pub(in crate::group) targets: ChunkMap<MemberId, Arc<PartitionsByTopicId>>,
+    pub(in crate::group) targets: ChunkMap<MemberId, Arc<PartitionsByKey>>,
     pub(in crate::group) regexes: ChunkMap<Arc<str>, Arc<ResolvedRegex>>,
     counts: SubscriptionCounts,
     /// Static members by instance id.
     static_members: ChunkMap<Arc<str>, MemberId>,
     /// The owner of each partition that is assigned or pending revocation.
-    owners: ChunkMap<(TopicId, i32), MemberId>,
+    owners: ChunkMap<(AssignmentKey, i32), MemberId>,
 }
 
 impl ConsumerGroup {
@@ -251,7 +250,7 @@ impl ConsumerGroup {
 
     /// Returns a predicate for the partitions or tasks that `id` cannot get until another member has
     /// revoked them. An active task is exclusive in the group, and any copy within a process.
-    pub(super) fn held_by_others(&self, id: &MemberId) -> impl Fn(TopicId, i32) -> bool {
+    pub(super) fn held_by_others(&self, id: &MemberId) -> impl Fn(AssignmentKey, i32) -> bool {
         let process =
             |member: &ConsumerGroupMember| Some(member.metadata.streams.as_ref()?.process.clone());
         let mut siblings = Vec::new();
@@ -264,20 +263,15 @@ impl ConsumerGroup {
             );
         }
         move |key, at| {
-            let is_exclusive = own_process.is_none() || Role::Active.is_role_of(key);
-            let has_copy = |member: &ConsumerGroupMember| {
-                copies_of(key)
-                    .iter()
-                    .any(|copy| member.current.assignment_epoch(*copy, at).is_some())
-            };
+            let is_exclusive = own_process.is_none() || key.has_role(Role::Active);
             (is_exclusive && self.owner(key, at).is_some_and(|owner| owner != id))
-                || siblings.iter().any(|(_, member)| has_copy(member))
+                || siblings.iter().any(|(_, member)| member.current.has_copy(key, at))
         }
     }
 
     /// Returns the key under which an assignment has the partitions of a topic that the group reads.
-    pub(super) fn assignment_key(&self, name: &TopicName, id: TopicId) -> Option<TopicId> {
-        let Some(topology) = self.topology() else { return Some(id) };
+    pub(super) fn assignment_key(&self, name: &TopicName, id: TopicId) -> Option<AssignmentKey> {
+        let Some(topology) = self.topology() else { return Some(AssignmentKey::Topic(id)) };
         let reader = topology
             .subtopologies
             .iter()
@@ -289,11 +283,11 @@ impl ConsumerGroup {
         self.static_members.get(instance)
     }
 
-    pub(in crate::group) fn owner(&self, topic: TopicId, partition: i32) -> Option<&MemberId> {
-        self.owners.get(&(topic, partition))
+    pub(in crate::group) fn owner(&self, key: AssignmentKey, partition: i32) -> Option<&MemberId> {
+        self.owners.get(&(key, partition))
     }
 
-    pub(in crate::group) fn target(&self, id: &str) -> PartitionsByTopicId {
+    pub(in crate::group) fn target(&self, id: &str) -> PartitionsByKey {
         self.targets.get(id).map(|target| (**target).clone()).unwrap_or_default()
     }
 
@@ -319,18 +313,23 @@ impl ConsumerGroup {
     }
 
     /// Returns the keys that a member's assignment may have.
-    pub(super) fn topic_ids_of(
+    pub(super) fn subscribed_keys(
         &self,
         member: &ConsumerGroupMember,
         topics: &GroupTopicsImage,
-    ) -> ChunkSet<TopicId> {
+    ) -> ChunkSet<AssignmentKey> {
         let Some(topology) = self.topology() else {
-            return topics.ids(&self.topics_of(member));
+            let names = self.topics_of(member);
+            return names
+                .iter()
+                .filter_map(|name| topics.id(name))
+                .map(AssignmentKey::Topic)
+                .collect();
         };
         topology
             .subtopologies
             .iter()
-            .flat_map(|it| copies_of(Role::Active.key(&it.subtopology_id)))
+            .flat_map(|it| Role::Active.key(&it.subtopology_id).in_every_role())
             .collect()
     }
 
@@ -391,7 +390,7 @@ impl ConsumerGroup {
                 let is_exclusive = match self.kind() {
                     GroupKind::Consumer => true,
                     GroupKind::Share => false,
-                    GroupKind::Streams => Role::Active.is_role_of(key),
+                    GroupKind::Streams => key.has_role(Role::Active),
                 };
                 assert!(
                     !is_exclusive || self.owner(key, at) == Some(id),

@@ -5,8 +5,12 @@ use alloc::sync::Arc;
 use verdict_collections::ChunkMap;
 
 use super::assign;
-use super::member::{ConsumerGroupMember, CurrentAssignment, MemberState, PartitionsByTopicId};
-use super::reconcile::{OwnedPartitions, ReconcileStep};
+use super::assignment_key::PartitionsByKey;
+use super::member::{
+    ConsumerGroupMember, CurrentAssignment, MemberState, OwnedPartitions, PartitionsByTopicId,
+    by_key, by_topic_id,
+};
+use super::reconcile::ReconcileStep;
 use super::record::{ConsumerKey, ConsumerRecord};
 use super::topic_metadata::GroupTopicsImage;
 use super::update::{ConsumerGroupUpdate, MemberTimeoutKind};
@@ -31,19 +35,20 @@ impl ConsumerGroupUpdate<'_> {
         }
         let mut group = assign::GroupSpec::default();
         for (id, member) in &self.group.members {
-            let topics = self.group.topic_ids_of(member, self.topics);
+            let topics = self.topics.ids(&self.group.topics_of(member));
             for topic in &topics {
                 group.partitions.entry(*topic).or_insert_with(|| partitions(self.topics, *topic));
             }
             let instance = member.metadata.instance.clone();
-            let target = self.group.target(id);
+            let target = by_topic_id(self.group.target(id));
             group.members.insert(id.clone(), assign::MemberSpec { instance, topics, target });
         }
-        self.put_targets(assignor(self.group.assignor(self.consumer_config.assignors), &group));
+        let targets = assignor(self.group.assignor(self.consumer_config.assignors), &group);
+        self.put_targets(targets.into_iter().map(|(id, target)| (id, by_key(target))).collect());
     }
 
     /// Stores a new target assignment for the current group epoch.
-    pub(super) fn put_targets(&mut self, targets: ChunkMap<MemberId, PartitionsByTopicId>) {
+    pub(super) fn put_targets(&mut self, targets: ChunkMap<MemberId, PartitionsByKey>) {
         for (id, target) in targets {
             let is_same = self.group.targets.get(&id).is_some_and(|former| **former == target);
             if !is_same {
@@ -100,12 +105,12 @@ impl ConsumerGroupUpdate<'_> {
         subscription_changed: bool,
         owned: OwnedPartitions<'_>,
     ) -> Result<CurrentAssignment, GroupError> {
-        let empty = PartitionsByTopicId::new();
+        let empty = PartitionsByKey::new();
         let group = &self.group;
         let step = ReconcileStep {
             target_epoch: group.target_epoch,
             target: group.targets.get(id).map_or(&empty, |target| &**target),
-            subscribed: &group.topic_ids_of(member, self.topics),
+            subscribed: &group.subscribed_keys(member, self.topics),
             subscription_changed,
             owned,
             is_held: &group.held_by_others(id),

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::member::PartitionsByTopicId;
+use super::assignment_key::PartitionsByKey;
 use crate::types::{TopicId, TopicName};
 
 /// Ids, names and partition counts of all topics.
@@ -77,10 +77,10 @@ impl GroupTopicsImage {
     }
 
     /// Converts topic ids to names, as the classic protocol requires. Deleted topics are omitted.
-    pub(super) fn named(&self, partitions: &PartitionsByTopicId) -> Vec<(TopicName, Vec<i32>)> {
-        let named = partitions
-            .iter()
-            .filter_map(|(id, one)| Some((self.name(*id)?.clone(), one.iter().copied().collect())));
+    pub(super) fn named(&self, partitions: &PartitionsByKey) -> Vec<(TopicName, Vec<i32>)> {
+        let named = partitions.iter().filter_map(|(key, one)| {
+            Some((self.name(key.topic_id())?.clone(), one.iter().copied().collect()))
+        });
         named.collect()
     }
 

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use crate::codec::STRING_BYTES_MAX;
 use crate::group::consumer::member::{
-    ConsumerMemberMetadata, CurrentAssignment, with_epoch, without_epochs,
+    ConsumerMemberMetadata, CurrentAssignment, by_topic_id, with_epoch, without_epochs,
 };
 use crate::group::consumer::update::{ConsumerGroupUpdate, GroupUpdateResult, MemberTimeoutKind};
 use crate::group::consumer::{ConsumerKey, ConsumerRecord, GroupAccess, GroupKind};
@@ -124,7 +124,7 @@ impl ConsumerGroupUpdate<'_> {
         let assigned = without_epochs(&current.assigned);
         let is_news =
             request.topics.is_some() || assigned != without_epochs(&before.current.assigned);
-        (reply.epoch, reply.assignment) = (current.epoch, is_news.then_some(assigned));
+        (reply.epoch, reply.assignment) = (current.epoch, is_news.then(|| by_topic_id(assigned)));
         reply.interval_ms = self.consumer_config.heartbeat_interval_ms;
         if !initialized.initializing.is_empty() {
             let soon_ms = self.consumer_config.assignment_interval_ms.max(INITIALIZING_INTERVAL_MS);
@@ -141,7 +141,7 @@ impl ConsumerGroupUpdate<'_> {
             return member.current.clone();
         }
         let mut target = self.group.target(id);
-        let subscribed = self.group.topic_ids_of(&member, self.topics);
+        let subscribed = self.group.subscribed_keys(&member, self.topics);
         target.retain(|topic, _| subscribed.contains(topic));
         let previous_epoch = member.current.epoch;
         let assigned = with_epoch(&target, epoch);

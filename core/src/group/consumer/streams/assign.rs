@@ -10,9 +10,7 @@ use alloc::vec::Vec;
 
 use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
-use super::tasks::Role;
-use crate::group::consumer::member::PartitionsByTopicId;
-use crate::types::TopicId;
+use crate::group::consumer::assignment_key::{AssignmentKey, PartitionsByKey, Role};
 
 /// A member, as input to the assignor.
 #[derive(Clone, Debug, Default)]
@@ -20,14 +18,14 @@ pub(super) struct MemberSpec<'a> {
     pub(super) process: &'a str,
     /// Its value for each of the group's rack-aware tags.
     pub(super) tags: Vec<Option<&'a str>>,
-    pub(super) previous: PartitionsByTopicId,
+    pub(super) previous: PartitionsByKey,
 }
 
 /// A subtopology, as input to the assignor.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SubtopologySpec {
     /// The key of its active tasks.
-    pub(super) key: TopicId,
+    pub(super) key: AssignmentKey,
     pub(super) tasks: i32,
     /// The number of standbys for each task.
     pub(super) standbys: usize,
@@ -35,13 +33,13 @@ pub(super) struct SubtopologySpec {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Task {
-    key: TopicId,
+    key: AssignmentKey,
     partition: i32,
 }
 
 impl Task {
     const fn in_role(self, role: Role) -> Self {
-        Self { key: role.of_same_subtopology(self.key), ..self }
+        Self { key: self.key.in_role(role), ..self }
     }
 }
 
@@ -62,14 +60,14 @@ struct Assignor<'a> {
     by_load: ChunkSet<Load>,
     /// The members that have each task in any role. The key is that of the active task.
     holders: ChunkMap<Task, Vec<usize>>,
-    targets: Vec<PartitionsByTopicId>,
+    targets: Vec<PartitionsByKey>,
 }
 
 /// Returns the target assignment of each member.
 pub(super) fn assign(
     members: &[MemberSpec<'_>],
     subtopologies: &[SubtopologySpec],
-) -> Vec<PartitionsByTopicId> {
+) -> Vec<PartitionsByKey> {
     if members.is_empty() {
         return Vec::new();
     }
@@ -104,7 +102,7 @@ impl<'a> Assignor<'a> {
             }
         }
         let (by_load, targets) =
-            (loads.iter().copied().collect(), vec![PartitionsByTopicId::new(); members.len()]);
+            (loads.iter().copied().collect(), vec![PartitionsByKey::new(); members.len()]);
         Self { members, previous, loads, by_load, holders: ChunkMap::new(), targets }
     }
 

@@ -6,7 +6,8 @@ use alloc::vec::Vec;
 use verdict_collections::ChunkSet;
 
 use super::layout::Layout;
-use super::tasks::{self, Role};
+use super::tasks;
+use crate::group::consumer::assignment_key::Role;
 use crate::group::consumer::member::without_epochs;
 use crate::group::{GroupCoordinator, GroupError, MemberView, ShardState};
 use crate::types::TopicName;

@@ -11,18 +11,17 @@ use super::assign::{MemberSpec, SubtopologySpec, assign};
 use super::layout::{Layout, listed, status};
 use super::messages::{StatusCode, StreamsHeartbeat, StreamsHeartbeatReply, StreamsSettings};
 use super::state::{AssignmentInputs, StreamsState};
-use super::tasks::{self, Role};
+use super::tasks;
+use crate::group::consumer::assignment_key::{PartitionsByKey, Role};
 use crate::group::consumer::heartbeat::metadata_from_heartbeat;
 use crate::group::consumer::member::{
-    ConsumerGroupMember, CurrentAssignment, PartitionsByTopicId, StreamsMemberMetadata,
-    without_epochs,
+    ConsumerGroupMember, CurrentAssignment, OwnedPartitions, StreamsMemberMetadata, without_epochs,
 };
 use crate::group::consumer::update::{ConsumerGroupUpdate, MemberTimeoutKind};
 use crate::group::consumer::{ConsumerKey, ConsumerRecord, GroupAccess, GroupKind};
 use crate::group::{ConsumerHeartbeat, GroupCoordinator, GroupError, GroupReply, MemberId};
 use crate::io::RequestId;
 use crate::time::Now;
-use crate::types::TopicId;
 use crate::wire::streams::{
     EndpointPartitions, HeartbeatRequest, HeartbeatResponse, Status, TaskIds, TopicPartitions,
     Topology,
@@ -91,7 +90,8 @@ impl ConsumerGroupUpdate<'_> {
             let streams = self.streams_mut();
             (streams.assign_from, streams.shutdown_by) = (Some(assign_from), None);
         }
-        let before = self.heartbeating_member(id, &membership)?;
+        let owned = beat.owned_by_key();
+        let before = self.heartbeating_member(id, &membership, owned.as_deref())?;
         let topology = self.accept_topology(request)?;
         let layout = Layout::of(&topology, self.topics)?;
         check_owned(beat, before.as_ref(), &topology, &layout)?;
@@ -105,7 +105,7 @@ impl ConsumerGroupUpdate<'_> {
         let validated_epoch = if layout.problem.is_none() { topology.epoch } else { -1 };
         self.put_streams_epoch(is_member_changed, settings.inputs(validated_epoch));
         let delay = self.assign_tasks(&topology, &layout, settings);
-        self.reconcile(id, false, membership.owned.as_deref())?;
+        self.reconcile(id, false, owned.as_deref())?;
         self.set_timer(
             MemberTimeoutKind::Session,
             id,
@@ -145,7 +145,9 @@ impl ConsumerGroupUpdate<'_> {
                 .then(|| self.endpoints(&topology, &layout)),
             ..Default::default()
         };
-        if is_changed || may_have_lost_response(&membership, &before.current) {
+        if is_changed
+            || may_have_lost_response(request.member_epoch, owned.as_deref(), &before.current)
+        {
             if !is_changed {
                 crate::mark!(StreamsTasksResent);
             }
@@ -297,7 +299,7 @@ impl ConsumerGroupUpdate<'_> {
                 }
             });
         let mut targets: ChunkMap<_, _> =
-            group.members.keys().map(|id| (id.clone(), PartitionsByTopicId::new())).collect();
+            group.members.keys().map(|id| (id.clone(), PartitionsByKey::new())).collect();
         targets.extend(
             ids.into_iter().cloned().zip(assign(&members, &subtopologies.collect::<Vec<_>>())),
         );
@@ -371,13 +373,19 @@ impl ConsumerGroupUpdate<'_> {
 
 /// Returns whether a member reports another epoch or other tasks than it has been given. It must get
 /// its assignment again, or it could start a task of an older one that has moved to another member.
-fn may_have_lost_response(request: &ConsumerHeartbeat, current: &CurrentAssignment) -> bool {
-    let differs = |owned: &Vec<(TopicId, Vec<i32>)>| {
-        let tasks = owned.iter().flat_map(|(key, all)| all.iter().map(move |at| (key, at)));
-        !tasks
-            .eq(current.assigned.iter().flat_map(|(key, all)| all.keys().map(move |at| (key, at))))
-    };
-    request.epoch != current.epoch || request.owned.as_ref().is_some_and(differs)
+fn may_have_lost_response(
+    epoch: i32,
+    owned: OwnedPartitions<'_>,
+    current: &CurrentAssignment,
+) -> bool {
+    if epoch != current.epoch {
+        return true;
+    }
+    let Some(owned) = owned else { return false };
+    let reported = owned.iter().flat_map(|(key, all)| all.iter().map(move |at| (key, at)));
+    let assigned =
+        current.assigned.iter().flat_map(|(key, all)| all.keys().map(move |at| (key, at)));
+    !reported.eq(assigned)
 }
 
 /// Rejects tasks that the topology does not have, unless the member received them before a source topic
@@ -392,16 +400,11 @@ fn check_owned(
         let found = topology
             .subtopologies
             .binary_search_by_key(&&ids.subtopology_id, |it| &it.subtopology_id);
-        found.is_ok_and(|at| {
-            let tasks = 0..layout.tasks(&topology.subtopologies[at]);
-            let copies = tasks::copies_of(Role::Active.key(&ids.subtopology_id));
-            let holds = |at: i32| {
-                member.is_some_and(|it| {
-                    copies.iter().any(|key| it.current.assignment_epoch(*key, at).is_some())
-                })
-            };
-            ids.partitions.iter().all(|at| tasks.contains(at) || holds(*at))
-        })
+        let Ok(index) = found else { return false };
+        let tasks = 0..layout.tasks(&topology.subtopologies[index]);
+        let key = Role::Active.key(&ids.subtopology_id);
+        let holds = |at: i32| member.is_some_and(|it| it.current.has_copy(key, at));
+        ids.partitions.iter().all(|at| tasks.contains(at) || holds(*at))
     };
     if layout.problem.is_some() || beat.owned_lists().into_iter().flatten().flatten().all(exists) {
         return Ok(());

@@ -7,8 +7,9 @@ use alloc::vec::Vec;
 use verdict_collections::ChunkSet;
 
 use super::state::AssignmentInputs;
-use super::tasks::{self, Role};
+use super::tasks;
 use crate::codec::STRING_BYTES_MAX;
+use crate::group::consumer::assignment_key::{AssignmentKey, Role};
 use crate::group::{ConsumerHeartbeat, GroupError};
 use crate::wire::streams::{
     HeartbeatRequest, HeartbeatResponse, KeyValue, TaskIds, TopicInfo, Topology,
@@ -95,13 +96,14 @@ impl StreamsHeartbeat<'_> {
         ])
     }
 
+    pub(super) fn owned_by_key(&self) -> Option<Vec<(AssignmentKey, Vec<i32>)>> {
+        let owned = tasks::from_lists(self.owned_lists()?).into_iter();
+        Some(owned.map(|(key, partitions)| (key, partitions.into_iter().collect())).collect())
+    }
+
     /// Returns the part of the request that consumer groups have too.
     pub(super) fn membership(&self) -> ConsumerHeartbeat {
         let request = self.request;
-        let owned = self.owned_lists().map(|lists| {
-            let owned = tasks::from_lists(lists).into_iter();
-            owned.map(|(key, partitions)| (key, partitions.into_iter().collect())).collect()
-        });
         ConsumerHeartbeat {
             version: self.version,
             group: request.group_id.clone(),
@@ -113,7 +115,7 @@ impl StreamsHeartbeat<'_> {
             topics: None,
             regex: None,
             assignor: None,
-            owned,
+            owned: None,
             client_id: self.client_id.clone(),
             client_host: self.client_host.clone(),
         }

@@ -8,10 +8,11 @@ use bytes::{BufMut, Bytes, BytesMut};
 use verdict_collections::IndirectSort;
 
 use super::state::AssignmentInputs;
-use super::tasks::{self, Role};
+use super::tasks;
 use crate::codec::{
     RecordDecodeError, RecordReader, put_compact_length, put_compact_string, put_uvarint,
 };
+use crate::group::consumer::assignment_key::Role;
 use crate::group::consumer::member::{
     AssignmentEpochs, ConsumerMemberMetadata, CurrentAssignment, MemberState, StreamsMemberMetadata,
 };

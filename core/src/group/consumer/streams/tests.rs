@@ -9,10 +9,9 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use super::assign::{MemberSpec, SubtopologySpec, assign};
 use super::layout::Layout;
 use super::messages::StatusCode;
-use super::tasks::Role;
 use crate::group::GroupError;
 use crate::group::consumer::ConsumerRecord;
-use crate::group::consumer::PartitionsByTopicId;
+use crate::group::consumer::assignment_key::{AssignmentKey, PartitionsByKey, Role};
 use crate::group::consumer::topic_metadata::GroupTopicsImage;
 use crate::group::records::GroupKey;
 use crate::types::TopicId;
@@ -20,7 +19,7 @@ use crate::wire::streams::{CopartitionGroup, Subtopology, TopicInfo, Topology};
 
 const NAMES: [&str; 4] = ["0", "1", "2", "3"];
 
-fn members(processes: &[usize], previous: &[PartitionsByTopicId]) -> Vec<MemberSpec<'static>> {
+fn members(processes: &[usize], previous: &[PartitionsByKey]) -> Vec<MemberSpec<'static>> {
     let member = |(at, process): (usize, &usize)| MemberSpec {
         process: NAMES[*process],
         tags: vec![],
@@ -38,10 +37,9 @@ fn subtopologies(tasks: &[i32], standbys: usize) -> Vec<SubtopologySpec> {
 }
 
 /// Returns the tasks that a member has in a role, each with the key of the active task.
-fn in_role(target: &PartitionsByTopicId, role: Role) -> ChunkSet<(TopicId, i32)> {
-    let own = target.iter().filter(|(key, _)| role.is_role_of(**key));
-    own.flat_map(|(key, all)| all.iter().map(|at| (Role::Active.of_same_subtopology(*key), *at)))
-        .collect()
+fn in_role(target: &PartitionsByKey, role: Role) -> ChunkSet<(AssignmentKey, i32)> {
+    let own = target.iter().filter(|(key, _)| key.has_role(role));
+    own.flat_map(|(key, all)| all.iter().map(|at| (key.in_role(Role::Active), *at))).collect()
 }
 
 proptest! {

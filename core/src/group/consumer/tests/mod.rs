@@ -228,7 +228,7 @@ impl ConsumerHarness {
     /// Sends a heartbeat that reports exactly the assigned partitions as owned.
     fn acknowledge(&mut self, member: &str) -> Result<ConsumerHeartbeatReply, GroupError> {
         let current = self.consumer().members[member].current.clone();
-        let owned = member::without_epochs(&current.assigned);
+        let owned = member::by_topic_id(member::without_epochs(&current.assigned));
         let owned = owned.into_iter().map(|(topic, one)| (topic, one.into_iter().collect()));
         let request = ConsumerHeartbeat {
             owned: Some(owned.collect()),
@@ -257,7 +257,10 @@ impl ConsumerHarness {
 
 fn named(epochs: &AssignmentEpochs) -> Vec<(&'static str, i32)> {
     let name = |id: &TopicId| *["a", "b", "c"].iter().find(|n| topic_id(n) == *id).unwrap();
-    epochs.iter().flat_map(|(id, one)| one.keys().map(move |at| (name(id), *at))).collect()
+    epochs
+        .iter()
+        .flat_map(|(key, one)| one.keys().map(move |at| (name(&key.topic_id()), *at)))
+        .collect()
 }
 
 fn join_request(member: &str, topics: &[&str]) -> ConsumerHeartbeat {

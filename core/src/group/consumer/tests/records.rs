@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use verdict_collections::ChunkSet;
 
 use super::*;
+use crate::group::consumer::assignment_key::{AssignmentKey, PartitionsByKey};
 use crate::group::consumer::member::{
     ClassicMemberMetadata, ConsumerMemberMetadata, CurrentAssignment, MemberState,
 };
@@ -21,7 +22,10 @@ fn id() -> MemberId {
 }
 
 fn epochs(topic: u128, partitions: &[(i32, i32)]) -> AssignmentEpochs {
-    AssignmentEpochs::from([(TopicId(topic), partitions.iter().copied().collect())])
+    AssignmentEpochs::from([(
+        AssignmentKey::Topic(TopicId(topic)),
+        partitions.iter().copied().collect(),
+    )])
 }
 
 #[test]
@@ -77,7 +81,8 @@ fn value_encodings_match_kafka() {
         revoking: epochs(15, &[(2, 4)]),
     };
     let topics = ChunkSet::from([TopicName::from("in")]);
-    let target = PartitionsByTopicId::from([(TopicId(15), BTreeSet::from([0, 1]))]);
+    let target =
+        PartitionsByKey::from([(AssignmentKey::Topic(TopicId(15)), BTreeSet::from([0, 1]))]);
     let group = |topics_hash| ConsumerRecord::Group { epoch: 3, topics_hash };
     let resolved = ResolvedRegex { topics, version: 5, at_ms: 9 };
     let member = |metadata| (ConsumerKey::Member(id()), ConsumerRecord::Member(Arc::new(metadata)));

@@ -35,8 +35,10 @@ fn duration_ms(text: &str) -> Option<i64> {
     for (mut rest, units) in parts {
         for &(unit, ms) in units {
             let Some((number, after)) = rest.split_once(unit) else { continue };
-            let (whole, fraction) =
-                number.split_once('.').filter(|_| unit == 'S').unwrap_or((number, ""));
+            let (whole, fraction) = match number.split_once('.') {
+                Some(parts) if unit == 'S' => parts,
+                _ => (number, ""),
+            };
             if !fraction.bytes().all(|digit| digit.is_ascii_digit()) {
                 return None;
             }

@@ -101,7 +101,8 @@ fn replay(stored: Option<Stored>, record: &ShareRecord, offset: Offset) -> Optio
 
 impl Shard {
     fn replay(&mut self, key: &ShareKey, record: &ShareRecord, offset: Offset) {
-        if let Some(stored) = replay(self.stored.remove(key), record, offset) {
+        let before = self.stored.remove(key);
+        if let Some(stored) = replay(before, record, offset) {
             self.stored.insert(key.clone(), stored);
         }
     }
@@ -150,9 +151,9 @@ impl ShareCoordinator {
         let shard = self.shards.remove(&partition).unwrap_or_default();
         for InFlight { replies, waiting, .. } in shard.in_flight.into_values() {
             crate::mark!(ShareCoordinatorResigned);
-            for to in
-                replies.iter().map(|(to, _)| *to).chain(waiting.iter().filter_map(|(to, _)| *to))
-            {
+            let appending = replies.iter().map(|(to, _)| *to);
+            let queued = waiting.iter().filter_map(|(to, _)| *to);
+            for to in appending.chain(queued) {
                 self.reply(to, Err(ShareError::NotCoordinator));
             }
         }
@@ -178,6 +179,8 @@ impl ShareCoordinator {
         }
     }
 
+    /// Performs operations on one share partition with at most one append, or queues them behind the
+    /// append in flight.
     fn run(
         &mut self,
         now_ms: i64,
@@ -190,25 +193,37 @@ impl ShareCoordinator {
         };
         if let Some(in_flight) = shard.in_flight.get_mut(&key) {
             crate::mark!(ShareOperationQueued);
-            return in_flight.waiting.extend(operations);
+            in_flight.waiting.extend(operations);
+            return;
         }
+        // Each operation sees those before it in this copy. The shard changes only after the append.
         let mut stored = shard.stored.get(&key).cloned();
         let mut next = InFlight::default();
         for (to, operation) in operations {
             let returns_state =
                 matches!(operation, StateOperation::Read { .. } | StateOperation::Summarize);
-            let result =
-                plan(stored.as_ref(), operation, self.updates_per_snapshot).map(|record| {
+            let result = match plan(stored.as_ref(), operation, self.updates_per_snapshot) {
+                Ok(record) => {
                     if let Some(record) = record {
-                        stored = replay(stored.take(), &record, 0);
+                        stored = replay(stored, &record, 0);
                         next.records.push(record);
                     }
-                    stored.as_ref().filter(|_| returns_state).map(|it| it.state.clone())
-                });
-            next.replies.extend(to.map(|to| (to, result)));
+                    match &stored {
+                        Some(stored) if returns_state => Ok(Some(stored.state.clone())),
+                        _ => Ok(None),
+                    }
+                }
+                Err(error) => Err(error),
+            };
+            if let Some(to) = to {
+                next.replies.push((to, result));
+            }
         }
         if next.records.is_empty() {
-            return next.replies.into_iter().for_each(|(to, result)| self.reply(to, result));
+            for (to, result) in next.replies {
+                self.reply(to, result);
+            }
+            return;
         }
         let records = next.records.iter().map(|record| record.encode(&key, now_ms)).collect();
         shard.in_flight.insert(key.clone(), next);
@@ -228,13 +243,16 @@ impl ShareCoordinator {
             return;
         };
         if let Ok(base) = result {
-            records
-                .iter()
-                .zip(base..)
-                .for_each(|(record, offset)| shard.replay(&key, record, offset));
+            for (record, offset) in records.iter().zip(base..) {
+                shard.replay(&key, record, offset);
+            }
         }
         for (to, reply) in replies {
-            self.reply(to, result.map_err(ShareError::Log).and(reply));
+            match result {
+                Ok(_) => self.reply(to, reply),
+                // Even a read or a rejection may depend on a record of the failed append.
+                Err(code) => self.reply(to, Err(ShareError::Log(code))),
+            }
         }
         if !waiting.is_empty() {
             self.run(now_ms, partition, key, waiting);
@@ -259,7 +277,8 @@ impl ShareCoordinator {
         let mut operations = Vec::new();
         for (key, stored) in &mut shard.stored {
             // The metadata of a new coordinator may lag, so a topic must be unknown twice.
-            let was_orphan = core::mem::replace(&mut stored.is_orphan, !exists(key.partition));
+            let was_orphan = stored.is_orphan;
+            stored.is_orphan = !exists(key.partition);
             if was_orphan && stored.is_orphan {
                 operations.push((key.clone(), StateOperation::Delete));
             } else if is_obsolete && !stored.is_orphan {
@@ -309,7 +328,9 @@ fn plan(
         }
         StateOperation::Initialize { state_epoch, start }
         | StateOperation::Create { state_epoch, start } => {
-            stored.map_or(Ok(()), |it| it.state.check_epochs(state_epoch, -1))?;
+            if let Some(stored) = stored {
+                stored.state.check_epochs(state_epoch, -1)?;
+            }
             // A repeated request must not erase the deliveries since the first.
             let is_repeated = stored
                 .is_some_and(|it| it.state.state_epoch == state_epoch && start <= it.state.start);
@@ -318,9 +339,13 @@ fn plan(
         StateOperation::Read { leader_epoch } => {
             let state = &stored.ok_or(ShareError::Uninitialized)?.state;
             state.check_epochs(-1, leader_epoch)?;
+            if leader_epoch <= state.leader_epoch {
+                return Ok(None);
+            }
+            // Storing the epoch of a new leader fences the writes of the previous one.
             let mut fenced = state.clone();
             fenced.leader_epoch = leader_epoch;
-            Ok(if leader_epoch > state.leader_epoch { snapshot(fenced) } else { None })
+            Ok(snapshot(fenced))
         }
         StateOperation::Write { state_epoch, update } => {
             let stored = stored.ok_or(ShareError::Uninitialized)?;

@@ -20,6 +20,17 @@ enum Status {
     Writing(DeliveryState),
 }
 
+impl Status {
+    /// Returns whether the start offset may pass the record.
+    const fn is_final(&self) -> bool {
+        matches!(self, Self::Settled(state) if state.is_final())
+    }
+
+    fn is_acquired_by(&self, expected: &MemberId) -> bool {
+        matches!(self, Self::Acquired { member, .. } if member == expected)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Delivery {
     status: Status,
@@ -28,9 +39,8 @@ struct Delivery {
 
 /// Returns the delivery count of a record if it can be acquired. `None` has never been delivered.
 fn available(delivery: Option<&Delivery>) -> Option<i16> {
-    delivery.map_or(Some(0), |it| {
-        (it.status == Status::Settled(DeliveryState::Available)).then_some(it.count)
-    })
+    let Some(delivery) = delivery else { return Some(0) };
+    (delivery.status == Status::Settled(DeliveryState::Available)).then_some(delivery.count)
 }
 
 /// What a member says about a record.
@@ -107,17 +117,35 @@ const fn released(count: i16, config: &ShareConfig) -> DeliveryState {
 /// all. One record that crashes its consumers then does not use up the deliveries of the others.
 fn throttled(count: i16, batch: &LogBatch, limit: i16) -> Option<i64> {
     let half = ((limit + 1) / 2).max(2);
-    match count {
-        _ if count < half => None,
-        _ if count >= limit - 1 => Some(1),
-        _ => Some((length(&batch.offsets) >> (count - half + 1)).max(1)),
+    if count < half {
+        return None;
+    }
+    if count >= limit - 1 {
+        return Some(1);
+    }
+    let halvings = count - half + 1;
+    Some((length(&batch.offsets) >> halvings).max(1))
+}
+
+/// Adds records to the last range if they continue it and it has room, or else as a new range.
+fn add_acquired(all: &mut Vec<Acquired>, new: Acquired, limits: &AcquireLimits) {
+    if let Some(last) = all.last_mut()
+        && last.offsets.end == new.offsets.start
+        && last.count == new.count
+        && (limits.is_strict || length(&last.offsets) < limits.batch_size)
+    {
+        last.offsets.end = new.offsets.end;
+    } else {
+        all.push(new);
     }
 }
 
 impl SharePartition {
     pub(crate) fn new(start: Offset, stored: impl IntoIterator<Item = StateBatch>) -> Self {
         let mut partition = Self { start, records: RangeMap::default(), is_dirty: false };
-        stored.into_iter().for_each(|batch| partition.set(&batch, Status::Settled(batch.state)));
+        for batch in stored {
+            partition.set(&batch, Status::Settled(batch.state));
+        }
         partition.advance();
         partition
     }
@@ -152,7 +180,8 @@ impl SharePartition {
         let log_start = archiving.map_or(log_start, |(offsets, _)| offsets.start.min(log_start));
         if log_start > self.start {
             crate::mark!(ShareRecordsDeleted);
-            (self.start, self.is_dirty) = (log_start, true);
+            self.start = log_start;
+            self.is_dirty = true;
             self.records.remove_below(log_start);
             self.advance();
         }
@@ -160,8 +189,7 @@ impl SharePartition {
 
     /// Moves the start offset past the records that are final.
     fn advance(&mut self) {
-        self.start =
-            self.first_not(|status| matches!(status, Status::Settled(state) if state.is_final()));
+        self.start = self.first_not(Status::is_final);
         self.records.remove_below(self.start);
     }
 
@@ -201,41 +229,39 @@ impl SharePartition {
     ) -> Vec<Acquired> {
         let mut acquired = Vec::<Acquired>::new();
         let mut left = limits.records;
-        let mut at = from;
+        let mut previous_end = from;
         for batch in batches {
-            // Compaction has removed the records before the batch.
-            self.skip(at..if batch.is_hidden { batch.offsets.end } else { batch.offsets.start });
-            at = batch.offsets.end;
-            let ranges = self.records.split(batch.offsets.start.max(self.start)..at);
-            let ranges: Vec<_> =
-                ranges.filter_map(|(offsets, it)| Some((offsets, available(it)?))).collect();
-            for (offsets, count) in ranges {
-                let free =
-                    if offsets.start < self.end() { i64::MAX } else { self.free_locks(config) };
-                let throttled = throttled(count, batch, config.delivery_limit);
-                if free <= 0
-                    || (limits.is_strict && left <= 0)
-                    || (throttled.is_some() && !acquired.is_empty())
-                {
+            // Compaction has removed any records between two batches.
+            let skipped_end = if batch.is_hidden { batch.offsets.end } else { batch.offsets.start };
+            self.skip(previous_end..skipped_end);
+            previous_end = batch.offsets.end;
+            for (offsets, count) in self.available_in(batch.offsets.clone()) {
+                // Records that are already in flight need no further locks.
+                let is_in_flight = offsets.start < self.end();
+                let free = if is_in_flight { i64::MAX } else { self.free_locks(config) };
+                if free <= 0 || (limits.is_strict && left <= 0) {
                     return acquired;
                 }
-                let most = if limits.is_strict { left.min(free) } else { i64::MAX };
-                let size = length(&offsets).min(most).min(throttled.unwrap_or(i64::MAX));
+                // Throttled records are delivered without any others.
+                let throttled = throttled(count, batch, config.delivery_limit);
+                if throttled.is_some() && !acquired.is_empty() {
+                    return acquired;
+                }
+                // Unless the limit is strict, a batch is not split to stay within it.
+                let mut size = length(&offsets);
+                if limits.is_strict {
+                    size = size.min(left).min(free);
+                }
+                if let Some(most) = throttled {
+                    size = size.min(most);
+                }
                 let offsets = offsets.start..offsets.start + size;
                 let count = count.saturating_add(1);
                 let status =
                     Status::Acquired { member: limits.member.clone(), deadline: limits.deadline };
                 self.records.set(offsets.clone(), Delivery { status, count });
                 left -= size;
-                match acquired
-                    .last_mut()
-                    .filter(|last| last.offsets.end == offsets.start && last.count == count)
-                {
-                    Some(last) if limits.is_strict || length(&last.offsets) < limits.batch_size => {
-                        last.offsets.end = offsets.end;
-                    }
-                    _ => acquired.push(Acquired { offsets, count }),
-                }
+                add_acquired(&mut acquired, Acquired { offsets, count }, limits);
                 if throttled.is_some() {
                     crate::mark!(ShareDeliveryThrottled);
                     return acquired;
@@ -248,15 +274,17 @@ impl SharePartition {
         acquired
     }
 
+    /// Returns the parts of a range that can be acquired, with their delivery counts.
+    fn available_in(&self, range: Range<Offset>) -> Vec<(Range<Offset>, i16)> {
+        let parts = self.records.split(range.start.max(self.start)..range.end);
+        parts.filter_map(|(offsets, delivery)| Some((offsets, available(delivery)?))).collect()
+    }
+
     /// Archives the available records of a range without delivering them.
     fn skip(&mut self, range: Range<Offset>) {
-        let ranges = self.records.split(range.start.max(self.start)..range.end);
         let state = DeliveryState::Archived;
-        let batches: Vec<_> = ranges
-            .filter_map(|(offsets, it)| Some(StateBatch { offsets, state, count: available(it)? }))
-            .collect();
-        for batch in batches {
-            self.set(&batch, Status::Settled(state));
+        for (offsets, count) in self.available_in(range) {
+            self.set(&StateBatch { offsets, state, count }, Status::Settled(state));
             self.advance();
             self.is_dirty = true;
         }
@@ -281,12 +309,14 @@ impl SharePartition {
             for (offsets, delivery) in
                 self.records.split(offsets.start.max(self.start)..offsets.end)
             {
-                let is_own = |it: &&Delivery| matches!(&it.status, Status::Acquired { member: holder, .. } if holder == member);
-                let count = delivery
-                    .filter(is_own)
-                    .filter(|_| offsets.start >= previous_end)
-                    .ok_or(ShareError::NotAcquired)?
-                    .count;
+                // No change is applied yet, so a record that is acknowledged twice still looks acquired.
+                if offsets.start < previous_end {
+                    return Err(ShareError::NotAcquired);
+                }
+                let count = match delivery {
+                    Some(delivery) if delivery.status.is_acquired_by(member) => delivery.count,
+                    _ => return Err(ShareError::NotAcquired),
+                };
                 previous_end = offsets.end;
                 let state = match kind {
                     AcknowledgeType::Gap => DeliveryState::Archived,
@@ -328,7 +358,9 @@ impl SharePartition {
     }
 
     fn begin_write(&mut self, changes: Vec<StateBatch>) -> Vec<StateBatch> {
-        changes.iter().for_each(|batch| self.set(batch, Status::Writing(batch.state)));
+        for batch in &changes {
+            self.set(batch, Status::Writing(batch.state));
+        }
         changes
     }
 
@@ -338,13 +370,30 @@ impl SharePartition {
 
     /// Returns the update that stores `changes`.
     pub(crate) fn update(&mut self, leader_epoch: i32, changes: &[StateBatch]) -> StateUpdate {
+        let start = self.start_after(changes);
+        let mut batches = Vec::new();
+        if self.is_dirty {
+            // It is not known which of the settled records have changed, so all are stored.
+            for (offsets, delivery) in self.records.iter() {
+                if let Status::Settled(state) = delivery.status {
+                    batches.push(StateBatch { offsets, state, count: delivery.count });
+                }
+            }
+            self.is_dirty = false;
+        }
+        batches.extend_from_slice(changes);
+        batches.retain(|batch| batch.offsets.end > start);
+        // Only the coordinator knows the order in which concurrent updates arrive.
+        StateUpdate { leader_epoch, start, complete: StateUpdate::UNCOUNTED, batches }
+    }
+
+    /// Returns the start offset once `changes` are stored.
+    fn start_after(&self, changes: &[StateBatch]) -> Offset {
         // Another write in flight may still fail, so only the records of this one count as final.
         let mut start = self.start;
         let mut own = changes.iter().filter(|batch| batch.state.is_final()).peekable();
         for (offsets, delivery) in self.records.split(self.start..self.end()) {
-            if delivery
-                .is_some_and(|it| matches!(it.status, Status::Settled(state) if state.is_final()))
-            {
+            if delivery.is_some_and(|it| it.status.is_final()) {
                 start = offsets.end;
             }
             while let Some(batch) = own.next_if(|batch| batch.offsets.start <= start) {
@@ -354,22 +403,7 @@ impl SharePartition {
                 break;
             }
         }
-        let is_dirty = core::mem::take(&mut self.is_dirty);
-        let settled = self.records.iter().take_while(|_| is_dirty).filter_map(|(offsets, it)| {
-            match it.status {
-                Status::Settled(state) => Some(StateBatch { offsets, state, count: it.count }),
-                _ => None,
-            }
-        });
-        let batches =
-            settled.chain(changes.iter().cloned()).filter(|batch| batch.offsets.end > start);
-        // Only the coordinator knows the order in which concurrent updates arrive.
-        StateUpdate {
-            leader_epoch,
-            start,
-            complete: StateUpdate::UNCOUNTED,
-            batches: batches.collect(),
-        }
+        start
     }
 
     /// Completes the write of `changes`. If it failed, the member receives the error, and its records count as
@@ -398,13 +432,13 @@ impl SharePartition {
 
     /// Returns the records from offset `first` on that must be written to the dead-letter queue.
     pub(crate) fn dead_letters_at(&self, first: Offset) -> Option<StateBatch> {
-        let (state, (offsets, delivery)) =
-            (DeliveryState::Archiving, self.records.split(first..self.end()).next()?);
-        delivery.filter(|it| it.status == Status::Settled(state)).map(|it| StateBatch {
-            offsets,
-            state,
-            count: it.count,
-        })
+        let state = DeliveryState::Archiving;
+        let (offsets, delivery) = self.records.split(first..self.end()).next()?;
+        let delivery = delivery?;
+        if delivery.status != Status::Settled(state) {
+            return None;
+        }
+        Some(StateBatch { offsets, state, count: delivery.count })
     }
 
     /// Archives all records that wait for the dead-letter queue, and returns their number.

@@ -46,22 +46,26 @@ impl<T: Clone + PartialEq> RangeMap<T> {
                 Some((_, (start, _))) => (*start, None),
                 None => (within.end, None),
             };
-            let start = core::mem::replace(&mut at, end.min(within.end));
+            let start = at;
+            at = end.min(within.end);
             Some((start..at, value))
         })
     }
 
     /// Sets the value of a range, in place of what it overlaps.
     pub(super) fn set(&mut self, range: Range<Offset>, value: T) {
-        let Range { mut start, mut end } = range;
+        let mut start = range.start;
+        let mut end = range.end;
         if start >= end {
             return;
         }
+        // This includes the adjacent ranges, which are merged if they have the same value.
         let touched = self.by_end.range(start..).take_while(|(_, (from, _))| *from <= range.end);
         for to in touched.map(|(to, _)| *to).collect::<Vec<_>>() {
             let Some((from, old)) = self.by_end.remove(&to) else { continue };
             if old == value {
-                (start, end) = (start.min(from), end.max(to));
+                start = start.min(from);
+                end = end.max(to);
                 continue;
             }
             if from < range.start {

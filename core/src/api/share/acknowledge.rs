@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use super::api_state::SessionKey;
 use super::delayed::DelayedShareRequest;
 use super::leader;
 use super::response::{check_partition, respond_or_wait};
@@ -12,7 +13,7 @@ use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::io::RequestId;
 use crate::mark;
-use crate::share::{AcknowledgeType, Acknowledgement, ShareError};
+use crate::share::{AcknowledgeType, Acknowledgement, ShareConfig, ShareError, StateBatch};
 use crate::types::{Offset, PartitionId};
 
 /// An acknowledgement batch, which both APIs define alike.
@@ -45,12 +46,10 @@ macro_rules! requested {
                 partition: part.partition_index,
             };
             for batch in &part.acknowledgement_batches {
-                let (first, last, types) =
-                    (batch.first_offset, batch.last_offset, &batch.acknowledge_types[..]);
                 by_partition.entry(id).or_default().push(super::acknowledge::RequestedBatch {
-                    first,
-                    last,
-                    types,
+                    first: batch.first_offset,
+                    last: batch.last_offset,
+                    types: &batch.acknowledge_types,
                 });
             }
         }
@@ -69,10 +68,8 @@ fn parse(batches: &[RequestedBatch<'_>], may_renew: bool) -> Option<Vec<Acknowle
     for &RequestedBatch { first, last, types } in batches {
         let end = last.checked_add(1)?;
         let length = last.checked_sub(first)?.checked_add(1)?;
-        if first < previous
-            || length < 1
-            || (types.len() != 1 && i64::try_from(types.len()) != Ok(length))
-        {
+        let has_all_types = types.len() == 1 || i64::try_from(types.len()) == Ok(length);
+        if first < previous || length < 1 || !has_all_types {
             return None;
         }
         previous = last;
@@ -88,10 +85,8 @@ fn parse(batches: &[RequestedBatch<'_>], may_renew: bool) -> Option<Vec<Acknowle
             };
             let run_end =
                 if types.len() == 1 { end } else { start + i64::try_from(run.len()).ok()? };
-            parsed.push(Acknowledgement {
-                offsets: core::mem::replace(&mut start, run_end)..run_end,
-                kind,
-            });
+            parsed.push(Acknowledgement { offsets: start..run_end, kind });
+            start = run_end;
         }
     }
     Some(parsed)
@@ -108,23 +103,11 @@ pub(super) fn apply(
         return;
     }
     let config = broker.share_config(&request.session.group);
-    let deadline = broker.now.at.after_ms(config.lock_ms.unsigned_abs().into());
+    let may_renew = requested.may_renew && config.allows_renewal;
     for (&partition, batches) in &requested.by_partition {
         let result = check_partition(broker, context, partition).and_then(|()| {
-            let parsed = parse(batches, requested.may_renew && config.allows_renewal)
-                .ok_or(ErrorCode::InvalidRequest)?;
-            let share = &mut broker.clients.share;
-            let id = share
-                .partition_id(&request.session.share_key(partition))
-                .ok_or(ErrorCode::UnknownTopicOrPartition)?;
-            let delivery = share.partitions.get_mut(&id).and_then(|it| it.delivery.as_mut());
-            let start = delivery.as_ref().map_or(0, |it| it.start());
-            let changes = delivery
-                .ok_or(ShareError::NotAcquired)
-                .and_then(|it| it.acknowledge(&request.session.member, &parsed, deadline, &config));
-            let changes = changes.map_err(|error| ErrorCode::from(&error))?;
-            parsed.iter().for_each(|it| share.counters.add(it, start));
-            Ok((id, changes))
+            let parsed = parse(batches, may_renew).ok_or(ErrorCode::InvalidRequest)?;
+            apply_to_partition(broker, &request.session, partition, &parsed, &config)
         });
         request.outcomes.entry(partition).or_default().acknowledge_error =
             result.as_ref().err().copied();
@@ -137,6 +120,31 @@ pub(super) fn apply(
             _ => {}
         }
     }
+}
+
+/// Returns the id of the share partition, and the changes that must be stored.
+fn apply_to_partition(
+    broker: &mut ApiBroker,
+    session: &SessionKey,
+    partition: PartitionId,
+    acknowledgements: &[Acknowledgement],
+    config: &ShareConfig,
+) -> Result<(RequestId, Vec<StateBatch>), ErrorCode> {
+    let share = &mut broker.clients.share;
+    let key = session.share_key(partition);
+    let id = share.partition_id(&key).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let Some(delivery) = share.partitions.get_mut(&id).and_then(|it| it.delivery.as_mut()) else {
+        return Err(ErrorCode::from(&ShareError::NotAcquired));
+    };
+    let start = delivery.start();
+    let renewed_until = broker.now.at.after_ms(config.lock_ms.unsigned_abs().into());
+    let changes = delivery
+        .acknowledge(&session.member, acknowledgements, renewed_until, config)
+        .map_err(|error| ErrorCode::from(&error))?;
+    for acknowledgement in acknowledgements {
+        share.counters.add(acknowledgement, start);
+    }
+    Ok((id, changes))
 }
 
 /// Handles the share coordinator's result for the acknowledgements of one partition.

@@ -44,6 +44,11 @@ impl ShareApiState {
         self.partition_ids.get(&key.partition)?.get(&key.group).copied()
     }
 
+    /// Returns whether the session is open and has had no request after this one.
+    pub(super) fn is_last_request(&self, session: &SessionKey, request: RequestId) -> bool {
+        self.sessions.get(session).is_some_and(|session| session.request == request)
+    }
+
     pub(in crate::api) fn count_outstanding(&self, work: &mut OutstandingWork) {
         work.add("share sessions", self.sessions.len());
         work.add("share partitions in use", self.partitions.len() + self.partition_ids.len());

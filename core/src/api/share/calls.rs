@@ -38,16 +38,11 @@ pub(super) fn start(
     request: Request,
     purpose: Purpose,
 ) {
-    let deadline = broker
-        .now
-        .at
-        .after_ms(broker.config.share_coordinator_write_timeout_ms.unsigned_abs().into());
+    let timeout_ms = broker.config.share_coordinator_write_timeout_ms;
+    let deadline = broker.now.at.after_ms(timeout_ms.unsigned_abs().into());
+    let call = Call { to, version, request, purpose, deadline, retry_ms: RETRY_MS_MIN };
     let id = broker.clients.share.next_id();
-    broker
-        .clients
-        .share
-        .calls
-        .insert(id, Call { to, version, request, purpose, deadline, retry_ms: RETRY_MS_MIN });
+    broker.clients.share.calls.insert(id, call);
     send(broker, id);
 }
 
@@ -107,10 +102,12 @@ pub(super) fn send(broker: &mut ApiBroker, id: RequestId) {
     if !is_missing {
         return broker.send(Message::Call(call));
     }
-    if !broker.has_external_metadata()
-        && let Err(error) = broker.create_internal_topic(SHARE_GROUP_STATE_TOPIC)
-    {
-        tracing::warn!(%error, "failed to create {SHARE_GROUP_STATE_TOPIC}");
+    // The first call creates the topic, and a retry finds it.
+    if !broker.has_external_metadata() {
+        let created = broker.create_internal_topic(SHARE_GROUP_STATE_TOPIC);
+        if let Err(error) = created {
+            tracing::warn!(%error, "failed to create {SHARE_GROUP_STATE_TOPIC}");
+        }
     }
     broker.send(Message::CallDone { id, result: Err(ErrorCode::CoordinatorNotAvailable) });
 }
@@ -122,12 +119,15 @@ pub(super) fn finish_attempt(
     result: Result<Box<Response>, ErrorCode>,
 ) -> Option<(Purpose, CallResult)> {
     let mut call = broker.clients.share.calls.remove(&id)?;
+    // A call is about one partition, so any error in the response is that of the call.
     let mut result = result.and_then(|response| {
         let mut error = None;
         response.for_each_error(|code| error = Some(ErrorCode::from(code)));
         error.map_or(Ok(*response), Err)
     });
-    if let Some(code) = result.as_ref().err().filter(|code| is_worth_repeating(**code)) {
+    if let Err(code) = result
+        && is_worth_repeating(code)
+    {
         if broker.now.at < call.deadline {
             crate::mark!(ShareCallRetried);
             broker.timers.set(broker.now.at.after_ms(call.retry_ms), BrokerTimer::Deadline(id));

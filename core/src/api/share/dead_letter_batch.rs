@@ -106,6 +106,7 @@ impl LetterPlan<'_> {
         let mut is_empty = true;
         for offset in first..end {
             let record = match records.next_if(|(at, _)| *at == offset) {
+                // A transaction marker needs no dead letter.
                 Some((_, None)) => continue,
                 Some((_, record)) if copies => record,
                 _ => None,
@@ -122,6 +123,7 @@ impl LetterPlan<'_> {
             letters.uncopied += u64::from(is_uncopied);
             is_empty = false;
         }
+        // Only the first dead letter can exceed the limit. It is then written without its record.
         if copies && builder.size() > self.bytes_max {
             return Self { contents: LetterContents::OneContext, ..*self }.build(found, now_ms);
         }

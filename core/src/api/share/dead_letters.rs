@@ -27,14 +27,14 @@ const ENABLE_CONFIG: &str = "errors.deadletterqueue.group.enable";
 
 /// Starts to write the next dead letters of a share partition, if it has any.
 pub(super) fn start(broker: &mut ApiBroker, id: RequestId) {
-    let Some(state) =
-        broker.clients.share.partitions.get_mut(&id).filter(|it| !it.is_writing_dead_letters)
-    else {
+    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    let is_backing_off = state.dead_letter_retry.is_some_and(|at| at > broker.now.at);
+    if state.is_writing_dead_letters || is_backing_off {
         return;
-    };
-    state.dead_letter_retry = state.dead_letter_retry.filter(|at| *at > broker.now.at);
-    let next = state.delivery.as_ref().and_then(SharePartition::next_dead_letters);
-    let Some(batch) = next.filter(|_| state.dead_letter_retry.is_none()) else { return };
+    }
+    state.dead_letter_retry = None;
+    let Some(delivery) = &state.delivery else { return };
+    let Some(batch) = delivery.next_dead_letters() else { return };
     let Some(log) = broker.partitions.get(&state.key.partition) else { return };
     state.is_writing_dead_letters = true;
     let first = batch.offsets.start;
@@ -42,7 +42,7 @@ pub(super) fn start(broker: &mut ApiBroker, id: RequestId) {
         ReadOutcome::Ready(found) => on_read_done(broker, id, first, Ok(found)),
         ReadOutcome::Error(error) => on_read_done(broker, id, first, Err(error)),
         ReadOutcome::Pending(read) => {
-            _ = broker.clients.purgatory.reads.insert(read, ReadTarget::DeadLetters { id, first });
+            broker.clients.purgatory.reads.insert(read, ReadTarget::DeadLetters { id, first });
         }
     }
 }
@@ -58,6 +58,7 @@ pub(in crate::api) fn on_read_done(
     let Some(log) = broker.partitions.get(&state.key.partition) else {
         return pause(broker, id, RETRY_MS);
     };
+    // A record that can never be read still gets a dead letter, without its contents.
     let missing_until = |end| ReadBatches { end, ..ReadBatches::default() };
     let found = match read {
         Ok(found) => found,
@@ -84,8 +85,8 @@ fn pause(broker: &mut ApiBroker, id: RequestId, ms: u64) {
 fn write(broker: &mut ApiBroker, id: RequestId, first: Offset, found: &ReadBatches) {
     let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
     let pending = state.delivery.as_ref().and_then(|it| it.dead_letters_at(first));
-    let (Some(mut pending), Some(log)) = (pending, broker.partitions.get(&state.key.partition))
-    else {
+    let log = broker.partitions.get(&state.key.partition);
+    let Some((mut pending, log)) = pending.zip(log) else {
         state.is_writing_dead_letters = false;
         return leader::settle(broker, id);
     };
@@ -105,8 +106,9 @@ fn write(broker: &mut ApiBroker, id: RequestId, first: Offset, found: &ReadBatch
     };
     let limits = broker.log_config(&to.topic);
     // A turn that is too large for the journal would fail with a retriable error.
-    let bytes_max = u64::from(limits.max_message_bytes.unsigned_abs().min(limits.segment_bytes))
-        .min(broker.store.max_turn_bytes() / 2);
+    let turn_bytes_max = broker.store.max_turn_bytes() / 2;
+    let topic_bytes_max = limits.max_message_bytes.unsigned_abs().min(limits.segment_bytes);
+    let bytes_max = turn_bytes_max.min(topic_bytes_max.into());
     let plan = LetterPlan {
         group: &group,
         source: &source,
@@ -120,8 +122,11 @@ fn write(broker: &mut ApiBroker, id: RequestId, first: Offset, found: &ReadBatch
     let letters = plan.build(found, broker.now.wall_ms);
     pending.offsets = letters.offsets;
     let Some(batch) = letters.batch else {
+        // The offsets have only transaction markers, so there is nothing to produce.
         let state = broker.clients.share.partitions.get_mut(&id).expect("it was just found");
-        state.delivery.iter_mut().for_each(|it| it.dead_letters_written(pending.clone()));
+        if let Some(delivery) = &mut state.delivery {
+            delivery.dead_letters_written(pending);
+        }
         return pause(broker, id, 1);
     };
     if letters.uncopied > 0 {
@@ -188,6 +193,8 @@ pub(super) fn on_produced(
         }
     }
     state.dead_letter_contents = LetterContents::Records;
-    state.delivery.iter_mut().for_each(|delivery| delivery.dead_letters_written(batch.clone()));
+    if let Some(delivery) = &mut state.delivery {
+        delivery.dead_letters_written(batch);
+    }
     leader::settle(broker, id);
 }

@@ -63,11 +63,18 @@ pub(super) struct FetchProgress {
     /// The partitions in the order of a pass, and the index of the next one.
     pub(super) partitions: Vec<PartitionId>,
     pub(super) next: usize,
-    /// The offset from which the previous partition is being read.
+    /// The offset from which the current partition is being read.
     pub(super) reading: Option<Offset>,
     /// Whether a partition that this pass has visited may have records now.
     pub(super) is_stale: bool,
     pub(super) is_watching: bool,
+}
+
+impl FetchProgress {
+    /// Returns the partition that the pass is visiting.
+    pub(super) fn current_partition(&self) -> PartitionId {
+        self.partitions[self.next - 1]
+    }
 }
 
 /// A request whose response is complete except for the results of its tasks.

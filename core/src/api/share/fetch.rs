@@ -4,7 +4,9 @@
 //! records, and otherwise waits until one of its partitions changes.
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
+use bytes::Bytes;
 use kacrab_protocol::generated::{ShareAcknowledgeRequestData, ShareFetchRequestData};
 use verdict_collections::ChunkSet;
 
@@ -24,7 +26,7 @@ use crate::error::ErrorCode;
 use crate::io::RequestId;
 use crate::mark;
 use crate::partition::AbortedTxn;
-use crate::share::{AcquireLimits, LogBatch, ShareConfig, ShareKey};
+use crate::share::{AcquireLimits, Acquired, LogBatch, ShareConfig, ShareKey};
 use crate::store::{ReadBatches, ReadOutcome, ReadRequest, StorageError};
 use crate::types::{IsolationLevel, Offset, PartitionId};
 use crate::wire::FetchResponse;
@@ -62,9 +64,9 @@ pub(in crate::api) fn fetch(
     let epoch = data.share_session_epoch;
     let acknowledgements = requested!(data);
     let limits = [data.max_wait_ms, data.min_bytes, data.max_bytes, data.max_records];
-    if (data.is_renew_ack && limits != [0; 4])
-        || (epoch == OPEN && !acknowledgements.by_partition.is_empty())
-    {
+    let renews_and_fetches = data.is_renew_ack && limits != [0; 4];
+    let opens_and_acknowledges = epoch == OPEN && !acknowledgements.by_partition.is_empty();
+    if renews_and_fetches || opens_and_acknowledges {
         return Err(ErrorCode::InvalidRequest);
     }
     if !(0..=RECORD_LIMIT_MODE).contains(&data.share_acquire_mode) {
@@ -133,7 +135,8 @@ fn update_session(
     let session = broker.clients.share.sessions.get_mut(key).expect("the session was just checked");
     // The response lists a new partition even if it has no records.
     for id in added.filter(|id| data.share_session_epoch != CLOSE && !forgotten.contains(id)) {
-        if session.partitions.insert(id) {
+        let is_new = session.partitions.insert(id);
+        if is_new {
             request.outcomes.entry(id).or_default();
         }
     }
@@ -143,9 +146,12 @@ fn update_session(
         sessions::close(broker, key);
         return Err(ErrorCode::InvalidRequest);
     }
+    // Each request starts at another partition, so that a busy one cannot starve the others.
     let first = (session.epoch - 1).unsigned_abs() as usize % partitions.len().max(1);
     partitions.rotate_left(first);
-    forgotten.into_iter().for_each(|partition| sessions::forget(broker, key, partition));
+    for partition in forgotten {
+        sessions::forget(broker, key, partition);
+    }
     Ok(partitions)
 }
 
@@ -156,17 +162,23 @@ pub(in crate::api) fn resume(
     mut request: DelayedShareRequest,
 ) {
     if let Some(mut fetch) = request.fetch.take() {
-        if fetch.reading.is_some() || !run_pass(broker, &context, &mut request, &mut fetch) {
+        let is_complete = match fetch.reading {
+            // The result of the read continues the pass.
+            Some(_) => false,
+            None => run_pass(broker, &context, &mut request, &mut fetch),
+        };
+        if is_complete {
+            unwatch(broker, context.id, &fetch);
+        } else {
             watch(broker, context.id, &mut fetch);
             request.fetch = Some(fetch);
-        } else {
-            unwatch(broker, context.id, &fetch);
         }
     }
     respond_or_wait(broker, context, request);
 }
 
-/// Returns whether the fetch is complete.
+/// Visits the remaining partitions of a pass, until one must wait for a read. Returns whether the
+/// fetch is complete.
 fn run_pass(
     broker: &mut ApiBroker,
     context: &RequestContext,
@@ -177,13 +189,8 @@ fn run_pass(
     if request.error.is_some() {
         return is_expired;
     }
-    if broker
-        .clients
-        .share
-        .sessions
-        .get(&request.session)
-        .is_none_or(|session| session.request != context.id)
-    {
+    if !broker.clients.share.is_last_request(&request.session, context.id) {
+        // The member no longer waits for this response, so its records would stay locked.
         return true;
     }
     let config = broker.share_config(&request.session.group);
@@ -193,11 +200,8 @@ fn run_pass(
             return false;
         }
     }
-    while let Some(&partition) = fetch
-        .partitions
-        .get(fetch.next)
-        .filter(|_| fetch.records > 0 && request.bytes < fetch.max_bytes)
-    {
+    while fetch.records > 0 && request.bytes < fetch.max_bytes {
+        let Some(&partition) = fetch.partitions.get(fetch.next) else { break };
         fetch.next += 1;
         if request.outcomes.get(&partition).is_some_and(|it| it.fetch_error.is_some()) {
             continue;
@@ -210,11 +214,11 @@ fn run_pass(
         }
     }
     fetch.next = 0;
-    let mut errors = request.outcomes.values().filter_map(|it| it.fetch_error);
+    let errors = || request.outcomes.values().filter_map(|it| it.fetch_error);
+    let have_all_failed = errors().count() == fetch.partitions.len();
+    let has_lost_leadership = errors().any(|code| code == ErrorCode::NotLeaderOrFollower);
     // Other errors do not end the wait, or the client would fetch in a busy loop.
-    let must_respond = errors.clone().count() == fetch.partitions.len()
-        || errors.any(|code| code == ErrorCode::NotLeaderOrFollower);
-    let is_complete = request.bytes > 0 || must_respond || is_expired;
+    let is_complete = request.bytes > 0 || have_all_failed || has_lost_leadership || is_expired;
     if !is_complete && fetch.is_stale {
         // The timer lets other requests run between two passes.
         broker.timers.set(broker.now.at, BrokerTimer::Deadline(context.id));
@@ -230,22 +234,24 @@ fn has_min_bytes(
     config: &ShareConfig,
 ) -> bool {
     let share = &broker.clients.share;
-    let bytes = |partition: &PartitionId| {
-        let state =
-            share.partitions.get(&share.partition_id(&request.session.share_key(*partition))?)?;
-        let bound = broker.partitions.get(partition)?.fetch_bound(config.isolation);
-        let next = state.delivery.as_ref()?.next_offset(config).filter(|next| *next < bound);
-        next.map_or(Some(0), |next| broker.store.peek(*partition, next, bound, u32::MAX))
+    let available_bytes = |partition: PartitionId| {
+        let id = share.partition_id(&request.session.share_key(partition))?;
+        let delivery = share.partitions.get(&id)?.delivery.as_ref()?;
+        let bound = broker.partitions.get(&partition)?.fetch_bound(config.isolation);
+        match delivery.next_offset(config) {
+            Some(next) if next < bound => broker.store.peek(partition, next, bound, u32::MAX),
+            _ => Some(0),
+        }
     };
-    fetch
-        .partitions
-        .iter()
-        .map(bytes)
-        .sum::<Option<usize>>()
-        .is_none_or(|bytes| bytes >= fetch.min_bytes)
+    let mut total = 0;
+    for partition in &fetch.partitions {
+        let Some(bytes) = available_bytes(*partition) else { return true };
+        total += bytes;
+    }
+    total >= fetch.min_bytes
 }
 
-/// Acquires records of the previous partition of the pass, or starts to read them.
+/// Acquires records of the current partition of the pass, or starts to read them.
 fn visit(
     broker: &mut ApiBroker,
     context: &RequestContext,
@@ -253,22 +259,23 @@ fn visit(
     fetch: &mut FetchProgress,
     config: &ShareConfig,
 ) -> Result<(), ErrorCode> {
-    let partition = fetch.partitions[fetch.next - 1];
+    let partition = fetch.current_partition();
     check_partition(broker, context, partition)?;
     let id =
         leader::attach(broker, &request.session.share_key(partition), &request.session.member)?;
-    let (Some(state), Some(log)) =
-        (broker.clients.share.partitions.get_mut(&id), broker.partitions.get(&partition))
-    else {
+    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return Ok(()) };
+    let Some(log) = broker.partitions.get(&partition) else { return Ok(()) };
+    if state.is_loading {
+        // The end of the load resumes the fetch.
         return Ok(());
-    };
-    let Some(delivery) = state.delivery.as_mut().filter(|_| !state.is_loading) else {
-        return Ok(());
-    };
+    }
+    let Some(delivery) = &mut state.delivery else { return Ok(()) };
     if delivery.start() < log.log_start() {
         delivery.truncate(log.log_start());
-        // Otherwise the completion of a dead letter resumes the fetch.
-        fetch.is_stale |= delivery.start() >= log.log_start();
+        // Truncation stops at a record that needs a dead letter, whose write then resumes the fetch.
+        if delivery.start() >= log.log_start() {
+            fetch.is_stale = true;
+        }
         leader::settle(broker, id);
         return Ok(());
     }
@@ -276,28 +283,26 @@ fn visit(
     let Some(offset) = delivery.next_offset(config).filter(|next| *next < bound) else {
         return Ok(());
     };
-    let wanted =
-        state.record_bytes.saturating_mul(fetch.records.min(config.locks_max).unsigned_abs());
-    let wanted = wanted.saturating_add(READ_SLACK_BYTES);
-    let max_bytes =
-        u32::try_from(wanted.min((fetch.max_bytes - request.bytes) as u64)).unwrap_or(u32::MAX);
+    // Records beyond those that the request may acquire would be read for nothing.
+    let records = fetch.records.min(config.locks_max).unsigned_abs();
+    let estimate = state.record_bytes.saturating_mul(records).saturating_add(READ_SLACK_BYTES);
+    let free_bytes = (fetch.max_bytes - request.bytes) as u64;
+    let max_bytes = u32::try_from(estimate.min(free_bytes)).unwrap_or(u32::MAX);
     let read = ReadRequest::all(offset, bound, max_bytes);
     match broker.store.read(partition, read) {
         ReadOutcome::Ready(found) => acquire(broker, request, fetch, offset, Ok(found)),
         ReadOutcome::Error(error) => acquire(broker, request, fetch, offset, Err(error)),
         ReadOutcome::Pending(read) => {
             fetch.reading = Some(offset);
-            broker
-                .clients
-                .purgatory
-                .reads
-                .insert(read, ReadTarget::ShareFetch { request: context.id });
+            let target = ReadTarget::ShareFetch { request: context.id };
+            broker.clients.purgatory.reads.insert(read, target);
             Ok(())
         }
     }
 }
 
-/// Acquires records in the batches that were read from offset `from` on.
+/// Acquires records in the batches that were read from offset `from` on, and adds them to the
+/// response. The share partition may have changed during the read, which calls for another pass.
 fn acquire(
     broker: &mut ApiBroker,
     request: &mut DelayedShareRequest,
@@ -305,46 +310,51 @@ fn acquire(
     from: Offset,
     read: Result<ReadBatches, StorageError>,
 ) -> Result<(), ErrorCode> {
-    let (partition, config) =
-        (fetch.partitions[fetch.next - 1], broker.share_config(&request.session.group));
+    let partition = fetch.current_partition();
+    let config = broker.share_config(&request.session.group);
     let log = broker.partitions.get(&partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
     let share = &mut broker.clients.share;
-    let id = share.partition_id(&request.session.share_key(partition));
-    let state = id.and_then(|id| share.partitions.get_mut(&id)).filter(|state| !state.is_loading);
-    // The aborted transactions of deleted records are no longer known.
-    let (Some(id), Some(state), true) = (id, state, from >= log.log_start()) else {
+    let Some(id) = share.partition_id(&request.session.share_key(partition)) else {
         fetch.is_stale = true;
         return Ok(());
     };
-    let found = read.map_err(|_| ErrorCode::KafkaStorageError)?;
-    let (bytes, Some(delivery)) = (batch::join(&found.parts), &mut state.delivery) else {
+    let state = share.partitions.get_mut(&id).expect("an indexed share partition is in use");
+    // The aborted transactions of deleted records are no longer known.
+    let is_deleted = from < log.log_start();
+    if state.is_loading || is_deleted {
+        fetch.is_stale = true;
         return Ok(());
-    };
-    let is_committed = config.isolation == IsolationLevel::ReadCommitted;
-    let aborted = if is_committed { log.aborted_in(from, found.end) } else { Vec::new() };
+    }
+    let found = read.map_err(|_| ErrorCode::KafkaStorageError)?;
+    let Some(delivery) = &mut state.delivery else { return Ok(()) };
+
+    let bytes = batch::join(&found.parts);
+    let is_read_committed = config.isolation == IsolationLevel::ReadCommitted;
+    let aborted = if is_read_committed { log.aborted_in(from, found.end) } else { Vec::new() };
     let headers: Vec<BatchHeader> = batch::headers(core::slice::from_ref(&bytes)).collect();
     let batches: Vec<_> = headers.iter().map(|header| log_batch(header, &aborted)).collect();
-    let Some(first) = headers
-        .first()
-        .filter(|first| request.bytes == 0 || request.bytes + first.size() <= fetch.max_bytes)
-    else {
+    let Some(first) = headers.first() else { return Ok(()) };
+    // The first batch of a response may exceed the limit, or a large batch would block the group.
+    if request.bytes > 0 && request.bytes + first.size() > fetch.max_bytes {
         return Ok(());
-    };
-    state.record_bytes =
-        (bytes.len() as u64).div_ceil((found.end - first.base_offset).unsigned_abs().max(1)) + 1;
+    }
+    let offsets_read = (found.end - first.base_offset).unsigned_abs().max(1);
+    state.record_bytes = (bytes.len() as u64).div_ceil(offsets_read) + 1;
 
-    let deadline = broker.now.at.after_ms(config.lock_ms.unsigned_abs().into());
-    let FetchProgress { records, is_strict, batch_size, .. } = *fetch;
     let limits = AcquireLimits {
         member: request.session.member.clone(),
-        deadline,
-        records,
-        is_strict,
-        batch_size,
+        deadline: broker.now.at.after_ms(config.lock_ms.unsigned_abs().into()),
+        records: fetch.records,
+        is_strict: fetch.is_strict,
+        batch_size: fetch.batch_size,
     };
-    let before = delivery.next_offset(&config);
+    let next_before = delivery.next_offset(&config);
     let acquired = delivery.acquire(from, &batches, &limits, &config);
-    fetch.is_stale |= before != Some(from) || delivery.next_offset(&config) != before;
+    // Even if nothing was acquired, a read from another offset may find records: other members may
+    // have acquired or released some during the read, or all that were read may have been skipped.
+    if next_before != Some(from) || delivery.next_offset(&config) != next_before {
+        fetch.is_stale = true;
+    }
     if batches.iter().any(|batch| batch.is_hidden) {
         mark!(ShareAbortedSkipped);
     }
@@ -352,25 +362,36 @@ fn acquire(
     if acquired.is_empty() {
         return Ok(());
     }
-    let (mut parts, mut position) = (Vec::<core::ops::Range<usize>>::new(), 0);
-    for header in &headers {
-        let start = position;
-        position += header.size();
-        let next =
-            acquired.get(acquired.partition_point(|it| it.offsets.end <= header.base_offset));
-        match (next.is_some_and(|it| it.offsets.start <= header.last_offset()), parts.last_mut()) {
-            (true, Some(last)) if last.end == start => last.end = position,
-            (true, _) => parts.push(start..position),
-            (false, _) => {}
-        }
-    }
+
     let outcome = request.outcomes.entry(partition).or_default();
-    outcome.records =
-        batch::join(&parts.into_iter().map(|part| bytes.slice(part)).collect::<Vec<_>>());
+    outcome.records = acquired_batches(&bytes, &headers, &acquired);
     fetch.records -= acquired.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
     request.bytes += outcome.records.len();
     outcome.acquired = acquired;
     Ok(())
+}
+
+/// Returns the batches in `bytes` that have at least one acquired record.
+fn acquired_batches(bytes: &Bytes, headers: &[BatchHeader], acquired: &[Acquired]) -> Bytes {
+    let mut ranges: Vec<Range<usize>> = Vec::new();
+    let mut end = 0;
+    for header in headers {
+        let start = end;
+        end += header.size();
+        let next = acquired.partition_point(|it| it.offsets.end <= header.base_offset);
+        let overlaps =
+            acquired.get(next).is_some_and(|it| it.offsets.start <= header.last_offset());
+        if !overlaps {
+            continue;
+        }
+        // Adjacent batches share a range, because a single range needs no copy.
+        match ranges.last_mut() {
+            Some(last) if last.end == start => last.end = end,
+            _ => ranges.push(start..end),
+        }
+    }
+    let parts: Vec<_> = ranges.into_iter().map(|range| bytes.slice(range)).collect();
+    batch::join(&parts)
 }
 
 fn log_batch(header: &BatchHeader, aborted: &[AbortedTxn]) -> LogBatch {
@@ -389,22 +410,16 @@ pub(in crate::api) fn on_read_done(
     read: Result<ReadBatches, StorageError>,
 ) {
     if let Some(mut fetch) = request.fetch.take() {
-        let partition = fetch.partitions[fetch.next - 1];
+        let partition = fetch.current_partition();
         let from = fetch.reading.take();
-        let is_current = broker
-            .clients
-            .share
-            .sessions
-            .get(&request.session)
-            .is_some_and(|it| it.request == context.id);
         if let Some(from) = from
-            && is_current
+            && broker.clients.share.is_last_request(&request.session, context.id)
         {
             let result = check_partition(broker, &context, partition)
                 .and_then(|()| acquire(broker, &mut request, &mut fetch, from, read));
-            result.unwrap_or_else(|code| {
+            if let Err(code) = result {
                 request.outcomes.entry(partition).or_default().fetch_error = Some(code);
-            });
+            }
         }
         request.fetch = Some(fetch);
     }
@@ -422,6 +437,7 @@ pub(super) fn fail_partition(broker: &mut ApiBroker, key: &ShareKey, code: Error
         let is_of_group = request.session.group == key.group;
         if is_of_group {
             let outcome = request.outcomes.entry(key.partition).or_default();
+            // An error would hide the records that the member has already acquired.
             outcome.fetch_error = outcome.acquired.is_empty().then_some(code);
         }
         is_of_group
@@ -437,7 +453,9 @@ fn update_watchers(
     for id in broker.clients.purgatory.watchers_of(partition) {
         let taken = broker.clients.purgatory.take_if(id, |delayed| {
             let DelayedRequest::Share(request) = delayed else { return false };
-            request.fetch.iter_mut().for_each(|fetch| fetch.is_stale = true);
+            if let Some(fetch) = &mut request.fetch {
+                fetch.is_stale = true;
+            }
             update(request)
         });
         if let Some((context, DelayedRequest::Share(request))) = taken {
@@ -447,21 +465,20 @@ fn update_watchers(
 }
 
 fn watch(broker: &mut ApiBroker, id: RequestId, fetch: &mut FetchProgress) {
-    if !core::mem::replace(&mut fetch.is_watching, true) {
-        fetch
-            .partitions
-            .iter()
-            .for_each(|partition| broker.clients.purgatory.watch(*partition, id));
+    if !fetch.is_watching {
+        fetch.is_watching = true;
+        for partition in &fetch.partitions {
+            broker.clients.purgatory.watch(*partition, id);
+        }
         broker.timers.set(fetch.deadline, BrokerTimer::Deadline(id));
     }
 }
 
 fn unwatch(broker: &mut ApiBroker, id: RequestId, fetch: &FetchProgress) {
     if fetch.is_watching {
-        fetch
-            .partitions
-            .iter()
-            .for_each(|partition| broker.clients.purgatory.unwatch(*partition, id));
+        for partition in &fetch.partitions {
+            broker.clients.purgatory.unwatch(*partition, id);
+        }
         broker.timers.cancel(fetch.deadline, BrokerTimer::Deadline(id));
     }
 }
@@ -472,5 +489,7 @@ pub(in crate::api) fn release(
     id: RequestId,
     request: &DelayedShareRequest,
 ) {
-    request.fetch.iter().for_each(|fetch| unwatch(broker, id, fetch));
+    if let Some(fetch) = &request.fetch {
+        unwatch(broker, id, fetch);
+    }
 }

@@ -106,21 +106,18 @@ pub(in crate::api) fn describe(
                     .with_error_message(message);
             }
         };
-        if !group
-            .members
-            .iter()
-            .flat_map(|member| &member.assignment)
-            .all(|(_, topic, _)| may_describe(topic))
-        {
+        let mut assigned = group.members.iter().flat_map(|member| &member.assignment);
+        if !assigned.all(|(_, topic, _)| may_describe(topic)) {
             return entry.with_error_code(ErrorCode::TopicAuthorizationFailed.code());
         }
         entry.authorized_operations = authorized_operations::if_requested(
             request.include_authorized_operations,
             authorized_operations::GROUP_OPERATIONS,
         );
-        permissions.iter().for_each(|it| {
-            it.restrict_mask(&mut entry.authorized_operations, AclResource::group(id.as_str()));
-        });
+        if let Some(permissions) = &permissions {
+            let resource = AclResource::group(id.as_str());
+            permissions.restrict_mask(&mut entry.authorized_operations, resource);
+        }
         described::DescribedGroup {
             group_state: kafka_string(group.state.name()),
             group_epoch: group.epoch,

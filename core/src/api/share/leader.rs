@@ -78,7 +78,9 @@ pub(super) fn remove(broker: &mut ApiBroker, id: RequestId) -> Option<ShareKey> 
     if groups.is_empty() {
         share.partition_ids.remove(&key.partition);
     }
-    timer.into_iter().for_each(|at| broker.timers.cancel(at, BrokerTimer::Deadline(id)));
+    if let Some(at) = timer {
+        broker.timers.cancel(at, BrokerTimer::Deadline(id));
+    }
     Some(key)
 }
 
@@ -109,8 +111,9 @@ pub(super) fn release(
     matches: impl Fn(&MemberId, Timestamp) -> bool,
 ) -> u64 {
     let Some(config) = config_of(broker, id) else { return 0 };
-    let delivery = broker.clients.share.partitions.get_mut(&id).and_then(|it| it.delivery.as_mut());
-    let changes = delivery.map(|it| it.release(matches, &config)).unwrap_or_default();
+    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return 0 };
+    let Some(delivery) = &mut state.delivery else { return 0 };
+    let changes = delivery.release(matches, &config);
     let records = changes.iter().map(|it| it.offsets.end.abs_diff(it.offsets.start)).sum();
     if records > 0 {
         write(broker, id, changes, None);
@@ -138,17 +141,20 @@ pub(super) fn on_timer(broker: &mut ApiBroker, id: RequestId) {
 pub(super) fn settle(broker: &mut ApiBroker, id: RequestId) {
     dead_letters::start(broker, id);
     let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
-    let deadline = state.delivery.as_ref().and_then(SharePartition::next_deadline);
-    let deadline = deadline.into_iter().chain(state.dead_letter_retry).min();
-    if let Some(at) = deadline.filter(|at| state.timer.is_none_or(|set| *at < set)) {
-        state
-            .timer
-            .replace(at)
-            .into_iter()
-            .for_each(|set| broker.timers.cancel(set, BrokerTimer::Deadline(id)));
+    let lock_deadline = state.delivery.as_ref().and_then(SharePartition::next_deadline);
+    let deadline = [lock_deadline, state.dead_letter_retry].into_iter().flatten().min();
+    // A timer that is too early stays, because it sets the next one when it fires.
+    if let Some(at) = deadline
+        && state.timer.is_none_or(|set| at < set)
+    {
+        if let Some(set) = state.timer {
+            broker.timers.cancel(set, BrokerTimer::Deadline(id));
+        }
+        state.timer = Some(at);
         broker.timers.set(at, BrokerTimer::Deadline(id));
     }
     if state.writes > 0 {
+        // The result of each write calls this function again.
         return;
     }
     if state.delivery.as_ref().is_some_and(SharePartition::is_dirty) {

@@ -17,14 +17,14 @@ use crate::wire::Response;
 /// The time for which a response of the share coordinator vouches for the state epoch.
 const EPOCH_CHECK_INTERVAL_MS: u64 = 2_000;
 
+/// Handles the stored state, which was read to load a share partition or to check its state epoch.
 pub(super) fn on_loaded(broker: &mut ApiBroker, id: RequestId, result: CallResult) {
-    let stored = result.and_then(|response| match response {
-        Response::ReadShareGroupState(mut data) => data
-            .results
-            .pop()
-            .and_then(|mut it| it.partitions.pop())
-            .ok_or(ErrorCode::UnknownServerError),
-        _ => Err(ErrorCode::UnknownServerError),
+    let stored = result.and_then(|response| {
+        let Response::ReadShareGroupState(mut data) = response else {
+            return Err(ErrorCode::UnknownServerError);
+        };
+        let mut topic = data.results.pop().ok_or(ErrorCode::UnknownServerError)?;
+        topic.partitions.pop().ok_or(ErrorCode::UnknownServerError)
     });
     let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
     let stored = match stored {
@@ -55,6 +55,7 @@ pub(super) fn on_loaded(broker: &mut ApiBroker, id: RequestId, result: CallResul
         state.delivery = Some(SharePartition::new(stored.start_offset, batches));
         return on_ready(broker, id);
     }
+    // The group has no start offset yet, so `share.auto.offset.reset` decides.
     let key = state.key.clone();
     let Some(log) = broker.partitions.get(&key.partition) else { return };
     match broker.share_config(&key.group).reset {
@@ -69,13 +70,10 @@ pub(super) fn on_loaded(broker: &mut ApiBroker, id: RequestId, result: CallResul
 }
 
 pub(super) fn on_start_found(broker: &mut ApiBroker, id: RequestId, result: CallResult) {
-    let state = broker.clients.share.partitions.get(&id);
-    let Some(end) = state
-        .and_then(|it| broker.partitions.get(&it.key.partition))
-        .map(Partition::high_watermark)
-    else {
-        return;
-    };
+    let Some(state) = broker.clients.share.partitions.get(&id) else { return };
+    let Some(log) = broker.partitions.get(&state.key.partition) else { return };
+    // If all records are older than the duration, the group starts after them.
+    let end = log.high_watermark();
     match result {
         Ok(response) => store_start(broker, id, calls::listed_offset(&response).unwrap_or(end)),
         Err(code) => fail(broker, id, code),
@@ -152,8 +150,8 @@ fn fail(broker: &mut ApiBroker, id: RequestId, code: ErrorCode) {
 pub(super) fn drop_if_deposed(broker: &mut ApiBroker, partition: PartitionId) {
     let epoch = broker.partitions.get(&partition).map(Partition::leader_epoch);
     let share = &broker.clients.share;
-    let ids =
-        share.partition_ids.get(&partition).into_iter().flat_map(|groups| groups.values().copied());
+    let Some(groups) = share.partition_ids.get(&partition) else { return };
+    let ids = groups.values().copied();
     let deposed: Vec<_> =
         ids.filter(|id| share.partitions.get(id).map(|it| it.leader_epoch) != epoch).collect();
     for id in deposed {
@@ -171,7 +169,9 @@ pub(super) fn on_written(
 ) {
     let key = broker.clients.share.partitions.get(&id).map(|state| state.key.clone());
     // Only an unavailable coordinator is worth another attempt.
-    if let Some(code) = result.err().filter(|code| *code != ErrorCode::CoordinatorNotAvailable) {
+    if let Err(code) = result
+        && code != ErrorCode::CoordinatorNotAvailable
+    {
         fail(broker, id, code);
     } else if let Some(key) = key {
         let config = broker.share_config(&key.group);
@@ -180,7 +180,9 @@ pub(super) fn on_written(
         if result.is_ok() {
             state.check_at = broker.now.at.after_ms(EPOCH_CHECK_INTERVAL_MS);
         }
-        state.delivery.iter_mut().for_each(|it| it.written(changes, result.is_ok(), &config));
+        if let Some(delivery) = &mut state.delivery {
+            delivery.written(changes, result.is_ok(), &config);
+        }
         leader::settle(broker, id);
         fetch::wake(broker, key.partition);
     }

@@ -58,7 +58,8 @@ impl ApiBroker {
         max: usize,
     ) -> Option<RequestId> {
         let share = &self.clients.share;
-        (metrics.counters, metrics.sessions) = (share.counters, share.sessions.len());
+        metrics.counters = share.counters;
+        metrics.sessions = share.sessions.len();
         let mut states = share.partitions.range(from..);
         let scanned = states.by_ref().take(max).filter_map(|(_, state)| {
             let delivery = state.delivery.as_ref()?;

@@ -58,9 +58,12 @@ pub(super) fn handle(broker: &mut ApiBroker, context: &RequestContext, request: 
         Request::DeleteShareGroupOffsets(data) => offsets::delete(broker, own, data),
         _ => Err(ErrorCode::UnknownServerError),
     };
-    handled.unwrap_or_else(|code| reject(broker, context, request, code));
+    if let Err(code) = handled {
+        reject(broker, context, request, code);
+    }
 }
 
+/// Handles the timer of a call or of a share partition. Each step ignores an id of the other kind.
 pub(super) fn on_timer(broker: &mut ApiBroker, id: RequestId) {
     calls::send(broker, id);
     let state = broker.clients.share.partitions.get(&id);
@@ -97,7 +100,9 @@ pub(super) fn on_call_done(
         Purpose::DeadLetters(id, batch) => {
             let partition = broker.clients.share.partitions.get(&id).map(|it| it.key.partition);
             dead_letters::on_produced(broker, id, batch, result.map(drop));
-            partition.into_iter().for_each(|partition| fetch::wake(broker, partition));
+            if let Some(partition) = partition {
+                fetch::wake(broker, partition);
+            }
         }
         Purpose::Task(id, partition) => tasks::on_result(broker, id, partition, result),
     }

@@ -43,9 +43,8 @@ fn resolve(
     } else {
         Operation::Read
     };
-    if let Some(permissions) = broker
-        .permissions(context.conn)
-        .filter(|it| !it.may(operation, AclResource::topic(name.as_str())))
+    if let Some(permissions) = broker.permissions(context.conn)
+        && !permissions.may(operation, AclResource::topic(name.as_str()))
     {
         permissions.log_denial(api);
         return Err(ErrorCode::TopicAuthorizationFailed);
@@ -86,12 +85,11 @@ pub(in crate::api) fn describe(
             topic.partitions.iter().map(|it| partition_id(topic.topic_id, it.partition_index))
         });
         let existing: Vec<_> = all.filter(|id| broker.meta.has_partition(*id)).collect();
-        pending += usize::from(tasks::describe(
-            broker,
-            &requested.group_id.as_str().into(),
-            &existing,
-            (context.id, part),
-        ));
+        let group_id = GroupId::from(requested.group_id.as_str());
+        let has_started = tasks::describe(broker, &group_id, &existing, (context.id, part));
+        if has_started {
+            pending += 1;
+        }
         groups.push(group);
     }
     let data = described::DescribeShareGroupOffsetsResponseData { groups, ..Default::default() };
@@ -109,10 +107,11 @@ fn described_topics(
     }
     let topic = |name: KafkaString, partitions: Vec<i32>| {
         let id = resolve(broker, context, ApiKey::DescribeShareGroupOffsets, &name);
-        let error_code = id
-            .err()
-            .filter(|code| *code == ErrorCode::TopicAuthorizationFailed)
-            .map_or(0, |code| code.code());
+        // An unknown topic is described like one in which the group has no offsets.
+        let error_code = match id {
+            Err(code @ ErrorCode::TopicAuthorizationFailed) => code.code(),
+            _ => 0,
+        };
         let partitions = partitions.into_iter().map(|partition_index| {
             described::DescribeShareGroupOffsetsResponsePartition {
                 partition_index,
@@ -200,25 +199,26 @@ pub(in crate::api) fn delete(
     let group = GroupId::from(request.group_id.as_str());
     let mut topics = Vec::new();
     let known = broker.group.share_topics(&group).unwrap_or_default();
-    let responses = request.topics.iter().map(|topic| {
+    let mut responses = Vec::new();
+    for topic in &request.topics {
         let id = resolve(broker, &context, ApiKey::DeleteShareGroupOffsets, &topic.topic_name);
-        let held = id.and_then(|id| {
-            known.contains(&id).then_some(id).ok_or(ErrorCode::UnknownTopicOrPartition)
-        });
-        topics.extend(held);
-        deleted::DeleteShareGroupOffsetsResponseTopic {
+        let held = match id {
+            Ok(id) if !known.contains(&id) => Err(ErrorCode::UnknownTopicOrPartition),
+            other => other,
+        };
+        if let Ok(id) = held {
+            topics.push(id);
+        }
+        responses.push(deleted::DeleteShareGroupOffsetsResponseTopic {
             topic_name: topic.topic_name.clone(),
             topic_id: id.unwrap_or_default().to_kafka(),
             error_code: held.err().map_or(0, |code| code.code()),
             error_message: (id != held)
                 .then(|| KafkaString::from_static("The group has no offsets in this topic.")),
             ..Default::default()
-        }
-    });
-    let data = deleted::DeleteShareGroupOffsetsResponseData {
-        responses: responses.collect(),
-        ..Default::default()
-    };
+        });
+    }
+    let data = deleted::DeleteShareGroupOffsetsResponseData { responses, ..Default::default() };
     topics.order_by(Ord::cmp);
     topics.dedup();
     tasks::change(broker, &group, TaskKind::Delete(topics), (context.id, 0))
@@ -255,20 +255,16 @@ pub(super) fn on_task_done(broker: &mut ApiBroker, task: &Task, result: Result<(
             broker.clients.purgatory.insert(context, DelayedRequest::DeleteGroups(groups));
         }
         Some((context, DelayedRequest::ShareOffsets(mut delayed))) => {
-            fill_in(
-                &mut delayed.response,
-                part,
-                task,
-                result.err().map_or(0, |error| ErrorCode::from(&error).code()),
-            );
-            if let (Response::DescribeShareGroupOffsets(data), 0) =
-                (&mut delayed.response, context.version)
+            let error_code = result.err().map_or(0, |error| ErrorCode::from(&error).code());
+            fill_in(&mut delayed.response, part, task, error_code);
+            // Version 0 has no lag field.
+            if context.version == 0
+                && let Response::DescribeShareGroupOffsets(data) = &mut delayed.response
             {
-                data.groups
-                    .iter_mut()
-                    .flat_map(|it| &mut it.topics)
-                    .flat_map(|it| &mut it.partitions)
-                    .for_each(|it| it.lag = -1);
+                let topics = data.groups.iter_mut().flat_map(|group| &mut group.topics);
+                for partition in topics.flat_map(|topic| &mut topic.partitions) {
+                    partition.lag = -1;
+                }
             }
             respond_or_wait(broker, context, delayed.response, delayed.pending - 1);
         }
@@ -282,25 +278,29 @@ fn fill_in(response: &mut Response, part: usize, task: &Task, error_code: i16) {
         |topic: KafkaUuid, partition: i32| task.results.get(&partition_id(topic, partition));
     match response {
         Response::AlterShareGroupOffsets(data) if error_code != 0 => {
-            (data.error_code, data.responses) = (error_code, Vec::new());
+            data.error_code = error_code;
+            data.responses = Vec::new();
         }
         Response::DeleteShareGroupOffsets(data) if error_code != 0 => {
-            (data.error_code, data.responses) = (error_code, Vec::new());
+            data.error_code = error_code;
+            data.responses = Vec::new();
         }
         Response::AlterShareGroupOffsets(data) => {
             for topic in &mut data.responses {
                 for entry in &mut topic.partitions {
                     let error =
                         result_of(topic.topic_id, entry.partition_index).and_then(|it| it.error);
-                    entry.error_code = error.map_or(entry.error_code, |code| code.code());
+                    if let Some(error) = error {
+                        entry.error_code = error.code();
+                    }
                 }
             }
         }
         Response::DeleteShareGroupOffsets(data) => {
             for topic in &mut data.responses {
-                topic.error_code = task
-                    .error_in(topic.topic_id.into())
-                    .map_or(topic.error_code, |code| code.code());
+                if let Some(error) = task.error_in(topic.topic_id.into()) {
+                    topic.error_code = error.code();
+                }
             }
         }
         Response::DescribeShareGroupOffsets(data) => {
@@ -310,10 +310,14 @@ fn fill_in(response: &mut Response, part: usize, task: &Task, error_code: i16) {
                         continue;
                     };
                     entry.error_code = result.error.map_or(0, |code| code.code());
-                    (entry.start_offset, entry.leader_epoch) = (result.start, result.leader_epoch);
-                    let end = result.high_watermark.filter(|_| result.complete >= 0);
-                    entry.lag = end
-                        .map_or(-1, |end| (end - result.start - i64::from(result.complete)).max(0));
+                    entry.start_offset = result.start;
+                    entry.leader_epoch = result.leader_epoch;
+                    entry.lag = match result.high_watermark {
+                        Some(end) if result.complete >= 0 => {
+                            (end - result.start - i64::from(result.complete)).max(0)
+                        }
+                        _ => -1,
+                    };
                 }
             }
         }

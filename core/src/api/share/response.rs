@@ -32,7 +32,10 @@ pub(super) fn check_partition(
     if !broker.meta.has_partition(id) {
         return Err(ErrorCode::UnknownTopicOrPartition);
     }
-    broker.partitions.contains_key(&id).then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)
+    if !broker.partitions.contains_key(&id) {
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
+    Ok(())
 }
 
 pub(super) fn respond_or_wait(

@@ -28,8 +28,11 @@ impl SessionKey {
         group: Option<&KafkaString>,
         member: Option<&KafkaString>,
     ) -> Result<Self, ErrorCode> {
-        let member = member.filter(|member| ShareHeartbeat::is_member_id(member.as_str()));
-        let (group, member) = group.zip(member).ok_or(ErrorCode::InvalidRequest)?;
+        let group = group.ok_or(ErrorCode::InvalidRequest)?;
+        let member = member.ok_or(ErrorCode::InvalidRequest)?;
+        if !ShareHeartbeat::is_member_id(member.as_str()) {
+            return Err(ErrorCode::InvalidRequest);
+        }
         Ok(Self { group: group.as_str().into(), member: member.as_str().into() })
     }
 
@@ -52,7 +55,8 @@ pub(super) fn advance(
             mark!(ShareSessionEpochRejected);
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
-        (session.epoch, session.request) = (session.epoch.checked_add(1).unwrap_or(1), context.id);
+        session.epoch = session.epoch.checked_add(1).unwrap_or(1);
+        session.request = context.id;
         return Ok(());
     }
     if !sessions.contains_key(key)
@@ -66,9 +70,8 @@ pub(super) fn advance(
         request: context.id,
         partitions: ChunkSet::new(),
     };
-    for partition in
-        sessions.insert(key.clone(), session).into_iter().flat_map(|old| old.partitions)
-    {
+    let Some(replaced) = sessions.insert(key.clone(), session) else { return Ok(()) };
+    for partition in replaced.partitions {
         mark!(ShareSessionReplaced);
         forget(broker, key, partition);
     }
@@ -86,10 +89,12 @@ pub(super) fn forget(broker: &mut ApiBroker, key: &SessionKey, partition: Partit
 pub(super) fn close(broker: &mut ApiBroker, key: &SessionKey) {
     let share = &mut broker.clients.share;
     share.sessions.remove(key);
+    // The member may also hold records of partitions that it has removed from the session.
     let of_group: Vec<_> =
         share.partition_ids.values().filter_map(|groups| groups.get(&key.group).copied()).collect();
     for id in of_group {
-        if leader::release(broker, id, |holder, _| *holder == key.member) > 0 {
+        let released = leader::release(broker, id, |holder, _| *holder == key.member);
+        if released > 0 {
             mark!(ShareSessionReleased);
         }
         leader::detach(broker, id, &key.member);

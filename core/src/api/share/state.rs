@@ -40,71 +40,62 @@ pub(super) fn request(key: &ShareKey, operation: StateOperation) -> (i16, Reques
             Request::$api($module::$data { group_id, topics, ..Default::default() })
         }};
     }
-    match operation {
-        StateOperation::Initialize { state_epoch, start } => (
-            0,
-            one!(
-                InitializeShareGroupState,
-                initialize,
-                InitializeShareGroupStateRequestData,
-                InitializeStateData { state_epoch, start_offset: start }
-            ),
+    let built = match operation {
+        StateOperation::Initialize { state_epoch, start } => one!(
+            InitializeShareGroupState,
+            initialize,
+            InitializeShareGroupStateRequestData,
+            InitializeStateData { state_epoch, start_offset: start }
         ),
         StateOperation::Create { state_epoch, start } => {
             let field = RawTaggedField { tag: CREATE_TAG, data: bytes::Bytes::new() };
-            let mut built = request(key, StateOperation::Initialize { state_epoch, start });
-            if let (_, Request::InitializeShareGroupState(data)) = &mut built {
+            let (_, mut built) = request(key, StateOperation::Initialize { state_epoch, start });
+            if let Request::InitializeShareGroupState(data) = &mut built {
                 data.topics[0].partitions[0]._unknown_tagged_fields.push(field);
             }
             built
         }
-        StateOperation::Read { leader_epoch } => (
-            0,
-            one!(
-                ReadShareGroupState,
-                read,
-                ReadShareGroupStateRequestData,
-                ReadStateData { leader_epoch }
-            ),
+        StateOperation::Read { leader_epoch } => one!(
+            ReadShareGroupState,
+            read,
+            ReadShareGroupStateRequestData,
+            ReadStateData { leader_epoch }
         ),
-        StateOperation::Summarize | StateOperation::Snapshot => (
-            1,
-            one!(
-                ReadShareGroupStateSummary,
-                summarize,
-                ReadShareGroupStateSummaryRequestData,
-                ReadStateSummaryData {}
-            ),
+        StateOperation::Summarize | StateOperation::Snapshot => one!(
+            ReadShareGroupStateSummary,
+            summarize,
+            ReadShareGroupStateSummaryRequestData,
+            ReadStateSummaryData {}
         ),
-        StateOperation::Delete => (
-            0,
-            one!(
-                DeleteShareGroupState,
-                delete,
-                DeleteShareGroupStateRequestData,
-                DeleteStateData {}
-            ),
+        StateOperation::Delete => one!(
+            DeleteShareGroupState,
+            delete,
+            DeleteShareGroupStateRequestData,
+            DeleteStateData {}
         ),
         StateOperation::Write { state_epoch, update } => {
             let StateUpdate { leader_epoch, start, complete, batches } = update;
             let state_batches = batches.iter().map(batch_to_write).collect();
-            (
-                1,
-                one!(
-                    WriteShareGroupState,
-                    write,
-                    WriteShareGroupStateRequestData,
-                    WriteStateData {
-                        state_epoch,
-                        leader_epoch,
-                        start_offset: start,
-                        delivery_complete_count: complete,
-                        state_batches,
-                    }
-                ),
+            one!(
+                WriteShareGroupState,
+                write,
+                WriteShareGroupStateRequestData,
+                WriteStateData {
+                    state_epoch,
+                    leader_epoch,
+                    start_offset: start,
+                    delivery_complete_count: complete,
+                    state_batches,
+                }
             )
         }
-    }
+    };
+    // Version 1 of these two APIs adds the number of complete records.
+    let version = match built {
+        Request::WriteShareGroupState(_) | Request::ReadShareGroupStateSummary(_) => 1,
+        _ => 0,
+    };
+    (version, built)
 }
 
 fn batch_to_write(batch: &StateBatch) -> write::StateBatch {
@@ -186,9 +177,11 @@ fn write_operation(part: &write::PartitionData) -> Option<StateOperation> {
 
 pub(in crate::api) fn handle(broker: &mut ApiBroker, context: RequestContext, request: &Request) {
     let parts = parts(request);
-    let Some(response) = wire::error_response(request, context.version, ErrorCode::None)
-        .filter(|_| !parts.is_empty())
-    else {
+    if parts.is_empty() {
+        return reject(broker, &context, request, ErrorCode::InvalidRequest);
+    }
+    // This response has an entry for each part, which the part's result fills in.
+    let Some(response) = wire::error_response(request, context.version, ErrorCode::None) else {
         return reject(broker, &context, request, ErrorCode::InvalidRequest);
     };
     let positions = parts.iter().map(|(position, ..)| *position).collect();
@@ -197,20 +190,19 @@ pub(in crate::api) fn handle(broker: &mut ApiBroker, context: RequestContext, re
         let is_valid = !key.group.is_empty()
             && key.group.len() <= STRING_BYTES_MAX
             && key.partition.partition >= 0;
-        match operation.filter(|_| is_valid) {
-            None => delayed.complete(
-                part,
-                Err(ShareError::Invalid("a number is out of range, or the group id is invalid")),
-            ),
-            Some(_) if !broker.meta.has_partition(key.partition) => {
-                delayed.complete(part, Err(ShareError::UnknownPartition));
+        match operation {
+            Some(operation) if is_valid => {
+                if broker.meta.has_partition(key.partition) {
+                    let to = StateReplyTo { request: context.id, part };
+                    broker.share.submit(broker.now.wall_ms, to, key, operation);
+                } else {
+                    delayed.complete(part, Err(ShareError::UnknownPartition));
+                }
             }
-            Some(operation) => broker.share.submit(
-                broker.now.wall_ms,
-                StateReplyTo { request: context.id, part },
-                key,
-                operation,
-            ),
+            _ => {
+                let reason = "a number is out of range, or the group id is invalid";
+                delayed.complete(part, Err(ShareError::Invalid(reason)));
+            }
         }
     }
     respond_or_wait(broker, context, delayed);
@@ -240,6 +232,7 @@ impl DelayedShareState {
     fn complete(&mut self, part: usize, result: Result<Option<ShareState>, ShareError>) {
         let (topic, index) = self.positions[part];
         self.pending -= 1;
+        // Stores the error, if there is one, and yields the entry. Each response has its own entry type.
         macro_rules! entry {
             ($data:ident) => {{
                 let entry = &mut $data.results[topic].partitions[index];
@@ -250,14 +243,16 @@ impl DelayedShareState {
                 entry
             }};
         }
-        match (&mut self.response, result.as_ref().ok().and_then(Option::as_ref)) {
-            (Response::InitializeShareGroupState(data), _) => _ = entry!(data),
-            (Response::WriteShareGroupState(data), _) => _ = entry!(data),
-            (Response::DeleteShareGroupState(data), _) => _ = entry!(data),
-            (Response::ReadShareGroupState(data), state) => {
+        let state = result.as_ref().ok().and_then(Option::as_ref);
+        match &mut self.response {
+            Response::InitializeShareGroupState(data) => _ = entry!(data),
+            Response::WriteShareGroupState(data) => _ = entry!(data),
+            Response::DeleteShareGroupState(data) => _ = entry!(data),
+            Response::ReadShareGroupState(data) => {
                 let entry = entry!(data);
                 let Some(state) = state else { return };
-                (entry.state_epoch, entry.start_offset) = (state.state_epoch, state.start);
+                entry.state_epoch = state.state_epoch;
+                entry.start_offset = state.start;
                 entry.state_batches.extend(state.batches().map(|batch| was_read::StateBatch {
                     first_offset: batch.offsets.start,
                     last_offset: batch.offsets.end - 1,
@@ -266,12 +261,14 @@ impl DelayedShareState {
                     ..Default::default()
                 }));
             }
-            (Response::ReadShareGroupStateSummary(data), state) => {
+            Response::ReadShareGroupStateSummary(data) => {
                 let entry = entry!(data);
                 let none = ShareState::new(0, -1);
                 let state = state.unwrap_or(&none);
-                (entry.state_epoch, entry.leader_epoch) = (state.state_epoch, state.leader_epoch);
-                (entry.start_offset, entry.delivery_complete_count) = (state.start, state.complete);
+                entry.state_epoch = state.state_epoch;
+                entry.leader_epoch = state.leader_epoch;
+                entry.start_offset = state.start;
+                entry.delivery_complete_count = state.complete;
             }
             _ => {}
         }

@@ -53,15 +53,18 @@ pub(super) fn initialize(broker: &mut ApiBroker, group: &GroupId) {
     let Some(wanted) = broker.group.share_initialization(group) else {
         return verify(broker, group);
     };
-    if broker.clients.share.changing.insert(group.clone()) {
-        let id = create(broker, group, TaskKind::Initialize, None);
-        let state_epoch = wanted.state_epoch;
-        let operations = wanted
-            .starts
-            .iter()
-            .map(|&(partition, start)| (partition, StateOperation::Create { state_epoch, start }));
-        call_all(broker, id, operations.collect());
+    if broker.clients.share.changing.contains(group) {
+        // The next heartbeat tries again.
+        return;
     }
+    broker.clients.share.changing.insert(group.clone());
+    let id = create(broker, group, TaskKind::Initialize, None);
+    let state_epoch = wanted.state_epoch;
+    let operations = wanted
+        .starts
+        .iter()
+        .map(|&(partition, start)| (partition, StateOperation::Create { state_epoch, start }));
+    call_all(broker, id, operations.collect());
 }
 
 /// Checks once that the initialized partitions of a group have state. A repair needs a restart.
@@ -128,9 +131,10 @@ pub(super) fn change(
     if broker.group.has_share_members(group) {
         return Err(GroupError::NonEmptyGroup);
     }
-    if !broker.clients.share.changing.insert(group.clone()) {
+    if broker.clients.share.changing.contains(group) {
         return Err(GroupError::Loading);
     }
+    broker.clients.share.changing.insert(group.clone());
     let id = create(broker, group, kind, Some(waiter));
     broker.group.change_share_group(broker.now, id, group, &change);
     Ok(())
@@ -159,7 +163,8 @@ fn call_all(broker: &mut ApiBroker, id: RequestId, operations: Vec<(PartitionId,
     let Some(task) = broker.clients.share.tasks.get_mut(&id) else {
         return impossible("the task has ended");
     };
-    (task.pending, task.has_called) = (operations.len(), true);
+    task.pending = operations.len();
+    task.has_called = true;
     let group = task.group.clone();
     if operations.is_empty() {
         return on_all_results(broker, id);
@@ -195,6 +200,7 @@ pub(in crate::api) fn on_group_changed(
     call_all(broker, id, operations);
 }
 
+/// Handles the result of a task's call. A partition that needs a second call stays pending.
 pub(super) fn on_result(
     broker: &mut ApiBroker,
     id: RequestId,
@@ -216,12 +222,14 @@ pub(super) fn on_result(
         }
         Ok(Response::ReadShareGroupStateSummary(data)) => {
             if let Some(summary) = data.results.first().and_then(|topic| topic.partitions.first()) {
-                (entry.start, entry.leader_epoch, entry.complete) =
-                    (summary.start_offset, summary.leader_epoch, summary.delivery_complete_count);
+                entry.start = summary.start_offset;
+                entry.leader_epoch = summary.leader_epoch;
+                entry.complete = summary.delivery_complete_count;
             }
             if let Some(topic) = broker.meta.topic_by_id(partition.topic_id)
                 && entry.start >= 0
             {
+                // The lag also needs the high watermark, which only the leader has.
                 let of = TopicPartition::new(topic.name.clone(), partition.partition);
                 return calls::list_offset(broker, of, -1, Purpose::Task(id, partition));
             }
@@ -258,11 +266,9 @@ fn on_all_results(broker: &mut ApiBroker, id: RequestId) {
 
 impl Task {
     pub(super) fn error_in(&self, topic: TopicId) -> Option<ErrorCode> {
-        let of_topic = PartitionId { topic_id: topic, partition: 0 }..=PartitionId {
-            topic_id: topic,
-            partition: i32::MAX,
-        };
-        self.results.range(of_topic).find_map(|(_, result)| result.error)
+        let first = PartitionId { topic_id: topic, partition: 0 };
+        let last = PartitionId { topic_id: topic, partition: i32::MAX };
+        self.results.range(first..=last).find_map(|(_, result)| result.error)
     }
 }
 
@@ -282,7 +288,9 @@ fn finish(broker: &mut ApiBroker, id: RequestId, result: Result<(), GroupError>)
             share.verified.remove(&task.group);
             // The leaders on other brokers notice the change at their next regular check.
             let of_group = share.partitions.values_mut().filter(|it| it.key.group == task.group);
-            of_group.for_each(|state| state.check_at = broker.now.at);
+            for state in of_group {
+                state.check_at = broker.now.at;
+            }
         }
         _ => {}
     }

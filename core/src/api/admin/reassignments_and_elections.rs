@@ -93,10 +93,13 @@ pub(crate) fn elect(
     }
     // A null topic list means all topics. Partitions that need no election are then omitted from
     // the response.
-    for topic in broker.meta.topics().filter(|_| request.topic_partitions.is_none()) {
-        let all = (0..topic.partitions).map(|index| plan(topic.name.as_str(), index));
-        let needed = all.filter(|(_, it)| !matches!(it, Err((ErrorCode::ElectionNotNeeded, _))));
-        plans.push((topic.name.to_kafka(), needed.collect()));
+    if request.topic_partitions.is_none() {
+        for topic in broker.meta.topics() {
+            let all = (0..topic.partitions).map(|index| plan(topic.name.as_str(), index));
+            let needed =
+                all.filter(|(_, it)| !matches!(it, Err((ErrorCode::ElectionNotNeeded, _))));
+            plans.push((topic.name.to_kafka(), needed.collect()));
+        }
     }
     metadata_write::append_all(broker, context, records(&plans), |written| {
         let result = |(partition_id, planned): &(i32, PartitionPlan)| {

@@ -98,7 +98,10 @@ impl ApiBroker {
 impl<'a> Permissions<'a> {
     /// Like [`ApiBroker::permissions`], but leaves the other parts of the broker free to be changed.
     pub(super) fn of(clients: &'a ApiState, meta: &'a MetadataImage, conn: ConnId) -> Option<Self> {
-        let authorizer = clients.authorizer.as_ref().filter(|_| conn != ConnId::INTERNAL)?;
+        let authorizer = clients.authorizer.as_ref()?;
+        if conn == ConnId::INTERNAL {
+            return None;
+        }
         let requester = clients.requester(conn);
         let acls = &meta.access().acls;
         (!authorizer.is_super_user(requester)).then_some(Permissions {

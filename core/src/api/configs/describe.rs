@@ -84,8 +84,10 @@ pub(crate) fn describe(
 fn count_duplicates(resources: &[DescribeConfigsResource]) -> usize {
     let key = |one: &DescribeConfigsResource| {
         let name = String::from(one.resource_name.as_str());
-        let number = name.parse::<i32>().ok().filter(|_| one.resource_type == BROKER);
-        (one.resource_type, number.map_or(name, |number| number.to_string()))
+        match name.parse::<i32>() {
+            Ok(id) if one.resource_type == BROKER => (BROKER, id.to_string()),
+            _ => (one.resource_type, name),
+        }
     };
     let distinct: ChunkSet<_> = resources.iter().map(key).collect();
     resources.len() - distinct.len()

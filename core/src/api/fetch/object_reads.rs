@@ -106,7 +106,10 @@ pub(super) fn start(broker: &mut ApiBroker, request: RequestId, fetch: &mut Dela
             let target = FetchPart { request, topic, partition };
             fetch.memory_bytes += part.batches.bytes();
             let plan = part.followed.as_mut().and_then(|it| it.plan.take());
-            match plan.filter(|_| part.id.is_ok()) {
+            if part.id.is_err() {
+                continue;
+            }
+            match plan {
                 Some((RecordLocations::Ranges(ranges), _)) => {
                     for range in ranges.into_iter().take_while(|it| may_read(it.object.clone())) {
                         fetch.memory_bytes +=
@@ -123,7 +126,8 @@ pub(super) fn start(broker: &mut ApiBroker, request: RequestId, fetch: &mut Dela
                     let length = u64::from(limit.max_bytes).clamp(1, SCAN_BYTES_MAX);
                     fetch.memory_bytes += length as usize;
                     let index = segment.path.object_range().and_then(|range| range.index());
-                    let index = index.filter(|_| next < part.offset).map(|index| index.path());
+                    let index =
+                        if next < part.offset { index.map(|index| index.path()) } else { None };
                     let scan = SegmentScan { segment, limit, position, next, length };
                     reads.push(match index {
                         Some(path) => ObjectRead::Index(target, scan, path),
@@ -160,9 +164,10 @@ pub(super) fn complete(
     read: ObjectRead,
     bytes: Option<Bytes>,
 ) -> bool {
-    let Some(end) = located(part).map(|it| it.end).filter(|_| part.data.error_code == 0) else {
+    let Some(end) = located(part).map(|it| it.end) else { return true };
+    if part.data.error_code != 0 {
         return true;
-    };
+    }
     let found = match read {
         ObjectRead::Range(_, index, range) => {
             mark!(FollowerReadsRange);
@@ -213,7 +218,10 @@ fn located(part: &FetchPartitionStatus) -> Option<&LocatedRecords> {
 
 /// Lists the aborted transactions that overlap the batches that were read for a partition.
 pub(super) fn add_aborted(part: &mut FetchPartitionStatus) {
-    let Some(located) = located(part).filter(|_| part.batches.bytes() > 0) else { return };
+    let Some(located) = located(part) else { return };
+    if part.batches.bytes() == 0 {
+        return;
+    }
     let overlapping = located.aborted.iter().filter(|(_, first)| *first < part.batches.end);
     let aborted = overlapping.map(|&(producer_id, first_offset)| AbortedTransaction {
         producer_id,

@@ -27,7 +27,10 @@ pub(super) fn apply_rack(
     rack: &str,
     fetch: &mut DelayedFetch,
 ) {
-    let Some(own) = broker.config.rack().filter(|_| broker.is_in_bucket()) else { return };
+    let Some(own) = broker.config.rack() else { return };
+    if !broker.is_in_bucket() {
+        return;
+    }
     if own == rack {
         fetch.may_follow = true;
     } else if broker.config.selects_replica_by_rack() {

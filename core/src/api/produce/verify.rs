@@ -71,9 +71,10 @@ pub(super) fn begin(
             Err(error) => produce.set_result(index, ProducePartitionResult::rejected(&error, None)),
         }
     }
-    let Some((producer_id, producer_epoch)) = producer.filter(|_| !partitions.is_empty()) else {
+    let Some((producer_id, producer_epoch)) = producer else { return false };
+    if partitions.is_empty() {
         return false;
-    };
+    }
     produce.verifying_since.get_or_insert(broker.now.at);
     let transactional_id = produce.transactional_id.clone().unwrap_or_default();
     let verify = broker.next_verify_id();

@@ -111,7 +111,8 @@ pub(super) fn respond(
             .iter()
             .flatten()
             .filter(|requested| {
-                let name = requested.name.as_ref().filter(|_| !by_ids).map(KafkaString::as_str);
+                let name =
+                    if by_ids { None } else { requested.name.as_ref().map(KafkaString::as_str) };
                 seen.insert((name, TopicId::from(requested.topic_id)))
             })
             .filter_map(|requested| {
@@ -138,7 +139,11 @@ pub(super) fn respond(
                 node_id: member.id,
                 host: KafkaString::from(member.host),
                 port: member.port,
-                rack: broker.reported_rack(member.id).filter(|_| context.version >= RACK_VERSION),
+                rack: if context.version >= RACK_VERSION {
+                    broker.reported_rack(member.id)
+                } else {
+                    None
+                },
                 ..Default::default()
             })
             .collect(),

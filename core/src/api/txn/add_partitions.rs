@@ -157,7 +157,8 @@ pub(in crate::api) fn on_txn_reply(
 ) {
     let code_of = |result: Result<(), TxnError>| result.err().map_or(ErrorCode::None, Into::into);
     let transaction = add.transactions.get(add.results.len());
-    if let Some(ending) = transaction.filter(|_| broker.now.at < add.deadline)
+    if let Some(ending) = transaction
+        && broker.now.at < add.deadline
         && reply == TxnReply::AddPartitions(Err(TxnError::ConcurrentTransactions))
     {
         mark!(AddWaited);

@@ -125,7 +125,7 @@ impl ClassicGroup {
     }
 
     fn describe(&self, state: GroupState) -> DescribedGroup {
-        let protocol = self.protocol.clone().filter(|_| state == GroupState::Stable);
+        let protocol = if state == GroupState::Stable { self.protocol.clone() } else { None };
         let members = self.members.iter().map(|(id, member)| DescribedMember {
             id: id.clone(),
             instance: member.instance.clone(),

@@ -65,7 +65,7 @@ impl GroupCoordinator {
         let is_deleted = entries.iter().any(|entry| {
             matches!(entry.key.parts(), Some((_, _, ConsumerKey::Group))) && entry.value.is_none()
         });
-        found.consumer = Some(group).filter(|_| !is_deleted);
+        found.consumer = if is_deleted { None } else { Some(group) };
         found.topics_version = topics_version;
         if let Some(downgrade) = &downgraded {
             found.classic = downgrade.classic.clone();
@@ -186,8 +186,10 @@ impl GroupCoordinator {
         let replaces_classic = consumer.is_some() && found.classic != ClassicGroup::default();
         let restored = if replaces_classic {
             Some(Box::default())
+        } else if consumer.is_none() {
+            restored
         } else {
-            restored.filter(|_| consumer.is_none())
+            None
         };
         found.consumer = consumer;
         found.topics_version = 0;

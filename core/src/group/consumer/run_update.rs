@@ -80,7 +80,7 @@ impl GroupCoordinator {
             timer_changes: Vec::new(),
             entries: Vec::new(),
         };
-        if let Some(found) = found.filter(|_| upgrades) {
+        if upgrades && let Some(found) = found {
             update.upgrade(&found.classic)?;
         }
         let reply = work(&mut update)?;

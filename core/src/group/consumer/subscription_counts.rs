@@ -17,15 +17,27 @@ pub(super) struct SubscriptionCounts {
 
 impl SubscriptionCounts {
     pub(super) fn add(&mut self, metadata: &ConsumerMemberMetadata) {
-        metadata.topics.iter().for_each(|topic| add(&mut self.topics, topic));
-        metadata.regex().into_iter().for_each(|regex| add(&mut self.regexes, regex));
-        metadata.assignor.iter().for_each(|assignor| add(&mut self.assignors, assignor));
+        for topic in &metadata.topics {
+            add(&mut self.topics, topic);
+        }
+        if let Some(regex) = metadata.regex() {
+            add(&mut self.regexes, regex);
+        }
+        if let Some(assignor) = &metadata.assignor {
+            add(&mut self.assignors, assignor);
+        }
     }
 
     pub(super) fn remove(&mut self, metadata: &ConsumerMemberMetadata) {
-        metadata.topics.iter().for_each(|topic| remove(&mut self.topics, topic));
-        metadata.regex().into_iter().for_each(|regex| remove(&mut self.regexes, regex));
-        metadata.assignor.iter().for_each(|assignor| remove(&mut self.assignors, assignor));
+        for topic in &metadata.topics {
+            remove(&mut self.topics, topic);
+        }
+        if let Some(regex) = metadata.regex() {
+            remove(&mut self.regexes, regex);
+        }
+        if let Some(assignor) = &metadata.assignor {
+            remove(&mut self.assignors, assignor);
+        }
     }
 
     /// Returns the topics that at least one member subscribes to by name.

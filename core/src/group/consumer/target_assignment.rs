@@ -91,7 +91,7 @@ impl ConsumerGroupUpdate<'_> {
         }
         if !member.is_classic() {
             let must_revoke = next.state == MemberState::Unrevoked;
-            let ms = Some(member.metadata.rebalance_timeout_ms).filter(|_| must_revoke);
+            let ms = must_revoke.then_some(member.metadata.rebalance_timeout_ms);
             self.set_timer(MemberTimeoutKind::Rebalance, id, ms);
         }
         self.put(ConsumerKey::Current(id.clone()), ConsumerRecord::Current(Arc::new(next)));

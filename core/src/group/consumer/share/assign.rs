@@ -29,27 +29,51 @@ pub(super) fn assign(group: &GroupSpec) -> ChunkMap<MemberId, PartitionsByTopicI
                 core::cmp::Reverse(it.target.get(topic).map_or(0, BTreeSet::len)),
             )
         });
-        let pairs = count.max(members.len());
-        let share = |index: usize, among: usize| pairs / among + usize::from(index < pairs % among);
-        let mut free: Vec<usize> = (0..count).map(|index| share(index, count)).collect();
-        let mut take = |partition: &i32| {
-            let slots = usize::try_from(*partition).ok().and_then(|index| free.get_mut(index));
-            slots.filter(|slots| **slots > 0).map(|slots| *slots -= 1).is_some()
-        };
-        let mut own: Vec<Vec<i32>> = Vec::new();
-        for (index, (_, member)) in members.iter().enumerate() {
-            let before = member.target.get(topic).into_iter().flatten().copied();
-            own.push(before.filter(&mut take).take(share(index, members.len())).collect());
-        }
-        let mut rest =
-            (0..).zip(free).flat_map(|(partition, slots)| core::iter::repeat_n(partition, slots));
-        for (index, ((id, _), mut own)) in members.iter().zip(own).enumerate() {
-            own.extend(rest.by_ref().take(share(index, members.len()) - own.len()));
+        let previous: Vec<_> = members.iter().map(|(_, member)| member.target.get(topic)).collect();
+        for ((id, _), own) in members.iter().zip(assign_topic(count, &previous)) {
             *totals.entry(id).or_default() += own.len();
             targets.entry((*id).clone()).or_default().insert(*topic, own.into_iter().collect());
         }
     }
     targets
+}
+
+/// Returns the partitions of each subscriber of a topic, given those that it had before.
+fn assign_topic(partitions: usize, previous: &[Option<&BTreeSet<i32>>]) -> Vec<Vec<i32>> {
+    let members = previous.len();
+    // This is the smallest number of pairs of a member and a partition that includes all of both.
+    let pairs = partitions.max(members);
+    let share = |index: usize, among: usize| pairs / among + usize::from(index < pairs % among);
+    // The number of members that each partition still needs.
+    let mut free_slots: Vec<usize> =
+        (0..partitions).map(|index| share(index, partitions)).collect();
+
+    // All members keep what they can before any gets a new partition.
+    let mut assigned = Vec::new();
+    for (member, before) in previous.iter().enumerate() {
+        let mut own = Vec::new();
+        for &partition in before.iter().copied().flatten() {
+            if own.len() == share(member, members) {
+                break;
+            }
+            if let Ok(index) = usize::try_from(partition)
+                && let Some(slots) = free_slots.get_mut(index)
+                && *slots > 0
+            {
+                *slots -= 1;
+                own.push(partition);
+            }
+        }
+        assigned.push(own);
+    }
+
+    let mut unassigned =
+        (0..).zip(free_slots).flat_map(|(partition, slots)| core::iter::repeat_n(partition, slots));
+    for (member, own) in assigned.iter_mut().enumerate() {
+        let missing = share(member, members) - own.len();
+        own.extend(unassigned.by_ref().take(missing));
+    }
+    assigned
 }
 
 #[cfg(test)]

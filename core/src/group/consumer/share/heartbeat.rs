@@ -8,7 +8,7 @@ use crate::codec::STRING_BYTES_MAX;
 use crate::group::consumer::member::{
     ConsumerMemberMetadata, CurrentAssignment, by_topic_id, with_epoch, without_epochs,
 };
-use crate::group::consumer::update::{ConsumerGroupUpdate, GroupUpdateResult, MemberTimeoutKind};
+use crate::group::consumer::update::{ConsumerGroupUpdate, MemberTimeoutKind};
 use crate::group::consumer::{ConsumerKey, ConsumerRecord, GroupAccess, GroupKind};
 use crate::group::{
     ConsumerHeartbeatReply, GroupCoordinator, GroupError, GroupId, GroupReply, MemberId,
@@ -42,10 +42,8 @@ impl ShareHeartbeat {
     fn is_valid(&self) -> bool {
         let has_topics = self.topics.as_ref().is_some_and(|topics| !topics.is_empty());
         Self::is_member_id(&self.member)
-            && [Some(&self.group), self.rack.as_ref()]
-                .iter()
-                .flatten()
-                .all(|text| !text.trim().is_empty())
+            && !self.group.trim().is_empty()
+            && self.rack.as_ref().is_none_or(|rack| !rack.trim().is_empty())
             && self.group.len() <= STRING_BYTES_MAX
             && self.epoch >= -1
             && (self.epoch != 0 || has_topics)
@@ -55,63 +53,89 @@ impl ShareHeartbeat {
 impl GroupCoordinator {
     /// Responds with [`GroupReply::ConsumerHeartbeat`] once the state in the response is persisted.
     pub(crate) fn share_heartbeat(&mut self, now: Now, to: RequestId, request: &ShareHeartbeat) {
-        let access =
-            GroupAccess { kind: GroupKind::Share, create: request.epoch == 0, to: Some(to) };
-        let valid = request.is_valid().then_some(()).ok_or(GroupError::InvalidRequest);
-        let done =
-            valid.and_then(|()| self.membership_partition(&request.group)).and_then(|partition| {
-                self.update_group(now, partition, &request.group, access, |update| {
-                    update.share_heartbeat(request)
-                })
-            });
-        if let Err(error) = done {
+        if let Err(error) = self.try_share_heartbeat(now, to, request) {
             self.reply(to, GroupReply::ConsumerHeartbeat(Box::new(Err(error))));
         }
+    }
+
+    fn try_share_heartbeat(
+        &mut self,
+        now: Now,
+        to: RequestId,
+        request: &ShareHeartbeat,
+    ) -> Result<(), GroupError> {
+        if !request.is_valid() {
+            return Err(GroupError::InvalidRequest);
+        }
+        let partition = self.membership_partition(&request.group)?;
+        let access =
+            GroupAccess { kind: GroupKind::Share, create: request.epoch == 0, to: Some(to) };
+        self.update_group(now, partition, &request.group, access, |update| {
+            let reply = if request.epoch < 0 {
+                update.leave_share(request)?
+            } else {
+                update.share_heartbeat(request)?
+            };
+            Ok(Some(GroupReply::ConsumerHeartbeat(Box::new(Ok(reply)))))
+        })
     }
 }
 
 impl ConsumerGroupUpdate<'_> {
-    fn share_heartbeat(&mut self, request: &ShareHeartbeat) -> GroupUpdateResult {
-        let id = &request.member;
-        let before = self.group.members.get(id).cloned();
-        let mut reply = ConsumerHeartbeatReply {
-            member: id.clone(),
+    fn leave_share(
+        &mut self,
+        request: &ShareHeartbeat,
+    ) -> Result<ConsumerHeartbeatReply, GroupError> {
+        let member = request.member.clone();
+        if !self.group.members.contains_key(&member) {
+            return Err(GroupError::UnknownMember);
+        }
+        self.fence(&[member.clone()].into())?;
+        Ok(ConsumerHeartbeatReply {
+            member,
             epoch: request.epoch,
             interval_ms: 0,
             assignment: None,
-        };
-        if request.epoch < 0 {
-            before.ok_or(GroupError::UnknownMember)?;
-            self.fence(&[id.clone()].into())?;
-            return Ok(Some(GroupReply::ConsumerHeartbeat(Box::new(Ok(reply)))));
-        }
+        })
+    }
+
+    fn share_heartbeat(
+        &mut self,
+        request: &ShareHeartbeat,
+    ) -> Result<ConsumerHeartbeatReply, GroupError> {
+        let id = &request.member;
+        let joins = request.epoch == 0;
         self.check_max_size(id, None)?;
-        let before = before
-            .or_else(|| (request.epoch == 0).then(Arc::default))
-            .ok_or(GroupError::UnknownMember)?;
-        let was_lost =
-            request.epoch == before.current.previous_epoch && request.epoch != before.current.epoch;
-        if request.epoch != 0 && request.epoch != before.current.epoch && !was_lost {
+        let before = match self.group.members.get(id) {
+            Some(member) => member.clone(),
+            None if joins => Arc::default(),
+            None => return Err(GroupError::UnknownMember),
+        };
+        // The member still has its previous epoch if the response with the current one was lost.
+        let is_known_epoch =
+            request.epoch == before.current.epoch || request.epoch == before.current.previous_epoch;
+        if !joins && !is_known_epoch {
             return Err(GroupError::FencedMemberEpoch);
         }
         let metadata = ConsumerMemberMetadata {
             rack: request.rack.clone().or_else(|| before.metadata.rack.clone()),
-            topics: request
-                .topics
-                .as_ref()
-                .map_or_else(|| before.metadata.topics.clone(), |it| it.iter().cloned().collect()),
+            topics: match &request.topics {
+                Some(topics) => topics.iter().cloned().collect(),
+                None => before.metadata.topics.clone(),
+            },
             client_id: request.client_id.clone(),
             client_host: request.client_host.clone(),
             ..ConsumerMemberMetadata::default()
         };
+        // `subscribe` brings the version up to date, so it must be compared first.
         let topics_changed = self.topics_version < self.topics.version;
         let subscription_changed = self.subscribe(id, &before.metadata, metadata)?;
         if topics_changed || subscription_changed {
             self.add_share_partitions();
         }
-        let initialized = self.share_partitions().clone();
+        let partitions = self.share_partitions().clone();
         self.assign_with(
-            |_, topic| initialized.count(topic),
+            |_, topic| partitions.count(topic),
             |_, group| super::assign::assign(group),
         );
         let current = self.reconcile_share(id, subscription_changed);
@@ -122,15 +146,20 @@ impl ConsumerGroupUpdate<'_> {
         );
 
         let assigned = without_epochs(&current.assigned);
-        let is_news =
+        let send_assignment =
             request.topics.is_some() || assigned != without_epochs(&before.current.assigned);
-        (reply.epoch, reply.assignment) = (current.epoch, is_news.then(|| by_topic_id(assigned)));
-        reply.interval_ms = self.consumer_config.heartbeat_interval_ms;
-        if !initialized.initializing.is_empty() {
+        let mut interval_ms = self.consumer_config.heartbeat_interval_ms;
+        if !partitions.initializing.is_empty() {
+            // Only a heartbeat can deliver these partitions, so the next one should come early.
             let soon_ms = self.consumer_config.assignment_interval_ms.max(INITIALIZING_INTERVAL_MS);
-            reply.interval_ms = reply.interval_ms.min(soon_ms);
+            interval_ms = interval_ms.min(soon_ms);
         }
-        Ok(Some(GroupReply::ConsumerHeartbeat(Box::new(Ok(reply)))))
+        Ok(ConsumerHeartbeatReply {
+            member: id.clone(),
+            epoch: current.epoch,
+            interval_ms,
+            assignment: send_assignment.then(|| by_topic_id(assigned)),
+        })
     }
 
     /// Gives a member its target assignment, and returns the result.

@@ -28,11 +28,15 @@ pub(super) fn ids(partitions: &PartitionsByTopicId) -> impl Iterator<Item = Part
 impl SharePartitions {
     /// Returns how many of a topic's partitions, from partition 0 on, can be assigned.
     pub(super) fn count(&self, topic: TopicId) -> i32 {
-        let numbered = (0..).zip(self.initialized.get(&topic).into_iter().flatten());
-        numbered
-            .take_while(|(index, partition)| index == *partition)
-            .last()
-            .map_or(0, |(index, _)| index + 1)
+        let Some(initialized) = self.initialized.get(&topic) else { return 0 };
+        let mut count = 0;
+        for partition in initialized {
+            if *partition != count {
+                break;
+            }
+            count += 1;
+        }
+        count
     }
 
     pub(super) fn begin_initializing(&mut self, id: PartitionId, name: &TopicName) {

@@ -82,13 +82,15 @@ impl GroupCoordinator {
         id: &GroupId,
         change: &ShareChange,
     ) {
+        if id.len() > STRING_BYTES_MAX {
+            return self.reply(to, GroupReply::ShareChanged(Err(GroupError::InvalidGroupId)));
+        }
         let access = GroupAccess {
             kind: GroupKind::Share,
             create: matches!(change, ShareChange::Alter(_)),
             to: Some(to),
         };
-        let valid = (id.len() <= STRING_BYTES_MAX).then_some(()).ok_or(GroupError::InvalidGroupId);
-        let done = valid.and_then(|()| self.membership_partition(id)).and_then(|partition| {
+        let done = self.membership_partition(id).and_then(|partition| {
             self.update_group(now, partition, id, access, |update| {
                 update.change_share_partitions(change)?;
                 Ok(Some(GroupReply::ShareChanged(Ok(update.group.epoch))))
@@ -127,16 +129,16 @@ impl ConsumerGroupUpdate<'_> {
         match change {
             ShareChange::Alter(ids) => {
                 for id in ids {
-                    self.topics
-                        .name(id.topic_id)
-                        .into_iter()
-                        .for_each(|name| partitions.begin_initializing(*id, name));
+                    if let Some(name) = self.topics.name(id.topic_id) {
+                        partitions.begin_initializing(*id, name);
+                    }
                 }
             }
             ShareChange::Delete(topics) => {
-                for topic in
-                    topics.iter().filter(|topic| self.share_partitions().names.contains_key(topic))
-                {
+                for topic in topics {
+                    if !partitions.names.contains_key(topic) {
+                        continue;
+                    }
                     partitions.initializing.remove(topic);
                     partitions.initialized.remove(topic);
                     partitions.deleting.insert(*topic);
@@ -144,21 +146,22 @@ impl ConsumerGroupUpdate<'_> {
             }
             ShareChange::Initialized(ids) => {
                 for id in ids {
-                    if partitions
-                        .initializing
-                        .get_mut(&id.topic_id)
-                        .is_some_and(|it| it.remove(&id.partition))
-                    {
+                    let Some(initializing) = partitions.initializing.get_mut(&id.topic_id) else {
+                        continue;
+                    };
+                    let was_initializing = initializing.remove(&id.partition);
+                    if was_initializing {
                         partitions.initialized.entry(id.topic_id).or_default().insert(id.partition);
                     }
                 }
                 partitions.initializing.retain(|_, of_topic| !of_topic.is_empty());
             }
             ShareChange::Deleted(topics) => {
-                topics
-                    .iter()
-                    .filter(|topic| self.share_partitions().deleting.contains(topic))
-                    .for_each(|topic| partitions.forget(*topic));
+                for topic in topics {
+                    if partitions.deleting.contains(topic) {
+                        partitions.forget(*topic);
+                    }
+                }
             }
         }
         // The group epoch is the next state epoch, and it triggers the assignment of new partitions.

@@ -53,8 +53,10 @@ impl ConsumerRecord {
     ) -> Result<Self, RecordDecodeError> {
         let mut reader = RecordReader::new(bytes);
         let version = reader.i16()?;
+        if version != 0 {
+            return Err(RecordDecodeError::UnknownVersion(version.into()));
+        }
         Ok(match key {
-            _ if version != 0 => return Err(RecordDecodeError::UnknownVersion(version.into())),
             ConsumerKey::Group => Self::Group { epoch: reader.i32()?, topics_hash: reader.i64()? },
             ConsumerKey::Member(_) => Self::Member(Arc::new(ConsumerMemberMetadata {
                 rack: reader.compact_nullable_string()?.map(Arc::from),
@@ -64,8 +66,10 @@ impl ConsumerRecord {
                 ..ConsumerMemberMetadata::default()
             })),
             ConsumerKey::Current(_) => {
-                // The member state is always Stable.
-                let (epoch, previous_epoch, _state) = (reader.i32()?, reader.i32()?, reader.i8()?);
+                let epoch = reader.i32()?;
+                let previous_epoch = reader.i32()?;
+                // Skip the member state, which is always Stable.
+                reader.i8()?;
                 let assigned = with_epoch(&read_partitions(&mut reader)?, epoch);
                 Self::Current(Arc::new(CurrentAssignment {
                     epoch,
@@ -105,17 +109,22 @@ impl SharePartitions {
 
     fn decode(reader: &mut RecordReader<'_>) -> Result<Self, RecordDecodeError> {
         let mut all = Self::default();
-        for mut list in [Some(&mut all.initializing), Some(&mut all.initialized), None] {
+        let mut read_topic = |reader: &mut RecordReader<'_>| -> Result<_, RecordDecodeError> {
+            let topic = TopicId(reader.uuid()?);
+            all.names.insert(topic, reader.compact_string()?.into());
+            Ok(topic)
+        };
+        for list in [&mut all.initializing, &mut all.initialized] {
             reader.compact_array(|reader| {
-                let topic = TopicId(reader.uuid()?);
-                all.names.insert(topic, reader.compact_string()?.into());
-                match &mut list {
-                    Some(list) => list.entry(topic).or_default().extend(numbers(reader)?),
-                    None => all.deleting.extend([topic]),
-                }
+                let topic = read_topic(reader)?;
+                list.entry(topic).or_default().extend(numbers(reader)?);
                 reader.tagged_fields(|_, _| Ok(()))
             })?;
         }
+        reader.compact_array(|reader| {
+            all.deleting.insert(read_topic(reader)?);
+            reader.tagged_fields(|_, _| Ok(()))
+        })?;
         Ok(all)
     }
 }

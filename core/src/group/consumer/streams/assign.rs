@@ -101,8 +101,8 @@ impl<'a> Assignor<'a> {
                 }
             }
         }
-        let (by_load, targets) =
-            (loads.iter().copied().collect(), vec![PartitionsByKey::new(); members.len()]);
+        let by_load = loads.iter().copied().collect();
+        let targets = vec![PartitionsByKey::new(); members.len()];
         Self { members, previous, loads, by_load, holders: ChunkMap::new(), targets }
     }
 
@@ -125,17 +125,23 @@ impl<'a> Assignor<'a> {
         // In this order, a member that must give up tasks keeps some of each subtopology.
         let mut by_partition = tasks.to_vec();
         by_partition.order_by_key(|task| task.partition);
+        // A task goes to a member that has its state: the one that ran it, or else one with its standby.
         for role in [Role::Active, Role::Standby] {
-            by_partition.retain(|task| {
-                let least = self.had(*task, role).map(|member| self.loads[member]).min();
-                let Some(load) = least.filter(|load| load.tasks < share + usize::from(extra > 0))
-                else {
-                    return true;
-                };
-                extra -= usize::from(load.tasks == share);
-                self.give(load.member, *task, Role::Active);
-                false
-            });
+            let mut unassigned = Vec::new();
+            for task in by_partition {
+                let limit = if extra > 0 { share + 1 } else { share };
+                let least_loaded = self.had(task, role).map(|member| self.loads[member]).min();
+                match least_loaded {
+                    Some(load) if load.tasks < limit => {
+                        if load.tasks == share {
+                            extra -= 1;
+                        }
+                        self.give(load.member, task, Role::Active);
+                    }
+                    _ => unassigned.push(task),
+                }
+            }
+            by_partition = unassigned;
         }
         for task in tasks {
             if let Some(least) = self.by_load.first()
@@ -150,36 +156,50 @@ impl<'a> Assignor<'a> {
     /// process has the task.
     fn overlap(&self, member: usize, task: Task) -> Option<usize> {
         let own = &self.members[member];
-        let mut holders =
-            self.holders.get(&task).into_iter().flatten().map(|holder| &self.members[*holder]);
-        holders.try_fold(0, |sum, holder| {
-            let same =
+        let mut shared_tags = 0;
+        for holder in self.holders.get(&task).into_iter().flatten() {
+            let holder = &self.members[*holder];
+            if holder.process == own.process {
+                return None;
+            }
+            shared_tags +=
                 own.tags.iter().zip(&holder.tags).filter(|(own, other)| own == other).count();
-            (holder.process != own.process).then_some(sum + same)
-        })
+        }
+        Some(shared_tags)
     }
 
     /// Returns the least loaded member among those with the least overlap, and that overlap.
     fn best_for_standby(&self, task: Task) -> Option<(usize, Load)> {
-        let mut candidates =
-            self.by_load.iter().filter_map(|load| Some((self.overlap(load.member, task)?, *load)));
-        candidates.clone().find(|(overlap, _)| *overlap == 0).or_else(|| candidates.by_ref().min())
+        let mut best = None;
+        for load in &self.by_load {
+            let Some(overlap) = self.overlap(load.member, task) else { continue };
+            if overlap == 0 {
+                return Some((0, *load));
+            }
+            if best.is_none_or(|(least, _)| overlap < least) {
+                best = Some((overlap, *load));
+            }
+        }
+        best
     }
 
-    fn assign_standbys(&mut self, mut standbys: Vec<Task>) {
+    fn assign_standbys(&mut self, standbys: Vec<Task>) {
         let quota = (self.holders.len() + standbys.len()).div_ceil(self.members.len());
-        standbys.retain(|task| {
-            let least_overlap = self.best_for_standby(*task).map(|(overlap, _)| overlap);
-            let is_suitable = |member: &usize| {
-                self.loads[*member].tasks < quota && self.overlap(*member, *task) == least_overlap
-            };
-            let former = self
-                .had(*task, Role::Standby)
-                .chain(self.had(*task, Role::Active))
-                .find(is_suitable);
-            former.inspect(|member| self.give(*member, *task, Role::Standby)).is_none()
-        });
+        // A member that has the state of a task keeps it, unless that is worse for balance or for the tags.
+        let mut unassigned = Vec::new();
         for task in standbys {
+            let least_overlap = self.best_for_standby(task).map(|(overlap, _)| overlap);
+            let is_suitable = |member: &usize| {
+                self.loads[*member].tasks < quota && self.overlap(*member, task) == least_overlap
+            };
+            let former =
+                self.had(task, Role::Standby).chain(self.had(task, Role::Active)).find(is_suitable);
+            match former {
+                Some(member) => self.give(member, task, Role::Standby),
+                None => unassigned.push(task),
+            }
+        }
+        for task in unassigned {
             let (_, load) = self
                 .best_for_standby(task)
                 .expect("a task has no more copies than there are processes");

@@ -23,8 +23,8 @@ use crate::group::{ConsumerHeartbeat, GroupCoordinator, GroupError, GroupReply, 
 use crate::io::RequestId;
 use crate::time::Now;
 use crate::wire::streams::{
-    EndpointPartitions, HeartbeatRequest, HeartbeatResponse, Status, TaskIds, TopicPartitions,
-    Topology,
+    Endpoint, EndpointPartitions, HeartbeatRequest, HeartbeatResponse, Status, TaskIds,
+    TopicPartitions, Topology,
 };
 
 impl GroupCoordinator {
@@ -35,23 +35,30 @@ impl GroupCoordinator {
         to: RequestId,
         beat: &StreamsHeartbeat<'_>,
     ) {
+        if let Err(error) = self.try_streams_heartbeat(now, to, beat) {
+            self.reply(to, GroupReply::StreamsHeartbeat(Box::new(Err(error))));
+        }
+    }
+
+    fn try_streams_heartbeat(
+        &mut self,
+        now: Now,
+        to: RequestId,
+        beat: &StreamsHeartbeat<'_>,
+    ) -> Result<(), GroupError> {
+        beat.check()?;
         let group = &beat.request.group_id;
         let epoch = beat.request.member_epoch;
         let access = GroupAccess { kind: GroupKind::Streams, create: epoch == 0, to: Some(to) };
-        let done =
-            beat.check().and_then(|()| self.membership_partition(group)).and_then(|partition| {
-                self.update_group(now, partition, group, access, |update| {
-                    let reply = if epoch < 0 {
-                        update.leave_streams(beat)
-                    } else {
-                        update.streams_heartbeat(beat)
-                    }?;
-                    Ok(Some(GroupReply::StreamsHeartbeat(Box::new(Ok(reply)))))
-                })
-            });
-        if let Err(error) = done {
-            self.reply(to, GroupReply::StreamsHeartbeat(Box::new(Err(error))));
-        }
+        let partition = self.membership_partition(group)?;
+        self.update_group(now, partition, group, access, |update| {
+            let reply = if epoch < 0 {
+                update.leave_streams(beat)?
+            } else {
+                update.streams_heartbeat(beat)?
+            };
+            Ok(Some(GroupReply::StreamsHeartbeat(Box::new(Ok(reply)))))
+        })
     }
 }
 
@@ -83,12 +90,18 @@ impl ConsumerGroupUpdate<'_> {
         &mut self,
         beat: &StreamsHeartbeat<'_>,
     ) -> Result<StreamsHeartbeatReply, GroupError> {
-        let (request, membership, settings) = (beat.request, beat.membership(), &beat.settings);
-        let (id, is_new_group) = (&request.member_id, self.streams().topology.is_none());
+        let request = beat.request;
+        let settings = &beat.settings;
+        let id = &request.member_id;
+        let membership = beat.membership();
+        let is_new_group = self.group.topology().is_none();
         if self.group.members.is_empty() {
+            // The application is starting. Its other members get time to join, and a shutdown request
+            // from its last run no longer applies.
             let assign_from = self.now.at.after_ms(settings.initial_delay_ms.unsigned_abs().into());
             let streams = self.streams_mut();
-            (streams.assign_from, streams.shutdown_by) = (Some(assign_from), None);
+            streams.assign_from = Some(assign_from);
+            streams.shutdown_by = None;
         }
         let owned = beat.owned_by_key();
         let before = self.heartbeating_member(id, &membership, owned.as_deref())?;
@@ -106,49 +119,39 @@ impl ConsumerGroupUpdate<'_> {
         self.put_streams_epoch(is_member_changed, settings.inputs(validated_epoch));
         let delay = self.assign_tasks(&topology, &layout, settings);
         self.reconcile(id, false, owned.as_deref())?;
-        self.set_timer(
-            MemberTimeoutKind::Session,
-            id,
-            Some(self.consumer_config.session_timeout_ms),
-        );
+        let session_ms = self.consumer_config.session_timeout_ms;
+        self.set_timer(MemberTimeoutKind::Session, id, Some(session_ms));
         if !self.entries.is_empty() {
             self.streams_mut().is_configured = true;
         }
 
         let member = self.group.members.get(id).cloned().unwrap_or_default();
-        let is_changed = membership.joins() || member.current.assigned != before.current.assigned;
-        let endpoint =
-            |member: &ConsumerGroupMember| member.metadata.streams.as_ref()?.endpoint.clone();
-        if !is_new_group
-            && (endpoint(&member) != endpoint(&before)
-                || (is_changed && endpoint(&member).is_some()))
-        {
-            let streams = self.streams_mut();
-            streams.endpoints_epoch = streams.endpoints_epoch.wrapping_add(1);
+        let has_new_tasks =
+            membership.joins() || member.current.assigned != before.current.assigned;
+        if !is_new_group {
+            self.update_endpoints_epoch(&before, &member, has_new_tasks);
         }
         let endpoints_epoch = self.streams().endpoints_epoch;
         let needs_endpoints = request.endpoint_information_epoch != endpoints_epoch
             || (is_new_group && endpoint(&member).is_some());
-        let statuses = [layout.problem.clone(), delay]
-            .into_iter()
-            .flatten()
-            .chain(self.member_statuses(beat, &member, &topology));
+        let mut statuses: Vec<_> = [layout.problem.clone(), delay].into_iter().flatten().collect();
+        statuses.extend(self.member_statuses(beat, &member, &topology));
         let mut response = HeartbeatResponse {
             member_id: id.clone(),
             member_epoch: member.current.epoch,
             heartbeat_interval_ms: self.consumer_config.heartbeat_interval_ms,
             task_offset_interval_ms: settings.task_offset_interval_ms,
             acceptable_recovery_lag: settings.acceptable_recovery_lag,
-            status: Some(statuses.collect()),
+            status: Some(statuses),
             endpoint_information_epoch: endpoints_epoch,
             partitions_by_user_endpoint: needs_endpoints
                 .then(|| self.endpoints(&topology, &layout)),
             ..Default::default()
         };
-        if is_changed
+        if has_new_tasks
             || may_have_lost_response(request.member_epoch, owned.as_deref(), &before.current)
         {
-            if !is_changed {
+            if !has_new_tasks {
                 crate::mark!(StreamsTasksResent);
             }
             let lists = tasks::to_lists(&topology, &without_epochs(&member.current.assigned));
@@ -157,6 +160,20 @@ impl ConsumerGroupUpdate<'_> {
             response.warmup_tasks = Some(lists.warmup_tasks);
         }
         Ok(StreamsHeartbeatReply { response, missing_topics: layout.missing_topics })
+    }
+
+    /// Bumps the epoch of the endpoints if the member's entry has changed, so that all members get
+    /// the endpoints again.
+    fn update_endpoints_epoch(
+        &mut self,
+        before: &ConsumerGroupMember,
+        member: &ConsumerGroupMember,
+        has_new_tasks: bool,
+    ) {
+        if endpoint(member) != endpoint(before) || (has_new_tasks && endpoint(member).is_some()) {
+            let streams = self.streams_mut();
+            streams.endpoints_epoch = streams.endpoints_epoch.wrapping_add(1);
+        }
     }
 
     /// Bumps the group epoch if an input of the assignment has changed.
@@ -212,11 +229,15 @@ impl ConsumerGroupUpdate<'_> {
         let mut tags = request.client_tags.clone().unwrap_or_else(|| known.tags.clone());
         tags.order_by(Ord::cmp);
         // A member that joins sends all its fields, so a missing endpoint means that it has none.
-        let kept_endpoint = || known.endpoint.clone().filter(|_| !membership.joins());
+        let endpoint = match &request.user_endpoint {
+            Some(endpoint) => Some(endpoint.clone()),
+            None if membership.joins() => None,
+            None => known.endpoint.clone(),
+        };
         metadata.streams = Some(Arc::new(StreamsMemberMetadata {
             topology_epoch: request.topology.as_ref().map_or(known.topology_epoch, |it| it.epoch),
             process: request.process_id.clone().unwrap_or_else(|| known.process.clone()),
-            endpoint: request.user_endpoint.clone().or_else(kept_endpoint),
+            endpoint,
             tags,
         }));
         let is_changed = before != Some(&metadata);
@@ -240,12 +261,11 @@ impl ConsumerGroupUpdate<'_> {
         }
         let mut all = self.streams().offsets.clone();
         let own = Arc::make_mut(all.entry(request.member_id.clone()).or_default());
-        for (known, sent) in
-            [(&mut own.current, &request.task_offsets), (&mut own.end, &request.task_end_offsets)]
-        {
-            if let Some(sent) = sent {
-                known.clone_from(sent);
-            }
+        if let Some(offsets) = &request.task_offsets {
+            own.current.clone_from(offsets);
+        }
+        if let Some(offsets) = &request.task_end_offsets {
+            own.end.clone_from(offsets);
         }
         all.retain(|member, _| self.group.members.contains_key(member));
         self.streams_mut().offsets = all;
@@ -274,37 +294,51 @@ impl ConsumerGroupUpdate<'_> {
                 "The assignment waits for the assignment interval.".into(),
             ));
         }
-        let group = self.group.clone();
-        let current = group
-            .members
-            .iter()
-            .filter(|(_, member)| member.metadata.streams().topology_epoch >= topology.epoch);
-        let (ids, members): (Vec<&MemberId>, Vec<MemberSpec<'_>>) = current
-            .filter_map(|(id, member)| {
-                let own = member.metadata.streams.as_ref()?;
-                let tags = settings.rack_tags.iter().map(|key| own.tag(key)).collect();
-                Some((id, MemberSpec { process: &own.process, tags, previous: group.target(id) }))
-            })
-            .unzip();
-        let subtopologies =
-            topology.subtopologies.iter().filter(|_| layout.problem.is_none()).map(|it| {
-                SubtopologySpec {
-                    key: Role::Active.key(&it.subtopology_id),
-                    tasks: layout.tasks(it),
-                    standbys: if it.state_changelog_topics.is_empty() {
-                        0
-                    } else {
-                        settings.standby_replicas.unsigned_abs() as usize
-                    },
-                }
-            });
-        let mut targets: ChunkMap<_, _> =
-            group.members.keys().map(|id| (id.clone(), PartitionsByKey::new())).collect();
-        targets.extend(
-            ids.into_iter().cloned().zip(assign(&members, &subtopologies.collect::<Vec<_>>())),
-        );
-        self.put_targets(targets);
+        self.put_targets(self.target_tasks(topology, layout, settings));
         None
+    }
+
+    /// Runs the assignor. A member with a stale topology gets no tasks, and no member gets any while
+    /// the topics are not ready.
+    fn target_tasks(
+        &self,
+        topology: &Topology,
+        layout: &Layout<'_>,
+        settings: &StreamsSettings,
+    ) -> ChunkMap<MemberId, PartitionsByKey> {
+        let mut targets: ChunkMap<_, _> =
+            self.group.members.keys().map(|id| (id.clone(), PartitionsByKey::new())).collect();
+        if layout.problem.is_some() {
+            return targets;
+        }
+        let mut ids = Vec::new();
+        let mut members = Vec::new();
+        for (id, member) in &self.group.members {
+            let Some(own) = &member.metadata.streams else { continue };
+            if own.topology_epoch < topology.epoch {
+                continue;
+            }
+            let tags = settings.rack_tags.iter().map(|key| own.tag(key)).collect();
+            ids.push(id.clone());
+            members.push(MemberSpec {
+                process: &own.process,
+                tags,
+                previous: self.group.target(id),
+            });
+        }
+        let mut subtopologies = Vec::new();
+        for subtopology in &topology.subtopologies {
+            // A standby replays changelogs, so a task without one needs none.
+            let is_stateful = !subtopology.state_changelog_topics.is_empty();
+            let standbys = if is_stateful { settings.standby_replicas.unsigned_abs() } else { 0 };
+            subtopologies.push(SubtopologySpec {
+                key: Role::Active.key(&subtopology.subtopology_id),
+                tasks: layout.tasks(subtopology),
+                standbys: standbys as usize,
+            });
+        }
+        targets.extend(ids.into_iter().zip(assign(&members, &subtopologies)));
+        targets
     }
 
     fn member_statuses(
@@ -312,63 +346,71 @@ impl ConsumerGroupUpdate<'_> {
         beat: &StreamsHeartbeat<'_>,
         member: &ConsumerGroupMember,
         topology: &Topology,
-    ) -> impl Iterator<Item = Status> {
+    ) -> Vec<Status> {
         let own = member.metadata.streams();
-        let stale = (own.topology_epoch < topology.epoch).then(|| {
+        let mut statuses = Vec::new();
+        if own.topology_epoch < topology.epoch {
             let detail = format!(
                 "The member's topology epoch {} is behind the group's, {}.",
                 own.topology_epoch, topology.epoch
             );
-            status(StatusCode::StaleTopology, detail)
-        });
-        let shutdown = self.streams().shutdown_by.as_ref().map(|by| {
-            status(
-                StatusCode::ShutdownApplication,
-                format!("Member {by} had a fatal error and asked the application to shut down."),
-            )
-        });
-        let lacking: Vec<&str> = beat
-            .settings
-            .rack_tags
-            .iter()
-            .map(|key| &**key)
-            .filter(|key| own.tag(key).is_none())
-            .collect();
-        let tags = (beat.version >= 1 && !lacking.is_empty()).then(|| {
-            status(
-                StatusCode::MissingClientTags,
-                format!("The member lacks the client tags {}.", listed(lacking.into_iter())),
-            )
-        });
-        [stale, shutdown, tags].into_iter().flatten()
+            statuses.push(status(StatusCode::StaleTopology, detail));
+        }
+        if let Some(by) = &self.streams().shutdown_by {
+            let detail =
+                format!("Member {by} had a fatal error and asked the application to shut down.");
+            statuses.push(status(StatusCode::ShutdownApplication, detail));
+        }
+        let required = beat.settings.rack_tags.iter().map(|key| &**key);
+        let lacking: Vec<&str> = required.filter(|key| own.tag(key).is_none()).collect();
+        if beat.version >= 1 && !lacking.is_empty() {
+            let detail =
+                format!("The member lacks the client tags {}.", listed(lacking.into_iter()));
+            statuses.push(status(StatusCode::MissingClientTags, detail));
+        }
+        statuses
     }
 
     /// Returns the source partitions of the tasks of each member that has an endpoint.
     fn endpoints(&self, topology: &Topology, layout: &Layout<'_>) -> Vec<EndpointPartitions> {
-        let all = self.group.members.values().filter_map(|member| {
-            let user_endpoint = member.metadata.streams().endpoint.clone()?;
-            let [active_partitions, standby_partitions] =
-                [Role::Active, Role::Standby].map(|role| {
-                    let assigned = topology.subtopologies.iter().filter_map(|it| {
-                        Some((it, member.current.assigned.get(&role.key(&it.subtopology_id))?))
-                    });
-                    let topics = assigned.flat_map(|(subtopology, tasks)| {
-                        subtopology.inputs().map(move |topic| {
-                            let partitions = tasks
-                                .range(..layout.partitions(topic))
-                                .map(|(partition, _)| *partition);
-                            TopicPartitions {
-                                topic: topic.clone(),
-                                partitions: partitions.collect(),
-                            }
-                        })
-                    });
-                    topics.filter(|topic| !topic.partitions.is_empty()).collect()
-                });
-            Some(EndpointPartitions { user_endpoint, active_partitions, standby_partitions })
-        });
-        all.collect()
+        let mut all = Vec::new();
+        for member in self.group.members.values() {
+            let Some(endpoint) = endpoint(member) else { continue };
+            all.push(EndpointPartitions {
+                user_endpoint: endpoint.clone(),
+                active_partitions: source_partitions(member, Role::Active, topology, layout),
+                standby_partitions: source_partitions(member, Role::Standby, topology, layout),
+            });
+        }
+        all
     }
+}
+
+fn endpoint(member: &ConsumerGroupMember) -> Option<&Endpoint> {
+    member.metadata.streams.as_ref()?.endpoint.as_ref()
+}
+
+/// Returns the source partitions of the tasks that a member has in a role.
+fn source_partitions(
+    member: &ConsumerGroupMember,
+    role: Role,
+    topology: &Topology,
+    layout: &Layout<'_>,
+) -> Vec<TopicPartitions> {
+    let mut topics = Vec::new();
+    for subtopology in &topology.subtopologies {
+        let key = role.key(&subtopology.subtopology_id);
+        let Some(tasks) = member.current.assigned.get(&key) else { continue };
+        for topic in subtopology.inputs() {
+            // The largest input decides the number of tasks, so this topic may have fewer partitions.
+            let existing = tasks.range(..layout.partitions(topic));
+            let partitions: Vec<_> = existing.map(|(partition, _)| *partition).collect();
+            if !partitions.is_empty() {
+                topics.push(TopicPartitions { topic: topic.clone(), partitions });
+            }
+        }
+    }
+    topics
 }
 
 /// Returns whether a member reports another epoch or other tasks than it has been given. It must get

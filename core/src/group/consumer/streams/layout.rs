@@ -48,9 +48,10 @@ impl<'a> Layout<'a> {
             Self { topology, counts: ChunkMap::new(), problem: None, missing_topics: Vec::new() };
         let mut missing = ChunkSet::new();
         for name in topology.subtopologies.iter().flat_map(|it| &it.source_topics) {
-            match topics.partitions_of(name) {
-                Some(count) => _ = layout.counts.insert(name, count),
-                None => _ = missing.insert(&**name),
+            if let Some(count) = topics.partitions_of(name) {
+                layout.counts.insert(name, count);
+            } else {
+                missing.insert(&**name);
             }
         }
         if !missing.is_empty() {
@@ -88,16 +89,23 @@ impl<'a> Layout<'a> {
         let fixed = self.repartition_sources().filter(|topic| topic.partitions > 0);
         self.counts.extend(fixed.map(|topic| (&*topic.name, topic.partitions)));
         let mut writers: Vec<&Subtopology> = self.topology.subtopologies.iter().collect();
-        let mut before = usize::MAX;
-        while writers.len() < before {
-            before = writers.len();
-            writers.retain(|writer| {
+        // A writer may read another repartition topic, so repeat until a round makes no progress.
+        loop {
+            let mut waiting = Vec::new();
+            for &writer in &writers {
                 let tasks = self.tasks(writer);
-                for sink in writer.repartition_sink_topics.iter().filter(|_| tasks > 0) {
+                if tasks == 0 {
+                    waiting.push(writer);
+                    continue;
+                }
+                for sink in &writer.repartition_sink_topics {
                     self.counts.entry(sink).or_insert(tasks);
                 }
-                tasks == 0
-            });
+            }
+            if waiting.len() == writers.len() {
+                break;
+            }
+            writers = waiting;
         }
         if self.repartition_sources().any(|topic| self.partitions(&topic.name) == 0) {
             return Err(GroupError::InvalidTopology(
@@ -107,6 +115,8 @@ impl<'a> Layout<'a> {
         Ok(())
     }
 
+    /// Gives the topics of each copartition group the same count. Only a repartition topic without a
+    /// count of its own can change, so the others must already agree.
     fn copartition(&mut self) -> Result<(), Status> {
         let fixed = self.repartition_sources().filter(|topic| topic.partitions > 0);
         let fixed: ChunkSet<&str> = fixed.map(|topic| &*topic.name).collect();

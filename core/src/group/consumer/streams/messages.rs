@@ -194,8 +194,8 @@ fn check_topology(topology: &Topology) -> Result<(), GroupError> {
             "a copartition group refers to a topic that its subtopology does not have",
         ),
     ];
-    rules
-        .into_iter()
-        .find(|(holds, _)| !holds)
-        .map_or(Ok(()), |(_, rule)| Err(GroupError::InvalidTopology(rule)))
+    if let Some((_, rule)) = rules.into_iter().find(|(holds, _)| !holds) {
+        return Err(GroupError::InvalidTopology(rule));
+    }
+    Ok(())
 }

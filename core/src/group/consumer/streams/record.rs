@@ -21,9 +21,24 @@ use crate::group::consumer::{ConsumerKey, ConsumerRecord};
 use crate::wire::Field;
 use crate::wire::streams::{Assignment, Topology};
 
-/// The member states, in the order of their codes from 1.
-const STATES: [MemberState; 3] =
-    [MemberState::Stable, MemberState::Unrevoked, MemberState::Unreleased];
+/// Returns the code of a member state, which differs from that in a consumer group.
+const fn state_code(state: MemberState) -> i8 {
+    match state {
+        MemberState::Stable => 1,
+        MemberState::Unrevoked => 2,
+        MemberState::Unreleased => 3,
+        MemberState::Unknown => 127,
+    }
+}
+
+const fn state_from_code(code: i8) -> MemberState {
+    match code {
+        1 => MemberState::Stable,
+        2 => MemberState::Unrevoked,
+        3 => MemberState::Unreleased,
+        _ => MemberState::Unknown,
+    }
+}
 
 fn get<T: Field>(reader: &mut RecordReader<'_>) -> Result<T, RecordDecodeError> {
     T::read(reader, 0)
@@ -39,6 +54,7 @@ impl ConsumerRecord {
             Self::StreamsGroup { epoch, topics_hash, inputs } => {
                 out.put_i32(*epoch);
                 out.put_i64(*topics_hash);
+                // Two tagged fields: tag 0 with 4 bytes, and tag 1 with the configs.
                 out.put_slice(&[2, 0, 4]);
                 out.put_i32(inputs.validated_topology_epoch);
                 let mut configs = BytesMut::new();
@@ -56,12 +72,7 @@ impl ConsumerRecord {
             Self::Current(current) => {
                 out.put_i32(current.epoch);
                 out.put_i32(current.previous_epoch);
-                out.put_i8(
-                    (1..)
-                        .zip(STATES)
-                        .find(|(_, state)| *state == current.state)
-                        .map_or(127, |(code, _)| code),
-                );
+                out.put_i8(state_code(current.state));
                 put_tasks(out, topology, &current.assigned);
                 put_tasks(out, topology, &current.revoking);
                 out.put_u8(0);
@@ -77,8 +88,10 @@ impl ConsumerRecord {
     ) -> Result<Self, RecordDecodeError> {
         let reader = &mut RecordReader::new(bytes);
         let version = reader.i16()?;
+        if version != 0 {
+            return Err(RecordDecodeError::UnknownVersion(version.into()));
+        }
         Ok(match key {
-            _ if version != 0 => return Err(RecordDecodeError::UnknownVersion(version.into())),
             ConsumerKey::Group => {
                 let epoch = reader.i32()?;
                 let topics_hash = reader.i64()?;
@@ -112,11 +125,7 @@ impl ConsumerRecord {
             ConsumerKey::Current(_) => {
                 let epoch = reader.i32()?;
                 let previous_epoch = reader.i32()?;
-                let code = reader.i8()?;
-                let state = (1..)
-                    .zip(STATES)
-                    .find(|(it, _)| *it == code)
-                    .map_or(MemberState::Unknown, |(_, state)| state);
+                let state = state_from_code(reader.i8()?);
                 let assigned = read_tasks(reader, epoch.max(0))?;
                 let revoking = read_tasks(reader, epoch.max(0))?;
                 Self::Current(Arc::new(CurrentAssignment {

@@ -42,16 +42,18 @@ impl MetadataObserver {
     /// Applies the next metadata object. Returns `false` if it cannot be decoded or applied.
     pub fn take(&mut self, object: &Bytes) -> bool {
         let Ok((stamp, content)) = envelope::unpack(object) else { return false };
-        let entries =
-            entry::decode(&content).ok().filter(|_| stamp.kind == BucketObjectKind::Metadata);
-        for entry in entries.iter().flatten() {
+        if stamp.kind != BucketObjectKind::Metadata {
+            return false;
+        }
+        let Ok(entries) = entry::decode(&content) else { return false };
+        for entry in &entries {
             if let &MetadataEntry::End { incarnation, .. } = entry
                 && self.state.is_live(incarnation)
             {
                 self.ended.insert(incarnation);
             }
         }
-        entries.is_some_and(|entries| self.state.apply(stamp.writer, entries).is_ok())
+        self.state.apply(stamp.writer, entries).is_ok()
     }
 
     /// Returns an ended incarnation that has not been returned before, with the key of the first

@@ -157,7 +157,9 @@ impl JournalCut {
                 if listing.is_checkpointed(end) {
                     return Ok(None);
                 }
-                *after_gap = after_gap.filter(|_| listing.end == end);
+                if listing.end != end {
+                    *after_gap = None;
+                }
                 listing.end = end;
             }
             cut.check_gaps(bucket)?;
@@ -210,7 +212,9 @@ impl JournalCut {
     pub(super) fn object_keys(&self) -> ChunkSet<String> {
         let mut all = ChunkSet::new();
         for (&incarnation, JournalEnd { listing, .. }) in &self.journals {
-            all.extend(listing.checkpoint.map(|number| keys::checkpoint(incarnation, number)));
+            if let Some(number) = listing.checkpoint {
+                all.insert(keys::checkpoint(incarnation, number));
+            }
             let numbers = listing.checkpoint.unwrap_or(0)..listing.end;
             all.extend(numbers.map(|number| keys::journal(incarnation, number)));
         }

@@ -217,7 +217,9 @@ pub(crate) fn identify_bucket(bucket: &mut BucketIo<'_>) -> Result<SourceId, Cop
         id.storage_id = first.nonce(0);
         for entry in entry::decode(&first.content).into_iter().flatten() {
             if let MetadataEntry::Records { records, .. } = entry {
-                records.iter().for_each(|record| id.read_record(record));
+                for record in &records {
+                    id.read_record(record);
+                }
             }
         }
         return Ok(id);
@@ -225,7 +227,9 @@ pub(crate) fn identify_bucket(bucket: &mut BucketIo<'_>) -> Result<SourceId, Cop
     for end in keys::numbers(keys::SNAPSHOTS, &list_keys(bucket, keys::SNAPSHOTS)?) {
         let bytes = get(bucket, &keys::snapshot(end))?.unwrap_or_default();
         if let Ok(state) = snapshot::decode(&bytes, end) {
-            state.records().iter().for_each(|(_, record)| id.read_record(record));
+            for (_, record) in &state.records() {
+                id.read_record(record);
+            }
             return Ok(id);
         }
     }

@@ -73,7 +73,9 @@ impl SegmentObject {
                 let object =
                     objects.entry(order).or_insert(Self { key, bytes: 0, needed: Vec::new() });
                 object.bytes += segment.bytes;
-                object.needed.extend(Some(*segment).filter(|it| it.end > image.log_start));
+                if segment.end > image.log_start {
+                    object.needed.push(*segment);
+                }
             }
         }
         objects.into_values().collect()

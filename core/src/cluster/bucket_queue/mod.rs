@@ -139,8 +139,15 @@ struct ClassQueue {
 
 impl ClassQueue {
     fn pop_startable(&mut self) -> Option<(BucketTicket, BucketOp)> {
-        let next = self.waiting.first_entry().filter(|_| self.running < IN_FLIGHT_MAX)?;
-        if self.limit.as_mut().is_some_and(|limit| !limit.try_acquire(next.get().known_size())) {
+        if self.running >= IN_FLIGHT_MAX {
+            return None;
+        }
+        let next = self.waiting.first_entry()?;
+        let may_start = match &mut self.limit {
+            Some(limit) => limit.try_acquire(next.get().known_size()),
+            None => true,
+        };
+        if !may_start {
             mark!(BucketTransferWaits);
             return None;
         }
@@ -241,7 +248,8 @@ impl BucketQueue {
             let Some(running) = self.running.get_mut(&ticket) else { continue };
             if running.requests.is_empty() {
                 mark!(BucketReadResumed);
-                (running.send_at, running.expires_at) = (None, now.after_ms(running.timeout_ms));
+                running.send_at = None;
+                running.expires_at = now.after_ms(running.timeout_ms);
                 self.send(ticket, RequestCause::Resume);
             } else if running.expires_at <= now {
                 self.expire(now, ticket);
@@ -252,7 +260,8 @@ impl BucketQueue {
     }
 
     fn start(&mut self, now: Timestamp, class: OpClass, ticket: BucketTicket, op: BucketOp) {
-        let (idle_timeout_ms, size) = (self.idle_timeout_ms(), op.known_size());
+        let idle_timeout_ms = self.idle_timeout_ms();
+        let size = op.known_size();
         let queue = &mut self.classes[class as usize];
         queue.hedging.earn();
         let doublings = queue.timeouts.get(op.key()).copied().unwrap_or(0);

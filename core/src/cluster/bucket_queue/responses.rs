@@ -52,7 +52,8 @@ impl BucketQueue {
             running.failures = 0;
         }
         read.append(bytes);
-        (running.send_at, running.expires_at) = (None, now.after_ms(running.timeout_ms));
+        running.send_at = None;
+        running.expires_at = now.after_ms(running.timeout_ms);
     }
 
     /// Handles the end of a request. The result of a cancelled request is ignored.
@@ -119,7 +120,8 @@ impl BucketQueue {
             Some((_, read)) if read.is_complete() => Ok(BucketOutcome::Bytes(read.bytes())),
             Some(_) if running.failures < RESUMES_MAX => {
                 let resume_at = now.after_ms(RESUME_BACKOFF_MS * ((1 << running.failures) - 1));
-                (running.send_at, running.expires_at) = (Some(resume_at), resume_at);
+                running.send_at = Some(resume_at);
+                running.expires_at = resume_at;
                 running.failures += 1;
                 return;
             }

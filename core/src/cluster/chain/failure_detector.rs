@@ -153,7 +153,9 @@ impl FailureDetector {
     fn on_journal_grew(&mut self, now: Timestamp, end: u64) {
         let is_busy = self.timeout_ms == 0 || end != self.end + 1;
         self.step = if is_busy { DetectorStep::Listing } else { DetectorStep::Probing(0) };
-        (self.end, self.since, self.alive_at) = (end, Some(now), self.missed_at);
+        self.end = end;
+        self.since = Some(now);
+        self.alive_at = self.missed_at;
         self.next_at = now.after_ms(self.poll_interval_ms);
     }
 
@@ -161,7 +163,8 @@ impl FailureDetector {
     /// LIST.
     fn wait(&mut self, now: Timestamp) {
         let deadline = self.since.unwrap_or(now).after_ms(self.timeout_ms).max(self.grace_until);
-        (self.missed_at, self.next_at) = (now, now.after_ms(self.poll_interval_ms).min(deadline));
+        self.missed_at = now;
+        self.next_at = now.after_ms(self.poll_interval_ms).min(deadline);
         self.step =
             if self.next_at < deadline { DetectorStep::Probing(0) } else { DetectorStep::Listing };
     }
@@ -202,7 +205,8 @@ impl FailureDetector {
             // An idle broker may write just after one check and again just before the next.
             (&DetectorStep::Probing(found @ (0 | 1)), _) => {
                 self.on_journal_grew(now, self.end + 1);
-                (self.step, self.next_at) = (DetectorStep::Probing(found + 1), now);
+                self.step = DetectorStep::Probing(found + 1);
+                self.next_at = now;
             }
             (DetectorStep::Probing(_), _) => self.step = DetectorStep::Listing,
             (DetectorStep::Listing, BucketOutcome::Keys(listed)) => {
@@ -226,7 +230,10 @@ impl FailureDetector {
                 mark!(SealOnDeletedGround);
                 self.step = DetectorStep::DeletingSeal;
             }
-            _ => (self.since, self.step) = (None, DetectorStep::Listing),
+            _ => {
+                self.since = None;
+                self.step = DetectorStep::Listing;
+            }
         }
         None
     }
@@ -238,8 +245,9 @@ impl FailureDetector {
             end += 1;
         }
         if self.timeout_ms > 0 {
-            let Some(since) = self.since.filter(|_| end == self.end) else {
-                return self.on_journal_grew(now, end);
+            let since = match self.since {
+                Some(since) if end == self.end => since,
+                _ => return self.on_journal_grew(now, end),
             };
             if since.after_ms(self.timeout_ms).max(self.grace_until) > now {
                 return self.wait(now);

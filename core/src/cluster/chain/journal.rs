@@ -139,7 +139,8 @@ impl BucketJournal {
 
     /// Invalidates the lease, because more time may have passed than the monotonic clock shows.
     pub(crate) const fn invalidate_lease(&mut self, now: Timestamp) {
-        (self.lease_invalidated_at, self.needs_lease_renewal) = (now, true);
+        self.lease_invalidated_at = now;
+        self.needs_lease_renewal = true;
     }
 
     pub(crate) const fn last_commit_at(&self) -> Timestamp {
@@ -214,15 +215,11 @@ impl BucketJournal {
         if self.sealed_at.is_some() {
             return None;
         }
-        let due = |object: &&mut UncommittedObject| object.retry_at.is_some_and(|at| at <= now);
-        if let Some((number, object)) = self
-            .uncommitted
-            .iter_mut()
-            .map(|(number, object)| (*number, object))
-            .find(|(_, object)| due(object))
-        {
-            object.retry_at = None;
-            return Some((number, object.put.op()));
+        for (number, object) in &mut self.uncommitted {
+            if object.retry_at.is_some_and(|at| at <= now) {
+                object.retry_at = None;
+                return Some((*number, object.put.op()));
+            }
         }
         if self.next_put_at(heartbeat_ms)? > now {
             return None;
@@ -251,7 +248,8 @@ impl BucketJournal {
             turns,
         };
         self.uncommitted.insert(number, object);
-        (self.last_put_at, self.needs_lease_renewal) = (now, false);
+        self.last_put_at = now;
+        self.needs_lease_renewal = false;
         Some((number, op))
     }
 
@@ -318,9 +316,10 @@ impl BucketJournal {
                 self.sealed_at = Some(first);
             }
         }
+        // PUTs complete in any order, but an object is committed only after all earlier ones.
         let mut committed = Vec::new();
-        while let Some(first) =
-            self.uncommitted.first_entry().filter(|first| first.get().is_written)
+        while let Some(first) = self.uncommitted.first_entry()
+            && first.get().is_written
         {
             let object = first.remove();
             self.lease_renewed_at = self.lease_renewed_at.max(Some(object.started_at));

@@ -42,11 +42,13 @@ impl AssembledLog {
             Some((at, image.clone()))
         });
         let mut log = Self::default();
-        if let (None, Some(span)) = (&found, spans.first()) {
+        let mut first = 0;
+        if let Some((at, image)) = found {
+            first = at;
+            log.image = image;
+        } else if let Some(span) = spans.first() {
             log.check_start(span, &readers[&span.incarnation]);
         }
-        let first;
-        (first, log.image) = found.unwrap_or_default();
         for span in &spans[first..] {
             log.apply_span(id, span, &readers[&span.incarnation]);
         }
@@ -79,7 +81,9 @@ impl AssembledLog {
             }
             self.image.apply(change);
         }
-        gaps.for_each(|gap| self.add_gap(gap.damage.clone()));
+        for gap in gaps {
+            self.add_gap(gap.damage.clone());
+        }
     }
 
     fn add_gap(&mut self, damage: Damage) {
@@ -92,7 +96,8 @@ impl AssembledLog {
     /// Checks that a batch continues the log, or else determines the offsets of the gaps before it.
     fn check_offset(&mut self, base: Offset, incarnation: Incarnation, number: u64) {
         let end = self.image.end();
-        if core::mem::take(&mut self.is_end_unknown) {
+        if self.is_end_unknown {
+            self.is_end_unknown = false;
             for damage in &mut self.damage {
                 if damage.offsets.as_ref().is_some_and(|offsets| offsets.end == Offset::MAX) {
                     damage.offsets = (end < base).then_some(end..base);

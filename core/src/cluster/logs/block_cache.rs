@@ -154,13 +154,16 @@ impl RemoteBlockCache {
         while next.position < until && started < PREFETCHES_PER_READ {
             let id = match self.block_at(&next) {
                 Some(id) => id,
-                None if self.make_room(self.capacity() / 2) => {
+                None => {
+                    let has_room = self.make_room(self.capacity() / 2);
+                    if !has_room {
+                        return;
+                    }
                     started += 1;
                     let id = self.fetch(next.clone(), file_end);
                     self.set_held(&id, true);
                     id
                 }
-                None => return,
             };
             next.position = self.blocks[&id].end;
         }
@@ -205,7 +208,8 @@ impl RemoteBlockCache {
         let block = self.blocks.get_mut(id).expect("the block exists");
         let mut entry = (block.used_at, id.clone());
         self.evictable.remove(&entry);
-        if self.held.remove(&entry) {
+        let was_held = self.held.remove(&entry);
+        if was_held {
             self.held_bytes -= block.cost;
         }
         block.used_at = self.count;
@@ -221,10 +225,12 @@ impl RemoteBlockCache {
     /// Delivers the relevant part of the block at `block_position` to a read.
     fn deliver(&mut self, ticket: u64, block_position: u64, bytes: &Bytes) {
         let Some(read) = self.reads.get_mut(&ticket) else { return };
-        let [from, to] = [read.range.start, read.range.end].map(|position| {
+        let in_block = |position: u64| {
             let inside = position.saturating_sub(block_position);
             usize::try_from(inside).unwrap_or(usize::MAX).min(bytes.len())
-        });
+        };
+        let from = in_block(read.range.start);
+        let to = in_block(read.range.end);
         read.parts.insert(block_position, bytes.slice(from..to));
         if read.parts.len() as u64 == read.blocks {
             let parts: Vec<Bytes> = core::mem::take(&mut read.parts).into_values().collect();
@@ -250,16 +256,22 @@ impl RemoteBlockCache {
             block.bytes = Some(bytes.clone());
             let is_held = self.held.contains(&(block.used_at, id.clone()));
             self.set_held(id, is_held);
-            waiting.into_iter().for_each(|ticket| self.deliver(ticket, id.position, &bytes));
+            for ticket in waiting {
+                self.deliver(ticket, id.position, &bytes);
+            }
         } else {
             self.set_held(id, false);
             self.remove(id);
-            let failed = waiting.into_iter().filter(|ticket| self.reads.remove(ticket).is_some());
-            self.completed.extend(failed.map(|ticket| (ticket, None)));
+            for ticket in waiting {
+                // A read of several blocks fails only once.
+                let was_pending = self.reads.remove(&ticket).is_some();
+                if was_pending {
+                    self.completed.push_back((ticket, None));
+                }
+            }
         }
-        while self.total_bytes > self.capacity()
-            && let Some((_, oldest)) = self.evictable.pop_first()
-        {
+        while self.total_bytes > self.capacity() {
+            let Some((_, oldest)) = self.evictable.pop_first() else { break };
             self.remove(&oldest);
         }
     }

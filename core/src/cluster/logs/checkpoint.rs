@@ -87,8 +87,9 @@ impl CheckpointContext<'_> {
         all.order_by_key(|(bytes, ..)| *bytes);
         let small_bytes: u64 =
             all.iter().map(|(bytes, ..)| *bytes).filter(|it| is_small(*it)).sum();
+        let inlined_bytes_max = policy.inlined_bytes_max();
         let mut inline_budget =
-            Some(policy.inlined_bytes_max()).filter(|max| small_bytes <= *max).unwrap_or(0);
+            if small_bytes <= inlined_bytes_max { inlined_bytes_max } else { 0 };
         let mut selected = ChunkMap::new();
         for (bytes, leadership, image) in all {
             image.drop_deleted_segments(leadership.partition);
@@ -152,16 +153,15 @@ impl TailWriter<'_> {
             let is_too_late = |next: &crate::batch::StoredBatch| {
                 first_ms >= 0 && next.header().max_timestamp.saturating_sub(first_ms) > segment_ms
             };
-            if at + 1 != deleted
-                && builder.bytes() < bytes_max
-                && !tail.get(at + 1).is_none_or(is_too_late)
-            {
+            let ends_segment = at + 1 == deleted
+                || builder.bytes() >= bytes_max
+                || tail.get(at + 1).is_none_or(is_too_late);
+            if !ends_segment {
                 continue;
             }
             since_ms = None;
-            if let Some((mut segment, data)) =
-                builder.finish().filter(|(it, _)| it.end > *log_start)
-            {
+            let Some((mut segment, data)) = builder.finish() else { continue };
+            if segment.end > *log_start {
                 segment.ensure_retention_time(policy.now_ms);
                 if is_shared {
                     mark!(SharedObjectWritten);
@@ -176,8 +176,11 @@ impl TailWriter<'_> {
         let expiration_ms = policy.producer_id_expiration_ms;
         let log_state =
             prefix.log_state.after(id, *log_start, prefix.end, tail, now_ms, expiration_ms);
-        let log_state_ref = (log_state.bytes() > policy.inline_log_state_bytes_max())
-            .then(|| self.write_state(leadership, number, &log_state));
+        let log_state_ref = if log_state.bytes() > policy.inline_log_state_bytes_max() {
+            Some(self.write_state(leadership, number, &log_state))
+        } else {
+            None
+        };
         FlushedPrefix { segments, end: image.end(), log_state, log_state_ref, ..*prefix }
     }
 
@@ -213,8 +216,8 @@ impl BucketCheckpoint {
         let selected = context.select_tails(logs);
         // An object for a single segment costs the same PUT, and a new leader need not copy it.
         let shares = selected.values().filter(|is_small| **is_small).count() > 1;
-        let [segments, states] = [(); 2]
-            .map(|()| SharedObjectBuilder::new(incarnation, policy.shared_object_bytes_max()));
+        let segments = SharedObjectBuilder::new(incarnation, policy.shared_object_bytes_max());
+        let states = SharedObjectBuilder::new(incarnation, policy.shared_object_bytes_max());
         let last_shared_number = &mut shared.last_number;
         let mut writer =
             TailWriter { context, last_shared_number, segments, states, puts: Vec::new() };
@@ -259,13 +262,16 @@ impl BucketCheckpoint {
 
     /// Returns the next PUT, given that the journal is committed below `committed`.
     pub(crate) fn poll_op(&mut self, committed: u64) -> Option<BucketOp> {
-        let op = if self.in_flight == 0 && self.unwritten.is_empty() {
-            self.checkpoint_put.take_if(|_| committed >= self.covers)
+        let are_references_written = self.in_flight == 0 && self.unwritten.is_empty();
+        let op = if are_references_written && committed >= self.covers {
+            self.checkpoint_put.take()?
+        } else if self.in_flight < IN_FLIGHT_MAX {
+            self.unwritten.pop()?
         } else {
-            self.unwritten.pop_if(|_| self.in_flight < IN_FLIGHT_MAX)
+            return None;
         };
-        self.in_flight += usize::from(op.is_some());
-        op
+        self.in_flight += 1;
+        Some(op)
     }
 
     /// Records a completed PUT. Returns whether it was the checkpoint object itself.

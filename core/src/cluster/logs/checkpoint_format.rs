@@ -231,7 +231,8 @@ fn decode_prefix(
     let segments = reader.compact_array(|reader| {
         if is_v3 {
             let segment = take_segment_v3(reader, previous.as_ref())?;
-            return Ok(*previous.insert(segment));
+            previous = Some(segment);
+            return Ok(segment);
         }
         let base = reader.i64()?;
         let end = reader.i64()?;
@@ -244,8 +245,8 @@ fn decode_prefix(
         } else {
             Some(reader.i64()?)
         };
-        let (timestamp, (offset, modified_ms)) =
-            (reader.i64()?, unpack_offset_or_time(reader.i64()?));
+        let timestamp = reader.i64()?;
+        let (offset, modified_ms) = unpack_offset_or_time(reader.i64()?);
         let max_timestamp = (timestamp, offset);
         let first_timestamp = first.unwrap_or(max_timestamp.0);
         Ok(RemoteSegment {
@@ -274,7 +275,8 @@ fn decode_prefix(
         }
         return Ok(prefix);
     }
-    (prefix.holes_end, prefix.end) = (reader.i64()?, reader.i64()?);
+    prefix.holes_end = reader.i64()?;
+    prefix.end = reader.i64()?;
     let key = reader.compact_nullable_string()?;
     let length = reader.i32()?.cast_unsigned();
     match key {

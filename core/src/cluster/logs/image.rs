@@ -110,7 +110,9 @@ impl BucketLogImage {
     fn release(&mut self, id: PartitionId, segments: Vec<RemoteSegment>) {
         for segment in segments {
             match segment.shared {
-                Some(location) => _ = self.released.insert(location.object),
+                Some(location) => {
+                    self.released.insert(location.object);
+                }
                 None => self.unneeded.push(segment.key(id)),
             }
         }
@@ -132,7 +134,9 @@ impl BucketLogImage {
     pub(crate) fn drop_log_state_ref(&mut self) {
         let Some(log_state_ref) = self.prefix.log_state_ref.take() else { return };
         match log_state_ref.shared_object() {
-            Some(object) => _ = self.released.insert(object),
+            Some(object) => {
+                self.released.insert(object);
+            }
             None => self.unneeded.push(log_state_ref.key),
         }
     }
@@ -158,10 +162,11 @@ impl BucketLogImage {
 
     /// Replaces the segments that cover the same offsets as `new`.
     pub(crate) fn replace(&mut self, id: PartitionId, new: &[RemoteSegment]) {
-        let (Some(first), Some(last)) = (new.first(), new.last()) else { return };
+        let Some(first) = new.first() else { return };
+        let Some(last) = new.last() else { return };
         let segments = &mut self.prefix.segments;
-        let [from, to] = [first.base, last.end]
-            .map(|end| segments.partition_point(|segment| segment.end <= end));
+        let from = segments.partition_point(|segment| segment.end <= first.base);
+        let to = segments.partition_point(|segment| segment.end <= last.end);
         let old = segments.splice(from..to, new.iter().copied()).collect();
         self.release(id, old);
         self.drop_deleted_segments(id);

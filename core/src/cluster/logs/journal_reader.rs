@@ -289,8 +289,10 @@ impl JournalReader {
     fn on_checkpoint(&mut self, now: Timestamp, number: u64, bytes: Option<Bytes>) {
         let problem = match bytes.map(|bytes| self.decode_checkpoint(&bytes)) {
             Some(Ok(images)) => {
-                (self.images, self.step) = (Some(images), JournalReaderStep::Journal);
-                (self.next, self.requested) = (number, number);
+                self.images = Some(images);
+                self.step = JournalReaderStep::Journal;
+                self.next = number;
+                self.requested = number;
                 return;
             }
             Some(Err(error)) => error.problem(),
@@ -352,7 +354,8 @@ impl JournalReader {
             may_be_checkpointed: checkpoint.is_some() || end > self.next + 1,
             partitions: None,
         });
-        (self.next, self.requested) = (end, self.requested.max(end));
+        self.next = end;
+        self.requested = self.requested.max(end);
     }
 
     fn apply_object(&mut self, bytes: &Bytes) -> Result<(), ObjectError> {

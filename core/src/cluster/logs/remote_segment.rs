@@ -129,8 +129,8 @@ impl RemoteSegment {
 
     /// Returns whether the segment has no index or an intact one. `stored` begins with the batches.
     pub(crate) fn is_index_valid(&self, stored: &[u8]) -> bool {
-        let [from, to] =
-            [self.bytes, self.stored_bytes()].map(|at| usize::try_from(at).unwrap_or(usize::MAX));
+        let from = usize::try_from(self.bytes).unwrap_or(usize::MAX);
+        let to = usize::try_from(self.stored_bytes()).unwrap_or(usize::MAX);
         let decode = |index| RemoteIndex::decode(index, &(self.base..self.end), self.bytes);
         self.index_bytes == 0 || stored.get(from..to).and_then(decode).is_some()
     }
@@ -213,7 +213,9 @@ impl RemoteSegmentBuilder {
         headers: Option<&[BatchHeader]>,
     ) {
         if let Some(headers) = headers {
-            headers.iter().for_each(|header| self.add_header(header));
+            for header in headers {
+                self.add_header(header);
+            }
         } else {
             self.index = None;
             self.grow(segment.end, segment.bytes, segment.first_timestamp, segment.max_timestamp);
@@ -222,13 +224,12 @@ impl RemoteSegmentBuilder {
     }
 
     fn add_header(&mut self, header: &BatchHeader) {
-        if let (Some(index), Some(interval)) = (&mut self.index, self.index_interval_bytes) {
-            let RemoteSegment {
-                end: offset,
-                bytes: position,
-                max_timestamp: (max_timestamp, _),
-                ..
-            } = self.segment;
+        if let Some(index) = &mut self.index
+            && let Some(interval) = self.index_interval_bytes
+        {
+            let offset = self.segment.end;
+            let position = self.segment.bytes;
+            let (max_timestamp, _) = self.segment.max_timestamp;
             index.add(RemoteIndexEntry { offset, position, max_timestamp }, interval);
         }
         let timestamp = header.max_timestamp;
@@ -244,7 +245,8 @@ impl RemoteSegmentBuilder {
         if max.0 > segment.max_timestamp.0 {
             segment.max_timestamp = max;
         }
-        (segment.end, segment.bytes) = (end, segment.bytes + bytes);
+        segment.end = end;
+        segment.bytes += bytes;
     }
 
     /// Finishes the current segment and returns it with its content, or `None` if it is empty. The

@@ -70,7 +70,8 @@ impl SegmentGroup {
                 && fits(next, bytes)
                 && SizePolicy::may_merge(image, log, first, next)
             {
-                (end, bytes) = (end + 1, bytes + next.bytes);
+                end += 1;
+                bytes += next.bytes;
             }
             // Segments that cannot grow any more would otherwise be copied by every new leader.
             let has_own_object = bytes >= policy.own_object_bytes_min()
@@ -234,7 +235,10 @@ impl RepackJob {
             let mut builder = new(group.sources[0].base);
             for (index, source) in group.sources.iter().enumerate() {
                 let Some((bytes, headers)) = intact.remove(&(at, index)) else {
-                    built.extend(builder.finish().map(|it| (group, it)));
+                    // A segment has no gaps, so a source that cannot be copied ends it.
+                    if let Some(finished) = builder.finish() {
+                        built.push((group, finished));
+                    }
                     builder = new(source.end);
                     continue;
                 };
@@ -246,7 +250,9 @@ impl RepackJob {
                 }
                 builder.add_segment(source, bytes, Some(&headers));
             }
-            built.extend(builder.finish().map(|it| (group, it)));
+            if let Some(finished) = builder.finish() {
+                built.push((group, finished));
+            }
         }
         let shares = built.iter().filter(|(group, _)| !group.has_own_object).count() > 1;
         let mut shared = SharedObjectBuilder::new(owner, u64::MAX);
@@ -263,7 +269,8 @@ impl RepackJob {
         }
         let (objects, shared_puts) = shared.finish();
         puts.extend(shared_puts);
-        (self.objects, self.unwritten) = (objects, Some(puts));
+        self.objects = objects;
+        self.unwritten = Some(puts);
     }
 
     /// Returns whether all new segments have been written.

@@ -147,9 +147,8 @@ impl SegmentRewrite {
             }
             (RewriteOpKind::Read(_), _) => return Err(UnreadableBatch),
         }
-        while self.pass == RewritePass::Merge
-            && let Some(bytes) = self.read.remove(&self.at)
-        {
+        while self.pass == RewritePass::Merge {
+            let Some(bytes) = self.read.remove(&self.at) else { break };
             let headers = self.old[self.at].verify(&bytes, self.holes_end);
             if headers.is_none() {
                 let object = self.current_key();
@@ -163,7 +162,10 @@ impl SegmentRewrite {
 
     /// Returns the next compaction job for a worker.
     pub(crate) fn job(&mut self) -> Option<CleanerJob> {
-        let bytes = self.read.get(&self.at).filter(|_| self.writing == 0)?;
+        if self.writing > 0 {
+            return None;
+        }
+        let bytes = self.read.get(&self.at)?;
         let work = if self.pass == RewritePass::Collect {
             CleanerJob::collect
         } else {
@@ -197,7 +199,9 @@ impl SegmentRewrite {
         } else {
             cleaner.begin_filter();
             self.read.clear();
-            (self.pass, self.at, self.requested) = (RewritePass::Filter, 0, 0);
+            self.pass = RewritePass::Filter;
+            self.at = 0;
+            self.requested = 0;
         }
         self.cleaner = Some(cleaner);
         Ok(())
@@ -240,7 +244,8 @@ impl SegmentRewrite {
         let left = cleaner.take_aborted();
         let below = prefix.log_state.aborted.partition_point(|one| one.last_offset < end);
         prefix.log_state.aborted.splice(..below, left.iter().copied());
-        (prefix.clean_end, prefix.holes_end) = (cleaner.clean_end(), prefix.holes_end.max(end));
+        prefix.clean_end = cleaner.clean_end();
+        prefix.holes_end = prefix.holes_end.max(end);
         UploadedSegments { leadership, segments, end, aborted: Some(left) }
     }
 }

@@ -142,7 +142,6 @@ pub(in crate::cluster) fn decode_directory(
 
 /// Returns the part of `bytes` that begins at `position` and has at most `length` bytes.
 pub(crate) fn slice(bytes: &Bytes, position: u64, length: u64) -> Bytes {
-    let [from, to] = [position, position.saturating_add(length)]
-        .map(|at| usize::try_from(at).unwrap_or(usize::MAX).min(bytes.len()));
-    bytes.slice(from..to)
+    let clamp = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(bytes.len());
+    bytes.slice(clamp(position)..clamp(position.saturating_add(length)))
 }

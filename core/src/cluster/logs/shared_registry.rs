@@ -116,8 +116,11 @@ impl SharedObjectRegistry {
             let Some(&bytes) = referenced.get(id) else { continue };
             if bytes < object.bytes {
                 let since_ms = *object.partly_unneeded_since_ms.get_or_insert(policy.now_ms);
-                object.is_selected |= bytes * 2 < object.bytes
-                    || policy.now_ms.saturating_sub(since_ms) >= UNNEEDED_MS_MAX;
+                let is_mostly_unneeded = bytes * 2 < object.bytes;
+                let is_overdue = policy.now_ms.saturating_sub(since_ms) >= UNNEEDED_MS_MAX;
+                if is_mostly_unneeded || is_overdue {
+                    object.is_selected = true;
+                }
             }
             if let Some(run) = object.run
                 && !object.is_selected
@@ -125,19 +128,27 @@ impl SharedObjectRegistry {
                 runs.entry(run.generation).or_default().insert(run.id);
             }
         }
-        runs.retain(|_, ids| ids.len() as u64 >= policy.runs_per_generation());
+        let is_full = |generation: u32| {
+            runs.get(&generation)
+                .is_some_and(|ids| ids.len() as u64 >= policy.runs_per_generation())
+        };
         let mut selected: ChunkMap<u32, ChunkSet<SharedObjectId>> = ChunkMap::new();
         for (id, object) in self.objects.iter_mut().filter(|(id, _)| referenced.contains_key(id)) {
             let generation = object.run.map_or(0, |run| run.generation);
-            object.is_selected |= object.run.is_some() && runs.contains_key(&generation);
+            if object.run.is_some() && is_full(generation) {
+                object.is_selected = true;
+            }
             if object.is_selected {
                 selected.entry(generation).or_default().insert(*id);
             }
         }
-        let repacks = selected.into_iter().map(|(generation, objects)| Repack {
-            sources: RepackSources::Objects(objects),
-            target: self.new_run(generation + u32::from(runs.contains_key(&generation))),
-        });
-        repacks.collect()
+        let mut repacks = Vec::new();
+        for (generation, objects) in selected {
+            // A repack that only drops unneeded data stays in its generation.
+            let target =
+                self.new_run(if is_full(generation) { generation + 1 } else { generation });
+            repacks.push(Repack { sources: RepackSources::Objects(objects), target });
+        }
+        repacks
     }
 }

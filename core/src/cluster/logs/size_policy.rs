@@ -152,8 +152,8 @@ impl SizePolicy {
         let count =
             rest.iter().take_while(|it| it.end <= bound && is_old(it.max_timestamp.0)).count();
         let since = rest[..count].first()?.first_timestamp;
-        let [clean_bytes, dirty_bytes] =
-            [clean, &rest[..count]].map(|all| all.iter().map(|segment| segment.bytes).sum::<u64>());
+        let clean_bytes: u64 = clean.iter().map(|segment| segment.bytes).sum();
+        let dirty_bytes: u64 = rest[..count].iter().map(|segment| segment.bytes).sum();
         let dirty_ppm = dirty_bytes.saturating_mul(PPM) / (clean_bytes + dirty_bytes).max(1);
         let is_eligible = dirty_ppm > config.min_cleanable_dirty_ppm.into()
             || self.age_ms(since) > config.max_compaction_lag_ms;
@@ -181,7 +181,9 @@ impl SizePolicy {
                 {
                     break;
                 }
-                (to, bytes, largest) = (to + 1, bytes + segment.bytes, largest.max(segment.bytes));
+                to += 1;
+                bytes += segment.bytes;
+                largest = largest.max(segment.bytes);
             }
             // A run that reaches the last segment may still grow, so do not merge it yet.
             // Shared segments after it will get an object of their own, so they do not end it.

@@ -262,21 +262,26 @@ impl Takeover {
 /// Sets the log state of a log from the object that its image references.
 fn load_log_state(log: &mut AssembledLog, bytes: Option<Bytes>) {
     let prefix = &mut log.image.prefix;
-    let Some(LogStateRef { key, position, .. }) = prefix.log_state_ref.clone() else { return };
+    let Some(state_ref) = prefix.log_state_ref.clone() else { return };
     // In format 1 the log state is appended to a segment without an envelope. Drop the reference,
     // because it would be deleted with that segment.
-    let is_bare =
-        prefix.log_state_ref.take_if(|it| position > 0 && it.shared_object().is_none()).is_some();
+    let is_bare = state_ref.position > 0 && state_ref.shared_object().is_none();
+    if is_bare {
+        prefix.log_state_ref = None;
+    }
     let decode = |bytes: Bytes| -> Result<LogStateSnapshot, ObjectError> {
         let unpack = || evidence::unpack_at(&bytes, 0, &[BucketObjectKind::LogState]);
         let content = if is_bare { bytes.clone() } else { unpack()?.1 };
         Ok(LogStateSnapshot::decode(&content)?)
     };
     let problem = match bytes.map(decode) {
-        Some(Ok(log_state)) => return prefix.log_state = log_state,
+        Some(Ok(log_state)) => {
+            prefix.log_state = log_state;
+            return;
+        }
         Some(Err(error)) => error.problem(),
         None => MISSING.into(),
     };
-    log.damage.push(Damage::new(key, problem, Impact::Offline));
+    log.damage.push(Damage::new(state_ref.key, problem, Impact::Offline));
     log.is_state_lost = true;
 }

@@ -76,8 +76,9 @@ impl SegmentContent {
             walk.feed(read, |part| match part {
                 SegmentPart::Batch(batch) => {
                     let parts: Vec<Bytes> = batch.bytes().cloned().collect();
-                    let stored = batches(join(&parts)).next().and_then(Result::ok);
-                    content.batches.extend(stored.map(|it| (next..batch.end(), it.into())));
+                    if let Some(Ok(stored)) = batches(join(&parts)).next() {
+                        content.batches.push((next..batch.end(), stored.into()));
+                    }
                     next = batch.end();
                 }
                 SegmentPart::Damaged(range) => {

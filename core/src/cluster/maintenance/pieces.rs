@@ -137,7 +137,9 @@ impl LogPieces {
         let span = SegmentSpan { path, size, offsets: base..end, holes_end: Offset::MAX };
         let batches = SegmentContent::parse(&key, &bytes, span).batches;
         let mut builder = RemoteSegmentBuilder::new(Leadership::new(id, epoch), number, base, None);
-        batches.iter().for_each(|(_, batch)| builder.add(batch));
+        for (_, batch) in &batches {
+            builder.add(batch);
+        }
         // The segment is intact if all that is not a valid batch is its index.
         let intact = builder.finish().and_then(|(segment, _)| {
             let index_bytes = u32::try_from(size - segment.bytes).ok()?;
@@ -145,14 +147,20 @@ impl LogPieces {
                 RemoteSegment { index_bytes, shared: shared.map(|(at, _)| at), ..segment };
             segment.is_index_valid(&bytes).then_some(segment)
         });
-        if intact.is_none() {
-            self.unreferenced.extend(shared.map(|(at, _)| at.object.key()));
+        if intact.is_none()
+            && let Some((at, _)) = shared
+        {
+            self.unreferenced.push(at.object.key());
         }
         match intact {
             Some(segment) if self.is_free(base..segment.end) => {
                 self.by_start.insert(base, Piece::Segment(segment));
             }
-            _ => batches.into_iter().for_each(|(offsets, it)| self.add_batch(offsets.start, it)),
+            _ => {
+                for (offsets, batch) in batches {
+                    self.add_batch(offsets.start, batch);
+                }
+            }
         }
         Ok(())
     }

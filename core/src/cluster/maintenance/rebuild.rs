@@ -74,7 +74,7 @@ impl LogRebuilder {
         log: &AssembledLog,
         format: i16,
     ) -> Self {
-        let saved = Some(&log.image.prefix).filter(|_| !log.is_state_lost);
+        let saved = if log.is_state_lost { None } else { Some(&log.image.prefix) };
         Self {
             id,
             tracker: TransactionTracker::new(partition.clone()),
@@ -159,8 +159,11 @@ impl LogRebuilder {
         for batch in batches {
             let header = batch.header();
             self.tracker.on_batch(batch);
-            self.markers.extend(header.is_control().then_some(header.base_offset));
-            (self.epoch, self.timestamp) = (header.partition_leader_epoch, header.max_timestamp);
+            if header.is_control() {
+                self.markers.insert(header.base_offset);
+            }
+            self.epoch = header.partition_leader_epoch;
+            self.timestamp = header.max_timestamp;
         }
         let saved = batches.partition_point(|batch| batch.base_offset() < self.saved_end);
         self.state = self.state_after(&batches[saved..]);
@@ -241,7 +244,9 @@ impl LogRebuilder {
         for (start, piece) in &pieces.by_start {
             let mut removals = self.removals.values().flatten();
             let has_removal = removals.any(|it| it.start < piece.end() && *start < it.end);
-            if let (Piece::Segment(segment), false) = (piece, has_removal) {
+            if let Piece::Segment(segment) = piece
+                && !has_removal
+            {
                 self.roll(&mut builder);
                 self.rebuilt.image.prefix.segments.push(*segment);
                 base = segment.end;
@@ -266,7 +271,8 @@ impl LogRebuilder {
     }
 
     fn roll(&mut self, builder: &mut RemoteSegmentBuilder) {
-        if let Some((segment, put)) = builder.roll().filter(|(it, _)| it.end > self.log_start) {
+        let Some((segment, put)) = builder.roll() else { return };
+        if segment.end > self.log_start {
             self.rebuilt.image.prefix.segments.push(segment);
             self.rebuilt.puts.push(put);
         }

@@ -85,7 +85,9 @@ impl RepairPlan {
                 }
             });
             plan.steps.push(RepairStep::Delete(damage.file.clone()));
-            plan.steps.extend(replacement.map(|bytes| RepairStep::Create(damage.file, bytes)));
+            if let Some(bytes) = replacement {
+                plan.steps.push(RepairStep::Create(damage.file, bytes));
+            }
         }
         let has_damaged_log = inspection.logs.values().any(|log| !log.damage.is_empty());
         if has_damaged_log || !inspection.harmless.is_empty() || !members.is_empty() {

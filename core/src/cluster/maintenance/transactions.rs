@@ -72,7 +72,8 @@ impl TransactionTracker {
         let producer = self.producers.entry(header.producer_id).or_default();
         let follows_gap = producer.end < self.gap_end;
         if header.producer_epoch != producer.epoch {
-            (producer.epoch, producer.next_sequence) = (header.producer_epoch, 0);
+            producer.epoch = header.producer_epoch;
+            producer.next_sequence = 0;
         }
         producer.end = header.last_offset() + 1;
         let Some((decision, _)) = parse_marker(batch) else {
@@ -82,7 +83,8 @@ impl TransactionTracker {
             return;
         };
         let offsets = producer.first_offset.take().unwrap_or(header.base_offset)..producer.end;
-        if core::mem::take(&mut producer.is_incomplete) || follows_gap {
+        let was_incomplete = core::mem::take(&mut producer.is_incomplete);
+        if was_incomplete || follows_gap {
             self.name(header.producer_id, offsets, decision == TxnDecision::Commit);
         }
     }

@@ -91,7 +91,8 @@ pub(crate) fn moves(
     }
     for (id, placement) in state.partitions().iter().filter(|(_, it)| it.leader == Some(own)) {
         match state.preferred_leader(placement).or_else(|| in_racks.get(id).copied()) {
-            Some(preferred) => moves.extend((preferred != own).then_some((*id, preferred))),
+            Some(preferred) if preferred == own => {}
+            Some(preferred) => moves.push((*id, preferred)),
             None => free.push(*id),
         }
     }
@@ -125,7 +126,8 @@ fn leaders_in_rack(state: &ClusterMetadata, topic_id: TopicId, rack: &str) -> Pa
     if counts.is_empty() {
         return Vec::new();
     }
-    let [first, last] = [0, i32::MAX].map(|partition| PartitionId { topic_id, partition });
+    let first = PartitionId { topic_id, partition: 0 };
+    let last = PartitionId { topic_id, partition: i32::MAX };
     let partitions = state.partitions().range(first..=last);
     let partitions = partitions.filter(|(_, it)| state.preferred_leader(it).is_none());
     let share = partitions.clone().count().div_ceil(counts.len());
@@ -184,14 +186,23 @@ fn by_count(
 ) -> PartitionMoves {
     let tolerated =
         |leads| if is_exact { 0 } else { leads / TOLERANCE_DIVISOR + TOLERATED_PARTITIONS };
-    let gifts = transfers(state, own, |broker| broker.leader_count, tolerated);
-    // Interleave the recipients, so that each gets a share of every topic.
-    let in_turn = |(to, count): (NodeId, u64)| (0..count).map(move |at| ((at << 32) / count, to));
-    let mut recipients: Vec<_> = gifts.into_iter().flat_map(in_turn).collect();
+    // Interleave the recipients, so that each gets a share of every topic. The sort key is the
+    // fraction `at / count` in fixed point.
+    let mut recipients = Vec::new();
+    for (to, count) in transfers(state, own, |broker| broker.leader_count, tolerated) {
+        for at in 0..count {
+            recipients.push(((at << 32) / count, to));
+        }
+    }
     recipients.order_by(Ord::cmp);
     recipients.truncate(free.len());
-    let chosen = (1..=recipients.len()).map(|at| free[at * free.len() / recipients.len() - 1]);
-    chosen.zip(recipients.iter().map(|(_, to)| *to)).collect()
+    // The partitions are sorted by topic, so evenly spaced ones come from all topics.
+    let mut moves = Vec::new();
+    for (index, (_, to)) in recipients.iter().enumerate() {
+        let chosen = (index + 1) * free.len() / recipients.len() - 1;
+        moves.push((free[chosen], *to));
+    }
+    moves
 }
 
 /// Returns the amount that `own` should transfer to each other broker so that all amounts differ by
@@ -211,12 +222,14 @@ fn transfers(
     let share = |rank: u64| total / count + u64::from(rank < total % count);
     let lacks = |(rank, &(has, node))| (node, has, share(rank).saturating_sub(has));
     let mut recipients: Vec<(NodeId, u64, u64)> = (0..).zip(&all).map(lacks).collect();
+    // The other brokers' transfers are computed too, so that no recipient gets more than it lacks.
     let mut transfers = Vec::new();
     for (rank, &(has, node)) in (0..).zip(&all) {
         let mut surplus = has.saturating_sub(share(rank));
         for (to, recipient_amount, lack) in recipients.iter_mut().rev() {
             let transfer = surplus.min(*lack);
-            (surplus, *lack) = (surplus - transfer, *lack - transfer);
+            surplus -= transfer;
+            *lack -= transfer;
             if node == own && transfer > 0 && has - *recipient_amount > tolerated(has) {
                 transfers.push((*to, transfer));
             }

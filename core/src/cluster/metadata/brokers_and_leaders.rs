@@ -257,7 +257,9 @@ impl ClusterMetadata {
                 MetadataEntry::Records { proposal, records } => {
                     let offset = self.offset;
                     self.offset += i64::try_from(records.len()).unwrap_or(0);
-                    (offset..).zip(&records).for_each(|(at, record)| self.log.apply(at, record));
+                    for (at, record) in (offset..).zip(&records) {
+                        self.log.apply(at, record);
+                    }
                     // Emit the records first, because the leader of an unknown partition cannot be
                     // applied.
                     let of_records = records.clone();
@@ -308,10 +310,14 @@ impl ClusterMetadata {
     fn end(&mut self, incarnation: Incarnation, end: u64, deltas: &mut Vec<MetadataDelta>) {
         let Some(node) = self.node_of(incarnation) else { return };
         let lease_ms = self.members.remove(&node).and_then(|broker| broker.properties.lease_ms);
-        self.ended_leases.extend(lease_ms.map(|ms| (incarnation, ms)));
+        if let Some(lease_ms) = lease_ms {
+            self.ended_leases.insert(incarnation, lease_ms);
+        }
         self.ended.insert(incarnation, end);
         if self.members.values().all(|broker| broker.is_isolated) {
-            self.members.values_mut().for_each(|broker| broker.is_isolated = false);
+            for broker in self.members.values_mut() {
+                broker.is_isolated = false;
+            }
         }
         for placement in
             self.partitions.values_mut().filter(|placement| placement.leader == Some(node))

@@ -50,7 +50,9 @@ impl MetadataScan {
         for &number in &snapshots {
             let bytes = perform(BucketOp::Get { key: keys::snapshot(number) })?.into_bytes();
             match bytes.map(|bytes| snapshot::decode(&bytes, number)) {
-                Some(Ok(state)) => scan.snapshots.extend([(number, state)]),
+                Some(Ok(state)) => {
+                    scan.snapshots.insert(number, state);
+                }
                 Some(Err(error)) => {
                     scan.add_recovered(keys::snapshot(number), error.problem(), None);
                 }
@@ -65,17 +67,20 @@ impl MetadataScan {
         let mut listed = list(keys::METADATA)?;
         let copies: ChunkSet<String> =
             listed.iter().filter(|key| key.contains('.')).cloned().collect();
-        listed.iter_mut().for_each(|key| key.truncate(key.find('.').unwrap_or(key.len())));
+        // A copy also shows that its object has existed.
+        for key in &mut listed {
+            if let Some(suffix) = key.find('.') {
+                key.truncate(suffix);
+            }
+        }
+        // The last objects may be lost, so every key that refers to one counts for the end of the chain.
         let joins = incarnations.iter().filter_map(|key| keys::incarnation_of(key));
-        let last = (joins.filter(|it| !it.is_synthetic()).map(|it| it.0))
-            .chain(keys::numbers(keys::METADATA, &listed))
-            .chain(snapshots.last().map(|last| last - 1))
-            .chain(
-                bundles
-                    .last()
-                    .map(|last| last.saturating_add(1).saturating_mul(bundle::OBJECTS) - 1),
-            )
-            .max();
+        let last_join = joins.filter(|it| !it.is_synthetic()).map(|it| it.0).max();
+        let last_listed = keys::numbers(keys::METADATA, &listed).into_iter().max();
+        let last_in_snapshot = snapshots.last().map(|end| end - 1);
+        let last_in_bundle =
+            bundles.last().map(|index| index.saturating_add(1).saturating_mul(bundle::OBJECTS) - 1);
+        let last = last_join.max(last_listed).max(last_in_snapshot).max(last_in_bundle);
         let mut get = |key| perform(BucketOp::Get { key }).map(BucketOutcome::into_bytes);
         let mut bundled = Vec::new();
         for number in last.into_iter().flat_map(|last| 0..=last) {
@@ -92,7 +97,9 @@ impl MetadataScan {
             let copy_key = keys::metadata_copy(number);
             let copy = if copies.contains(&copy_key) { get(copy_key)? } else { None };
             let in_bundle = bundled.get(usize::try_from(position).unwrap_or(0));
-            if !scan.add(number, get(keys::metadata(number))?, copy, in_bundle) {
+            let object = get(keys::metadata(number))?;
+            let may_continue = scan.add(number, object, copy, in_bundle);
+            if !may_continue {
                 return Ok(scan);
             }
         }
@@ -128,12 +135,14 @@ impl MetadataScan {
         }
         let is_lost = first.content == PLACEHOLDER;
         if is_lost && number >= self.base.next() {
+            // The chain can continue only from a snapshot that includes the lost object.
             let Some((_, state)) = self.snapshots.range(number + 1..).next() else {
                 let damage = lookup::lost(number, &object.err().unwrap_or(MISSING.into()));
                 self.damage.push(MetadataDamage { damage, replacement: None });
                 return false;
             };
-            (self.base, self.objects) = (state.clone(), Vec::new());
+            self.base = state.clone();
+            self.objects = Vec::new();
         }
         if let Err(mut problem) = object {
             if is_lost {
@@ -144,7 +153,9 @@ impl MetadataScan {
         if let Some(Err(problem)) = copy {
             self.add_recovered(keys::metadata_copy(number), problem, Some(first.bytes.clone()));
         }
-        self.objects.extend((number >= self.base.next()).then_some(first));
+        if number >= self.base.next() {
+            self.objects.push(first);
+        }
         true
     }
 

@@ -65,7 +65,9 @@ fn put_all<I: ExactSizeIterator>(
     mut put: impl FnMut(&mut BytesMut, I::Item),
 ) {
     put_compact_length(out, items.len());
-    items.for_each(|item| put(out, item));
+    for item in items {
+        put(out, item);
+    }
 }
 
 /// Encodes the snapshot whose number is that of the state's next object.

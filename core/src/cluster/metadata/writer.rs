@@ -92,7 +92,8 @@ impl MetadataChain {
 
     /// Records that an object is known to have existed, and reads the chain to its end again.
     pub(crate) fn expect_object(&mut self, number: u64) {
-        (self.expected_end, self.is_current) = (self.expected_end.max(number + 1), false);
+        self.expected_end = self.expected_end.max(number + 1);
+        self.is_current = false;
         self.poll_now();
     }
 
@@ -141,15 +142,23 @@ impl MetadataChain {
         if self.is_busy {
             return None;
         }
-        let retry = self.writing.as_ref().map(|writing| writing.put.op());
-        if let Some(op) = retry.or_else(|| Some(self.reading.as_ref()?.step.op(number))) {
-            self.is_busy = self.next_at <= now;
-            return self.is_busy.then_some(op);
+        let unfinished = match &self.writing {
+            Some(writing) => Some(writing.put.op()),
+            None => self.reading.as_ref().map(|reading| reading.step.op(number)),
+        };
+        if let Some(op) = unfinished {
+            if self.next_at > now {
+                return None;
+            }
+            self.is_busy = true;
+            return Some(op);
         }
         self.pending
             .retain(|(incarnation, _)| incarnation.is_none_or(|incarnation| incarnation == writer));
         let is_for_write = self.is_current && !self.pending.is_empty();
-        if core::mem::take(&mut self.may_write) && is_for_write {
+        // A write must directly follow the read that found no copy of an object with this number.
+        let may_write = core::mem::take(&mut self.may_write);
+        if may_write && is_for_write {
             let entries = self.pending.len().min(ENTRIES_MAX);
             let content = entry::encode(self.pending.iter().take(entries).map(|(_, entry)| entry));
             let nonce = evidence::with_number(nonce(), number);
@@ -160,16 +169,21 @@ impl MetadataChain {
             self.is_busy = true;
             return Some(op);
         }
-        let step = match (is_for_write, self.is_current && !self.is_announced) {
-            (true, _) => LookupStep::Copy(None),
-            _ if self.next_at > now => return None,
-            (false, true) => LookupStep::Object,
-            (false, false) => LookupStep::ObjectOrCopy,
+        let step = if is_for_write {
+            LookupStep::Copy(None)
+        } else if self.next_at > now {
+            return None;
+        } else if self.is_current && !self.is_announced {
+            LookupStep::Object
+        } else {
+            LookupStep::ObjectOrCopy
         };
         let op = step.op(number);
         let is_expected = number < self.expected_end;
         self.reading = Some(MetadataRead { step, started_at: now, is_expected, is_for_write });
-        self.is_announced &= is_for_write;
+        if !is_for_write {
+            self.is_announced = false;
+        }
         self.is_busy = true;
         Some(op)
     }
@@ -245,7 +259,8 @@ impl MetadataChain {
             LookupResult::Absent if number < self.expected_end => {}
             LookupResult::Absent if read.is_for_write => self.may_write = true,
             LookupResult::Absent => {
-                (self.is_current, self.read_to_end_at) = (true, read.started_at);
+                self.is_current = true;
+                self.read_to_end_at = read.started_at;
                 self.next_at = if self.is_announced { now } else { now.after_ms(poll_ms) };
             }
         }

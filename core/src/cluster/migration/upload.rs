@@ -171,7 +171,9 @@ impl UploadingLog {
         let base = prefix.end.min(batches.first()?.base_offset());
         let mut builder =
             RemoteSegmentBuilder::new(self.leadership, self.number, base, self.index_interval);
-        batches.iter().for_each(|batch| builder.add(batch));
+        for batch in &batches {
+            builder.add(batch);
+        }
         let (segment, op) = builder.roll()?;
         let (now_ms, expiration_ms) = NO_PRODUCER_EXPIRY;
         prefix.log_state = prefix.log_state.after(
@@ -183,7 +185,8 @@ impl UploadingLog {
             expiration_ms,
         );
         prefix.segments.push(segment);
-        (prefix.end, self.bytes) = (segment.end, 0);
+        prefix.end = segment.end;
+        self.bytes = 0;
         Some(op)
     }
 }

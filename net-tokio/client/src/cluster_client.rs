@@ -1,10 +1,8 @@
-//! Maintains connections to the brokers of a cluster and routes each request to the leader or
-//! coordinator.
+//! Sends each request once to its leader or coordinator, for the clients that record a history.
 //!
 //! With a single bootstrap address, all requests go to that broker without discovery. A
 //! comma-separated list of addresses denotes a cluster.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kacrab_protocol::generated::{ErrorCode, ProduceRequestData};
@@ -12,9 +10,10 @@ use tokio::time::{sleep, timeout};
 use verdict_core::wire::{Request, Response};
 use verdict_judge::history::ObservedFetch;
 
-use super::{Client, ClientError, FetchPosition, discovery};
-use crate::discovery::{BrokerAddress, Destination};
+use super::{Client, ClientError, ClientSecurity, FetchPosition, unexpected};
+use crate::routing::{FIND_COORDINATOR_VERSION, Router, Target};
 
+const METADATA_VERSION: i16 = 9;
 /// The timeouts for the two passes of a lookup. The first is short, so that a stalled broker does
 /// not delay the lookup.
 const LOOKUP_TIMEOUTS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
@@ -25,14 +24,17 @@ const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The retriable error for a request that could not be sent to any broker.
 const NO_BROKER: ClientError = ClientError::Refused(ErrorCode::LeaderNotAvailable);
 
+#[derive(PartialEq, Eq)]
+struct BrokerAddress {
+    id: i32,
+    address: String,
+}
+
 /// The connections and routing state of one client.
 pub(crate) struct ClusterClient {
     /// The brokers to use for lookups. The first is tried next.
     bootstrap: Vec<String>,
-    client_id: String,
-    routes: BTreeMap<Destination, BrokerAddress>,
-    /// The connections without a request in flight, by address.
-    idle: BTreeMap<String, Client>,
+    router: Router,
 }
 
 impl ClusterClient {
@@ -42,15 +44,14 @@ impl ClusterClient {
         // Shuffle, so that a restarted client does not always get stale metadata from the same
         // broker.
         fastrand::shuffle(&mut bootstrap);
-        let client_id = client_id.to_owned();
-        Self { bootstrap, client_id, routes: BTreeMap::new(), idle: BTreeMap::new() }
+        Self { bootstrap, router: Router::new(client_id, ClientSecurity::default()) }
     }
 
     /// Connects to the first broker that accepts a connection.
-    pub(crate) async fn connect_any(self) -> Result<Client, ClientError> {
+    pub(crate) async fn connect_any(mut self) -> Result<Client, ClientError> {
         let mut connected = Err(NO_BROKER);
         for address in &self.bootstrap {
-            connected = Client::connect(address, &self.client_id).await;
+            connected = self.router.check_out(address).await;
             if connected.is_ok() {
                 break;
             }
@@ -60,13 +61,13 @@ impl ClusterClient {
 
     /// Clears the cached routes, so that the next request looks up its destination again.
     pub(crate) fn clear_routes(&mut self) {
-        self.routes.clear();
+        self.router.routes.clear();
     }
 
     /// Like [`Client::call`], on the broker for `to`.
     pub(crate) async fn call(
         &mut self,
-        to: &Destination,
+        to: &Target,
         version: i16,
         request: &Request,
     ) -> Result<Response, ClientError> {
@@ -79,7 +80,7 @@ impl ClusterClient {
     /// Like [`Client::produce`], on the broker for `to`.
     pub(crate) async fn produce(
         &mut self,
-        to: &Destination,
+        to: &Target,
         version: i16,
         data: &ProduceRequestData,
     ) -> Result<Response, ClientError> {
@@ -92,7 +93,7 @@ impl ClusterClient {
     /// Like [`Client::produce_pipelined`], on the broker for `to`.
     pub(crate) async fn produce_pipelined(
         &mut self,
-        to: &Destination,
+        to: &Target,
         version: i16,
         all: &[ProduceRequestData],
     ) -> Vec<Result<Response, ClientError>> {
@@ -113,7 +114,7 @@ impl ClusterClient {
         position: FetchPosition,
         asked_us: u64,
     ) -> Result<ObservedFetch, ClientError> {
-        let to = Destination::leader(topic, position.part.into());
+        let to = Target::leader(topic, position.part.into());
         let (node, mut client) = self.check_out(&to).await?;
         let fetch = client.fetch(topic, position, asked_us);
         let fetch = self.unless_moved(&to, &node, fetch).await.flatten();
@@ -122,42 +123,37 @@ impl ClusterClient {
         Ok(ObservedFetch { broker, ..fetch? })
     }
 
-    async fn check_out(
-        &mut self,
-        to: &Destination,
-    ) -> Result<(BrokerAddress, Client), ClientError> {
+    async fn check_out(&mut self, to: &Target) -> Result<(BrokerAddress, Client), ClientError> {
         if let [only] = &self.bootstrap[..] {
             let node = BrokerAddress { id: 0, address: only.clone() };
-            return self.connection(&node.address).await.map(|client| (node, client));
+            return self.router.check_out(&node.address).await.map(|client| (node, client));
         }
-        if !self.routes.contains_key(to) {
+        if self.router.route(to).is_none() {
             self.look_up(to, None).await;
         }
-        let node = self.routes.get(to).cloned().ok_or(NO_BROKER)?;
-        let client = self.connection(&node.address).await.map_err(|_| NO_BROKER);
+        let node = self.route(to).ok_or(NO_BROKER)?;
+        let client = self.router.check_out(&node.address).await.map_err(|_| NO_BROKER);
         Ok((node, client.inspect_err(|_| self.clear_routes())?))
     }
 
     fn check_in(&mut self, node: BrokerAddress, client: Client, is_healthy: bool) {
         if is_healthy {
-            self.idle.insert(node.address, client);
+            self.router.idle.insert(node.address, client);
         } else {
             self.clear_routes();
         }
     }
 
-    async fn connection(&mut self, address: &str) -> Result<Client, ClientError> {
-        match self.idle.remove(address) {
-            Some(client) => Ok(client),
-            None => Client::connect(address, &self.client_id).await,
-        }
+    fn route(&self, to: &Target) -> Option<BrokerAddress> {
+        let id = self.router.route(to)?;
+        Some(BrokerAddress { id, address: self.router.addresses.get(&id)?.clone() })
     }
 
     /// Waits for a response, but fails with a timeout if another broker reports that the
     /// destination has moved.
     async fn unless_moved<T>(
         &mut self,
-        to: &Destination,
+        to: &Target,
         target: &BrokerAddress,
         response: impl Future<Output = T>,
     ) -> Result<T, ClientError> {
@@ -165,7 +161,7 @@ impl ClusterClient {
             return Ok(response.await);
         }
         let moved = async {
-            while self.routes.get(to).is_none_or(|node| node == target) {
+            while self.route(to).is_none_or(|node| node == *target) {
                 sleep(LEADER_CHECK_INTERVAL).await;
                 self.look_up(to, Some(&target.address)).await;
             }
@@ -179,7 +175,7 @@ impl ClusterClient {
 
     /// Updates the routes from the next broker that responds. The brokers are used round-robin,
     /// because one may have stale metadata for a long time.
-    async fn look_up(&mut self, to: &Destination, except: Option<&str>) {
+    async fn look_up(&mut self, to: &Target, except: Option<&str>) {
         for lookup_timeout in LOOKUP_TIMEOUTS {
             for _ in 0..self.bootstrap.len() {
                 let address = self.bootstrap[0].clone();
@@ -193,10 +189,17 @@ impl ClusterClient {
         }
     }
 
-    async fn discover(&mut self, address: String, to: &Destination) -> Result<(), ClientError> {
-        let mut client = self.connection(&address).await?;
-        self.routes.extend(discovery::look_up(&mut client, to).await?);
-        self.idle.insert(address, client);
+    async fn discover(&mut self, address: String, to: &Target) -> Result<(), ClientError> {
+        let version = if matches!(to, Target::Leader(_)) {
+            METADATA_VERSION
+        } else {
+            FIND_COORDINATOR_VERSION
+        };
+        match self.router.call(address, version, &to.lookup_request()).await? {
+            Response::Metadata(response) => self.router.on_metadata(&response),
+            Response::FindCoordinator(found) => self.router.on_coordinator(to, &found),
+            other => return Err(unexpected(&other)),
+        }
         Ok(())
     }
 }

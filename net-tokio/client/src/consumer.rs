@@ -19,7 +19,8 @@ use verdict_core::batch;
 use verdict_core::types::{Offset, TopicId, TopicPartition};
 use verdict_core::wire::{ApiVersionsRequest, FetchResponse, Request, Response};
 
-use crate::{Client, ClientError, ClientSecurity};
+use crate::routing::Router;
+use crate::{Client, ClientError, ClientSecurity, check, unexpected};
 
 /// The `ConfigResource.Type` of a topic.
 const TOPIC: i8 = 2;
@@ -178,10 +179,8 @@ impl ClusterMetadata {
 /// A client that reads from a cluster.
 pub struct ClusterReader {
     bootstrap: String,
-    client_id: &'static str,
-    security: ClientSecurity,
-    brokers: BTreeMap<i32, String>,
-    connections: BTreeMap<String, Client>,
+    /// The brokers and routes that this client knows.
+    pub router: Router,
     /// The highest version of each API on the bootstrap broker. All brokers are assumed to support
     /// it.
     versions: BTreeMap<i16, i16>,
@@ -198,10 +197,7 @@ impl ClusterReader {
     ) -> Result<Self, ClientError> {
         let mut source = Self {
             bootstrap: bootstrap.to_owned(),
-            client_id,
-            security: security.clone(),
-            brokers: BTreeMap::new(),
-            connections: BTreeMap::new(),
+            router: Router::new(client_id, security.clone()),
             versions: BTreeMap::new(),
             features: BTreeMap::new(),
         };
@@ -210,7 +206,7 @@ impl ClusterReader {
             client_software_version: KafkaString::from(env!("CARGO_PKG_VERSION").to_owned()),
             ..ApiVersionsRequest::default()
         });
-        let response = match source.call(None, 3, &request).await? {
+        let response = match source.router.call(bootstrap.to_owned(), 3, &request).await? {
             // A broker that does not support version 3 lists its versions in a version 0 response.
             Response::ApiVersions(response) | Response::ApiVersionsUnsupported(response) => {
                 response
@@ -227,11 +223,6 @@ impl ClusterReader {
         Ok(source)
     }
 
-    /// Returns the highest version that the broker supports, up to `wanted`.
-    fn version(&self, request: &Request, wanted: i16) -> i16 {
-        self.max_version(request.api_key()).unwrap_or(0).min(wanted)
-    }
-
     /// Returns the highest version of an API, or `None` if the broker does not support the API.
     #[must_use]
     pub fn max_version(&self, api: ApiKey) -> Option<i16> {
@@ -240,34 +231,33 @@ impl ClusterReader {
 
     /// Records the address of a broker.
     pub fn add_broker(&mut self, id: i32, address: String) {
-        self.brokers.insert(id, address);
+        self.router.addresses.insert(id, address);
     }
 
     /// Returns the address to which [`Self::connection`] connects.
     #[must_use]
     pub fn address(&self, broker: Option<i32>) -> &str {
-        broker.and_then(|id| self.brokers.get(&id)).unwrap_or(&self.bootstrap)
+        broker.and_then(|id| self.router.addresses.get(&id)).unwrap_or(&self.bootstrap)
     }
 
     /// Returns an open connection to a broker, or to the bootstrap address if `broker` is `None`. If a
     /// request on it fails, the caller must call [`Self::disconnect`].
     pub async fn connection(&mut self, broker: Option<i32>) -> Result<&mut Client, ClientError> {
         let address = self.address(broker).to_owned();
-        let is_open = self.connections.get_mut(&address).is_some_and(Client::is_quiet);
+        let is_open = self.router.idle.get_mut(&address).is_some_and(Client::is_quiet);
         if !is_open {
-            let client =
-                Client::connect_with_security(&self.security, &address, self.client_id).await?;
-            self.connections.insert(address.clone(), client);
+            self.router.idle.remove(&address);
         }
-        Ok(self.connections.get_mut(&address).expect("the connection was just checked or inserted"))
+        let client = self.router.check_out(&address).await?;
+        Ok(self.router.idle.entry(address).or_insert(client))
     }
 
     /// Closes all connections.
     pub fn disconnect(&mut self) {
-        self.connections.clear();
+        self.router.idle.clear();
     }
 
-    /// Sends a request to a broker, or to the bootstrap address if `broker` is `None`.
+    /// Sends a request once to [`Self::address`], with the highest supported version up to `version`.
     async fn call(
         &mut self,
         broker: Option<i32>,
@@ -275,26 +265,16 @@ impl ClusterReader {
         request: &Request,
     ) -> Result<Response, ClientError> {
         let address = self.address(broker).to_owned();
-        let mut client = match self.connections.remove(&address) {
-            Some(client) => client,
-            None => Client::connect_with_security(&self.security, &address, self.client_id).await?,
-        };
-        // After an error the connection is unusable, so it is not put back.
-        let response = client.call(version, request).await?;
-        self.connections.insert(address, client);
-        Ok(response)
+        let supported = self.max_version(request.api_key()).unwrap_or(0);
+        self.router.call(address, version.min(supported), request).await
     }
 
     /// Fetches the metadata of all topics.
     pub async fn metadata(&mut self) -> Result<ClusterMetadata, ClientError> {
         let data = MetadataRequestData::default().with_topics(None);
         let request = Request::Metadata(data);
-        let version = self.version(&request, 12);
-        let Response::Metadata(response) = self.call(None, version, &request).await? else {
-            return Err(ClientError::Protocol(
-                "unexpected response type for a Metadata request".to_owned(),
-            ));
-        };
+        let response = self.call(None, 12, &request).await?;
+        let Response::Metadata(response) = response else { return Err(unexpected(&response)) };
         if response.brokers.is_empty() {
             // The broker has just started, and its topics would appear to be deleted.
             return Err(ClientError::Protocol(
@@ -302,16 +282,13 @@ impl ClusterReader {
             ));
         }
         let cluster_id = response.cluster_id.map(|id| id.to_string()).unwrap_or_default();
-        self.brokers = response
-            .brokers
-            .iter()
-            .map(|broker| (broker.node_id, format!("{}:{}", broker.host, broker.port)))
-            .collect();
+        self.router.addresses.clear();
+        for broker in &response.brokers {
+            self.router.add_broker(broker.node_id, &broker.host, broker.port);
+        }
         let mut partitions = BTreeMap::new();
-        for topic in &response.topics {
-            let Some(name) = topic.name.as_ref().filter(|_| topic.error_code == 0) else {
-                continue;
-            };
+        for topic in response.topics.iter().filter(|topic| topic.error_code == 0) {
+            let Some(name) = &topic.name else { continue };
             let name = name.to_string();
             let topic_id = match TopicId::from(topic.topic_id) {
                 TopicId(0) => id_by_name(&cluster_id, &name),
@@ -348,8 +325,7 @@ impl ClusterReader {
     ) -> Result<Vec<FetchedPartition>, ClientError> {
         let request = Request::Fetch(fetch_request(wanted, wait_ms, isolation));
         // The last version that identifies topics by name.
-        let version = self.version(&request, 12);
-        match self.call(Some(broker), version, &request).await? {
+        match self.call(Some(broker), 12, &request).await? {
             Response::Fetch(response) => Ok(FetchedPartition::all_of(response)),
             other => Err(unexpected(&other)),
         }
@@ -367,13 +343,8 @@ impl ClusterReader {
             IsolationLevel::Uncommitted,
         );
         let request = Request::ListOffsets(data);
-        let version = self.version(&request, 5);
-        let Response::ListOffsets(response) = self.call(Some(broker), version, &request).await?
-        else {
-            return Err(ClientError::Protocol(
-                "unexpected response type for a ListOffsets request".to_owned(),
-            ));
-        };
+        let response = self.call(Some(broker), 5, &request).await?;
+        let Response::ListOffsets(response) = response else { return Err(unexpected(&response)) };
         let found = response.topics.first().and_then(|topic| topic.partitions.first());
         match found {
             Some(found) if found.error_code == 0 => Ok(found.offset),
@@ -403,9 +374,9 @@ impl ClusterReader {
         let data = ListConfigResourcesRequestData::default().with_resource_types(vec![GROUP]);
         let response = self.call(None, 1, &Request::ListConfigResources(data)).await?;
         let Response::ListConfigResources(response) = response else {
-            return Err(crate::unexpected(&response));
+            return Err(unexpected(&response));
         };
-        crate::check(response.error_code)?;
+        check(response.error_code)?;
         for resource in response.config_resources {
             let group = resource.resource_name.to_string();
             let overrides = self.overrides(GROUP, &group, GROUP_CONFIG_SOURCE).await?;
@@ -425,16 +396,11 @@ impl ClusterReader {
             .with_resource_name(KafkaString::from(name.to_owned()))
             .with_configuration_keys(None);
         let data = DescribeConfigsRequestData::default().with_resources(vec![resource]);
-        let request = Request::DescribeConfigs(data);
-        let version = self.version(&request, 4);
-        let Response::DescribeConfigs(response) = self.call(None, version, &request).await? else {
-            return Err(ClientError::Protocol(
-                "unexpected response type for a DescribeConfigs request".to_owned(),
-            ));
+        let response = self.call(None, 4, &Request::DescribeConfigs(data)).await?;
+        let Response::DescribeConfigs(response) = response else {
+            return Err(unexpected(&response));
         };
-        if let Some(failed) = response.results.iter().find(|result| result.error_code != 0) {
-            return Err(ClientError::Refused(failed.error_code.into()));
-        }
+        response.results.iter().try_for_each(|result| check(result.error_code))?;
         let results = response.results.iter().flat_map(|result| &result.configs);
         let overrides = results.filter(|config| config.config_source == source);
         Ok(overrides
@@ -451,17 +417,10 @@ impl ClusterReader {
             .with_transaction_timeout_ms(1_000)
             .with_producer_id(-1)
             .with_producer_epoch(-1);
-        let request = Request::InitProducerId(data);
-        let version = self.version(&request, 4);
-        match self.call(None, version, &request).await? {
-            Response::InitProducerId(response) if response.error_code == 0 => {
-                Ok(response.producer_id)
-            }
-            Response::InitProducerId(response) => {
-                Err(ClientError::Refused(response.error_code.into()))
-            }
-            other => Err(unexpected(&other)),
-        }
+        let response = self.call(None, 4, &Request::InitProducerId(data)).await?;
+        let Response::InitProducerId(data) = response else { return Err(unexpected(&response)) };
+        check(data.error_code)?;
+        Ok(data.producer_id)
     }
 }
 
@@ -473,10 +432,6 @@ fn id_by_name(cluster_id: &str, name: &str) -> TopicId {
     const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
     let bytes = cluster_id.bytes().chain([0]).chain(name.bytes());
     TopicId(bytes.fold(BASIS, |hash, byte| (hash ^ u128::from(byte)).wrapping_mul(PRIME)))
-}
-
-fn unexpected(response: &Response) -> ClientError {
-    ClientError::Protocol(format!("unexpected response type {:?}", response.api_key()))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use kacrab_protocol::generated::{self as k, ErrorCode};
 use verdict_core::wire::{Request, Response, code_of};
 use verdict_judge::history::PartitionNumber;
 
-use crate::discovery::{self, Destination, FIND_COORDINATOR_VERSION};
+use crate::routing::{FIND_COORDINATOR_VERSION, Target};
 use crate::{ClientError, ClusterClient, check, unexpected};
 
 /// The least session timeout that a broker accepts by default.
@@ -48,7 +48,7 @@ impl GroupMember {
     }
 
     async fn call(&mut self, version: i16, request: Request) -> Result<Response, ClientError> {
-        let coordinator = Destination::Group(self.group.as_str().to_owned());
+        let coordinator = Target::GroupCoordinator(self.group.as_str().to_owned());
         let response = self.cluster.call(&coordinator, version, &request).await?;
         if let Response::JoinGroup(joined) = &response
             && !joined.member_id.as_str().is_empty()
@@ -70,8 +70,8 @@ impl GroupMember {
     /// Joins the group. Its leader assigns `partitions` round-robin.
     pub(crate) async fn join(&mut self, partitions: PartitionNumber) -> Result<(), ClientError> {
         // On a new broker, this creates the offsets topic.
-        self.call(FIND_COORDINATOR_VERSION, discovery::find_group_coordinator(self.group.as_str()))
-            .await?;
+        let lookup = Target::GroupCoordinator(self.group.to_string()).lookup_request();
+        self.call(FIND_COORDINATOR_VERSION, lookup).await?;
         let protocol = k::JoinGroupRequestProtocol::default()
             .with_name(KafkaString::from_static("round-robin"));
         let request = k::JoinGroupRequestData {

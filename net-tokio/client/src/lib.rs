@@ -13,7 +13,6 @@ mod cluster_client;
 mod compat;
 #[cfg(not(madsim))]
 pub mod consumer;
-mod discovery;
 mod fetch;
 mod group_member;
 pub mod history_recorder;
@@ -21,6 +20,7 @@ mod partitioner;
 mod producer;
 #[cfg(not(madsim))]
 pub mod records;
+pub mod routing;
 mod sasl;
 mod security;
 pub mod workload;

@@ -17,11 +17,11 @@ use verdict_transport::clock;
 
 use super::batch::{self, BatchProducer};
 use super::{
-    ATTEMPTS_MAX, Client, ClientError, ClusterClient, RETRY_BACKOFF, check, discovery,
-    is_retriable, unexpected,
+    ATTEMPTS_MAX, Client, ClientError, ClusterClient, RETRY_BACKOFF, check, is_retriable,
+    unexpected,
 };
-use crate::discovery::{Destination, FIND_COORDINATOR_VERSION};
 use crate::group_member::GroupMetadata;
+use crate::routing::{FIND_COORDINATOR_VERSION, Target};
 
 /// The version of the transaction protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub struct ProducerOptions {
 /// A producer with a transactional id.
 pub struct Producer {
     cluster: ClusterClient,
-    coordinator: Destination,
+    coordinator: Target,
     transactional_id: String,
     options: ProducerOptions,
     producer_id: i64,
@@ -115,8 +115,8 @@ impl Producer {
         options: ProducerOptions,
     ) -> Result<Self, ClientError> {
         let mut links = ClusterClient::new(address, transactional_id);
-        let coordinator = Destination::Coordinator(transactional_id.to_owned());
-        retry!(links, find_coordinator(&mut links, &coordinator, transactional_id).await)?;
+        let coordinator = Target::TxnCoordinator(transactional_id.to_owned());
+        retry!(links, find_coordinator(&mut links, &coordinator).await)?;
         let request = Request::InitProducerId(
             InitProducerIdRequestData::default()
                 .with_transactional_id(Some(KafkaString::from(transactional_id.to_owned())))
@@ -196,10 +196,8 @@ impl Producer {
         self.ensure_added(topic, partition).await?;
         let base_sequence = self.next_sequence(topic, partition);
         let data = self.batch(topic, partition, base_sequence, apps);
-        let base_offset = retry_and_resend!(
-            self,
-            self.produce(&Destination::leader(topic, partition), &data).await
-        )?;
+        let base_offset =
+            retry_and_resend!(self, self.produce(&Target::leader(topic, partition), &data).await)?;
         self.advance_sequence(topic, partition, apps.len());
         Ok(base_offset)
     }
@@ -223,7 +221,7 @@ impl Producer {
             sequence = sequence.wrapping_add(apps.len() as i32);
         }
         let (_, version, _) = self.options.protocol.versions();
-        let leader = Destination::leader(topic, partition);
+        let leader = Target::leader(topic, partition);
         let mut offsets = Vec::new();
         let mut attempts = 0;
         while offsets.len() < all.len() {
@@ -338,7 +336,7 @@ impl Producer {
             }],
         });
         let version = if self.options.protocol == TxnProtocol::V1 { 3 } else { 5 };
-        let group = Destination::Group(member.group.as_str().to_owned());
+        let group = Target::GroupCoordinator(member.group.as_str().to_owned());
         retry_and_resend!(self, succeed(&mut self.cluster, &group, version, &request).await)
     }
 
@@ -403,7 +401,7 @@ impl Producer {
 
     async fn produce(
         &mut self,
-        leader: &Destination,
+        leader: &Target,
         data: &ProduceRequestData,
     ) -> Result<i64, ClientError> {
         let (_, version, _) = self.options.protocol.versions();
@@ -413,7 +411,7 @@ impl Producer {
 
 async fn succeed(
     cluster: &mut ClusterClient,
-    to: &Destination,
+    to: &Target,
     version: i16,
     request: &Request,
 ) -> Result<(), ClientError> {
@@ -434,13 +432,8 @@ fn base_offset(response: &Response) -> Result<i64, ClientError> {
 
 /// Sends FindCoordinator, as every producer does first. On a new broker this creates the
 /// transaction log.
-async fn find_coordinator(
-    links: &mut ClusterClient,
-    to: &Destination,
-    transactional_id: &str,
-) -> Result<(), ClientError> {
-    let request = discovery::find_coordinator(transactional_id);
-    match links.call(to, FIND_COORDINATOR_VERSION, &request).await? {
+async fn find_coordinator(links: &mut ClusterClient, to: &Target) -> Result<(), ClientError> {
+    match links.call(to, FIND_COORDINATOR_VERSION, &to.lookup_request()).await? {
         Response::FindCoordinator(response) => check(response.error_code),
         other => Err(unexpected(&other)),
     }
@@ -448,7 +441,7 @@ async fn find_coordinator(
 
 async fn init(
     links: &mut ClusterClient,
-    to: &Destination,
+    to: &Target,
     version: i16,
     request: &Request,
 ) -> Result<(i64, i16), ClientError> {

@@ -1,25 +1,23 @@
-//! Sends each request to the right broker, and retries it while leaders and coordinators move.
+//! Retries a request until `--timeout` while leaders and coordinators move, and explains failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::time::Duration;
 
 use kacrab_protocol::KafkaString;
-use kacrab_protocol::generated::metadata_request::MetadataRequestTopic;
 use kacrab_protocol::generated::metadata_response::MetadataResponseTopic;
-use kacrab_protocol::generated::{
-    ApiKey, ErrorCode, FindCoordinatorRequestData, MetadataRequestData, ProduceRequestData,
-};
+use kacrab_protocol::generated::{ApiKey, ErrorCode, ProduceRequestData};
 use tokio::time::{Instant, sleep};
 use verdict_client::consumer::ClusterReader;
+pub(super) use verdict_client::routing::Target;
+use verdict_client::routing::{FIND_COORDINATOR_VERSION, has_moved, metadata_request};
 use verdict_client::{ClientError, ClientSecurity};
 use verdict_core::error::is_retriable;
 use verdict_core::types::TopicPartition;
 use verdict_core::wire::{Request, Response, code_name};
-use verdict_transport::listeners;
 
+use super::failure;
 use super::settings::{ConnectionSettings, connection_error};
-use super::{failure, text};
 use crate::cli::CliError;
 
 const BACKOFF: Duration = Duration::from_millis(50);
@@ -41,18 +39,6 @@ macro_rules! call {
 }
 pub(super) use call;
 
-/// The broker that must get a request.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Target {
-    /// The broker that the user named, at that address.
-    Bootstrap,
-    Controller,
-    Broker(i32),
-    Leader(TopicPartition),
-    GroupCoordinator(String),
-    TxnCoordinator(String),
-}
-
 /// A request. Produce has its own form, in which the batches are not decoded.
 pub(super) enum Message<'a> {
     Request(&'a Request),
@@ -63,7 +49,6 @@ pub(super) enum Message<'a> {
 pub(super) struct Cluster {
     reader: ClusterReader,
     security: ClientSecurity,
-    routes: BTreeMap<Target, i32>,
     brokers: BTreeSet<i32>,
     pub(super) timeout: Duration,
 }
@@ -112,13 +97,8 @@ impl Cluster {
                 match ClusterReader::connect(address, &security, "verdict-cli").await {
                     Ok(reader) => {
                         let timeout = timeout.unwrap_or(Duration::from_secs(30));
-                        let mut cluster = Self {
-                            reader,
-                            security,
-                            routes: BTreeMap::new(),
-                            brokers: BTreeSet::new(),
-                            timeout,
-                        };
+                        let mut cluster =
+                            Self { reader, security, brokers: BTreeSet::new(), timeout };
                         cluster.topics(Some(&[])).await?;
                         return Ok(cluster);
                     }
@@ -155,7 +135,7 @@ impl Cluster {
         let start = Instant::now();
         loop {
             let waited = start.elapsed();
-            let topics = match self.metadata(names).await {
+            let topics = match self.metadata(&metadata_request(names)).await {
                 Err(Attempt::Retry(_)) if waited < self.timeout => None,
                 Err(Attempt::Retry(error) | Attempt::Failed(error)) => return Err(error),
                 Ok(topics) => Some(topics),
@@ -184,7 +164,7 @@ impl Cluster {
     }
 
     pub(super) fn has_leader(&self, partition: &TopicPartition) -> bool {
-        self.routes.contains_key(&Target::Leader(partition.clone()))
+        self.reader.router.route(&Target::Leader(partition.clone())).is_some()
     }
 
     /// Returns the partitions of the named topics that have one of these indexes, or all if there are none.
@@ -213,7 +193,7 @@ impl Cluster {
     ) -> Vec<Vec<TopicPartition>> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for partition in partitions {
-            let leader = self.routes.get(&Target::Leader(partition.clone()));
+            let leader = self.reader.router.route(&Target::Leader(partition.clone()));
             groups.entry(leader.ok_or(partition)).or_default().push(partition.clone());
         }
         groups.into_values().collect()
@@ -230,17 +210,12 @@ impl Cluster {
         let deadline = Instant::now() + self.timeout;
         loop {
             let is_last = Instant::now() >= deadline;
-            let response = match self.route(&to).await {
-                Ok(_) if to == Target::Bootstrap => self.send(None, version, message).await,
-                Ok(broker) => self.send(Some(broker), version, message).await,
-                Err(error) => Err(error),
-            };
-            match response {
-                Ok(response) if is_last || !must_retry(&to, &response) => return Ok(response),
+            match self.send_to(&to, version, message).await {
+                Ok(response) if is_last || !to.must_retry(&response) => return Ok(response),
                 Err(Attempt::Failed(error)) => return Err(error),
                 Err(Attempt::Retry(error)) if is_last => return Err(error),
-                Ok(_) | Err(Attempt::Retry(_)) => self.routes.remove(&to),
-            };
+                Ok(_) | Err(Attempt::Retry(_)) => self.reader.router.invalidate(&to),
+            }
             sleep(BACKOFF).await;
         }
     }
@@ -259,13 +234,8 @@ impl Cluster {
         while !left.is_empty() {
             let is_last = Instant::now() >= deadline;
             for group in self.by_leader(&std::mem::take(&mut left)) {
-                let response = match self.route(&Target::Leader(group[0].clone())).await {
-                    Ok(leader) => {
-                        self.send(Some(leader), version, &Message::Request(&request(&group))).await
-                    }
-                    Err(error) => Err(error),
-                };
-                match response {
+                let leader = Target::Leader(group[0].clone());
+                match self.send_to(&leader, version, &Message::Request(&request(&group))).await {
                     Ok(response) => {
                         for (partition, code) in collect(response) {
                             if is_last || !has_moved(code) {
@@ -287,62 +257,40 @@ impl Cluster {
         Ok(())
     }
 
-    async fn route(&mut self, to: &Target) -> Result<i32, Attempt> {
-        if let Some(broker) = self.routes.get(to) {
-            return Ok(*broker);
-        }
-        match to {
-            Target::Broker(id) => return Ok(*id),
-            Target::Bootstrap => return Ok(-1),
-            Target::Controller => drop(self.metadata(Some(&[])).await?),
-            Target::Leader(partition) => {
-                drop(self.metadata(Some(&[partition.topic.to_string()])).await?);
-            }
-            Target::GroupCoordinator(id) => self.find_coordinator(to, 0, id).await?,
-            Target::TxnCoordinator(id) => self.find_coordinator(to, 1, id).await?,
-        }
-        let missing = || match to {
-            Target::Leader(partition) => {
-                failure(format_args!("partition {partition} has no leader"))
-            }
-            _ => failure("the cluster has no controller"),
-        };
-        self.routes.get(to).copied().ok_or_else(|| Attempt::Retry(missing()))
-    }
-
-    async fn find_coordinator(
+    /// Sends a request once, and looks up its target first if necessary.
+    async fn send_to(
         &mut self,
         to: &Target,
-        key_type: i8,
-        id: &str,
-    ) -> Result<(), Attempt> {
-        let request =
-            FindCoordinatorRequestData::default().with_key(text(id)).with_key_type(key_type);
-        if let Response::FindCoordinator(found) =
-            self.send_to_any(3, &Request::FindCoordinator(request)).await?
-        {
-            let subject =
-                format_args!("{} {id}", if key_type == 0 { "group" } else { "transactional id" });
-            check(subject, found.error_code, None).map_err(if has_moved(found.error_code) {
-                Attempt::Retry
-            } else {
-                Attempt::Failed
-            })?;
-            self.add_broker(found.node_id, &found.host, found.port);
-            self.routes.insert(to.clone(), found.node_id);
+        version: i16,
+        message: &Message<'_>,
+    ) -> Result<Response, Attempt> {
+        match to {
+            Target::Bootstrap => return self.send(None, version, message).await,
+            Target::Broker(id) => return self.send(Some(*id), version, message).await,
+            _ if self.reader.router.route(to).is_some() => {}
+            Target::GroupCoordinator(id) => self.find_coordinator(to, "group", id).await?,
+            Target::TxnCoordinator(id) => self.find_coordinator(to, "transactional id", id).await?,
+            _ => drop(self.metadata(&to.lookup_request()).await?),
         }
-        Ok(())
+        let Some(broker) = self.reader.router.route(to) else {
+            return Err(Attempt::Retry(failure(match to {
+                Target::Leader(partition) => format!("partition {partition} has no leader"),
+                _ => "the cluster has no controller".to_owned(),
+            })));
+        };
+        self.send(Some(broker), version, message).await
     }
 
-    async fn metadata(
-        &mut self,
-        names: Option<&[String]>,
-    ) -> Result<Vec<MetadataResponseTopic>, Attempt> {
-        let topic = |name: &String| MetadataRequestTopic::default().with_name(Some(text(name)));
-        let request = MetadataRequestData::default()
-            .with_topics(names.map(|names| names.iter().map(topic).collect()))
-            .with_allow_auto_topic_creation(false);
-        let response = match self.send_to_any(12, &Request::Metadata(request)).await? {
+    async fn find_coordinator(&mut self, to: &Target, kind: &str, id: &str) -> Result<(), Attempt> {
+        let response = self.send_to_any(FIND_COORDINATOR_VERSION, &to.lookup_request()).await?;
+        let Response::FindCoordinator(found) = response else { return Ok(()) };
+        self.reader.router.on_coordinator(to, &found);
+        let attempt = if has_moved(found.error_code) { Attempt::Retry } else { Attempt::Failed };
+        check(format_args!("{kind} {id}"), found.error_code, None).map_err(attempt)
+    }
+
+    async fn metadata(&mut self, request: &Request) -> Result<Vec<MetadataResponseTopic>, Attempt> {
+        let response = match self.send_to_any(12, request).await? {
             Response::Metadata(response) if !response.brokers.is_empty() => response,
             _ => {
                 return Err(Attempt::Retry(failure(
@@ -351,25 +299,8 @@ impl Cluster {
             }
         };
         self.brokers = response.brokers.iter().map(|broker| broker.node_id).collect();
-        response.brokers.iter().for_each(|it| self.add_broker(it.node_id, &it.host, it.port));
-        let controller = self.brokers.get(&response.controller_id).or(self.brokers.first());
-        self.routes.extend(controller.map(|id| (Target::Controller, *id)));
-        for topic in &response.topics {
-            for (partition, found) in partitions_of(topic).zip(&topic.partitions) {
-                match self.brokers.get(&found.leader_id) {
-                    Some(leader) => self.routes.insert(Target::Leader(partition), *leader),
-                    None => self.routes.remove(&Target::Leader(partition)),
-                };
-            }
-        }
+        self.reader.router.on_metadata(&response);
         Ok(response.topics)
-    }
-
-    fn add_broker(&mut self, id: i32, host: &KafkaString, port: i32) {
-        self.reader.add_broker(
-            id,
-            listeners::address(&(host.to_string(), u16::try_from(port).unwrap_or(0))),
-        );
     }
 
     /// Sends a request to the bootstrap broker, or to another one if that is down.
@@ -473,35 +404,6 @@ const fn is_repeatable(api: ApiKey) -> bool {
             | DeleteTopics
             | WriteTxnMarkers
     )
-}
-
-/// Returns whether an error means that the request had no effect and may succeed later or elsewhere.
-fn has_moved(code: i16) -> bool {
-    matches!(
-        ErrorCode::from(code),
-        ErrorCode::ConcurrentTransactions
-            | ErrorCode::CoordinatorLoadInProgress
-            | ErrorCode::CoordinatorNotAvailable
-            | ErrorCode::FencedLeaderEpoch
-            | ErrorCode::LeaderNotAvailable
-            | ErrorCode::NotController
-            | ErrorCode::NotCoordinator
-            | ErrorCode::NotEnoughReplicas
-            | ErrorCode::NotLeaderOrFollower
-            | ErrorCode::OffsetNotAvailable
-            | ErrorCode::UnknownTopicOrPartition
-    )
-}
-
-fn must_retry(to: &Target, response: &Response) -> bool {
-    // Only a new leader or a coordinator may not know a topic that the metadata has.
-    let lags = matches!(to, Target::Leader(_) | Target::TxnCoordinator(_));
-    let mut must_retry = false;
-    response.for_each_error(|code| {
-        must_retry |=
-            has_moved(code) && (lags || code != ErrorCode::UnknownTopicOrPartition.code());
-    });
-    must_retry
 }
 
 const SASL_HINT: &str = "; the listener probably requires SASL authentication; set \

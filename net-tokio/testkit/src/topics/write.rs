@@ -7,6 +7,7 @@ use std::time::Duration;
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kacrab_protocol::generated::{self as kafka, ErrorCode};
+use verdict_client::routing::{FIND_COORDINATOR_VERSION, Target};
 use verdict_client::{Client, ClientError, check, unexpected};
 use verdict_core::batch::BatchBuilder;
 use verdict_core::types::TopicPartition;
@@ -62,22 +63,11 @@ impl TopicWriter {
 
     /// Sends a request, and again while a coordinator is busy.
     async fn call(&mut self, version: i16, request: &Request) -> Result<Response, ClientError> {
-        use ErrorCode::{
-            ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable,
-            NotCoordinator,
-        };
         let mut attempts = 0;
         loop {
             attempts += 1;
             let response = self.client.call(version, request).await?;
-            let is_busy = matches!(
-                ErrorCode::from(code_of(&response)),
-                ConcurrentTransactions
-                    | CoordinatorLoadInProgress
-                    | CoordinatorNotAvailable
-                    | NotCoordinator
-            );
-            if !is_busy || attempts == ATTEMPTS_MAX {
+            if !Target::Bootstrap.must_retry(&response) || attempts == ATTEMPTS_MAX {
                 return Ok(response);
             }
             tokio::time::sleep(RETRY_BACKOFF).await;
@@ -118,8 +108,8 @@ impl TopicWriter {
     /// Begins a transaction. This aborts the open transaction of the id, and fences its producer.
     pub(crate) async fn begin(&mut self, id: &str) -> Result<OpenTransaction, ClientError> {
         // On a new broker, this creates the transaction log.
-        let find = kafka::FindCoordinatorRequestData::default().with_key(text(id)).with_key_type(1);
-        check(code_of(&self.call(3, &Request::FindCoordinator(find)).await?))?;
+        let find = Target::TxnCoordinator(id.to_owned()).lookup_request();
+        check(code_of(&self.call(FIND_COORDINATOR_VERSION, &find).await?))?;
         let init = kafka::InitProducerIdRequestData::default()
             .with_transactional_id(Some(text(id)))
             .with_transaction_timeout_ms(TRANSACTION_TIMEOUT_MS)

@@ -3,16 +3,18 @@
 //! [`InMemoryDriver`] is a minimal driver: it performs every file operation immediately and in order, and
 //! runs jobs inline. It drives recordings, benchmarks and tests of the crate's public API, and is
 //! not used by the server. Everything in [`InMemoryFiles`] is durable, so a crash is simulated by starting
-//! a new node on the same files.
+//! a new node on the same files. [`InMemoryDisk`] can also lose the changes that were not synced.
 
 use crate::config::BrokerConfig;
 
 mod bucket;
+mod disk;
 mod driver;
 mod files;
 pub mod fuzz;
 
 pub use self::bucket::InMemoryBucket;
+pub use self::disk::InMemoryDisk;
 pub use self::driver::{InMemoryDriver, RequestOutcome, StepMeter};
 pub use self::files::InMemoryFiles;
 

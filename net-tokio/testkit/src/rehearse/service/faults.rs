@@ -65,10 +65,13 @@ impl Service<'_> {
 
     pub(super) fn begin_input_fault(&mut self, open_input: Option<OpenTransaction>) {
         let numbers = self.faults_with(ServiceAction::concerns_input);
-        self.ongoing.extend(numbers.first().copied().zip(open_input.map(OngoingFault::OpenInput)));
-        self.ineffective.extend(
-            numbers.iter().skip(1).map(|number| (*number, "the input has only one transaction")),
-        );
+        let Some((first, others)) = numbers.split_first() else { return };
+        if let Some(transaction) = open_input {
+            self.ongoing.insert(*first, OngoingFault::OpenInput(transaction));
+        }
+        for number in others {
+            self.ineffective.insert(*number, "the input has only one transaction");
+        }
     }
 
     /// Kills the finished service if the run has a `restart` fault left. Returns whether it did.
@@ -84,10 +87,9 @@ impl Service<'_> {
     pub(super) fn check_input_faults(&mut self) {
         let positions = self.run.broker.traffic().fetch_positions();
         if !positions.keys().any(|it| self.run.plan.inputs.contains_key(it.topic.as_str())) {
-            let numbers = self.faults_with(ServiceAction::concerns_input);
-            self.ineffective.extend(
-                numbers.into_iter().map(|number| (number, "the service did not read the input")),
-            );
+            for number in self.faults_with(ServiceAction::concerns_input) {
+                self.ineffective.insert(number, "the service did not read the input");
+            }
         }
     }
 
@@ -104,7 +106,8 @@ impl Service<'_> {
             self.ineffective.insert(number, "the process had already exited");
             return;
         };
-        let (since, last_number) = (Instant::now(), self.last_number);
+        let since = Instant::now();
+        let last_number = self.last_number;
         let ongoing = match ServiceAction::of(fault) {
             Some(ServiceAction::Kill) => {
                 let is_in_flight = fault.at.request.as_deref() == Some("Produce");
@@ -213,10 +216,12 @@ impl Service<'_> {
                 }
             }
             OngoingFault::OpenInput(ref transaction) if self.is_idle() => {
-                let abort = async {
-                    TopicWriter::connect(broker.address()).await?.abort(transaction).await
+                // After an error, the next poll tries again.
+                let Ok(mut writer) = TopicWriter::connect(broker.address()).await else {
+                    return FaultState::Ongoing(fault);
                 };
-                if abort.await.is_ok() { FaultState::Ended } else { FaultState::Ongoing(fault) }
+                let aborted = writer.abort(transaction).await;
+                if aborted.is_ok() { FaultState::Ended } else { FaultState::Ongoing(fault) }
             }
             OngoingFault::Kill { .. } | OngoingFault::OpenInput(_) => FaultState::Ongoing(fault),
         }
@@ -227,14 +232,13 @@ impl Service<'_> {
         held: HeldMessage,
         mut has_transaction_expired: bool,
     ) -> FaultState {
-        let (is_blocked, has_successor) = {
-            let traffic = self.run.broker.traffic();
-            let mut others =
-                traffic.processes.iter().filter(|(number, _)| **number != held.process);
-            let is_blocked = others
-                .any(|(number, it)| it.blocked_us.is_some() && self.instances.contains_key(number));
-            (is_blocked, traffic.processes.range(held.last_number + 1..).next().is_some())
-        };
+        let is_blocked = self.run.broker.traffic().processes.iter().any(|(number, process)| {
+            *number != held.process
+                && process.blocked_us.is_some()
+                && self.instances.contains_key(number)
+        });
+        let has_successor =
+            self.run.broker.traffic().processes.keys().any(|number| *number > held.last_number);
         // The transaction is left open as long as possible, because its late commit is the danger.
         if is_blocked && !has_transaction_expired {
             has_transaction_expired = self.expire_transactions(held.process).await.is_ok();
@@ -257,6 +261,7 @@ impl Service<'_> {
     fn is_takeover_overdue(&self, held: &HeldMessage) -> bool {
         let baseline =
             self.run.baseline.map_or(Duration::ZERO, |it| it.startup * 4 + it.longest_pause * 2);
+        // A successor that still writes is making progress, so each write restarts the wait.
         let waited = held.since.elapsed().min(self.time_without_writes());
         self.failures >= TAKEOVER_FAILURES_MAX
             || waited > TAKEOVER_TIMEOUT + baseline
@@ -268,15 +273,17 @@ impl Service<'_> {
         let broker = self.run.broker;
         let since_us =
             broker.traffic().connections.values().filter_map(|it| it.silent_since_us).min();
-        let waited = since_us.map(|since_us| {
-            Duration::from_micros(broker.injector.now_us().saturating_sub(since_us))
-        });
-        if waited.is_some_and(|waited| waited > self.run.service.client_timeout) {
-            broker.injector.crash(Duration::ZERO);
-            let silences = self.run.faults.iter().filter(|(_, fault)| kind_of(fault) == "silence");
-            self.ineffective.extend(silences.map(|(number, _)| {
-                (*number, "the client was still waiting after --client-timeout")
-            }));
+        let Some(since_us) = since_us else { return };
+        let waited = Duration::from_micros(broker.injector.now_us().saturating_sub(since_us));
+        if waited <= self.run.service.client_timeout {
+            return;
+        }
+        broker.injector.crash(Duration::ZERO);
+        for (number, fault) in self.run.faults {
+            if kind_of(fault) == "silence" {
+                self.ineffective
+                    .insert(*number, "the client was still waiting after --client-timeout");
+            }
         }
     }
 }

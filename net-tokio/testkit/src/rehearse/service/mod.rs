@@ -1,6 +1,7 @@
 //! Supervises a service: keeps its instances running, applies the faults that concern its processes
-//! ([`faults`]), and decides when it has finished ([`progress`]).
+//! ([`faults`]), and decides when it has finished ([`progress`], [`decision`]).
 
+mod decision;
 mod faults;
 mod progress;
 
@@ -125,11 +126,14 @@ impl<'a> Service<'a> {
             self.continue_faults().await;
             self.expire_ended_processes().await;
             self.start_missing_instances()?;
-            if let Some(outcome) = self.check_progress().await
-                && (outcome != RunOutcome::Passed || !self.restart_finished_service().await)
-            {
-                break outcome;
+            let Some(outcome) = self.check_progress().await else { continue };
+            if outcome == RunOutcome::Passed {
+                let has_restarted = self.restart_finished_service().await;
+                if has_restarted {
+                    continue;
+                }
             }
+            break outcome;
         };
         self.check_input_faults();
         // A fault must not fire during the shutdown, and then count as tested.
@@ -181,12 +185,15 @@ impl<'a> Service<'a> {
     async fn stop(&mut self, has_finished: bool) {
         let is_graceful = has_finished && self.run.plan.check_command.is_some();
         if is_graceful {
-            self.instances.values().for_each(|instance| instance.process.request_exit());
+            for instance in self.instances.values() {
+                instance.process.request_exit();
+            }
         }
         for instance in std::mem::take(&mut self.instances).into_values() {
-            match is_graceful {
-                true => instance.process.wait_for_group(SHUTDOWN_TIMEOUT).await,
-                false => instance.process.kill(END_OF_RUN).await,
+            if is_graceful {
+                instance.process.wait_for_group(SHUTDOWN_TIMEOUT).await;
+            } else {
+                instance.process.kill(END_OF_RUN).await;
             }
         }
         self.ongoing.clear();
@@ -196,12 +203,15 @@ impl<'a> Service<'a> {
         let ServiceRun { plan, service, broker, work_dir, .. } = self.run;
         let wanted =
             service.instances + self.ongoing.values().filter(|fault| fault.adds_instance()).count();
-        while self.instances.values().filter(|instance| !instance.is_paused).count() < wanted
-            && self.to_expire.is_empty()
-            && self.next_start <= Instant::now()
-            && let Some(listener) = (0..broker.addresses.len())
-                .find(|it| self.instances.values().all(|other| other.listener != *it))
-        {
+        // Expiring an ended process would fence a successor that had already started.
+        if !self.to_expire.is_empty() || Instant::now() < self.next_start {
+            return Ok(());
+        }
+        let running = self.instances.values().filter(|instance| !instance.is_paused).count();
+        for _ in running..wanted {
+            let is_free =
+                |listener: &usize| self.instances.values().all(|it| it.listener != *listener);
+            let Some(listener) = (0..broker.addresses.len()).find(is_free) else { break };
             let directory = self.own_dirs.get(&listener).unwrap_or(work_dir);
             let words = plan.command.iter().chain(plan.env.iter().map(|(_, value)| value));
             directory.provide(service.links.iter().chain(words)).map_err(RunError::WorkDir)?;
@@ -228,9 +238,11 @@ impl<'a> Service<'a> {
             self.to_expire.push((number, Instant::now()));
             self.next_start = Instant::now() + RESTART_BACKOFF * (self.failures + 1);
             let has_connected = !self.run.broker.traffic().processes.is_empty();
-            let Some(status) = status.filter(|it| !it.success() || !has_connected) else {
+            let Some(status) = status else { continue };
+            // A service may exit after each piece of work.
+            if status.success() && has_connected {
                 continue;
-            };
+            }
             self.progress.require_reconnection();
             let has_worked = self.run.broker.traffic().writes.iter().any(|it| {
                 it.process == number && it.request.api != "InitProducerId" && it.has_succeeded()
@@ -282,9 +294,10 @@ impl<'a> Service<'a> {
 
     /// Does at once what the broker would do after the timeouts of the processes that have ended.
     async fn expire_ended_processes(&mut self) {
-        while let Some(&(number, ended)) =
-            self.to_expire.last().filter(|_| self.run.broker.injector.is_serving())
-        {
+        while let Some(&(number, ended)) = self.to_expire.last() {
+            if !self.run.broker.injector.is_serving() {
+                return;
+            }
             // Its last requests may still be in the sockets.
             let is_connected =
                 self.run.broker.traffic().connections.values().any(|it| it.process == number);

@@ -1,44 +1,27 @@
-//! Decides when a service has finished: it is connected, its output is quiet, no transaction is
-//! open, and it has consumed its input.
-//!
-//! A wrong "finished" would blame a slow service for missing output. The wait is therefore short
-//! only if the output is already complete.
+//! Measures the progress of a service, and acts on the [`Decision`] whether it has finished.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Service;
+use super::decision::{
+    Assessment, Decision, Observation, PRODUCED_BYTES_MAX, REQUESTS_MAX, decide,
+};
 use crate::exactly_once_check::Mismatch;
 use crate::rehearse::outcome::{BrokerSnapshot, RunOutcome};
-use crate::rehearse::traffic::ProcessTraffic;
 use crate::topics::{ScannedRecord, TxnOutcome, first_unconsumed};
 
 /// The default time without writes after which the service may have finished.
 const SETTLE: Duration = Duration::from_millis(1_000);
 /// The same if the service may have work that the broker does not see.
 const SETTLE_UNSEEN_WORK: Duration = Duration::from_secs(2);
-/// The time without writes after which output that is missing counts as lost.
-const MISSING_OUTPUT_TIMEOUT: Duration = Duration::from_secs(8);
-/// The same for a service without an input topic, whose offsets cannot show that it is done. It
-/// exceeds librdkafka's `reconnect.backoff.max.ms`.
-const MISSING_OUTPUT_TIMEOUT_WITHOUT_INPUT: Duration = Duration::from_secs(20);
-/// The time that the run without faults waits for an offset commit. It exceeds the default
-/// `commit.interval.ms` of Kafka Streams.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(35);
 /// The time after which a service that does not connect is assumed to have no need to.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-/// The time without writes after which the run without faults counts as hung.
-const BASELINE_STALL_TIMEOUT: Duration = Duration::from_secs(90);
 /// The time after the last offset commit at which writes to other topics, such as metrics, stop
 /// counting as work if there is no output topic.
 const UNRELATED_WRITES_TIMEOUT: Duration = Duration::from_secs(15);
-/// The limits on the traffic that a run records.
-const PRODUCED_BYTES_MAX: usize = 512 << 20;
-const REQUESTS_MAX: usize = 1_000_000;
 /// The age at which a snapshot is read again although no request has changed anything.
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(1);
-/// The number of times that an idle service is restarted to make it commit its offsets.
-const IDLE_RESTARTS_MAX: u32 = 2;
 
 /// The times that show whether a service is still working, in the time of the event log.
 pub(super) struct Progress {
@@ -55,19 +38,6 @@ pub(super) struct Progress {
     idle_restarts: u32,
 }
 
-/// What a snapshot shows.
-#[derive(Clone, Default)]
-struct Assessment {
-    /// A description of the first record that the service has not consumed.
-    unconsumed: Option<String>,
-    /// Whether it has at least fetched all records.
-    has_fetched_all: bool,
-    has_open_transaction: bool,
-    is_output_missing: bool,
-    /// Whether the output has a mismatch that more output cannot resolve.
-    is_violated: bool,
-}
-
 impl Progress {
     pub(super) fn new(now_us: u64) -> Self {
         Self {
@@ -82,7 +52,8 @@ impl Progress {
     }
 
     pub(super) const fn require_reconnection(&mut self) {
-        (self.is_reconnection_required, self.connected_us) = (true, None);
+        self.is_reconnection_required = true;
+        self.connected_us = None;
     }
 }
 
@@ -100,44 +71,59 @@ impl Service<'_> {
     pub(super) fn time_without_writes(&self) -> Duration {
         let traffic = self.run.broker.traffic();
         let consumed = traffic.consumed_topics();
-        let since_last = |is_work: &dyn Fn(&str) -> bool| {
+        let last_write_us = |is_work: &dyn Fn(&str) -> bool| {
             let last = traffic.writes.iter().rfind(|write| {
                 write.offsets().is_some()
                     || write.batches().iter().any(|it| is_work(it.partition.topic.as_str()))
-            });
-            last.map(|write| write.response.map_or(write.at_us, |(at_us, _)| at_us))
+            })?;
+            Some(last.response.map_or(last.at_us, |(at_us, _)| at_us))
         };
-        let watched_us = since_last(&|topic| self.is_watched(&consumed, topic)).unwrap_or(0);
-        let consuming_us = since_last(&|topic| consumed.contains(topic))
-            .filter(|_| self.run.plan.check.to.is_empty());
+        let watched_us = last_write_us(&|topic| self.is_watched(&consumed, topic)).unwrap_or(0);
+        let consuming_us = last_write_us(&|topic| consumed.contains(topic));
         drop(traffic);
-        let since_consuming = consuming_us.map_or(Duration::ZERO, |at_us| self.since(at_us));
-        self.since(watched_us).max(since_consuming.saturating_sub(UNRELATED_WRITES_TIMEOUT))
+        let time = self.since(watched_us);
+        // Without an output topic, every topic is watched, and periodic writes would never end.
+        if self.run.plan.check.to.is_empty()
+            && let Some(consuming_us) = consuming_us
+        {
+            return time.max(self.since(consuming_us).saturating_sub(UNRELATED_WRITES_TIMEOUT));
+        }
+        time
     }
 
     /// Returns the time since the last rebalance. It is zero during one, or before one that a new
     /// instance is about to cause.
     fn time_without_rebalance(&self) -> Duration {
         let traffic = self.run.broker.traffic();
-        let running = self.instances.iter().filter(|(_, instance)| !instance.is_paused);
-        let running: Vec<_> =
-            running.map(|(number, it)| (traffic.processes.get(number), it.started)).collect();
-        let processes = || running.iter().filter_map(|(process, _)| *process);
-        let is_member = |process: &ProcessTraffic| !process.members.is_empty();
-        let is_joining = processes().any(is_member)
-            && running.iter().any(|(it, started)| {
-                !it.is_some_and(is_member) && started.elapsed() < CONNECT_TIMEOUT
-            });
-        if is_joining || processes().any(|it| it.is_rebalancing) {
+        let mut has_member = false;
+        let mut has_new_instance = false;
+        let mut last_us = None;
+        for (number, instance) in &self.instances {
+            if instance.is_paused {
+                continue;
+            }
+            let process = traffic.processes.get(number);
+            if process.is_some_and(|process| !process.members.is_empty()) {
+                has_member = true;
+            } else if instance.started.elapsed() < CONNECT_TIMEOUT {
+                has_new_instance = true;
+            }
+            let Some(process) = process else { continue };
+            if process.is_rebalancing {
+                return Duration::ZERO;
+            }
+            last_us = last_us.max(process.assignments_us.last().copied());
+        }
+        drop(traffic);
+        if has_member && has_new_instance {
             return Duration::ZERO;
         }
-        let last_us = processes().filter_map(|it| it.assignments_us.last().copied()).max();
-        drop(traffic);
         last_us.map_or(Duration::MAX, |at_us| self.since(at_us))
     }
 
     fn settle_time(&self) -> Duration {
-        let (plan, baseline) = (self.run.plan, self.run.baseline);
+        let plan = self.run.plan;
+        let baseline = self.run.baseline;
         let has_unseen_work =
             plan.check_command.is_some() || baseline.is_none_or(|it| it.consumed.is_empty());
         self.run.service.settle.unwrap_or(if has_unseen_work { SETTLE_UNSEEN_WORK } else { SETTLE })
@@ -145,9 +131,8 @@ impl Service<'_> {
 
     /// Returns the time for which the connected service has not written anything.
     fn quiet_time(&self) -> Duration {
-        self.progress.connected_us.map_or(Duration::ZERO, |at_us| {
-            self.since(at_us).min(self.time_without_writes()).min(self.time_without_rebalance())
-        })
+        let Some(connected_us) = self.progress.connected_us else { return Duration::ZERO };
+        self.since(connected_us).min(self.time_without_writes()).min(self.time_without_rebalance())
     }
 
     /// Returns whether the processes that are not paused have done all that they can.
@@ -155,6 +140,8 @@ impl Service<'_> {
         self.has_connection() && self.quiet_time() >= self.settle_time()
     }
 
+    /// Returns whether a running process is connected. A consumer counts only once it fetches,
+    /// because it is also quiet while it joins its group.
     fn has_connection(&self) -> bool {
         let is_consumer =
             self.run.baseline.map_or(!self.run.plan.check.from.is_empty(), |it| it.is_consumer);
@@ -178,8 +165,10 @@ impl Service<'_> {
         {
             self.progress.disrupted_us = now_us;
         }
-        if std::mem::take(&mut self.progress.is_reconnection_required) || !injector.is_serving() {
-            (self.progress.disconnected_us, self.progress.connected_us) = (now_us, None);
+        if self.progress.is_reconnection_required || !injector.is_serving() {
+            self.progress.is_reconnection_required = false;
+            self.progress.disconnected_us = now_us;
+            self.progress.connected_us = None;
         }
         let overdue = self.run.baseline.map(|baseline| CONNECT_TIMEOUT + baseline.startup * 4);
         let is_overdue = overdue.is_some_and(|it| self.since(self.progress.disconnected_us) > it);
@@ -196,58 +185,50 @@ impl Service<'_> {
     /// Returns an outcome once the service has finished or hung.
     pub(super) async fn check_progress(&mut self) -> Option<RunOutcome> {
         self.update_times();
-        let is_excessive = {
-            let traffic = self.run.broker.traffic();
-            traffic.produced_bytes > PRODUCED_BYTES_MAX || traffic.senders.len() > REQUESTS_MAX
-        };
-        if is_excessive {
-            let mebibytes = PRODUCED_BYTES_MAX >> 20;
-            return Some(RunOutcome::Hung(format!(
-                "the service did not finish within {mebibytes} MiB of records and {REQUESTS_MAX} requests"
-            )));
-        }
-        let undisrupted = self.since(self.progress.disrupted_us);
-        let is_stalled = self.run.baseline.is_none()
-            && self.run.plan.hang_timeout.is_none()
-            && self.time_without_writes().min(undisrupted) > BASELINE_STALL_TIMEOUT;
-        if undisrupted > self.run.hang_timeout || is_stalled {
-            return Some(self.hung(undisrupted).await);
-        }
-        let quiet = self.quiet_time().min(undisrupted);
-        if quiet < self.settle_time() || !self.ongoing.is_empty() || !self.assess().await {
-            return None;
-        }
-        let Assessment {
-            ref unconsumed,
-            has_fetched_all,
-            has_open_transaction,
-            is_output_missing,
-            is_violated,
-        } = self.progress.assessment;
-        let pause = self.run.baseline.map_or(Duration::ZERO, |it| it.longest_pause * 2);
-        let has_finished = match (unconsumed, self.run.baseline) {
-            _ if is_violated => unconsumed.is_none() || quiet > MISSING_OUTPUT_TIMEOUT,
-            _ if has_open_transaction => false,
-            (None, _) if !is_output_missing => true,
-            (None, _) if self.run.plan.check.from.is_empty() => {
-                quiet > MISSING_OUTPUT_TIMEOUT_WITHOUT_INPUT.max(pause)
+        let observation = self.observe();
+        let mut decision = decide(&observation, None);
+        if decision == Decision::Assess {
+            let is_current = self.assess().await;
+            if is_current {
+                decision = decide(&observation, Some(&self.progress.assessment));
             }
-            (None, _) => quiet > MISSING_OUTPUT_TIMEOUT.max(pause),
-            // The service keeps its offsets elsewhere.
-            (Some(_), None) => has_fetched_all && quiet > COMMIT_TIMEOUT,
-            (Some(_), Some(_)) => {
-                // It would read these records again after its next restart, so that is part of the run.
-                let is_idle = has_fetched_all
-                    && !is_output_missing
-                    && quiet > MISSING_OUTPUT_TIMEOUT.max(pause);
-                if is_idle && self.progress.idle_restarts < IDLE_RESTARTS_MAX {
-                    self.progress.idle_restarts += 1;
-                    self.kill_all("it was idle without having committed its offsets").await;
-                }
-                false
+        }
+        match decision {
+            Decision::Wait | Decision::Assess => None,
+            Decision::Restart => {
+                self.progress.idle_restarts += 1;
+                self.kill_all("it was idle without having committed its offsets").await;
+                None
             }
-        };
-        has_finished.then_some(RunOutcome::Passed)
+            Decision::Finished => Some(RunOutcome::Passed),
+            Decision::Hung => Some(self.hung(observation.undisrupted).await),
+            Decision::TooMuchTraffic => {
+                let mebibytes = PRODUCED_BYTES_MAX >> 20;
+                Some(RunOutcome::Hung(format!(
+                    "the service did not finish within {mebibytes} MiB of records and {REQUESTS_MAX} requests"
+                )))
+            }
+        }
+    }
+
+    fn observe(&self) -> Observation {
+        // These are separate statements, because the methods below also lock the traffic.
+        let produced_bytes = self.run.broker.traffic().produced_bytes;
+        let requests = self.run.broker.traffic().senders.len();
+        let detects_stall = self.run.baseline.is_none() && self.run.plan.hang_timeout.is_none();
+        Observation {
+            produced_bytes,
+            requests,
+            undisrupted: self.since(self.progress.disrupted_us),
+            quiet: self.quiet_time(),
+            stalled: if detects_stall { Some(self.time_without_writes()) } else { None },
+            has_ongoing_fault: !self.ongoing.is_empty(),
+            idle_restarts: self.progress.idle_restarts,
+            has_input: !self.run.plan.check.from.is_empty(),
+            hang_timeout: self.run.hang_timeout,
+            settle_time: self.settle_time(),
+            baseline_pause: self.run.baseline.map(|baseline| baseline.longest_pause),
+        }
     }
 
     async fn hung(&mut self, time: Duration) -> RunOutcome {
@@ -273,10 +254,9 @@ impl Service<'_> {
     async fn assess(&mut self) -> bool {
         let broker = self.run.broker;
         let responses = broker.traffic().write_responses;
-        if self
-            .progress
-            .snapshot_read
-            .is_some_and(|(at_us, then)| then == responses && self.since(at_us) < SNAPSHOT_AGE_MAX)
+        if let Some((read_us, responses_then)) = self.progress.snapshot_read
+            && responses_then == responses
+            && self.since(read_us) < SNAPSHOT_AGE_MAX
         {
             return true;
         }
@@ -287,66 +267,84 @@ impl Service<'_> {
     }
 
     fn assessment_of(&self, snapshot: &BrokerSnapshot) -> Assessment {
-        let (plan, baseline, traffic) =
-            (self.run.plan, self.run.baseline, self.run.broker.traffic());
+        let plan = self.run.plan;
+        let baseline = self.run.baseline;
+        let traffic = self.run.broker.traffic();
         let consumed = traffic.consumed_topics();
-        let mut topics: BTreeSet<&str> = plan.check.from.iter().map(String::as_str).collect();
-        match baseline {
-            Some(baseline) => {
-                topics.extend(baseline.consumed.iter().map(|(_, topic)| topic.as_str()));
-            }
-            None => topics.extend(&consumed),
-        }
+        // The topics for which the service is expected to commit offsets.
+        let committed: BTreeSet<&str> = match baseline {
+            Some(baseline) => baseline.consumed.iter().map(|(_, topic)| topic.as_str()).collect(),
+            None => consumed.clone(),
+        };
+        let mut inputs = committed.clone();
+        inputs.extend(plan.check.from.iter().map(String::as_str));
+
         let positions = traffic.fetch_positions();
         let mut assessment = Assessment { has_fetched_all: true, ..Assessment::default() };
-        for topic in topics {
-            let records =
-                || snapshot.records.iter().filter(|it| it.partition.topic.as_str() == topic);
-            let unfetched = first_unconsumed(records(), &positions);
-            let uncommitted = || {
-                let behind =
-                    snapshot.offsets.values().map(|offsets| first_unconsumed(records(), offsets));
-                // A group id may be random, so any group will do.
-                behind
-                    .max_by_key(|it| it.map_or(i64::MAX, |record| record.offset))
-                    .unwrap_or(first_unconsumed(records(), &Default::default()))
+        for topic in inputs {
+            let records = snapshot.records.iter().filter(|it| it.partition.topic.as_str() == topic);
+            let unfetched = first_unconsumed(records, &positions);
+            let unconsumed = if committed.contains(topic) {
+                first_uncommitted(snapshot, topic)
+            } else {
+                unfetched
             };
-            let commits = baseline.map_or(consumed.contains(topic), |it| {
-                it.consumed.iter().any(|(_, of)| of == topic)
-            });
-            let unconsumed = if commits { uncommitted() } else { unfetched };
-            assessment.has_fetched_all &= unfetched.is_none() || unconsumed.is_none();
-            assessment.unconsumed = assessment
-                .unconsumed
-                .or(unconsumed.map(|it| format!("offset {} of {}", it.offset, it.partition)));
+            let Some(record) = unconsumed else { continue };
+            if unfetched.is_some() {
+                assessment.has_fetched_all = false;
+            }
+            if assessment.unconsumed.is_none() {
+                assessment.unconsumed =
+                    Some(format!("offset {} of {}", record.offset, record.partition));
+            }
         }
-        let is_watched =
-            |record: &&ScannedRecord| self.is_watched(&consumed, record.partition.topic.as_str());
-        assessment.has_open_transaction =
-            snapshot.records.iter().filter(is_watched).any(|it| it.outcome == TxnOutcome::Open);
+
+        assessment.has_open_transaction = snapshot.records.iter().any(|record| {
+            record.outcome == TxnOutcome::Open
+                && self.is_watched(&consumed, record.partition.topic.as_str())
+        });
         let mismatches = plan.mismatches(snapshot, baseline.map(|it| &it.snapshot));
         assessment.is_violated =
             !mismatches.iter().all(Mismatch::is_incomplete) && !assessment.has_open_transaction;
-        // Without output topics to compare, the number of different records must do.
-        let distinct = |of: &BrokerSnapshot| {
-            let written = of
-                .records
-                .iter()
-                .filter(is_watched)
-                .filter(|it| it.is_committed() && !it.is_in(&plan.check.from));
-            written
-                .map(|it| (it.record.key.clone(), it.record.value.clone()))
-                .collect::<BTreeSet<_>>()
-                .len()
-        };
-        let needs_output = plan.check.from.is_empty() || !plan.check.to.is_empty();
-        assessment.is_output_missing = !mismatches.is_empty()
-            || match baseline {
-                Some(baseline) => {
-                    plan.check.to.is_empty() && distinct(snapshot) < distinct(&baseline.snapshot)
-                }
-                None => needs_output && distinct(snapshot) == 0,
-            };
+        assessment.is_output_missing =
+            !mismatches.is_empty() || self.has_too_few_records(snapshot, &consumed);
         assessment
     }
+
+    /// Detects missing output from the number of distinct records, for a run that has no baseline or
+    /// no output topic to compare.
+    fn has_too_few_records(&self, snapshot: &BrokerSnapshot, consumed: &BTreeSet<&str>) -> bool {
+        let check = &self.run.plan.check;
+        let count = |snapshot: &BrokerSnapshot| {
+            let mut distinct = BTreeSet::new();
+            for found in &snapshot.records {
+                let is_watched = self.is_watched(consumed, found.partition.topic.as_str());
+                if is_watched && found.is_committed() && !found.is_in(&check.from) {
+                    distinct.insert((found.record.key.as_deref(), found.record.value.as_deref()));
+                }
+            }
+            distinct.len()
+        };
+        if let Some(baseline) = self.run.baseline {
+            return check.to.is_empty() && count(snapshot) < count(&baseline.snapshot);
+        }
+        // A service with input and no output topic may write only to an external system.
+        let needs_output = check.from.is_empty() || !check.to.is_empty();
+        needs_output && count(snapshot) == 0
+    }
+}
+
+/// Returns the first record of a topic that the most advanced group has not committed. Any group
+/// counts, because the service's group id may be random.
+fn first_uncommitted<'a>(snapshot: &'a BrokerSnapshot, topic: &str) -> Option<&'a ScannedRecord> {
+    let records = || snapshot.records.iter().filter(|it| it.partition.topic.as_str() == topic);
+    if snapshot.offsets.is_empty() {
+        return first_unconsumed(records(), &BTreeMap::new());
+    }
+    let mut next_records = Vec::new();
+    for offsets in snapshot.offsets.values() {
+        // One group that has committed every record is enough.
+        next_records.push(first_unconsumed(records(), offsets)?);
+    }
+    next_records.into_iter().max_by_key(|record| record.offset)
 }

@@ -33,7 +33,8 @@ pub(super) struct Baseline {
 impl Baseline {
     pub(super) fn of(plan: &RehearsalPlan, result: &RunResult) -> Self {
         let RunResult { snapshot, traffic, process_events, .. } = result;
-        let (mut groups, mut consumed) = (BTreeSet::new(), BTreeSet::new());
+        let mut groups = BTreeSet::new();
+        let mut consumed = BTreeSet::new();
         for (group, offsets) in &snapshot.offsets {
             let one = GroupOffsets::from([(group.clone(), offsets.clone())]);
             if !offsets.is_empty() && plan.check.offsets_behind(&snapshot.records, &one).is_empty()

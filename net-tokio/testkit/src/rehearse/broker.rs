@@ -159,10 +159,13 @@ impl RunBroker {
                 .replace("{instance}", &(listener + 1).to_string())
         };
         let mut command: Vec<String> = words.iter().map(expand).collect();
-        for (index, word) in command.iter_mut().enumerate().filter(|_| plan.service.is_some()) {
-            // A program finds its libraries from its own path, and `.` cannot be linked.
-            if (index == 0 && word.contains('/')) || matches!(word.as_str(), "." | "./") {
-                *word = plan.directory.join(&word).to_string_lossy().into_owned();
+        // A service runs in its own working directory.
+        if plan.service.is_some() {
+            for (index, word) in command.iter_mut().enumerate() {
+                // A program finds its libraries from its own path, and `.` cannot be linked.
+                if (index == 0 && word.contains('/')) || matches!(word.as_str(), "." | "./") {
+                    *word = plan.directory.join(&word).to_string_lossy().into_owned();
+                }
             }
         }
         let mut env = vec![
@@ -187,9 +190,10 @@ impl RunBroker {
     }
 
     async fn wait_until_ready(&self) -> Result<(), RunError> {
-        match self.injector.serves(SETTLE_TIMEOUT).await {
-            true => Ok(()),
-            false => Err(RunError::Broker(self.injector.not_ready_reason())),
+        if self.injector.serves(SETTLE_TIMEOUT).await {
+            Ok(())
+        } else {
+            Err(RunError::Broker(self.injector.not_ready_reason()))
         }
     }
 
@@ -231,7 +235,8 @@ impl RunBroker {
                         // The offsets were read before the last markers may have been written.
                         return self.snapshot().await;
                     }
-                    Ok(_) if !std::mem::replace(&mut has_advanced, true) => {
+                    Ok(_) if !has_advanced => {
+                        has_advanced = true;
                         self.injector.advanced(EXPIRE_ALL_TRANSACTIONS).await;
                     }
                     // A coordinator is still loading.
@@ -278,7 +283,9 @@ fn with_listeners(plan: &RehearsalPlan) -> ServerConfig {
 
 impl Drop for RunBroker {
     fn drop(&mut self) {
-        self.control.iter().for_each(|(_, task)| task.abort());
+        if let Some((_, task)) = &self.control {
+            task.abort();
+        }
         self.injector.kill();
     }
 }

@@ -14,7 +14,8 @@ impl RehearsalPlan {
         run: &BrokerSnapshot,
         baseline: Option<&BrokerSnapshot>,
     ) -> Vec<Mismatch> {
-        let (check, reference) = (&self.check, baseline.unwrap_or(run));
+        let check = &self.check;
+        let reference = baseline.unwrap_or(run);
         let output = |of: &BrokerSnapshot| contents(&of.records, &check.to, &self.ignored);
         let mut mismatches = match self.expectation {
             _ if check.to.is_empty() => Vec::new(),

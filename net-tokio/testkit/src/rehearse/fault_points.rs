@@ -221,19 +221,16 @@ pub(super) fn points(
         }
         let mut faults = match requests.get(api) {
             Some(requests) => occurrences(&fault, requests, selection),
-            None => Vec::from_iter(
-                (api == FINISHED || (api == INPUT && selection.has_input)).then_some(fault),
-            ),
+            None if api == FINISHED || (api == INPUT && selection.has_input) => vec![fault],
+            None => continue,
         };
         if (scope == SlowInService || action == LATE_KILL) && !selection.tries_all {
             faults.truncate(1);
         }
-        rounds.extend(
-            faults
-                .into_iter()
-                .enumerate()
-                .map(|(round, fault)| ((scope == SlowInService, round, kind), fault)),
-        );
+        for (round, fault) in faults.into_iter().enumerate() {
+            // The key sorts slow faults last, and each kind's first fault before any second one.
+            rounds.insert((scope == SlowInService, round, kind), fault);
+        }
     }
     let mut points: Vec<Fault> = rounds.into_values().collect();
     let quick = points.iter().filter(|fault| !is_slow(fault)).count();
@@ -258,9 +255,9 @@ fn dependency_points(traffic: &Traffic, selection: PointSelection<'_>) -> Vec<Fa
             Fault::at_response(&trigger, "drop"),
             Fault::at_request(&trigger, "kill"),
         ];
-        let mut seen = BTreeSet::new();
-        let numbers = (1..=count).rev().take(EXCHANGES_PER_RECORD).chain(bisection_order(count));
-        for (round, nth) in numbers.filter(|nth| seen.insert(*nth)).take(limit).enumerate() {
+        let last: Vec<u64> = (1..=count).rev().take(EXCHANGES_PER_RECORD).collect();
+        let others = bisection_order(count).into_iter().filter(|nth| !last.contains(nth));
+        for (round, nth) in last.iter().copied().chain(others).take(limit).enumerate() {
             for (kind, fault) in faults.iter().enumerate() {
                 rounds.insert((round, kind, name), fault.clone().nth(nth));
             }
@@ -273,16 +270,16 @@ fn dependency_points(traffic: &Traffic, selection: PointSelection<'_>) -> Vec<Fa
 fn class_of(request: &RequestInfo, traffic: &Traffic) -> Option<RequestClass> {
     let index = traffic.write_index(request)?;
     let write = &traffic.writes[index];
-    let mut earlier = traffic.writes[..index].iter().rev().map(|it| it.request.api);
-    // The first iteration follows InitProducerId, and the others follow the end of an iteration.
-    let previous = earlier.next().filter(|api| {
-        !["InitProducerId", "EndTxn", "OffsetCommit", "ShareAcknowledge", "ShareFetch"]
-            .contains(api)
-    });
-    Some((
-        previous.unwrap_or_default(),
-        write.batches().iter().map(|it| it.partition.topic.to_string()).collect(),
-    ))
+    let previous = match traffic.writes[..index].last().map(|earlier| earlier.request.api) {
+        // The first iteration follows InitProducerId, and the others follow the end of an iteration.
+        None
+        | Some("InitProducerId" | "EndTxn" | "OffsetCommit" | "ShareAcknowledge" | "ShareFetch") => {
+            ""
+        }
+        Some(api) => api,
+    };
+    let topics = write.batches().iter().map(|batch| batch.partition.topic.to_string()).collect();
+    Some((previous, topics))
 }
 
 /// Returns the fault at the first and last of each class of requests, or at more for a kill.
@@ -294,7 +291,9 @@ fn occurrences(
     let owners: BTreeSet<RequestOwner<'_>> = requests.iter().map(|(owner, _)| *owner).collect();
     // Filter by owner only if there are several owners and all their names are stable across runs.
     let filters_by_owner = owners.len() > 1 && !owners.iter().any(|owner| owner.is_random());
-    let (mut counts, mut classes) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, Vec<u64>>::new());
+    // A trigger counts the requests of its owner, whatever their class.
+    let mut counts = BTreeMap::<_, u64>::new();
+    let mut classes = BTreeMap::<_, Vec<u64>>::new();
     for (owner, class) in requests {
         let owner = filters_by_owner.then_some(*owner);
         let count = counts.entry(owner).or_default();
@@ -310,11 +309,11 @@ fn occurrences(
             None => 1,
         };
         let fault = owner.map_or(fault.clone(), |owner| owner.restrict(fault.clone()));
-        let chosen = bisection_order(numbers.len() as u64)
-            .into_iter()
-            .take(limit)
-            .map(|nth| numbers[nth as usize - 1]);
-        faults.extend(chosen.enumerate().map(|(round, nth)| (round, fault.clone().nth(nth))));
+        let positions = bisection_order(numbers.len() as u64);
+        for (round, position) in positions.into_iter().take(limit).enumerate() {
+            let nth = numbers[position as usize - 1];
+            faults.push((round, fault.clone().nth(nth)));
+        }
     }
     faults.sort_by_key(|(round, fault)| (*round, fault.nth));
     faults.into_iter().map(|(_, fault)| fault).collect()
@@ -329,7 +328,8 @@ fn bisection_order(count: u64) -> Vec<u64> {
     while seen.len() as u64 != count {
         for part in 0..=parts {
             let nth = 1 + (count - 1) * part / parts;
-            if seen.insert(nth) {
+            let is_new = seen.insert(nth);
+            if is_new {
                 order.push(nth);
             }
         }

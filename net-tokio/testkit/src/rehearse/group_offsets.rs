@@ -103,7 +103,9 @@ pub(super) async fn start_offsets(
             for it in topic.partitions {
                 check(it.error_code)?;
                 let partition = TopicPartition::new(topic.topic_name.as_str(), it.partition_index);
-                starts.extend((it.start_offset >= 0).then_some((partition, it.start_offset)));
+                if it.start_offset >= 0 {
+                    starts.insert(partition, it.start_offset);
+                }
             }
         }
     }

@@ -42,8 +42,11 @@ pub(super) async fn load(
             writer.produce(&partition, second, None).await?;
         }
     }
-    if let Some(transaction) = transaction.take_if(|_| fault == Some(ServiceAction::AbortedInput)) {
-        writer.abort(&transaction).await?;
+    if fault == Some(ServiceAction::AbortedInput)
+        && let Some(transaction) = &transaction
+    {
+        writer.abort(transaction).await?;
+        return Ok(None);
     }
     Ok(transaction)
 }

@@ -74,7 +74,8 @@ impl RehearsalReport {
 
 impl TestCase {
     fn write(&self, writer: &mut Writer<Vec<u8>>) -> io::Result<()> {
-        let (name, time) = (xml_text(&self.name), format!("{:.3}", self.seconds));
+        let name = xml_text(&self.name);
+        let time = format!("{:.3}", self.seconds);
         let case = writer.create_element("testcase").with_attributes([
             ("name", &*name),
             ("classname", SUITE),

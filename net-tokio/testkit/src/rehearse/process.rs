@@ -133,7 +133,8 @@ impl ProcessLog {
     }
 
     async fn copy_lines(self, role: ProcessRole, pipe: pipe::Receiver) {
-        let (mut pipe, mut line) = (BufReader::new(pipe), Vec::new());
+        let mut pipe = BufReader::new(pipe);
+        let mut line = Vec::new();
         while let Ok(1..) = (&mut pipe).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await {
             let is_control = |character: char| character.is_control() && character != '\t';
             let text = String::from_utf8_lossy(line.trim_ascii_end());

@@ -76,7 +76,8 @@ impl RehearsalReport {
     pub fn text(&self) -> String {
         let mut text = String::new();
         for violation in &self.violations {
-            let (failed, tried) = violation.reproductions;
+            let failed = violation.reproduced;
+            let tried = violation.attempts;
             text += &violation.title();
             if !violation.faults.is_empty() {
                 text += &format!(" (in {failed} of {tried} runs)");
@@ -116,7 +117,9 @@ impl RehearsalReport {
             text += "  the run without faults had not finished; a --hang below --time shows what it waits for\n";
             text += &quote(&last_lines(&log.events(), SHOWN_LINES, |_| true));
         }
-        if let Some(error) = self.error.as_ref().filter(|_| !self.violations.is_empty()) {
+        if let Some(error) = &self.error
+            && !self.violations.is_empty()
+        {
             text += &format!("\nstopped early: {error}\n");
         }
         text
@@ -142,7 +145,7 @@ impl RehearsalReport {
             json!({
                 "kind": violation.outcome.kind(), "title": violation.title(), "faults": violation.faults,
                 "evidence": violation.diagnosis.evidence, "cause": cause, "advice": advice, "output": violation.output,
-                "reproduced": violation.reproductions.0, "attempts": violation.reproductions.1,
+                "reproduced": violation.reproduced, "attempts": violation.attempts,
                 "file": file, "replay": violation.replay_command(),
             })
         });

@@ -98,15 +98,14 @@ async fn execute(
     let input_fault =
         faults.iter().filter_map(ServiceAction::of).find(|action| action.concerns_input());
     let open_input = input::load(plan, broker.address(), input_fault).await?;
-    if let Some((problem, output)) =
-        run.shell(ProcessRole::Setup, plan.setup_command.as_ref()).await?
-    {
+    let setup_failure = run.shell(ProcessRole::Setup, plan.setup_command.as_ref()).await?;
+    if let Some((problem, output)) = setup_failure {
         return Err(RunError::Setup(format!("{problem}:\n{output}")));
     }
     let registered = run.register(faults)?;
     let hang_timeout =
         baseline.map_or(plan.hang_timeout.unwrap_or(DEFAULT_TIMEOUT), |it| it.hang_timeout);
-    let (end, mut ineffective) = match plan.service.as_ref().zip(run.work_dir.as_ref()) {
+    let (end, ineffective) = match plan.service.as_ref().zip(run.work_dir.as_ref()) {
         Some((service, work_dir)) => {
             let context = ServiceRun {
                 plan,
@@ -121,21 +120,25 @@ async fn execute(
         }
         None => (command::run(plan, broker, hang_timeout).await?, BTreeMap::new()),
     };
-    let lack_of_effect = registered.iter().find_map(|(number, fault)| {
-        let reason = ineffective.remove(number).or(broker.injector.lack_of_effect(*number))?;
-        Some(match faults {
+    let mut lack_of_effect = None;
+    for (number, fault) in &registered {
+        let reason = ineffective.get(number).copied().or(broker.injector.lack_of_effect(*number));
+        let Some(reason) = reason else { continue };
+        lack_of_effect = Some(match faults {
             [_] => reason.to_owned(),
             _ => format!("{reason} ({})", descriptions::describe_fault(fault)),
-        })
-    });
+        });
+        break;
+    }
     let (events, _) = broker.injector.events(0);
     let mut traffic = broker.traffic().clone();
     traffic.exchanges.clone_from(&broker.dependencies.state().exchanges);
     let has_fired = |fault| traffic.exchanges.iter().any(|it| it.fault.as_ref() == Some(fault));
     let has_unfired =
         faults.iter().any(|fault| dependency_of(fault).is_some() && !has_fired(fault));
-    let lack_of_effect =
-        lack_of_effect.or(has_unfired.then(|| "its trigger did not occur".to_owned()));
+    if lack_of_effect.is_none() && has_unfired {
+        lack_of_effect = Some("its trigger did not occur".to_owned());
+    }
     let snapshot = broker.settle().await?;
     let outcome = run.classify(end, &snapshot).await?;
     let process_events = broker.log.events();
@@ -156,8 +159,10 @@ impl<'a> Run<'a> {
         baseline: Option<&'a Baseline>,
     ) -> Result<(Self, mpsc::UnboundedReceiver<FiredFault>), RunError> {
         let (broker, fired) = RunBroker::start(plan).await?;
-        let work_dir = plan.service.as_ref().map(|_| WorkDir::new(&plan.directory)).transpose();
-        let work_dir = work_dir.map_err(RunError::WorkDir)?;
+        let work_dir = match plan.service {
+            Some(_) => Some(WorkDir::new(&plan.directory).map_err(RunError::WorkDir)?),
+            None => None,
+        };
         Ok((Self { plan, baseline, companions: Vec::new(), broker, work_dir }, fired))
     }
 
@@ -202,7 +207,9 @@ impl<'a> Run<'a> {
 
     fn launch_shell(&self, role: ProcessRole, script: &str) -> Result<Process, RunError> {
         let words = ["sh".to_owned(), "-c".to_owned(), script.to_owned()];
-        if let Some((work_dir, service)) = self.work_dir.as_ref().zip(self.plan.service.as_ref()) {
+        if let Some(work_dir) = &self.work_dir
+            && let Some(service) = &self.plan.service
+        {
             work_dir
                 .provide(service.links.iter().chain(words.last()))
                 .map_err(RunError::WorkDir)?;
@@ -210,21 +217,25 @@ impl<'a> Run<'a> {
         let directory = self.work_dir.as_ref().map_or(&*self.plan.directory, WorkDir::path);
         self.broker.launch(self.plan, CommandSpec { role, words: &words, listener: 0, directory })
     }
-    /// Registers the faults, and returns them by number.
+
+    /// Registers the faults, and returns those at the broker by number.
     fn register<'f>(&self, faults: &'f [Fault]) -> Result<BTreeMap<u64, &'f Fault>, BadFault> {
-        let register = |fault| match ServiceAction::of(fault) {
-            None => self.broker.injector.fault(fault),
-            Some(_) if self.plan.service.is_some() => self.broker.injector.observer_fault(fault),
-            Some(_) => Err(BadFault(format!("action `{}` requires --service", fault.act))),
-        };
-        let (at_dependencies, at_broker): (Vec<_>, Vec<_>) =
-            faults.iter().partition(|fault| dependency_of(fault).is_some());
-        self.broker
-            .dependencies
-            .state()
-            .pending_faults
-            .extend(at_dependencies.into_iter().cloned());
-        at_broker.into_iter().map(|fault| Ok((register(fault)?, fault))).collect()
+        let mut registered = BTreeMap::new();
+        for fault in faults {
+            if dependency_of(fault).is_some() {
+                self.broker.dependencies.state().pending_faults.push(fault.clone());
+                continue;
+            }
+            let number = if ServiceAction::of(fault).is_none() {
+                self.broker.injector.fault(fault)?
+            } else if self.plan.service.is_some() {
+                self.broker.injector.observer_fault(fault)?
+            } else {
+                return Err(BadFault(format!("action `{}` requires --service", fault.act)));
+            };
+            registered.insert(number, fault);
+        }
+        Ok(registered)
     }
 
     /// Runs the setup or check command, if there is one. Returns the problem and the output if it fails.
@@ -254,9 +265,9 @@ impl<'a> Run<'a> {
         let plan = self.plan;
         let mut mismatches = plan.mismatches(snapshot, self.baseline.map(|it| &it.snapshot));
         // A service is restarted instead, which shows whether it processes the records again.
-        if let Some(baseline) = self
-            .baseline
-            .filter(|_| plan.service.is_none() && plan.expectation == Expectation::ExactlyOnce)
+        if let Some(baseline) = self.baseline
+            && plan.service.is_none()
+            && plan.expectation == Expectation::ExactlyOnce
         {
             let mut offsets = snapshot.offsets.clone();
             offsets.retain(|group, _| baseline.groups.contains(group));
@@ -265,7 +276,9 @@ impl<'a> Run<'a> {
         if self.baseline.is_none() && end == RunOutcome::Passed {
             self.require_coverage(snapshot, mismatches.is_empty()).await?;
         }
-        mismatches.retain(|mismatch| end == RunOutcome::Passed || !mismatch.is_incomplete());
+        if end != RunOutcome::Passed {
+            mismatches.retain(|mismatch| !mismatch.is_incomplete());
+        }
         if !mismatches.is_empty() {
             return Ok(RunOutcome::Violated(mismatches));
         }
@@ -305,11 +318,12 @@ impl<'a> Run<'a> {
                 check.from.iter().chain(&check.to).find(|topic| !topics.contains_key(*topic));
             unknown.map(|topic| format!("nothing to check: topic {topic} does not exist"))
         };
-        let Some(reason) = reason else { return Ok(()) };
+        let Some(mut reason) = reason else { return Ok(()) };
         let is_program = |role| matches!(role, ProcessRole::Program(_));
         let output = last_lines(&self.broker.log.events(), SHOWN_LINES, is_program);
-        Err(RunError::NothingToCheck(
-            output.lines().fold(reason, |text, line| text + "\n  | " + line),
-        ))
+        for line in output.lines() {
+            reason += &format!("\n  | {line}");
+        }
+        Err(RunError::NothingToCheck(reason))
     }
 }

@@ -69,14 +69,16 @@ struct Search<'a> {
 impl Rehearsal {
     /// Tries the fault points, or only the given schedule.
     pub async fn rehearse(&self, replayed: Option<&Schedule>) -> RehearsalReport {
-        let (mut report, has_printed, started) =
-            (RehearsalReport::default(), AtomicBool::new(false), Instant::now());
+        let mut report = RehearsalReport::default();
+        let has_printed = AtomicBool::new(false);
+        let started = Instant::now();
         let search =
             Search { rehearsal: self, report: &mut report, has_printed: &has_printed, started };
         let show_progress = async {
             loop {
                 sleep(PROGRESS_INTERVAL).await;
-                if !has_printed.swap(false, Ordering::Relaxed) {
+                let was_silent = !has_printed.swap(false, Ordering::Relaxed);
+                if was_silent {
                     (self.on_progress)(&format!(
                         "      still running after {}",
                         format_time(started.elapsed())
@@ -92,7 +94,8 @@ impl Rehearsal {
             result = search.run(replayed) => (result.err(), false),
             () = show_progress => (None, false),
         };
-        (report.error, report.is_stopped) = (error, is_stopped);
+        report.error = error;
+        report.is_stopped = is_stopped;
         if report.error.is_none() && report.violations.is_empty() {
             report.error = self.reason_for_no_test(&report).map(RunError::NothingTested);
         }
@@ -101,17 +104,21 @@ impl Rehearsal {
 
     fn reason_for_no_test(&self, report: &RehearsalReport) -> Option<&'static str> {
         let mut with_faults = report.runs.iter().filter(|run| !run.faults.is_empty()).peekable();
-        match with_faults.peek() {
-            Some(_) => with_faults
-                .all(|run| run.status != RunStatus::Passed)
-                .then_some("none of the faults had an effect"),
-            None if report.is_stopped => Some("the rehearsal was interrupted first"),
-            None if self.runs.is_some_and(|runs| runs <= report.runs.len() as u64) => None,
-            None if report.points == 0 && !report.runs.is_empty() && self.time.is_none() => {
-                Some("the run without faults has no fault points")
-            }
-            None => Some("the time limit expired first"),
+        if with_faults.peek().is_some() {
+            let has_tested = with_faults.any(|run| run.status == RunStatus::Passed);
+            return if has_tested { None } else { Some("none of the faults had an effect") };
         }
+        if report.is_stopped {
+            return Some("the rehearsal was interrupted first");
+        }
+        if self.runs.is_some_and(|runs| runs <= report.runs.len() as u64) {
+            // The user's limit allows only the runs without faults.
+            return None;
+        }
+        if report.points == 0 && !report.runs.is_empty() && self.time.is_none() {
+            return Some("the run without faults has no fault points");
+        }
+        Some("the time limit expired first")
     }
 }
 
@@ -144,7 +151,8 @@ impl Search<'_> {
         } else if !first.traffic.preset_topics.is_empty() {
             self.print("the program skipped its input, as with auto.offset.reset=latest, so its groups start with a committed offset of 0");
         }
-        if !self.record_baseline(&first) {
+        self.record_baseline(&first);
+        if first.outcome != RunOutcome::Passed {
             return Ok(None);
         }
         for dependency in plan.dependencies() {
@@ -158,19 +166,21 @@ impl Search<'_> {
         let baseline = Baseline::of(plan, &first);
         let is_reference = plan.expectation.compares_contents()
             || (plan.check.from.is_empty() && !plan.check.to.is_empty());
+        // Later runs are compared with the first, so its output must be reproducible.
         if is_reference && self.may_start(0) {
             let second = run(plan, &[], &baseline).await?;
             if let RunOutcome::Violated(mismatches) = &second.outcome {
                 return Err(RunError::Nondeterministic(summarize(mismatches)));
             }
-            if !self.record_baseline(&second) {
+            self.record_baseline(&second);
+            if second.outcome != RunOutcome::Passed {
                 return Ok(None);
             }
         }
         Ok(Some((baseline, points(&first.events, &first.traffic, PointSelection::of(plan)))))
     }
 
-    fn record_baseline(&mut self, result: &RunResult) -> bool {
+    fn record_baseline(&mut self, result: &RunResult) {
         self.print(&format!("run without faults: {:.1} s", result.duration.as_secs_f64()));
         let has_passed = result.outcome == RunOutcome::Passed;
         if !has_passed {
@@ -178,32 +188,27 @@ impl Search<'_> {
         }
         let status = if has_passed { RunStatus::Passed } else { RunStatus::Failed(0) };
         self.report.runs.push(RunRecord { faults: Vec::new(), status, duration: result.duration });
-        has_passed
     }
 
     async fn replay(&mut self, faults: &[Fault], baseline: &Baseline) -> Result<(), RunError> {
         let plan = &*self.rehearsal.plan;
+        let mut failed = 0;
         for tried in 1..=REPRODUCTION_RUNS {
             if !self.may_start(0) {
                 break;
             }
             let result = run(plan, faults, baseline).await?;
-            let violation = (result.outcome != RunOutcome::Passed)
-                .then(|| Violation::new(plan, faults, &result));
-            if let Some(violation) = violation.filter(|_| self.report.violations.is_empty()) {
-                self.report.violations.push(violation);
+            if result.outcome != RunOutcome::Passed {
+                failed += 1;
+                if self.report.violations.is_empty() {
+                    self.report.violations.push(Violation::new(plan, faults, &result));
+                }
             }
             self.record(faults, &result, 0, "");
-            let failed = self
-                .report
-                .runs
-                .iter()
-                .filter(|run| matches!(run.status, RunStatus::Failed(_)))
-                .count() as u32;
-            self.report
-                .violations
-                .iter_mut()
-                .for_each(|violation| violation.reproductions = (failed, tried));
+            if let Some(violation) = self.report.violations.first_mut() {
+                violation.reproduced = failed;
+                violation.attempts = tried;
+            }
         }
         Ok(())
     }
@@ -214,39 +219,48 @@ impl Search<'_> {
         baseline: Arc<Baseline>,
     ) -> Result<(), RunError> {
         let rehearsal = self.rehearsal;
-        (self.report.points, self.report.untried) = (points.len(), points.len());
+        self.report.points = points.len();
+        self.report.untried = points.len();
         self.print(&format!("{} fault points to try", points.len()));
         let has_limit = rehearsal.runs.is_some() || rehearsal.time.is_some();
-        let combined: Vec<Fault> =
-            points.iter().filter(|fault| has_limit && !is_slow(fault)).cloned().collect();
+        // Random combinations never run out, so only a search with a limit tries them.
+        let mut combined = Vec::new();
+        if has_limit {
+            combined.extend(points.iter().filter(|fault| !is_slow(fault)).cloned());
+        }
         let mut slow_points = points.iter().filter(|fault| is_slow(fault)).count();
-        let (mut untried, mut random) =
-            (VecDeque::from(points), fastrand::Rng::with_seed(rehearsal.seed));
+        let mut untried = VecDeque::from(points);
+        let mut random = fastrand::Rng::with_seed(rehearsal.seed);
         let mut in_flight = JoinSet::new();
         while self.report.violations.len() < rehearsal.violations_max {
-            while in_flight.len() < rehearsal.jobs
-                && self.may_start(in_flight.len())
-                && let Some(faults) = untried
-                    .pop_front()
-                    .map(|fault| vec![fault])
-                    .or_else(|| random_faults(&combined, &mut random))
-            {
-                let (plan, baseline) = (Arc::clone(&rehearsal.plan), Arc::clone(&baseline));
+            while in_flight.len() < rehearsal.jobs && self.may_start(in_flight.len()) {
+                let faults = match untried.pop_front() {
+                    Some(fault) => Some(vec![fault]),
+                    None => random_faults(&combined, &mut random),
+                };
+                let Some(faults) = faults else { break };
+                let plan = Arc::clone(&rehearsal.plan);
+                let baseline = Arc::clone(&baseline);
                 in_flight.spawn(async move {
                     run(&plan, &faults, &baseline).await.map(|result| (faults, result))
                 });
             }
             let Some(done) = in_flight.join_next().await else { break };
             let (faults, result) = done.map_err(|panic| RunError::Broker(panic.to_string()))??;
-            self.report.untried -= usize::from(faults.len() == 1);
-            slow_points -= usize::from(faults.iter().any(is_slow));
+            // A random combination has at least two faults.
+            if faults.len() == 1 {
+                self.report.untried -= 1;
+            }
+            if faults.iter().any(is_slow) {
+                slow_points -= 1;
+            }
             let estimate = self.estimate(slow_points);
             if result.outcome == RunOutcome::Passed {
                 self.record(&faults, &result, 0, &estimate);
                 continue;
             }
             if let (RunOutcome::Hung(_), [hung]) = (&result.outcome, &*faults) {
-                // The other faults of this kind probably take as long.
+                // The other faults of this kind probably take as long, so they are tried last.
                 untried.make_contiguous().sort_by_key(|fault| kind_of(fault) == kind_of(hung));
             }
             let violation = Violation::new(&rehearsal.plan, &faults, &result);
@@ -299,13 +313,14 @@ impl Search<'_> {
                 at += 1;
             }
         }
-        while violation.reproductions.1 < REPRODUCTION_RUNS {
-            let count = (*jobs).min((REPRODUCTION_RUNS - violation.reproductions.1) as usize);
-            for rerun in join_all((0..count).map(|_| run(plan, &violation.faults, baseline))).await
-            {
-                violation.reproductions.0 +=
-                    u32::from(rerun?.outcome.kind() == result.outcome.kind());
-                violation.reproductions.1 += 1;
+        while violation.attempts < REPRODUCTION_RUNS {
+            let count = (*jobs).min((REPRODUCTION_RUNS - violation.attempts) as usize);
+            let reruns = join_all((0..count).map(|_| run(plan, &violation.faults, baseline))).await;
+            for rerun in reruns {
+                if rerun?.outcome.kind() == result.outcome.kind() {
+                    violation.reproduced += 1;
+                }
+                violation.attempts += 1;
             }
         }
         violation.save(plan, save, &result);
@@ -329,7 +344,8 @@ impl Search<'_> {
             status,
             duration: result.duration,
         });
-        let (number, seconds) = (self.report.runs.len(), result.duration.as_secs_f64());
+        let number = self.report.runs.len();
+        let seconds = result.duration.as_secs_f64();
         self.print(&format!(
             "{number:>4}  {}: {text} ({seconds:.1} s{estimate})",
             describe_faults(faults)

@@ -46,9 +46,15 @@ pub(super) fn page(
     let mut builder =
         TimelineBuilder::new(Timeline { facts, ..Timeline::new(title) }, &result.traffic);
     builder.has_process_lanes = plan.service.is_some();
-    result.process_events.iter().for_each(|event| builder.add_process_event(event));
-    result.events.iter().for_each(|timed| builder.add_event(timed, schedule));
-    result.traffic.exchanges.iter().for_each(|exchange| builder.add_exchange(exchange));
+    for event in &result.process_events {
+        builder.add_process_event(event);
+    }
+    for event in &result.events {
+        builder.add_event(event, schedule);
+    }
+    for exchange in &result.traffic.exchanges {
+        builder.add_exchange(exchange);
+    }
     let TimelineBuilder { mut timeline, first_fault, .. } = builder;
     let found_by = match result.outcome {
         RunOutcome::Violated(_) => plan.expectation.name(),
@@ -81,15 +87,14 @@ struct TimelineBuilder<'a> {
 impl<'a> TimelineBuilder<'a> {
     fn new(mut timeline: Timeline, traffic: &'a Traffic) -> Self {
         let broker = timeline.lane(LaneKind::Broker, "broker", "");
-        let (clients, partitions, in_flight) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         Self {
             timeline,
             traffic,
             has_process_lanes: false,
             broker,
-            clients,
-            partitions,
-            in_flight,
+            clients: BTreeMap::new(),
+            partitions: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             last_requests: BTreeMap::new(),
             first_fault: None,
         }
@@ -113,7 +118,8 @@ impl<'a> TimelineBuilder<'a> {
     }
 
     fn add_event(&mut self, TimedEvent { at_us, event }: &TimedEvent, schedule: &Schedule) {
-        let (at_us, broker) = (*at_us, self.broker);
+        let at_us = *at_us;
+        let broker = self.broker;
         match event {
             Event::Request(request) => {
                 let client = self.client(request);
@@ -143,37 +149,40 @@ impl<'a> TimelineBuilder<'a> {
                 self.timeline.steps[step].is_minor = is_minor;
                 self.timeline.steps[step].answer_to = self.in_flight.remove(&key_of(request));
             }
-            Event::Fault { fault } => {
-                let at = usize::try_from(*fault).unwrap_or_default().checked_sub(1);
-                let fault = at.and_then(|at| {
-                    schedule.faults.iter().filter(|it| dependency_of(it).is_none()).nth(at)
-                });
-                let text =
-                    fault.map_or_else(|| "injected fault".to_owned(), descriptions::describe_fault);
-                let dropped = fault
-                    .filter(|it| matches!(kind_of(it), "drop" | "kill" | "crash"))
-                    .and_then(|it| it.at.request.as_deref());
-                if let Some(trip) = dropped.and_then(|api| {
-                    self.timeline.steps[*self.last_requests.get(api)?].trip.as_mut()
-                }) {
-                    trip.fate = DeliveryStatus::Lost;
-                }
-                let step = self.timeline.note(at_us, broker, StepKind::Fault, text);
-                self.first_fault.get_or_insert(step);
-            }
+            Event::Fault { fault } => self.add_fault(at_us, *fault, schedule),
             Event::Held { at } => self.note(at_us, StepKind::Note, format!("is held at {at}")),
             Event::Continued => self.note(at_us, StepKind::Note, "resumes".to_owned()),
             Event::Crashed => self.note(at_us, StepKind::Crash, "crashes".to_owned()),
             Event::Ready => self.note(at_us, StepKind::Ready, "is ready".to_owned()),
             Event::Offsets { topic, partition, last_stable, end } => {
                 let lane = self.partition(format!("{topic}-{partition}"));
-                let (last_stable, end) = (*last_stable, *end);
+                let last_stable = *last_stable;
+                let end = *end;
                 self.timeline.offsets.push(PartitionOffsets { at_us, lane, last_stable, end });
             }
             Event::Advanced { ms } => {
                 self.note(at_us, StepKind::Note, format!("clock advances by {} s", ms / 1_000));
             }
         }
+    }
+
+    fn add_fault(&mut self, at_us: u64, number: u64, schedule: &Schedule) {
+        // The injector numbers its faults from 1, and does not know those at dependencies.
+        let at_broker = schedule.faults.iter().filter(|fault| dependency_of(fault).is_none());
+        let mut text = "injected fault".to_owned();
+        if let Some((_, fault)) = (1..).zip(at_broker).find(|(nth, _)| *nth == number) {
+            text = descriptions::describe_fault(fault);
+            // The broker never handled the request that triggered such a fault.
+            if matches!(kind_of(fault), "drop" | "kill" | "crash")
+                && let Some(api) = fault.at.request.as_deref()
+                && let Some(&request) = self.last_requests.get(api)
+                && let Some(trip) = &mut self.timeline.steps[request].trip
+            {
+                trip.fate = DeliveryStatus::Lost;
+            }
+        }
+        let step = self.timeline.note(at_us, self.broker, StepKind::Fault, text);
+        self.first_fault.get_or_insert(step);
     }
 
     fn add_exchange(&mut self, exchange: &Exchange) {
@@ -224,11 +233,12 @@ impl<'a> TimelineBuilder<'a> {
     }
 
     fn client(&mut self, request: &RequestInfo) -> LaneId {
-        let process = self.traffic.senders.get(&key_of(request)).filter(|_| self.has_process_lanes);
-        self.lane(process.map_or_else(
-            || request.client.to_string(),
-            |number| ProcessRole::Program(*number).to_string(),
-        ))
+        if self.has_process_lanes
+            && let Some(number) = self.traffic.senders.get(&key_of(request))
+        {
+            return self.lane(ProcessRole::Program(*number).to_string());
+        }
+        self.lane(request.client.to_string())
     }
 
     fn lane(&mut self, name: String) -> LaneId {
@@ -254,24 +264,16 @@ fn request_label(request: &RequestInfo, write: Option<&Write>) -> String {
             let key = |record| {
                 MatchKey::Key.extract(&record).map_or("no key".to_owned(), |key| abbreviate(&key))
             };
-            format!(
-                ": {}",
-                list(batches.iter().map(|sent| format!(
-                    "{} to {}",
-                    list(sent.records().map(key)),
-                    sent.partition
-                )))
-            )
+            let batches = batches.iter().map(|sent| {
+                let keys = list(sent.records().map(key));
+                format!("{keys} to {}", sent.partition)
+            });
+            format!(": {}", list(batches))
         }
         Some(WriteContents::Offsets(offsets)) => {
-            format!(
-                ": {}",
-                list(
-                    offsets
-                        .iter()
-                        .map(|(partition, offset)| format!("offset {offset} of {partition}"))
-                )
-            )
+            let offsets =
+                offsets.iter().map(|(partition, offset)| format!("offset {offset} of {partition}"));
+            format!(": {}", list(offsets))
         }
         Some(WriteContents::EndTxn { is_commit }) => {
             format!(": {}", if *is_commit { "commit" } else { "abort" })

@@ -24,8 +24,10 @@ pub(super) struct Violation {
     pub(super) diagnosis: Diagnosis,
     /// The output that shows what went wrong, if any.
     pub(super) output: String,
-    /// The number of runs with these faults that failed in this way, and the number of all.
-    pub(super) reproductions: (u32, u32),
+    /// The number of runs with these faults.
+    pub(super) attempts: u32,
+    /// The number of those runs that failed in this way.
+    pub(super) reproduced: u32,
     /// The faults of the other runs that failed for the same cause.
     pub(super) other_faults: Vec<String>,
     /// The saved schedule, or the reason why it was not saved.
@@ -49,7 +51,7 @@ impl Violation {
             RunOutcome::Violated(_) if !faults.is_empty() => String::new(),
             _ => program(),
         };
-        let hint = faults.is_empty().then(|| hint_for_baseline(plan, result)).flatten();
+        let hint = if faults.is_empty() { hint_for_baseline(plan, result) } else { None };
         Self {
             outcome: result.outcome.clone(),
             faults: faults.to_vec(),
@@ -60,7 +62,8 @@ impl Violation {
                 diagnose(plan, faults, result)
             },
             output,
-            reproductions: (1, 1),
+            attempts: 1,
+            reproduced: 1,
             other_faults: Vec::new(),
             file: None,
             hint,
@@ -70,9 +73,10 @@ impl Violation {
     /// Returns the outcome and the faults in one line.
     pub(super) fn title(&self) -> String {
         let outcome = describe_outcome(&self.outcome);
-        match self.faults.is_empty() {
-            true => format!("the run without faults failed: {outcome}"),
-            false => format!("{outcome}: {}", describe_faults(&self.faults)),
+        if self.faults.is_empty() {
+            format!("the run without faults failed: {outcome}")
+        } else {
+            format!("{outcome}: {}", describe_faults(&self.faults))
         }
     }
 
@@ -127,7 +131,7 @@ impl Violation {
         self.file = Some(Ok(file.clone()));
         let schedule = Schedule {
             title: self.title(),
-            came_in: Some(self.reproductions),
+            came_in: Some((self.reproduced, self.attempts)),
             command: plan.command.clone(),
             directory: Some(plan.directory.clone()),
             options: plan.options.clone(),

@@ -105,12 +105,15 @@ impl WorkDir {
     /// Provides a path. A program may need the files around it, so its top directory is linked.
     /// For other paths, only the named file or directory is provided.
     fn provide_path(&self, path: &str) -> io::Result<()> {
-        if !self.provided.lock().unwrap_or_else(PoisonError::into_inner).insert(path.to_owned()) {
+        let is_new =
+            self.provided.lock().unwrap_or_else(PoisonError::into_inner).insert(path.to_owned());
+        if !is_new {
             return Ok(());
         }
         let names_program = is_program(&self.origin.join(path));
         let mut components = Path::new(path).components().peekable();
-        let (mut entry, mut parents) = (PathBuf::new(), 0);
+        let mut entry = PathBuf::new();
+        let mut parents = 0;
         while let Some(component) = components.next() {
             match component {
                 Component::CurDir => continue,
@@ -122,7 +125,8 @@ impl WorkDir {
                 Component::Normal(name) => entry.push(name),
                 _ => break,
             }
-            let (source, target) = (self.origin.join(&entry), self.path.join(&entry));
+            let source = self.origin.join(&entry);
+            let target = self.path.join(&entry);
             let is_pattern =
                 |next: &Component<'_>| next.as_os_str().to_string_lossy().contains(['*', '?']);
             if !source.exists() || target.is_symlink() {

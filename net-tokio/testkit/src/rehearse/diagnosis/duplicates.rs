@@ -23,7 +23,8 @@ impl<'a> Examination<'a> {
 
     /// Returns the writes of a Produce request's transaction: those of its producer up to EndTxn.
     pub(super) fn transaction_of(&self, index: usize) -> Vec<&'a Write> {
-        let (writes, produce) = (self.writes(), &self.writes()[index]);
+        let writes = self.writes();
+        let produce = &self.writes()[index];
         let is_own =
             |it: &&Write| it.process == produce.process && it.request.id == produce.request.id;
         let is_boundary = |it: &Write| {
@@ -42,21 +43,23 @@ impl<'a> Examination<'a> {
         own
     }
 
+    /// Returns whether a record is committed output and has this name.
+    pub(super) fn is_output_named(&self, found: &ScannedRecord, name: &str) -> bool {
+        let topic = found.partition.topic.as_str();
+        found.is_committed()
+            && found.is_in(&self.plan.check.to)
+            && self.plan.name_of(topic, &found.record).as_deref() == Some(name)
+    }
+
     pub(super) fn explain_duplicate(&mut self, name: &str) -> Option<Cause> {
-        let (plan, writes) = (self.plan, self.writes());
-        let is_copy = |it: &&ScannedRecord| {
-            it.is_committed()
-                && it.is_in(&plan.check.to)
-                && plan.name_of(it.partition.topic.as_str(), &it.record).as_deref() == Some(name)
-        };
-        let mut copies: Vec<_> = self
-            .result
-            .snapshot
-            .records
-            .iter()
-            .filter(is_copy)
-            .map(|it| (self.writer_of(it), it))
-            .collect();
+        let plan = self.plan;
+        let writes = self.writes();
+        let mut copies = Vec::new();
+        for record in &self.result.snapshot.records {
+            if self.is_output_named(record, name) {
+                copies.push((self.writer_of(record), record));
+            }
+        }
         copies.sort_by_key(|(writer, _)| *writer);
         for (writer, ScannedRecord { partition, offset, is_transactional, .. }) in
             copies.iter().rev().take(FACTS_MAX).rev()
@@ -76,21 +79,25 @@ impl<'a> Examination<'a> {
         if one.is_transactional && other.is_transactional {
             return self.explain_two_transactions(first?, last?);
         }
-        let (first, last) = (&writes[first?], &writes[last?]);
+        let first = &writes[first?];
+        let last = &writes[last?];
         if first.process == last.process && first.is_response_lost {
             self.evidence.push(describe(first));
+            // The broker would have deduplicated the retry of an idempotent producer.
             return (one.producer_id < 0).then_some(Cause::NoIdempotence);
         }
         let failed_commit = writes.iter().find(|it| it.offsets().is_some() && !it.has_succeeded());
         self.evidence.extend(failed_commit.map(describe));
         let has_redelivery = self.add_redeliveries();
-        (has_redelivery || failed_commit.is_some() || first.process != last.process).then_some(
-            if plan.check.from.is_empty() { Cause::SentAgain } else { Cause::NoTransactions },
-        )
+        if !has_redelivery && failed_commit.is_none() && first.process == last.process {
+            return None;
+        }
+        Some(if plan.check.from.is_empty() { Cause::SentAgain } else { Cause::NoTransactions })
     }
 
     fn explain_two_transactions(&mut self, first: usize, last: usize) -> Option<Cause> {
-        let (transaction, second) = (self.transaction_of(first), &self.writes()[last]);
+        let transaction = self.transaction_of(first);
+        let second = &self.writes()[last];
         if transaction.iter().any(|write| std::ptr::eq(*write, second)) {
             self.evidence.push("both are in the same transaction".to_owned());
             return None;
@@ -99,8 +106,11 @@ impl<'a> Examination<'a> {
             self.evidence.push("the first transaction had no offsets".to_owned());
             let outside = self.writes()[first..].iter().find(|it| it.request.api == "OffsetCommit");
             self.evidence.extend(outside.map(describe));
-            return Some(Cause::OffsetsOutsideTransaction)
-                .filter(|_| !self.plan.check.from.is_empty());
+            // A program without input has no offsets to commit.
+            if self.plan.check.from.is_empty() {
+                return None;
+            }
+            return Some(Cause::OffsetsOutsideTransaction);
         }
         let end = transaction
             .iter()
@@ -121,9 +131,10 @@ impl<'a> Examination<'a> {
             return Some(Cause::ResetWhileBlocked);
         }
         let during = self.writes()[first].at_us..end.at_us;
-        let mut assignments =
-            traffic.processes.get(&end.process).into_iter().flat_map(|it| &it.assignments_us);
-        if end.process == second.process && assignments.any(|at_us| during.contains(at_us)) {
+        let has_rejoined = traffic.processes.get(&end.process).is_some_and(|process| {
+            process.assignments_us.iter().any(|at_us| during.contains(at_us))
+        });
+        if end.process == second.process && has_rejoined {
             self.evidence.push(format!(
                 "the process rejoined its group before {} committed the first transaction",
                 label(end)

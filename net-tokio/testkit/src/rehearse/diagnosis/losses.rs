@@ -18,6 +18,10 @@ fn name(record: &Record) -> String {
         .map_or("a record".to_owned(), |key| format!("`{}`", abbreviate(&key)))
 }
 
+fn is_successful_commit(write: &Write) -> bool {
+    matches!(write.contents, WriteContents::EndTxn { is_commit: true }) && write.has_succeeded()
+}
+
 impl<'a> Examination<'a> {
     /// Looks for a batch that the broker acknowledged as a retry of a different batch.
     pub(super) fn explain_reused_sequence(&mut self) -> Option<Cause> {
@@ -28,23 +32,25 @@ impl<'a> Examination<'a> {
             .iter()
             .map(|it| ((&it.partition, it.offset), &it.record))
             .collect();
-        let fact = self.writes().iter().find_map(|write| {
-            write.batches().iter().find_map(|sent| {
-                let (offset, record) = (sent.base_offset?, sent.records().next()?);
-                let stored = log.get(&(&sent.partition, offset))?;
-                ((&stored.key, &stored.value) != (&record.key, &record.value)).then(|| {
-                    format!(
-                        "{} sent {} with sequence {}, which the producer had used for {}, so the broker acknowledged it as a retry without writing it",
-                        label(write),
-                        name(&record),
-                        sent.batch.header().base_sequence,
-                        name(stored)
-                    )
-                })
-            })
-        })?;
-        self.evidence.push(fact);
-        Some(Cause::SequenceReused)
+        for write in self.writes() {
+            for sent in write.batches() {
+                let Some(offset) = sent.base_offset else { continue };
+                let Some(record) = sent.records().next() else { continue };
+                let Some(stored) = log.get(&(&sent.partition, offset)) else { continue };
+                if stored.key == record.key && stored.value == record.value {
+                    continue;
+                }
+                self.evidence.push(format!(
+                    "{} sent {} with sequence {}, which the producer had used for {}, so the broker acknowledged it as a retry without writing it",
+                    label(write),
+                    name(&record),
+                    sent.batch.header().base_sequence,
+                    name(stored)
+                ));
+                return Some(Cause::SequenceReused);
+            }
+        }
+        None
     }
 
     /// Looks for a record that was sent and never committed, if the check command failed.
@@ -53,20 +59,15 @@ impl<'a> Examination<'a> {
         let committed = self.result.snapshot.records.iter().filter(|it| it.is_committed());
         let written: BTreeSet<_> =
             committed.map(|it| (it.partition.topic.as_str(), it.record.key.clone())).collect();
-        let is_abandoned = |sent: &SentBatch, record: &Record| {
-            !written.contains(&(sent.partition.topic.as_str(), record.key.clone()))
+        let abandoned_record = |write: &Write| {
+            write.batches().iter().find_map(|sent| {
+                let topic = sent.partition.topic.as_str();
+                sent.records().find(|record| !written.contains(&(topic, record.key.clone())))
+            })
         };
-        let (index, record) =
-            self.writes().iter().enumerate().rev().find_map(|(index, write)| {
-                Some((
-                    index,
-                    write
-                        .batches()
-                        .iter()
-                        .find_map(|sent| sent.records().find(|it| is_abandoned(sent, it)))?,
-                ))
-            })?;
+        let index = self.writes().iter().rposition(|write| abandoned_record(write).is_some())?;
         let attempt = &self.writes()[index];
+        let record = abandoned_record(attempt)?;
         self.evidence.push(format!(
             "{} is in no topic; its last attempt was this: {}",
             name(&record),
@@ -86,55 +87,80 @@ impl<'a> Examination<'a> {
 
     /// Returns the position among the writes of the first successful commit that passes an input record.
     fn commit_past(&self, input: &ScannedRecord) -> Option<usize> {
-        let passes = |write: &Write| {
-            write
-                .offsets()
-                .and_then(|it| it.get(&input.partition))
-                .is_some_and(|next| *next > input.offset)
+        for (index, write) in self.writes().iter().enumerate() {
+            let Some(offsets) = write.offsets() else { continue };
+            let Some(&next) = offsets.get(&input.partition) else { continue };
+            if next <= input.offset || !write.has_succeeded() {
+                continue;
+            }
+            // The offsets of a transaction take effect only if it commits.
+            if write.request.id.is_none()
+                || self.transaction_of(index).into_iter().any(is_successful_commit)
+            {
+                return Some(index);
+            }
+        }
+        None
+    }
+
+    /// Returns the position among the writes of the last attempt to write a missing record.
+    fn last_attempt(&self, name: &str) -> Option<usize> {
+        let has_record = |sent: &SentBatch| {
+            let topic = sent.partition.topic.as_str();
+            self.plan.check.to.iter().any(|to| to == topic)
+                && sent.records().any(|it| self.plan.name_of(topic, &it).as_deref() == Some(name))
         };
-        let has_committed = |index: usize| {
-            let is_commit = |it: &&Write| {
-                matches!(it.contents, WriteContents::EndTxn { is_commit: true })
-                    && it.has_succeeded()
-            };
-            self.writes()[index].request.id.is_none()
-                || self.transaction_of(index).iter().any(is_commit)
-        };
-        let mut writes = self.writes().iter().enumerate();
-        writes
-            .find(|(index, write)| passes(write) && write.has_succeeded() && has_committed(*index))
-            .map(|(index, _)| index)
+        for (index, write) in self.writes().iter().enumerate().rev() {
+            if !write.batches().iter().any(has_record) {
+                continue;
+            }
+            // An attempt that was committed concerns another record of the same name.
+            let records = &self.result.snapshot.records;
+            let is_committed = records
+                .iter()
+                .any(|it| self.is_output_named(it, name) && self.writer_of(it) == Some(index));
+            if !is_committed {
+                return Some(index);
+            }
+        }
+        None
+    }
+
+    /// Returns the committed records of all topics that have this match key.
+    fn committed_with_key(&self, key: &str) -> Vec<&'a ScannedRecord> {
+        let committed = self.result.snapshot.records.iter().filter(|it| it.is_committed());
+        committed
+            .filter(|it| self.plan.check.by.extract(&it.record).as_deref() == Some(key))
+            .collect()
+    }
+
+    /// Returns the input of a missing record, if its name identifies exactly one.
+    fn input_of(&self, name: &str) -> Option<&'a ScannedRecord> {
+        if self.plan.expectation.compares_contents() {
+            return None;
+        }
+        let mut inputs = self.committed_with_key(name);
+        inputs.retain(|record| record.is_in(&self.plan.check.from));
+        if let [only] = inputs[..] { Some(only) } else { None }
+    }
+
+    /// Returns the copy that was written to another topic, such as a dead letter topic, after the write
+    /// `attempt` had failed.
+    fn written_elsewhere(&self, name: &str, attempt: usize) -> Option<&'a ScannedRecord> {
+        if self.writes()[attempt].has_succeeded() {
+            return None;
+        }
+        self.committed_with_key(name).into_iter().find(|record| {
+            !record.is_in(&self.plan.check.from)
+                && !record.is_in(&self.plan.check.to)
+                && self.writer_of(record).is_some_and(|writer| writer > attempt)
+        })
     }
 
     pub(super) fn explain_loss(&mut self, name: &str) -> Option<Cause> {
-        let (plan, writes) = (self.plan, self.writes());
-        let has_record = |sent: &SentBatch| {
-            let topic = sent.partition.topic.as_str();
-            plan.check.to.iter().any(|to| to == topic)
-                && sent.records().any(|it| plan.name_of(topic, &it).as_deref() == Some(name))
-        };
-        let records = &self.result.snapshot.records;
-        // If other records have the same name, only an attempt that was not committed concerns this one.
-        let is_committed = |index: usize| {
-            records.iter().any(|it| {
-                it.is_committed()
-                    && plan.name_of(it.partition.topic.as_str(), &it.record).as_deref()
-                        == Some(name)
-                    && it.is_in(&plan.check.to)
-                    && self.writer_of(it) == Some(index)
-            })
-        };
-        let attempt = (0..writes.len()).rfind(|index| {
-            writes[*index].batches().iter().any(has_record) && !is_committed(*index)
-        });
-        let mut inputs = records.iter().filter(|it| {
-            it.is_committed()
-                && it.is_in(&plan.check.from)
-                && plan.check.by.extract(&it.record).as_deref() == Some(name)
-        });
-        let input = inputs
-            .next()
-            .filter(|_| inputs.next().is_none() && !plan.expectation.compares_contents());
+        let writes = self.writes();
+        let attempt = self.last_attempt(name);
+        let input = self.input_of(name);
         let commit = input.and_then(|input| self.commit_past(input));
         self.evidence.push(match attempt {
             Some(index) => {
@@ -142,7 +168,9 @@ impl<'a> Examination<'a> {
             }
             None => "no Produce request had it".to_owned(),
         });
-        if let Some((input, commit)) = input.zip(commit) {
+        if let Some(input) = input
+            && let Some(commit) = commit
+        {
             self.evidence.push(format!(
                 "{} committed past its input, offset {} of {}",
                 label(&writes[commit]),
@@ -150,43 +178,28 @@ impl<'a> Examination<'a> {
                 input.partition
             ));
         }
-        let elsewhere = records.iter().find(|it| {
-            it.is_committed()
-                && !it.is_in(&plan.check.from)
-                && !it.is_in(&plan.check.to)
-                && plan.check.by.extract(&it.record).as_deref() == Some(name)
-                && self.writer_of(it).zip(attempt).is_some_and(|(writer, attempt)| {
-                    writer > attempt && !writes[attempt].has_succeeded()
-                })
-        });
-        if let Some(record) = elsewhere {
+        let Some(attempt) = attempt else { return self.explain_unsent(commit) };
+        if let Some(record) = self.written_elsewhere(name, attempt) {
             self.evidence.push(format!(
                 "it was then written to offset {} of {}",
                 record.offset, record.partition
             ));
             return Some(Cause::WrittenElsewhere);
         }
-        match attempt {
-            Some(index) => self.explain_failed_attempt(index, commit),
-            None => self.explain_unsent(commit),
-        }
+        self.explain_failed_attempt(attempt, commit)
     }
 
     /// Explains a record that was last sent in the write `index`. `commit` is the write that passed
     /// its input, if known.
     fn explain_failed_attempt(&mut self, index: usize, commit: Option<usize>) -> Option<Cause> {
-        let (plan, writes) = (self.plan, self.writes());
+        let plan = self.plan;
+        let writes = self.writes();
         let attempt = &writes[index];
         if attempt.request.id.is_some() {
-            let end = self.transaction_of(index).last().copied();
-            let is_committed = end.is_some_and(|it| {
-                matches!(it.contents, WriteContents::EndTxn { is_commit: true })
-                    && it.has_succeeded()
-            });
-            if is_committed {
-                self.evidence.extend(
-                    end.map(|end| format!("{} committed its transaction without it", label(end))),
-                );
+            if let Some(end) = self.transaction_of(index).last()
+                && is_successful_commit(end)
+            {
+                self.evidence.push(format!("{} committed its transaction without it", label(end)));
                 // aiokafka reports no software name, so only its default client id identifies it.
                 let is_aiokafka = attempt.request.client.starts_with("aiokafka");
                 return Some(if is_aiokafka {
@@ -203,24 +216,27 @@ impl<'a> Examination<'a> {
                 Cause::SkippedAfterAbort
             });
         }
-        let is_retriable =
-            attempt.response.is_some_and(|(_, code)| code == ErrorCode::NotEnoughReplicas.code())
-                && !plan.check.from.is_empty();
-        let failed_us = attempt.response.map(|(at_us, _)| at_us);
-        match (commit.map(|commit| writes[commit].at_us), failed_us) {
-            (Some(committed_us), Some(failed_us)) if committed_us < failed_us => {
-                Some(Cause::CommitBeforeOutput)
+        let has_input = !plan.check.from.is_empty();
+        let was_replaced = self.was_replaced(attempt.process);
+        let Some((response_us, code)) = attempt.response else {
+            if !was_replaced {
+                return Some(Cause::IgnoredSendError);
             }
-            // The producer may still have been retrying.
-            _ if is_retriable && self.was_replaced(attempt.process) => {
-                Some(Cause::CommitBeforeOutput)
-            }
-            (_, None) if self.was_replaced(attempt.process) && plan.check.from.is_empty() => {
-                Some(Cause::CommitBeforeSideEffect)
-            }
-            (_, None) if self.was_replaced(attempt.process) => Some(Cause::CommitBeforeOutput),
-            _ => Some(Cause::IgnoredSendError).filter(|_| !attempt.has_succeeded()),
+            // The process ended with the request in flight, and its successor skipped the record.
+            return Some(if has_input {
+                Cause::CommitBeforeOutput
+            } else {
+                Cause::CommitBeforeSideEffect
+            });
+        };
+        if commit.is_some_and(|commit| writes[commit].at_us < response_us) {
+            return Some(Cause::CommitBeforeOutput);
         }
+        if code == ErrorCode::NotEnoughReplicas.code() && has_input && was_replaced {
+            // The producer may still have been retrying.
+            return Some(Cause::CommitBeforeOutput);
+        }
+        if attempt.has_succeeded() { None } else { Some(Cause::IgnoredSendError) }
     }
 
     /// Explains a record that was never sent. `commit` is the write that passed its input, if known.
@@ -235,11 +251,10 @@ impl<'a> Examination<'a> {
             return Some(Cause::CommitBeforeOutput);
         }
         let failed = writes[..commit].iter().rfind(|it| !it.has_succeeded() || it.is_response_lost);
-        self.evidence.extend(failed.map(|failed| format!("before that, {}", describe(failed))));
-        Some(if self.add_aborted_output() {
-            Cause::SkippedAfterAbort
-        } else {
-            Cause::SkippedRecord
-        })
+        if let Some(failed) = failed {
+            self.evidence.push(format!("before that, {}", describe(failed)));
+        }
+        let has_abort = self.add_aborted_output();
+        Some(if has_abort { Cause::SkippedAfterAbort } else { Cause::SkippedRecord })
     }
 }

@@ -88,14 +88,14 @@ impl<'a> Examination<'a> {
 
     fn explain_mismatch(&mut self, first: &Mismatch, all: &[Mismatch]) -> Option<Cause> {
         // A reused sequence loses one record and duplicates another, and the loss shows the cause.
-        if let Some(cause) = self.explain_reused_sequence() {
-            return Some(cause);
+        let mut cause = self.explain_reused_sequence();
+        // Reading aborted input adds output, so it cannot explain a run that only lost records.
+        let has_only_losses = all.iter().all(|mismatch| mismatch.kind() == "missing");
+        if cause.is_none() && !has_only_losses {
+            cause = self.explain_aborted_input();
         }
-        let is_loss = |mismatch: &Mismatch| mismatch.kind() == "missing";
-        if let Some(cause) =
-            (!all.iter().all(is_loss)).then(|| self.explain_aborted_input()).flatten()
-        {
-            return Some(cause);
+        if cause.is_some() {
+            return cause;
         }
         match first {
             Mismatch::Duplicate { name, .. } => self.explain_duplicate(name),
@@ -112,26 +112,24 @@ impl<'a> Examination<'a> {
 
     /// Looks for a process that was sent an aborted input record as if it were committed.
     fn explain_aborted_input(&mut self) -> Option<Cause> {
-        let is_aborted_input = |it: &&ScannedRecord| {
-            it.outcome != TxnOutcome::Committed && it.is_in(&self.plan.check.from)
-        };
-        let (record, number) =
-            self.result.snapshot.records.iter().filter(is_aborted_input).find_map(|record| {
-                let mut processes = self.result.traffic.processes.iter();
-                let (number, _) = processes.find(|(_, process)| {
-                    process.uncommitted_reads.contains(record.partition.topic.as_str())
-                        && process
-                            .fetched
-                            .get(&record.partition)
-                            .is_some_and(|(first, last)| (*first..*last).contains(&record.offset))
-                })?;
-                Some((record, number))
-            })?;
-        let ScannedRecord { partition, offset, .. } = record;
-        self.evidence.push(format!(
-            "process {number} fetched offset {offset} of {partition}, which is in an aborted transaction, with read_uncommitted"
-        ));
-        Some(Cause::ReadUncommitted)
+        for record in &self.result.snapshot.records {
+            if record.is_committed() || !record.is_in(&self.plan.check.from) {
+                continue;
+            }
+            let ScannedRecord { partition, offset, .. } = record;
+            for (number, process) in &self.result.traffic.processes {
+                let Some(&(first, last)) = process.fetched.get(partition) else { continue };
+                if (first..last).contains(offset)
+                    && process.uncommitted_reads.contains(partition.topic.as_str())
+                {
+                    self.evidence.push(format!(
+                        "process {number} fetched offset {offset} of {partition}, which is in an aborted transaction, with read_uncommitted"
+                    ));
+                    return Some(Cause::ReadUncommitted);
+                }
+            }
+        }
+        None
     }
 
     /// Adds the input that one process received and the next received again. Returns whether there is any.
@@ -139,15 +137,14 @@ impl<'a> Examination<'a> {
         let processes = &self.result.traffic.processes;
         let mut facts = Vec::new();
         for (later, traffic) in processes {
-            for (partition, (resumed, _)) in traffic
-                .fetched
-                .iter()
-                .filter(|(it, _)| self.plan.check.from.iter().any(|from| from == it.topic.as_str()))
-            {
-                let mut earlier = processes.range(..later).rev();
-                if let Some((earlier, _)) = earlier.find(|(_, it)| {
-                    it.fetched.get(partition).is_some_and(|(_, last)| last > resumed)
-                }) {
+            for (partition, (resumed, _)) in &traffic.fetched {
+                if !self.plan.check.from.iter().any(|from| from == partition.topic.as_str()) {
+                    continue;
+                }
+                let earlier = processes.range(..later).rfind(|(_, process)| {
+                    process.fetched.get(partition).is_some_and(|(_, last)| last > resumed)
+                });
+                if let Some((earlier, _)) = earlier {
                     facts.push(format!("process {later} resumed {partition} at offset {resumed}, which process {earlier} had already fetched"));
                 }
             }
@@ -163,23 +160,20 @@ impl<'a> Examination<'a> {
         let aborted = records
             .iter()
             .find(|it| it.outcome == TxnOutcome::Aborted && !it.is_in(&self.plan.check.from));
-        self.evidence.extend(aborted.map(|it| {
-            format!(
-                "the transaction that wrote offset {} of {} was aborted",
-                it.offset, it.partition
-            )
-        }));
-        let abort = self
+        if let Some(ScannedRecord { offset, partition, .. }) = aborted {
+            self.evidence.push(format!(
+                "the transaction that wrote offset {offset} of {partition} was aborted"
+            ));
+            return true;
+        }
+        // A transaction whose Produce request failed may have left no record in the log.
+        let failed = self
             .writes()
             .iter()
             .find(|it| it.request.id.is_some() && !it.batches().is_empty() && !it.has_succeeded());
-        let abort = abort.filter(|_| aborted.is_none());
-        self.evidence.extend(
-            abort.map(|write| {
-                format!("a transaction did not commit as a whole: {}", describe(write))
-            }),
-        );
-        aborted.is_some() || abort.is_some()
+        let Some(write) = failed else { return false };
+        self.evidence.push(format!("a transaction did not commit as a whole: {}", describe(write)));
+        true
     }
 
     fn explain_wrong_value(&mut self) -> Option<Cause> {
@@ -194,10 +188,10 @@ impl<'a> Examination<'a> {
         }
         let is_transactional =
             self.writes().iter().any(|it| matches!(it.contents, WriteContents::EndTxn { .. }));
-        match is_transactional {
-            true => (has_abort || has_restart).then_some(Cause::StateOutsideTransaction),
-            false => None,
+        if is_transactional && (has_abort || has_restart) {
+            return Some(Cause::StateOutsideTransaction);
         }
+        None
     }
 
     /// Looks for a request that a dependency executed once before a fault, and again after it. One
@@ -205,28 +199,35 @@ impl<'a> Examination<'a> {
     fn explain_repeated_request(&mut self) -> Option<Cause> {
         self.add_redeliveries();
         let exchanges = &self.result.traffic.exchanges;
-        let (before, after) =
-            exchanges.split_at(exchanges.iter().position(|it| it.fault.is_some())? + 1);
-        let mut executed =
-            before.iter().rev().filter(|it| it.response_us.is_some()).take(FACTS_MAX);
-        let (first, second) = executed.find_map(|first| {
+        let fault_index = exchanges.iter().position(|exchange| exchange.fault.is_some())?;
+        let (before, after) = exchanges.split_at(fault_index + 1);
+        let executed = before.iter().rev().filter(|exchange| exchange.response_us.is_some());
+        for first in executed.take(FACTS_MAX) {
             let count = exchanges.iter().filter(|it| it.has_same_request(first)).count();
-            Some((first, after.iter().find(|it| count == 2 && it.has_same_request(first))?))
-        })?;
-        self.evidence.push(format!("{} responded to request #{} of process {}, and received the same bytes again in request #{} of process {}", first.dependency, first.nth, first.process, second.nth, second.process));
-        Some(Cause::RepeatedSideEffect)
+            if count != 2 {
+                continue;
+            }
+            let Some(second) = after.iter().find(|it| it.has_same_request(first)) else { continue };
+            self.evidence.push(format!(
+                "{} responded to request #{} of process {}, and received the same bytes again in request #{} of process {}",
+                first.dependency, first.nth, first.process, second.nth, second.process
+            ));
+            return Some(Cause::RepeatedSideEffect);
+        }
+        None
     }
 
     /// The check command is opaque, so the cause follows from where the process was stopped.
     fn explain_failed_check(&mut self) -> Option<Cause> {
-        if let Some(cause) =
-            self.explain_reused_sequence().or_else(|| self.explain_abandoned_send())
-        {
-            return Some(cause);
+        let cause = self.explain_reused_sequence().or_else(|| self.explain_abandoned_send());
+        if cause.is_some() {
+            return cause;
         }
         let last_write_of_killed =
             self.writes().iter().rfind(|write| self.was_replaced(write.process));
-        if let Some(write) = last_write_of_killed.filter(|it| it.is_plain_commit()) {
+        if let Some(write) = last_write_of_killed
+            && write.is_plain_commit()
+        {
             let offsets = write.offsets().into_iter().flatten().take(FACTS_MAX);
             let offsets: Vec<String> = offsets
                 .map(|(partition, offset)| format!("offset {offset} of {partition}"))
@@ -260,13 +261,16 @@ impl<'a> Examination<'a> {
     }
 
     fn explain_hang(&mut self) -> Option<Cause> {
-        let last = self.writes().last();
-        self.evidence
-            .extend(last.map(|write| format!("the last write was this: {}", describe(write))));
+        if let Some(write) = self.writes().last() {
+            self.evidence.push(format!("the last write was this: {}", describe(write)));
+        }
         let is_disconnection =
             |event: &Event| matches!(event, Event::Crashed | Event::Response { lost: true, .. });
         let was_disconnected =
             self.result.events.iter().any(|timed| is_disconnection(&timed.event));
+        if !was_disconnected {
+            return None;
+        }
         let affected: BTreeSet<String> = self
             .result
             .traffic
@@ -275,7 +279,7 @@ impl<'a> Examination<'a> {
             .filter(|(name, version)| rebootstraps(name, version))
             .map(|(name, version)| format!("{name} {version}"))
             .collect();
-        let software = affected.first().filter(|_| was_disconnected)?;
+        let software = affected.first()?;
         self.evidence.push(format!(
             "the client is {software}, and it lost its connection to the only broker"
         ));
@@ -286,16 +290,15 @@ impl<'a> Examination<'a> {
 /// Returns whether a client software is such a version of librdkafka. Its bindings
 /// report versions such as `2.12.2-rdkafka-2.12.2`.
 fn rebootstraps(name: &str, version: &str) -> bool {
-    let own = version
-        .rsplit_once("rdkafka-")
-        .map(|(_, own)| own)
-        .or((name == "librdkafka").then_some(version));
-    let mut numbers = own
-        .unwrap_or_default()
-        .trim_start_matches('v')
-        .split('.')
-        .map_while(|it| it.parse::<u32>().ok());
-    numbers.next().zip(numbers.next()).is_some_and(|version| version >= LIBRDKAFKA_REBOOTSTRAP)
+    let own = match version.rsplit_once("rdkafka-") {
+        Some((_, own)) => own,
+        None if name == "librdkafka" => version,
+        None => return false,
+    };
+    let mut numbers = own.trim_start_matches('v').split('.').map(str::parse::<u32>);
+    let Some(Ok(major)) = numbers.next() else { return false };
+    let Some(Ok(minor)) = numbers.next() else { return false };
+    (major, minor) >= LIBRDKAFKA_REBOOTSTRAP
 }
 
 #[cfg(test)]

@@ -187,6 +187,7 @@ impl Traffic {
         lowest.retain(|it, _| topics.iter().any(|topic| topic == it.topic.as_str()));
         self.has_listed_end && lowest.values().any(|first| *first > 0)
     }
+
     pub(super) fn write_index(&self, request: &RequestInfo) -> Option<usize> {
         self.by_request.get(&key_of(request)).copied()
     }
@@ -226,7 +227,8 @@ impl Traffic {
     /// Returns the transactional ids whose last producer is in this process and may have left a
     /// transaction open. A two-phase transaction is left out, because it never times out.
     pub(super) fn unfinished_transactions(&self, process: ProcessNumber) -> Vec<String> {
-        let (mut unfinished, mut owned) = (BTreeSet::new(), BTreeSet::new());
+        let mut unfinished = BTreeSet::new();
+        let mut owned = BTreeSet::new();
         for write in &self.writes {
             let Some(id) = &write.request.id else { continue };
             match write.contents {

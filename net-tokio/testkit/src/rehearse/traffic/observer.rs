@@ -56,7 +56,8 @@ impl TrafficTap {
         let broker = *self.broker.get()?;
         Some(Box::pin(async move {
             // After an error, the group's next request tries again.
-            if group_offsets::commit_start(broker, group, &topics).await.is_ok() {
+            let committed = group_offsets::commit_start(broker, group, &topics).await;
+            if committed.is_ok() {
                 self.traffic().preset_groups.insert(group.to_owned());
             }
         }))
@@ -89,8 +90,11 @@ impl TrafficObserver for TrafficTap {
         ) {
             return self.preset_offsets(info.group.as_ref()?);
         }
-        let group = info.group.as_ref().filter(|_| info.api == "ShareGroupHeartbeat")?;
-        let broker = *self.broker.get().filter(|_| !self.traffic().share_groups.contains(group))?;
+        let group = info.group.as_ref()?;
+        if info.api != "ShareGroupHeartbeat" || self.traffic().share_groups.contains(group) {
+            return None;
+        }
+        let broker = *self.broker.get()?;
         Some(Box::pin(async move {
             match group_offsets::start_at_earliest(broker, group).await {
                 Ok(()) => _ = self.traffic().share_groups.insert(group.clone()),
@@ -104,11 +108,11 @@ impl TrafficObserver for TrafficTap {
 
     fn on_request(&self, at_us: u64, info: &RequestInfo, request: &Request) -> RequestTreatment {
         let mut traffic = self.traffic();
-        let process =
-            traffic.connections.get(&info.connection).map(|connection| connection.process);
-        let treatment = process.map_or(RequestTreatment::Exempt, |process| {
-            traffic.add_request(at_us, process, info, request)
-        });
+        let treatment = match traffic.connections.get(&info.connection).copied() {
+            Some(connection) => traffic.add_request(at_us, connection.process, info, request),
+            // Only the program's connections are subject to faults.
+            None => RequestTreatment::Exempt,
+        };
         if treatment == RequestTreatment::Exempt {
             traffic.exempt.insert(key_of(info));
         }
@@ -124,10 +128,8 @@ impl TrafficObserver for TrafficTap {
         let Some(index) = traffic.write_index(info) else { return };
         traffic.writes[index].is_response_lost = true;
         let at_us = traffic.writes[index].at_us;
-        if let Some(connection) = traffic
-            .connections
-            .get_mut(&info.connection)
-            .filter(|_| disposition == Disposition::Hang)
+        if disposition == Disposition::Hang
+            && let Some(connection) = traffic.connections.get_mut(&info.connection)
         {
             connection.silent_since_us = Some(at_us);
         }
@@ -159,7 +161,8 @@ impl Traffic {
                     let entry =
                         fetched.entry(TopicPartition::new(&*name, partition.partition_index));
                     let (first, end) = entry.or_insert((it.first_offset, 0));
-                    (*first, *end) = (it.first_offset.min(*first), (it.last_offset + 1).max(*end));
+                    *first = it.first_offset.min(*first);
+                    *end = (it.last_offset + 1).max(*end);
                 }
             }
         }
@@ -204,7 +207,10 @@ impl Traffic {
             return RequestTreatment::Exempt;
         }
         let mut treatment = RequestTreatment::Counted;
-        if let Some(outage) = self.outage.as_mut().filter(|_| !write.batches().is_empty()) {
+        if let Some(outage) = &mut self.outage
+            && !write.batches().is_empty()
+        {
+            // The outage lasts until the producer stops retrying the first rejected batch.
             let first = self.writes[outage.first].batches().first();
             if write.batches().iter().any(|batch| first.is_some_and(|first| first.is_same(batch))) {
                 outage.last_attempt_us = at_us;
@@ -278,7 +284,8 @@ impl Traffic {
                         let offset = partition.fetch_offset;
                         let fetched =
                             process.fetched.entry(TopicPartition::new(&*name, partition.partition));
-                        fetched.or_insert((offset, offset)).1 = offset;
+                        let (_, last) = fetched.or_insert((offset, offset));
+                        *last = offset;
                     }
                     if data.isolation_level == 0 {
                         process.uncommitted_reads.insert(name);
@@ -354,40 +361,52 @@ impl Traffic {
 
     fn add_response(&mut self, at_us: u64, info: &RequestInfo, response: &Response) {
         if let Response::Metadata(data) = response {
-            let named = data.topics.iter().filter_map(|it| {
-                Some((TopicId::from(it.topic_id).0, it.name.as_ref()?.to_string()))
-            });
-            self.topic_names.extend(named);
-        }
-        if let Some(&connection) = self.connections.get(&info.connection) {
-            if let Response::ShareFetch(data) = response {
-                self.add_acquired(connection.process, data);
-            }
-            let process = self.processes.entry(connection.process).or_default();
-            let member = match response {
-                Response::JoinGroup(data) => Some(&data.member_id),
-                Response::ConsumerGroupHeartbeat(data) => data.member_id.as_ref(),
-                _ => None,
-            };
-            if let Some((group, member)) = info.group.clone().zip(member) {
-                process.members.entry(group).or_default().insert(member.to_string());
-            }
-            let is_assignment = match response {
-                Response::SyncGroup(data) => data.error_code == 0,
-                Response::ConsumerGroupHeartbeat(data) => data.assignment.is_some(),
-                Response::ShareGroupHeartbeat(data) => data.assignment.is_some(),
-                Response::StreamsGroupHeartbeat(data) => data.active_tasks.is_some(),
-                _ => false,
-            };
-            if is_assignment {
-                process.is_rebalancing = false;
-                process.assignments_us.push(at_us);
-            }
-            if matches!(response, Response::OffsetFetch(_)) {
-                let is_blocked = code_of(response) == ErrorCode::UnstableOffsetCommit.code();
-                process.blocked_us = is_blocked.then_some(at_us);
+            // Later requests may identify a topic only by its id.
+            for topic in &data.topics {
+                if let Some(name) = &topic.name {
+                    self.topic_names.insert(TopicId::from(topic.topic_id).0, name.to_string());
+                }
             }
         }
+        self.add_read_response(at_us, info, response);
+        self.add_write_response(at_us, info, response);
+    }
+
+    /// Records what a response shows about a process's groups and positions.
+    fn add_read_response(&mut self, at_us: u64, info: &RequestInfo, response: &Response) {
+        let Some(&connection) = self.connections.get(&info.connection) else { return };
+        if let Response::ShareFetch(data) = response {
+            self.add_acquired(connection.process, data);
+        }
+        let process = self.processes.entry(connection.process).or_default();
+        let member = match response {
+            Response::JoinGroup(data) => Some(&data.member_id),
+            Response::ConsumerGroupHeartbeat(data) => data.member_id.as_ref(),
+            _ => None,
+        };
+        if let Some(group) = &info.group
+            && let Some(member) = member
+        {
+            process.members.entry(group.clone()).or_default().insert(member.to_string());
+        }
+        let is_assignment = match response {
+            Response::SyncGroup(data) => data.error_code == 0,
+            Response::ConsumerGroupHeartbeat(data) => data.assignment.is_some(),
+            Response::ShareGroupHeartbeat(data) => data.assignment.is_some(),
+            Response::StreamsGroupHeartbeat(data) => data.active_tasks.is_some(),
+            _ => false,
+        };
+        if is_assignment {
+            process.is_rebalancing = false;
+            process.assignments_us.push(at_us);
+        }
+        if matches!(response, Response::OffsetFetch(_)) {
+            let is_blocked = code_of(response) == ErrorCode::UnstableOffsetCommit.code();
+            process.blocked_us = is_blocked.then_some(at_us);
+        }
+    }
+
+    fn add_write_response(&mut self, at_us: u64, info: &RequestInfo, response: &Response) {
         let Some(index) = self.write_index(info) else { return };
         self.write_responses += 1;
         let mut results = BTreeMap::new();
@@ -402,21 +421,19 @@ impl Traffic {
         }
         let write = &mut self.writes[index];
         write.response = Some((at_us, code_of(response)));
-        let group = info.group.as_ref().filter(|_| write.has_succeeded() && info.id.is_none());
-        match (&mut write.contents, group) {
-            (WriteContents::Produce(batches), _) => {
-                batches
-                    .iter_mut()
-                    .for_each(|batch| batch.base_offset = results.get(&batch.partition).copied());
+        if let WriteContents::Produce(batches) = &mut write.contents {
+            for batch in batches {
+                batch.base_offset = results.get(&batch.partition).copied();
             }
-            (WriteContents::Offsets(offsets), Some(group)) => {
-                self.committed.extend(
-                    offsets
-                        .iter()
-                        .map(|(partition, offset)| ((group.clone(), partition.clone()), *offset)),
-                );
+        }
+        // The offsets of a transaction do not count, because it may still abort.
+        if write.is_plain_commit()
+            && let Some(offsets) = write.offsets()
+            && let Some(group) = &info.group
+        {
+            for (partition, offset) in offsets {
+                self.committed.insert((group.clone(), partition.clone()), *offset);
             }
-            _ => {}
         }
     }
 }

@@ -62,7 +62,7 @@ pub(super) fn route(broker: &mut ApiBroker, context: RequestContext, request: Re
         None => {
             mark!(RequestWaitsForStart);
             let waiter = MetadataWaiter::resume_after_start(context, request);
-            broker.clients.purgatory.metadata_waiters.push(waiter);
+            broker.api.purgatory.metadata_waiters.push(waiter);
         }
     }
 }
@@ -286,10 +286,10 @@ const fn not_serving_code(request: &Request) -> Option<ErrorCode> {
 /// machines continue.
 pub(crate) fn disconnected(broker: &mut ApiBroker, conn: ConnId) {
     produce::append_unacknowledged(broker, conn);
-    broker.clients.disconnected(conn);
-    broker.clients.purgatory.metadata_waiters.retain(|one| one.context.conn != conn);
-    for id in broker.clients.purgatory.request_ids_of(conn) {
-        match broker.clients.purgatory.take(id) {
+    broker.api.disconnected(conn);
+    broker.api.purgatory.metadata_waiters.retain(|one| one.context.conn != conn);
+    for id in broker.api.purgatory.request_ids_of(conn) {
+        match broker.api.purgatory.take(id) {
             Some((_, DelayedRequest::Fetch(fetch))) => fetch::release(broker, id, &fetch),
             Some((_, DelayedRequest::Produce(produce))) => produce::release(broker, id, &produce),
             Some((_, DelayedRequest::AddPartitionsToTxn(add))) => {

@@ -46,7 +46,7 @@ impl EventSink for ApiState {
             BrokerEvent::TxnReply { request, reply } => on_txn_reply(broker, request, reply),
             BrokerEvent::GroupReply { request, reply } => on_group_reply(broker, request, reply),
             BrokerEvent::Verified { verify, whole, results } => {
-                let purgatory = &mut broker.clients.purgatory;
+                let purgatory = &mut broker.api.purgatory;
                 let request = purgatory.verifications.remove(&verify);
                 match request.and_then(|id| purgatory.take(id)) {
                     Some((context, DelayedRequest::Produce(produce))) => {
@@ -59,12 +59,12 @@ impl EventSink for ApiState {
                 }
             }
             BrokerEvent::TransactionChanged { transactional_id } => {
-                for request in broker.clients.purgatory.take_concurrent(&transactional_id) {
+                for request in broker.api.purgatory.take_concurrent(&transactional_id) {
                     retry_verification(broker, request);
                 }
             }
             BrokerEvent::OffsetsSettled => {
-                for request in broker.clients.purgatory.take_concurrent(held::OFFSET_MARKERS) {
+                for request in broker.api.purgatory.take_concurrent(held::OFFSET_MARKERS) {
                     retry_verification(broker, request);
                 }
             }
@@ -77,12 +77,12 @@ impl EventSink for ApiState {
                 Self::notify(broker, BrokerEvent::PartitionChanged { partition });
             }
             BrokerEvent::ReadDone { read, result } => {
-                if let Some(reader) = broker.clients.purgatory.reads.remove(&read) {
+                if let Some(reader) = broker.api.purgatory.reads.remove(&read) {
                     on_read_done(broker, reader, result);
                 }
             }
             BrokerEvent::MetadataChanged => {
-                broker.clients.topic_stats.remove_deleted(&broker.meta);
+                broker.api.topic_stats.remove_deleted(&broker.meta);
                 on_metadata_changed(broker);
             }
             BrokerEvent::ShareStateReply { to, result } => {
@@ -116,7 +116,7 @@ fn on_call(broker: &mut ApiBroker, PeerCall { id, version, request, .. }: PeerCa
 }
 
 fn on_deadline(broker: &mut ApiBroker, request: RequestId) {
-    match broker.clients.purgatory.take(request) {
+    match broker.api.purgatory.take(request) {
         Some((context, DelayedRequest::Produce(produce))) => {
             produce::on_timeout(broker, context, produce);
         }
@@ -143,7 +143,7 @@ fn on_part_completed(
         DelayedRequest::WriteTxnMarkers(markers) => markers.written(part, result),
         _ => true,
     };
-    let Some((context, delayed)) = broker.clients.purgatory.take_if(request, is_last) else {
+    let Some((context, delayed)) = broker.api.purgatory.take_if(request, is_last) else {
         return;
     };
     match delayed {
@@ -160,7 +160,7 @@ fn on_part_completed(
 }
 
 fn on_txn_reply(broker: &mut ApiBroker, request: RequestId, reply: TxnReply) {
-    let Some((context, delayed)) = broker.clients.purgatory.take(request) else { return };
+    let Some((context, delayed)) = broker.api.purgatory.take(request) else { return };
     let is_concurrent = matches!(
         reply,
         TxnReply::InitProducerId(Err(TxnError::ConcurrentTransactions))
@@ -203,7 +203,7 @@ fn on_group_reply(broker: &mut ApiBroker, request: RequestId, reply: GroupReply)
     if let GroupReply::ShareChanged(result) = reply {
         return share::on_group_changed(broker, request, result);
     }
-    let Some((context, delayed)) = broker.clients.purgatory.take(request) else { return };
+    let Some((context, delayed)) = broker.api.purgatory.take(request) else { return };
     let response = match (delayed, reply) {
         (DelayedRequest::OffsetCommit(topics), GroupReply::Commit(results)) => {
             offsets::commit_response(topics, results)
@@ -241,7 +241,7 @@ fn on_group_reply(broker: &mut ApiBroker, request: RequestId, reply: GroupReply)
 }
 
 fn retry_verification(broker: &mut ApiBroker, request: RequestId) {
-    match broker.clients.purgatory.take(request) {
+    match broker.api.purgatory.take(request) {
         Some((context, DelayedRequest::Produce(produce))) => {
             produce::retry_verification(broker, context, produce);
         }
@@ -270,7 +270,7 @@ fn on_read_done(
         | ReadTarget::ListOffsets { request, .. }
         | ReadTarget::ShareFetch { request } => request,
     };
-    match (broker.clients.purgatory.take(request), reader) {
+    match (broker.api.purgatory.take(request), reader) {
         (Some((context, DelayedRequest::Share(share))), _) => {
             share::fetch::on_read_done(broker, context, *share, result);
         }
@@ -292,10 +292,10 @@ fn on_read_done(
 
 /// Resumes or completes the requests whose metadata change has finished.
 fn on_metadata_changed(broker: &mut ApiBroker) {
-    let waiting = core::mem::take(&mut broker.clients.purgatory.metadata_waiters);
+    let waiting = core::mem::take(&mut broker.api.purgatory.metadata_waiters);
     let is_waiting = |waiter: &MetadataWaiter| waiter.is_waiting(broker);
     let (still_waiting, ready): (Vec<_>, Vec<_>) = waiting.into_iter().partition(is_waiting);
-    broker.clients.purgatory.metadata_waiters = still_waiting;
+    broker.api.purgatory.metadata_waiters = still_waiting;
     for waiter in ready {
         let resumed = !waiter.is_undispatched();
         let MetadataWaiter { context, then, .. } = waiter;
@@ -305,7 +305,7 @@ fn on_metadata_changed(broker: &mut ApiBroker) {
                 let context = RequestContext { resumed, authorized: false, ..context };
                 dispatch::resume(broker, context, *request);
             }
-            WaiterAction::Respond => match broker.clients.purgatory.take(context.id) {
+            WaiterAction::Respond => match broker.api.purgatory.take(context.id) {
                 Some((context, DelayedRequest::CreateTopics(topics))) => {
                     topics::complete_create(broker, &context, &topics);
                 }

@@ -39,9 +39,9 @@ pub(super) fn hold(
     mark!(RequestHeldForTransaction);
     let deadline = *context.held_until.get_or_insert(broker.now.at.after_ms(HOLD_MS));
     broker.timers.set(deadline, BrokerTimer::VerifyAgain(context.id));
-    broker.clients.purgatory.insert_concurrent(key.clone(), context.id);
+    broker.api.purgatory.insert_concurrent(key.clone(), context.id);
     broker
-        .clients
+        .api
         .purgatory
         .insert(context, DelayedRequest::Held { key, deadline, request: Box::new(request) });
 }
@@ -49,5 +49,5 @@ pub(super) fn hold(
 /// Ends the wait of a request that has been taken out of the purgatory.
 pub(super) fn release(broker: &mut ApiBroker, id: RequestId, key: &str, deadline: Timestamp) {
     broker.timers.cancel(deadline, BrokerTimer::VerifyAgain(id));
-    broker.clients.purgatory.remove_concurrent(key, id);
+    broker.api.purgatory.remove_concurrent(key, id);
 }

@@ -42,7 +42,7 @@ pub(super) fn append(
         return respond(broker, &context, change, Ok(()));
     }
     match broker.append_change(context.id, records) {
-        Ok(()) => broker.clients.purgatory.insert(context, DelayedRequest::Change(change.into())),
+        Ok(()) => broker.api.purgatory.insert(context, DelayedRequest::Change(change.into())),
         Err(error) => respond(broker, &context, change, Err((&error).into())),
     }
 }

@@ -12,7 +12,7 @@ impl ApiBroker {
             return self.send(crate::broker::Message::CallDone { id, result: Ok(response.into()) });
         }
         filter_response(self, id, &mut response);
-        if !self.clients.metered.is_empty() {
+        if !self.api.metered.is_empty() {
             self.throttle_request(id, &mut response);
         }
         self.output(Output::Respond { id, response });

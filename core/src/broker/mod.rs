@@ -78,7 +78,7 @@ pub(crate) trait EventSink: Sized {
 #[derive(Clone, Debug)]
 pub(crate) struct Broker<L> {
     /// The state of the event sink, which is opaque to this layer.
-    pub(crate) clients: L,
+    pub(crate) api: L,
     /// The effective configuration: the static configuration with dynamic overrides applied.
     pub(crate) config: BrokerConfig,
     static_config: BrokerConfig,
@@ -123,14 +123,14 @@ pub(crate) struct Broker<L> {
 
 impl<L: EventSink> Broker<L> {
     /// Creates a broker. No files are read until it is started.
-    pub(crate) fn new(config: BrokerConfig, clients: L) -> Self {
+    pub(crate) fn new(config: BrokerConfig, api: L) -> Self {
         let mut meta =
             MetadataImage::new(component_configs::meta(&config), IdGenerator::new(config.entropy));
         if !config.verdict_dynamic_settings {
             meta.ignore_dynamic_configs();
         }
         Self {
-            clients,
+            api,
             now: Now::default(),
             phase: BrokerPhase::New,
             boot: BootState::default(),

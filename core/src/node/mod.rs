@@ -166,10 +166,10 @@ fn route_input(broker: &mut ApiBroker, input: Input) {
             };
             api::dispatch(broker, context, request);
         }
-        Input::ConnectionOpened { conn, host } => broker.clients.connected(conn, host),
-        Input::LoggedIn { conn, principal } => broker.clients.authenticated(conn, principal),
+        Input::ConnectionOpened { conn, host } => broker.api.connected(conn, host),
+        Input::LoggedIn { conn, principal } => broker.api.authenticated(conn, principal),
         Input::TokenAuthenticated { conn, owner } => {
-            broker.clients.token_authenticated(conn, owner);
+            broker.api.token_authenticated(conn, owner);
         }
         Input::ConnectionClosed { conn } => api::disconnected(broker, conn),
         Input::FileDone { ticket, result } => broker.store.done(now, ticket, result),
@@ -254,7 +254,7 @@ impl<'a> NodeView<'a> {
     /// Returns the memory that Fetch requests use while they wait for file reads, in bytes.
     #[must_use]
     pub const fn fetch_memory_bytes(&self) -> usize {
-        self.broker.clients.fetch_memory_bytes()
+        self.broker.api.fetch_memory_bytes()
     }
 
     /// Returns the effective configs of a topic. Empty if the topic does not exist.
@@ -266,19 +266,19 @@ impl<'a> NodeView<'a> {
 
     /// Returns the produce and fetch totals of the topics that have had any traffic.
     pub fn topic_traffic(&self) -> impl Iterator<Item = (TopicId, TopicTraffic)> {
-        self.broker.clients.topic_stats.iter()
+        self.broker.api.topic_stats.iter()
     }
 
     /// Returns the traffic of all topics since the start, including that of deleted topics.
     #[must_use]
     pub fn total_traffic(&self) -> TopicTraffic {
-        self.broker.clients.topic_stats.total()
+        self.broker.api.topic_stats.total()
     }
 
     /// Returns the log levels that the driver should apply.
     #[must_use]
     pub const fn log_levels(&self) -> &'a LogLevels {
-        &self.broker.clients.log_levels
+        &self.broker.api.log_levels
     }
 
     /// Returns the client quotas. The driver enforces the per-address quotas.
@@ -292,14 +292,14 @@ impl<'a> NodeView<'a> {
     /// connection completes, with or without a response.
     #[must_use]
     pub fn muted_until(&self, conn: ConnId) -> Option<Timestamp> {
-        self.broker.clients.muted_until(conn)
+        self.broker.api.muted_until(conn)
     }
 
     /// Returns whether a `request_percentage` quota applies to the latest request or to a request in
     /// flight. If so, the driver reports its time with [`Input::RequestTime`].
     #[must_use]
     pub fn is_metered(&self, id: RequestId) -> bool {
-        self.broker.clients.metered_request(id).is_some()
+        self.broker.api.metered_request(id).is_some()
     }
 
     /// Returns the live brokers, including this one. Empty if the node does not use a bucket or has
@@ -385,7 +385,7 @@ impl<'a> NodeView<'a> {
     pub fn outstanding_work(&self) -> OutstandingWork {
         let mut work = OutstandingWork::default();
         self.broker.count_outstanding(&mut work);
-        self.broker.clients.count_outstanding(&mut work);
+        self.broker.api.count_outstanding(&mut work);
         self.cluster.iter().for_each(|cluster| cluster.count_outstanding(&mut work));
         work
     }
@@ -411,7 +411,7 @@ impl<'a> NodeView<'a> {
     #[doc(hidden)]
     pub fn check_invariants(&self) {
         self.broker.check_invariants();
-        self.broker.clients.check_invariants(&self.broker.timers);
+        self.broker.api.check_invariants(&self.broker.timers);
         if let Some(cluster) = self.cluster {
             cluster.membership.check_invariants();
         }

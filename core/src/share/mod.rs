@@ -20,7 +20,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::config::{OffsetReset, ShareConfig};
+pub(crate) use self::config::ShareConfig;
 pub(crate) use self::coordinator::{ShareCoordinator, ShareEffect, StateReplyTo};
 pub(crate) use self::error::ShareError;
 pub(crate) use self::partition::{
@@ -29,3 +29,4 @@ pub(crate) use self::partition::{
 pub(crate) use self::records::{ShareKey, fuzz_records};
 pub use self::records::{ShareRecordType, share_state_leader_epoch};
 pub(crate) use self::state::{DeliveryState, ShareState, StateBatch, StateOperation, StateUpdate};
+pub(crate) use crate::config::group_keys::OffsetReset;

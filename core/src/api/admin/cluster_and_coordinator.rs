@@ -58,7 +58,7 @@ pub(crate) fn find_coordinator(
                 let topics = alloc::vec![TopicName::from(topic)];
                 let request = Request::FindCoordinator(request);
                 let waiter = MetadataWaiter::resume_after_creation(context, request, topics);
-                return broker.clients.purgatory.metadata_waiters.push(waiter);
+                return broker.api.purgatory.metadata_waiters.push(waiter);
             }
             _ => {
                 let data =

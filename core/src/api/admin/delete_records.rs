@@ -57,7 +57,7 @@ pub(in crate::api) fn handle(
         broker.when_persisted(OnPersisted::Part { request: context.id, part, partition });
     }
     if delete.is_pending() {
-        return broker.clients.purgatory.insert(context, DelayedRequest::DeleteRecords(delete));
+        return broker.api.purgatory.insert(context, DelayedRequest::DeleteRecords(delete));
     }
     respond(broker, &context, delete);
 }

@@ -123,7 +123,7 @@ pub(crate) fn update_features(
 ) {
     if broker.is_changing() {
         let waiter = MetadataWaiter::resume_after_change(context, Request::UpdateFeatures(request));
-        return broker.clients.purgatory.metadata_waiters.push(waiter);
+        return broker.api.purgatory.metadata_waiters.push(waiter);
     }
     let planned: Result<Vec<Option<Bytes>>, String> =
         request.feature_updates.iter().map(|one| plan(broker, context.version, one)).collect();

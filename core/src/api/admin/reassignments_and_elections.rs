@@ -60,7 +60,7 @@ fn error_fields(planned: &PartitionPlan, written: ErrorCode) -> (i16, Option<Kaf
 /// Defers a request until the metadata change in flight has completed.
 fn defer(broker: &mut ApiBroker, context: RequestContext, request: Request) {
     broker
-        .clients
+        .api
         .purgatory
         .metadata_waiters
         .push(MetadataWaiter::resume_after_change(context, request));

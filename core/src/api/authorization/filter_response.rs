@@ -72,7 +72,7 @@ pub(in crate::api) fn filter_response(
     id: RequestId,
     response: &mut Response,
 ) {
-    let Some(mut pending) = broker.clients.pending_authorizations.remove(&id) else { return };
+    let Some(mut pending) = broker.api.pending_authorizations.remove(&id) else { return };
     if let Some(permissions) = broker.permissions(pending.conn) {
         let creates = broker.config.auto_create_topics_enable;
         pending.requested.auto_create &= creates;

@@ -91,18 +91,18 @@ impl ApiBroker {
 
     /// Returns the permissions of a connection's client, or `None` if every operation is allowed.
     pub(super) fn permissions(&self, conn: ConnId) -> Option<Permissions<'_>> {
-        Permissions::of(&self.clients, &self.meta, conn)
+        Permissions::of(&self.api, &self.meta, conn)
     }
 }
 
 impl<'a> Permissions<'a> {
     /// Like [`ApiBroker::permissions`], but leaves the other parts of the broker free to be changed.
-    pub(super) fn of(clients: &'a ApiState, meta: &'a MetadataImage, conn: ConnId) -> Option<Self> {
-        let authorizer = clients.authorizer.as_ref()?;
+    pub(super) fn of(api: &'a ApiState, meta: &'a MetadataImage, conn: ConnId) -> Option<Self> {
+        let authorizer = api.authorizer.as_ref()?;
         if conn == ConnId::INTERNAL {
             return None;
         }
-        let requester = clients.requester(conn);
+        let requester = api.requester(conn);
         let acls = &meta.access().acls;
         (!authorizer.is_super_user(requester)).then_some(Permissions {
             authorizer,
@@ -155,10 +155,10 @@ pub(super) fn authorize(
         (pending.rejected, pending.rejected_silently) = (rejected, is_silent);
         pending.requested = requested.unwrap_or_default();
         // The request was authorized before and has been waiting since.
-        if let Some(earlier) = broker.clients.pending_authorizations.remove(&id) {
+        if let Some(earlier) = broker.api.pending_authorizations.remove(&id) {
             pending.merge_earlier(earlier);
         }
-        broker.clients.pending_authorizations.insert(id, pending);
+        broker.api.pending_authorizations.insert(id, pending);
     }
     Some(rest)
 }

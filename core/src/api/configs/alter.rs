@@ -51,7 +51,7 @@ pub(crate) fn incremental_alter(
     if broker.is_changing() {
         let request = Request::IncrementalAlterConfigs(request);
         let waiter = MetadataWaiter::resume_after_change(context, request);
-        return broker.clients.purgatory.metadata_waiters.push(waiter);
+        return broker.api.purgatory.metadata_waiters.push(waiter);
     }
     let planned = map_resources(
         &request.resources,
@@ -86,7 +86,7 @@ pub(crate) fn alter(
 ) {
     if broker.is_changing() {
         let waiter = MetadataWaiter::resume_after_change(context, Request::AlterConfigs(request));
-        return broker.clients.purgatory.metadata_waiters.push(waiter);
+        return broker.api.purgatory.metadata_waiters.push(waiter);
     }
     let planned = map_resources(
         &request.resources,
@@ -131,7 +131,7 @@ fn set_loggers(
     let results = request.resources.iter().zip(planned).filter(|(_, planned)| planned.is_ok());
     for (one, _) in results.filter(|(one, _)| one.resource_type == BROKER_LOGGER) {
         if let Ok(levels) = loggers::plan(broker, one) {
-            broker.clients.log_levels = levels;
+            broker.api.log_levels = levels;
         }
     }
 }

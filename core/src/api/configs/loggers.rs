@@ -31,7 +31,7 @@ pub(super) fn describe(
     name: &str,
 ) -> Result<Vec<DescribeConfigsResourceResult>, ConfigResourceError> {
     check_broker_id(broker, name)?;
-    let levels = &broker.clients.log_levels;
+    let levels = &broker.api.log_levels;
     let entries = LOGGERS.iter().map(|logger| DescribeConfigsResourceResult {
         name: KafkaString::from_static(logger),
         value: Some(KafkaString::from_static(levels.of(logger).name())),
@@ -47,7 +47,7 @@ pub(super) fn plan(
     change: &AlterConfigsResource,
 ) -> Result<LogLevels, ConfigResourceError> {
     check_broker_id(broker, change.resource_name.as_str())?;
-    let mut levels = broker.clients.log_levels.clone();
+    let mut levels = broker.api.log_levels.clone();
     change.configs.iter().try_for_each(|step| apply_op(&mut levels, step))?;
     Ok(levels)
 }

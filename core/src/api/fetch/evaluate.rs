@@ -34,7 +34,7 @@ pub(super) fn evaluate(broker: &mut ApiBroker, context: RequestContext, mut fetc
     let id = context.id;
     if fetch.may_follow && follower::request_locations(broker, id, &mut fetch) {
         fetch.memory_bytes = 0;
-        return broker.clients.purgatory.insert(context, DelayedRequest::Fetch(fetch));
+        return broker.api.purgatory.insert(context, DelayedRequest::Fetch(fetch));
     }
     let used = read_all(broker, id, &mut fetch);
     // Partitions that were unknown on arrival get an error but do not affect when the request
@@ -56,13 +56,13 @@ pub(super) fn evaluate(broker: &mut ApiBroker, context: RequestContext, mut fetc
     } else if fetch.watched.is_empty() {
         watch(broker, id, &mut fetch);
     }
-    broker.clients.purgatory.insert(context, DelayedRequest::Fetch(fetch));
+    broker.api.purgatory.insert(context, DelayedRequest::Fetch(fetch));
 }
 
 /// Reads every partition, or starts or plans its read. Returns the used part of the size limit.
 fn read_all(broker: &mut ApiBroker, id: RequestId, fetch: &mut DelayedFetch) -> u32 {
     let limit = usize::try_from(broker.config.verdict_inflight_bytes).unwrap_or(usize::MAX);
-    let free = limit.saturating_sub(broker.clients.purgatory.memory_bytes);
+    let free = limit.saturating_sub(broker.api.purgatory.memory_bytes);
     let max_bytes = fetch.max_bytes.min(FetchResponse::max_bytes_for(free));
     let mut budget = max_bytes;
     let mut total = 0_usize;
@@ -106,7 +106,7 @@ fn read_all(broker: &mut ApiBroker, id: RequestId, fetch: &mut DelayedFetch) -> 
                     total = total.saturating_add(limit as usize);
                     budget = budget.saturating_sub_unsigned(limit).max(0);
                     let reader = ReadTarget::Fetch { request: id, topic, partition };
-                    broker.clients.purgatory.reads.insert(read, reader);
+                    broker.api.purgatory.reads.insert(read, reader);
                 }
             }
         }
@@ -144,7 +144,7 @@ pub(super) fn finish(broker: &mut ApiBroker, context: RequestContext, mut fetch:
     if fetch.may_follow {
         object_reads::start(broker, context.id, &mut fetch);
         if fetch.pending_reads > 0 {
-            return broker.clients.purgatory.insert(context, DelayedRequest::Fetch(fetch));
+            return broker.api.purgatory.insert(context, DelayedRequest::Fetch(fetch));
         }
     }
     if !response::resolve_file_regions(broker, &mut fetch.topics) {
@@ -391,7 +391,7 @@ pub(crate) fn on_read_done(
         drop_excess_records(&mut fetch);
         return finish(broker, context, fetch);
     }
-    broker.clients.purgatory.insert(context, DelayedRequest::Fetch(fetch));
+    broker.api.purgatory.insert(context, DelayedRequest::Fetch(fetch));
 }
 
 /// Keeps a response within `max_bytes`. Its first batch may exceed its partition's limit, which is
@@ -411,10 +411,10 @@ fn drop_excess_records(fetch: &mut DelayedFetch) {
 /// Rechecks the fetches that wait on a partition after its high watermark or last stable offset has
 /// advanced, or it has been removed.
 pub(crate) fn on_partition_changed(broker: &mut ApiBroker, partition: PartitionId) {
-    for id in broker.clients.purgatory.watchers_of(partition) {
+    for id in broker.api.purgatory.watchers_of(partition) {
         let partitions = &broker.partitions;
         let store = &broker.store;
-        let woken = broker.clients.purgatory.take_if(id, |delayed| match delayed {
+        let woken = broker.api.purgatory.take_if(id, |delayed| match delayed {
             DelayedRequest::Fetch(fetch) => {
                 may_complete(fetch, partitions, store, partition) && fetch.pending_reads == 0
             }
@@ -429,7 +429,7 @@ pub(crate) fn on_partition_changed(broker: &mut ApiBroker, partition: PartitionI
 /// Completes an expired Fetch with the available data, once no read is in flight.
 pub(crate) fn on_timeout(broker: &mut ApiBroker, context: RequestContext, fetch: DelayedFetch) {
     if fetch.pending_reads > 0 {
-        return broker.clients.purgatory.insert(context, DelayedRequest::Fetch(fetch));
+        return broker.api.purgatory.insert(context, DelayedRequest::Fetch(fetch));
     }
     evaluate(broker, context, fetch);
 }
@@ -485,7 +485,7 @@ fn watch(broker: &mut ApiBroker, id: RequestId, fetch: &mut DelayedFetch) {
     for (topic, entry) in fetch.topics.iter().enumerate() {
         for (index, part) in entry.partitions.iter().enumerate() {
             if let Ok(partition) = part.id {
-                broker.clients.purgatory.watch(partition, id);
+                broker.api.purgatory.watch(partition, id);
                 fetch.watched.push((partition, topic, index));
             }
         }
@@ -497,7 +497,7 @@ fn watch(broker: &mut ApiBroker, id: RequestId, fetch: &mut DelayedFetch) {
 /// Removes a finished Fetch from the partition watchers and cancels its timer.
 pub(crate) fn release(broker: &mut ApiBroker, id: RequestId, fetch: &DelayedFetch) {
     for (partition, ..) in &fetch.watched {
-        broker.clients.purgatory.unwatch(*partition, id);
+        broker.api.purgatory.unwatch(*partition, id);
     }
     broker.timers.cancel(fetch.deadline, BrokerTimer::Deadline(id));
 }

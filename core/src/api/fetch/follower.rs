@@ -97,7 +97,7 @@ fn remembered_offsets(
 ) -> Option<PartitionOffsets> {
     let now = broker.now.at;
     let epoch = broker.leader_of(id)?.epoch;
-    let followed = broker.clients.followers.leaders.get_mut(&leader)?;
+    let followed = broker.api.followers.leaders.get_mut(&leader)?;
     followed.used_at = now;
     let (offsets, at) = *followed.offsets.get(&id)?;
     (offsets.leader_epoch >= epoch && now.ms_since(at) < OFFSETS_AGE_MS_MAX).then_some(offsets)
@@ -145,7 +145,7 @@ pub(super) fn available_bytes(result: &LocateResult, isolation: IsolationLevel) 
 }
 
 fn follow(broker: &mut ApiBroker, leader: NodeId) -> &mut FollowedLeader {
-    let state = &mut broker.clients.followers;
+    let state = &mut broker.api.followers;
     // A new subscription id keeps a late poll of an earlier subscription from consuming a change.
     let entropy = broker.config.entropy;
     let seed = ((entropy >> 64) as u64 ^ entropy as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -163,7 +163,7 @@ fn follow(broker: &mut ApiBroker, leader: NodeId) -> &mut FollowedLeader {
 
 /// Sends the queued queries for a leader, unless a locate request to it is in flight.
 pub(super) fn send_queued(broker: &mut ApiBroker, leader: NodeId) {
-    let Some(followed) = broker.clients.followers.leaders.get_mut(&leader) else { return };
+    let Some(followed) = broker.api.followers.leaders.get_mut(&leader) else { return };
     if followed.locate.is_some() || followed.queued.is_empty() {
         return;
     }
@@ -173,7 +173,7 @@ pub(super) fn send_queued(broker: &mut ApiBroker, leader: NodeId) {
         queries: queries.iter().map(|(_, query)| *query).collect(),
     };
     let timeout = send(broker, leader, &request, RESPONSE_TIMEOUT_MS);
-    if let Some(followed) = broker.clients.followers.leaders.get_mut(&leader) {
+    if let Some(followed) = broker.api.followers.leaders.get_mut(&leader) {
         followed.locate = Some(InFlightLocate { timeout, queries, changed: ChunkSet::new() });
     }
 }
@@ -185,7 +185,7 @@ pub(super) fn send(
     timeout_ms: u64,
 ) -> Timeout {
     let timeout =
-        Timeout { id: broker.clients.followers.next_id(), at: broker.now.at.after_ms(timeout_ms) };
+        Timeout { id: broker.api.followers.next_id(), at: broker.now.at.after_ms(timeout_ms) };
     broker.timers.set(timeout.at, BrokerTimer::Deadline(timeout.id));
     broker.send_follower_request(leader, timeout.id, request);
     timeout

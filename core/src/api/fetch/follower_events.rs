@@ -35,7 +35,7 @@ pub(in crate::api) fn on_response(
     id: RequestId,
     result: Result<Box<Response>, ErrorCode>,
 ) {
-    let found = broker.clients.followers.leaders.iter().find_map(|(node, followed)| {
+    let found = broker.api.followers.leaders.iter().find_map(|(node, followed)| {
         let locate = followed.locate.as_ref().map(|it| (it.timeout, Some(it.queries.len())));
         let mut requests = locate.into_iter().chain(followed.poll.map(|poll| (poll, None)));
         Some((*node, requests.find(|(timeout, _)| timeout.id == id)?))
@@ -57,7 +57,7 @@ pub(in crate::api) fn on_response(
 }
 
 fn on_located(broker: &mut ApiBroker, leader: NodeId, results: Vec<LocateResult>) {
-    let Some(followed) = broker.clients.followers.leaders.get_mut(&leader) else {
+    let Some(followed) = broker.api.followers.leaders.get_mut(&leader) else {
         return impossible("the leader is not followed");
     };
     let Some(request) = followed.locate.take() else { return impossible("no query is in flight") };
@@ -76,7 +76,7 @@ fn on_located(broker: &mut ApiBroker, leader: NodeId, results: Vec<LocateResult>
 }
 
 fn on_changed(broker: &mut ApiBroker, leader: NodeId, changed: &[PartitionId]) {
-    let Some(followed) = broker.clients.followers.leaders.get_mut(&leader) else {
+    let Some(followed) = broker.api.followers.leaders.get_mut(&leader) else {
         return impossible("the leader is not followed");
     };
     followed.poll = None;
@@ -98,7 +98,7 @@ fn on_changed(broker: &mut ApiBroker, leader: NodeId, changed: &[PartitionId]) {
 /// Stops waiting for the former leader of a partition, which has probably failed.
 pub(in crate::api) fn on_became_leader(broker: &mut ApiBroker, partition: PartitionId) {
     let mut former_leaders = Vec::new();
-    for (&leader, followed) in &broker.clients.followers.leaders {
+    for (&leader, followed) in &broker.api.followers.leaders {
         let in_flight = followed.locate.iter().flat_map(|it| &it.queries);
         if in_flight.chain(&followed.queued).any(|(_, query)| query.partition == partition) {
             former_leaders.push(leader);
@@ -111,18 +111,18 @@ pub(in crate::api) fn on_became_leader(broker: &mut ApiBroker, partition: Partit
 
 /// Sends a poll to a leader, unless one is in flight.
 fn poll(broker: &mut ApiBroker, leader: NodeId) {
-    let followed = broker.clients.followers.leaders.get(&leader).filter(|it| it.poll.is_none());
+    let followed = broker.api.followers.leaders.get(&leader).filter(|it| it.poll.is_none());
     let Some(subscription) = followed.map(|it| it.subscription) else { return };
     let request = FollowerRequest::Poll { subscription };
     let timeout = follower::send(broker, leader, &request, POLL_WAIT_MS + RESPONSE_TIMEOUT_MS);
-    if let Some(followed) = broker.clients.followers.leaders.get_mut(&leader) {
+    if let Some(followed) = broker.api.followers.leaders.get_mut(&leader) {
         followed.poll = Some(timeout);
     }
 }
 
 /// Forgets a leader's offsets, because changes are no longer reported, and fails the queries to it.
 fn unfollow(broker: &mut ApiBroker, leader: NodeId) {
-    let Some(followed) = broker.clients.followers.leaders.remove(&leader) else { return };
+    let Some(followed) = broker.api.followers.leaders.remove(&leader) else { return };
     for timeout in followed.locate.iter().map(|it| it.timeout).chain(followed.poll) {
         broker.timers.cancel(timeout.at, BrokerTimer::Deadline(timeout.id));
     }
@@ -136,7 +136,7 @@ fn unfollow(broker: &mut ApiBroker, leader: NodeId) {
 }
 
 fn deliver(broker: &mut ApiBroker, to: FetchPart, result: LocateResult) {
-    let resumed = broker.clients.purgatory.take_if(to.request, |delayed| {
+    let resumed = broker.api.purgatory.take_if(to.request, |delayed| {
         let DelayedRequest::Fetch(fetch) = delayed else { return false };
         let part = &mut fetch.topics[to.topic].partitions[to.partition];
         part.followed.get_or_insert_default().result = Some(result);
@@ -150,10 +150,9 @@ fn deliver(broker: &mut ApiBroker, to: FetchPart, result: LocateResult) {
 
 /// Handles a completed read of an object. `bytes` is `None` if the object does not exist.
 pub(crate) fn on_object_read(broker: &mut ApiBroker, id: RequestId, bytes: Option<Bytes>) {
-    let Some(read) = broker.clients.followers.reads.remove(&id) else { return };
+    let Some(read) = broker.api.followers.reads.remove(&id) else { return };
     let (ObjectRead::Range(to, ..) | ObjectRead::Index(to, ..) | ObjectRead::Segment(to, _)) = read;
-    let Some((context, DelayedRequest::Fetch(mut fetch))) =
-        broker.clients.purgatory.take(to.request)
+    let Some((context, DelayedRequest::Fetch(mut fetch))) = broker.api.purgatory.take(to.request)
     else {
         return;
     };
@@ -162,7 +161,7 @@ pub(crate) fn on_object_read(broker: &mut ApiBroker, id: RequestId, bytes: Optio
         fetch.pending_reads -= 1;
     }
     if fetch.pending_reads > 0 {
-        return broker.clients.purgatory.insert(context, DelayedRequest::Fetch(fetch));
+        return broker.api.purgatory.insert(context, DelayedRequest::Fetch(fetch));
     }
     fetch
         .topics

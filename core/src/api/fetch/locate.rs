@@ -44,7 +44,7 @@ pub(in crate::api) fn handle(
             );
         }
         FollowerRequest::Poll { subscription: id } => {
-            let subscription = broker.clients.followers.subscriptions.get_mut(&id);
+            let subscription = broker.api.followers.subscriptions.get_mut(&id);
             let Some(subscription) = subscription.filter(|it| it.poll.is_none()) else {
                 return broker.respond(context.id, FollowerResponse::rejection());
             };
@@ -63,7 +63,7 @@ fn locate_all(
     id: u64,
     queries: &[LocateQuery],
 ) -> Option<FollowerResponse> {
-    let state = &mut broker.clients.followers;
+    let state = &mut broker.api.followers;
     if !state.subscriptions.contains_key(&id) {
         if state.subscriptions.len() >= SUBSCRIPTIONS_MAX {
             return None;
@@ -76,7 +76,7 @@ fn locate_all(
     }
     let results: Vec<_> = queries.iter().map(|query| locate(broker, query)).collect();
     let located = queries.iter().zip(&results).filter(|(_, result)| result.is_ok());
-    let subscription = broker.clients.followers.subscriptions.get_mut(&id)?;
+    let subscription = broker.api.followers.subscriptions.get_mut(&id)?;
     subscription.watched.extend(located.map(|(query, _)| query.partition));
     Some(FollowerResponse::Located(results))
 }
@@ -124,7 +124,7 @@ fn locate(broker: &ApiBroker, query: &LocateQuery) -> LocateResult {
 /// Notes a change of a partition for the followers that watch it.
 pub(super) fn on_partition_changed(broker: &mut ApiBroker, partition: PartitionId) {
     let mut polling = Vec::new();
-    for (id, subscription) in &mut broker.clients.followers.subscriptions {
+    for (id, subscription) in &mut broker.api.followers.subscriptions {
         if subscription.watched.remove(&partition) {
             subscription.changed.insert(partition);
             polling.extend(subscription.poll.map(|_| *id));
@@ -138,7 +138,7 @@ pub(super) fn on_partition_changed(broker: &mut ApiBroker, partition: PartitionI
 
 /// Handles a timer, if it is that of a subscription.
 pub(super) fn on_timer(broker: &mut ApiBroker, timer: RequestId) {
-    let subscriptions = &mut broker.clients.followers.subscriptions;
+    let subscriptions = &mut broker.api.followers.subscriptions;
     match subscriptions.iter().find(|(_, it)| it.timeout.id == timer) {
         Some((&id, Subscription { poll: Some(_), .. })) => end_poll(broker, id),
         Some((&id, _)) => _ = subscriptions.remove(&id),
@@ -147,7 +147,7 @@ pub(super) fn on_timer(broker: &mut ApiBroker, timer: RequestId) {
 }
 
 fn end_poll(broker: &mut ApiBroker, id: u64) {
-    let Some(subscription) = broker.clients.followers.subscriptions.get_mut(&id) else { return };
+    let Some(subscription) = broker.api.followers.subscriptions.get_mut(&id) else { return };
     let Some(poll) = subscription.poll.take() else { return };
     let changed = core::mem::take(&mut subscription.changed).into_iter().collect();
     set_timeout(broker, id, SUBSCRIPTION_EXPIRY_MS);
@@ -155,8 +155,7 @@ fn end_poll(broker: &mut ApiBroker, id: u64) {
 }
 
 fn set_timeout(broker: &mut ApiBroker, id: u64, ms: u64) {
-    let Some(Subscription { timeout, .. }) = broker.clients.followers.subscriptions.get_mut(&id)
-    else {
+    let Some(Subscription { timeout, .. }) = broker.api.followers.subscriptions.get_mut(&id) else {
         return;
     };
     broker.timers.cancel(timeout.at, BrokerTimer::Deadline(timeout.id));

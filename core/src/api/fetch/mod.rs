@@ -81,12 +81,12 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
                 && (request.rack_id.as_str().is_empty() || !broker.is_clustered());
             let (conn, metadata_end) = (context.conn, broker.metadata_end());
             let circumstances = may_skip.then_some(FetchCircumstances { conn, metadata_end });
-            skips_idle = broker.clients.fetch_sessions.begin_request(id, context.id, circumstances);
+            skips_idle = broker.api.fetch_sessions.begin_request(id, context.id, circumstances);
             debug_assert!(
                 idle_partitions_are_unchanged(broker, id),
                 "a fetch session skips a partition that has changed"
             );
-            by_topic(broker, broker.clients.fetch_sessions.partitions(id), context.version)
+            by_topic(broker, broker.api.fetch_sessions.partitions(id), context.version)
         }
         _ => full_fetch_topics(broker, &request, context.version),
     };
@@ -135,28 +135,28 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
 /// benchmarks exclude this function by name, because only an assertion calls it.
 #[inline(never)]
 fn idle_partitions_are_unchanged(broker: &ApiBroker, session: i32) -> bool {
-    broker.clients.fetch_sessions.idle_partitions(session).all(|(id, offset)| {
+    broker.api.fetch_sessions.idle_partitions(session).all(|(id, offset)| {
         broker.partitions.get(&id).is_some_and(|log| log.high_watermark() == offset)
     })
 }
 
 /// Wakes the fetches and the followers that wait for a change of a partition.
 pub(super) fn on_partition_changed(broker: &mut ApiBroker, partition: PartitionId) {
-    if broker.clients.fetch_sessions.has_idle() {
+    if broker.api.fetch_sessions.has_idle() {
         wake_idle(broker, partition);
     }
     evaluate::on_partition_changed(broker, partition);
-    if !broker.clients.followers.subscriptions.is_empty() {
+    if !broker.api.followers.subscriptions.is_empty() {
         locate::on_partition_changed(broker, partition);
     }
 }
 
 /// Wakes a partition in the sessions in which it is idle, and adds it to their waiting requests.
 fn wake_idle(broker: &mut ApiBroker, partition: PartitionId) {
-    while let Some((request, entry)) = broker.clients.fetch_sessions.wake_next(partition) {
+    while let Some((request, entry)) = broker.api.fetch_sessions.wake_next(partition) {
         // A request that is reading has records to return, and does not wait for more.
         let Some(id) = request.filter(|id| {
-            let delayed = broker.clients.purgatory.get(*id);
+            let delayed = broker.api.purgatory.get(*id);
             matches!(delayed, Some(DelayedRequest::Fetch(fetch)) if fetch.pending_reads == 0)
         }) else {
             continue;
@@ -169,8 +169,8 @@ fn wake_idle(broker: &mut ApiBroker, partition: PartitionId) {
         };
         // The topic may have been deleted, but was known when the request arrived.
         topic.partitions[0].id = Ok(partition);
-        broker.clients.purgatory.watch(partition, id);
-        broker.clients.purgatory.take_if(id, |delayed| {
+        broker.api.purgatory.watch(partition, id);
+        broker.api.purgatory.take_if(id, |delayed| {
             if let DelayedRequest::Fetch(fetch) = delayed {
                 let key = (&topic.request_name, topic.topic_id);
                 match fetch.topics.last_mut().filter(|it| (&it.request_name, it.topic_id) == key) {
@@ -195,7 +195,7 @@ fn resolve_session(
     let id = request.session_id;
     let epoch = request.session_epoch;
     if matches!(epoch, INITIAL_EPOCH | FINAL_EPOCH) {
-        broker.clients.fetch_sessions.remove(id);
+        broker.api.fetch_sessions.remove(id);
         return Ok(if epoch == FINAL_EPOCH {
             FetchSessionMode::Sessionless
         } else {
@@ -209,7 +209,7 @@ fn resolve_session(
     });
     let now_ms = broker.now.at.as_ms();
     let by_id = version >= TOPIC_ID_VERSION;
-    let sessions = &mut broker.clients.fetch_sessions;
+    let sessions = &mut broker.api.fetch_sessions;
     let next =
         sessions.update(now_ms, id, epoch, by_id, requested_partitions(request), forgotten)?;
     Ok(next

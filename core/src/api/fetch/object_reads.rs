@@ -122,7 +122,7 @@ pub(super) fn start(broker: &mut ApiBroker, request: RequestId, fetch: &mut Dela
                     if may_read(segment.path.clone()) =>
                 {
                     let (next, position) =
-                        broker.clients.followers.positions.before(&segment, part.offset);
+                        broker.api.followers.positions.before(&segment, part.offset);
                     let length = u64::from(limit.max_bytes).clamp(1, SCAN_BYTES_MAX);
                     fetch.memory_bytes += length as usize;
                     let index = segment.path.object_range().and_then(|range| range.index());
@@ -150,8 +150,8 @@ fn emit(broker: &mut ApiBroker, read: ObjectRead) {
         ObjectRead::Segment(_, scan) => (scan.segment.path.clone(), scan.position, scan.length),
         ObjectRead::Index(_, _, path) => (path.clone(), 0, INDEX_BYTES_MAX),
     };
-    let id = broker.clients.followers.next_id();
-    broker.clients.followers.reads.insert(id, read);
+    let id = broker.api.followers.next_id();
+    broker.api.followers.reads.insert(id, read);
     let op = FileOp::Read { path, position, length: u32::try_from(length).unwrap_or(u32::MAX) };
     broker.output(Output::File { ticket: Ticket(id.0), op });
 }
@@ -195,7 +195,7 @@ pub(super) fn complete(
                     return false;
                 }
                 Some(ScanStep::Found(bytes)) => {
-                    broker.clients.followers.positions.remember(&scan);
+                    broker.api.followers.positions.remember(&scan);
                     if !bytes.is_empty() {
                         (part.batches.parts, part.batches.end) = (alloc::vec![bytes], scan.next);
                     }

@@ -66,7 +66,7 @@ fn may_redirect(
     part: &FetchPartitionStatus,
 ) -> bool {
     let now = broker.now.at;
-    let redirects = &mut broker.clients.followers.redirects;
+    let redirects = &mut broker.api.followers.redirects;
     match redirects.get(&(conn, id)).copied() {
         Some(Redirect::Returned { until }) if now < until => false,
         Some(Redirect::Sent { at, offset })

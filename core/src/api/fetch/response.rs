@@ -44,7 +44,7 @@ fn respond_throttled(
     let session_id = match fetch.session {
         FetchSessionMode::Sessionless | FetchSessionMode::Create => 0,
         FetchSessionMode::Incremental { id: session, epoch } => {
-            if !broker.clients.fetch_sessions.is_at_epoch(session, epoch) {
+            if !broker.api.fetch_sessions.is_at_epoch(session, epoch) {
                 return respond_error(broker, id, ErrorCode::InvalidFetchSessionEpoch);
             }
             session
@@ -66,7 +66,7 @@ pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, mut fetc
         FetchSessionMode::Sessionless => 0,
         FetchSessionMode::Create => create_session(broker, version, &fetch),
         FetchSessionMode::Incremental { id: session, epoch } => {
-            if !broker.clients.fetch_sessions.is_at_epoch(session, epoch) {
+            if !broker.api.fetch_sessions.is_at_epoch(session, epoch) {
                 return respond_error(broker, id, ErrorCode::InvalidFetchSessionEpoch);
             }
             retain_changed(broker, session, &mut fetch);
@@ -106,7 +106,7 @@ pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, mut fetc
             number += 1;
         }
         if let Some(topic) = known {
-            broker.clients.topic_stats.record_fetch(topic, &read);
+            broker.api.topic_stats.record_fetch(topic, &read);
         }
         responses.push(FetchableTopicResponse {
             topic: topic.name.to_kafka(),
@@ -221,12 +221,12 @@ fn create_session(broker: &mut ApiBroker, version: i16, fetch: &DelayedFetch) ->
         })
     });
     let by_id = version >= TOPIC_ID_VERSION;
-    broker.clients.fetch_sessions.create(now_ms, limits, by_id, parts)
+    broker.api.fetch_sessions.create(now_ms, limits, by_id, parts)
 }
 
 /// Removes the partitions that have not changed since the session's previous response.
 fn retain_changed(broker: &mut ApiBroker, session: i32, fetch: &mut DelayedFetch) {
-    let sessions = &mut broker.clients.fetch_sessions;
+    let sessions = &mut broker.api.fetch_sessions;
     let partitions = &broker.partitions;
     for topic in &mut fetch.topics {
         let mut key = (topic.request_name.clone(), topic.topic_id, 0);

@@ -68,7 +68,7 @@ pub(in crate::api) fn join(
         member: Arc::from(request.member_id.as_str()),
         instance: optional_str(request.group_instance_id.as_ref()),
         client_id: context.client_id.clone(),
-        client_host: broker.clients.host(context.conn),
+        client_host: broker.api.host(context.conn),
         session_timeout_ms: request.session_timeout_ms,
         // v0 has no separate rebalance timeout.
         rebalance_timeout_ms: match version {
@@ -81,7 +81,7 @@ pub(in crate::api) fn join(
         knows_skip_assignment: version >= JOIN_SKIP_ASSIGNMENT_VERSION,
     };
     broker.group.join(broker.now, context.id, join);
-    broker.clients.purgatory.insert(context, DelayedRequest::JoinGroup);
+    broker.api.purgatory.insert(context, DelayedRequest::JoinGroup);
 }
 
 pub(in crate::api) fn sync(
@@ -106,7 +106,7 @@ pub(in crate::api) fn sync(
             .collect(),
     };
     broker.group.sync(broker.now, context.id, sync);
-    broker.clients.purgatory.insert(context, DelayedRequest::SyncGroup);
+    broker.api.purgatory.insert(context, DelayedRequest::SyncGroup);
 }
 
 pub(in crate::api) fn heartbeat(
@@ -141,7 +141,7 @@ pub(in crate::api) fn leave(
     };
     let group = Arc::from(request.group_id.as_str());
     broker.group.leave(broker.now, context.id, &group, leaving);
-    broker.clients.purgatory.insert(context, DelayedRequest::LeaveGroup);
+    broker.api.purgatory.insert(context, DelayedRequest::LeaveGroup);
 }
 
 /// Builds the JoinGroup response from the group coordinator's reply.

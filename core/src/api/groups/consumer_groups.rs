@@ -73,16 +73,16 @@ pub(crate) fn heartbeat(
         assignor: optional_str(request.server_assignor.as_ref()),
         owned,
         client_id: context.client_id.clone(),
-        client_host: broker.clients.host(context.conn),
+        client_host: broker.api.host(context.conn),
     };
-    let permissions = Permissions::of(&broker.clients, &broker.meta, context.conn);
+    let permissions = Permissions::of(&broker.api, &broker.meta, context.conn);
     let may_describe = |topic: &TopicName| {
         permissions
             .as_ref()
             .is_none_or(|it| it.may(Operation::Describe, AclResource::topic(topic.as_str())))
     };
     broker.group.consumer_heartbeat_as(broker.now, context.id, &beat, &may_describe);
-    broker.clients.purgatory.insert(context, DelayedRequest::ConsumerGroupHeartbeat);
+    broker.api.purgatory.insert(context, DelayedRequest::ConsumerGroupHeartbeat);
 }
 
 /// Builds the response from the group coordinator's result.

@@ -183,7 +183,7 @@ pub(crate) fn delete_offsets(
     // Call the coordinator even if no valid partition is left, because the group may not exist.
     let group = Arc::from(request.group_id.as_str());
     broker.group.delete_offsets(broker.now, context.id, &group, selected);
-    broker.clients.purgatory.insert(context, DelayedRequest::OffsetDelete(topics));
+    broker.api.purgatory.insert(context, DelayedRequest::OffsetDelete(topics));
 }
 
 /// Handles the group coordinator's result for one group of a DeleteGroups request.
@@ -203,7 +203,7 @@ pub(in crate::api) fn on_group_deleted(
 /// Responds if every group has a result, and otherwise parks the request.
 fn respond_or_wait(broker: &mut ApiBroker, context: RequestContext, groups: DeleteGroupResults) {
     if groups.iter().any(|(_, result)| result.is_none()) {
-        return broker.clients.purgatory.insert(context, DelayedRequest::DeleteGroups(groups));
+        return broker.api.purgatory.insert(context, DelayedRequest::DeleteGroups(groups));
     }
     let results = groups.into_iter().map(|(group, result)| DeletedGroup {
         group_id: kafka_string(&group),

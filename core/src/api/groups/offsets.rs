@@ -71,7 +71,7 @@ pub(in crate::api) fn commit(
         partitions,
     };
     broker.group.commit(broker.now, context.id, &commit);
-    broker.clients.purgatory.insert(context, DelayedRequest::OffsetCommit(topics));
+    broker.api.purgatory.insert(context, DelayedRequest::OffsetCommit(topics));
 }
 
 /// Resolves a topic, given by name or by id, to its name and current id.

@@ -69,11 +69,11 @@ fn heartbeat(broker: &mut ApiBroker, context: RequestContext, request: &Heartbea
         request,
         version: context.version,
         client_id: context.client_id.clone(),
-        client_host: broker.clients.host(context.conn),
+        client_host: broker.api.host(context.conn),
         settings: broker.meta.streams_settings(&broker.config, &request.group_id),
     };
     broker.group.streams_heartbeat(broker.now, context.id, &beat);
-    broker.clients.purgatory.insert(context, DelayedRequest::StreamsGroupHeartbeat);
+    broker.api.purgatory.insert(context, DelayedRequest::StreamsGroupHeartbeat);
 }
 
 fn failure(code: ErrorCode, message: &str) -> Response {

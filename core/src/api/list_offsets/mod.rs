@@ -211,7 +211,7 @@ fn continue_scan(
                 ReadOutcome::Pending(read) => {
                     mark!(ListOffsetsReadsFile);
                     let reader = ReadTarget::ListOffsets { request, part };
-                    broker.clients.purgatory.reads.insert(read, reader);
+                    broker.api.purgatory.reads.insert(read, reader);
                     return;
                 }
                 ReadOutcome::Error(_) => Some(Err(ErrorCode::KafkaStorageError)),
@@ -336,7 +336,7 @@ fn found_if_visible(
 /// Responds if every partition is done, and otherwise parks the request.
 fn respond_or_wait(broker: &mut ApiBroker, context: RequestContext, list: DelayedListOffsets) {
     if list.parts.iter().any(|(_, part)| matches!(part, ListOffsetsPartitionStatus::Scanning(_))) {
-        return broker.clients.purgatory.insert(context, DelayedRequest::ListOffsets(list));
+        return broker.api.purgatory.insert(context, DelayedRequest::ListOffsets(list));
     }
     let mut parts = list.parts.into_iter();
     let topics = list

@@ -101,7 +101,7 @@ fn record_stats(
         (Ok(_), _) => Some((0, 0)),
         (Err(_), _) => None,
     };
-    broker.clients.topic_stats.record_produce(partition.topic_id, written);
+    broker.api.topic_stats.record_produce(partition.topic_id, written);
 }
 
 fn append_partition(

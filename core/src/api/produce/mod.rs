@@ -182,7 +182,7 @@ fn begin_recompression(
 pub(crate) fn on_recompressed(broker: &mut ApiBroker, id: RequestId, done: RecompressionResult) {
     let is_waiting = |delayed: &mut DelayedRequest| matches!(delayed, DelayedRequest::Produce(produce) if produce.is_recompressing);
     let Some((context, DelayedRequest::Produce(mut produce))) =
-        broker.clients.purgatory.take_if(id, is_waiting)
+        broker.api.purgatory.take_if(id, is_waiting)
     else {
         return;
     };
@@ -258,7 +258,7 @@ fn resume_queued(broker: &mut ApiBroker, conn: ConnId) {
 
 /// Takes a request out of the queue. If its job has not completed, the append recompresses.
 fn resume(broker: &mut ApiBroker, id: RequestId) {
-    let Some((context, DelayedRequest::Produce(mut produce))) = broker.clients.purgatory.take(id)
+    let Some((context, DelayedRequest::Produce(mut produce))) = broker.api.purgatory.take(id)
     else {
         return;
     };
@@ -307,7 +307,7 @@ pub(super) fn respond_or_wait(
     produce: DelayedProduce,
 ) {
     if produce.pending > 0 {
-        return broker.clients.purgatory.insert(context, DelayedRequest::Produce(produce));
+        return broker.api.purgatory.insert(context, DelayedRequest::Produce(produce));
     }
     release(broker, context.id, &produce);
     response::respond(broker, &context, produce);
@@ -319,6 +319,6 @@ pub(super) fn release(broker: &mut ApiBroker, id: RequestId, produce: &DelayedPr
     if let Some(at) = produce.retry_at {
         broker.timers.cancel(at, BrokerTimer::VerifyAgain(id));
         let transactional_id = produce.transactional_id.as_deref().unwrap_or_default();
-        broker.clients.purgatory.remove_concurrent(transactional_id, id);
+        broker.api.purgatory.remove_concurrent(transactional_id, id);
     }
 }

@@ -60,7 +60,7 @@ fn produces(
     broker: &ApiBroker,
     conn: ConnId,
 ) -> impl Iterator<Item = (&RequestContext, &DelayedProduce)> {
-    broker.clients.purgatory.requests_of(conn).filter_map(|(context, delayed)| match delayed {
+    broker.api.purgatory.requests_of(conn).filter_map(|(context, delayed)| match delayed {
         DelayedRequest::Produce(produce) => Some((context, produce)),
         _ => None,
     })

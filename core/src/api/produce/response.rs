@@ -38,7 +38,7 @@ pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, produce:
     let id = context.id;
     let throttle_time_ms = broker.charge_produce(context, produce.bytes);
     if produce.acks == 0 {
-        let pending = broker.clients.pending_authorizations.remove(&id);
+        let pending = broker.api.pending_authorizations.remove(&id);
         let rejected = pending.is_some_and(|pending| pending.rejected_silently);
         let failed = rejected
             || produce.parts.iter().any(|part| {

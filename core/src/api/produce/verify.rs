@@ -78,7 +78,7 @@ pub(super) fn begin(
     produce.verifying_since.get_or_insert(broker.now.at);
     let transactional_id = produce.transactional_id.clone().unwrap_or_default();
     let verify = broker.next_verify_id();
-    broker.clients.purgatory.verifications.insert(verify, context.id);
+    broker.api.purgatory.verifications.insert(verify, context.id);
     broker.send(Message::Verify(VerifyRequest {
         verify,
         transactional_id,
@@ -193,7 +193,7 @@ pub(super) fn retry_later(
     produce.retry_at = Some(at);
     broker.timers.set(at, BrokerTimer::VerifyAgain(context.id));
     let transactional_id = produce.transactional_id.clone().unwrap_or_default();
-    broker.clients.purgatory.insert_concurrent(transactional_id, context.id);
+    broker.api.purgatory.insert_concurrent(transactional_id, context.id);
 }
 
 /// Cancels the pending retry and drops the guards of the previous attempt. Returns `false` if no
@@ -210,6 +210,6 @@ pub(super) fn end_retry(
     }
     broker.timers.cancel(at, BrokerTimer::VerifyAgain(id));
     let transactional_id = produce.transactional_id.as_deref().unwrap_or_default();
-    broker.clients.purgatory.remove_concurrent(transactional_id, id);
+    broker.api.purgatory.remove_concurrent(transactional_id, id);
     true
 }

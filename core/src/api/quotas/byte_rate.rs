@@ -37,15 +37,11 @@ impl ApiBroker {
     ) -> (i32, bool) {
         let key = QuotaKey::ConsumerByteRate;
         let Some((entity_key, limit)) = self.quota_for(context, key) else { return (0, false) };
-        let is_first = self.clients.quota_meters.is_unused(
-            key,
-            &entity_key,
-            self.window(),
-            self.now.at.as_ms(),
-        );
+        let is_first =
+            self.api.quota_meters.is_unused(key, &entity_key, self.window(), self.now.at.as_ms());
         let throttle_ms = self.charge(context, key, entity_key.clone(), limit, bytes);
         if throttle_ms > 0 && !is_first {
-            self.clients.quota_meters.refund(key, &entity_key, bytes as f64);
+            self.api.quota_meters.refund(key, &entity_key, bytes as f64);
         }
         (throttle_ms, throttle_ms > 0 && !is_first)
     }
@@ -75,7 +71,7 @@ impl ApiBroker {
         if quotas.is_empty() || context.id.is_internal() {
             return None;
         }
-        quotas.of(key, self.clients.requester(context.conn).principal.name(), &context.client_id)
+        quotas.of(key, self.api.requester(context.conn).principal.name(), &context.client_id)
     }
 
     fn charge(
@@ -91,7 +87,7 @@ impl ApiBroker {
         }
         let window = self.window();
         let now_ms = self.now.at.as_ms();
-        let meters = &mut self.clients.quota_meters;
+        let meters = &mut self.api.quota_meters;
         let throttle_ms = meters.charge((key, entity_key), bytes as f64, limit, window, now_ms);
         self.mute(context, throttle_ms)
     }
@@ -101,7 +97,7 @@ impl ApiBroker {
         if throttle_ms > 0 {
             mark!(ClientMuted);
             let until = self.now.at.after_ms(throttle_ms);
-            let muted = self.clients.muted.entry(context.conn).or_insert(until);
+            let muted = self.api.muted.entry(context.conn).or_insert(until);
             *muted = until.max(*muted);
         }
         i32::try_from(throttle_ms).unwrap_or(i32::MAX)

@@ -95,7 +95,7 @@ pub(super) fn alter(
     if broker.is_changing() {
         let waiter =
             MetadataWaiter::resume_after_change(context, Request::AlterClientQuotas(request));
-        return broker.clients.purgatory.metadata_waiters.push(waiter);
+        return broker.api.purgatory.metadata_waiters.push(waiter);
     }
     let mut seen = ChunkSet::new();
     let plan = |entry: &EntryData| {

@@ -45,14 +45,14 @@ pub(in crate::api) fn admit(
     let response = part.and_then(|part| wire::error_response(&part, context.version, code));
     let is_all = !rejected.is_empty() && rejected.iter().all(|rejected| *rejected);
     if let (true, Some(mut response)) = (is_all, response.clone()) {
-        if let Some(pending) = broker.clients.pending_authorizations.get_mut(&context.id) {
+        if let Some(pending) = broker.api.pending_authorizations.get_mut(&context.id) {
             pending.throttle_time_ms = throttle_time_ms;
         }
         set_throttle_time(&mut response, throttle_time_ms);
         broker.respond(context.id, response);
         return None;
     }
-    let pending = broker.clients.pending_authorizations.entry(context.id);
+    let pending = broker.api.pending_authorizations.entry(context.id);
     let pending =
         pending.or_insert_with(|| PendingAuthorization::new(context.conn, context.version));
     pending.throttle_time_ms = throttle_time_ms;
@@ -76,7 +76,7 @@ fn take_tokens(
     let window = QuotaWindow { count, each_ms: u64::from(seconds) * 1_000 };
     let now_ms = broker.now.at.as_ms();
     let tokens = f64::from(partitions);
-    broker.clients.quota_meters.take(entity_key, tokens, (limit, is_strict), window, now_ms)
+    broker.api.quota_meters.take(entity_key, tokens, (limit, is_strict), window, now_ms)
 }
 
 /// Returns the partition count to charge. A count that validation will reject costs nothing.

@@ -35,21 +35,21 @@ impl ApiBroker {
         };
         if !is_exempt {
             let metered = MeteredRequest { context: context.clone(), entity_key, limit };
-            self.clients.metered.insert(context.id, metered.clone());
-            self.clients.latest_metered = Some(metered);
+            self.api.metered.insert(context.id, metered.clone());
+            self.api.latest_metered = Some(metered);
         }
     }
 
     /// Charges the time that the driver has measured for a request to the client's quota.
     pub(crate) fn charge_request_time(&mut self, id: RequestId, micros: u64) {
-        if let Some(metered) = self.clients.metered_request(id).cloned() {
+        if let Some(metered) = self.api.metered_request(id).cloned() {
             self.charge_percent(metered, micros as f64 / PERCENT_MICROS);
         }
     }
 
     /// Sets the throttle time of a response and mutes its connection if the client is over its quota.
     pub(in crate::api) fn throttle_request(&mut self, id: RequestId, response: &mut Response) {
-        let Some(metered) = self.clients.metered.remove(&id) else { return };
+        let Some(metered) = self.api.metered.remove(&id) else { return };
         let context = metered.context.clone();
         // Kafka caps this at one window, so that a pause of the broker does not block a client.
         let throttle_ms = self.charge_percent(metered, 0.0).min(self.window().each_ms);
@@ -64,6 +64,6 @@ impl ApiBroker {
         let window = self.window();
         let now_ms = self.now.at.as_ms();
         let key = (QuotaKey::RequestPercentage, metered.entity_key);
-        self.clients.quota_meters.charge(key, percent, metered.limit, window, now_ms)
+        self.api.quota_meters.charge(key, percent, metered.limit, window, now_ms)
     }
 }

@@ -63,7 +63,7 @@ fn matching_acls(
     broker: &ApiBroker,
     request: &DescribeAclsRequestData,
 ) -> Result<Vec<DescribeAclsResource>, AclError> {
-    if broker.clients.authorizer.is_none() {
+    if broker.api.authorizer.is_none() {
         let reason = String::from("No Authorizer is configured on the broker");
         return Err((ErrorCode::SecurityDisabled, reason));
     }
@@ -151,9 +151,9 @@ pub(in crate::api) fn create(
 ) {
     if broker.is_changing() {
         let waiter = MetadataWaiter::resume_after_change(context, Request::CreateAcls(request));
-        return broker.clients.purgatory.metadata_waiters.push(waiter);
+        return broker.api.purgatory.metadata_waiters.push(waiter);
     }
-    let has_authorizer = broker.clients.authorizer.is_some();
+    let has_authorizer = broker.api.authorizer.is_some();
     let mut planned = ChunkSet::new();
     let mut records = Vec::new();
     let mut results = Vec::with_capacity(request.creations.len());
@@ -238,9 +238,9 @@ pub(in crate::api) fn delete(
 ) {
     if broker.is_changing() {
         let waiter = MetadataWaiter::resume_after_change(context, Request::DeleteAcls(request));
-        return broker.clients.purgatory.metadata_waiters.push(waiter);
+        return broker.api.purgatory.metadata_waiters.push(waiter);
     }
-    let has_authorizer = broker.clients.authorizer.is_some();
+    let has_authorizer = broker.api.authorizer.is_some();
     let mut removed: ChunkSet<u128> = ChunkSet::new();
     let mut matched = 0;
     let results: Vec<Result<Vec<Acl>, AclError>> = request

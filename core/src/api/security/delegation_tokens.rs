@@ -45,7 +45,7 @@ pub(in crate::api) fn create(
     if broker.is_changing() {
         return wait_for_change(broker, context, Request::CreateDelegationToken(request));
     }
-    let requester = broker.clients.requester(context.conn).principal.clone();
+    let requester = broker.api.requester(context.conn).principal.clone();
     let owner = match &request.owner_principal_name {
         Some(name) if !name.as_str().is_empty() => {
             let kind = request.owner_principal_type.as_ref().map_or("", KafkaString::as_str);
@@ -94,10 +94,10 @@ fn plan_token(
     owner: Principal,
     request: &CreateDelegationTokenRequestData,
 ) -> Result<(DelegationToken, Vec<u8>), ErrorCode> {
-    if !broker.clients.may_send_token_requests(conn) {
+    if !broker.api.may_send_token_requests(conn) {
         return Err(ErrorCode::DelegationTokenRequestNotAllowed);
     }
-    let requester = broker.clients.requester(conn).principal.clone();
+    let requester = broker.api.requester(conn).principal.clone();
     if owner != requester
         && let Some(permissions) = broker.permissions(conn)
         && !permissions.may(Operation::CreateTokens, user_resource(&owner))
@@ -171,7 +171,7 @@ pub(in crate::api) fn renew(
         if token.is_expired(now_ms) {
             return Err(ErrorCode::DelegationTokenExpired);
         }
-        if !token.is_renewable_by(&broker.clients.requester(context.conn).principal) {
+        if !token.is_renewable_by(&broker.api.requester(context.conn).principal) {
             return Err(ErrorCode::DelegationTokenOwnerMismatch);
         }
         let period_ms =
@@ -194,7 +194,7 @@ pub(in crate::api) fn expire(
     }
     let now_ms = broker.now.wall_ms;
     let planned = find_token(broker, context.conn, &request.hmac).and_then(|token| {
-        if !token.is_renewable_by(&broker.clients.requester(context.conn).principal) {
+        if !token.is_renewable_by(&broker.api.requester(context.conn).principal) {
             Err(ErrorCode::DelegationTokenOwnerMismatch)
         } else if request.expiry_time_period_ms < 0 {
             Ok(ExpiryChange {
@@ -261,7 +261,7 @@ fn visible_tokens(
     let is_requested = |token: &DelegationToken| {
         owners.as_ref().is_none_or(|owners| token.principals().any(|it| owners.contains(it)))
     };
-    let client = &broker.clients.requester(context.conn).principal;
+    let client = &broker.api.requester(context.conn).principal;
     let permissions = broker.permissions(context.conn);
     let is_allowed = |token: &DelegationToken| {
         let resource = AclResource { kind: ResourceType::DelegationToken, name: &token.id };
@@ -305,7 +305,7 @@ fn described(token: &DelegationToken, hmac: Vec<u8>, version: i16) -> DescribedD
 }
 
 fn check_available(broker: &ApiBroker, conn: ConnId) -> Result<(), ErrorCode> {
-    if !broker.clients.may_send_token_requests(conn) {
+    if !broker.api.may_send_token_requests(conn) {
         Err(ErrorCode::DelegationTokenRequestNotAllowed)
     } else if broker.config.delegation_token_secret_key.is_none() {
         Err(ErrorCode::DelegationTokenAuthDisabled)
@@ -325,7 +325,7 @@ fn find_token<'a>(
 
 fn wait_for_change(broker: &mut ApiBroker, context: RequestContext, request: Request) {
     let waiter = MetadataWaiter::resume_after_change(context, request);
-    broker.clients.purgatory.metadata_waiters.push(waiter);
+    broker.api.purgatory.metadata_waiters.push(waiter);
 }
 
 /// Returns the requested period up to a limit. A client requests the limit with 0 or less.

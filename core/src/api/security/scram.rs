@@ -96,7 +96,7 @@ pub(in crate::api) fn alter(
             context,
             Request::AlterUserScramCredentials(request),
         );
-        return broker.clients.purgatory.metadata_waiters.push(waiter);
+        return broker.api.purgatory.metadata_waiters.push(waiter);
     }
     let access = broker.meta.access();
     let deletions =

@@ -130,7 +130,7 @@ fn apply_to_partition(
     acknowledgements: &[Acknowledgement],
     config: &ShareConfig,
 ) -> Result<(RequestId, Vec<StateBatch>), ErrorCode> {
-    let share = &mut broker.clients.share;
+    let share = &mut broker.api.share;
     let key = session.share_key(partition);
     let id = share.partition_id(&key).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let Some(delivery) = share.partitions.get_mut(&id).and_then(|it| it.delivery.as_mut()) else {
@@ -154,8 +154,7 @@ pub(super) fn on_stored(
     partition: PartitionId,
     result: Result<(), ErrorCode>,
 ) {
-    let Some((context, DelayedRequest::Share(mut request))) = broker.clients.purgatory.take(id)
-    else {
+    let Some((context, DelayedRequest::Share(mut request))) = broker.api.purgatory.take(id) else {
         return;
     };
     request.pending_writes -= 1;

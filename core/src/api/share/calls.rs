@@ -41,8 +41,8 @@ pub(super) fn start(
     let timeout_ms = broker.config.share_coordinator_write_timeout_ms;
     let deadline = broker.now.at.after_ms(timeout_ms.unsigned_abs().into());
     let call = Call { to, version, request, purpose, deadline, retry_ms: RETRY_MS_MIN };
-    let id = broker.clients.share.next_id();
-    broker.clients.share.calls.insert(id, call);
+    let id = broker.api.share.next_id();
+    broker.api.share.calls.insert(id, call);
     send(broker, id);
 }
 
@@ -89,7 +89,7 @@ pub(super) fn listed_offset(response: &Response) -> Option<Offset> {
 
 /// Makes the next attempt of a call.
 pub(super) fn send(broker: &mut ApiBroker, id: RequestId) {
-    let Some(call) = broker.clients.share.calls.get(&id) else { return };
+    let Some(call) = broker.api.share.calls.get(&id) else { return };
     let to = match &call.to {
         Destination::ShareCoordinator(key) => {
             TopicPartition::new(SHARE_GROUP_STATE_TOPIC, broker.share.partition_of(key))
@@ -118,7 +118,7 @@ pub(super) fn finish_attempt(
     id: RequestId,
     result: Result<Box<Response>, ErrorCode>,
 ) -> Option<(Purpose, CallResult)> {
-    let mut call = broker.clients.share.calls.remove(&id)?;
+    let mut call = broker.api.share.calls.remove(&id)?;
     // A call is about one partition, so any error in the response is that of the call.
     let mut result = result.and_then(|response| {
         let mut error = None;
@@ -132,7 +132,7 @@ pub(super) fn finish_attempt(
             crate::mark!(ShareCallRetried);
             broker.timers.set(broker.now.at.after_ms(call.retry_ms), BrokerTimer::Deadline(id));
             call.retry_ms = RETRY_MS_MAX.min(2 * call.retry_ms);
-            broker.clients.share.calls.insert(id, call);
+            broker.api.share.calls.insert(id, call);
             return None;
         }
         tracing::warn!(api = ?call.request.api_key(), error = ?code, "a request for a share group timed out");

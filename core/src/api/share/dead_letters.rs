@@ -27,7 +27,7 @@ const ENABLE_CONFIG: &str = "errors.deadletterqueue.group.enable";
 
 /// Starts to write the next dead letters of a share partition, if it has any.
 pub(super) fn start(broker: &mut ApiBroker, id: RequestId) {
-    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    let Some(state) = broker.api.share.partitions.get_mut(&id) else { return };
     let is_backing_off = state.dead_letter_retry.is_some_and(|at| at > broker.now.at);
     if state.is_writing_dead_letters || is_backing_off {
         return;
@@ -42,7 +42,7 @@ pub(super) fn start(broker: &mut ApiBroker, id: RequestId) {
         ReadOutcome::Ready(found) => on_read_done(broker, id, first, Ok(found)),
         ReadOutcome::Error(error) => on_read_done(broker, id, first, Err(error)),
         ReadOutcome::Pending(read) => {
-            broker.clients.purgatory.reads.insert(read, ReadTarget::DeadLetters { id, first });
+            broker.api.purgatory.reads.insert(read, ReadTarget::DeadLetters { id, first });
         }
     }
 }
@@ -54,7 +54,7 @@ pub(in crate::api) fn on_read_done(
     first: Offset,
     read: Result<ReadBatches, StorageError>,
 ) {
-    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    let Some(state) = broker.api.share.partitions.get_mut(&id) else { return };
     let Some(log) = broker.partitions.get(&state.key.partition) else {
         return pause(broker, id, RETRY_MS);
     };
@@ -74,8 +74,7 @@ pub(in crate::api) fn on_read_done(
 
 /// Ends the current attempt. The timer starts the next one, and resumes the waiting fetches.
 fn pause(broker: &mut ApiBroker, id: RequestId, ms: u64) {
-    let state =
-        broker.clients.share.partitions.get_mut(&id).expect("the share partition is in use");
+    let state = broker.api.share.partitions.get_mut(&id).expect("the share partition is in use");
     state.dead_letter_retry = Some(broker.now.at.after_ms(ms));
     state.is_writing_dead_letters = false;
     leader::settle(broker, id);
@@ -83,7 +82,7 @@ fn pause(broker: &mut ApiBroker, id: RequestId, ms: u64) {
 
 /// Produces the dead letters from offset `first` on.
 fn write(broker: &mut ApiBroker, id: RequestId, first: Offset, found: &ReadBatches) {
-    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    let Some(state) = broker.api.share.partitions.get_mut(&id) else { return };
     let pending = state.delivery.as_ref().and_then(|it| it.dead_letters_at(first));
     let log = broker.partitions.get(&state.key.partition);
     let Some((mut pending, log)) = pending.zip(log) else {
@@ -97,10 +96,10 @@ fn write(broker: &mut ApiBroker, id: RequestId, first: Offset, found: &ReadBatch
     let to = match destination(broker, &config, source.partition) {
         Ok(to) => to,
         Err(reason) => {
-            let state = broker.clients.share.partitions.get_mut(&id).expect("it was just found");
+            let state = broker.api.share.partitions.get_mut(&id).expect("it was just found");
             let records = state.delivery.as_mut().map_or(0, SharePartition::abandon_dead_letters);
             tracing::error!(%group, partition = %source, from = first, records, reason, "archived records without writing dead letters");
-            broker.clients.share.counters.lost_dead_letters += records;
+            broker.api.share.counters.lost_dead_letters += records;
             return pause(broker, id, 1);
         }
     };
@@ -123,7 +122,7 @@ fn write(broker: &mut ApiBroker, id: RequestId, first: Offset, found: &ReadBatch
     pending.offsets = letters.offsets;
     let Some(batch) = letters.batch else {
         // The offsets have only transaction markers, so there is nothing to produce.
-        let state = broker.clients.share.partitions.get_mut(&id).expect("it was just found");
+        let state = broker.api.share.partitions.get_mut(&id).expect("it was just found");
         if let Some(delivery) = &mut state.delivery {
             delivery.dead_letters_written(pending);
         }
@@ -171,7 +170,7 @@ pub(super) fn on_produced(
     batch: StateBatch,
     result: Result<(), ErrorCode>,
 ) {
-    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    let Some(state) = broker.api.share.partitions.get_mut(&id) else { return };
     state.is_writing_dead_letters = false;
     let group = &state.key.group;
     let partition = state.key.partition;
@@ -183,7 +182,7 @@ pub(super) fn on_produced(
                 state.dead_letter_contents = reduced;
                 return leader::settle(broker, id);
             }
-            broker.clients.share.counters.lost_dead_letters +=
+            broker.api.share.counters.lost_dead_letters +=
                 batch.offsets.end.abs_diff(batch.offsets.start);
             let topic = broker
                 .meta

@@ -88,9 +88,8 @@ pub(in crate::api) fn fetch(
     }
     if epoch != CLOSE && data.max_records > 0 && data.max_bytes > 0 {
         let limit = usize::try_from(broker.config.verdict_inflight_bytes).unwrap_or(usize::MAX);
-        let free = FetchResponse::max_bytes_for(
-            limit.saturating_sub(broker.clients.purgatory.memory_bytes),
-        );
+        let free =
+            FetchResponse::max_bytes_for(limit.saturating_sub(broker.api.purgatory.memory_bytes));
         // A longer throttle time could outlast the locks of the records.
         let allowed = broker.config.fetch_max_bytes.min(broker.max_fetch_bytes(&context));
         let max_bytes = data.max_bytes.min(allowed).min(free).max(1).unsigned_abs() as usize;
@@ -132,7 +131,7 @@ fn update_session(
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|it| id(topic.topic_id, *it)));
     let forgotten: ChunkSet<_> = forgotten.collect();
-    let session = broker.clients.share.sessions.get_mut(key).expect("the session was just checked");
+    let session = broker.api.share.sessions.get_mut(key).expect("the session was just checked");
     // The response lists a new partition even if it has no records.
     for id in added.filter(|id| data.share_session_epoch != CLOSE && !forgotten.contains(id)) {
         let is_new = session.partitions.insert(id);
@@ -189,7 +188,7 @@ fn run_pass(
     if request.error.is_some() {
         return is_expired;
     }
-    if !broker.clients.share.is_last_request(&request.session, context.id) {
+    if !broker.api.share.is_last_request(&request.session, context.id) {
         // The member no longer waits for this response, so its records would stay locked.
         return true;
     }
@@ -233,7 +232,7 @@ fn has_min_bytes(
     fetch: &FetchProgress,
     config: &ShareConfig,
 ) -> bool {
-    let share = &broker.clients.share;
+    let share = &broker.api.share;
     let available_bytes = |partition: PartitionId| {
         let id = share.partition_id(&request.session.share_key(partition))?;
         let delivery = share.partitions.get(&id)?.delivery.as_ref()?;
@@ -263,7 +262,7 @@ fn visit(
     check_partition(broker, context, partition)?;
     let id =
         leader::attach(broker, &request.session.share_key(partition), &request.session.member)?;
-    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return Ok(()) };
+    let Some(state) = broker.api.share.partitions.get_mut(&id) else { return Ok(()) };
     let Some(log) = broker.partitions.get(&partition) else { return Ok(()) };
     if state.is_loading {
         // The end of the load resumes the fetch.
@@ -295,7 +294,7 @@ fn visit(
         ReadOutcome::Pending(read) => {
             fetch.reading = Some(offset);
             let target = ReadTarget::ShareFetch { request: context.id };
-            broker.clients.purgatory.reads.insert(read, target);
+            broker.api.purgatory.reads.insert(read, target);
             Ok(())
         }
     }
@@ -313,7 +312,7 @@ fn acquire(
     let partition = fetch.current_partition();
     let config = broker.share_config(&request.session.group);
     let log = broker.partitions.get(&partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
-    let share = &mut broker.clients.share;
+    let share = &mut broker.api.share;
     let Some(id) = share.partition_id(&request.session.share_key(partition)) else {
         fetch.is_stale = true;
         return Ok(());
@@ -413,7 +412,7 @@ pub(in crate::api) fn on_read_done(
         let partition = fetch.current_partition();
         let from = fetch.reading.take();
         if let Some(from) = from
-            && broker.clients.share.is_last_request(&request.session, context.id)
+            && broker.api.share.is_last_request(&request.session, context.id)
         {
             let result = check_partition(broker, &context, partition)
                 .and_then(|()| acquire(broker, &mut request, &mut fetch, from, read));
@@ -450,8 +449,8 @@ fn update_watchers(
     partition: PartitionId,
     update: impl Fn(&mut DelayedShareRequest) -> bool,
 ) {
-    for id in broker.clients.purgatory.watchers_of(partition) {
-        let taken = broker.clients.purgatory.take_if(id, |delayed| {
+    for id in broker.api.purgatory.watchers_of(partition) {
+        let taken = broker.api.purgatory.take_if(id, |delayed| {
             let DelayedRequest::Share(request) = delayed else { return false };
             if let Some(fetch) = &mut request.fetch {
                 fetch.is_stale = true;
@@ -468,7 +467,7 @@ fn watch(broker: &mut ApiBroker, id: RequestId, fetch: &mut FetchProgress) {
     if !fetch.is_watching {
         fetch.is_watching = true;
         for partition in &fetch.partitions {
-            broker.clients.purgatory.watch(*partition, id);
+            broker.api.purgatory.watch(*partition, id);
         }
         broker.timers.set(fetch.deadline, BrokerTimer::Deadline(id));
     }
@@ -477,7 +476,7 @@ fn watch(broker: &mut ApiBroker, id: RequestId, fetch: &mut FetchProgress) {
 fn unwatch(broker: &mut ApiBroker, id: RequestId, fetch: &FetchProgress) {
     if fetch.is_watching {
         for partition in &fetch.partitions {
-            broker.clients.purgatory.unwatch(*partition, id);
+            broker.api.purgatory.unwatch(*partition, id);
         }
         broker.timers.cancel(fetch.deadline, BrokerTimer::Deadline(id));
     }

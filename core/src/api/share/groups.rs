@@ -37,13 +37,13 @@ pub(in crate::api) fn heartbeat(
         rack: optional_str(request.rack_id.as_ref()),
         topics: names.map(|names| names.iter().map(|name| name.as_str().into()).collect()),
         client_id: context.client_id.clone(),
-        client_host: broker.clients.host(context.conn),
+        client_host: broker.api.host(context.conn),
     };
     if tasks::needs_empty_group(broker, &beat.group) {
         return Err(ErrorCode::CoordinatorLoadInProgress);
     }
     broker.group.share_heartbeat(broker.now, context.id, &beat);
-    broker.clients.purgatory.insert(context, DelayedRequest::ShareGroupHeartbeat(beat.group));
+    broker.api.purgatory.insert(context, DelayedRequest::ShareGroupHeartbeat(beat.group));
     Ok(())
 }
 

@@ -27,7 +27,7 @@ pub(super) fn attach(
 ) -> Result<RequestId, ErrorCode> {
     let log = broker.partitions.get(&key.partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
     let leader_epoch = log.leader_epoch();
-    let share = &mut broker.clients.share;
+    let share = &mut broker.api.share;
     let id = share.partition_id(key).unwrap_or_else(|| {
         let id = share.next_id();
         share.partition_ids.entry(key.partition).or_default().insert(key.group.clone(), id);
@@ -64,14 +64,14 @@ pub(super) fn attach(
 
 /// Removes a share partition from a member's session.
 pub(super) fn detach(broker: &mut ApiBroker, id: RequestId, member: &MemberId) {
-    if let Some(state) = broker.clients.share.partitions.get_mut(&id) {
+    if let Some(state) = broker.api.share.partitions.get_mut(&id) {
         state.members.remove(member);
         settle(broker, id);
     }
 }
 
 pub(super) fn remove(broker: &mut ApiBroker, id: RequestId) -> Option<ShareKey> {
-    let share = &mut broker.clients.share;
+    let share = &mut broker.api.share;
     let LeaderState { key, timer, .. } = share.partitions.remove(&id)?;
     let groups = share.partition_ids.get_mut(&key.partition)?;
     groups.remove(&key.group);
@@ -91,7 +91,7 @@ pub(super) fn write(
     changes: Vec<StateBatch>,
     waiter: Option<(RequestId, PartitionId)>,
 ) {
-    let Some(state) = broker.clients.share.partitions.get_mut(&id) else {
+    let Some(state) = broker.api.share.partitions.get_mut(&id) else {
         return impossible("the share partition is not in use");
     };
     let Some(delivery) = &mut state.delivery else {
@@ -111,7 +111,7 @@ pub(super) fn release(
     matches: impl Fn(&MemberId, Timestamp) -> bool,
 ) -> u64 {
     let Some(config) = config_of(broker, id) else { return 0 };
-    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return 0 };
+    let Some(state) = broker.api.share.partitions.get_mut(&id) else { return 0 };
     let Some(delivery) = &mut state.delivery else { return 0 };
     let changes = delivery.release(matches, &config);
     let records = changes.iter().map(|it| it.offsets.end.abs_diff(it.offsets.start)).sum();
@@ -122,15 +122,15 @@ pub(super) fn release(
 }
 
 pub(super) fn config_of(broker: &ApiBroker, id: RequestId) -> Option<ShareConfig> {
-    Some(broker.share_config(&broker.clients.share.partitions.get(&id)?.key.group))
+    Some(broker.share_config(&broker.api.share.partitions.get(&id)?.key.group))
 }
 
 pub(super) fn on_timer(broker: &mut ApiBroker, id: RequestId) {
-    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    let Some(state) = broker.api.share.partitions.get_mut(&id) else { return };
     state.timer = None;
     let now = broker.now.at;
     let expired = release(broker, id, |_, deadline| deadline <= now);
-    broker.clients.share.counters.expired += expired;
+    broker.api.share.counters.expired += expired;
     if expired > 0 {
         mark!(ShareLockExpired);
     }
@@ -140,7 +140,7 @@ pub(super) fn on_timer(broker: &mut ApiBroker, id: RequestId) {
 /// Starts the work that a change has made necessary, or drops a share partition that is no longer in use.
 pub(super) fn settle(broker: &mut ApiBroker, id: RequestId) {
     dead_letters::start(broker, id);
-    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    let Some(state) = broker.api.share.partitions.get_mut(&id) else { return };
     let lock_deadline = state.delivery.as_ref().and_then(SharePartition::next_deadline);
     let deadline = [lock_deadline, state.dead_letter_retry].into_iter().flatten().min();
     // A timer that is too early stays, because it sets the next one when it fires.

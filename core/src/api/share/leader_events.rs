@@ -26,7 +26,7 @@ pub(super) fn on_loaded(broker: &mut ApiBroker, id: RequestId, result: CallResul
         let mut topic = data.results.pop().ok_or(ErrorCode::UnknownServerError)?;
         topic.partitions.pop().ok_or(ErrorCode::UnknownServerError)
     });
-    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    let Some(state) = broker.api.share.partitions.get_mut(&id) else { return };
     let stored = match stored {
         Ok(stored) => stored,
         Err(code) if state.delivery.is_none() || is_fenced(code) => return fail(broker, id, code),
@@ -70,7 +70,7 @@ pub(super) fn on_loaded(broker: &mut ApiBroker, id: RequestId, result: CallResul
 }
 
 pub(super) fn on_start_found(broker: &mut ApiBroker, id: RequestId, result: CallResult) {
-    let Some(state) = broker.clients.share.partitions.get(&id) else { return };
+    let Some(state) = broker.api.share.partitions.get(&id) else { return };
     let Some(log) = broker.partitions.get(&state.key.partition) else { return };
     // If all records are older than the duration, the group starts after them.
     let end = log.high_watermark();
@@ -83,7 +83,7 @@ pub(super) fn on_start_found(broker: &mut ApiBroker, id: RequestId, result: Call
 /// Stores the first start offset. Another leader would otherwise choose a later one, and skip records
 /// that were delivered but not acknowledged.
 fn store_start(broker: &mut ApiBroker, id: RequestId, start: Offset) {
-    let Some(state) = broker.clients.share.partitions.get(&id) else {
+    let Some(state) = broker.api.share.partitions.get(&id) else {
         return impossible("the share partition is not in use");
     };
     let update = SharePartition::new(start, []).update(state.leader_epoch, &[]);
@@ -96,7 +96,7 @@ pub(super) fn on_start_stored(
     id: RequestId,
     result: Result<Offset, ErrorCode>,
 ) {
-    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    let Some(state) = broker.api.share.partitions.get_mut(&id) else { return };
     match result {
         Ok(start) => state.delivery = Some(SharePartition::new(start, [])),
         Err(code) => return fail(broker, id, code),
@@ -105,7 +105,7 @@ pub(super) fn on_start_stored(
 }
 
 fn on_ready(broker: &mut ApiBroker, id: RequestId) {
-    let Some(state) = broker.clients.share.partitions.get_mut(&id) else {
+    let Some(state) = broker.api.share.partitions.get_mut(&id) else {
         return impossible("the share partition is not in use");
     };
     state.is_loading = false;
@@ -149,7 +149,7 @@ fn fail(broker: &mut ApiBroker, id: RequestId, code: ErrorCode) {
 /// Drops the share partitions of a partition that this broker no longer leads.
 pub(super) fn drop_if_deposed(broker: &mut ApiBroker, partition: PartitionId) {
     let epoch = broker.partitions.get(&partition).map(Partition::leader_epoch);
-    let share = &broker.clients.share;
+    let share = &broker.api.share;
     let Some(groups) = share.partition_ids.get(&partition) else { return };
     let ids = groups.values().copied();
     let deposed: Vec<_> =
@@ -167,7 +167,7 @@ pub(super) fn on_written(
     waiter: Option<(RequestId, PartitionId)>,
     result: Result<(), ErrorCode>,
 ) {
-    let key = broker.clients.share.partitions.get(&id).map(|state| state.key.clone());
+    let key = broker.api.share.partitions.get(&id).map(|state| state.key.clone());
     // Only an unavailable coordinator is worth another attempt.
     if let Err(code) = result
         && code != ErrorCode::CoordinatorNotAvailable
@@ -175,7 +175,7 @@ pub(super) fn on_written(
         fail(broker, id, code);
     } else if let Some(key) = key {
         let config = broker.share_config(&key.group);
-        let state = broker.clients.share.partitions.get_mut(&id).expect("it was just found");
+        let state = broker.api.share.partitions.get_mut(&id).expect("it was just found");
         state.writes -= 1;
         if result.is_ok() {
             state.check_at = broker.now.at.after_ms(EPOCH_CHECK_INTERVAL_MS);

@@ -57,7 +57,7 @@ impl ApiBroker {
         from: RequestId,
         max: usize,
     ) -> Option<RequestId> {
-        let share = &self.clients.share;
+        let share = &self.api.share;
         metrics.counters = share.counters;
         metrics.sessions = share.sessions.len();
         let mut states = share.partitions.range(from..);
@@ -77,7 +77,7 @@ impl ApiBroker {
         metrics: &mut ShareMetrics,
         from: i32,
     ) -> Option<i32> {
-        let share = &self.clients.share;
+        let share = &self.api.share;
         let is_used = |key: &ShareKey| {
             let state = share.partition_id(key).and_then(|id| share.partitions.get(&id));
             matches!(state, Some(LeaderState { delivery: Some(_), .. }))

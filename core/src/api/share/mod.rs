@@ -66,7 +66,7 @@ pub(super) fn handle(broker: &mut ApiBroker, context: &RequestContext, request: 
 /// Handles the timer of a call or of a share partition. Each step ignores an id of the other kind.
 pub(super) fn on_timer(broker: &mut ApiBroker, id: RequestId) {
     calls::send(broker, id);
-    let state = broker.clients.share.partitions.get(&id);
+    let state = broker.api.share.partitions.get(&id);
     let retried = state.filter(|it| it.dead_letter_retry.is_some()).map(|it| it.key.partition);
     leader::on_timer(broker, id);
     if let Some(partition) = retried {
@@ -76,7 +76,7 @@ pub(super) fn on_timer(broker: &mut ApiBroker, id: RequestId) {
 
 /// Handles new records in a partition, a new log start offset, or the loss of the partition.
 pub(super) fn on_partition_changed(broker: &mut ApiBroker, partition: PartitionId) {
-    if broker.clients.share.partition_ids.contains_key(&partition) {
+    if broker.api.share.partition_ids.contains_key(&partition) {
         leader_events::drop_if_deposed(broker, partition);
         fetch::wake(broker, partition);
     }
@@ -98,7 +98,7 @@ pub(super) fn on_call_done(
             leader_events::on_written(broker, id, &changes, waiter, result.map(drop));
         }
         Purpose::DeadLetters(id, batch) => {
-            let partition = broker.clients.share.partitions.get(&id).map(|it| it.key.partition);
+            let partition = broker.api.share.partitions.get(&id).map(|it| it.key.partition);
             dead_letters::on_produced(broker, id, batch, result.map(drop));
             if let Some(partition) = partition {
                 fetch::wake(broker, partition);

@@ -62,7 +62,7 @@ fn respond_or_wait(
         return broker.respond(context.id, response);
     }
     let delayed = DelayedShareOffsets { response, pending };
-    broker.clients.purgatory.insert(context, DelayedRequest::ShareOffsets(delayed.into()));
+    broker.api.purgatory.insert(context, DelayedRequest::ShareOffsets(delayed.into()));
 }
 
 pub(in crate::api) fn describe(
@@ -239,7 +239,7 @@ pub(in crate::api) fn delete_group(
 
 pub(super) fn on_task_done(broker: &mut ApiBroker, task: &Task, result: Result<(), GroupError>) {
     let Some((request, part)) = task.waiter else { return };
-    match broker.clients.purgatory.take(request) {
+    match broker.api.purgatory.take(request) {
         Some((context, DelayedRequest::DeleteGroups(groups))) => {
             let failed = task.results.values().find_map(|it| it.error).map(GroupError::Log);
             if let Some(error) = result.err().or(failed) {
@@ -252,7 +252,7 @@ pub(super) fn on_task_done(broker: &mut ApiBroker, task: &Task, result: Result<(
                 );
             }
             broker.group.delete_group(broker.now, request, &task.group);
-            broker.clients.purgatory.insert(context, DelayedRequest::DeleteGroups(groups));
+            broker.api.purgatory.insert(context, DelayedRequest::DeleteGroups(groups));
         }
         Some((context, DelayedRequest::ShareOffsets(mut delayed))) => {
             let error_code = result.err().map_or(0, |error| ErrorCode::from(&error).code());

@@ -44,7 +44,7 @@ pub(super) fn respond_or_wait(
     request: DelayedShareRequest,
 ) {
     if request.pending_writes > 0 || request.fetch.is_some() {
-        return broker.clients.purgatory.insert(context, DelayedRequest::Share(request.into()));
+        return broker.api.purgatory.insert(context, DelayedRequest::Share(request.into()));
     }
     let lock_ms = if request.error.is_none() {
         broker.share_config(&request.session.group).lock_ms
@@ -91,7 +91,7 @@ pub(super) fn respond_or_wait(
             bytes_out: outcome.records.len() as u64,
             ..Default::default()
         };
-        broker.clients.topic_stats.record_fetch(id.topic_id, &traffic);
+        broker.api.topic_stats.record_fetch(id.topic_id, &traffic);
     }
     let responses = by_topic!(fetched, ShareFetchableTopicResponse, |outcome| {
         error_code: code(outcome.fetch_error),

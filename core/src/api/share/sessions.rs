@@ -48,7 +48,7 @@ pub(super) fn advance(
     key: &SessionKey,
     epoch: i32,
 ) -> Result<(), ErrorCode> {
-    let sessions = &mut broker.clients.share.sessions;
+    let sessions = &mut broker.api.share.sessions;
     if epoch != OPEN {
         let session = sessions.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
         if epoch != CLOSE && epoch != session.epoch {
@@ -80,14 +80,14 @@ pub(super) fn advance(
 
 /// Handles the removal of a partition from a session. The member keeps the records that it has acquired.
 pub(super) fn forget(broker: &mut ApiBroker, key: &SessionKey, partition: PartitionId) {
-    if let Some(id) = broker.clients.share.partition_id(&key.share_key(partition)) {
+    if let Some(id) = broker.api.share.partition_id(&key.share_key(partition)) {
         leader::detach(broker, id, &key.member);
     }
 }
 
 /// Ends a session and releases the records of its member.
 pub(super) fn close(broker: &mut ApiBroker, key: &SessionKey) {
-    let share = &mut broker.clients.share;
+    let share = &mut broker.api.share;
     share.sessions.remove(key);
     // The member may also hold records of partitions that it has removed from the session.
     let of_group: Vec<_> =
@@ -103,7 +103,7 @@ pub(super) fn close(broker: &mut ApiBroker, key: &SessionKey) {
 
 pub(in crate::api) fn disconnected(broker: &mut ApiBroker, conn: ConnId) {
     let of_connection =
-        broker.clients.share.sessions.iter().filter(|(_, session)| session.conn == conn);
+        broker.api.share.sessions.iter().filter(|(_, session)| session.conn == conn);
     for key in of_connection.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
         close(broker, &key);
     }

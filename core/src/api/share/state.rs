@@ -212,7 +212,7 @@ fn respond_or_wait(broker: &mut ApiBroker, context: RequestContext, delayed: Del
     if delayed.pending == 0 {
         return broker.respond(context.id, delayed.response);
     }
-    broker.clients.purgatory.insert(context, DelayedRequest::ShareState(delayed.into()));
+    broker.api.purgatory.insert(context, DelayedRequest::ShareState(delayed.into()));
 }
 
 pub(in crate::api) fn on_reply(
@@ -221,7 +221,7 @@ pub(in crate::api) fn on_reply(
     result: Result<Option<ShareState>, ShareError>,
 ) {
     if let Some((context, DelayedRequest::ShareState(mut delayed))) =
-        broker.clients.purgatory.take(to.request)
+        broker.api.purgatory.take(to.request)
     {
         delayed.complete(to.part, result);
         respond_or_wait(broker, context, *delayed);

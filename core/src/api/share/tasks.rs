@@ -26,7 +26,7 @@ fn create(
     kind: TaskKind,
     waiter: Option<(RequestId, usize)>,
 ) -> RequestId {
-    let id = broker.clients.share.next_id();
+    let id = broker.api.share.next_id();
     let task = Task {
         group: group.clone(),
         kind,
@@ -35,13 +35,13 @@ fn create(
         pending: 0,
         has_called: false,
     };
-    broker.clients.share.tasks.insert(id, task);
+    broker.api.share.tasks.insert(id, task);
     id
 }
 
 /// Returns whether the group's offsets are being changed, so that no member may join.
 pub(super) fn needs_empty_group(broker: &ApiBroker, group: &GroupId) -> bool {
-    let share = &broker.clients.share;
+    let share = &broker.api.share;
     let is_change = |task: &Task| {
         task.group == *group && matches!(task.kind, TaskKind::Alter(_) | TaskKind::Delete(_))
     };
@@ -53,11 +53,11 @@ pub(super) fn initialize(broker: &mut ApiBroker, group: &GroupId) {
     let Some(wanted) = broker.group.share_initialization(group) else {
         return verify(broker, group);
     };
-    if broker.clients.share.changing.contains(group) {
+    if broker.api.share.changing.contains(group) {
         // The next heartbeat tries again.
         return;
     }
-    broker.clients.share.changing.insert(group.clone());
+    broker.api.share.changing.insert(group.clone());
     let id = create(broker, group, TaskKind::Initialize, None);
     let state_epoch = wanted.state_epoch;
     let operations = wanted
@@ -69,7 +69,7 @@ pub(super) fn initialize(broker: &mut ApiBroker, group: &GroupId) {
 
 /// Checks once that the initialized partitions of a group have state. A repair needs a restart.
 fn verify(broker: &mut ApiBroker, group: &GroupId) {
-    let share = &mut broker.clients.share;
+    let share = &mut broker.api.share;
     if share.verified.contains(group) || share.changing.contains(group) {
         return;
     }
@@ -131,10 +131,10 @@ pub(super) fn change(
     if broker.group.has_share_members(group) {
         return Err(GroupError::NonEmptyGroup);
     }
-    if broker.clients.share.changing.contains(group) {
+    if broker.api.share.changing.contains(group) {
         return Err(GroupError::Loading);
     }
-    broker.clients.share.changing.insert(group.clone());
+    broker.api.share.changing.insert(group.clone());
     let id = create(broker, group, kind, Some(waiter));
     broker.group.change_share_group(broker.now, id, group, &change);
     Ok(())
@@ -160,7 +160,7 @@ pub(super) fn describe(
 }
 
 fn call_all(broker: &mut ApiBroker, id: RequestId, operations: Vec<(PartitionId, StateOperation)>) {
-    let Some(task) = broker.clients.share.tasks.get_mut(&id) else {
+    let Some(task) = broker.api.share.tasks.get_mut(&id) else {
         return impossible("the task has ended");
     };
     task.pending = operations.len();
@@ -185,7 +185,7 @@ pub(in crate::api) fn on_group_changed(
     id: RequestId,
     result: Result<i32, GroupError>,
 ) {
-    let Some(task) = broker.clients.share.tasks.get(&id) else { return };
+    let Some(task) = broker.api.share.tasks.get(&id) else { return };
     let operations = match (&task.kind, result) {
         (TaskKind::Alter(starts), Ok(epoch)) if !task.has_called => initializations(starts, epoch),
         (TaskKind::Delete(topics), Ok(_)) if !task.has_called => {
@@ -207,7 +207,7 @@ pub(super) fn on_result(
     partition: PartitionId,
     result: CallResult,
 ) {
-    let Some(task) = broker.clients.share.tasks.get_mut(&id) else { return };
+    let Some(task) = broker.api.share.tasks.get_mut(&id) else { return };
     let entry = task.results.entry(partition).or_default();
     match result {
         // A deleted group of the same name has left state behind, which this group takes over.
@@ -243,7 +243,7 @@ pub(super) fn on_result(
 }
 
 fn on_all_results(broker: &mut ApiBroker, id: RequestId) {
-    let Some(task) = broker.clients.share.tasks.get(&id) else {
+    let Some(task) = broker.api.share.tasks.get(&id) else {
         return impossible("the task has ended");
     };
     let succeeded: Vec<_> = task
@@ -273,13 +273,13 @@ impl Task {
 }
 
 fn finish(broker: &mut ApiBroker, id: RequestId, result: Result<(), GroupError>) {
-    let Some(task) = broker.clients.share.tasks.remove(&id) else {
+    let Some(task) = broker.api.share.tasks.remove(&id) else {
         return impossible("the task has ended");
     };
     if !matches!(task.kind, TaskKind::Describe) {
-        broker.clients.share.changing.remove(&task.group);
+        broker.api.share.changing.remove(&task.group);
     }
-    let share = &mut broker.clients.share;
+    let share = &mut broker.api.share;
     match task.kind {
         TaskKind::Verify if task.results.values().all(|it| it.error.is_none()) => {
             share.verified.insert(task.group.clone());

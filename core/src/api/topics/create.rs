@@ -42,7 +42,7 @@ pub(crate) fn create(
         mark!(CreationMetAnother);
         let request = Request::CreateTopics(request);
         let waiter = MetadataWaiter::resume_after_creation(context, request, in_flight);
-        return broker.clients.purgatory.metadata_waiters.push(waiter);
+        return broker.api.purgatory.metadata_waiters.push(waiter);
     }
     let specs: Vec<TopicSpec> = request.topics.iter().map(spec).collect();
     let plans = broker.meta.plan_create_all(&specs, request.validate_only);
@@ -62,7 +62,7 @@ pub(crate) fn create(
     if names.is_empty() {
         return complete_create(broker, &context, &topics);
     }
-    let purgatory = &mut broker.clients.purgatory;
+    let purgatory = &mut broker.api.purgatory;
     purgatory.metadata_waiters.push(MetadataWaiter::respond_after_creation(context.clone(), names));
     purgatory.insert(context, DelayedRequest::CreateTopics(topics));
 }

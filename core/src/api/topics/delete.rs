@@ -60,7 +60,7 @@ pub(crate) fn delete(
     if waits.is_empty() {
         return complete_delete(broker, &context, &topics);
     }
-    let purgatory = &mut broker.clients.purgatory;
+    let purgatory = &mut broker.api.purgatory;
     purgatory.metadata_waiters.push(MetadataWaiter::respond_after_deletion(context.clone(), waits));
     purgatory.insert(context, DelayedRequest::DeleteTopics(topics));
 }

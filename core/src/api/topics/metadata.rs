@@ -41,7 +41,7 @@ pub(crate) fn metadata(
     if !created.is_empty() {
         let waiter =
             MetadataWaiter::resume_after_creation(context, Request::Metadata(request), created);
-        return broker.clients.purgatory.metadata_waiters.push(waiter);
+        return broker.api.purgatory.metadata_waiters.push(waiter);
     }
     respond(broker, &context, &request);
 }

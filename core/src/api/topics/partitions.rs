@@ -31,7 +31,7 @@ pub(crate) fn create_partitions(
     if broker.is_changing() {
         let waiter =
             MetadataWaiter::resume_after_change(context, Request::CreatePartitions(request));
-        return broker.clients.purgatory.metadata_waiters.push(waiter);
+        return broker.api.purgatory.metadata_waiters.push(waiter);
     }
     let duplicated = duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
     if count_added(broker, &request, &duplicated) > PARTITIONS_PER_REQUEST_MAX {

@@ -64,7 +64,7 @@ pub(in crate::api) fn retry(
 pub(in crate::api) fn release(broker: &mut ApiBroker, id: RequestId, add: &DelayedAddPartitions) {
     broker.timers.cancel(add.deadline, BrokerTimer::VerifyAgain(id));
     if let Some(ending) = add.transactions.get(add.results.len()) {
-        broker.clients.purgatory.remove_concurrent(ending.transactional_id.as_str(), id);
+        broker.api.purgatory.remove_concurrent(ending.transactional_id.as_str(), id);
     }
 }
 
@@ -105,7 +105,7 @@ fn process_next(broker: &mut ApiBroker, context: RequestContext, mut add: Delaye
             let now = broker.now;
             broker.txn.add_partitions(now, to, name, pid, epoch, partitions, client_version);
         }
-        return broker.clients.purgatory.insert(context, DelayedRequest::AddPartitionsToTxn(add));
+        return broker.api.purgatory.insert(context, DelayedRequest::AddPartitionsToTxn(add));
     }
     respond(broker, &context, add);
 }
@@ -163,7 +163,7 @@ pub(in crate::api) fn on_txn_reply(
     {
         mark!(AddWaited);
         broker.timers.set(add.deadline, BrokerTimer::VerifyAgain(context.id));
-        let purgatory = &mut broker.clients.purgatory;
+        let purgatory = &mut broker.api.purgatory;
         purgatory.insert_concurrent(ending.transactional_id.as_str().into(), context.id);
         return purgatory.insert(context, DelayedRequest::AddPartitionsToTxn(add));
     }

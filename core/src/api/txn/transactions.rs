@@ -46,7 +46,7 @@ pub(in crate::api) fn init_producer_id(
             keep_prepared: request.keep_prepared_txn,
         },
     );
-    broker.clients.purgatory.insert(context, DelayedRequest::InitProducerId(request));
+    broker.api.purgatory.insert(context, DelayedRequest::InitProducerId(request));
 }
 
 pub(in crate::api) fn add_offsets(
@@ -65,7 +65,7 @@ pub(in crate::api) fn add_offsets(
         alloc::vec![to],
         0,
     );
-    broker.clients.purgatory.insert(context, DelayedRequest::AddOffsetsToTxn(request));
+    broker.api.purgatory.insert(context, DelayedRequest::AddOffsetsToTxn(request));
 }
 
 pub(in crate::api) fn end_txn(
@@ -83,7 +83,7 @@ pub(in crate::api) fn end_txn(
         decision,
         context.version >= 5,
     );
-    broker.clients.purgatory.insert(context, DelayedRequest::EndTxn(request));
+    broker.api.purgatory.insert(context, DelayedRequest::EndTxn(request));
 }
 
 /// Responds to InitProducerId with the coordinator's reply.

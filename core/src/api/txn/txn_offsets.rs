@@ -59,7 +59,7 @@ pub(in crate::api) fn handle(
                 add: adds,
             }));
             delayed.request = Some(request);
-            let purgatory = &mut broker.clients.purgatory;
+            let purgatory = &mut broker.api.purgatory;
             purgatory.verifications.insert(verify, context.id);
             purgatory.insert(context, DelayedRequest::TxnOffsetCommit(delayed.into()));
         }
@@ -171,7 +171,7 @@ fn may_hold(broker: &ApiBroker, context: &RequestContext, delayed: &DelayedTxnOf
 
 fn commit(broker: &mut ApiBroker, context: RequestContext, delayed: Box<DelayedTxnOffsets>) {
     broker.group.commit_txn(broker.now, context.id, &delayed.commit, delayed.txn);
-    broker.clients.purgatory.insert(context, DelayedRequest::TxnOffsetCommit(delayed));
+    broker.api.purgatory.insert(context, DelayedRequest::TxnOffsetCommit(delayed));
 }
 
 /// Builds the response from the group coordinator's results.

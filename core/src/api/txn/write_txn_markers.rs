@@ -53,7 +53,7 @@ pub(in crate::api) fn handle(
     }
     markers.pending = markers.parts.len();
     if markers.pending > 0 {
-        return broker.clients.purgatory.insert(context, DelayedRequest::WriteTxnMarkers(markers));
+        return broker.api.purgatory.insert(context, DelayedRequest::WriteTxnMarkers(markers));
     }
     respond(broker, &context, markers);
 }

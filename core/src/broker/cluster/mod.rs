@@ -38,11 +38,11 @@ use crate::types::{Offset, PartitionId};
 
 impl<L: EventSink> Broker<L> {
     /// Creates a clustered broker, which leads only the partitions assigned to it.
-    pub(crate) fn clustered(config: BrokerConfig, clients: L) -> Self {
+    pub(crate) fn clustered(config: BrokerConfig, api: L) -> Self {
         // Disable direct segment writes. Becoming leader replaces a log's files, and that has not
         // been shown to be safe while the journal references positions in them.
         let config = BrokerConfig { verdict_place_bytes: i64::MAX, ..config };
-        let mut broker = Self::new(config, clients);
+        let mut broker = Self::new(config, api);
         broker.cluster = Some(Box::default());
         broker.txn.may_be_replaced();
         broker.meta.set_nodes(BTreeSet::from([broker.config.node_id]));
@@ -51,8 +51,8 @@ impl<L: EventSink> Broker<L> {
 
     /// Creates a clustered broker that shares its metadata with the other brokers through a bucket
     /// and may change it.
-    pub(crate) fn in_bucket(config: BrokerConfig, clients: L) -> Self {
-        let mut broker = Self::clustered(config, clients);
+    pub(crate) fn in_bucket(config: BrokerConfig, api: L) -> Self {
+        let mut broker = Self::clustered(config, api);
         broker.cluster.get_or_insert_default().is_in_bucket = true;
         broker.txn.enable_lease();
         broker.meta.set_default_replication(DefaultReplicationFactors {

@@ -116,7 +116,7 @@ impl NodeView<'_> {
         topics.push(TopicMetrics {
             name: topic.name.clone(),
             id: topic.id,
-            traffic: broker.clients.topic_stats.get(topic.id),
+            traffic: broker.api.topic_stats.get(topic.id),
             partitions: Vec::new(),
         });
         (ScanStage::Topics, 1)

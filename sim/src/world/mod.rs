@@ -52,6 +52,7 @@ use crate::env::cluster::bucket::ArrivedBucketOp;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::long_outage::LongOutage;
 use crate::env::scripted_faults::ScriptedFaults;
+use crate::history::Exemption;
 use crate::history::{ClientId, Event, History};
 use crate::marks;
 use crate::trace::{Trace, TraceEventKind};
@@ -238,7 +239,7 @@ impl World {
         self.env.encodes_messages = false;
         match core::mem::take(&mut self.env.reads).finish(&self.env.history) {
             Ok(has_skipped) => {
-                _ = self.env.exempts(crate::history::Exemption::Deleted, has_skipped)
+                _ = self.env.exempts(Exemption::Deleted, has_skipped);
             }
             Err(what) => self.env.note(0, Event::Misanswered { what: format!("read: {what}") }),
         }

@@ -79,11 +79,14 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     }
     let is_stuck = index.history.entries.iter().any(|it| matches!(it.event, Event::Stuck { .. }));
     for (part, log) in index.logs.iter().filter(|_| has_group && !is_stuck) {
-        let is_skipped = |offset: &&i64| {
-            let fate = fates.entry((*part, **offset)).or_default();
-            fate.finishing.is_empty() && !fate.may_be_exhausted(index, lost.get(part))
+        let is_skipped = |&&(offset, app): &&(i64, u64)| {
+            let fate = fates.entry((*part, offset)).or_default();
+            // Compaction continues between the final read and the group's last fetch.
+            fate.finishing.is_empty()
+                && !fate.may_be_exhausted(index, lost.get(part))
+                && !index.may_be_compacted(app, Some(offset), &index.latest_offsets)
         };
-        if let Some(offset) = log.visible.iter().map(|(offset, _)| offset).find(is_skipped) {
+        if let Some((offset, _)) = log.visible.iter().find(is_skipped) {
             let summary = format!(
                 "the share group has no lag, but never finished offset {offset} of partition {part}"
             );

@@ -327,13 +327,16 @@ impl Experiment<'_> {
         Ok(())
     }
 
-    /// Returns whether the damaged file belongs to a deleted topic, whose log a start replaces.
+    /// Returns whether the damaged file belongs to a deleted topic, whose log a start removes.
     fn is_in_deleted_log(&self, disk: &SimDisk) -> bool {
         let (disk, _) = shadow_recovery::start_and_stop(self.config, disk.clone(), self.wall_ms);
-        let remaining = StoredLogs::read(&disk, self.store_config).logs;
+        let remaining = StoredLogs::read(&disk, self.store_config);
         self.reference.logs.iter().any(|(topic, log)| {
-            self.fault.path.starts_with(&format!("{topic}/"))
-                && remaining.get(topic).is_some_and(|it| it.id != log.id)
+            let is_gone = match remaining.logs.get(topic) {
+                Some(other) => other.id != log.id,
+                None => remaining.is_recovered && remaining.damage.is_empty(),
+            };
+            is_gone && self.fault.path.starts_with(&format!("{topic}/"))
         })
     }
 

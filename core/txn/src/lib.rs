@@ -8,6 +8,8 @@
 //!
 //! Neither performs I/O or reads a clock. Verdict's broker and its simulator run this code.
 //! `cargo run -p verdict-txn --example embedded` runs a whole broker whose logs are vectors.
+//! Batches are `Bytes` of the `bytes` crate. Kafka's error codes need the `protocol` feature, and
+//! `docs/protocol.md` is in Verdict's repository.
 //!
 //! # Duties for a partition
 //!
@@ -60,6 +62,8 @@
 //! 4. Call [`tick`](txn::TxnCoordinator::tick) at
 //!    [`next_timeout`](txn::TxnCoordinator::next_timeout). Otherwise an abandoned transaction
 //!    blocks consumers forever.
+//! 5. Call [`prefetch_producer_ids`](txn::TxnCoordinator::prefetch_producer_ids) at startup, or the
+//!    first producer must retry.
 //!
 //! ```
 //! use verdict_txn::time::{Now, Timestamp};

@@ -5,7 +5,7 @@
 //! leader epoch are not covered by the CRC, so assigning them copies only the 61-byte header and
 //! can share the payload.
 //!
-//! [`screen()`] runs on the connection's task and performs all validation that needs no topic
+//! [`validate()`] runs on the connection's task and performs all validation that needs no topic
 //! configuration, including decompression. [`records()`] iterates over a batch, and [`batches`]
 //! over a segment. [`BatchBuilder`] and [`control_batch`] build the batches that the broker writes
 //! itself (`docs/protocol.md` §6.6, §9.1).

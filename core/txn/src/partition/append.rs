@@ -65,6 +65,9 @@ impl AppendOutcome {
 impl Partition {
     /// Validates a data batch and assigns it offsets at the end of the log.
     ///
+    /// `now_ms` is the wall-clock time. `guard` comes from [`Self::begin_verification`], and is
+    /// `None` if no verification is needed.
+    ///
     /// # Errors
     ///
     /// Returns an [`AppendError`] if the batch is rejected. The log is unchanged in that case.
@@ -137,6 +140,8 @@ impl Partition {
     }
 
     /// Validates a marker (`docs/protocol.md` §6.4) and assigns its control batch the next offset.
+    ///
+    /// Report an error to the coordinator as `MarkerOutcome::from(&error)`.
     ///
     /// # Errors
     ///

@@ -205,6 +205,9 @@ impl Partition {
 
     /// Returns the aborted transactions that a Fetch response from `fetch_offset` up to
     /// `upper_bound` must list (`docs/protocol.md` §8.2), sorted by first offset.
+    ///
+    /// A reader skips control batches, and each batch that has an entry's producer id and an offset
+    /// in `first_offset..=last_offset`.
     #[must_use]
     pub fn aborted_in(&self, fetch_offset: Offset, upper_bound: Offset) -> Vec<AbortedTxn> {
         self.aborted.overlapping(fetch_offset, upper_bound)

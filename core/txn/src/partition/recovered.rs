@@ -18,6 +18,8 @@ pub struct BatchSummary {
 }
 
 /// A log as recovered from its files.
+///
+/// If `tail` has the whole log, `aborted` and `leader_epochs` may be empty, and are rebuilt.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RecoveredLog {
     /// The partition id.

@@ -19,6 +19,8 @@ impl TxnCoordinator {
     /// Adds partitions to a producer's transaction, opening it if necessary. `client_version` is 0
     /// for AddPartitionsToTxn v0-3 and AddOffsetsToTxn, and 2 when a leader adds on behalf of a TV2
     /// producer. The response is a [`TxnReply::AddPartitions`].
+    ///
+    /// Prefer [`Self::add`], which does the same with typed arguments.
     #[allow(clippy::too_many_arguments, reason = "the signature is released API")]
     pub fn add_partitions(
         &mut self,
@@ -84,7 +86,7 @@ impl TxnCoordinator {
 
     /// Checks whether each partition is part of the producer's transaction. This changes no state
     /// and does not wait for a pending transition. Only a clustered coordinator confirms a positive
-    /// result first ([`super::stale_read_check`]). The response is a [`TxnReply::Verify`].
+    /// result first, with a write to its log. The response is a [`TxnReply::Verify`].
     pub fn verify_partitions(
         &mut self,
         to: TxnReplyTo,

@@ -27,6 +27,8 @@ pub(crate) enum EndTxnAction {
 impl TxnCoordinator {
     /// Ends a producer's transaction. `v5` means EndTxn v5 or later. The response is a
     /// [`TxnReply::EndTxn`], sent once the decision is persisted and before any marker is written.
+    ///
+    /// Prefer [`Self::end`], which does the same with typed arguments.
     #[allow(clippy::too_many_arguments, reason = "the signature is released API")]
     pub fn end_txn(
         &mut self,

@@ -61,6 +61,8 @@ impl TxnCoordinator {
     }
 
     /// Finishes loading a partition, activates it and resumes its decided transactions.
+    ///
+    /// Their markers are sent again. Append them as usual, even if a partition already has them.
     pub fn loaded(&mut self, now: Now, partition: i32) {
         let Some(shard) = self.shards.get_mut(&partition).filter(|shard| shard.loading) else {
             return;

@@ -122,6 +122,8 @@ impl TxnCoordinator {
     }
 
     /// Like [`Self::marker_completed`], for the error code of a WriteTxnMarkers response.
+    ///
+    /// Requires the `protocol` feature.
     #[cfg(feature = "protocol")]
     pub fn marker_done(&mut self, now: Now, token: MarkerToken, result: Result<(), ErrorCode>) {
         self.marker_completed(now, token, classify_response(result));

@@ -88,7 +88,7 @@ pub struct TxnConfig {
     pub expiry_sweep_ms: u64,
     /// `transaction.two.phase.commit.enable`.
     pub two_phase_commit: bool,
-    /// The cluster's finalized transaction.version, 0 to 2.
+    /// The cluster's finalized transaction.version, 0 to 2. Every version accepts classic producers.
     pub transaction_version: i16,
     /// The maximum size in bytes of a batch of expiration tombstones: the smaller of 16384 and
     /// `max.message.bytes`. A batch always holds at least one tombstone.
@@ -179,6 +179,8 @@ pub enum TxnEffect {
     },
     /// Reserve a block of producer ids, and then call [`TxnCoordinator::producer_ids_allocated`] or
     /// [`TxnCoordinator::producer_ids_not_allocated`].
+    ///
+    /// The caller chooses the size. Blocks must never overlap, even across restarts.
     AllocateProducerIds,
 }
 

@@ -10,6 +10,9 @@ use crate::types::{
 };
 
 /// The transaction protocol of a request.
+///
+/// With `V2`, each EndTxn bumps the epoch, so sequences restart at 0. With `Classic`, they
+/// continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TxnProtocol {

@@ -59,21 +59,22 @@ impl ClassicClients {
             ClassicModelStep::Join { index, changed } => {
                 let protocols: &[_] =
                     if changed { &[("range", "x")] } else { &[("range", "m"), ("sticky", "m")] };
-                let to = self.harness.join(&TestMember { protocols, ..self.api[index].0.clone() });
+                let to =
+                    self.harness.join(&TestMember { protocols, ..self.clients[index].0.clone() });
                 self.pending.push((to, index));
             }
-            ClassicModelStep::Restart { index } => self.api[index].0.member = Arc::from(""),
+            ClassicModelStep::Restart { index } => self.clients[index].0.member = Arc::from(""),
             ClassicModelStep::Sync { index } => {
-                let (client, generation) = self.api[index].clone();
+                let (client, generation) = self.clients[index].clone();
                 let to = self.harness.sync(&client, generation, &[]);
                 self.pending.push((to, index));
             }
             ClassicModelStep::Heartbeat { index } => {
-                let (client, generation) = self.api[index].clone();
+                let (client, generation) = self.clients[index].clone();
                 let _ = self.harness.heartbeat(&client, generation);
             }
             ClassicModelStep::Leave { index } => {
-                let to = self.harness.leave(&self.api[index].0.clone());
+                let to = self.harness.leave(&self.clients[index].0.clone());
                 self.pending.push((to, index));
             }
             ClassicModelStep::Advance { ms } => self.harness.advance_ms(ms),
@@ -110,18 +111,18 @@ impl ClassicClients {
             Ok(()) => {
                 assert!(reply.generation >= self.newest, "the generation must not decrease");
                 self.newest = reply.generation;
-                self.api[index].0.member = reply.member.clone();
-                self.api[index].1 = reply.generation;
+                self.clients[index].0.member = reply.member.clone();
+                self.clients[index].1 = reply.generation;
                 // A static leader that rejoins under a new id still leads the same generation.
-                if !reply.members.is_empty() && self.api[index].0.instance.is_none() {
+                if !reply.members.is_empty() && self.clients[index].0.instance.is_none() {
                     let leader =
                         self.leaders.entry(reply.generation).or_insert(reply.leader.clone());
                     assert_eq!(*leader, reply.member, "a generation must have only one leader");
                 }
             }
-            Err(GroupError::MemberIdRequired) => self.api[index].0.member = reply.member,
+            Err(GroupError::MemberIdRequired) => self.clients[index].0.member = reply.member,
             Err(GroupError::UnknownMember | GroupError::FencedInstance) => {
-                self.api[index].0.member = Arc::from("");
+                self.clients[index].0.member = Arc::from("");
             }
             Err(_) => {}
         }

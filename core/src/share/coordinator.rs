@@ -205,6 +205,7 @@ impl ShareCoordinator {
             let result = match plan(stored.as_ref(), operation, self.updates_per_snapshot) {
                 Ok(record) => {
                     if let Some(record) = record {
+                        // The record has no offset yet, and the copy needs none.
                         stored = replay(stored, &record, 0);
                         next.records.push(record);
                     }

@@ -242,7 +242,7 @@ impl SharePartition {
                 if free <= 0 || (limits.is_strict && left <= 0) {
                     return acquired;
                 }
-                // Throttled records are delivered without any others.
+                // A record near its delivery limit may be crashing consumers, so it is delivered alone.
                 let throttled = throttled(count, batch, config.delivery_limit);
                 if throttled.is_some() && !acquired.is_empty() {
                     return acquired;

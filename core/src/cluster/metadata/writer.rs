@@ -156,7 +156,8 @@ impl MetadataChain {
         self.pending
             .retain(|(incarnation, _)| incarnation.is_none_or(|incarnation| incarnation == writer));
         let is_for_write = self.is_current && !self.pending.is_empty();
-        // A write must directly follow the read that found no copy of an object with this number.
+        // A conditional PUT also succeeds if the object was written and then lost. Its redundant copy
+        // would show that, so a write must directly follow the read that found no copy.
         let may_write = core::mem::take(&mut self.may_write);
         if may_write && is_for_write {
             let entries = self.pending.len().min(ENTRIES_MAX);

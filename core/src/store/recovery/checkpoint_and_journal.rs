@@ -19,11 +19,9 @@ use super::plan::{self, LogOrigin, LogRecoveryPlan};
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::unknown_dirs;
 use crate::damage::{Damage, Impact};
-use crate::io::FileError;
-use crate::io::{FileOp, FilePath};
+use crate::io::{FileError, FileOp, FilePath};
 use crate::mark;
-use crate::store::config::Durability;
-use crate::store::config::StoreConfig;
+use crate::store::config::{Durability, StoreConfig};
 use crate::store::files;
 use crate::store::files::checkpoint::{self, CheckpointImage};
 use crate::store::journal::frame::{JournalEntry, JournalFrame};
@@ -71,6 +69,27 @@ pub(super) enum RecoveryStep {
     Allocate,
 }
 
+/// The state of the file that holds a rebuilt journal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) enum RebuiltJournal {
+    #[default]
+    Absent,
+    /// The file exists, but is invalid or does not belong to the checkpoint.
+    Unused,
+    /// The turns after the checkpoint come from the file.
+    InUse,
+}
+
+/// The progress of asking the node which logs belong to this broker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) enum OwnershipCheck {
+    #[default]
+    NotRequested,
+    /// `LogsUnjudged` has been emitted.
+    Requested,
+    Resolved,
+}
+
 /// The state of recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct RecoveryState {
@@ -92,9 +111,7 @@ pub(crate) struct RecoveryState {
     pub(super) gaps: MissingTurns,
     /// The turns after the checkpoint.
     pub(super) tail: Vec<JournalFrame>,
-    /// Whether those turns come from a rebuilt journal, and (next field) whether its file exists.
-    pub(super) is_rebuilt: bool,
-    pub(super) has_rebuilt_file: bool,
+    pub(super) rebuilt_journal: RebuiltJournal,
     references: ReferenceChecker,
     /// Highest generation of a journal file.
     pub(super) generation: u64,
@@ -110,9 +127,7 @@ pub(crate) struct RecoveryState {
     /// The logs in unknown directories that are to be recovered.
     found: Vec<(TopicPartition, TopicId)>,
     logs: VecDeque<LogRecoveryPlan>,
-    /// Whether `LogsUnjudged` has been emitted. The next field is whether the node has responded.
-    pub(super) ownership_requested: bool,
-    ownership_resolved: bool,
+    pub(super) ownership: OwnershipCheck,
 }
 
 impl RecoveryState {
@@ -345,7 +360,9 @@ impl RecoveryState {
     }
 
     pub(super) fn next_log(&mut self) {
-        if !self.ownership_resolved && self.logs.front().is_some_and(needs_ownership_check) {
+        if self.ownership != OwnershipCheck::Resolved
+            && self.logs.front().is_some_and(needs_ownership_check)
+        {
             self.step = RecoveryStep::AwaitOwnership;
             return;
         }
@@ -357,7 +374,7 @@ impl RecoveryState {
 
     /// Continues recovery without the logs that do not belong to this broker.
     pub(super) fn resolve_ownership(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
-        self.ownership_resolved = true;
+        self.ownership = OwnershipCheck::Resolved;
         self.logs.retain(|plan| !needs_ownership_check(plan) || is_ours(plan.id));
         if matches!(self.step, RecoveryStep::AwaitOwnership) {
             self.next_log();

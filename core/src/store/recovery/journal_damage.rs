@@ -20,11 +20,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
-use super::journal_gaps::{JournalGap, MissingTurns};
+use super::journal_gaps::{GapExtent, GapKind, JournalGap, MissingTurns};
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::salvage::{self, RebuiltTail, SalvageInput, SalvagedLog};
-use crate::damage::DamageKind;
-use crate::damage::{Damage, Impact};
+use crate::damage::{Damage, DamageKind, Impact};
 use crate::io::{FileError, FileOp, FilePath, IoQueue};
 use crate::metadata::starts_snapshot;
 use crate::store::files::checkpoint::CheckpointImage;
@@ -244,8 +243,12 @@ impl GapHandler {
         if is_damaged || salvage::batches_not_in(kept, &self.logs).next().is_none() {
             return decision;
         }
-        self.gaps.pop_if(|last| last.is_single_frame);
-        self.gaps.iter_mut().for_each(|gap| gap.is_damage = !gap.is_covered);
+        self.gaps.pop_if(|last| last.extent != GapExtent::FramePerTurn);
+        for gap in &mut self.gaps {
+            if gap.kind == GapKind::Unsynced {
+                gap.kind = GapKind::Damage;
+            }
+        }
         self.gaps.push(open_end);
         self.decide_by_gaps(tail, journal_bytes, direct_bytes_min, accepts_loss)
     }
@@ -257,7 +260,7 @@ impl GapHandler {
         direct_bytes_min: u64,
         accepts_loss: bool,
     ) -> GapDecision {
-        let damaged = self.gaps.iter().rposition(|gap| gap.is_damage).map_or(0, |at| at + 1);
+        let damaged = self.gaps.iter().rposition(JournalGap::is_damage).map_or(0, |at| at + 1);
         let attempt = |count: usize, creates_unknown| {
             let gaps = &self.gaps[..count];
             salvage::rebuild(SalvageInput {
@@ -271,7 +274,7 @@ impl GapHandler {
         };
         // The gaps after the damaged ones may be a torn write, which no segment can explain.
         let covered_from =
-            |at: usize| self.gaps[at..].iter().take_while(|gap| gap.is_covered).count();
+            |at: usize| self.gaps[at..].iter().take_while(|gap| gap.is_covered()).count();
         let covered = covered_from(0);
         let counts = [self.gaps.len(), self.gaps.len().saturating_sub(1), damaged.max(covered)]
             .into_iter()
@@ -346,7 +349,7 @@ impl GapHandler {
     }
 
     fn losses(&self, rebuilt: &RebuiltTail) -> Vec<Damage> {
-        let gaps = self.gaps.iter().filter(|gap| gap.is_damage);
+        let gaps = self.gaps.iter().filter(|gap| gap.is_damage());
         if self.skips_segments {
             let suffix = "and refers to too much data to be rebuilt at startup";
             return gaps.map(|gap| gap.report(suffix, Impact::CannotStart)).collect();
@@ -421,6 +424,14 @@ const LOST: &str = "had the only copy of these records";
 const POSSIBLY_LOST: &str = "may have had the only copy of records at these offsets";
 
 impl JournalGap {
+    fn is_covered(&self) -> bool {
+        self.kind == GapKind::Covered
+    }
+
+    fn is_damage(&self) -> bool {
+        self.kind == GapKind::Damage
+    }
+
     pub(super) fn report(&self, suffix: &str, impact: Impact) -> Damage {
         let Self { position, after, through, .. } = *self;
         let problem = match &self.bytes {

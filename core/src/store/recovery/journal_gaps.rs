@@ -28,17 +28,35 @@ pub(super) struct JournalGap {
     pub(super) through: u64,
     /// The bytes in place of the turns, if their extent is known.
     pub(super) bytes: Option<Bytes>,
-    /// Whether the gap has no turn that recovery needs.
-    pub(super) is_covered: bool,
-    /// Whether a crash cannot explain the gap.
-    pub(super) is_damage: bool,
-    /// Whether the gap is one invalid frame. Otherwise each turn number in it stands for a frame.
-    pub(super) is_single_frame: bool,
-    /// Whether `bytes` ends before the gap does.
-    pub(super) is_cut_short: bool,
+    pub(super) kind: GapKind,
+    pub(super) extent: GapExtent,
     /// Whether the segments may have batches of later turns that the journal has no trace of.
     pub(super) may_precede_lost_turns: bool,
     pub(super) frames: Vec<JournalFrame>,
+}
+
+/// What a gap means for recovery.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) enum GapKind {
+    /// The gap has no turn that recovery needs.
+    Covered,
+    /// A crash can explain the gap.
+    #[default]
+    Unsynced,
+    /// A crash cannot explain the gap.
+    Damage,
+}
+
+/// The frames that a gap stands for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) enum GapExtent {
+    /// One frame for each turn number in the gap.
+    #[default]
+    FramePerTurn,
+    /// One invalid frame.
+    SingleFrame,
+    /// One invalid frame, of which `bytes` has only the beginning.
+    TruncatedFrame,
 }
 
 /// What is or may be missing from the journal.
@@ -123,7 +141,7 @@ impl UnreachedFrames<'_> {
             position: if file == cursor.file { cursor.position } else { 0 },
             after,
             through: synced.max(after + 1),
-            is_damage: true,
+            kind: GapKind::Damage,
             ..JournalGap::default()
         };
         let mut open_end = None;
@@ -156,6 +174,8 @@ impl UnreachedFrames<'_> {
             let is_next = generation >= self.begun.max(cursor.generation)
                 && previous == after
                 && sequence > after;
+            // A torn header can state a length of zero.
+            let is_truncated = read_end < stated_end || stated_end == position + HEADER_BYTES;
             is_next.then(|| JournalGap {
                 file,
                 position,
@@ -163,9 +183,11 @@ impl UnreachedFrames<'_> {
                 after,
                 through: sequence,
                 bytes,
-                is_single_frame: true,
-                // A torn header can state a length of zero.
-                is_cut_short: read_end < stated_end || stated_end == position + HEADER_BYTES,
+                extent: if is_truncated {
+                    GapExtent::TruncatedFrame
+                } else {
+                    GapExtent::SingleFrame
+                },
                 ..JournalGap::default()
             })
         })
@@ -250,21 +272,28 @@ impl UnreachedFrames<'_> {
 
     fn gap(&self, from: JournalCursor, to: JournalCursor, synced: u64) -> JournalGap {
         let contents = &self.journal.contents;
+        let reached = self.last.max(from.turn);
+        let kind = if to.turn <= reached {
+            GapKind::Covered
+        } else if synced > reached {
+            GapKind::Damage
+        } else {
+            GapKind::Unsynced
+        };
         let mut gap = JournalGap {
             file: to.file,
             position: from.position,
             generation: to.generation,
             after: from.turn.min(to.turn),
             through: to.turn,
-            is_covered: to.turn <= self.last.max(from.turn),
-            is_damage: to.turn > self.last.max(from.turn) && synced > self.last.max(from.turn),
+            kind,
             ..JournalGap::default()
         };
         let old_end =
             contents[from.file].later.trailers.iter().find(|it| it.generation == from.generation);
         if from.generation == to.generation {
             gap.bytes = contents[to.file].bytes(from.position, to.position);
-        } else if to.position == 0 && gap.is_covered {
+        } else if to.position == 0 && gap.kind == GapKind::Covered {
             gap.bytes = Some(Bytes::new());
         } else if let Some(trailer) = old_end.filter(|it| it.last > from.turn) {
             // The gap is at the end of the older file.

@@ -3,11 +3,12 @@
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::vec::Vec;
+
 use verdict_collections::ChunkSet;
 
-use super::checkpoint_and_journal::{RecoveryState, RecoveryStep};
+use super::checkpoint_and_journal::{RebuiltJournal, RecoveryState, RecoveryStep};
 use super::journal_damage::{GapHandler, decode_rebuilt, encode_rebuilt, write_quarantine};
-use super::journal_gaps::UnreachedFrames;
+use super::journal_gaps::{GapKind, UnreachedFrames};
 use super::resumable_step::StepInterrupt;
 use crate::damage::{Damage, Impact};
 use crate::invariants::impossible;
@@ -33,11 +34,14 @@ impl RecoveryState {
     }
 
     pub(super) fn read_journal_state(&mut self) -> Result<(), StepInterrupt> {
-        self.has_rebuilt_file = self.has_file(files::REBUILT_JOURNAL);
+        let has_rebuilt_file = self.has_file(files::REBUILT_JOURNAL);
+        if has_rebuilt_file {
+            self.rebuilt_journal = RebuiltJournal::Unused;
+        }
         let (bytes, rebuilt) = self.results.run(|steps| {
             let state = steps.read(&files::JOURNAL_STATE.into(), 0, JournalState::BYTES)?;
             let read = || steps.read_all(&files::REBUILT_JOURNAL.into(), u32::MAX);
-            Ok((state, self.has_rebuilt_file.then(read).transpose()?.flatten()))
+            Ok((state, has_rebuilt_file.then(read).transpose()?.flatten()))
         })?;
         let state = JournalState::decode(&bytes);
         if state.is_none() && bytes.iter().any(|byte| *byte != 0) {
@@ -48,7 +52,8 @@ impl RecoveryState {
         self.journal.state = state.filter(|state| state.generation >= self.checkpointed().0);
         let rebuilt = rebuilt.zip(self.checkpoint.as_ref());
         if let Some(frames) = rebuilt.and_then(|(bytes, image)| decode_rebuilt(bytes, image)) {
-            (self.tail, self.is_rebuilt) = (frames, true);
+            self.tail = frames;
+            self.rebuilt_journal = RebuiltJournal::InUse;
         }
         self.step = RecoveryStep::Journal(0);
         Ok(())
@@ -83,7 +88,7 @@ impl RecoveryState {
         let (begun, covered) = self.checkpointed();
         self.note_highest_numbers();
         self.step = RecoveryStep::OtherCheckpoint;
-        if self.is_rebuilt {
+        if self.rebuilt_journal == RebuiltJournal::InUse {
             return Ok(());
         }
         let newer = self.take_consecutive_frames();
@@ -108,7 +113,7 @@ impl RecoveryState {
             } else {
                 self.find_unknown();
             }
-        } else if let Some(gap) = gaps.iter().find(|gap| gap.is_damage) {
+        } else if let Some(gap) = gaps.iter().find(|gap| gap.kind == GapKind::Damage) {
             let damage = gap.report("and there is no checkpoint", Impact::CannotStart);
             self.reports.push(damage.clone());
             return Err(StepInterrupt::Corrupt(format!("{damage}")));
@@ -258,7 +263,8 @@ impl RecoveryState {
         })?;
         self.reports.extend(unsaved);
         if let Some(frames) = decision.rebuilt.take() {
-            (self.tail, self.is_rebuilt, self.has_rebuilt_file) = (frames, true, true);
+            self.tail = frames;
+            self.rebuilt_journal = RebuiltJournal::InUse;
         }
         self.step = RecoveryStep::OtherCheckpoint;
         Ok(())
@@ -283,7 +289,8 @@ impl RecoveryState {
             true => Some([JournalFile::default(); 2]),
             false => Some(files).filter(|files| files[newest].last == self.last),
         };
-        let resumable = resumable.filter(|_| self.checkpoint.is_some() && !self.is_rebuilt);
+        let may_resume = self.checkpoint.is_some() && self.rebuilt_journal != RebuiltJournal::InUse;
+        let resumable = if may_resume { resumable } else { None };
         let Self { generation, last, next_turn, .. } = *self;
         let file_bytes = self.journal.state.map_or(0, |state| state.journal_bytes);
         RecoveredJournal { generation, last, next_turn, active, resumable, file_bytes }

@@ -46,7 +46,7 @@ use alloc::string::String;
 use bytes::Bytes;
 
 pub(crate) use self::checkpoint_and_journal::RecoveryState;
-use self::checkpoint_and_journal::RecoveryStep;
+use self::checkpoint_and_journal::{OwnershipCheck, RebuiltJournal, RecoveryStep};
 use self::log::LogRecoveryResult;
 use self::recovered::BatchSummary;
 use self::resumable_step::{StepInterrupt, StepResults};
@@ -179,7 +179,8 @@ impl Store {
             }
             RecoveryStep::Plan => {
                 self.journal.recovered(recovery.recovered_journal());
-                self.logs.damage.has_rebuilt_journal = recovery.has_rebuilt_file;
+                self.logs.damage.has_rebuilt_journal =
+                    recovery.rebuilt_journal != RebuiltJournal::Absent;
                 recovery.log_plan();
                 for removal in recovery.plan() {
                     self.removals.push_dir(removal);
@@ -189,7 +190,8 @@ impl Store {
                 recovery.next_log();
             }
             RecoveryStep::AwaitOwnership => {
-                if !core::mem::replace(&mut recovery.ownership_requested, true) {
+                if recovery.ownership == OwnershipCheck::NotRequested {
+                    recovery.ownership = OwnershipCheck::Requested;
                     self.out.events.push_back(StoreEvent::LogsUnjudged);
                 }
                 return Err(StepInterrupt::AwaitOwnership);

@@ -12,7 +12,7 @@ use core::ops::Range;
 use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::journal_gaps::JournalGap;
+use super::journal_gaps::{GapExtent, GapKind, JournalGap};
 use crate::store::journal::frame::{FrameStamp, HEADER_BYTES, JournalEntry, JournalFrame};
 use crate::store::log::block::LogBatch;
 use crate::types::{Offset, PartitionId, TopicPartition};
@@ -100,11 +100,17 @@ pub(super) fn rebuild(input: SalvageInput<'_>) -> RebuiltTail {
         result: RebuiltTail::default(),
     };
     let mut gap_bytes = Some(0);
-    for gap in input.gaps.iter().filter(|gap| !gap.is_covered) {
-        let bytes =
-            gap.bytes.as_ref().filter(|_| !gap.is_cut_short).map(|bytes| bytes.len() as u64);
+    for gap in input.gaps.iter().filter(|gap| gap.kind != GapKind::Covered) {
+        let bytes = if gap.extent == GapExtent::TruncatedFrame {
+            None
+        } else {
+            gap.bytes.as_ref().map(|bytes| bytes.len() as u64)
+        };
         gap_bytes = gap_bytes.zip(bytes).map(|(sum, bytes)| sum + bytes);
-        let frames = if gap.is_single_frame { 1 } else { gap.through - gap.after };
+        let frames = match gap.extent {
+            GapExtent::FramePerTurn => gap.through - gap.after,
+            GapExtent::SingleFrame | GapExtent::TruncatedFrame => 1,
+        };
         builder.explained += HEADER_BYTES * frames.min(input.journal_bytes);
         builder.take_batches_in(gap);
     }
@@ -141,12 +147,12 @@ impl TailBuilder<'_> {
             if batch.end() <= log.end {
                 // Where a write was not synced, an old batch can be left from an earlier use of the
                 // file, in a frame of the same size as the lost one.
-                if gap.is_damage {
+                if gap.kind == GapKind::Damage {
                     self.explained += JournalEntry::append_size(&batch);
                 }
             } else if id == PartitionId::METADATA && batch.is_damaged() {
                 // The metadata log cannot go offline, so only a repair can continue without the batch.
-            } else if gap.is_damage && !is_suspect {
+            } else if gap.kind == GapKind::Damage && !is_suspect {
                 log.spare.entry(batch.header.base_offset).or_insert(batch);
             }
         }
@@ -349,7 +355,7 @@ mod tests {
             after: 8,
             through: 9,
             bytes: Some(old_frame.concat().into()),
-            is_damage,
+            kind: if is_damage { GapKind::Damage } else { GapKind::Unsynced },
             frames: alloc::vec![JournalFrame { stamp: stamp(3, 10), entries: Vec::new() }],
             ..JournalGap::default()
         };

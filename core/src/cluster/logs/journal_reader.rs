@@ -299,10 +299,11 @@ impl JournalReader {
             None => MISSING.into(),
         };
         let key = keys::checkpoint(self.incarnation, number);
-        if self.is_damaged_or_restart(now, &key) {
-            self.bad_checkpoints.push((number, Damage::new(key, problem, Impact::Offline)));
-            self.read_checkpoint(self.checkpoints.range(..number).next_back().copied());
+        if !self.is_known_damaged(&key) {
+            return self.suspect_and_restart(now, &key);
         }
+        self.bad_checkpoints.push((number, Damage::new(key, problem, Impact::Offline)));
+        self.read_checkpoint(self.checkpoints.range(..number).next_back().copied());
     }
 
     fn decode_checkpoint(&self, bytes: &Bytes) -> Result<BucketLogImages, ObjectError> {
@@ -318,15 +319,16 @@ impl JournalReader {
         Ok(checkpoint_format::decode(header.kind, &content)?)
     }
 
-    /// Returns whether an unreadable object is known to be damaged. If not, restarts the reader.
-    fn is_damaged_or_restart(&mut self, now: Timestamp, key: &str) -> bool {
+    /// Returns whether an unreadable object is known to be damaged.
+    fn is_known_damaged(&self, key: &str) -> bool {
         let suspected = Some((self.checkpoints.last().copied(), key.into()));
-        if self.damage().next().is_some() || self.suspected == suspected {
-            return true;
-        }
-        self.suspected = suspected;
+        self.damage().next().is_some() || self.suspected == suspected
+    }
+
+    /// Restarts the reader. The object counts as damaged if it is unreadable again.
+    fn suspect_and_restart(&mut self, now: Timestamp, key: &str) {
+        self.suspected = Some((self.checkpoints.last().copied(), key.into()));
         self.restart(now);
-        false
     }
 
     /// Skips all missing objects at once. There are very many if a checkpoint is lost.
@@ -342,8 +344,8 @@ impl JournalReader {
 
     fn skip(&mut self, now: Timestamp, end: u64, problem: String) {
         let key = keys::journal(self.incarnation, self.next);
-        if !self.is_damaged_or_restart(now, &key) {
-            return;
+        if !self.is_known_damaged(&key) {
+            return self.suspect_and_restart(now, &key);
         }
         // The objects that a damaged checkpoint covers were deleted on purpose.
         let checkpoint = self.bad_checkpoints.first().filter(|(covers, _)| self.next < *covers);

@@ -102,7 +102,7 @@ pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, reques
         | Request::RenewDelegationToken(_)
         | Request::ExpireDelegationToken(_)
         | Request::AlterClientQuotas(_)
-            if broker.has_external_metadata() =>
+            if broker.mode.has_external_metadata() =>
         {
             reject(broker, &context, &request, ErrorCode::NotController);
         }

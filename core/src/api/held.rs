@@ -25,7 +25,7 @@ pub(super) const OFFSET_MARKERS: &str = "";
 /// be written.
 pub(super) fn may_hold(broker: &ApiBroker, context: &RequestContext) -> bool {
     broker.config.holds_txn_requests
-        && !broker.holds_markers()
+        && !broker.messages.holds_markers()
         && context.held_until.is_none_or(|deadline| broker.now.at < deadline)
 }
 

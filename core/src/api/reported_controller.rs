@@ -10,12 +10,18 @@ use crate::error::ErrorCode;
 
 /// Returns the lowest broker id in the cluster.
 pub(super) fn id(broker: &ApiBroker) -> NodeId {
-    broker.members().iter().map(|member| member.id).min().unwrap_or(broker.config.node_id)
+    broker
+        .placement()
+        .members()
+        .iter()
+        .map(|member| member.id)
+        .min()
+        .unwrap_or(broker.config.node_id)
 }
 
 /// Returns the error code for a change that was planned but not persisted. In a cluster this means
 /// that another broker made a conflicting change first, and `NOT_CONTROLLER` makes the client
 /// retry.
 pub(super) const fn write_failure_code(broker: &ApiBroker) -> ErrorCode {
-    if broker.is_clustered() { ErrorCode::NotController } else { ErrorCode::KafkaStorageError }
+    if broker.mode.is_clustered() { ErrorCode::NotController } else { ErrorCode::KafkaStorageError }
 }

@@ -9,7 +9,9 @@ impl ApiBroker {
     /// Filters a response by the client's permissions, applies the request quota and sends it.
     pub(super) fn respond(&mut self, id: RequestId, mut response: Response) {
         if id.is_internal() {
-            return self.send(crate::broker::Message::CallDone { id, result: Ok(response.into()) });
+            return self
+                .messages
+                .send(crate::broker::Message::CallDone { id, result: Ok(response.into()) });
         }
         filter_response(self, id, &mut response);
         if !self.api.metered.is_empty() {

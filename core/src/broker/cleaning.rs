@@ -4,96 +4,126 @@ use alloc::vec::Vec;
 
 use verdict_collections::IndirectSort;
 
-use super::{Broker, BrokerTimer, EventSink};
+use super::{Broker, BrokerTimer, BrokerTimerQueue, EventSink};
 use crate::clean::CleanPlan;
-use crate::partition::{AbortedTxn, LogConfig, Partition};
-use crate::store::CleanableRange;
-use crate::types::{Offset, PartitionId};
+use crate::config::BrokerConfig;
+use crate::partition::{LogConfig, Partition};
+use crate::store::{CleanableRange, Store};
+use crate::time::{Now, Timestamp};
+use crate::types::PartitionId;
 
 /// A ratio of 1, in parts per million.
 const PPM: u64 = 1_000_000;
 
-impl<L: EventSink> Broker<L> {
-    /// Schedules the next search for a log to clean. After a log was cleaned the search runs
-    /// immediately, because there may be more.
-    pub(super) fn schedule_cleaning(&mut self, immediately: bool) {
-        if !self.config.log_cleaner_enable {
-            return;
-        }
-        let backoff = u64::try_from(self.config.log_cleaner_backoff_ms).unwrap_or(0).max(1);
-        let wait_ms = if immediately { 1 } else { backoff };
-        let at = self.now.at.after_ms(wait_ms);
-        if let Some(before) = self.cleaning_at.replace(at) {
-            self.timers.cancel(before, BrokerTimer::Clean);
-        }
-        self.timers.set(at, BrokerTimer::Clean);
+/// Decides when to search for logs to clean.
+#[derive(Clone, Debug, Default)]
+pub(super) struct CleaningScheduler {
+    /// The time of the next search for a log to clean.
+    cleaning_at: Option<Timestamp>,
+}
+
+impl CleaningScheduler {
+    const fn timer_expired(&mut self) {
+        self.cleaning_at = None;
     }
 
+    /// Schedules the next search for a log to clean. After a log was cleaned the search runs
+    /// immediately, because there may be more.
+    pub(super) fn schedule(
+        &mut self,
+        immediately: bool,
+        now: Now,
+        config: &BrokerConfig,
+        timers: &mut BrokerTimerQueue,
+    ) {
+        if !config.log_cleaner_enable {
+            return;
+        }
+        let backoff = u64::try_from(config.log_cleaner_backoff_ms).unwrap_or(0).max(1);
+        let wait_ms = if immediately { 1 } else { backoff };
+        let at = now.at.after_ms(wait_ms);
+        if let Some(before) = self.cleaning_at.replace(at) {
+            timers.cancel(before, BrokerTimer::Clean);
+        }
+        timers.set(at, BrokerTimer::Clean);
+    }
+
+    pub(super) fn cleaning_ended(
+        &mut self,
+        done: bool,
+        now: Now,
+        config: &BrokerConfig,
+        timers: &mut BrokerTimerQueue,
+    ) {
+        self.schedule(done, now, config, timers);
+    }
+}
+
+impl<L: EventSink> Broker<L> {
     /// Starts cleaning the eligible logs with the highest dirty ratios, as many as the store takes.
     pub(super) fn clean_next(&mut self) {
-        self.cleaning_at = None;
+        self.cleaner.timer_expired();
         self.enforce_compacted_retention();
         // With a bucket, compaction rewrites the remote segments; local segments are only a cache.
         self.store.set_cleaner_threads(self.config.cleaner_threads());
-        if self.store.has_room_for_cleaning() && !self.is_in_bucket() {
+        if self.store.has_room_for_cleaning() && !self.mode.is_in_bucket() {
             let mut eligible: Vec<_> = self
                 .partitions
                 .compacted()
                 .filter(|partition| !self.store.is_cleaning_log(partition.id()))
-                .filter(|partition| !self.is_replaying(partition.id()))
-                .filter_map(|partition| self.dirty_ratio(partition))
+                .filter(|partition| !self.replays.is_replaying(partition.id()))
+                .filter_map(|partition| dirty_ratio(self.now, &self.store, partition))
                 .collect();
             eligible.order_by_key(|(dirty, id, _)| (core::cmp::Reverse(*dirty), *id));
             for (_, id, cleanable) in eligible {
                 if !self.store.has_room_for_cleaning() {
                     break;
                 }
-                self.clean(id, cleanable);
+                let Some(partition) = self.partitions.get(&id) else { continue };
+                let plan = clean_plan(self.now, &self.config, partition, cleanable);
+                self.store.begin_cleaning(id, plan);
             }
         }
-        self.schedule_cleaning(false);
+        self.cleaner.schedule(false, self.now, &self.config, &mut self.timers);
     }
+}
 
-    /// Returns the dirty ratio of a compacted log in parts per million, or `None` if it is not
-    /// eligible for cleaning.
-    fn dirty_ratio(&self, partition: &Partition) -> Option<(u64, PartitionId, CleanableRange)> {
-        let config = partition.config();
-        let old_ms = match config.min_compaction_lag_ms {
-            0 => i64::MAX,
-            lag_ms => self.now.wall_ms.saturating_sub(lag_ms),
-        };
-        let bound = partition.last_stable_offset();
-        let found = self.store.cleanable(partition.id(), bound, old_ms)?;
-        let dirty = dirty_ppm(self.now.wall_ms, config, &found)?;
-        Some((dirty, partition.id(), found))
-    }
+/// Returns the dirty ratio of a compacted log in parts per million, or `None` if it is not
+/// eligible for cleaning.
+fn dirty_ratio(
+    now: Now,
+    store: &Store,
+    partition: &Partition,
+) -> Option<(u64, PartitionId, CleanableRange)> {
+    let config = partition.config();
+    let old_ms = match config.min_compaction_lag_ms {
+        0 => i64::MAX,
+        lag_ms => now.wall_ms.saturating_sub(lag_ms),
+    };
+    let bound = partition.last_stable_offset();
+    let found = store.cleanable(partition.id(), bound, old_ms)?;
+    let dirty = dirty_ppm(now.wall_ms, config, &found)?;
+    Some((dirty, partition.id(), found))
+}
 
-    fn clean(&mut self, id: PartitionId, cleanable: CleanableRange) {
-        let Some(partition) = self.partitions.get(&id) else { return };
-        let (remembered, fenced) = partition.remembered();
-        let plan = CleanPlan {
-            now_ms: self.now.wall_ms,
-            delete_retention_ms: partition.config().delete_retention_ms,
-            first_dirty: cleanable.first_dirty,
-            start: cleanable.start,
-            end: cleanable.end,
-            holes_end: cleanable.holes_end,
-            aborted: partition.aborted_in(0, cleanable.end),
-            remembered,
-            fenced,
-            map_bytes_max: self.config.cleaner_map_bytes(),
-        };
-        self.store.begin_cleaning(id, plan);
-    }
-
-    pub(super) fn log_cleaned(&mut self, id: PartitionId, end: Offset, left: Vec<AbortedTxn>) {
-        if let Some(partition) = self.partitions.get_mut(&id) {
-            partition.cleaned(end, left);
-        }
-    }
-
-    pub(super) fn cleaning_ended(&mut self, done: bool) {
-        self.schedule_cleaning(done);
+fn clean_plan(
+    now: Now,
+    config: &BrokerConfig,
+    partition: &Partition,
+    cleanable: CleanableRange,
+) -> CleanPlan {
+    let (remembered, fenced) = partition.remembered();
+    CleanPlan {
+        now_ms: now.wall_ms,
+        delete_retention_ms: partition.config().delete_retention_ms,
+        first_dirty: cleanable.first_dirty,
+        start: cleanable.start,
+        end: cleanable.end,
+        holes_end: cleanable.holes_end,
+        aborted: partition.aborted_in(0, cleanable.end),
+        remembered,
+        fenced,
+        map_bytes_max: config.cleaner_map_bytes(),
     }
 }
 

@@ -202,6 +202,14 @@ pub(super) fn log_config(settings: &EffectiveTopicConfig, config: &BrokerConfig)
     }
 }
 
+/// Returns the maximum size of a log's segments, in bytes.
+pub(super) fn segment_bytes(log: &LogConfig, config: &BrokerConfig) -> u32 {
+    match config.segment_bytes_max {
+        0 => log.segment_bytes,
+        max_bytes => log.segment_bytes.min(max_bytes),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,8 +2,10 @@
 
 use verdict_collections::ChunkMap;
 
-use super::{Broker, BrokerTimer, EventSink, OnPersisted};
+use super::{Broker, BrokerTimer, BrokerTimerQueue, EventSink, OnPersisted, OpenPartitions};
+use crate::metadata::MetadataImage;
 use crate::partition::{InitialSequences, Partition};
+use crate::time::Now;
 use crate::types::{PartitionId, TopicPartition};
 
 /// The maximum combined number of logs and producers that are retained.
@@ -27,9 +29,8 @@ impl DeletedLogProducers {
         self.size += 1 + sequences.producers();
         self.logs.insert(topic, sequences);
         // Any entry may be evicted: the recreated log then behaves as it would after a restart.
-        while self.size > ENTRIES_MAX
-            && let Some((_, evicted)) = self.logs.pop_first()
-        {
+        while self.size > ENTRIES_MAX {
+            let Some((_, evicted)) = self.logs.pop_first() else { break };
             self.size -= 1 + evicted.producers();
         }
     }
@@ -39,46 +40,58 @@ impl DeletedLogProducers {
         self.size -= 1 + sequences.producers();
         Some(sequences)
     }
+
+    /// Records the producer state of a deleted log.
+    pub(super) fn record(&mut self, partition: Partition) {
+        if !partition.topic().topic.is_internal() {
+            self.insert(partition);
+        }
+    }
+
+    /// Sets the initial sequences that producers may use in a log that has never held a record.
+    pub(super) fn set_initial_sequences(
+        &mut self,
+        id: PartitionId,
+        meta: &MetadataImage,
+        partitions: &mut OpenPartitions,
+    ) {
+        let Some(partition) = partitions.get_mut(&id) else { return };
+        let deleted = self.remove(partition.topic());
+        let is_successor = meta.is_successor(id.topic_id);
+        let unknown =
+            if is_successor { InitialSequences::ANYWHERE } else { InitialSequences::NONE };
+        partition.set_initial_sequences(deleted.unwrap_or(unknown));
+    }
 }
 
 impl<L: EventSink> Broker<L> {
     /// Deletes a log in the open turn, and again later if that turn fails.
     pub(super) fn delete_log(&mut self, id: PartitionId) {
         self.store.delete_log(id);
-        self.when_persisted(OnPersisted::LogDeleted { partition: id });
-    }
-
-    /// Schedules another attempt to delete a log.
-    pub(super) fn log_not_deleted(&mut self, id: PartitionId) {
-        self.timers.set(self.now.at.after_ms(DELETION_RETRY_MS), BrokerTimer::DeleteLog(id));
+        self.turns.when_persisted(OnPersisted::LogDeleted { partition: id });
     }
 
     pub(super) fn delete_log_if_unused(&mut self, id: PartitionId) {
-        let is_used = match &self.cluster {
-            Some(cluster) => self.partitions.contains_key(&id) || cluster.is_loading(id),
-            None => self.meta.has_partition(id),
+        let is_used = if self.mode.is_clustered() {
+            self.partitions.contains_key(&id) || self.cluster.leader_loads.is_loading(id)
+        } else {
+            self.meta.has_partition(id)
         };
         if is_used || !self.store.can_delete(id) {
             return;
         }
-        if self.is_serving() { self.delete_log(id) } else { self.log_not_deleted(id) }
-    }
-
-    /// Records the producer state of a deleted log.
-    pub(super) fn record_deleted_log(&mut self, partition: Partition) {
-        if !partition.topic().topic.is_internal() {
-            self.deleted_logs.insert(partition);
+        if self.is_serving() {
+            self.delete_log(id);
+        } else {
+            self.timers.retry_log_deletion(id, self.now);
         }
     }
+}
 
-    /// Sets the initial sequences that producers may use in a log that has never held a record.
-    pub(super) fn set_initial_sequences(&mut self, id: PartitionId) {
-        let Some(partition) = self.partitions.get_mut(&id) else { return };
-        let deleted = self.deleted_logs.remove(partition.topic());
-        let is_successor = self.meta.is_successor(id.topic_id);
-        let unknown =
-            if is_successor { InitialSequences::ANYWHERE } else { InitialSequences::NONE };
-        partition.set_initial_sequences(deleted.unwrap_or(unknown));
+impl BrokerTimerQueue {
+    /// Schedules another attempt to delete a log.
+    pub(super) fn retry_log_deletion(&mut self, id: PartitionId, now: Now) {
+        self.set(now.at.after_ms(DELETION_RETRY_MS), BrokerTimer::DeleteLog(id));
     }
 }
 

@@ -15,7 +15,7 @@ use crate::group::GroupEffect;
 use crate::io::Output;
 use crate::partition::{AppendError, AppendOrigin, AppendOutcome, VerificationGuard};
 use crate::store::StoreEvent;
-use crate::txn::{LogAppendError, TxnEffect, TxnReply, TxnReplyTo};
+use crate::txn::{LogAppendError, TxnEffect, TxnReply, TxnReplyTo, VerifyId};
 use crate::types::{
     CONSUMER_OFFSETS_TOPIC, NO_SEQUENCE, PartitionId, TRANSACTION_STATE_TOPIC, TopicPartition,
     TxnMarker,
@@ -27,7 +27,8 @@ impl<L: EventSink> Broker<L> {
     pub(crate) fn process_effects(&mut self) {
         loop {
             while self.process_one_effect() {}
-            if !self.close_turn() {
+            let has_closed = self.close_turn();
+            if !has_closed {
                 return;
             }
         }
@@ -58,20 +59,24 @@ impl<L: EventSink> Broker<L> {
             StoreEvent::LogRecovered(log) => self.log_recovered(*log),
             StoreEvent::LogsUnjudged => {
                 self.boot.needs_classification = true;
-                self.classify_logs();
+                self.boot.classify_logs(self.mode, &self.meta, &self.partitions, &mut self.store);
             }
             StoreEvent::Recovered => self.recovered(),
             StoreEvent::ReadDone { id, result } => {
-                if let Some(load) = self.loads.remove(&id) {
+                if let Some(load) = self.replays.take_read(id) {
                     self.load_read(load, result);
                 } else {
                     L::notify(self, BrokerEvent::ReadDone { read: id, result });
                 }
             }
-            StoreEvent::CheckpointDue => self.checkpoint(),
+            StoreEvent::CheckpointDue => self.boot.checkpoint(&mut self.store),
             StoreEvent::SnapshotWanted { id } => self.snapshot_for_checkpoint(id),
-            StoreEvent::LogCleaned { id, end, aborted } => self.log_cleaned(id, end, aborted),
-            StoreEvent::CleaningEnded { done, .. } => self.cleaning_ended(done),
+            StoreEvent::LogCleaned { id, end, aborted } => {
+                self.partitions.log_cleaned(id, end, aborted);
+            }
+            StoreEvent::CleaningEnded { done, .. } => {
+                self.cleaner.cleaning_ended(done, self.now, &self.config, &mut self.timers);
+            }
             StoreEvent::Stopped => self.stopped(),
             StoreEvent::Fault(reason) => self.report_fatal_error(reason),
         }
@@ -86,34 +91,16 @@ impl<L: EventSink> Broker<L> {
                 L::notify(self, BrokerEvent::TxnReply { request, reply });
             }
             TxnEffect::Reply { to: TxnReplyTo::Verify(verify), reply } => {
-                let (whole, results) = verify_results(reply);
-                self.send(Message::Verified { verify, whole, results });
+                self.messages.send(verified(verify, reply));
             }
             TxnEffect::Marker { to, marker, token } => {
                 let reply = MarkerReply::Coordinator(token);
-                let message = Message::WriteMarker { to, marker, reply };
-                match &mut self.held_markers {
-                    Some(held) => held.push(message),
-                    None => self.send(message),
-                }
+                self.messages.send_marker(Message::WriteMarker { to, marker, reply });
             }
-            TxnEffect::AllocateProducerIds if self.cluster.is_some() => {
+            TxnEffect::AllocateProducerIds if self.mode.is_clustered() => {
                 self.output(Output::Cluster(ClusterOutput::WantProducerIds));
             }
             TxnEffect::AllocateProducerIds => self.allocate_producer_ids(),
-        }
-    }
-
-    pub(crate) const fn holds_markers(&self) -> bool {
-        self.held_markers.is_some()
-    }
-
-    /// Starts holding back markers, or sends the held markers and stops holding.
-    pub(crate) fn hold_markers(&mut self, hold: bool) {
-        if hold {
-            self.held_markers.get_or_insert_default();
-        } else {
-            self.messages.extend(self.held_markers.take().into_iter().flatten());
         }
     }
 
@@ -131,7 +118,7 @@ impl<L: EventSink> Broker<L> {
         match self.append_internal(TRANSACTION_STATE_TOPIC, partition, &batch, None) {
             Ok((partition, _)) => {
                 self.follow_txn_append(append, &key, partition.partition);
-                self.when_persisted(OnPersisted::TxnLog { append, key, partition });
+                self.turns.when_persisted(OnPersisted::TxnLog { append, key, partition });
             }
             Err(rejection) => {
                 let error = match rejection {
@@ -163,7 +150,7 @@ impl<L: EventSink> Broker<L> {
                     Ok((partition, appended)) => {
                         let base_offset = appended.base_offset();
                         let done = OnPersisted::GroupLog { append: id, base_offset, partition };
-                        self.when_persisted(done);
+                        self.turns.when_persisted(done);
                     }
                     Err(rejection) => {
                         self.group.appended(self.now, id, Err((&rejection).into()));
@@ -250,19 +237,19 @@ impl<L: EventSink> Broker<L> {
                 // A remote coordinator may know of a topic that has not reached this broker yet.
                 _ => Err(ErrorCode::UnknownTopicOrPartition),
             };
-            return self.send(Message::MarkerWritten { reply, result });
+            return self.messages.send(Message::MarkerWritten { reply, result });
         };
         match self.append_marker(id, marker) {
             Ok(_) => {
                 let marker = *marker;
-                self.when_persisted(OnPersisted::Marker { partition: id, marker, reply });
+                self.turns.when_persisted(OnPersisted::Marker { partition: id, marker, reply });
             }
             Err(rejection) => {
                 if rejection == AppendRejection::NotLeader {
                     mark!(MarkerToUnopenedLog);
                 }
                 let result = Err((&rejection).into());
-                self.send(Message::MarkerWritten { reply, result });
+                self.messages.send(Message::MarkerWritten { reply, result });
             }
         }
     }
@@ -291,17 +278,22 @@ pub(super) fn coordinator_batch(now_ms: i64, records: Vec<(Bytes, Option<Bytes>)
     batch.build()
 }
 
-fn verify_results(reply: TxnReply) -> (ErrorCode, Vec<(TopicPartition, ErrorCode)>) {
+fn verified(verify: VerifyId, reply: TxnReply) -> Message {
     let code = |result: Result<(), txn::TxnError>| {
         result.err().map_or(ErrorCode::None, |error| (&error).into())
     };
     match reply {
         TxnReply::Verify(results) => {
-            (ErrorCode::None, results.into_iter().map(|(to, result)| (to, code(result))).collect())
+            let results = results.into_iter().map(|(to, result)| (to, code(result))).collect();
+            Message::Verified { verify, whole: ErrorCode::None, results }
         }
         // An implicit add succeeds or fails for all of its partitions.
-        TxnReply::AddPartitions(result) => (code(result), Vec::new()),
-        _ => (ErrorCode::UnknownServerError, Vec::new()),
+        TxnReply::AddPartitions(result) => {
+            Message::Verified { verify, whole: code(result), results: Vec::new() }
+        }
+        _ => {
+            Message::Verified { verify, whole: ErrorCode::UnknownServerError, results: Vec::new() }
+        }
     }
 }
 

@@ -5,13 +5,13 @@
 //! WriteTxnMarkers).
 
 use alloc::boxed::Box;
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::error::ErrorCode;
 use crate::io::RequestId;
-use crate::txn::AppendId;
-use crate::txn::{MarkerToken, VerifyId};
+use crate::txn::{AppendId, MarkerToken, VerifyId};
 use crate::types::{ProducerEpoch, ProducerId, TopicPartition, TxnMarker};
 use crate::wire::{Request, Response};
 
@@ -68,4 +68,86 @@ pub(crate) enum Message {
     Call(Box<PeerCall>),
     /// The response to a call, or the reason why there is none.
     CallDone { id: RequestId, result: Result<Box<Response>, ErrorCode> },
+}
+
+/// The messages that have not been delivered yet.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MessageQueue {
+    queue: VecDeque<Message>,
+    /// Markers of decided transactions that are being held back; `None` if markers are sent
+    /// normally.
+    held_markers: Option<Vec<Message>>,
+    next_verify: u64,
+}
+
+impl MessageQueue {
+    /// Queues a message for another state machine. It is delivered in a separate turn.
+    pub(crate) fn send(&mut self, message: Message) {
+        self.queue.push_back(message);
+    }
+
+    /// Returns a verification id that is unique within this run of the broker.
+    pub(crate) fn next_verify_id(&mut self) -> VerifyId {
+        self.next_verify += 1;
+        VerifyId(self.next_verify)
+    }
+
+    pub(super) fn send_all(&mut self, messages: impl Iterator<Item = Message>) {
+        self.queue.extend(messages);
+    }
+
+    /// Queues a marker of the coordinator, or holds it back.
+    pub(super) fn send_marker(&mut self, message: Message) {
+        match &mut self.held_markers {
+            Some(held) => held.push(message),
+            None => self.send(message),
+        }
+    }
+
+    pub(crate) const fn holds_markers(&self) -> bool {
+        self.held_markers.is_some()
+    }
+
+    /// Starts holding back markers, or sends the held markers and stops holding.
+    pub(crate) fn hold_markers(&mut self, hold: bool) {
+        if hold {
+            self.held_markers.get_or_insert_default();
+        } else {
+            self.queue.extend(self.held_markers.take().into_iter().flatten());
+        }
+    }
+
+    /// Queues the failure response to a message that cannot be delivered.
+    pub(super) fn fail_unreachable(&mut self, message: Message, code: ErrorCode) {
+        match message {
+            Message::Verify(VerifyRequest { verify, .. }) => {
+                self.send(Message::Verified { verify, whole: code, results: Vec::new() });
+            }
+            Message::WriteMarker { reply, .. } => {
+                self.send(Message::MarkerWritten { reply, result: Err(code) });
+            }
+            Message::Call(call) => self.send(Message::CallDone { id: call.id, result: Err(code) }),
+            Message::Verified { .. }
+            | Message::AddedEarly(_)
+            | Message::CompleteEarly(_)
+            | Message::MarkerWritten { .. }
+            | Message::CallDone { .. } => {}
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Message> {
+        self.queue.pop_front()
+    }
+
+    pub(super) fn take_all(&mut self) -> VecDeque<Message> {
+        core::mem::take(&mut self.queue)
+    }
+
+    pub(super) fn discard_added_early(&mut self) {
+        self.queue.retain(|message| !matches!(message, Message::AddedEarly(_)));
+    }
 }

@@ -9,13 +9,17 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::cluster::state::BrokerMode;
 use super::phase::LoadTarget;
-use super::{Broker, BrokerTimer, EventSink, OnPersisted};
+use super::turn_queue::TurnQueue;
+use super::{Broker, BrokerTimer, BrokerTimerQueue, EventSink, OnPersisted};
 use crate::batch::BatchBuilder;
+use crate::config::BrokerConfig;
 use crate::mark;
-use crate::metadata::LiveRecords;
-use crate::metadata::may_concern_secret;
+use crate::metadata::{LiveRecords, may_concern_secret};
 use crate::partition::{AppendOrigin, Partition};
+use crate::store::Store;
+use crate::time::Now;
 use crate::types::{Offset, PartitionId};
 
 /// The size at which a batch of a snapshot is closed.
@@ -29,7 +33,7 @@ pub(super) struct SnapshotState {
     /// The size of the log after the last attempt.
     attempted_bytes: u64,
     /// The records read so far, from the start of an attempt until its snapshot is appended.
-    pub(super) live: Option<LiveRecords>,
+    live: Option<LiveRecords>,
     is_running: bool,
     /// The number of records with a secret in the log, and (next field) at the last attempt.
     secrets: usize,
@@ -38,63 +42,29 @@ pub(super) struct SnapshotState {
     live_secrets: usize,
 }
 
+/// A snapshot that is ready to be appended.
+struct SnapshotBatches {
+    batches: Vec<BatchBuilder>,
+    live_bytes: u64,
+}
+
 impl SnapshotState {
-    /// Accounts for a record in the log.
-    pub(super) fn add(&mut self, record: &[u8]) {
-        self.log_bytes += record.len() as u64;
-        self.secrets += usize::from(may_concern_secret(record));
-    }
-}
-
-fn size(records: &[Bytes]) -> u64 {
-    records.iter().map(|record| record.len() as u64).sum()
-}
-
-impl<L: EventSink> Broker<L> {
-    /// Accounts for persisted records, and schedules a snapshot if one is due.
-    pub(super) fn metadata_log_grew(&mut self, records: &[Bytes]) {
-        let state = &mut self.snapshot;
-        records.iter().for_each(|record| state.add(record));
-        // Waiting until the log has doubled keeps the cost per record constant.
-        let growth =
-            self.config.metadata_log_max_record_bytes_between_snapshots.max(state.attempted_bytes);
-        if self.cluster.is_none()
-            && !state.is_running
-            && state.log_bytes >= state.attempted_bytes.saturating_add(growth)
-        {
-            state.is_running = true;
-            // The rest of this turn may have more metadata, which a timer does not overtake.
-            self.timers.set(self.now.at, BrokerTimer::MetadataSnapshot);
-        }
+    fn begin(&mut self) {
+        self.live = Some(LiveRecords::default());
     }
 
-    /// Schedules a snapshot if the log may have a secret that was replaced or deleted.
-    pub(super) fn erase_obsolete_secrets(&mut self) {
-        let state = &mut self.snapshot;
-        if self.cluster.is_none()
-            && !state.is_running
-            && state.secrets > state.attempted_secrets.max(1)
-        {
-            state.is_running = true;
-            self.timers.set(self.now.at, BrokerTimer::MetadataSnapshot);
-        }
+    pub(super) const fn live_records(&mut self) -> Option<&mut LiveRecords> {
+        self.live.as_mut()
     }
 
-    pub(super) fn begin_metadata_snapshot(&mut self) {
-        let start = self.partitions.get(&PartitionId::METADATA).map_or(0, Partition::log_start);
-        self.snapshot.live = Some(LiveRecords::default());
-        self.continue_load(LoadTarget::MetadataSnapshot, PartitionId::METADATA, start);
-    }
-
-    /// Appends the snapshot, once all persisted records have been read.
-    pub(super) fn append_metadata_snapshot(&mut self) {
-        let Some(mut live) = self.snapshot.live.take().filter(|_| self.is_serving()) else {
-            return self.end_metadata_snapshot();
+    /// Builds the snapshot, or ends the attempt if the snapshot is too large or saves too little.
+    fn build(&mut self, now: Now, turns: &TurnQueue, store: &Store) -> Option<SnapshotBatches> {
+        let Some(mut live) = self.live.take() else {
+            self.end();
+            return None;
         };
         // These records precede the snapshot in the log, and if their turns fail, so does its turn.
-        let waiting =
-            self.unpersisted.iter().flat_map(|(_, actions)| actions).chain(&self.open_turn);
-        for action in waiting {
+        for action in turns.all_actions() {
             if let OnPersisted::Metadata { records, .. } = action {
                 records
                     .iter()
@@ -103,71 +73,145 @@ impl<L: EventSink> Broker<L> {
             }
         }
         // Deleted topics must not make the snapshot too large for a small journal.
-        let groups = live.into_groups(self.store.max_turn_bytes() / 16);
+        let groups = live.into_groups(store.max_turn_bytes() / 16);
         let live_bytes: u64 = groups.iter().map(|group| size(group)).sum();
         let secrets = groups.iter().flatten().filter(|record| may_concern_secret(record)).count();
-        if live_bytes > self.snapshot.log_bytes / 2 && secrets >= self.snapshot.secrets {
-            self.snapshot.attempted_secrets = self.snapshot.secrets;
-            return self.end_metadata_snapshot();
+        if live_bytes > self.log_bytes / 2 && secrets >= self.secrets {
+            self.attempted_secrets = self.secrets;
+            self.end();
+            return None;
         }
         let mut batches: Vec<BatchBuilder> = Vec::new();
         for group in &groups {
             if batches.last().is_none_or(|batch| batch.size() >= BATCH_BYTES) {
-                batches.push(BatchBuilder::new(self.now.wall_ms));
+                batches.push(BatchBuilder::new(now.wall_ms));
             }
             let batch = batches.last_mut().expect("a batch was just added");
             group.iter().for_each(|record| batch.push(None, Some(record), &[]));
         }
         let bytes: u64 = batches.iter().map(|batch| batch.size() as u64).sum();
-        if self.store.turn_bytes() + bytes > self.store.max_turn_bytes() / 2 {
-            return self.metadata_snapshot_failed(
-                &"it needs more than half of a journal file; increase verdict.journal.bytes",
-            );
+        if store.turn_bytes() + bytes > store.max_turn_bytes() / 2 {
+            self.fail(&"it needs more than half of a journal file; increase verdict.journal.bytes");
+            return None;
         }
-        self.snapshot.live_secrets = secrets;
-        let start = self.partitions.get(&PartitionId::METADATA).map_or(0, Partition::log_end);
-        self.store.roll_at_next_append(PartitionId::METADATA);
-        for batch in batches {
-            if let Err(rejection) =
-                self.append(PartitionId::METADATA, &batch.build(), AppendOrigin::Coordinator, None)
-            {
-                return self.metadata_snapshot_failed(&rejection.message());
-            }
-        }
-        let end = self.partitions.get(&PartitionId::METADATA).map_or(0, Partition::log_end);
-        self.when_persisted(OnPersisted::MetadataSnapshot { start, end, bytes: live_bytes });
+        self.live_secrets = secrets;
+        Some(SnapshotBatches { batches, live_bytes })
     }
 
-    /// Deletes the records before a persisted snapshot.
-    pub(super) fn metadata_snapshot_persisted(&mut self, start: Offset, end: Offset, bytes: u64) {
+    fn persisted(&mut self, start: Offset, bytes: u64) {
         mark!(MetadataSnapshotTaken);
         tracing::info!(
             offset = start,
             bytes,
-            replaced_bytes = self.snapshot.log_bytes,
+            replaced_bytes = self.log_bytes,
             "replaced the metadata log with a snapshot"
         );
+        self.log_bytes = bytes;
+        self.secrets = self.live_secrets;
+        self.attempted_secrets = self.live_secrets;
+    }
+
+    /// Accounts for a record in the log.
+    pub(super) fn add(&mut self, record: &[u8]) {
+        self.log_bytes += record.len() as u64;
+        self.secrets += usize::from(may_concern_secret(record));
+    }
+
+    /// Accounts for persisted records, and schedules a snapshot if one is due.
+    pub(super) fn log_grew(
+        &mut self,
+        records: &[Bytes],
+        now: Now,
+        mode: BrokerMode,
+        config: &BrokerConfig,
+        timers: &mut BrokerTimerQueue,
+    ) {
+        records.iter().for_each(|record| self.add(record));
+        // Waiting until the log has doubled keeps the cost per record constant.
+        let growth =
+            config.metadata_log_max_record_bytes_between_snapshots.max(self.attempted_bytes);
+        if mode.is_standalone()
+            && !self.is_running
+            && self.log_bytes >= self.attempted_bytes.saturating_add(growth)
+        {
+            self.is_running = true;
+            // The rest of this turn may have more metadata, which a timer does not overtake.
+            timers.set(now.at, BrokerTimer::MetadataSnapshot);
+        }
+    }
+
+    /// Schedules a snapshot if the log may have a secret that was replaced or deleted.
+    pub(super) fn erase_obsolete_secrets(
+        &mut self,
+        now: Now,
+        mode: BrokerMode,
+        timers: &mut BrokerTimerQueue,
+    ) {
+        if mode.is_standalone() && !self.is_running && self.secrets > self.attempted_secrets.max(1)
+        {
+            self.is_running = true;
+            timers.set(now.at, BrokerTimer::MetadataSnapshot);
+        }
+    }
+
+    pub(super) fn fail(&mut self, reason: &dyn core::fmt::Display) {
+        tracing::warn!(%reason, "failed to snapshot the metadata log; the broker tries again when the log has doubled");
+        self.end();
+    }
+
+    pub(super) fn end(&mut self) {
+        self.attempted_bytes = self.log_bytes;
+        self.live = None;
+        self.is_running = false;
+    }
+}
+
+fn size(records: &[Bytes]) -> u64 {
+    records.iter().map(|record| record.len() as u64).sum()
+}
+
+impl<L: EventSink> Broker<L> {
+    pub(super) fn begin_metadata_snapshot(&mut self) {
+        let start = self.partitions.get(&PartitionId::METADATA).map_or(0, Partition::log_start);
+        self.snapshot.begin();
+        self.continue_load(LoadTarget::MetadataSnapshot, PartitionId::METADATA, start);
+    }
+
+    /// Appends the snapshot, once all persisted records have been read.
+    pub(super) fn append_metadata_snapshot(&mut self) {
+        if !self.is_serving() {
+            return self.snapshot.end();
+        }
+        let Some(snapshot) = self.snapshot.build(self.now, &self.turns, &self.store) else {
+            return;
+        };
+        let start = self.partitions.get(&PartitionId::METADATA).map_or(0, Partition::log_end);
+        self.store.roll_at_next_append(PartitionId::METADATA);
+        for batch in snapshot.batches {
+            if let Err(rejection) =
+                self.append(PartitionId::METADATA, &batch.build(), AppendOrigin::Coordinator, None)
+            {
+                return self.snapshot.fail(&rejection.message());
+            }
+        }
+        let end = self.partitions.get(&PartitionId::METADATA).map_or(0, Partition::log_end);
+        self.turns.when_persisted(OnPersisted::MetadataSnapshot {
+            start,
+            end,
+            bytes: snapshot.live_bytes,
+        });
+    }
+
+    /// Deletes the records before a persisted snapshot.
+    pub(super) fn metadata_snapshot_persisted(&mut self, start: Offset, end: Offset, bytes: u64) {
+        self.snapshot.persisted(start, bytes);
         self.metadata_end = end;
-        self.snapshot.log_bytes = bytes;
-        self.snapshot.secrets = self.snapshot.live_secrets;
-        self.snapshot.attempted_secrets = self.snapshot.live_secrets;
         self.move_log_start(PartitionId::METADATA, start);
-        self.when_persisted(OnPersisted::LogStart {
+        self.turns.when_persisted(OnPersisted::LogStart {
             partition: PartitionId::METADATA,
             offset: start,
         });
         // The next attempt must not read the records that are being deleted.
-        self.when_persisted(OnPersisted::MetadataSnapshotEnded);
-    }
-
-    pub(super) fn metadata_snapshot_failed(&mut self, reason: &dyn core::fmt::Display) {
-        tracing::warn!(%reason, "failed to snapshot the metadata log; the broker tries again when the log has doubled");
-        self.end_metadata_snapshot();
-    }
-
-    pub(super) fn end_metadata_snapshot(&mut self) {
-        self.snapshot.attempted_bytes = self.snapshot.log_bytes;
-        self.snapshot.live = None;
-        self.snapshot.is_running = false;
+        self.turns.when_persisted(OnPersisted::MetadataSnapshotEnded);
     }
 }

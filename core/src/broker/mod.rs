@@ -35,25 +35,28 @@ mod tick;
 mod timers;
 mod topics;
 mod turn;
+mod turn_queue;
 
-use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::string::String;
-use alloc::vec::Vec;
-
-use verdict_collections::ChunkMap;
 
 pub(crate) use self::append_error::AppendRejection;
+use self::cleaning::CleaningScheduler;
 pub(crate) use self::cluster::inter_broker_requests::names_another_topic;
-use self::cluster::state::BrokerClusterState;
+pub(crate) use self::cluster::replicas::ReplicaSet;
+use self::cluster::state::{BrokerClusterState, BrokerMode};
 use self::deleted_logs::DeletedLogProducers;
 pub(crate) use self::event::BrokerEvent;
+use self::log_replay::LogReplays;
+use self::message::MessageQueue;
 pub(crate) use self::message::{MarkerReply, Message, PeerCall, VerifyRequest};
 use self::metadata_snapshot::SnapshotState;
 pub(crate) use self::on_persisted::OnPersisted;
 pub(crate) use self::partitions::OpenPartitions;
-use self::phase::{BootState, BrokerPhase, LogLoad};
+use self::phase::{BootState, BrokerPhase};
+use self::shared_syncs::EarlyCompletions;
 pub(crate) use self::timers::{BrokerTimer, BrokerTimerQueue};
+use self::turn_queue::TurnQueue;
 use crate::config::BrokerConfig;
 use crate::group::GroupCoordinator;
 use crate::id_generator::IdGenerator;
@@ -62,10 +65,10 @@ use crate::metadata::MetadataImage;
 use crate::outstanding::OutstandingWork;
 use crate::partition::Partition;
 use crate::share::ShareCoordinator;
-use crate::store::{ReadId, Store, TurnId};
+use crate::store::Store;
 use crate::time::{Now, Timestamp};
-use crate::txn::{TxnCoordinator, VerifyId};
-use crate::types::{Offset, PartitionId};
+use crate::txn::TxnCoordinator;
+use crate::types::Offset;
 
 /// The receiver of broker events.
 pub(crate) trait EventSink: Sized {
@@ -86,7 +89,7 @@ pub(crate) struct Broker<L> {
     change_in_flight: bool,
     pub(crate) now: Now,
     phase: BrokerPhase,
-    boot: BootState,
+    pub(crate) boot: BootState,
     pub(crate) meta: MetadataImage,
     pub(crate) partitions: OpenPartitions,
     pub(crate) txn: TxnCoordinator,
@@ -95,30 +98,19 @@ pub(crate) struct Broker<L> {
     /// Whether the timer that prunes `__share_group_state` is set.
     is_pruning: bool,
     pub(crate) store: Store,
-    messages: VecDeque<Message>,
+    pub(crate) messages: MessageQueue,
+    pub(crate) turns: TurnQueue,
+    pub(crate) replays: LogReplays,
     outputs: VecDeque<Output>,
-    /// Actions that wait for the appends of the open turn.
-    open_turn: Vec<OnPersisted>,
-    /// Actions that wait for closed turns that are not yet persisted, oldest first.
-    unpersisted: VecDeque<(TurnId, Vec<OnPersisted>)>,
-    /// Pending reads of the logs that are being loaded.
-    loads: ChunkMap<ReadId, LogLoad>,
-    /// Loads whose last read failed and will be retried.
-    failed_loads: ChunkMap<PartitionId, LogLoad>,
     pub(crate) timers: BrokerTimerQueue,
-    next_verify: u64,
-    /// Cluster state; `None` on a standalone broker.
-    cluster: Option<Box<BrokerClusterState>>,
-    /// The time of the next search for a log to clean.
-    cleaning_at: Option<Timestamp>,
+    pub(crate) mode: BrokerMode,
+    pub(crate) cluster: BrokerClusterState,
+    cleaner: CleaningScheduler,
     deleted_logs: DeletedLogProducers,
     /// The offset after the last applied metadata record.
     metadata_end: Offset,
     snapshot: SnapshotState,
-    /// Markers of decided transactions that are being held back; `None` if markers are sent
-    /// normally.
-    held_markers: Option<Vec<Message>>,
-    early_completions: ChunkMap<crate::txn::AppendId, shared_syncs::EarlyCompletion>,
+    early_completions: EarlyCompletions,
 }
 
 impl<L: EventSink> Broker<L> {
@@ -145,21 +137,18 @@ impl<L: EventSink> Broker<L> {
             ),
             is_pruning: false,
             store: Store::new(component_configs::store(&config)),
-            messages: VecDeque::new(),
+            messages: MessageQueue::default(),
             outputs: VecDeque::new(),
-            open_turn: Vec::new(),
-            unpersisted: VecDeque::new(),
-            loads: ChunkMap::new(),
-            failed_loads: ChunkMap::new(),
+            turns: TurnQueue::default(),
+            replays: LogReplays::default(),
             timers: BrokerTimerQueue::default(),
-            next_verify: 0,
-            cluster: None,
-            cleaning_at: None,
+            mode: BrokerMode::Standalone,
+            cluster: BrokerClusterState::default(),
+            cleaner: CleaningScheduler::default(),
             deleted_logs: DeletedLogProducers::default(),
             metadata_end: 0,
             snapshot: SnapshotState::default(),
-            held_markers: None,
-            early_completions: ChunkMap::new(),
+            early_completions: EarlyCompletions::default(),
             change_in_flight: false,
             static_config: config.clone(),
             config,
@@ -199,7 +188,7 @@ impl<L: EventSink> Broker<L> {
             if let Some(output) = self.next_output() {
                 return Some(output);
             }
-            if let Some(message) = self.messages.pop_front() {
+            if let Some(message) = self.messages.pop() {
                 self.deliver(message);
                 self.process_effects();
                 continue;
@@ -219,8 +208,7 @@ impl<L: EventSink> Broker<L> {
         if let Some((ticket, op)) = self.store.poll_op() {
             return Some(Output::File { ticket, op });
         }
-        let (ticket, job) = self.store.poll_job()?;
-        Some(Output::Job { ticket, job })
+        self.store.poll_job().map(|(ticket, job)| Output::Job { ticket, job })
     }
 
     /// Returns the time at which the next tick is needed, if any.
@@ -250,20 +238,9 @@ impl<L: EventSink> Broker<L> {
         self.output(Output::Fault { reason });
     }
 
-    /// Queues a message for another state machine. It is delivered in a separate turn.
-    pub(crate) fn send(&mut self, message: Message) {
-        self.messages.push_back(message);
-    }
-
-    /// Returns a verification id that is unique within this run of the broker.
-    pub(crate) fn next_verify_id(&mut self) -> VerifyId {
-        self.next_verify += 1;
-        VerifyId(self.next_verify)
-    }
-
     pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
-        work.add("unpersisted turns", self.unpersisted.len() + self.open_turn.len());
-        work.add("logs being loaded", self.loads.len() + self.failed_loads.len());
+        self.turns.count_outstanding(work);
+        self.replays.count_outstanding(work);
         work.add("metadata changes in flight", self.change_in_flight.into());
         self.timers.count_outstanding(work);
         self.txn.count_outstanding(work);
@@ -271,12 +248,13 @@ impl<L: EventSink> Broker<L> {
         self.share.count_outstanding(work);
         self.store.count_outstanding(work);
         self.partitions.values().for_each(|partition| partition.count_outstanding(work));
-        self.cluster.iter().for_each(|cluster| cluster.count_outstanding(work));
+        if self.mode.is_clustered() {
+            self.cluster.count_outstanding(work);
+        }
     }
 
     pub(crate) fn check_invariants(&self) {
-        assert!(self.open_turn.is_empty(), "actions wait for a turn that has not ended");
-        assert!(self.unpersisted.iter().is_sorted_by(|a, b| a.0 <= b.0), "turns are out of order");
+        self.turns.check_invariants();
         self.partitions.values().for_each(Partition::check_invariants);
         self.txn.check_invariants();
         self.group.check_invariants();

@@ -1,12 +1,17 @@
 //! The open partitions, with an index of the compacted ones so that the cleaner does not have to
 //! scan them all.
 
+use alloc::vec::Vec;
 use core::ops::Deref;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use crate::partition::{LogConfig, Partition};
-use crate::types::PartitionId;
+use super::OnPersisted;
+use super::component_configs::segment_bytes;
+use crate::config::BrokerConfig;
+use crate::partition::{AbortedTxn, LogConfig, Partition};
+use crate::store::Store;
+use crate::types::{Offset, PartitionId};
 
 /// The open partitions.
 #[derive(Clone, Debug, Default)]
@@ -72,6 +77,38 @@ impl OpenPartitions {
             self.compacted.remove(&id);
         }
     }
+
+    pub(super) fn log_cleaned(&mut self, id: PartitionId, end: Offset, left: Vec<AbortedTxn>) {
+        if let Some(partition) = self.get_mut(&id) {
+            partition.cleaned(end, left);
+        }
+    }
+
+    /// Applies new log start offsets as soon as the turn is on the local disk, because the log's
+    /// files are trimmed at that point. A fetch below the new start must then be rejected instead
+    /// of being served from the remaining data.
+    pub(super) fn apply_log_start_offsets(&mut self, waiting: &[OnPersisted]) {
+        for action in waiting {
+            if let &OnPersisted::LogStart { partition, offset, .. } = action
+                && let Some(partition) = self.get_mut(&partition)
+            {
+                partition.begin_at(offset);
+            }
+        }
+    }
+
+    /// Passes the segment roll limits of a log to the store.
+    pub(super) fn set_segment_limits(
+        &self,
+        id: PartitionId,
+        config: &BrokerConfig,
+        store: &mut Store,
+    ) {
+        if let Some(partition) = self.get(&id) {
+            let log = partition.config();
+            store.set_segment_limits(id, segment_bytes(log, config), log.segment_ms);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -89,7 +126,7 @@ mod tests {
             let new = Partition::new(id(partition), topic, config(compacted), 0);
             partitions.insert(id(partition), new);
         }
-        let compacted = |partitions: &OpenPartitions| -> alloc::vec::Vec<i32> {
+        let compacted = |partitions: &OpenPartitions| -> Vec<i32> {
             partitions.compacted().map(|partition| partition.id().partition).collect()
         };
         assert_eq!(compacted(&partitions), [0, 2]);

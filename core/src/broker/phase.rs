@@ -4,8 +4,11 @@ use alloc::collections::VecDeque;
 
 use verdict_collections::ChunkMap;
 
+use super::OpenPartitions;
+use super::cluster::state::BrokerMode;
+use crate::metadata::MetadataImage;
 use crate::partition::Partition;
-use crate::store::RecoveredLog;
+use crate::store::{RecoveredLog, Store};
 use crate::types::{Offset, PartitionId};
 
 /// The lifecycle phase of the broker.
@@ -48,7 +51,7 @@ pub(super) enum MetadataLoad {
 
 /// The progress of startup.
 #[derive(Clone, Debug, Default)]
-pub(super) struct BootState {
+pub(crate) struct BootState {
     /// Logs that the store has recovered, held until the metadata is loaded.
     pub(super) recovered: VecDeque<RecoveredLog>,
     /// Partitions that are rebuilt but not yet open, internal ones first.
@@ -74,6 +77,44 @@ impl BootState {
     pub(super) fn next_is_internal(&self) -> bool {
         let next = self.unopened.front().and_then(|id| self.rebuilt.get(id));
         next.is_some_and(|partition| partition.topic().topic.is_internal())
+    }
+
+    /// Tells the store which logs belong to this broker, as soon as the metadata is available. If
+    /// the metadata is damaged or lost, ownership is unknown and the files are left untouched.
+    pub(super) fn classify_logs(
+        &mut self,
+        mode: BrokerMode,
+        meta: &MetadataImage,
+        partitions: &OpenPartitions,
+        store: &mut Store,
+    ) {
+        let has_metadata_log = partitions.contains_key(&PartitionId::METADATA);
+        if self.needs_classification
+            && (self.metadata == MetadataLoad::Complete || !has_metadata_log)
+        {
+            self.needs_classification = false;
+            let is_standalone = mode.is_standalone();
+            store.resolve_log_ownership(|id| is_standalone && meta.has_partition(id));
+        }
+    }
+
+    /// Returns whether startup has failed and cannot succeed without a restart.
+    pub(crate) const fn has_failed_to_start(&self, store: &Store) -> bool {
+        !self.is_booted() && (matches!(self.metadata, MetadataLoad::Failed) || store.has_failed())
+    }
+
+    /// Returns whether all client logs found at startup are open.
+    pub(crate) fn has_opened_logs(&self) -> bool {
+        self.is_booted() && self.unopened.is_empty()
+    }
+
+    /// Begins a checkpoint, or defers it until the partitions have been rebuilt.
+    pub(super) fn checkpoint(&mut self, store: &mut Store) {
+        if self.step < BootStep::WritingBootRecord {
+            self.wants_checkpoint = true;
+            return;
+        }
+        store.begin_checkpoint();
     }
 }
 

@@ -3,11 +3,12 @@
 
 use core::ops::Bound;
 
-use super::{Broker, BrokerTimer, EventSink, OnPersisted};
+use super::{Broker, BrokerTimer, BrokerTimerQueue, EventSink, OnPersisted};
+use crate::config::BrokerConfig;
 use crate::mark;
-use crate::partition::{LogConfig, Partition};
-use crate::types::PartitionId;
-use crate::types::SHARE_GROUP_STATE_TOPIC;
+use crate::partition::Partition;
+use crate::time::Now;
+use crate::types::{PartitionId, SHARE_GROUP_STATE_TOPIC};
 
 /// The number of logs checked per tick. The next tick continues with the rest.
 const LOGS_PER_TICK: usize = 500;
@@ -15,12 +16,6 @@ const LOGS_PER_TICK: usize = 500;
 const PAUSE_MS: u64 = 10;
 
 impl<L: EventSink> Broker<L> {
-    /// Schedules the next pass over all logs after `log.retention.check.interval.ms`.
-    fn schedule_retention(&mut self) {
-        let interval = u64::try_from(self.config.log_retention_check_interval_ms).unwrap_or(1);
-        self.timers.set(self.now.at.after_ms(interval), BrokerTimer::Retention(None));
-    }
-
     /// Enforces retention on the next logs that sort after `after`.
     pub(super) fn enforce_retention(&mut self, after: Option<PartitionId>) {
         let begin = after.map_or(Bound::Unbounded, Bound::Excluded);
@@ -44,9 +39,9 @@ impl<L: EventSink> Broker<L> {
         if checked == LOGS_PER_TICK {
             self.timers.set(self.now.at.after_ms(PAUSE_MS), BrokerTimer::Retention(last));
         } else {
-            self.erase_obsolete_secrets();
+            self.snapshot.erase_obsolete_secrets(self.now, self.mode, &mut self.timers);
             self.store.erase_journal_if_due(self.now.at);
-            self.schedule_retention();
+            self.timers.schedule_retention(self.now, &self.config);
         }
     }
 
@@ -71,25 +66,15 @@ impl<L: EventSink> Broker<L> {
         };
         mark!(RetentionMovedLogStart);
         self.move_log_start(id, offset);
-        self.when_persisted(OnPersisted::LogStart { partition: id, offset });
+        self.turns.when_persisted(OnPersisted::LogStart { partition: id, offset });
         self.split_large_turn();
     }
+}
 
-    /// Passes the segment roll limits of a log to the store.
-    pub(super) fn set_segment_limits(&mut self, id: PartitionId) {
-        if let Some(partition) = self.partitions.get(&id) {
-            let (segment_bytes, segment_ms) = self.segment_limits(partition.config());
-            self.store.set_segment_limits(id, segment_bytes, segment_ms);
-        }
-    }
-
-    /// Returns the maximum size (bytes) and age (ms) of a log's segments.
-    pub(super) fn segment_limits(&self, config: &LogConfig) -> (u32, i64) {
-        let max_bytes = if self.config.segment_bytes_max == 0 {
-            u32::MAX
-        } else {
-            self.config.segment_bytes_max
-        };
-        (config.segment_bytes.min(max_bytes), config.segment_ms)
+impl BrokerTimerQueue {
+    /// Schedules the next pass over all logs after `log.retention.check.interval.ms`.
+    fn schedule_retention(&mut self, now: Now, config: &BrokerConfig) {
+        let interval = u64::try_from(config.log_retention_check_interval_ms).unwrap_or(1);
+        self.set(now.at.after_ms(interval), BrokerTimer::Retention(None));
     }
 }

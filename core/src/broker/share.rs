@@ -1,8 +1,10 @@
 //! Connects the share coordinator to `__share_group_state`.
 
 use super::effects::coordinator_batch;
-use super::{Broker, BrokerEvent, BrokerTimer, EventSink, OnPersisted};
+use super::{Broker, BrokerEvent, BrokerTimer, BrokerTimerQueue, EventSink, OnPersisted};
+use crate::config::BrokerConfig;
 use crate::share::{ShareConfig, ShareEffect};
+use crate::time::Now;
 use crate::types::{PartitionId, SHARE_GROUP_STATE_TOPIC};
 
 impl<L: EventSink> Broker<L> {
@@ -17,7 +19,7 @@ impl<L: EventSink> Broker<L> {
                 let batch = coordinator_batch(self.now.wall_ms, records);
                 match self.append_internal(SHARE_GROUP_STATE_TOPIC, partition, &batch, None) {
                     Ok((partition, appended)) => {
-                        self.when_persisted(OnPersisted::ShareLog {
+                        self.turns.when_persisted(OnPersisted::ShareLog {
                             key: key.into(),
                             base_offset: appended.base_offset(),
                             partition,
@@ -39,25 +41,18 @@ impl<L: EventSink> Broker<L> {
 
     pub(super) fn share_state_loaded(&mut self, partition: i32) {
         self.share.loaded(partition);
-        if !core::mem::replace(&mut self.is_pruning, true) {
-            self.schedule_pruning();
+        if !self.is_pruning {
+            self.is_pruning = true;
+            self.timers.schedule_pruning(self.now, &self.config);
         }
-    }
-
-    fn schedule_pruning(&mut self) {
-        let interval_ms =
-            self.config.share_coordinator_state_topic_prune_interval_ms.unsigned_abs();
-        self.timers.set(self.now.at.after_ms(interval_ms.into()), BrokerTimer::PruneShareState);
     }
 
     /// Deletes the records that newer snapshots have replaced.
     pub(super) fn prune_share_state(&mut self) {
-        self.schedule_pruning();
-        let Some((topic_id, count)) =
-            self.meta.topic(SHARE_GROUP_STATE_TOPIC).map(|it| (it.id, it.partitions))
-        else {
-            return;
-        };
+        self.timers.schedule_pruning(self.now, &self.config);
+        let Some(topic) = self.meta.topic(SHARE_GROUP_STATE_TOPIC) else { return };
+        let topic_id = topic.id;
+        let count = topic.partitions;
         for id in (0..count).map(|partition| PartitionId { topic_id, partition }) {
             let Some(log) = self.partitions.get(&id) else { continue };
             let needed =
@@ -67,8 +62,15 @@ impl<L: EventSink> Broker<L> {
             if let Some(offset) = needed.filter(|needed| *needed > log.log_start()) {
                 crate::mark!(ShareStatePruned);
                 self.move_log_start(id, offset);
-                self.when_persisted(OnPersisted::LogStart { partition: id, offset });
+                self.turns.when_persisted(OnPersisted::LogStart { partition: id, offset });
             }
         }
+    }
+}
+
+impl BrokerTimerQueue {
+    fn schedule_pruning(&mut self, now: Now, config: &BrokerConfig) {
+        let interval_ms = config.share_coordinator_state_topic_prune_interval_ms.unsigned_abs();
+        self.set(now.at.after_ms(interval_ms.into()), BrokerTimer::PruneShareState);
     }
 }

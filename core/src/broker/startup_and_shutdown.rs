@@ -15,13 +15,14 @@
 
 use verdict_collections::ChunkMap;
 
-use super::phase::{BootStep, MetadataLoad};
-use super::phase::{BrokerPhase, LoadTarget};
-use super::{Broker, BrokerEvent, BrokerTimer, EventSink};
+use super::component_configs::segment_bytes;
+use super::phase::{BootStep, BrokerPhase, LoadTarget, MetadataLoad};
+use super::{Broker, BrokerEvent, BrokerTimer, BrokerTimerQueue, EventSink};
 use crate::io::Output;
 use crate::mark;
 use crate::partition::{LogConfig, Partition};
 use crate::store::{LogSnapshot, RecoveredLog};
+use crate::time::Now;
 use crate::types::{
     CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, PartitionId, SHARE_GROUP_STATE_TOPIC,
     TRANSACTION_STATE_TOPIC, TopicPartition,
@@ -36,13 +37,13 @@ const SET_ASIDE_MS: u64 = 5;
 impl<L: EventSink> Broker<L> {
     pub(crate) fn start(&mut self) {
         self.phase = BrokerPhase::Recovering;
-        if self.has_external_metadata() {
+        if self.mode.has_external_metadata() {
             let founding = self.meta.plan_bootstrap();
             self.metadata_persisted(&founding, self.metadata_end);
         }
         self.store.set_entropy(self.config.entropy);
         self.store.allow_growth(super::component_configs::growth_limits(&self.config));
-        if self.is_clustered() {
+        if self.mode.is_clustered() {
             self.store.use_as_cache();
         }
         self.store.start();
@@ -50,7 +51,7 @@ impl<L: EventSink> Broker<L> {
 
     pub(super) fn log_recovered(&mut self, log: RecoveredLog) {
         // A clustered broker receives its metadata from the cluster.
-        if log.id != PartitionId::METADATA || self.cluster.is_some() {
+        if log.id != PartitionId::METADATA || self.mode.is_clustered() {
             return self.boot.recovered.push_back(log);
         }
         let config = self.log_config(&log.topic.topic);
@@ -60,27 +61,13 @@ impl<L: EventSink> Broker<L> {
         self.continue_load(LoadTarget::Metadata, log.id, log.log_start);
     }
 
-    /// Tells the store which logs belong to this broker, as soon as the metadata is available. If
-    /// the metadata is damaged or lost, ownership is unknown and the files are left untouched.
-    pub(super) fn classify_logs(&mut self) {
-        let has_metadata_log = self.partitions.contains_key(&PartitionId::METADATA);
-        if self.boot.needs_classification
-            && (self.boot.metadata == MetadataLoad::Complete || !has_metadata_log)
-        {
-            self.boot.needs_classification = false;
-            let meta = &self.meta;
-            let is_standalone = self.cluster.is_none();
-            self.store.resolve_log_ownership(|id| is_standalone && meta.has_partition(id));
-        }
-    }
-
     /// Handles the end of log recovery. A data directory without a metadata log is treated as new.
     pub(super) fn recovered(&mut self) {
         self.boot.step = BootStep::AwaitingMetadata;
         if !self.partitions.contains_key(&PartitionId::METADATA) {
             // A damaged metadata log must not be treated as missing: in a new directory all topics
             // would be strays and be deleted.
-            if self.store.holds(PartitionId::METADATA) && self.cluster.is_none() {
+            if self.store.holds(PartitionId::METADATA) && self.mode.is_standalone() {
                 self.boot.metadata = MetadataLoad::Failed;
                 return self.report_fatal_error(alloc::format!(
                     "the metadata log {METADATA_TOPIC}-0 is corrupt"
@@ -106,7 +93,7 @@ impl<L: EventSink> Broker<L> {
         // A clustered broker leads only the partitions assigned to it, and receives their logs with
         // the assignment.
         let meta = &self.meta;
-        let is_standalone = self.cluster.is_none();
+        let is_standalone = self.mode.is_standalone();
         let is_ours = |id| is_standalone && (id == PartitionId::METADATA || meta.has_partition(id));
         self.store.resolve_unknown_dirs(is_ours);
         let mut configs = ChunkMap::new();
@@ -119,8 +106,11 @@ impl<L: EventSink> Broker<L> {
                 .entry(topic.topic.clone())
                 .or_insert_with(|| self.log_config(&topic.topic))
                 .clone();
-            let (segment_bytes, segment_ms) = self.segment_limits(&config);
-            self.store.set_segment_limits(log.id, segment_bytes, segment_ms);
+            self.store.set_segment_limits(
+                log.id,
+                segment_bytes(&config, &self.config),
+                config.segment_ms,
+            );
             let mut partition = Partition::recover(log.id, topic, config, epoch, &log, now_ms);
             // Add the entries that the on-disk transaction index lacks. This must precede the next
             // checkpoint, because recovery does not scan the log before a checkpoint's snapshot.
@@ -134,8 +124,9 @@ impl<L: EventSink> Broker<L> {
             }
             self.boot.rebuilt.insert(log.id, partition);
         }
-        if core::mem::take(&mut self.boot.wants_checkpoint) {
-            self.checkpoint();
+        if self.boot.wants_checkpoint {
+            self.boot.wants_checkpoint = false;
+            self.boot.checkpoint(&mut self.store);
         }
         self.write_boot_record();
     }
@@ -146,19 +137,21 @@ impl<L: EventSink> Broker<L> {
             return;
         }
         // A clustered broker receives its epochs from the cluster.
-        if let Some(cluster) = &self.cluster {
-            if cluster.has_metadata() {
+        if self.mode.is_clustered() {
+            if self.mode.has_external_metadata() || self.cluster.placement.has_members() {
                 self.booted();
                 // Some requests that arrived earlier are waiting for the boot to complete.
                 L::notify(self, BrokerEvent::MetadataChanged);
             }
             return;
         }
-        if !self.create_metadata_log() {
+        let has_log = self.create_metadata_log();
+        if !has_log {
             return self.timers.set(self.now.at.after_ms(SET_ASIDE_MS), BrokerTimer::Boot);
         }
         let records = self.meta.plan_boot();
-        if self.append_metadata(records).is_err() {
+        let appended = self.append_metadata(records);
+        if appended.is_err() {
             self.report_fatal_error("failed to append the boot record to the metadata log".into());
         }
     }
@@ -172,7 +165,8 @@ impl<L: EventSink> Broker<L> {
             return true;
         }
         let topic = TopicPartition::new(METADATA_TOPIC, 0);
-        if !self.store.make_room(PartitionId::METADATA, &topic) {
+        let has_room = self.store.make_room(PartitionId::METADATA, &topic);
+        if !has_room {
             return false;
         }
         let config = self.log_config(&topic.topic);
@@ -214,9 +208,9 @@ impl<L: EventSink> Broker<L> {
             self.allocate_producer_ids();
         }
         self.output(Output::Ready);
-        self.start_expiry();
-        self.start_scrubber();
-        self.schedule_cleaning(false);
+        self.timers.start_expiry(self.now, self.mode, &self.config);
+        self.timers.start_scrubber(self.now, self.mode, &self.config);
+        self.cleaner.schedule(false, self.now, &self.config, &mut self.timers);
     }
 
     /// Deletes the logs of topics that are not in the metadata: the deletion was persisted but the
@@ -226,7 +220,7 @@ impl<L: EventSink> Broker<L> {
         for id in unopened {
             // A clustered broker leads only the partitions assigned to it, and receives their logs
             // with the assignment.
-            if self.cluster.is_none() && self.meta.has_partition(id) {
+            if self.mode.is_standalone() && self.meta.has_partition(id) {
                 self.boot.unopened.push_back(id);
             } else {
                 mark!(StrayLogDropped);
@@ -238,7 +232,7 @@ impl<L: EventSink> Broker<L> {
 
     /// Creates the missing logs of topics whose creation was persisted.
     pub(super) fn create_missing_logs(&mut self) {
-        if self.cluster.is_some() {
+        if self.mode.is_clustered() {
             return;
         }
         for (id, topic) in self.meta.partitions() {
@@ -260,12 +254,6 @@ impl<L: EventSink> Broker<L> {
         self.timers.set(self.now.at.after_ms(CREATE_LOG_RETRY_MS), BrokerTimer::CreateLogs);
     }
 
-    /// Schedules another attempt to create a log whose directory name is still taken by a directory
-    /// that is being renamed aside.
-    pub(super) fn create_log_when_free(&mut self) {
-        self.timers.set(self.now.at.after_ms(SET_ASIDE_MS), BrokerTimer::CreateLogs);
-    }
-
     /// Unloads the coordinator that a partition backs, if any.
     pub(super) fn resign(&mut self, topic: &TopicPartition) {
         match topic.topic.as_str() {
@@ -274,17 +262,6 @@ impl<L: EventSink> Broker<L> {
             SHARE_GROUP_STATE_TOPIC => self.share.resign(topic.partition),
             _ => {}
         }
-    }
-
-    /// Returns whether startup has failed and cannot succeed without a restart.
-    pub(crate) const fn has_failed_to_start(&self) -> bool {
-        !self.boot.is_booted()
-            && (matches!(self.boot.metadata, MetadataLoad::Failed) || self.store.has_failed())
-    }
-
-    /// Returns whether all client logs found at startup are open.
-    pub(crate) fn has_opened_logs(&self) -> bool {
-        self.boot.is_booted() && self.boot.unopened.is_empty()
     }
 
     /// Opens a bounded number of client logs with each input.
@@ -315,11 +292,10 @@ impl<L: EventSink> Broker<L> {
         let start = partition.log_start();
         // Discard reads that are pending from an earlier leader epoch, so that they do not affect
         // this one.
-        self.loads.retain(|_, load| load.partition != id);
-        self.failed_loads.remove(&id);
+        self.replays.cancel(id);
         self.partitions.insert(id, partition);
-        self.set_initial_sequences(id);
-        self.set_segment_limits(id);
+        self.deleted_logs.set_initial_sequences(id, &self.meta, &mut self.partitions);
+        self.partitions.set_segment_limits(id, &self.config, &mut self.store);
         match topic.topic.as_str() {
             TRANSACTION_STATE_TOPIC => {
                 self.txn.load(self.now, topic.partition, epoch);
@@ -352,15 +328,6 @@ impl<L: EventSink> Broker<L> {
         self.output(Output::Stopped);
     }
 
-    /// Begins a checkpoint, or defers it until the partitions have been rebuilt.
-    pub(super) fn checkpoint(&mut self) {
-        if self.boot.step < BootStep::WritingBootRecord {
-            self.boot.wants_checkpoint = true;
-            return;
-        }
-        self.store.begin_checkpoint();
-    }
-
     /// Gives the store the producer snapshot of a partition for a checkpoint, as of the currently
     /// persisted offset.
     pub(super) fn snapshot_for_checkpoint(&mut self, id: PartitionId) {
@@ -371,5 +338,13 @@ impl<L: EventSink> Broker<L> {
             leader_epochs: partition.leader_epochs().to_vec(),
         });
         self.store.snapshot_taken(id, snapshot);
+    }
+}
+
+impl BrokerTimerQueue {
+    /// Schedules another attempt to create a log whose directory name is still taken by a directory
+    /// that is being renamed aside.
+    pub(super) fn create_log_when_free(&mut self, now: Now) {
+        self.set(now.at.after_ms(SET_ASIDE_MS), BrokerTimer::CreateLogs);
     }
 }

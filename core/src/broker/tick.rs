@@ -1,7 +1,10 @@
 //! Runs expired timers and periodic tasks.
 
+use super::cluster::state::BrokerMode;
 use super::timers::BrokerTimer;
-use super::{Broker, BrokerEvent, EventSink};
+use super::{Broker, BrokerEvent, BrokerTimerQueue, EventSink};
+use crate::config::BrokerConfig;
+use crate::time::Now;
 
 /// The delay before the first scrub, in ms. Reading a bucket costs money, so a clustered broker
 /// that restarts often must not start over each time.
@@ -22,7 +25,9 @@ impl<L: EventSink> Broker<L> {
                     L::notify(self, BrokerEvent::VerifyAgain { request });
                 }
                 BrokerTimer::CreateLogs => self.create_missing_logs(),
-                BrokerTimer::Import(partition) => self.retry_leader_load(partition),
+                BrokerTimer::Import(partition) => {
+                    self.cluster.leader_loads.retry(partition, &self.turns);
+                }
                 BrokerTimer::Boot => self.write_boot_record(),
                 BrokerTimer::ExpireProducers => self.expire_producers(),
                 BrokerTimer::ExpireOffsets => self.expire_offsets(),
@@ -41,24 +46,6 @@ impl<L: EventSink> Broker<L> {
         self.store.tick(self.now);
     }
 
-    /// Schedules the periodic tasks that expire idle producers, offsets, tokens and old segments.
-    pub(super) fn start_expiry(&mut self) {
-        self.schedule_producer_expiry();
-        self.start_token_expiry();
-        self.schedule_offset_expiry();
-        let delay_ms = u64::try_from(self.config.log_initial_task_delay_ms).unwrap_or(0);
-        self.timers.set(self.now.at.after_ms(delay_ms), BrokerTimer::Retention(None));
-    }
-
-    /// Schedules the first pass of the scrubber.
-    pub(super) fn start_scrubber(&mut self) {
-        if self.config.verdict_scrub_bytes_per_second > 0 {
-            let delay_ms = if self.is_in_bucket() { FIRST_BUCKET_SCRUB_MS } else { FIRST_SCRUB_MS };
-            let delay_ms = delay_ms.min(self.config.verdict_scrub_interval_ms);
-            self.timers.set(self.now.at.after_ms(delay_ms), BrokerTimer::Scrub);
-        }
-    }
-
     fn scrub(&mut self) {
         let bytes = self.config.verdict_scrub_bytes_per_second.div_ceil(SCRUB_TICKS_PER_SECOND);
         let delay_ms = match self.store.scrub(bytes) {
@@ -68,21 +55,9 @@ impl<L: EventSink> Broker<L> {
         self.timers.set(self.now.at.after_ms(delay_ms), BrokerTimer::Scrub);
     }
 
-    fn schedule_producer_expiry(&mut self) {
-        let interval = self.config.producer_id_expiration_check_interval_ms;
-        let interval = u64::try_from(interval).unwrap_or(1);
-        self.timers.set(self.now.at.after_ms(interval), BrokerTimer::ExpireProducers);
-    }
-
-    fn schedule_offset_expiry(&mut self) {
-        let interval = self.config.offsets_retention_check_interval_ms;
-        let interval = u64::try_from(interval).unwrap_or(1);
-        self.timers.set(self.now.at.after_ms(interval), BrokerTimer::ExpireOffsets);
-    }
-
     fn expire_offsets(&mut self) {
         self.group.expire_offsets(self.now);
-        self.schedule_offset_expiry();
+        self.timers.schedule_offset_expiry(self.now, &self.config);
     }
 
     fn expire_producers(&mut self) {
@@ -90,6 +65,38 @@ impl<L: EventSink> Broker<L> {
         for partition in self.partitions.values_mut() {
             partition.expire_producers(now_ms);
         }
-        self.schedule_producer_expiry();
+        self.timers.schedule_producer_expiry(self.now, &self.config);
+    }
+}
+
+impl BrokerTimerQueue {
+    /// Schedules the periodic tasks that expire idle producers, offsets, tokens and old segments.
+    pub(super) fn start_expiry(&mut self, now: Now, mode: BrokerMode, config: &BrokerConfig) {
+        self.schedule_producer_expiry(now, config);
+        self.start_token_expiry(now, mode, config);
+        self.schedule_offset_expiry(now, config);
+        let delay_ms = u64::try_from(config.log_initial_task_delay_ms).unwrap_or(0);
+        self.set(now.at.after_ms(delay_ms), BrokerTimer::Retention(None));
+    }
+
+    /// Schedules the first pass of the scrubber.
+    pub(super) fn start_scrubber(&mut self, now: Now, mode: BrokerMode, config: &BrokerConfig) {
+        if config.verdict_scrub_bytes_per_second > 0 {
+            let delay_ms = if mode.is_in_bucket() { FIRST_BUCKET_SCRUB_MS } else { FIRST_SCRUB_MS };
+            let delay_ms = delay_ms.min(config.verdict_scrub_interval_ms);
+            self.set(now.at.after_ms(delay_ms), BrokerTimer::Scrub);
+        }
+    }
+
+    fn schedule_producer_expiry(&mut self, now: Now, config: &BrokerConfig) {
+        let interval = config.producer_id_expiration_check_interval_ms;
+        let interval = u64::try_from(interval).unwrap_or(1);
+        self.set(now.at.after_ms(interval), BrokerTimer::ExpireProducers);
+    }
+
+    fn schedule_offset_expiry(&mut self, now: Now, config: &BrokerConfig) {
+        let interval = config.offsets_retention_check_interval_ms;
+        let interval = u64::try_from(interval).unwrap_or(1);
+        self.set(now.at.after_ms(interval), BrokerTimer::ExpireOffsets);
     }
 }

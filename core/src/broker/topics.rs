@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
+use super::component_configs::segment_bytes;
 use super::internal_topics::log_rejected_append;
 use super::{AppendRejection, Broker, BrokerEvent, EventSink, OnPersisted};
 use crate::batch::BatchBuilder;
@@ -20,8 +21,8 @@ impl<L: EventSink> Broker<L> {
     /// Appends records to the metadata log in the open turn. They are applied to the image once
     /// persisted.
     pub(crate) fn append_metadata(&mut self, records: Vec<Bytes>) -> Result<(), AppendRejection> {
-        if self.cluster.is_some() {
-            self.propose(records);
+        if self.mode.is_clustered() {
+            self.cluster.proposals.propose(records);
             return Ok(());
         }
         let mut batch = BatchBuilder::new(self.now.wall_ms);
@@ -32,7 +33,7 @@ impl<L: EventSink> Broker<L> {
         match self.append(PartitionId::METADATA, &batch, AppendOrigin::Coordinator, None) {
             Ok(appended) => {
                 let base_offset = appended.base_offset();
-                self.when_persisted(OnPersisted::Metadata { records, base_offset });
+                self.turns.when_persisted(OnPersisted::Metadata { records, base_offset });
                 Ok(())
             }
             Err(rejection) => {
@@ -54,7 +55,7 @@ impl<L: EventSink> Broker<L> {
         &mut self,
         plan: &TopicPlan,
     ) -> Result<(), AppendRejection> {
-        if !plan.name.is_internal() && self.cluster.is_none() {
+        if !plan.name.is_internal() && self.mode.is_standalone() {
             self.txn.forget_partitions(&plan.name);
         }
         self.append_metadata(plan.records.clone())
@@ -99,8 +100,10 @@ impl<L: EventSink> Broker<L> {
                 )),
             }
         }
-        for (topic, partitions) in grown.iter().filter(|_| self.boot.is_booted()) {
-            tracing::info!(%topic, partitions, "set the number of partitions");
+        if self.boot.is_booted() {
+            for (topic, partitions) in &grown {
+                tracing::info!(%topic, partitions, "set the number of partitions");
+            }
         }
         if broker {
             self.broker_configs_changed();
@@ -117,7 +120,8 @@ impl<L: EventSink> Broker<L> {
 
     pub(super) fn metadata_failed(&mut self, records: &[Bytes]) {
         for record in records {
-            if self.meta.append_failed(record) {
+            let was_producer_ids = self.meta.append_failed(record);
+            if was_producer_ids {
                 self.txn.producer_ids_not_allocated();
             }
         }
@@ -160,7 +164,7 @@ impl<L: EventSink> Broker<L> {
             }
             MetadataChange::GroupConfigChanged { group } => self.group_config_changed(&group),
             // A creation by another broker also reassigns the name to a new topic.
-            MetadataChange::TopicCreated { name, .. } if self.is_in_bucket() => {
+            MetadataChange::TopicCreated { name, .. } if self.mode.is_in_bucket() => {
                 if !name.is_internal() {
                     self.txn.forget_partitions(&name);
                 }
@@ -176,7 +180,7 @@ impl<L: EventSink> Broker<L> {
 
     /// Opens a new, empty log.
     pub(super) fn create_partition(&mut self, id: PartitionId, topic: TopicPartition) {
-        let is_clustered = self.cluster.is_some();
+        let is_clustered = self.mode.is_clustered();
         if is_clustered
             || self.partitions.contains_key(&id)
             || self.store.holds(id)
@@ -184,18 +188,18 @@ impl<L: EventSink> Broker<L> {
         {
             return;
         }
-        if !self.store.make_room(id, &topic) {
-            return self.create_log_when_free();
+        let has_room = self.store.make_room(id, &topic);
+        if !has_room {
+            return self.timers.create_log_when_free(self.now);
         }
         let config = self.log_config(&topic.topic);
         let epoch = self.meta.leader_epoch();
-        let (segment_bytes, _) = self.segment_limits(&config);
-        self.store.create_log(id, &topic, segment_bytes);
-        self.when_persisted(OnPersisted::LogCreated { partition: id });
+        self.store.create_log(id, &topic, segment_bytes(&config, &self.config));
+        self.turns.when_persisted(OnPersisted::LogCreated { partition: id });
         let partition = topic.partition;
         let name = topic.topic.clone();
         self.partitions.insert(id, Partition::new(id, topic, config, epoch));
-        self.set_initial_sequences(id);
+        self.deleted_logs.set_initial_sequences(id, &self.meta, &mut self.partitions);
         match name.as_str() {
             TRANSACTION_STATE_TOPIC => {
                 self.txn.load(self.now, partition, epoch);
@@ -221,7 +225,7 @@ impl<L: EventSink> Broker<L> {
             // Groups also hold offsets for partitions that other brokers lead.
             deleted.push(TopicPartition::new(name.clone(), partition));
             if let Some(partition) = self.partitions.remove(&id) {
-                self.record_deleted_log(partition);
+                self.deleted_logs.record(partition);
             }
             // At every start, a clustered broker replays all past topic deletions.
             if self.boot.is_booted() {
@@ -240,7 +244,7 @@ impl<L: EventSink> Broker<L> {
         for partition in 0..partitions {
             let id = PartitionId { topic_id, partition };
             self.partitions.set_config(id, &config);
-            self.set_segment_limits(id);
+            self.partitions.set_segment_limits(id, &self.config, &mut self.store);
         }
     }
 

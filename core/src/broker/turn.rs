@@ -80,8 +80,10 @@ impl<L: EventSink> Broker<L> {
     fn store_new(&mut self, id: PartitionId, new: &NewBatch) {
         self.store.append(id, new.batch.clone());
         self.share_append(id, &new.batch);
-        self.open_turn
-            .push(OnPersisted::HighWatermark { partition: id, last_offset: new.last_offset });
+        self.turns.when_persisted(OnPersisted::HighWatermark {
+            partition: id,
+            last_offset: new.last_offset,
+        });
     }
 
     /// Closes the open turn early if it is close to outgrowing a journal frame. Use only for work
@@ -96,15 +98,11 @@ impl<L: EventSink> Broker<L> {
 
     /// Returns whether a marker in the offsets topic has been appended but not applied yet.
     pub(crate) fn is_settling_offsets(&self) -> bool {
-        let unconfirmed = self.cluster.iter().flat_map(|cluster| cluster.unconfirmed_actions());
-        let mut actions =
-            self.unpersisted.iter().flat_map(|(_, actions)| actions).chain(unconfirmed);
-        actions.any(|action| matches!(action, OnPersisted::Marker { partition, .. } if self.offsets_partition(*partition).is_some()))
-    }
-
-    /// Registers an action to run when the open turn is persisted.
-    pub(crate) fn when_persisted(&mut self, action: OnPersisted) {
-        self.open_turn.push(action);
+        let unconfirmed = self.cluster.uncommitted.unconfirmed_actions();
+        self.turns.closed_actions().chain(unconfirmed).any(|action| match action {
+            OnPersisted::Marker { partition, .. } => self.offsets_partition(*partition).is_some(),
+            _ => false,
+        })
     }
 
     /// Closes the open turn, whose appends become one journal frame. Returns `false` if there was
@@ -114,18 +112,17 @@ impl<L: EventSink> Broker<L> {
     /// yet persisted. Its actions wait for the newest pending turn, or run immediately if there is
     /// none.
     pub(super) fn close_turn(&mut self) -> bool {
-        let waiting = core::mem::take(&mut self.open_turn);
+        let waiting = self.turns.take_open();
         if let Some(turn) = self.store.end_turn() {
-            self.unpersisted.push_back((turn, waiting));
-            if let Some(cluster) = &mut self.cluster {
-                cluster.turn_closed(turn);
+            self.turns.push_closed(turn, waiting);
+            if self.mode.is_clustered() {
+                self.cluster.uncommitted.turn_closed(turn);
             }
         } else if waiting.is_empty() {
             return false;
-        } else if let Some((_, newest)) = self.unpersisted.back_mut() {
+        } else if let Some(newest) = self.turns.newest_waiting() {
             newest.extend(waiting);
-        } else if let Some(newest) = self.cluster.as_mut().and_then(|own| own.newest_unconfirmed())
-        {
+        } else if let Some(newest) = self.cluster.uncommitted.newest_unconfirmed() {
             newest.extend(waiting);
         } else {
             self.complete(waiting);
@@ -134,13 +131,11 @@ impl<L: EventSink> Broker<L> {
     }
 
     pub(super) fn turns_persisted(&mut self, through: TurnId) {
-        while self.unpersisted.front().is_some_and(|(turn, _)| *turn <= through) {
-            if let Some((turn, waiting)) = self.unpersisted.pop_front() {
-                if self.cluster.is_some() {
-                    self.request_confirmation(turn, waiting);
-                } else {
-                    self.complete(waiting);
-                }
+        while let Some(turn) = self.turns.pop_persisted(through) {
+            if self.mode.is_clustered() {
+                self.request_confirmation(turn.id, turn.waiting);
+            } else {
+                self.complete(turn.waiting);
             }
         }
     }
@@ -160,7 +155,7 @@ impl<L: EventSink> Broker<L> {
                 L::notify(self, BrokerEvent::PartCompleted { request, part, result: Ok(()) });
             }
             OnPersisted::TxnLog { append, key, .. } => {
-                if let Some(early) = self.early_completions.get_mut(&append) {
+                if let Some(early) = self.early_completions.get_mut(append) {
                     early.is_decided = true;
                     return;
                 }
@@ -176,18 +171,26 @@ impl<L: EventSink> Broker<L> {
             }
             OnPersisted::Metadata { records, base_offset } => {
                 self.metadata_persisted(&records, base_offset);
-                self.metadata_log_grew(&records);
+                self.snapshot.log_grew(
+                    &records,
+                    self.now,
+                    self.mode,
+                    &self.config,
+                    &mut self.timers,
+                );
             }
             OnPersisted::MetadataSnapshot { start, end, bytes } => {
                 self.metadata_snapshot_persisted(start, end, bytes);
             }
-            OnPersisted::MetadataSnapshotEnded => self.end_metadata_snapshot(),
+            OnPersisted::MetadataSnapshotEnded => self.snapshot.end(),
             OnPersisted::Change => self.change_completed(),
             OnPersisted::Marker { partition, marker, reply } => {
                 self.marker_persisted(partition, &marker);
-                self.send(Message::MarkerWritten { reply, result: Ok(()) });
+                self.messages.send(Message::MarkerWritten { reply, result: Ok(()) });
             }
-            OnPersisted::LogCreated { partition } => self.set_segment_limits(partition),
+            OnPersisted::LogCreated { partition } => {
+                self.partitions.set_segment_limits(partition, &self.config, &mut self.store);
+            }
             OnPersisted::LogDeleted { .. } => {}
             OnPersisted::Import { partition, epoch } => {
                 self.on_leader_load_persisted(partition, epoch);
@@ -227,28 +230,26 @@ impl<L: EventSink> Broker<L> {
     pub(super) fn turns_failed(&mut self, from: TurnId, error: StorageError) {
         let mut failed = Vec::new();
         self.store.discard_open_turn();
-        let open = core::mem::take(&mut self.open_turn);
+        let open = self.turns.take_open();
         if !open.is_empty() {
             mark!(OpenTurnDiscarded);
             failed.push(open);
         }
-        while self.unpersisted.back().is_some_and(|(turn, _)| *turn >= from) {
-            if let Some((_, waiting)) = self.unpersisted.pop_back() {
-                failed.push(waiting);
-            }
+        while let Some(turn) = self.turns.pop_failed(from) {
+            failed.push(turn.waiting);
         }
         for (id, offset) in first_offsets(&failed) {
-            let own = id == PartitionId::METADATA || self.cluster.is_none();
+            let own = id == PartitionId::METADATA || self.mode.is_standalone();
             if error == StorageError::Faulted && !own {
                 self.resign_leadership(id);
             } else if let Some(partition) = self.partitions.get_mut(&id) {
                 partition.roll_back(offset);
             }
         }
-        if let Some(cluster) = &mut self.cluster {
-            cluster.turns_failed(from);
+        if self.mode.is_clustered() {
+            self.cluster.uncommitted.turns_failed(from);
         }
-        self.abandon_early_steps();
+        self.early_completions.abandon_all(self.now, &mut self.txn, &mut self.messages);
         mark!(TurnsFailed);
         tracing::warn!(%error, "failed to persist appends; rolling them back");
         for action in failed.into_iter().rev().flatten() {
@@ -257,11 +258,13 @@ impl<L: EventSink> Broker<L> {
     }
 
     pub(super) fn fail_one(&mut self, action: OnPersisted, failure: PersistFailure) {
-        let (code, log_error) = match failure {
-            PersistFailure::Storage => (ErrorCode::KafkaStorageError, LogAppendError::Storage),
-            PersistFailure::LeadershipLost => {
-                (ErrorCode::NotLeaderOrFollower, LogAppendError::NotLeader)
-            }
+        let code = match failure {
+            PersistFailure::Storage => ErrorCode::KafkaStorageError,
+            PersistFailure::LeadershipLost => ErrorCode::NotLeaderOrFollower,
+        };
+        let log_error = match failure {
+            PersistFailure::Storage => LogAppendError::Storage,
+            PersistFailure::LeadershipLost => LogAppendError::NotLeader,
         };
         match action {
             // The next retention pass retries the log start offset change.
@@ -273,10 +276,7 @@ impl<L: EventSink> Broker<L> {
                 self.txn.appended(self.now, append, Err(log_error));
             }
             OnPersisted::EarlyCompletion(append) => {
-                debug_assert!(
-                    !self.early_completions.contains_key(&append),
-                    "it was not abandoned"
-                );
+                debug_assert!(!self.early_completions.contains(append), "it was not abandoned");
             }
             OnPersisted::GroupLog { append, .. } => {
                 self.group.appended(self.now, append, Err(code));
@@ -286,17 +286,19 @@ impl<L: EventSink> Broker<L> {
             }
             OnPersisted::Metadata { records, .. } => self.metadata_failed(&records),
             OnPersisted::MetadataSnapshot { .. } | OnPersisted::MetadataSnapshotEnded => {
-                self.metadata_snapshot_failed(&"a write failed");
+                self.snapshot.fail(&"a write failed");
             }
             OnPersisted::Change => self.change_completed(),
             OnPersisted::Marker { reply, .. } => {
                 let result = Err(code);
-                self.send(Message::MarkerWritten { reply, result });
+                self.messages.send(Message::MarkerWritten { reply, result });
             }
             OnPersisted::LogCreated { partition } => self.log_not_created(partition),
-            OnPersisted::LogDeleted { partition } => self.log_not_deleted(partition),
+            OnPersisted::LogDeleted { partition } => {
+                self.timers.retry_log_deletion(partition, self.now);
+            }
             OnPersisted::Import { partition, epoch } => {
-                self.on_leader_load_failed(partition, epoch);
+                self.cluster.leader_loads.on_failed(partition, epoch, self.now, &mut self.timers);
             }
         }
     }

@@ -178,7 +178,7 @@ fn route_input(broker: &mut ApiBroker, input: Input) {
         Input::RequestTime { id, micros } => broker.charge_request_time(id, micros),
         Input::Tick => broker.tick(),
         Input::Cluster(input) => broker.cluster_input(*input),
-        Input::HoldMarkers(hold) => broker.hold_markers(hold),
+        Input::HoldMarkers(hold) => broker.messages.hold_markers(hold),
         Input::Stop => broker.stop(),
     }
 }
@@ -365,7 +365,7 @@ impl<'a> NodeView<'a> {
     /// [`Output::Fault`].
     #[must_use]
     pub const fn has_failed_to_start(&self) -> bool {
-        self.broker.has_failed_to_start()
+        self.broker.boot.has_failed_to_start(&self.broker.store)
     }
 
     /// Returns the current load on the store.

@@ -52,7 +52,7 @@ pub(crate) fn find_coordinator(
             return broker.respond(context.id, Response::FindCoordinator(data));
         }
     };
-    if broker.meta.topic(topic).is_none() && !broker.has_external_metadata() {
+    if broker.meta.topic(topic).is_none() && !broker.mode.has_external_metadata() {
         match broker.create_internal_topic(topic) {
             Ok(()) if !context.resumed => {
                 let topics = alloc::vec![TopicName::from(topic)];
@@ -83,8 +83,8 @@ fn coordinator(broker: &ApiBroker, key_type: i8, key: &str) -> Option<BrokerEndp
     } else {
         TopicPartition::new(CONSUMER_OFFSETS_TOPIC, broker.group.partition_of(key))
     };
-    let leader = broker.leader_of(broker.meta.partition_id(&to)?)?;
-    broker.member_of(leader.node)
+    let leader = broker.placement().leader_of(broker.meta.partition_id(&to)?)?;
+    broker.placement().member_of(leader.node)
 }
 
 /// Returns the error code and the coordinator for one key. On error the coordinator has id -1.
@@ -170,13 +170,14 @@ pub(crate) fn describe(
         cluster_id: KafkaString::from(String::from(broker.meta.cluster_id().unwrap_or(""))),
         controller_id: reported_controller::id(broker),
         brokers: broker
+            .placement()
             .members()
             .into_iter()
             .map(|node| DescribeClusterBroker {
                 broker_id: node.id,
                 host: KafkaString::from(node.host),
                 port: node.port,
-                rack: broker.reported_rack(node.id),
+                rack: broker.placement().reported_rack(node.id),
                 is_fenced: false,
                 ..Default::default()
             })

@@ -53,8 +53,8 @@ pub(in crate::api) fn handle(
     }
     for (part, partition, offset) in moves {
         broker.move_log_start(partition, offset);
-        broker.when_persisted(OnPersisted::LogStart { partition, offset });
-        broker.when_persisted(OnPersisted::Part { request: context.id, part, partition });
+        broker.turns.when_persisted(OnPersisted::LogStart { partition, offset });
+        broker.turns.when_persisted(OnPersisted::Part { request: context.id, part, partition });
     }
     if delete.is_pending() {
         return broker.api.purgatory.insert(context, DelayedRequest::DeleteRecords(delete));

@@ -25,7 +25,7 @@ pub(in crate::api) fn unregister_broker(
     request: &UnregisterBrokerRequestData,
 ) {
     let id = request.broker_id;
-    let (code, message) = if broker.members().iter().any(|member| member.id == id) {
+    let (code, message) = if broker.placement().members().iter().any(|member| member.id == id) {
         let message =
             format!("Broker ID {id} is running. Stop the broker to remove it from the cluster.");
         (ErrorCode::InvalidRequest, message)

@@ -63,8 +63,11 @@ pub(crate) fn describe(
         })
         .collect();
     let include_nodes = served && context.version >= NODES_VERSION;
-    let nodes =
-        if include_nodes { broker.members().into_iter().map(node).collect() } else { Vec::new() };
+    let nodes = if include_nodes {
+        broker.placement().members().into_iter().map(node).collect()
+    } else {
+        Vec::new()
+    };
     let data = DescribeQuorumResponseData { topics, nodes, ..Default::default() };
     broker.respond(context.id, Response::DescribeQuorum(data));
 }
@@ -94,7 +97,7 @@ fn quorum_partition(broker: &ApiBroker, version: i16) -> PartitionData {
     let seen_ms = if version >= TIMESTAMPS_VERSION { broker.now.wall_ms } else { -1 };
     let log = broker.partitions.get(&PartitionId::METADATA);
     let own_end = log.map_or(0, crate::partition::Partition::high_watermark);
-    let high_watermark = if broker.is_clustered() { broker.metadata_end() } else { own_end };
+    let high_watermark = if broker.mode.is_clustered() { broker.metadata_end() } else { own_end };
     let voter = |member: &BrokerEndpoint| ReplicaState {
         replica_id: member.id,
         log_end_offset: high_watermark,
@@ -106,7 +109,7 @@ fn quorum_partition(broker: &ApiBroker, version: i16) -> PartitionData {
         leader_id: reported_controller::id(broker),
         leader_epoch: broker.meta.leader_epoch(),
         high_watermark,
-        current_voters: broker.members().iter().map(voter).collect(),
+        current_voters: broker.placement().members().iter().map(voter).collect(),
         ..Default::default()
     }
 }

@@ -81,7 +81,7 @@ pub(crate) fn elect(
             ErrorCode::InvalidRequest,
         );
     }
-    if broker.is_in_bucket() && broker.is_changing() {
+    if broker.mode.is_in_bucket() && broker.is_changing() {
         return defer(broker, context, Request::ElectLeaders(request));
     }
     let plan = |topic: &str, partition| (partition, plan_election(broker, kind, topic, partition));
@@ -134,10 +134,12 @@ fn plan_election(broker: &ApiBroker, kind: i8, topic: &str, partition: i32) -> P
     let Some(id) = broker.meta.partition_id(&TopicPartition::new(topic, partition)) else {
         return unknown(format!("No such partition as {topic}-{partition}"));
     };
-    let assigned = broker.assigned(id);
-    let leader = broker.leader_of(id).map(|leader| leader.node);
+    let assigned = broker.placement().assigned(id);
+    let leader = broker.placement().leader_of(id).map(|leader| leader.node);
     match assigned.first().filter(|first| kind == PREFERRED && Some(**first) != leader) {
-        Some(first) if broker.can_lead(*first) => Ok(Some(assignment::encode(id, assigned))),
+        Some(first) if broker.placement().can_lead(*first) => {
+            Ok(Some(assignment::encode(id, assigned)))
+        }
         Some(_) => Err((
             ErrorCode::PreferredLeaderNotAvailable,
             "The preferred leader was not available.".into(),
@@ -154,7 +156,7 @@ pub(crate) fn reassign(
     context: RequestContext,
     request: AlterPartitionReassignmentsRequestData,
 ) {
-    if broker.is_in_bucket() && broker.is_changing() {
+    if broker.mode.is_in_bucket() && broker.is_changing() {
         return defer(broker, context, Request::AlterPartitionReassignments(request));
     }
     let mut plans = TopicPartitionPlans::new();
@@ -202,14 +204,15 @@ fn plan_reassignment(
         return unknown(format!("Unable to find partition {topic}:{}.", to.partition));
     };
     let Some(replicas) = replicas else {
-        if broker.assigned(id).is_empty() {
+        if broker.placement().assigned(id).is_empty() {
             let message = "No partition reassignment is in progress.".into();
             return Err((ErrorCode::NoReassignmentInProgress, message));
         }
         return Ok(Some(assignment::encode(id, &[])));
     };
     let is_registered = |node| {
-        node == broker.config.node_id || (broker.is_in_bucket() && broker.member_of(node).is_some())
+        node == broker.config.node_id
+            || (broker.mode.is_in_bucket() && broker.placement().member_of(node).is_some())
     };
     let mut seen = ChunkSet::new();
     let problem = if replicas.is_empty() {
@@ -219,7 +222,7 @@ fn plan_reassignment(
     } else if let Some(duplicate) = replicas.iter().find(|node| !seen.insert(**node)) {
         format!("the broker {duplicate} more than once")
     } else {
-        return Ok(broker.is_in_bucket().then(|| assignment::encode(id, replicas)));
+        return Ok(broker.mode.is_in_bucket().then(|| assignment::encode(id, replicas)));
     };
     let message = format!("The manual partition assignment includes {problem}.");
     Err((ErrorCode::InvalidReplicaAssignment, message))
@@ -242,13 +245,13 @@ pub(crate) fn list_reassignments(
     let topics = broker.meta.topics().filter_map(|topic| {
         let ongoing = (0..topic.partitions).filter_map(|partition| {
             let id = PartitionId { topic_id: topic.id, partition };
-            let assigned = broker.assigned(id);
-            let leader = broker.leader_of(id)?.node;
+            let assigned = broker.placement().assigned(id);
+            let leader = broker.placement().leader_of(id)?.node;
             let in_progress = !assigned.is_empty() && !assigned.contains(&leader);
             (in_progress && is_requested(topic.name.as_str(), partition)).then(|| {
                 OngoingPartitionReassignment {
                     partition_index: partition,
-                    replicas: broker.replicas(id, leader).0,
+                    replicas: broker.placement().replicas(id, leader).replicas,
                     adding_replicas: assigned.to_vec(),
                     removing_replicas: alloc::vec![leader],
                     ..Default::default()

@@ -45,7 +45,8 @@ pub(super) fn request_locations(
             };
             let known = remembered_offsets(broker, id, leader);
             if !refresh(part, known, fetch.isolation) {
-                if !broker.replicas(id, leader).1.contains(&broker.config.node_id) {
+                if !broker.placement().replicas(id, leader).in_sync.contains(&broker.config.node_id)
+                {
                     part.followed = None;
                     continue;
                 }
@@ -86,8 +87,9 @@ fn followed_leader(
     part: &FetchPartitionStatus,
 ) -> Option<(PartitionId, NodeId)> {
     let id = part.id.ok().filter(|id| !broker.partitions.contains_key(id))?;
-    let leader = broker.leader_of(id)?.node;
-    (leader != broker.config.node_id && broker.rack_of(leader).is_some()).then_some((id, leader))
+    let leader = broker.placement().leader_of(id)?.node;
+    (leader != broker.config.node_id && broker.placement().rack_of(leader).is_some())
+        .then_some((id, leader))
 }
 
 fn remembered_offsets(
@@ -96,7 +98,7 @@ fn remembered_offsets(
     leader: NodeId,
 ) -> Option<PartitionOffsets> {
     let now = broker.now.at;
-    let epoch = broker.leader_of(id)?.epoch;
+    let epoch = broker.placement().leader_of(id)?.epoch;
     let followed = broker.api.followers.leaders.get_mut(&leader)?;
     followed.used_at = now;
     let (offsets, at) = *followed.offsets.get(&id)?;

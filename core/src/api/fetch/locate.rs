@@ -32,7 +32,7 @@ pub(in crate::api) fn handle(
     request: FollowerRequest,
 ) {
     // The locations bypass the ACLs of the topics, which the follower checks.
-    if !broker.is_in_bucket() || !broker.has_cluster_action(context.conn) {
+    if !broker.mode.is_in_bucket() || !broker.has_cluster_action(context.conn) {
         return broker.respond(context.id, FollowerResponse::rejection());
     }
     match request {
@@ -102,7 +102,8 @@ fn locate(broker: &ApiBroker, query: &LocateQuery) -> LocateResult {
     if offset >= bound {
         return Ok(LocatedRecords::empty(offsets));
     }
-    let located = broker.locate_records(id, offset, bound, query.max_bytes);
+    let located =
+        broker.cluster.locations.locate_records(id, offset, bound, query.max_bytes, &broker.store);
     let (locations, mut end) = located.ok_or(ErrorCode::NotLeaderOrFollower)?;
     let mut aborted = Vec::new();
     if query.isolation == IsolationLevel::ReadCommitted {

@@ -78,7 +78,7 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
             // it waits for records, and would miss a change in between.
             let may_skip = replica < 0
                 && matches!(request.isolation_level, 0 | 1)
-                && (request.rack_id.as_str().is_empty() || !broker.is_clustered());
+                && (request.rack_id.as_str().is_empty() || !broker.mode.is_clustered());
             let (conn, metadata_end) = (context.conn, broker.metadata_end());
             let circumstances = may_skip.then_some(FetchCircumstances { conn, metadata_end });
             skips_idle = broker.api.fetch_sessions.begin_request(id, context.id, circumstances);

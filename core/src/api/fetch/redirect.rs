@@ -28,7 +28,7 @@ pub(super) fn apply_rack(
     fetch: &mut DelayedFetch,
 ) {
     let Some(own) = broker.config.rack() else { return };
-    if !broker.is_in_bucket() {
+    if !broker.mode.is_in_bucket() {
         return;
     }
     if own == rack {
@@ -51,11 +51,16 @@ fn select(
 ) -> Option<(PartitionId, NodeId)> {
     let id = part.id.ok()?;
     let log = broker.partitions.get(&id)?;
-    let follower = broker.follower_in(id, rack)?;
+    let follower = broker.placement().follower_in(id, rack)?;
     let is_valid = check_epoch(log, part.leader_epoch).is_ok()
         && (log.log_start()..=log.log_end()).contains(&part.offset);
-    let is_located =
-        || broker.locate_records(id, part.offset, log.fetch_bound(isolation), 0).is_some();
+    let is_located = || {
+        broker
+            .cluster
+            .locations
+            .locate_records(id, part.offset, log.fetch_bound(isolation), 0, &broker.store)
+            .is_some()
+    };
     (is_valid && is_located()).then_some((id, follower))
 }
 

@@ -131,12 +131,12 @@ pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, mut fetc
 fn endpoints(broker: &ApiBroker, leaders: ChunkSet<NodeId>) -> Vec<NodeEndpoint> {
     leaders
         .into_iter()
-        .filter_map(|id| broker.member_of(id))
+        .filter_map(|id| broker.placement().member_of(id))
         .map(|member| NodeEndpoint {
             node_id: member.id,
             host: KafkaString::from(member.host),
             port: member.port,
-            rack: broker.reported_rack(member.id),
+            rack: broker.placement().reported_rack(member.id),
             ..Default::default()
         })
         .collect()
@@ -167,7 +167,7 @@ fn set_current_leader(
         return None;
     }
     let PartitionLeader { node: leader_id, epoch: leader_epoch } =
-        broker.leader_of(part.id.ok()?)?;
+        broker.placement().leader_of(part.id.ok()?)?;
     part.data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
     Some(leader_id)
 }

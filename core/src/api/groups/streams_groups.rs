@@ -109,7 +109,7 @@ fn create_topics(broker: &mut ApiBroker, conn: ConnId, topics: &[TopicInfo]) -> 
         if broker.meta.topic(&topic.name).is_some() || broker.meta.is_being_created(&topic.name) {
             continue;
         }
-        if broker.has_external_metadata() {
+        if broker.mode.has_external_metadata() {
             return Err("this broker cannot create topics".into());
         }
         if broker.permissions(conn).is_some_and(|it| !it.may_create_topic(&topic.name)) {

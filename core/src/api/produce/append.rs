@@ -25,7 +25,7 @@ pub(super) fn append_all(
     let admin = &*context.client_id == ADMIN_CLIENT_ID;
     // The batches of a request are slices of one buffer. A standalone broker's cache evicts them
     // together, but a cluster keeps the batches of a quiet partition for longer than the others.
-    if produce.parts.len() > 1 && broker.is_clustered() {
+    if produce.parts.len() > 1 && broker.mode.is_clustered() {
         let batches =
             produce.parts.iter_mut().filter_map(|part| part.batch.as_mut()?.as_mut().ok());
         batches.filter(|batch| is_stored_shared(batch.size())).for_each(CheckedBatch::unshare);
@@ -36,7 +36,7 @@ pub(super) fn append_all(
             Err(ProducePartitionResult::code(ErrorCode::InvalidRequiredAcks))
         } else if part.topic.is_internal() && !admin {
             Err(ProducePartitionResult::code(ErrorCode::InvalidTopicException))
-        } else if broker.is_backlogged() {
+        } else if broker.cluster.uncommitted.is_backlogged() {
             Err(ProducePartitionResult::message(
                 ErrorCode::NotEnoughReplicas,
                 "Too much data is waiting to be uploaded to the bucket.",
@@ -62,7 +62,7 @@ pub(super) fn append_all(
     // The timeout applies only in a cluster, where an append may need confirmation from other
     // brokers. A standalone node always waits for its disk: the records would be persisted anyway,
     // and a client that got a timeout would write them again.
-    if produce.pending > 0 && produce.acks != 0 && broker.is_clustered() {
+    if produce.pending > 0 && produce.acks != 0 && broker.mode.is_clustered() {
         broker.timers.set(produce.deadline, BrokerTimer::Deadline(context.id));
     }
 }
@@ -77,12 +77,12 @@ fn wait_for_addition(
 ) {
     let part = &produce.parts[index];
     if broker.config.shares_txn_syncs
-        && !broker.is_clustered()
+        && !broker.mode.is_clustered()
         && part.guard.is_some()
         && let Some(partition) = part.id
     {
         produce.pending += 1;
-        broker.when_persisted(OnPersisted::Part { request, part: index, partition });
+        broker.turns.when_persisted(OnPersisted::Part { request, part: index, partition });
     }
 }
 
@@ -133,7 +133,7 @@ fn append_partition(
             part.recompressed.as_deref(),
         )
         .map_err(|rejected| ProducePartitionResult::rejected(&rejected, log_start))?;
-    broker.when_persisted(OnPersisted::Part { request, part: index, partition });
+    broker.turns.when_persisted(OnPersisted::Part { request, part: index, partition });
     broker.split_large_turn();
     Ok(appended)
 }

@@ -78,7 +78,7 @@ fn is_not_leader(part: &ProducePartitionStatus) -> bool {
 }
 
 fn leader_of(broker: &ApiBroker, part: &ProducePartitionStatus) -> Option<PartitionLeader> {
-    broker.leader_of(part.id?)
+    broker.placement().leader_of(part.id?)
 }
 
 /// Returns the endpoints of the leaders of the partitions that this node does not lead.
@@ -88,12 +88,12 @@ fn endpoints(broker: &ApiBroker, parts: &[ProducePartitionStatus]) -> Vec<NodeEn
     let leaders: ChunkSet<_> = leaders.collect();
     leaders
         .into_iter()
-        .filter_map(|id| broker.member_of(id))
+        .filter_map(|id| broker.placement().member_of(id))
         .map(|member| NodeEndpoint {
             node_id: member.id,
             host: KafkaString::from(member.host),
             port: member.port,
-            rack: broker.reported_rack(member.id),
+            rack: broker.placement().reported_rack(member.id),
             ..Default::default()
         })
         .collect()

@@ -77,9 +77,9 @@ pub(super) fn begin(
     }
     produce.verifying_since.get_or_insert(broker.now.at);
     let transactional_id = produce.transactional_id.clone().unwrap_or_default();
-    let verify = broker.next_verify_id();
+    let verify = broker.messages.next_verify_id();
     broker.api.purgatory.verifications.insert(verify, context.id);
-    broker.send(Message::Verify(VerifyRequest {
+    broker.messages.send(Message::Verify(VerifyRequest {
         verify,
         transactional_id,
         producer_id,
@@ -165,7 +165,7 @@ pub(super) fn may_retry(
     let waited_ms = produce.verifying_since.map_or(0, |since| broker.now.at.ms_since(since));
     // A PUT or a slow sync can take longer than Kafka's default for the bound.
     let is_extended =
-        broker.is_in_bucket() || retry_bound_ms(&broker.config) == DEFAULT_RETRY_BOUND_MS;
+        broker.mode.is_in_bucket() || retry_bound_ms(&broker.config) == DEFAULT_RETRY_BOUND_MS;
     let least_ms = if is_extended && held::may_hold(broker, context) { held::HOLD_MS } else { 0 };
     has_concurrent
         && context.version >= IMPLICIT_ADD_VERSION

@@ -100,16 +100,16 @@ pub(super) fn send(broker: &mut ApiBroker, id: RequestId) {
     let is_missing =
         call.to.topic.is_internal() && broker.meta.topic(SHARE_GROUP_STATE_TOPIC).is_none();
     if !is_missing {
-        return broker.send(Message::Call(call));
+        return broker.messages.send(Message::Call(call));
     }
     // The first call creates the topic, and a retry finds it.
-    if !broker.has_external_metadata() {
+    if !broker.mode.has_external_metadata() {
         let created = broker.create_internal_topic(SHARE_GROUP_STATE_TOPIC);
         if let Err(error) = created {
             tracing::warn!(%error, "failed to create {SHARE_GROUP_STATE_TOPIC}");
         }
     }
-    broker.send(Message::CallDone { id, result: Err(ErrorCode::CoordinatorNotAvailable) });
+    broker.messages.send(Message::CallDone { id, result: Err(ErrorCode::CoordinatorNotAvailable) });
 }
 
 /// Handles the result of an attempt. Returns the result of the call, unless it is retried.

@@ -105,7 +105,8 @@ pub(crate) fn complete_create(
             }
             // Another broker created the topic first.
             Ok(plan)
-                if broker.is_clustered() && broker.meta.topic(plan.name.as_str()).is_some() =>
+                if broker.mode.is_clustered()
+                    && broker.meta.topic(plan.name.as_str()).is_some() =>
             {
                 let error = &MetadataError::TopicExists;
                 error_result(name, error.into(), alloc::format!("{error}"))

@@ -15,6 +15,7 @@ use crate::access::{AclResource, Operation};
 use crate::api::authorized_operations;
 use crate::api::context::RequestContext;
 use crate::api::state::ApiBroker;
+use crate::broker::ReplicaSet;
 use crate::error::ErrorCode;
 use crate::metadata::TopicImage;
 use crate::types::PartitionId;
@@ -111,9 +112,10 @@ fn described_topic(
         partitions: partitions
             .map(|partition_index| {
                 let id = PartitionId { topic_id: topic.id, partition: partition_index };
-                let leader = broker.leader_of(id);
-                let (replica_nodes, isr_nodes) =
-                    leader.map(|leader| broker.replicas(id, leader.node)).unwrap_or_default();
+                let leader = broker.placement().leader_of(id);
+                let ReplicaSet { replicas: replica_nodes, in_sync: isr_nodes } = leader
+                    .map(|leader| broker.placement().replicas(id, leader.node))
+                    .unwrap_or_default();
                 let code =
                     if leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable };
                 DescribeTopicPartitionsResponsePartition {

@@ -11,11 +11,11 @@ use kacrab_protocol::generated::metadata_response::{
 use verdict_collections::ChunkSet;
 
 use crate::access::{AclResource, Operation};
-use crate::api::authorized_operations;
 use crate::api::context::RequestContext;
 use crate::api::metadata_wait::MetadataWaiter;
-use crate::api::reported_controller;
 use crate::api::state::ApiBroker;
+use crate::api::{authorized_operations, reported_controller};
+use crate::broker::ReplicaSet;
 use crate::error::ErrorCode;
 use crate::io::ConnId;
 use crate::metadata::{MetadataError, TopicImage, TopicSpec};
@@ -33,7 +33,7 @@ pub(crate) fn metadata(
     request: MetadataRequestData,
 ) {
     let may_create = broker.config.auto_create_topics_enable
-        && !broker.has_external_metadata()
+        && !broker.mode.has_external_metadata()
         && !context.resumed
         && (context.version < AUTO_CREATE_FLAG_VERSION || request.allow_auto_topic_creation);
     let created =
@@ -133,6 +133,7 @@ pub(super) fn respond(
     }
     let data = MetadataResponseData {
         brokers: broker
+            .placement()
             .members()
             .into_iter()
             .map(|member| MetadataResponseBroker {
@@ -140,7 +141,7 @@ pub(super) fn respond(
                 host: KafkaString::from(member.host),
                 port: member.port,
                 rack: if context.version >= RACK_VERSION {
-                    broker.reported_rack(member.id)
+                    broker.placement().reported_rack(member.id)
                 } else {
                     None
                 },
@@ -210,7 +211,7 @@ fn described_partition(
     partition: i32,
 ) -> MetadataResponsePartition {
     let id = PartitionId { topic_id, partition };
-    let Some(leader) = broker.leader_of(id) else {
+    let Some(leader) = broker.placement().leader_of(id) else {
         return MetadataResponsePartition {
             error_code: ErrorCode::LeaderNotAvailable.code(),
             partition_index: partition,
@@ -218,7 +219,8 @@ fn described_partition(
             ..Default::default()
         };
     };
-    let (replica_nodes, isr_nodes) = broker.replicas(id, leader.node);
+    let ReplicaSet { replicas: replica_nodes, in_sync: isr_nodes } =
+        broker.placement().replicas(id, leader.node);
     MetadataResponsePartition {
         partition_index: partition,
         leader_id: leader.node,

@@ -43,7 +43,7 @@ pub(in crate::api) fn handle(
     } else {
         request.transactions
     };
-    let waits = broker.is_in_bucket() || held::may_hold(broker, &context);
+    let waits = broker.mode.is_in_bucket() || held::may_hold(broker, &context);
     let waits_until = broker.now.at.after_ms(if waits { held::HOLD_MS } else { 0 });
     let add = DelayedAddPartitions { transactions, results: Vec::new(), deadline: waits_until };
     process_next(broker, context, add);

@@ -49,8 +49,8 @@ pub(in crate::api) fn handle(
         Ok(None) => commit(broker, context, delayed.into()),
         Ok(Some((guard, to))) => {
             delayed.txn.guard = Some(guard.0);
-            let verify = broker.next_verify_id();
-            broker.send(Message::Verify(VerifyRequest {
+            let verify = broker.messages.next_verify_id();
+            broker.messages.send(Message::Verify(VerifyRequest {
                 verify,
                 transactional_id: request.transactional_id.as_str().into(),
                 producer_id: delayed.txn.producer_id,

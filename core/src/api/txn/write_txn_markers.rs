@@ -47,7 +47,7 @@ pub(in crate::api) fn handle(
                 let to = TopicPartition::new(topic.name.as_str(), partition);
                 let reply = MarkerReply::Request { request: context.id, part: markers.parts.len() };
                 markers.parts.push((marker.producer_id, to.clone()));
-                broker.send(Message::WriteMarker { to, marker: decided, reply });
+                broker.messages.send(Message::WriteMarker { to, marker: decided, reply });
             }
         }
     }

@@ -12,10 +12,10 @@ use kacrab_protocol::generated::write_txn_markers_request::{
 use kacrab_protocol::tagged::RawTaggedField;
 use verdict_collections::ChunkMap;
 
-use super::state::PeerMarker;
 use crate::broker::VerifyRequest;
 use crate::metadata::MetadataImage;
-use crate::types::{TopicId, TopicPartition, TxnDecision};
+use crate::txn::MarkerToken;
+use crate::types::{TopicId, TopicPartition, TxnDecision, TxnMarker};
 
 /// The WriteTxnMarkers version that carries the transaction version.
 pub(super) const MARKERS_V2: i16 = 2;
@@ -25,6 +25,14 @@ pub(super) const MARKERS_V1: i16 = 1;
 /// The tagged field of an AddPartitionsToTxn topic that has the leader's id for it. Kafka's schema
 /// has only the name, so Kafka and earlier releases ignore the field.
 const TOPIC_ID_TAG: u32 = 10_000;
+
+/// A marker for a partition that another broker leads.
+#[derive(Clone, Debug)]
+pub(super) struct PeerMarker {
+    pub(super) token: MarkerToken,
+    pub(super) to: TopicPartition,
+    pub(super) marker: TxnMarker,
+}
 
 fn topic_id_field(id: TopicId) -> RawTaggedField {
     RawTaggedField { tag: TOPIC_ID_TAG, data: id.0.to_be_bytes().to_vec().into() }
@@ -93,8 +101,7 @@ fn by_topic(partitions: &[TopicPartition]) -> Vec<(KafkaString, Vec<i32>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::txn::{MarkerToken, VerifyId};
-    use crate::types::TxnMarker;
+    use crate::txn::VerifyId;
 
     #[test]
     fn marker_request_carries_transaction_version_only_in_v2() {

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use crate::broker::on_persisted::PersistFailure;
 use crate::broker::{Broker, EventSink, OnPersisted};
 use crate::cluster::ProposalId;
-use crate::invariants::impossible;
+use crate::outstanding::OutstandingWork;
 use crate::types::Offset;
 
 /// A proposed metadata change.
 #[derive(Clone, Debug)]
-pub(super) struct MetadataProposal {
+struct MetadataProposal {
     id: ProposalId,
     records: Vec<Bytes>,
     /// Whether the membership layer has taken the proposal.
@@ -22,15 +22,20 @@ pub(super) struct MetadataProposal {
     waiting: Vec<OnPersisted>,
 }
 
-impl<L: EventSink> Broker<L> {
+/// The metadata changes of this broker that are neither committed nor rejected yet.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Proposals {
+    /// Proposed metadata changes, oldest first.
+    proposals: Vec<MetadataProposal>,
+    next_proposal: u64,
+}
+
+impl Proposals {
     /// Proposes a metadata change.
     pub(in crate::broker) fn propose(&mut self, records: Vec<Bytes>) {
-        let Some(cluster) = &mut self.cluster else {
-            return impossible("the broker is not in a cluster");
-        };
-        let id = ProposalId(cluster.next_proposal);
-        cluster.next_proposal += 1;
-        cluster.proposals.push(MetadataProposal {
+        let id = ProposalId(self.next_proposal);
+        self.next_proposal += 1;
+        self.proposals.push(MetadataProposal {
             id,
             records,
             is_polled: false,
@@ -39,19 +44,34 @@ impl<L: EventSink> Broker<L> {
     }
 
     /// Returns the next proposal that has not been polled.
-    pub(crate) fn poll_proposal(&mut self) -> Option<(ProposalId, Vec<Bytes>)> {
-        let proposals = &mut self.cluster.as_mut()?.proposals;
-        let polled = proposals.partition_point(|proposal| proposal.is_polled);
-        let proposal = proposals.get_mut(polled)?;
+    pub(crate) fn poll(&mut self) -> Option<(ProposalId, Vec<Bytes>)> {
+        let polled = self.proposals.partition_point(|proposal| proposal.is_polled);
+        let proposal = self.proposals.get_mut(polled)?;
         proposal.is_polled = true;
         Some((proposal.id, proposal.records.clone()))
     }
 
+    fn take(&mut self, id: ProposalId) -> Option<MetadataProposal> {
+        let at = self.proposals.iter().position(|proposal| proposal.id == id)?;
+        Some(self.proposals.remove(at))
+    }
+
+    /// Returns the actions that wait for the newest proposal.
+    fn newest_waiting(&mut self) -> Option<&mut Vec<OnPersisted>> {
+        self.proposals.last_mut().map(|proposal| &mut proposal.waiting)
+    }
+
+    pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("metadata proposals", self.proposals.len());
+    }
+}
+
+impl<L: EventSink> Broker<L> {
     /// Registers an action to run when the most recently appended metadata change takes effect.
     pub(in crate::broker) fn when_changed(&mut self, action: OnPersisted) {
-        match self.cluster.as_mut().and_then(|cluster| cluster.proposals.last_mut()) {
-            Some(proposal) => proposal.waiting.push(action),
-            None => self.when_persisted(action),
+        match self.cluster.proposals.newest_waiting() {
+            Some(waiting) => waiting.push(action),
+            None => self.turns.when_persisted(action),
         }
     }
 
@@ -62,25 +82,20 @@ impl<L: EventSink> Broker<L> {
         records: &[Bytes],
         proposal: Option<ProposalId>,
     ) {
-        let waiting = proposal.and_then(|id| self.take_proposal(id));
+        let waiting = proposal.and_then(|id| self.cluster.proposals.take(id));
         self.metadata_persisted(records, offset);
         self.complete(waiting.map(|proposal| proposal.waiting).unwrap_or_default());
     }
 
     /// Fails a proposal that was rejected.
     pub(super) fn on_proposal_rejected(&mut self, id: ProposalId) {
-        let Some(MetadataProposal { records, waiting, .. }) = self.take_proposal(id) else {
+        let Some(MetadataProposal { records, waiting, .. }) = self.cluster.proposals.take(id)
+        else {
             return;
         };
         self.metadata_failed(&records);
         for action in waiting {
             self.fail_one(action, PersistFailure::Storage);
         }
-    }
-
-    fn take_proposal(&mut self, id: ProposalId) -> Option<MetadataProposal> {
-        let proposals = &mut self.cluster.as_mut()?.proposals;
-        let at = proposals.iter().position(|proposal| proposal.id == id)?;
-        Some(proposals.remove(at))
     }
 }

@@ -12,22 +12,22 @@
 
 mod become_leader;
 pub(super) mod inter_broker_requests;
+mod leader_loads;
 mod metadata;
 mod peers;
 mod pipelining;
 mod placement;
 mod record_locations;
-mod replicas;
+pub(super) mod replicas;
 pub(super) mod state;
 mod uncommitted_turns;
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
 
-use super::on_persisted::{OnPersisted, PersistFailure};
+use self::state::BrokerMode;
+use super::on_persisted::PersistFailure;
 use super::{Broker, BrokerEvent, EventSink};
-use crate::cluster::{ClusterInput, ClusterOutput, LogChange, MembershipEvent, SharedChange};
+use crate::cluster::{ClusterInput, ClusterOutput, LogChange, MembershipEvent};
 use crate::config::BrokerConfig;
 use crate::damage::Impact;
 use crate::io::Output;
@@ -43,7 +43,7 @@ impl<L: EventSink> Broker<L> {
         // been shown to be safe while the journal references positions in them.
         let config = BrokerConfig { verdict_place_bytes: i64::MAX, ..config };
         let mut broker = Self::new(config, api);
-        broker.cluster = Some(Box::default());
+        broker.mode = BrokerMode::ExternalMetadata;
         broker.txn.may_be_replaced();
         broker.meta.set_nodes(BTreeSet::from([broker.config.node_id]));
         broker
@@ -53,7 +53,7 @@ impl<L: EventSink> Broker<L> {
     /// and may change it.
     pub(crate) fn in_bucket(config: BrokerConfig, api: L) -> Self {
         let mut broker = Self::clustered(config, api);
-        broker.cluster.get_or_insert_default().is_in_bucket = true;
+        broker.mode = BrokerMode::Bucket;
         broker.txn.enable_lease();
         broker.meta.set_default_replication(DefaultReplicationFactors {
             topics: broker.config.default_replication_factor,
@@ -61,22 +61,6 @@ impl<L: EventSink> Broker<L> {
             transaction_state: broker.config.transaction_state_log_replication_factor,
         });
         broker
-    }
-
-    /// Returns whether the broker is backed by a bucket.
-    pub(crate) fn is_in_bucket(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.is_in_bucket)
-    }
-
-    /// Returns whether topics are created and deleted externally, so that this broker is only
-    /// notified of them.
-    pub(crate) fn has_external_metadata(&self) -> bool {
-        self.is_clustered() && !self.is_in_bucket()
-    }
-
-    /// Returns whether the broker is clustered.
-    pub(crate) const fn is_clustered(&self) -> bool {
-        self.cluster.is_some()
     }
 
     /// Handles an event from this broker's cluster membership.
@@ -103,7 +87,7 @@ impl<L: EventSink> Broker<L> {
                 }
             }
             MembershipEvent::Sealed => {
-                let imports = self.cluster.iter().flat_map(|cluster| cluster.leader_loads.keys());
+                let imports = self.cluster.leader_loads.partitions();
                 self.on_membership_event(MembershipEvent::LeadershipLost(
                     self.partitions.keys().chain(imports).copied().collect(),
                 ));
@@ -115,13 +99,15 @@ impl<L: EventSink> Broker<L> {
             }
             MembershipEvent::TurnSequenced(id) => self.on_turn_sequenced(id),
             MembershipEvent::Assigned(id, nodes) => {
-                self.cluster.get_or_insert_default().assigned.insert(id, nodes);
+                self.cluster.placement.assign(id, nodes);
             }
-            MembershipEvent::Racks(racks) => self.cluster.get_or_insert_default().racks = racks,
-            MembershipEvent::BatchesLocated(locations) => self.on_batches_located(locations),
+            MembershipEvent::Racks(racks) => self.cluster.placement.set_racks(racks),
+            MembershipEvent::BatchesLocated(locations) => {
+                self.cluster.locations.insert(locations, &self.config, &self.cluster.placement);
+            }
             MembershipEvent::Isolated(nodes) => {
-                self.cluster.get_or_insert_default().isolated = nodes;
-                self.fail_peer_requests(|broker, to| !broker.is_reachable(to));
+                self.cluster.placement.set_isolated(nodes);
+                self.fail_peer_requests(|broker, to| !broker.placement().is_reachable(to));
             }
             MembershipEvent::LeadershipLost(ids) => {
                 ids.into_iter().for_each(|id| self.forget_leader(id));
@@ -147,21 +133,16 @@ impl<L: EventSink> Broker<L> {
 
     /// Records an appended batch as a change to be committed to the shared store.
     pub(super) fn share_append(&mut self, id: PartitionId, batch: &crate::batch::StoredBatch) {
-        if self.cluster.is_some() {
-            self.share(id, LogChange::Append(batch.clone()));
+        if self.mode.is_clustered() {
+            self.cluster.uncommitted.record(id, LogChange::Append(batch.clone()), &self.partitions);
         }
     }
 
     /// Advances the log start offset in the open turn.
     pub(crate) fn move_log_start(&mut self, id: PartitionId, offset: Offset) {
         self.store.move_log_start(id, offset);
-        self.share(id, LogChange::LogStart(offset));
-    }
-
-    fn share(&mut self, partition: PartitionId, what: LogChange) {
-        let Some(cluster) = &mut self.cluster else { return };
-        if let Some(epoch) = self.partitions.get(&partition).map(Partition::leader_epoch) {
-            cluster.open_changes.push(SharedChange { partition, epoch, what });
+        if self.mode.is_clustered() {
+            self.cluster.uncommitted.record(id, LogChange::LogStart(offset), &self.partitions);
         }
     }
 
@@ -184,13 +165,8 @@ impl<L: EventSink> Broker<L> {
     /// Forgets the leader of a partition and cancels this broker's pending leadership of it. A log
     /// load that continued without its topic would block all other loads.
     pub(super) fn forget_placement(&mut self, id: PartitionId) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.leaders.remove(&id);
-            cluster.tails.remove(&id);
-            if !self.meta.has_partition(id) {
-                cluster.assigned.remove(&id);
-            }
-        }
+        self.cluster.placement.forget(id, &self.meta);
+        self.cluster.locations.forget(id);
         self.cancel_leader_load(id);
     }
 
@@ -200,31 +176,11 @@ impl<L: EventSink> Broker<L> {
         let Some(partition) = self.partitions.remove(&id) else { return };
         self.delete_log(id);
         self.resign(partition.topic());
-        for action in self.take_waiting_for(id) {
-            self.fail_one(action, PersistFailure::LeadershipLost);
-        }
-        L::notify(self, BrokerEvent::PartitionChanged { partition: id });
-    }
-
-    /// Removes and returns all actions that wait for changes to a partition.
-    fn take_waiting_for(&mut self, id: PartitionId) -> Vec<OnPersisted> {
-        let Some(cluster) = &mut self.cluster else { return Vec::new() };
-        let is_for_partition = |action: &OnPersisted| action.partition() == Some(id);
-        cluster.open_changes.retain(|change| change.partition != id);
-        for (_, changes) in &mut cluster.closed_changes {
-            changes.retain(|change| change.partition != id);
-        }
-        let waiting = cluster.unconfirmed.iter_mut().map(|turn| &mut turn.waiting);
-        let waiting = waiting.chain(self.unpersisted.iter_mut().map(|(_, waiting)| waiting));
-        let mut taken = Vec::new();
-        for waiting in waiting.chain([&mut self.open_turn]) {
-            if waiting.iter().any(is_for_partition) {
-                let (matching, others) =
-                    core::mem::take(waiting).into_iter().partition(is_for_partition);
-                *waiting = others;
-                taken.extend::<Vec<_>>(matching);
+        if self.mode.is_clustered() {
+            for action in self.cluster.uncommitted.take_waiting_for(id, &mut self.turns) {
+                self.fail_one(action, PersistFailure::LeadershipLost);
             }
         }
-        taken
+        L::notify(self, BrokerEvent::PartitionChanged { partition: id });
     }
 }

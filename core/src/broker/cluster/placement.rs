@@ -1,34 +1,125 @@
 //! This broker's view of the cluster's brokers and partition leaders.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::broker::{Broker, EventSink};
-use crate::cluster::{BrokerEndpoint, ClusterPlacement, NodeId, PartitionLeader};
-use crate::mark;
-use crate::types::PartitionId;
+use kacrab_protocol::KafkaString;
+use verdict_collections::ChunkMap;
 
-impl<L: EventSink> Broker<L> {
+use super::replicas::{ReplicaSet, spread_over_racks};
+use super::state::BrokerMode;
+use crate::broker::{Broker, EventSink, Message};
+use crate::cluster::{BrokerEndpoint, ClusterPlacement, NodeId, PartitionLeader};
+use crate::config::BrokerConfig;
+use crate::mark;
+use crate::metadata::MetadataImage;
+use crate::txn::TxnCoordinator;
+use crate::types::{PartitionId, TRANSACTION_STATE_TOPIC, TopicPartition};
+
+/// The brokers and partition leaders that the cluster has reported.
+#[derive(Clone, Debug, Default)]
+pub(in crate::broker) struct Placement {
+    /// All live brokers; empty until the metadata has been received.
+    members: Vec<BrokerEndpoint>,
+    /// The newest known leader of each partition.
+    leaders: ChunkMap<PartitionId, PartitionLeader>,
+    /// The brokers to which operators have assigned each partition.
+    assigned: ChunkMap<PartitionId, Vec<NodeId>>,
+    /// Brokers that cannot reach the other brokers.
+    isolated: Vec<NodeId>,
+    /// The racks of the live brokers that have one.
+    racks: ChunkMap<NodeId, String>,
+}
+
+impl Placement {
+    pub(super) const fn view<'a>(
+        &'a self,
+        mode: BrokerMode,
+        config: &'a BrokerConfig,
+        meta: &'a MetadataImage,
+    ) -> PlacementView<'a> {
+        PlacementView { known: self, mode, config, meta }
+    }
+
+    pub(in crate::broker) const fn has_members(&self) -> bool {
+        !self.members.is_empty()
+    }
+
+    fn member(&self, id: NodeId) -> Option<&BrokerEndpoint> {
+        self.members.iter().find(|member| member.id == id)
+    }
+
+    fn set_members(&mut self, members: Vec<BrokerEndpoint>) {
+        self.members = members;
+    }
+
+    fn member_ids(&self) -> impl Iterator<Item = NodeId> {
+        self.members.iter().map(|member| member.id)
+    }
+
+    pub(super) fn leader(&self, id: PartitionId) -> Option<PartitionLeader> {
+        self.leaders.get(&id).copied()
+    }
+
+    pub(super) fn set_leader(&mut self, id: PartitionId, leader: PartitionLeader) {
+        self.leaders.insert(id, leader);
+    }
+
+    pub(super) fn assign(&mut self, id: PartitionId, nodes: Vec<NodeId>) {
+        self.assigned.insert(id, nodes);
+    }
+
+    pub(super) fn set_isolated(&mut self, nodes: Vec<NodeId>) {
+        self.isolated = nodes;
+    }
+
+    pub(super) fn has_racks(&self) -> bool {
+        !self.racks.is_empty()
+    }
+
+    pub(super) fn set_racks(&mut self, racks: ChunkMap<NodeId, String>) {
+        self.racks = racks;
+    }
+
+    /// Forgets the leader of a partition, and also its assignment if its topic was deleted.
+    pub(super) fn forget(&mut self, id: PartitionId, meta: &MetadataImage) {
+        self.leaders.remove(&id);
+        if !meta.has_partition(id) {
+            self.assigned.remove(&id);
+        }
+    }
+}
+
+/// Answers queries about brokers, leaders and replicas, on a standalone or a clustered broker.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PlacementView<'a> {
+    known: &'a Placement,
+    mode: BrokerMode,
+    config: &'a BrokerConfig,
+    meta: &'a MetadataImage,
+}
+
+impl<'a> PlacementView<'a> {
     /// Returns the leader of a partition, as known to this broker.
     pub(crate) fn leader_of(&self, id: PartitionId) -> Option<PartitionLeader> {
-        match &self.cluster {
-            Some(cluster) => cluster.leaders.get(&id).copied(),
-            None => {
-                Some(PartitionLeader { node: self.config.node_id, epoch: self.meta.leader_epoch() })
-            }
+        if self.mode.is_clustered() {
+            return self.known.leader(id);
         }
+        Some(PartitionLeader { node: self.config.node_id, epoch: self.meta.leader_epoch() })
     }
 
     /// Returns all live brokers, including this one.
     pub(crate) fn members(&self) -> Vec<BrokerEndpoint> {
-        match &self.cluster {
-            Some(cluster) if !cluster.members.is_empty() => cluster.members.clone(),
-            _ => alloc::vec![self.own_endpoint()],
+        if self.known.has_members() {
+            self.known.members.clone()
+        } else {
+            alloc::vec![self.own_endpoint()]
         }
     }
 
     /// Returns the address of a broker.
     pub(crate) fn member_of(&self, id: NodeId) -> Option<BrokerEndpoint> {
-        let known = self.cluster.as_ref().and_then(|cluster| cluster.member(id).cloned());
+        let known = self.known.member(id).cloned();
         known.or_else(|| (id == self.config.node_id).then(|| self.own_endpoint()))
     }
 
@@ -41,15 +132,89 @@ impl<L: EventSink> Broker<L> {
     }
 
     /// Returns the brokers to which an operator has assigned a partition.
-    pub(crate) fn assigned(&self, id: PartitionId) -> &[NodeId] {
-        let assigned = self.cluster.as_ref().and_then(|cluster| cluster.assigned.get(&id));
-        assigned.map_or(&[], Vec::as_slice)
+    pub(crate) fn assigned(&self, id: PartitionId) -> &'a [NodeId] {
+        self.known.assigned.get(&id).map_or(&[], Vec::as_slice)
     }
 
     /// Returns whether a broker is live and not isolated.
     pub(crate) fn can_lead(&self, node: NodeId) -> bool {
-        let cluster = self.cluster.as_ref();
-        cluster.is_some_and(|it| it.member(node).is_some() && !it.isolated.contains(&node))
+        self.known.member(node).is_some() && !self.known.isolated.contains(&node)
+    }
+
+    /// Returns whether `to` is considered reachable, that is, neither it nor this broker is
+    /// isolated.
+    pub(super) fn is_reachable(&self, to: NodeId) -> bool {
+        !self.known.isolated.iter().any(|node| [to, self.config.node_id].contains(node))
+    }
+
+    /// Returns the broker that a message is addressed to, if it is known.
+    pub(super) fn destination(&self, message: &Message, txn: &TxnCoordinator) -> Option<NodeId> {
+        let to = match message {
+            Message::Verify(request) => {
+                let partition = txn.partition_of(&request.transactional_id);
+                TopicPartition::new(TRANSACTION_STATE_TOPIC, partition)
+            }
+            Message::WriteMarker { to, .. } => to.clone(),
+            Message::Call(call) => call.to.clone(),
+            Message::Verified { .. }
+            | Message::AddedEarly(_)
+            | Message::CompleteEarly(_)
+            | Message::MarkerWritten { .. }
+            | Message::CallDone { .. } => {
+                return None;
+            }
+        };
+        Some(self.leader_of(self.meta.partition_id(&to)?)?.node)
+    }
+
+    /// Returns the rack of a live broker.
+    pub(crate) fn rack_of(&self, node: NodeId) -> Option<&'a str> {
+        if node == self.config.node_id {
+            return self.config.rack();
+        }
+        self.known.racks.get(&node).map(|rack| &**rack)
+    }
+
+    /// Returns the rack of a live broker as the field of a response.
+    pub(crate) fn reported_rack(&self, node: NodeId) -> Option<KafkaString> {
+        self.rack_of(node).map(|rack| String::from(rack).into())
+    }
+
+    /// Returns the replicas and the ISR reported to clients. The ISR holds the replicas that could
+    /// lead the partition now.
+    pub(crate) fn replicas(&self, id: PartitionId, leader: NodeId) -> ReplicaSet {
+        let mut replicas = self.assigned(id).to_vec();
+        let count = self.meta.replication_factor(id.topic_id);
+        if replicas.is_empty() && count > 1 {
+            let members = self.known.members.iter();
+            let isolated = &self.known.isolated;
+            let others =
+                members.map(|it| it.id).filter(|it| *it != leader && !isolated.contains(it));
+            replicas = spread_over_racks(id, leader, others, |node| self.rack_of(node));
+            replicas.truncate(count);
+        } else if !replicas.contains(&leader) {
+            replicas.push(leader);
+        }
+        let mut in_sync = replicas.clone();
+        in_sync.retain(|node| *node == leader || self.can_lead(*node));
+        ReplicaSet { replicas, in_sync }
+    }
+
+    /// Returns the in-sync follower in `rack` of a partition that this broker leads.
+    pub(crate) fn follower_in(&self, id: PartitionId, rack: &str) -> Option<NodeId> {
+        let own = self.config.node_id;
+        if !self.known.racks.values().any(|other| other == rack) {
+            return None;
+        }
+        let in_sync = self.replicas(id, own).in_sync;
+        let mut followers = in_sync.into_iter().filter(|node| *node != own);
+        followers.find(|node| self.rack_of(*node) == Some(rack) && self.is_reachable(*node))
+    }
+}
+
+impl<L: EventSink> Broker<L> {
+    pub(crate) const fn placement(&self) -> PlacementView<'_> {
+        self.cluster.placement.view(self.mode, &self.config, &self.meta)
     }
 
     /// Applies the topics and leaders that the driver reports.
@@ -75,17 +240,22 @@ impl<L: EventSink> Broker<L> {
         leaders: Vec<(PartitionId, PartitionLeader)>,
     ) {
         let node = self.config.node_id;
-        let Some(cluster) = &mut self.cluster else { return };
-        cluster.members = members;
+        if self.mode.is_standalone() {
+            return;
+        }
+        let cluster = &mut self.cluster;
+        cluster.placement.set_members(members);
         let mut lost = Vec::new();
         let mut cancelled = Vec::new();
         for (id, leader) in leaders {
-            if cluster.leaders.get(&id).is_some_and(|known| known.epoch >= leader.epoch) {
+            if cluster.placement.leader(id).is_some_and(|known| known.epoch >= leader.epoch) {
                 continue;
             }
-            cluster.leaders.insert(id, leader);
-            cluster.tails.remove(&id);
-            cancelled.extend(cluster.is_loading(id).then_some(id));
+            cluster.placement.set_leader(id, leader);
+            cluster.locations.forget(id);
+            if cluster.leader_loads.is_loading(id) {
+                cancelled.push(id);
+            }
             if self.partitions.contains_key(&id) {
                 if leader.node != node {
                     mark!(LeadershipMovedAway);
@@ -93,7 +263,7 @@ impl<L: EventSink> Broker<L> {
                 lost.push(id);
             }
         }
-        self.meta.set_nodes(cluster.members.iter().map(|member| member.id).collect());
+        self.meta.set_nodes(cluster.placement.member_ids().collect());
         cancelled.into_iter().for_each(|id| self.cancel_leader_load(id));
         for id in lost {
             self.stop_leading(id);

@@ -3,10 +3,14 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use crate::broker::{Broker, EventSink};
+use verdict_collections::ChunkMap;
+
+use super::placement::Placement;
 use crate::cluster::batch_locations::{BatchLocation, BatchLocations};
 use crate::cluster::follower_protocol::{BatchRange, RecordLocations, SegmentLocation};
 use crate::cluster::{Leadership, PartitionLeader};
+use crate::config::BrokerConfig;
+use crate::store::Store;
 use crate::types::{Offset, PartitionId};
 
 /// Limits on the locations for one Fetch of one partition. Each range may need a GET.
@@ -15,18 +19,41 @@ const BATCHES_MAX: usize = 4_096;
 /// A range is not extended to a batch that starts further than this from its beginning.
 const RANGE_BYTES: u64 = 4 << 20;
 
-impl<L: EventSink> Broker<L> {
-    /// Returns the batch locations of a partition, if this broker leads it at the given epoch.
-    fn tail_mut(&mut self, leadership: Leadership) -> Option<&mut VecDeque<BatchLocation>> {
-        let own = PartitionLeader { node: self.config.node_id, epoch: leadership.epoch };
-        let cluster = self.cluster.as_mut().filter(|cluster| !cluster.racks.is_empty())?;
-        let is_leader = cluster.leaders.get(&leadership.partition) == Some(&own);
-        is_leader.then(|| cluster.tails.entry(leadership.partition).or_default())
+/// The locations in the bucket of the batches that are not yet in remote segments.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LocationIndex {
+    /// For each partition that this broker leads, the locations of the batches after its remote
+    /// segments, in offset order. Empty if the broker has no rack.
+    tails: ChunkMap<PartitionId, VecDeque<BatchLocation>>,
+}
+
+impl LocationIndex {
+    pub(super) fn forget(&mut self, id: PartitionId) {
+        self.tails.remove(&id);
     }
 
-    pub(super) fn on_batches_located(&mut self, locations: BatchLocations) {
+    /// Returns the batch locations of a partition, if this broker leads it at the given epoch.
+    fn tail_mut(
+        &mut self,
+        leadership: Leadership,
+        config: &BrokerConfig,
+        placement: &Placement,
+    ) -> Option<&mut VecDeque<BatchLocation>> {
+        let own = PartitionLeader { node: config.node_id, epoch: leadership.epoch };
+        if !placement.has_racks() || placement.leader(leadership.partition) != Some(own) {
+            return None;
+        }
+        Some(self.tails.entry(leadership.partition).or_default())
+    }
+
+    pub(super) fn insert(
+        &mut self,
+        locations: BatchLocations,
+        config: &BrokerConfig,
+        placement: &Placement,
+    ) {
         for (leadership, location) in locations {
-            let Some(tail) = self.tail_mut(leadership) else { continue };
+            let Some(tail) = self.tail_mut(leadership, config, placement) else { continue };
             match tail.binary_search_by_key(&location.batch.base, |it| it.batch.base) {
                 Ok(at) => tail[at] = location,
                 Err(at) => tail.insert(at, location),
@@ -35,8 +62,14 @@ impl<L: EventSink> Broker<L> {
     }
 
     /// Forgets the locations of the batches that are now in remote segments.
-    pub(super) fn forget_locations_below(&mut self, leadership: Leadership, end: Offset) {
-        if let Some(tail) = self.tail_mut(leadership) {
+    pub(super) fn forget_below(
+        &mut self,
+        leadership: Leadership,
+        end: Offset,
+        config: &BrokerConfig,
+        placement: &Placement,
+    ) {
+        if let Some(tail) = self.tail_mut(leadership, config, placement) {
             tail.drain(..tail.partition_point(|it| it.batch.end <= end));
             tail.shrink_to_fit();
         }
@@ -53,8 +86,9 @@ impl<L: EventSink> Broker<L> {
         offset: Offset,
         bound: Offset,
         max_bytes: u32,
+        store: &Store,
     ) -> Option<(RecordLocations, Offset)> {
-        if let Some((file, holes_end)) = self.store.remote_file(id, offset) {
+        if let Some((file, holes_end)) = store.remote_file(id, offset) {
             let path = file.path.clone();
             let bytes = file.bytes;
             let base = file.base;
@@ -63,11 +97,11 @@ impl<L: EventSink> Broker<L> {
             return Some((RecordLocations::Segment(segment), end.min(bound)));
         }
         // A log imported from Apache Kafka may have an offset gap after its last segment.
-        let mut next = offset.max(self.store.remote_end(id));
+        let mut next = offset.max(store.remote_end(id));
         if next >= bound {
             return Some((RecordLocations::Ranges(Vec::new()), bound));
         }
-        let tail = self.cluster.as_ref()?.tails.get(&id)?;
+        let tail = self.tails.get(&id)?;
         let first = tail.partition_point(|it| it.batch.end <= next);
         let mut ranges = Vec::<BatchRange>::new();
         let mut bytes = 0_u64;
@@ -97,7 +131,8 @@ impl<L: EventSink> Broker<L> {
             } else {
                 break;
             }
-            (next, previous_end) = (batch.end, batch.position + u64::from(batch.length));
+            next = batch.end;
+            previous_end = batch.position + u64::from(batch.length);
         }
         (!ranges.is_empty()).then_some((RecordLocations::Ranges(ranges), next))
     }

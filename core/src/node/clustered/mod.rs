@@ -107,7 +107,7 @@ impl ClusterRuntime {
                     return None;
                 }
                 self.barrier.on_request(id, conn);
-                broker.set_backlogged(membership.is_backlogged());
+                broker.cluster.uncommitted.set_backlogged(membership.is_backlogged());
                 return (!membership.is_cut_off(now.at)).then_some(input);
             }
             Input::ConnectionClosed { conn } => {
@@ -140,7 +140,7 @@ impl ClusterRuntime {
                 // The broker abandoned this request while it was held, and may have sent it again
                 // since.
                 Some(Output::Cluster(ClusterOutput::Request { id, .. }))
-                    if !broker.is_peer_request_in_flight(id) =>
+                    if !broker.cluster.peers.is_in_flight(id) =>
                 {
                     continue;
                 }
@@ -152,15 +152,15 @@ impl ClusterRuntime {
                 continue;
             }
             self.own_change_end = None;
-            while let Some((id, records)) = broker.poll_proposal() {
+            while let Some((id, records)) = broker.cluster.proposals.poll() {
                 self.membership.propose(id, records);
             }
             let node = BrokerView {
                 open: &broker.partitions,
                 topics: &broker.meta,
-                has_more: broker.has_unsubmitted_turns(),
+                has_more: broker.cluster.uncommitted.has_unsubmitted_turns(),
                 is_loading_logs: broker.has_pending_leader_loads(),
-                is_replaying: &|id| broker.is_replaying(id),
+                is_replaying: &|id| broker.replays.is_replaying(id),
             };
             if let Some(membership_output) = self.membership.poll(now.at, node) {
                 if let Some(output) = self.on_membership_output(broker, now, membership_output) {

@@ -99,8 +99,10 @@ impl OutputBarrier {
 
     /// Releases the outputs whose conditions are now met.
     pub(super) fn release(&mut self, now: Timestamp, broker: &ApiBroker, membership: &Membership) {
-        while let Some(first) =
-            self.uncommitted.first_entry().filter(|first| broker.is_confirmed(*first.key()))
+        while let Some(first) = self
+            .uncommitted
+            .first_entry()
+            .filter(|first| broker.cluster.uncommitted.is_confirmed(*first.key()))
         {
             for (produced_at, output) in first.remove() {
                 self.check_lease(now, produced_at, output, membership);
@@ -171,7 +173,7 @@ impl OutputBarrier {
 
 /// Returns the uncommitted turn that an output may depend on.
 fn required_turn(broker: &ApiBroker, output: &Output) -> Option<ConfirmId> {
-    let newest = broker.newest_pipelined_turn()?;
+    let newest = broker.cluster.uncommitted.newest_pipelined_turn()?;
     let response = match output {
         Output::Respond { response, .. } => response,
         Output::Cluster(ClusterOutput::Request { request, .. }) => {
@@ -184,7 +186,12 @@ fn required_turn(broker: &ApiBroker, output: &Output) -> Option<ConfirmId> {
         Response::AddPartitionsToTxn(data) if !data.results_by_transaction.is_empty() => {
             let all = data.results_by_transaction.iter();
             return all
-                .filter_map(|one| broker.newest_pipelined_turn_for(one.transactional_id.as_str()))
+                .filter_map(|one| {
+                    broker
+                        .cluster
+                        .uncommitted
+                        .newest_pipelined_turn_for(one.transactional_id.as_str())
+                })
                 .max();
         }
         Response::InitProducerId(_)

@@ -106,7 +106,7 @@ impl NodeView<'_> {
             }
         }
         if topics.is_empty() {
-            metrics.knows_logs = broker.has_opened_logs();
+            metrics.knows_logs = broker.boot.has_opened_logs();
             metrics.rack = broker.config.rack().map(Into::into);
         }
         let last = topics.last().map(|topic| &topic.name);
@@ -134,7 +134,7 @@ impl NodeView<'_> {
         });
         let held_since_ms = holder.as_ref().map_or(-1, |held| held.producer.last_timestamp_ms);
         held.extend(holder);
-        let leader = self.broker.leader_of(id);
+        let leader = self.broker.placement().leader_of(id);
         let own = self.broker.config.node_id;
         PartitionMetrics {
             is_led: log.is_some(),

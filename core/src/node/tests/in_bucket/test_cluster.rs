@@ -275,6 +275,7 @@ impl TestCluster {
         let broker = &test_node.inner.broker;
         let id = broker.meta.partition_id(&TopicPartition::new(topic, partition));
         broker
+            .placement()
             .leader_of(id.expect("the partition exists"))
             .expect("the partition has a leader")
             .node

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::cluster::state::BrokerMode;
+use super::mode::BrokerMode;
 use super::timers::BrokerTimer;
 use super::{Broker, BrokerTimerQueue, EventSink, OnPersisted};
 use crate::access::AccessRecord;

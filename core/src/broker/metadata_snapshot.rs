@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::cluster::state::BrokerMode;
+use super::mode::BrokerMode;
 use super::phase::LoadTarget;
 use super::turn_queue::TurnQueue;
 use super::{Broker, BrokerTimer, BrokerTimerQueue, EventSink, OnPersisted};

@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use verdict_collections::ChunkMap;
 
 use super::OpenPartitions;
-use super::cluster::state::BrokerMode;
+use super::mode::BrokerMode;
 use crate::metadata::MetadataImage;
 use crate::partition::Partition;
 use crate::store::{RecoveredLog, Store};
@@ -79,7 +79,7 @@ impl BootState {
         next.is_some_and(|partition| partition.topic().topic.is_internal())
     }
 
-    /// Tells the store which logs belong to this broker, as soon as the metadata is available. If
+    /// Reports to the store which logs belong to this broker, once the metadata is available. If
     /// the metadata is damaged or lost, ownership is unknown and the files are left untouched.
     pub(super) fn classify_logs(
         &mut self,

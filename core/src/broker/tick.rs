@@ -1,6 +1,6 @@
 //! Runs expired timers and periodic tasks.
 
-use super::cluster::state::BrokerMode;
+use super::mode::BrokerMode;
 use super::timers::BrokerTimer;
 use super::{Broker, BrokerEvent, BrokerTimerQueue, EventSink};
 use crate::config::BrokerConfig;

@@ -24,9 +24,9 @@ mod uncommitted_turns;
 
 use alloc::collections::BTreeSet;
 
-use self::state::BrokerMode;
 use super::on_persisted::PersistFailure;
 use super::{Broker, BrokerEvent, EventSink};
+use crate::broker::mode::BrokerMode;
 use crate::cluster::{ClusterInput, ClusterOutput, LogChange, MembershipEvent};
 use crate::config::BrokerConfig;
 use crate::damage::Impact;

@@ -7,7 +7,7 @@ use kacrab_protocol::KafkaString;
 use verdict_collections::ChunkMap;
 
 use super::replicas::{ReplicaSet, spread_over_racks};
-use super::state::BrokerMode;
+use crate::broker::mode::BrokerMode;
 use crate::broker::{Broker, EventSink, Message};
 use crate::cluster::{BrokerEndpoint, ClusterPlacement, NodeId, PartitionLeader};
 use crate::config::BrokerConfig;
@@ -90,7 +90,7 @@ impl Placement {
     }
 }
 
-/// Answers queries about brokers, leaders and replicas, on a standalone or a clustered broker.
+/// Looks up brokers, leaders and replicas, on a standalone or a clustered broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PlacementView<'a> {
     known: &'a Placement,

@@ -8,7 +8,6 @@ use alloc::vec::Vec;
 
 use verdict_collections::IndirectSort;
 
-use crate::broker::{Broker, EventSink};
 use crate::cluster::{NodeId, placement_hash};
 use crate::types::PartitionId;
 
@@ -18,8 +17,6 @@ pub(crate) struct ReplicaSet {
     pub(crate) replicas: Vec<NodeId>,
     pub(crate) in_sync: Vec<NodeId>,
 }
-
-impl<L: EventSink> Broker<L> {}
 
 /// Orders the brokers so that the leader is first and every prefix covers as many racks as possible.
 /// The order comes from rendezvous hashing, so a broker that joins or leaves changes few replicas.

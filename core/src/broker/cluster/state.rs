@@ -1,4 +1,4 @@
-//! The mode of a broker, and the components that only a clustered broker uses.
+//! The components that only a clustered broker uses.
 
 use super::leader_loads::LeaderLoads;
 use super::metadata::Proposals;
@@ -7,35 +7,6 @@ use super::placement::Placement;
 use super::record_locations::LocationIndex;
 use super::uncommitted_turns::UncommittedTurns;
 use crate::outstanding::OutstandingWork;
-
-/// Where a broker gets its metadata and its partitions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BrokerMode {
-    /// The broker has its own metadata log and leads every partition.
-    Standalone,
-    /// Topics are created and deleted externally, and the broker is only notified of them.
-    ExternalMetadata,
-    /// Metadata and logs are shared through a bucket.
-    Bucket,
-}
-
-impl BrokerMode {
-    pub(crate) const fn is_standalone(self) -> bool {
-        matches!(self, Self::Standalone)
-    }
-
-    pub(crate) const fn is_clustered(self) -> bool {
-        !self.is_standalone()
-    }
-
-    pub(crate) const fn has_external_metadata(self) -> bool {
-        matches!(self, Self::ExternalMetadata)
-    }
-
-    pub(crate) const fn is_in_bucket(self) -> bool {
-        matches!(self, Self::Bucket)
-    }
-}
 
 /// A broker's view of the cluster, and its pending cluster work. Empty on a standalone broker.
 #[derive(Clone, Debug, Default)]

@@ -25,11 +25,43 @@ pub(super) struct HeldRequest {
     pub(super) request: Box<Request>,
 }
 
+/// The requests that the network has held in this run.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct HeldRequests {
+    /// The requests that scripted faults have held, or `None` after their release.
+    held: Vec<Option<HeldRequest>>,
+    /// The connections on which held requests were released.
+    released: Vec<ConnId>,
+}
+
+impl HeldRequests {
+    fn push(&mut self, held: HeldRequest) {
+        self.held.push(Some(held));
+    }
+
+    /// Returns the numbers of the requests that are still held. The first to be held has number 1.
+    pub(crate) fn numbers(&self) -> impl Iterator<Item = usize> {
+        (1..).zip(&self.held).filter(|(_, held)| held.is_some()).map(|(number, _)| number)
+    }
+
+    fn take(&mut self, number: usize) -> Option<HeldRequest> {
+        self.held.get_mut(number.wrapping_sub(1)).and_then(Option::take)
+    }
+
+    fn on_release(&mut self, conn: ConnId) {
+        self.released.push(conn);
+    }
+
+    pub(super) fn is_released(&self, conn: ConnId) -> bool {
+        self.released.contains(&conn)
+    }
+}
+
 impl Env {
     /// Keeps a request and closes its connection, so that the sender retries or gives up.
     pub(super) fn hold(&mut self, held: HeldRequest) {
         self.break_link(held.key.conn);
-        self.held.push(Some(held));
+        self.held_requests.push(held);
     }
 
     pub(super) fn hold_peer_request(&mut self, conn: ConnId, version: i16, request: Box<Request>) {
@@ -37,14 +69,9 @@ impl Env {
         self.hold(HeldRequest { route, key: RequestKey { conn, corr: 0 }, version, request });
     }
 
-    /// Returns the numbers of the requests that are still held. The first to be held has number 1.
-    pub(crate) fn held_requests(&self) -> impl Iterator<Item = usize> {
-        (1..).zip(&self.held).filter(|(_, held)| held.is_some()).map(|(number, _)| number)
-    }
-
     /// Delivers a held request. Its sender ignores the response.
     pub(crate) fn release(&mut self, number: usize) -> Result<(), &'static str> {
-        let held = self.held.get_mut(number.wrapping_sub(1)).and_then(Option::take);
+        let held = self.held_requests.take(number);
         let HeldRequest { route, key, version, request } =
             held.ok_or("no such request was held")?;
         let conn = match route {
@@ -56,15 +83,11 @@ impl Env {
             }
             HeldRoute::Peer(peer) => self.reopen_peer(peer),
         };
-        self.released.push(conn);
+        self.held_requests.on_release(conn);
         self.observations.on_release(key, RequestKey { conn, corr: 0 });
         self.trace.update_timeline(|timeline| timeline.move_request(key, conn));
         let arrives = ScheduledEvent::RequestArrives { conn, corr: 0, version, request };
         self.queue.push(self.now_us, arrives);
         Ok(())
-    }
-
-    pub(super) fn is_released(&self, conn: ConnId) -> bool {
-        self.released.contains(&conn)
     }
 }

@@ -1,5 +1,6 @@
 //! The part of the world that clients can access: time, choices, connections and the history.
 
+mod client_network;
 pub(crate) mod cluster;
 pub(crate) mod event_queue;
 pub(crate) mod external_database;
@@ -8,24 +9,28 @@ pub(crate) mod long_outage;
 pub(crate) mod observations;
 pub(crate) mod reads;
 pub mod scripted_faults;
-mod settings;
+pub(crate) mod settings;
 pub(crate) mod snapshot;
 pub(crate) mod txn_requests;
+mod workload;
 
 use verdict_collections::ChunkMap;
 use verdict_core::access::Principal;
 use verdict_core::io::ConnId;
-use verdict_core::wire::{ProduceRequest, Request, Response, code_of};
+use verdict_core::wire::{Request, Response, code_of};
 use verdict_page::StepKind;
 
+use self::client_network::ClientNetwork;
 use self::cluster::SimCluster;
 use self::event_queue::{EventQueue, ScheduledEvent};
 use self::external_database::ExternalDatabases;
-use self::held_requests::{HeldRequest, HeldRoute};
+use self::held_requests::{HeldRequest, HeldRequests, HeldRoute};
 use self::long_outage::LongOutage;
 use self::observations::Observations;
 use self::scripted_faults::{FaultAction, ScriptedFaults};
+use self::settings::WorldSettings;
 use self::txn_requests::TxnRequests;
+use self::workload::{IdAllocator, PrivatePartitions};
 use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
 use crate::client_requests::RequestKey;
 use crate::client_requests::is_safe_when_late;
@@ -34,19 +39,12 @@ use crate::timeline::ApiResponse;
 use crate::timeline::display::api_name;
 use crate::trace::{Trace, TraceEventKind, mix};
 
-/// The network's state for one connection.
-#[derive(Clone, Debug)]
-struct NetworkLink {
-    client: ClientId,
-    /// The arrival time of the last message to the broker. Later messages arrive after it.
-    to_broker_us: u64,
-    /// The arrival time of the last message to the client. Later messages arrive after it.
-    to_client_us: u64,
-    client_open: bool,
-    /// The broker at the other end.
-    broker: usize,
-    /// Whether requests still in flight are discarded on arrival.
-    reset: bool,
+/// The broker whose response is being delivered to a client.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Responder {
+    pub(crate) broker: usize,
+    /// Whether it was a stale leader, which did not know that it had been replaced.
+    pub(crate) is_stale: bool,
 }
 
 /// The environment shared by nodes and clients: time, the network and the event queue.
@@ -62,25 +60,19 @@ pub struct Env {
     pub history: History,
     /// The trace of the run.
     pub trace: Trace,
+    pub(crate) settings: WorldSettings,
     pub(crate) queue: EventQueue,
+    pub(crate) network: ClientNetwork,
+    pub(crate) held_requests: HeldRequests,
+    pub(crate) responder: Responder,
+    pub(crate) private_partitions: PrivatePartitions,
+    ids: IdAllocator,
     pub(crate) scripted_faults: ScriptedFaults,
     pub(crate) observations: Observations,
     /// The cluster environment, or `None` for a standalone broker.
     pub(crate) cluster: Option<SimCluster>,
-    /// The broker whose response is being delivered to a client.
-    pub(crate) responding_broker: usize,
-    /// Whether that response came from a stale leader, which did not know that it had been
-    /// replaced.
-    pub(crate) response_is_stale: bool,
     pub(crate) paused: ChunkMap<ClientId, u64>,
     pub(crate) topic_created: bool,
-    /// Whether producer state expires within the run. A batch that arrives after the expiry counts
-    /// as new (as in KAFKA-7190), so no Produce request may arrive after its sender abandoned it.
-    pub(crate) forgets_producers: bool,
-    forgets_ids: bool,
-    /// Whether clients send FindCoordinator for groups. `__consumer_offsets` does not exist until
-    /// they do.
-    finds_groups: bool,
     pub(crate) txn_requests: TxnRequests,
     /// Whether producer epochs are advanced to near exhaustion at the next clean shutdown.
     pub(crate) epochs_to_age: bool,
@@ -92,16 +84,8 @@ pub struct Env {
     pub(crate) checkpoint_loss_rate_with_hole: u32,
     /// The external databases for two-phase commit. Faults do not affect them.
     pub outside: ExternalDatabases,
-    /// Whether power loss is injected with `durability=os`, where it loses more than a process
-    /// crash does.
-    pub(crate) loses_power: bool,
     /// Whether power was just lost, so that the clients must crash too.
     pub(crate) power_lost: bool,
-    /// Connections with a lower id predate the last power loss or the conformance checks, and
-    /// deliver nothing.
-    first_conn: u64,
-    /// Whether producer epochs have been advanced to near exhaustion.
-    pub(crate) has_aged_epochs: bool,
     /// Whether the wall clock of a clustered broker has jumped.
     pub(crate) clocks_differ: bool,
     pub(crate) long_outage: LongOutage,
@@ -112,24 +96,7 @@ pub struct Env {
     noted_once: Vec<Event>,
     /// The time by which all wall clocks have been advanced together.
     pub(crate) skipped_ms: i64,
-    /// The first producer id that wrote to each private partition.
-    first_producers: ChunkMap<PartitionNumber, i64>,
-    /// The only client that authenticates.
-    restricted_client: Option<ClientId>,
-    links: ChunkMap<ConnId, NetworkLink>,
-    /// The requests that scripted faults have held, or `None` after their release.
-    held: Vec<Option<HeldRequest>>,
-    /// The connections on which held requests were released.
-    released: Vec<ConnId>,
-    next_conn: u64,
-    next_txn: TxnNumber,
-    next_app: u64,
-    next_offset: i64,
     operations: u64,
-    /// The multiplier for the idle time of background clients; 1 in a large world.
-    idle_factor: u64,
-    /// The number of partitions of the topic.
-    pub(crate) parts: PartitionNumber,
 }
 
 /// The wall-clock time at the start of every world, in ms.
@@ -137,6 +104,8 @@ const EPOCH_MS: i64 = 1_700_000_000_000;
 
 impl Env {
     pub(crate) fn new(
+        settings: WorldSettings,
+        cluster: Option<SimCluster>,
         choices: ChoiceSource,
         profile: FaultProfile,
         trace: Trace,
@@ -148,12 +117,16 @@ impl Env {
             profile,
             history: History::default(),
             trace,
+            settings,
             queue: EventQueue::default(),
+            network: ClientNetwork::new(),
+            held_requests: HeldRequests::default(),
+            responder: Responder::default(),
+            private_partitions: PrivatePartitions::default(),
+            ids: IdAllocator::default(),
             scripted_faults,
             observations: Observations::default(),
-            cluster: None,
-            responding_broker: 0,
-            response_is_stale: false,
+            cluster,
             clocks_differ: false,
             long_outage: LongOutage::default(),
             skipped_ms: 0,
@@ -162,107 +135,49 @@ impl Env {
             noted_once: Vec::new(),
             paused: ChunkMap::new(),
             topic_created: false,
-            forgets_producers: false,
-            forgets_ids: false,
-            finds_groups: false,
             txn_requests: TxnRequests::default(),
             epochs_to_age: false,
             records_deleted: false,
             checkpoint_loss_rate_with_hole: 0,
             outside: ExternalDatabases::default(),
-            loses_power: false,
             power_lost: false,
-            first_conn: 0,
-            has_aged_epochs: false,
-            first_producers: ChunkMap::new(),
-            restricted_client: None,
-            links: ChunkMap::new(),
-            held: Vec::new(),
-            released: Vec::new(),
-            next_conn: 1,
-            next_txn: 1,
-            next_app: 1,
-            next_offset: 1,
             operations: 0,
-            idle_factor: 1,
-            parts: 0,
         }
-    }
-
-    pub(crate) fn with_producer_expiry(mut self, forgets: bool) -> Self {
-        self.forgets_producers = forgets;
-        self
-    }
-
-    pub(crate) fn with_aged_epochs(mut self, age: bool) -> Self {
-        self.epochs_to_age = age;
-        self
-    }
-
-    pub(crate) const fn with_checkpoint_loss_rate_with_hole(mut self, rate: u32) -> Self {
-        self.checkpoint_loss_rate_with_hole = rate;
-        self
-    }
-
-    pub(crate) const fn with_power_losses(mut self, loses: bool) -> Self {
-        self.loses_power = loses;
-        self
-    }
-
-    pub(crate) fn with_cluster(mut self, cluster: Option<SimCluster>) -> Self {
-        self.cluster = cluster;
-        self
-    }
-
-    pub(crate) const fn with_parts(mut self, parts: PartitionNumber) -> Self {
-        self.parts = parts;
-        self
-    }
-
-    pub(crate) const fn with_idle_factor(mut self, idle_factor: u64) -> Self {
-        self.idle_factor = idle_factor;
-        self
     }
 
     /// Scales the idle time of a background client by the world's multiplier.
     #[must_use]
     pub const fn rest(&self, us: u64) -> u64 {
-        us * self.idle_factor
+        us * self.settings.idle_factor
     }
 
     /// Returns the retry backoff after `in_vain` failed attempts. It is constant in a large world,
     /// and otherwise exponential, as in current clients (KIP-580).
     #[must_use]
     pub fn retry_backoff(&self, us: u64, failed_attempts: u32) -> u64 {
-        if self.idle_factor > 1 { us << failed_attempts.min(4) } else { us }
+        if self.settings.idle_factor > 1 { us << failed_attempts.min(4) } else { us }
     }
 
     /// Sets whether transactional ids expire within the run.
     pub fn with_forgotten_ids(mut self, forgets: bool) -> Self {
-        self.forgets_ids = forgets;
-        self
-    }
-
-    /// Sets whether clients send FindCoordinator for groups.
-    pub(crate) fn with_coordinator_lookup(mut self, finds: bool) -> Self {
-        self.finds_groups = finds;
+        self.settings.forgets_ids = forgets;
         self
     }
 
     /// Returns whether clients send FindCoordinator before their first request to a group
     /// coordinator.
     pub const fn finds_groups(&self) -> bool {
-        self.finds_groups
+        self.settings.finds_groups
     }
 
     /// Returns whether transactional ids expire within the run.
     pub const fn forgets_ids(&self) -> bool {
-        self.forgets_ids
+        self.settings.forgets_ids
     }
 
     /// Returns whether producer state expires within the run.
     pub const fn forgets_producers(&self) -> bool {
-        self.forgets_producers
+        self.settings.forgets_producers
     }
 
     /// Schedules a wake-up for a client.
@@ -277,30 +192,13 @@ impl Env {
 
     /// Opens a connection.
     pub fn connect(&mut self, client: ClientId, broker: usize) -> ConnId {
-        let conn = ConnId(self.next_conn);
-        self.next_conn += 1;
-        let link = NetworkLink {
-            client,
-            to_broker_us: 0,
-            to_client_us: 0,
-            client_open: true,
-            broker,
-            reset: false,
-        };
-        self.links.insert(conn, link);
-        conn
-    }
-
-    /// Sets the client that authenticates on all its connections.
-    pub(crate) fn with_restricted_client(mut self, client: Option<ClientId>) -> Self {
-        self.restricted_client = client;
-        self
+        self.network.connect(client, broker)
     }
 
     /// Returns the principal of a connection, if its client authenticates.
     pub(crate) fn principal(&self, conn: ConnId) -> Option<Principal> {
-        let client = self.links.get(&conn)?.client;
-        (self.restricted_client == Some(client))
+        let client = self.network.client_of(conn)?;
+        (self.settings.restricted_client == Some(client))
             .then(|| Principal::user(crate::client_requests::RESTRICTED_USER))
     }
 
@@ -312,36 +210,26 @@ impl Env {
             join.group_instance_id.as_ref().filter(|_| join.member_id.as_str().is_empty());
         if let Some(owner) = instance.and_then(|it| it.as_str().strip_prefix("inst-")?.parse().ok())
             && let Some(Ok(group)) = join.group_id.as_str().strip_prefix('g').map(str::parse)
-            && let Some(link) = self.links.get(&conn)
+            && let Some(client) = self.network.client_of(conn)
         {
             let protocol = crate::history::GroupProtocol::Classic;
-            self.note(link.client, Event::LetGo { group, owner, kept: Vec::new(), protocol });
+            self.note(client, Event::LetGo { group, owner, kept: Vec::new(), protocol });
         }
     }
 
     /// Closes a connection from the client side. Requests already sent are still delivered.
     pub fn close(&mut self, conn: ConnId) {
-        let Some(link) = self.links.get_mut(&conn) else { return };
-        link.client_open = false;
-        let at = link.to_broker_us.max(self.now_us) + 1;
-        self.queue.push(at, ScheduledEvent::ConnClosed { conn });
+        self.network.close(&mut self.queue, self.now_us, conn);
     }
 
     /// Resets a connection, which discards the requests still in flight on it.
     pub fn reset(&mut self, conn: ConnId) {
-        if let Some(link) = self.links.get_mut(&conn) {
-            link.reset = true;
-        }
-    }
-
-    /// Returns the client that opened a connection.
-    pub(crate) fn client_of(&self, conn: ConnId) -> Option<ClientId> {
-        self.links.get(&conn).map(|link| link.client)
+        self.network.reset(conn);
     }
 
     /// Returns the broker at the other end of a connection.
     pub(crate) fn broker_of(&self, conn: ConnId) -> usize {
-        let of_client = self.links.get(&conn).map(|link| link.broker);
+        let of_client = self.network.broker_of(conn);
         of_client.or_else(|| self.peer_broker(conn)).unwrap_or(0)
     }
 
@@ -354,32 +242,21 @@ impl Env {
     /// Returns whether the response being delivered came from a stale leader.
     #[must_use]
     pub const fn is_response_stale(&self) -> bool {
-        self.response_is_stale
+        self.responder.is_stale
     }
 
     /// Simulates a global power loss: the clients crash and all messages in flight are lost.
     pub(crate) fn lose_power(&mut self) {
         self.reads.lose_power();
         self.power_lost = true;
-        self.first_conn = self.next_conn;
-    }
-
-    /// Drops all messages in flight on the existing connections.
-    pub(crate) const fn drop_in_flight(&mut self) {
-        self.first_conn = self.next_conn;
-    }
-
-    /// Returns whether a connection predates the last power loss or the conformance checks.
-    pub(crate) const fn is_dead(&self, conn: ConnId) -> bool {
-        conn.0 < self.first_conn
+        self.network.drop_in_flight();
     }
 
     pub(crate) fn was_reset(&self, conn: ConnId) -> bool {
         if let Some(gave_up) = self.peer_gave_up(conn) {
-            return gave_up && !self.is_released(conn);
+            return gave_up && !self.held_requests.is_released(conn);
         }
-        // An unknown connection is already closed. Its request was deferred by a pause.
-        self.links.get(&conn).is_none_or(|link| link.reset)
+        self.network.was_reset(conn)
     }
 
     /// Decides whether a fault fires for a client or for one of its messages.
@@ -400,10 +277,9 @@ impl Env {
     /// Sends a request, which the network may drop, delay or duplicate. A broken connection
     /// delivers nothing. Returns whether a duplicate will arrive on another connection.
     pub fn send(&mut self, conn: ConnId, corr: u32, version: i16, request: Request) -> bool {
-        let Some(link) = self.links.get(&conn) else { return false };
-        let client = link.client;
+        let Some(client) = self.network.client_of(conn) else { return false };
         self.operations += 1;
-        if !link.client_open {
+        if !self.network.is_open(conn) {
             return false;
         }
         let api = api_name(&request);
@@ -436,10 +312,9 @@ impl Env {
         }
         self.note_request(client, RequestKey { conn, corr }, version, &request, false);
         let repeated = self.maybe_duplicate(client, version, &request, latency_us);
-        let now_us = self.now_us;
-        let Some(link) = self.links.get_mut(&conn) else { return repeated };
-        let at = (now_us + latency_us).max(link.to_broker_us + 1);
-        link.to_broker_us = at;
+        let Some(at) = self.network.order_request(conn, self.now_us + latency_us) else {
+            return repeated;
+        };
         self.add_request_to_timeline(client, RequestKey { conn, corr }, &request, Some(at));
         let request = Box::new(request);
         self.queue.push(at, ScheduledEvent::RequestArrives { conn, corr, version, request });
@@ -470,8 +345,10 @@ impl Env {
     pub(crate) fn is_repeatable(&self, client: ClientId, version: i16, request: &Request) -> bool {
         match request {
             // Without a producer id, a duplicate would be appended again.
-            Request::Produce(_) if self.restricted_client == Some(client) => false,
-            Request::Produce(produce) => !self.forgets_producers && !self.is_private(produce),
+            Request::Produce(_) if self.settings.restricted_client == Some(client) => false,
+            Request::Produce(produce) => {
+                !self.settings.forgets_producers && !self.private_partitions.is_target_of(produce)
+            }
             Request::EndTxn(_) | Request::TxnOffsetCommit(_) => is_safe_when_late(request, version),
             _ => false,
         }
@@ -514,9 +391,7 @@ impl Env {
     ) {
         let broker = self.route_now(client, &request);
         let conn = self.connect(client, broker);
-        if let Some(link) = self.links.get_mut(&conn) {
-            link.to_broker_us = self.now_us + delay_us;
-        }
+        self.network.delay_requests(conn, self.now_us + delay_us);
         self.observations.on_request(self.observations.current_op(), RequestKey { conn, corr: 0 });
         self.send(conn, 0, version, request);
     }
@@ -524,17 +399,7 @@ impl Env {
     /// Returns whether this producer id is the first to write to a private partition. A log that
     /// has never held a record does not accept batches out of order (KAFKA-15591).
     pub fn is_first_producer(&mut self, part: PartitionNumber, pid: i64) -> bool {
-        *self.first_producers.entry(part).or_insert(pid) == pid
-    }
-
-    /// Returns whether a Produce request targets a partition that only one client writes to. If
-    /// that client has restarted, a late request would be the first that the log sees from its
-    /// producer id, and would be accepted.
-    pub(crate) fn is_private(&self, request: &ProduceRequest) -> bool {
-        let parts = request.topics.iter().flat_map(|topic| &topic.partitions);
-        parts
-            .into_iter()
-            .any(|(part, _)| self.first_producers.contains_key(&(*part as PartitionNumber)))
+        self.private_partitions.on_write(part, pid) == pid
     }
 
     /// Sends a node's response, which the network may drop or delay.
@@ -551,9 +416,8 @@ impl Env {
         self.observations.on_response_sent(RequestKey { conn, corr }, || code_of(&response));
         self.check_lease(RequestKey { conn, corr }, api, &response);
         let of_old = self.is_stale_response(conn, corr);
-        let Some(link) = self.links.get(&conn) else { return };
-        let client = link.client;
-        if !link.client_open {
+        let Some(client) = self.network.client_of(conn) else { return };
+        if !self.network.is_open(conn) {
             return;
         }
         let scripted = self.scripted_faults.response(api, client);
@@ -571,10 +435,7 @@ impl Env {
         if self.fires(client, Label::ResponseDelayed, Fault::ResponseDelayed) {
             latency_us += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
         }
-        let now_us = self.now_us;
-        let Some(link) = self.links.get_mut(&conn) else { return };
-        let at = (now_us + latency_us).max(link.to_client_us + 1);
-        link.to_client_us = at;
+        let Some(at) = self.network.order_response(conn, self.now_us + latency_us) else { return };
         self.add_response_to_timeline(client, RequestKey { conn, corr }, api, &response, Some(at));
         let response = Box::new(response);
         self.queue.push(
@@ -588,28 +449,25 @@ impl Env {
         if self.break_peer(conn) {
             return;
         }
-        let Some(link) = self.links.get_mut(&conn) else { return };
-        if !link.client_open {
+        let Some(client) = self.network.client_of(conn) else { return };
+        if !self.network.is_open(conn) {
             return;
         }
-        link.client_open = false;
-        let client = link.client;
-        let closed = link.to_broker_us.max(self.now_us) + 1;
-        self.queue.push(closed, ScheduledEvent::ConnClosed { conn });
+        self.close(conn);
         let noticed = self.now_us + self.choices.of(client).between(Label::Latency, 50, 1_000);
         self.queue.push(noticed, ScheduledEvent::ClientDisconnected { client, conn });
     }
 
     /// Breaks the connections of all clients and drops their messages in flight.
     pub(crate) fn disconnect_clients(&mut self) {
-        self.drop_in_flight();
-        for conn in self.links.keys().copied().collect::<Vec<_>>() {
+        self.network.drop_in_flight();
+        for conn in self.network.conns() {
             self.break_link(conn);
         }
     }
 
     pub(crate) fn remove_link(&mut self, conn: ConnId) {
-        self.links.remove(&conn);
+        self.network.remove(conn);
         self.discard_requests(conn);
         self.remove_peer(conn);
     }
@@ -617,14 +475,14 @@ impl Env {
     /// Appends an event to the history and the trace.
     pub fn note(&mut self, client: ClientId, mut event: Event) {
         match &mut event {
-            Event::Fetched(fetch) => fetch.broker = self.responding_broker,
+            Event::Fetched(fetch) => fetch.broker = self.responder.broker,
             Event::Assigned { .. }
             | Event::Held { .. }
             | Event::OffsetSeen { .. }
             | Event::StableRead
             | Event::Listed { .. }
             | Event::Refused { .. }
-                if self.exempts(Exemption::StaleLeader, self.response_is_stale) =>
+                if self.exempts(Exemption::StaleLeader, self.responder.is_stale) =>
             {
                 return;
             }
@@ -725,20 +583,17 @@ impl Env {
 
     /// Allocates a transaction number.
     pub fn next_txn(&mut self) -> TxnNumber {
-        self.next_txn += 1;
-        self.next_txn - 1
+        self.ids.next_txn()
     }
 
     /// Allocates a record id.
     pub fn next_app(&mut self) -> u64 {
-        self.next_app += 1;
-        self.next_app - 1
+        self.ids.next_app()
     }
 
     /// Returns a group offset that has not been committed before.
     pub fn next_offset(&mut self) -> i64 {
-        self.next_offset += 1;
-        self.next_offset - 1
+        self.ids.next_offset()
     }
 
     /// Returns the number of requests that clients have sent.

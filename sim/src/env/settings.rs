@@ -5,23 +5,63 @@ use verdict_core::config::BrokerConfig;
 
 use super::Env;
 use super::reads::ReadModel;
-use crate::history::{Event, Exemption};
+use crate::history::{ClientId, Event, Exemption, History, PartitionNumber};
 
 /// The size of the largest batch with one record that a simulated client writes to the main topic.
 const BYTES_PER_OFFSET_MAX: i64 = 90;
 /// No workload lasts this long.
 const DAY_MS: i64 = 86_400_000;
 
-impl Env {
-    /// Returns the epoch that a new transactional id gets.
-    pub(crate) fn first_epoch(&self) -> i16 {
-        let found = self.history.entries.iter().find_map(|entry| match entry.event {
-            Event::ProducerSettings { first_epoch, .. } => Some(first_epoch),
-            _ => None,
-        });
-        found.expect("the oracles are set up")
-    }
+/// The settings of a world that do not change during a run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WorldSettings {
+    /// The number of partitions of the topic.
+    pub(crate) parts: PartitionNumber,
+    /// Whether producer state expires within the run. A batch that arrives after the expiry counts
+    /// as new (as in KAFKA-7190), so no Produce request may arrive after its sender abandoned it.
+    pub(crate) forgets_producers: bool,
+    /// Whether transactional ids expire within the run.
+    pub(crate) forgets_ids: bool,
+    /// Whether clients send FindCoordinator for groups. `__consumer_offsets` does not exist until
+    /// they do.
+    pub(crate) finds_groups: bool,
+    /// Whether power loss is injected with `durability=os`, where it loses more than a process
+    /// crash does.
+    pub(crate) loses_power: bool,
+    /// The multiplier for the idle time of background clients; 1 in a large world.
+    pub(crate) idle_factor: u64,
+    /// The only client that authenticates.
+    pub(crate) restricted_client: Option<ClientId>,
+}
 
+/// Returns the epoch that a new transactional id gets.
+pub(crate) fn first_epoch(history: &History) -> i16 {
+    let found = history.entries.iter().find_map(|entry| match entry.event {
+        Event::ProducerSettings { first_epoch, .. } => Some(first_epoch),
+        _ => None,
+    });
+    found.expect("the oracles are set up")
+}
+
+pub(crate) fn has_lost_checkpoints(history: &History) -> bool {
+    history.entries.iter().any(|it| matches!(it.event, Event::Damaged { records: false }))
+}
+
+/// Returns whether records were destroyed or a log is still corrupt.
+pub(crate) fn has_lasting_damage(history: &History) -> bool {
+    let mut is_corrupt = false;
+    for entry in &history.entries {
+        match entry.event {
+            Event::Damaged { records: true } => return true,
+            Event::Corrupted { .. } => is_corrupt = true,
+            Event::Restored => is_corrupt = false,
+            _ => {}
+        }
+    }
+    is_corrupt
+}
+
+impl Env {
     /// Derives the settings of the oracles from those of the brokers.
     pub(crate) fn set_up_oracles(&mut self, config: &BrokerConfig) {
         let settings = Event::ProducerSettings {
@@ -42,7 +82,7 @@ impl Env {
         }
         // Without a bucket, a replaced leader serves its old log.
         if !self.is_cluster() || self.has_bucket() {
-            self.reads = ReadModel::new(self.parts.into(), is_compacted);
+            self.reads = ReadModel::new(self.settings.parts.into(), is_compacted);
         }
     }
 
@@ -52,7 +92,7 @@ impl Env {
         let ms = retention_ms.map(|ms| ms.saturating_sub(ahead_ms));
         let bytes = config.log_retention_bytes;
         let min_offsets = (bytes >= 0).then_some(bytes / BYTES_PER_OFFSET_MAX);
-        for part in 0..self.parts {
+        for part in 0..self.settings.parts {
             self.history.push(self.now_us, 0, Event::Retention { part, ms, min_offsets });
         }
     }
@@ -77,27 +117,9 @@ impl Env {
         }
     }
 
-    pub(crate) fn has_lost_checkpoints(&self) -> bool {
-        self.history.entries.iter().any(|it| matches!(it.event, Event::Damaged { records: false }))
-    }
-
     /// Records that the fault model no longer guarantees any particular record.
     pub(crate) fn note_destroyed(&mut self) {
         self.history.push(self.now_us, 0, Event::Damaged { records: true });
         self.reads = ReadModel::default();
-    }
-
-    /// Returns whether records were destroyed or a log is still corrupt.
-    pub(crate) fn has_lasting_damage(&self) -> bool {
-        let mut is_corrupt = false;
-        for entry in &self.history.entries {
-            match entry.event {
-                Event::Damaged { records: true } => return true,
-                Event::Corrupted { .. } => is_corrupt = true,
-                Event::Restored => is_corrupt = false,
-                _ => {}
-            }
-        }
-        is_corrupt
     }
 }

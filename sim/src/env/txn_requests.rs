@@ -14,7 +14,7 @@ use crate::client_requests::TOPIC;
 
 use crate::disk::AgedEpochs;
 use crate::env::Env;
-use crate::history::{ClientId, Event, PartitionNumber, TxnRequestKind};
+use crate::history::{ClientId, Event, History, PartitionNumber, TxnRequestKind};
 
 /// The known transactional ids and the outstanding requests for them.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +26,8 @@ pub(crate) struct TxnRequests {
     /// cluster, the value is the coordinator's partition, and requests that go through another
     /// broker are excluded.
     begun: ChunkMap<(ConnId, u32), Option<PartitionId>>,
+    /// Whether producer epochs have been advanced to near exhaustion.
+    has_aged_epochs: bool,
 }
 
 /// Returns a unique number for an attempt, from its connection and correlation id.
@@ -80,107 +82,81 @@ fn group_number(name: &str) -> Option<u16> {
     name.strip_prefix('g')?.parse().ok()
 }
 
-impl Env {
+impl TxnRequests {
     /// Sets the transactional ids and their numbers.
-    pub(crate) fn with_ids(mut self, ids: impl Iterator<Item = (String, u32)>) -> Self {
-        self.txn_requests.ids = ids.collect();
-        self
+    pub(crate) fn set_ids(&mut self, ids: impl Iterator<Item = (String, u32)>) {
+        self.ids = ids.collect();
     }
 
-    /// Records that an attempt was sent. `beside` marks a duplicate that the client does not know
-    /// about.
-    pub(crate) fn note_request(
+    /// Starts to track an attempt and returns its event, if it is for a known transactional id.
+    fn on_send(
         &mut self,
-        client: ClientId,
         key: RequestKey,
         version: i16,
         request: &Request,
         is_duplicate: bool,
-    ) {
+    ) -> Option<Event> {
         let RequestKey { conn, corr } = key;
-
-        let Some((id, pid, epoch, ask)) = txn_fields(request, version) else { return };
-        let Some(&id) = self.txn_requests.ids.get(id) else { return };
-        self.txn_requests.outstanding.insert((conn, corr));
+        let (id, pid, epoch, ask) = txn_fields(request, version)?;
+        let id = *self.ids.get(id)?;
+        self.outstanding.insert((conn, corr));
         let request = attempt_number(conn, corr);
         let conn = if is_duplicate { 0 } else { conn.0 };
-        let event = Event::TxnAsked { request, conn, id, pid, epoch, ask };
-        self.history.push(self.now_us, client, event);
+        Some(Event::TxnAsked { request, conn, id, pid, epoch, ask })
     }
 
-    /// Records that an attempt was lost before it reached the node.
-    pub(crate) fn note_lost(&mut self, conn: ConnId, corr: u32) {
-        self.trace.update_timeline(|timeline| timeline.mark_lost((conn, corr, false)));
-        if self.txn_requests.outstanding.remove(&(conn, corr)) {
+    fn on_lost(&mut self, history: &mut History, now_us: u64, conn: ConnId, corr: u32) {
+        if self.outstanding.remove(&(conn, corr)) {
             let request = attempt_number(conn, corr);
-            let arrived = false;
-            self.history.push(self.now_us, 0, Event::TxnSettled { request, arrived });
+            history.push(now_us, 0, Event::TxnSettled { request, arrived: false });
         }
     }
 
-    /// Records that the node started to handle an attempt.
-    pub(crate) fn note_begun(&mut self, broker: usize, key: RequestKey, request: &Request) {
-        self.note_static_join(key.conn, request);
-        let coordinated = self.begin_request(broker, key, request);
+    fn on_begin(&mut self, key: RequestKey, coordinated: Option<PartitionId>) {
         let at = (key.conn, key.corr);
-        let counts = coordinated.is_some() || !self.is_cluster();
-        if counts && self.txn_requests.outstanding.contains(&at) {
-            self.txn_requests.begun.insert(at, coordinated);
+        if self.outstanding.contains(&at) {
+            self.begun.insert(at, coordinated);
         }
     }
 
-    /// Records a node crash: each attempt that it had started has either taken effect or never
-    /// will. This does not hold in a cluster, where its commits may still be in flight.
-    pub(crate) fn note_crash(&mut self) {
-        if !self.is_cluster() {
-            self.settle(|_| true);
-        }
-    }
-
-    /// Records a coordinator change: each attempt that the previous coordinator had started has
-    /// either taken effect or never will. The new coordinator's wall clock may differ.
-    pub(crate) fn note_leader_change(&mut self, id: PartitionId) {
-        self.settle(|coordinated| coordinated == Some(id));
-        if self.clocks_differ && self.is_txn_coordinator_partition(id) {
-            self.history.push(self.now_us, 0, Event::ClockJumped);
-        }
-    }
-
-    fn settle(&mut self, is_over: impl Fn(Option<PartitionId>) -> bool) {
-        let begun = core::mem::take(&mut self.txn_requests.begun).into_iter();
+    fn settle(
+        &mut self,
+        history: &mut History,
+        now_us: u64,
+        is_over: impl Fn(Option<PartitionId>) -> bool,
+    ) {
+        let begun = core::mem::take(&mut self.begun).into_iter();
         let (over, left): (ChunkMap<_, _>, _) = begun.partition(|(_, of)| is_over(*of));
-        self.txn_requests.begun = left;
+        self.begun = left;
         for (conn, corr) in over.into_keys() {
             let request = attempt_number(conn, corr);
             let arrived = true;
-            self.history.push(self.now_us, 0, Event::TxnSettled { request, arrived });
+            history.push(now_us, 0, Event::TxnSettled { request, arrived });
         }
     }
 
     /// Records the producer epochs that were advanced.
-    pub(crate) fn note_aged(&mut self, aged: AgedEpochs) {
+    pub(crate) fn on_aged(&mut self, history: &mut History, now_us: u64, aged: AgedEpochs) {
         self.has_aged_epochs = true;
         for (id, moved) in aged {
-            if let (Some(&id), Some((pid, epoch))) = (self.txn_requests.ids.get(&id), moved) {
-                self.history.push(self.now_us, 0, Event::EpochMoved { id, pid, epoch });
+            if let (Some(&id), Some((pid, epoch))) = (self.ids.get(&id), moved) {
+                history.push(now_us, 0, Event::EpochMoved { id, pid, epoch });
             }
         }
     }
 
-    /// Records that `transaction.version` may have this level from now on.
-    pub fn note_level(&mut self, level: i16) {
-        self.history.push(self.now_us, 0, Event::Level { level });
-    }
-
-    /// Records the response to an attempt.
-    pub(crate) fn note_response(
+    /// Records the response to an attempt. `of_old` marks a response from a stale leader.
+    pub(crate) fn on_response(
         &mut self,
+        history: &mut History,
+        now_us: u64,
         client: ClientId,
-        conn: ConnId,
-        corr: u32,
+        key: RequestKey,
         response: &Response,
+        of_old: bool,
     ) {
-        if !self.txn_requests.outstanding.remove(&(conn, corr)) {
+        let RequestKey { conn, corr } = key;
+        if !self.outstanding.remove(&(conn, corr)) {
             return;
         }
         let (pid, epoch) = match response {
@@ -197,7 +173,7 @@ impl Env {
         let request = attempt_number(conn, corr);
         let code = code_of(response);
         if code == 0 {
-            self.txn_requests.begun.remove(&(conn, corr));
+            self.begun.remove(&(conn, corr));
         }
         let error = ErrorCode::from(code);
         let member = matches!(
@@ -208,10 +184,68 @@ impl Env {
                 | ErrorCode::FencedInstanceId
         );
         if member || matches!(error, ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced) {
-            self.history.push(self.now_us, client, Event::Fenced { member });
+            history.push(now_us, client, Event::Fenced { member });
         }
-        let of_old = self.is_response_stale();
         let event = Event::TxnAnswered { request, code, pid, epoch, of_old };
-        self.history.push(self.now_us, client, event);
+        history.push(now_us, client, event);
+    }
+
+    pub(crate) const fn has_aged_epochs(&self) -> bool {
+        self.has_aged_epochs
+    }
+}
+
+impl Env {
+    /// Records that an attempt was sent. `beside` marks a duplicate that the client does not know
+    /// about.
+    pub(crate) fn note_request(
+        &mut self,
+        client: ClientId,
+        key: RequestKey,
+        version: i16,
+        request: &Request,
+        is_duplicate: bool,
+    ) {
+        if let Some(event) = self.txn_requests.on_send(key, version, request, is_duplicate) {
+            self.history.push(self.now_us, client, event);
+        }
+    }
+
+    /// Records that an attempt was lost before it reached the node.
+    pub(crate) fn note_lost(&mut self, conn: ConnId, corr: u32) {
+        self.trace.update_timeline(|timeline| timeline.mark_lost((conn, corr, false)));
+        self.txn_requests.on_lost(&mut self.history, self.now_us, conn, corr);
+    }
+
+    /// Records that the node started to handle an attempt.
+    pub(crate) fn note_begun(&mut self, broker: usize, key: RequestKey, request: &Request) {
+        self.note_static_join(key.conn, request);
+        let coordinated = self.begin_request(broker, key, request);
+        if coordinated.is_some() || !self.is_cluster() {
+            self.txn_requests.on_begin(key, coordinated);
+        }
+    }
+
+    /// Records a node crash: each attempt that it had started has either taken effect or never
+    /// will. This does not hold in a cluster, where its commits may still be in flight.
+    pub(crate) fn note_crash(&mut self) {
+        if !self.is_cluster() {
+            self.txn_requests.settle(&mut self.history, self.now_us, |_| true);
+        }
+    }
+
+    /// Records a coordinator change: each attempt that the previous coordinator had started has
+    /// either taken effect or never will. The new coordinator's wall clock may differ.
+    pub(crate) fn note_leader_change(&mut self, id: PartitionId) {
+        self.txn_requests
+            .settle(&mut self.history, self.now_us, |coordinated| coordinated == Some(id));
+        if self.clocks_differ && self.is_txn_coordinator_partition(id) {
+            self.history.push(self.now_us, 0, Event::ClockJumped);
+        }
+    }
+
+    /// Records that `transaction.version` may have this level from now on.
+    pub fn note_level(&mut self, level: i16) {
+        self.history.push(self.now_us, 0, Event::Level { level });
     }
 }

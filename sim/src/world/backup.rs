@@ -132,7 +132,7 @@ impl World {
     pub(super) fn run_with_backups(&mut self) {
         // A power loss rolls back the history, and a cluster without a bucket has nothing to copy.
         let is_supported =
-            !self.env.loses_power && (self.env.cluster.is_none() || self.env.has_bucket());
+            !self.env.settings.loses_power && (self.env.cluster.is_none() || self.env.has_bucket());
         if !is_supported || self.env.choices.below(Label::Backup, WORLDS_PER_BACKUP) != 1 {
             return;
         }
@@ -247,7 +247,7 @@ impl World {
     ) -> Result<Vec<Event>, BackupError> {
         let config = self.brokers[0].config().clone();
         let wall_ms = self.brokers[0].wall_ms(&self.env);
-        let parts = self.env.parts;
+        let parts = self.env.settings.parts;
         let has_bucket = self.env.has_bucket();
         let world = RefCell::new(self);
         let backups = &mut bucket_io(target);

@@ -38,7 +38,7 @@ impl World {
     }
 
     pub(crate) fn serves_every_partition(&self) -> bool {
-        self.snapshot(None).partitions.len() == usize::from(self.env.parts)
+        self.snapshot(None).partitions.len() == usize::from(self.env.settings.parts)
     }
 
     /// Takes the snapshots for the points that have been reached.
@@ -58,7 +58,7 @@ impl World {
         let snapshot = self.snapshot(None);
         let timeout_us = u64::try_from(self.timeout_ms).unwrap_or(0) * 1_000;
         let is_late = self.env.now_us > self.phase_began_us + timeout_us + SETTLE_US;
-        if !is_late && !snapshot.is_settled(self.env.parts) {
+        if !is_late && !snapshot.is_settled(self.env.settings.parts) {
             return false;
         }
         let ends = self.env.observations.points.iter_mut().filter(|it| it.point == CheckPoint::End);

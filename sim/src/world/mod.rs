@@ -52,6 +52,7 @@ use crate::env::cluster::bucket::ArrivedBucketOp;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::long_outage::LongOutage;
 use crate::env::scripted_faults::ScriptedFaults;
+use crate::env::settings::WorldSettings;
 use crate::history::Exemption;
 use crate::history::{ClientId, Event, History};
 use crate::marks;
@@ -189,18 +190,19 @@ impl World {
         }
         let restricted_client =
             clients.iter().position(|client| matches!(client, Client::Guest(_)));
-        let mut env = Env::new(choices, plan.profile, trace, scripted_faults)
-            .with_producer_expiry(plan.forgets_producers)
-            .with_forgotten_ids(forgets_ids)
-            .with_coordinator_lookup(plan.late_groups)
-            .with_ids(clients.iter().filter_map(Client::transactional_id))
-            .with_aged_epochs(plan.ages_epochs)
-            .with_checkpoint_loss_rate_with_hole(plan.holes_rot)
-            .with_parts(plan.parts)
-            .with_power_losses(plan.loses_power)
-            .with_idle_factor(plan.leisure)
-            .with_cluster(cluster)
-            .with_restricted_client(restricted_client.map(|at| at as ClientId));
+        let settings = WorldSettings {
+            parts: plan.parts,
+            forgets_producers: plan.forgets_producers,
+            forgets_ids,
+            finds_groups: plan.late_groups,
+            loses_power: plan.loses_power,
+            idle_factor: plan.leisure,
+            restricted_client: restricted_client.map(|at| at as ClientId),
+        };
+        let mut env = Env::new(settings, cluster, choices, plan.profile, trace, scripted_faults);
+        env.txn_requests.set_ids(clients.iter().filter_map(Client::transactional_id));
+        env.epochs_to_age = plan.ages_epochs;
+        env.checkpoint_loss_rate_with_hole = plan.holes_rot;
         env.set_up_oracles(&config);
         Ok(Self {
             env,
@@ -256,7 +258,7 @@ impl World {
         self.pace_faults();
         self.env.trace.update_timeline(|timeline| {
             let roles: Vec<_> = self.clients.iter().map(Client::role).collect();
-            timeline.begin(&roles, self.brokers.len(), self.env.parts);
+            timeline.begin(&roles, self.brokers.len(), self.env.settings.parts);
         });
         for broker in &mut self.brokers {
             broker.start(&mut self.env);
@@ -353,12 +355,12 @@ impl World {
             ScheduledEvent::ClientDisconnected { client, conn } => {
                 self.clients[usize::from(client)].on_disconnect(env, conn);
             }
-            ScheduledEvent::ResponseArrives { conn, corr, .. } if env.is_dead(conn) => {
+            ScheduledEvent::ResponseArrives { conn, corr, .. } if env.network.is_dead(conn) => {
                 env.trace.update_timeline(|timeline| timeline.mark_lost((conn, corr, true)));
             }
             ScheduledEvent::ResponseArrives { client, conn, corr, api, of_old, response } => {
                 if !env.handle_lookup_response(conn, &response) {
-                    env.response_is_stale = of_old;
+                    env.responder.is_stale = of_old;
                     self.deliver_response(client, RequestKey { conn, corr }, api, *response);
                 }
             }
@@ -443,14 +445,15 @@ impl World {
     ) {
         let RequestKey { conn, corr } = key;
         let env = &mut self.env;
-        env.responding_broker = env.broker_of(conn);
+        env.responder.broker = env.broker_of(conn);
         env.trace.update_timeline(|timeline| timeline.mark_arrived(env.now_us, (conn, corr, true)));
         env.trace.event(env.now_us, TraceEventKind::Net, [client.into(), conn.0, corr.into(), 0]);
         env.trace_line(client, || format!("< {api} code {}", crate::clients::code_of(&response)));
-        env.note_response(client, conn, corr, &response);
+        let of_old = env.is_response_stale();
+        env.txn_requests.on_response(&mut env.history, env.now_us, client, key, &response, of_old);
         env.observations.on_response_received(key, || crate::clients::code_of(&response));
         self.clients[usize::from(client)].on_response(env, conn, corr, response);
-        env.response_is_stale = false;
+        env.responder.is_stale = false;
     }
 
     pub(crate) fn has_started_clients(&self) -> bool {
@@ -495,7 +498,7 @@ impl World {
                 if !self.env.profile.pacing.is_enabled() {
                     self.env.long_outage = LongOutage::Allowed;
                 }
-                if self.env.loses_power {
+                if self.env.settings.loses_power {
                     // The clients rely on the topic, so make it durable before they start.
                     self.brokers[0].write_back();
                 }

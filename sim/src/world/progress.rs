@@ -95,14 +95,15 @@ impl World {
             _ => false,
         };
         // Producer state expires only after a long sleep.
-        let has_enough = (progress.commits >= pacing.commits && !self.env.forgets_producers)
+        let has_enough = (progress.commits >= pacing.commits
+            && !self.env.settings.forgets_producers)
             || self.producers_done();
         let events = progress.events_to_commit.map_or(0, |before| self.events_processed - before);
         // Leases and takeovers add events to the same work.
         let events = if self.env.has_bucket() { events / 3 } else { events };
         let has_spent =
             |budgets: u64| pacing.events > 0 && events > budgets * u64::from(pacing.events);
-        let may_end = has_enough || (has_spent(1) && !self.env.forgets_producers);
+        let may_end = has_enough || (has_spent(1) && !self.env.settings.forgets_producers);
         self.env.now_us > self.work_us + OVERTIME_US
             || has_spent(5)
             || (may_end && !self.clients.iter().any(needs_time))

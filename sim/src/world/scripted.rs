@@ -101,7 +101,7 @@ impl World {
         let id = self.clients.len() as ClientId;
         let mut instance = original.new_instance(id).ok_or(NOT_TRANSACTIONAL)?;
         let has_output = self.clients.iter().any(|it| matches!(it, Client::Member(_)));
-        for part in 0..self.env.parts - u16::from(has_output) {
+        for part in 0..self.env.settings.parts - u16::from(has_output) {
             instance.enqueue(&mut self.env, ClientOp::Send { part, count: 1 })?;
         }
         instance.enqueue(&mut self.env, ClientOp::Commit)?;
@@ -125,7 +125,7 @@ impl World {
     }
 
     pub(crate) fn held_requests(&self) -> impl Iterator<Item = usize> {
-        self.env.held_requests()
+        self.env.held_requests.numbers()
     }
 
     /// Returns whether a broker has changes that are not durable yet.

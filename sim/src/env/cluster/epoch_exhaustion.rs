@@ -47,6 +47,6 @@ impl Env {
             let text = format!("producer epochs in {id:?} are advanced to near exhaustion");
             self.trace.line(self.now_us, "world", &text);
         }
-        self.note_aged(aged);
+        self.txn_requests.on_aged(&mut self.history, self.now_us, aged);
     }
 }

@@ -52,8 +52,8 @@ impl Broker {
                 entropy: self.config.entropy.rotate_left(64),
                 ..self.config.clone()
             };
-            let events =
-                shadow_recovery::take_over(&config, bucket, wall_ms, env.parts).into_iter();
+            let events = shadow_recovery::take_over(&config, bucket, wall_ms, env.settings.parts)
+                .into_iter();
             for event in events.filter(|event| matches!(event, Event::Unrecovered { .. })) {
                 env.history.push(env.now_us, 0, event);
             }

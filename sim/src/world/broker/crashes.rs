@@ -153,7 +153,7 @@ impl Broker {
     /// In those worlds the partial state left by one crash affects the next: recovery may read data
     /// without making it durable, or reuse a name or number that was lost.
     pub(super) fn maybe_crash_in_window(&mut self, env: &mut Env, window: CrashWindow) {
-        let can_crash = env.loses_power && env.profile.rate(Fault::Crash) > 0;
+        let can_crash = env.settings.loses_power && env.profile.rate(Fault::Crash) > 0;
         if !can_crash || self.inputs_until_crash.is_some() {
             return;
         }
@@ -188,7 +188,7 @@ impl Broker {
         let faults = env.profile.on().next().is_some();
         let is_due = core::mem::take(&mut self.loses_power_next);
         let loses = faults && (env.choices.below(Label::Death, 3) == 2 || is_due);
-        if !(env.loses_power && (loses || self.disk.has_failed_sync())) {
+        if !(env.settings.loses_power && (loses || self.disk.has_failed_sync())) {
             return self.disk.kill(&mut env.choices);
         }
         self.trace_heading(env, StepKind::Fault, || {
@@ -201,7 +201,7 @@ impl Broker {
 
     /// Records when turns were created, in worlds where that determines what a power loss discards.
     pub(super) fn track_turns(&mut self, env: &mut Env) {
-        let Some(node) = self.node.as_ref().filter(|_| env.loses_power) else { return };
+        let Some(node) = self.node.as_ref().filter(|_| env.settings.loses_power) else { return };
         if let Some(event) = self.turn_tracker.observe(self.incarnation, env.now_us, node) {
             self.trace_line(env, || format!("{event:?}"));
             env.history.push(env.now_us, 0, event);

@@ -7,6 +7,7 @@ use super::{Broker, ShutdownState};
 use crate::choices::{Choices, Fault, Label};
 use crate::clients::TOPIC;
 use crate::env::Env;
+use crate::env::settings::{has_lasting_damage, has_lost_checkpoints};
 
 use crate::env::scripted_faults::{DiskDamage, FaultAction};
 use crate::history::Event;
@@ -47,13 +48,13 @@ impl Broker {
                 "producer epochs on disk are advanced to near exhaustion".to_owned()
             });
             let aged = self.disk.age_epochs(&mut env.choices);
-            env.note_aged(aged);
+            env.txn_requests.on_aged(&mut env.history, env.now_us, aged);
         }
         let rate = env.profile.rate(Fault::CheckpointLost);
         let rate =
             if self.disk.has_hole() { rate.max(env.checkpoint_loss_rate_with_hole) } else { rate };
         // Without a checkpoint, recovery replays the whole journal, which has the unedited epochs.
-        if !env.has_aged_epochs && env.choices.chance(Label::CheckpointLost, rate) {
+        if !env.txn_requests.has_aged_epochs() && env.choices.chance(Label::CheckpointLost, rate) {
             let both = self.disk.lose_checkpoints(&mut env.choices);
             let what = if both { "both checkpoint files are" } else { "one checkpoint file is" };
             self.trace_notable(env, StepKind::Fault, || format!("disk fault: {what} lost"));
@@ -76,7 +77,7 @@ impl Broker {
             }
             env.profile.set(Fault::Rot, 0);
         }
-        if !self.is_clustered() && !self.disk.has_checkpoint() && env.has_lasting_damage() {
+        if !self.is_clustered() && !self.disk.has_checkpoint() && has_lasting_damage(&env.history) {
             env.note_destroyed();
         }
     }
@@ -91,7 +92,7 @@ impl Broker {
     /// Recovery without a checkpoint may fail if batches were written directly or a compaction was
     /// interrupted (`docs/fault-model.md`).
     pub(super) fn may_fail_to_recover(&self, env: &Env) -> bool {
-        if self.ready || self.disk.has_checkpoint() || !env.has_lost_checkpoints() {
+        if self.ready || self.disk.has_checkpoint() || !has_lost_checkpoints(&env.history) {
             return false;
         }
         let is_compacting =

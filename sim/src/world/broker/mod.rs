@@ -560,13 +560,19 @@ impl Broker {
     fn run_shadow_recovery(&self, env: &mut Env) {
         let wall_ms = self.now(env).wall_ms;
         let events = match (env.bucket(), &env.cluster) {
-            (Some(bucket), _) => {
-                shadow_recovery::take_over(&self.config, bucket.clone(), wall_ms, env.parts)
-            }
-            (_, Some(cluster)) => {
-                shadow_recovery::lead(&self.config, cluster.committed(), wall_ms, env.parts)
-            }
-            _ => shadow_recovery::recover(&self.config, &self.disk, wall_ms, env.parts),
+            (Some(bucket), _) => shadow_recovery::take_over(
+                &self.config,
+                bucket.clone(),
+                wall_ms,
+                env.settings.parts,
+            ),
+            (_, Some(cluster)) => shadow_recovery::lead(
+                &self.config,
+                cluster.committed(),
+                wall_ms,
+                env.settings.parts,
+            ),
+            _ => shadow_recovery::recover(&self.config, &self.disk, wall_ms, env.settings.parts),
         };
         let has_failed = events.iter().any(|event| matches!(event, Event::Unrecovered { .. }));
         let is_expected = has_failed && !self.is_clustered() && self.may_fail_to_recover(env);

@@ -50,8 +50,8 @@ impl Broker {
         request: Box<Request>,
     ) {
         let late_produce = matches!(&*request, Request::Produce(produce)
-            if env.forgets_producers || env.is_private(produce));
-        if env.is_dead(conn) {
+            if env.settings.forgets_producers || env.private_partitions.is_target_of(produce));
+        if env.network.is_dead(conn) {
             return env.note_lost(conn, corr);
         }
         if env.was_reset(conn) && (late_produce || !is_safe_when_late(&request, version)) {

@@ -35,6 +35,7 @@ use self::harness::BrokerHarness;
 use super::{Env, RunPhase, World};
 use crate::choices::{Choices, Label};
 use crate::clients::{Client, ConformanceClient};
+use crate::env::settings::has_lasting_damage;
 use crate::history::{ClientId, Event};
 
 /// The description of a failed check.
@@ -160,7 +161,7 @@ impl World {
         self.env.epochs_to_age = false;
         // Drop the other clients' messages, so that the oracles do not check responses that arrive
         // days later.
-        self.env.drop_in_flight();
+        self.env.network.drop_in_flight();
         let (component_checks, checks): (Vec<u32>, _) =
             checks.iter().partition(|check| **check >= FIRST_COMPONENT_CHECK);
         let result = self
@@ -178,7 +179,7 @@ impl World {
         if checks.is_empty() {
             return Ok(());
         }
-        if self.env.has_lasting_damage() {
+        if has_lasting_damage(&self.env.history) {
             let text =
                 || "conformance checks are skipped, because records were destroyed".to_owned();
             self.env.trace_line(0, text);

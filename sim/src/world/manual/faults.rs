@@ -100,7 +100,7 @@ impl World {
     pub(super) fn check_repeatable(&self, position: QueuePosition) -> Result<(), StepError> {
         let is_repeatable = match self.env.queue.get(position.slot) {
             ScheduledEvent::RequestArrives { conn, version, request, .. } => {
-                self.env.client_of(*conn).is_some_and(|client| {
+                self.env.network.client_of(*conn).is_some_and(|client| {
                     matches!(self.clients[usize::from(client)], Client::Producer(_))
                         && self.env.is_repeatable(client, *version, request)
                 })
@@ -127,7 +127,8 @@ impl World {
             }
             &mut ScheduledEvent::RequestArrives { conn, corr, version, ref request } => {
                 let request = request.clone();
-                let client = self.env.client_of(conn).expect("a repeatable request has a client");
+                let client =
+                    self.env.network.client_of(conn).expect("a repeatable request has a client");
                 if let Client::Producer(producer) = &mut self.clients[usize::from(client)] {
                     producer.note_duplicate(conn, corr);
                 }
@@ -168,7 +169,7 @@ impl World {
     /// Queues an operation of a producer.
     pub(crate) fn enqueue_op(&mut self, name: &str, op: ClientOp) -> Result<(), StepError> {
         if let ClientOp::Send { part, .. } = op
-            && part >= self.env.parts
+            && part >= self.env.settings.parts
         {
             return Err(StepError::UnknownPartition(part));
         }

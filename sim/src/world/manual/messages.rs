@@ -163,7 +163,7 @@ impl World {
                 let from = match self.env.peer_sender(*conn) {
                     Some(_) if is_minor(api) => return None,
                     Some(broker) => broker_name(broker),
-                    None => self.client_name(self.env.client_of(*conn)?, api)?,
+                    None => self.client_name(self.env.network.client_of(*conn)?, api)?,
                 };
                 let MessageLabel { text, detail, .. } = plain_request_label(request);
                 // Keep the producer ID, the epoch and the sequence number. The text has the rest.

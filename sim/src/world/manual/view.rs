@@ -132,7 +132,9 @@ impl World {
             brokers: self.brokers.iter().map(broker_view).collect(),
             clients: clients.collect(),
             transactions: self.brokers.iter().flat_map(|it| self.transactions_of(it)).collect(),
-            partitions: (0..self.env.parts).map(|part| self.partition_view(part)).collect(),
+            partitions: (0..self.env.settings.parts)
+                .map(|part| self.partition_view(part))
+                .collect(),
             messages: messages.collect(),
             consumed: consumed.map(|record| record.app).collect(),
         }

@@ -14,6 +14,7 @@ use super::CheckResult;
 use crate::choices::{Choices, Label};
 use crate::client_requests::TOPIC;
 use crate::clients::Client;
+use crate::env::settings::first_epoch;
 use crate::history::{Event, OpOutcome, PartitionNumber};
 use crate::trace::TraceEventKind;
 use crate::world::World;
@@ -189,7 +190,7 @@ impl World {
         if let Some(crashed) = env.choices.below(Label::Days, 2 * count).checked_sub(count) {
             let broker = &mut self.brokers[crashed as usize];
             // That crash would be a power loss, which may discard the writes that are checked next.
-            if !(env.loses_power && broker.disk.has_failed_sync()) {
+            if !(env.settings.loses_power && broker.disk.has_failed_sync()) {
                 broker.crash(env, 10_000);
             }
         }
@@ -201,7 +202,7 @@ impl World {
 
     fn knows_id(&self, id: &str) -> bool {
         // An id has this epoch until its first record is written, and a restart then forgets it.
-        let unwritten = self.env.first_epoch() - 1;
+        let unwritten = first_epoch(&self.env.history) - 1;
         self.working_nodes()
             .any(|(_, node)| node.txn().describe(id).is_ok_and(|it| it.producer_epoch != unwritten))
     }

@@ -11,6 +11,7 @@ use super::{CheckResult, TIMEOUT_US};
 use crate::client_requests::SIDE_TOPIC;
 use crate::disk::BYSTANDER;
 use crate::env::cluster::bucket::SimBucket;
+use crate::env::settings::has_lost_checkpoints;
 use crate::history::Exemption;
 use crate::marks;
 use crate::world::World;
@@ -106,8 +107,8 @@ impl World {
         for (index, node) in self.working_nodes() {
             let broker = &self.brokers[index];
             let allowed = Leftovers {
-                directories: self.env.loses_power,
-                directories_of_deleted_topic: self.env.has_lost_checkpoints(),
+                directories: self.env.settings.loses_power,
+                directories_of_deleted_topic: has_lost_checkpoints(&self.env.history),
                 snapshots: broker.incarnation > 1,
             };
             let files = unneeded_files(node, broker, allowed).into_iter();

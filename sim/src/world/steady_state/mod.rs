@@ -10,6 +10,7 @@ use super::{RunPhase, World};
 use crate::choices::{Fault, FaultProfile};
 use crate::clients::Client;
 use crate::env::event_queue::ScheduledEvent;
+use crate::env::settings::has_lasting_damage;
 use crate::history::Event;
 
 /// The time within which a state must be reached. It exceeds all timeouts of a random world, and
@@ -38,7 +39,7 @@ impl World {
     /// Runs this world's checks, unless the run is stuck or durable data was destroyed.
     pub(super) fn check_steady_state(&mut self) {
         let SteadyStateChecks { days, leaks } = self.steady_state;
-        if !(days || leaks) || self.is_stuck || self.env.has_lasting_damage() {
+        if !(days || leaks) || self.is_stuck || has_lasting_damage(&self.env.history) {
             return;
         }
         self.enter(RunPhase::SteadyState);

@@ -1,0 +1,55 @@
+//! The state that the clients share, so that the oracles can tell their writes apart.
+
+use verdict_collections::ChunkMap;
+use verdict_core::wire::ProduceRequest;
+
+use crate::history::{PartitionNumber, TxnNumber};
+
+/// Allocates numbers that are unique across all clients, starting with 1.
+#[derive(Clone, Debug, Default)]
+pub(super) struct IdAllocator {
+    last_txn: TxnNumber,
+    last_app: u64,
+    last_offset: i64,
+}
+
+impl IdAllocator {
+    pub(super) fn next_txn(&mut self) -> TxnNumber {
+        self.last_txn += 1;
+        self.last_txn
+    }
+
+    pub(super) fn next_app(&mut self) -> u64 {
+        self.last_app += 1;
+        self.last_app
+    }
+
+    pub(super) fn next_offset(&mut self) -> i64 {
+        self.last_offset += 1;
+        self.last_offset
+    }
+}
+
+/// The partitions that only one client writes to.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PrivatePartitions {
+    /// The first producer id that wrote to each partition.
+    first_producers: ChunkMap<PartitionNumber, i64>,
+}
+
+impl PrivatePartitions {
+    /// Records a write, and returns the first producer id that wrote to the partition.
+    pub(super) fn on_write(&mut self, part: PartitionNumber, pid: i64) -> i64 {
+        *self.first_producers.entry(part).or_insert(pid)
+    }
+
+    /// Returns whether a Produce request targets a partition that only one client writes to. If
+    /// that client has restarted, a late request would be the first that the log sees from its
+    /// producer id, and would be accepted.
+    pub(crate) fn is_target_of(&self, request: &ProduceRequest) -> bool {
+        let parts = request.topics.iter().flat_map(|topic| &topic.partitions);
+        parts
+            .into_iter()
+            .any(|(part, _)| self.first_producers.contains_key(&(*part as PartitionNumber)))
+    }
+}

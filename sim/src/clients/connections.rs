@@ -187,7 +187,10 @@ impl<K> ClientSession<K> {
     /// Invalidates the cached leader or coordinator of a call, so that the next attempt looks it up
     /// again.
     pub(super) fn invalidate_route(&self, env: &mut Env, call: &ClientCall<K>) {
-        env.invalidate_route_for(self.client, &call.request);
+        if let Some(cluster) = &mut env.cluster {
+            let broker = cluster.route_now(self.client, &call.request);
+            cluster.invalidate_routes(self.client, broker);
+        }
     }
 
     /// Handles a closed connection by marking its in-flight calls for retry.
@@ -196,7 +199,9 @@ impl<K> ClientSession<K> {
             return;
         };
         self.conns.remove(&broker);
-        env.invalidate_routes(self.client, broker);
+        if let Some(cluster) = &mut env.cluster {
+            cluster.invalidate_routes(self.client, broker);
+        }
         if !self.late_arrivals {
             env.reset(conn);
         }

@@ -173,7 +173,9 @@ impl SimpleConsumer {
             return self.schedule_next(env);
         }
         if let Some(node) = preferred_read_replica(&response) {
-            env.prefer_read_replica(self.client, part, node);
+            if let Some(cluster) = &mut env.cluster {
+                cluster.prefer_read_replica(self.client, part, node);
+            }
             return self.schedule_next(env);
         }
         let from = self.positions[at];

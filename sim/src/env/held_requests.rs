@@ -64,11 +64,6 @@ impl Env {
         self.held_requests.push(held);
     }
 
-    pub(super) fn hold_peer_request(&mut self, conn: ConnId, version: i16, request: Box<Request>) {
-        let route = HeldRoute::Peer(self.peer_request(conn));
-        self.hold(HeldRequest { route, key: RequestKey { conn, corr: 0 }, version, request });
-    }
-
     /// Delivers a held request. Its sender ignores the response.
     pub(crate) fn release(&mut self, number: usize) -> Result<(), &'static str> {
         let held = self.held_requests.take(number);
@@ -81,7 +76,7 @@ impl Env {
                 self.note_request(client, RequestKey { conn, corr: 0 }, version, &request, true);
                 conn
             }
-            HeldRoute::Peer(peer) => self.reopen_peer(peer),
+            HeldRoute::Peer(peer) => self.cluster_mut().peers.reopen(peer),
         };
         self.held_requests.on_release(conn);
         self.observations.on_release(key, RequestKey { conn, corr: 0 });

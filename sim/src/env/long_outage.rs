@@ -1,7 +1,7 @@
 //! Extends one outage of a run to a duration with a heavy tail, so that retry limits and backoffs
 //! are reached.
 
-use super::Env;
+use super::scheduler::Scheduler;
 use crate::choices::{Choices, Fault, Label};
 
 /// The shortest long outage. It exceeds the leases and the transaction and session timeouts.
@@ -19,23 +19,23 @@ pub(crate) enum LongOutage {
     Drawn { from_us: u64, until_us: u64 },
 }
 
-impl Env {
+impl Scheduler<'_> {
     /// Decides whether the outage that begins now is the long one, and returns its duration.
     pub(crate) fn draw_long_outage(&mut self) -> Option<u64> {
-        if self.long_outage != LongOutage::Allowed
-            || !self.choices.chance(Label::LongOutage, self.profile.rate(Fault::LongOutage))
+        if *self.long_outage != LongOutage::Allowed
+            || !self.fires(Label::LongOutage, Fault::LongOutage)
         {
             return None;
         }
         // Brokers poll a bucket even when they are idle, which makes time expensive to simulate.
-        let (odds, doublings_max) = if self.has_bucket() { (2, 8) } else { (3, 10) };
+        let (odds, doublings_max) = if self.has_bucket { (2, 8) } else { (3, 10) };
         let mut doublings = 0;
         while doublings < doublings_max && self.choices.below(Label::OutageLength, odds) > 0 {
             doublings += 1;
         }
         let least_ms = (SHORTEST_US / 1_000) << doublings;
         let us = self.choices.between(Label::OutageLength, least_ms, 2 * least_ms) * 1_000;
-        self.long_outage = LongOutage::Drawn { from_us: self.now_us, until_us: self.now_us + us };
+        *self.long_outage = LongOutage::Drawn { from_us: self.now_us, until_us: self.now_us + us };
         if self.trace.wants_lines() {
             let text = format!("the next outage lasts {} s", us / 1_000_000);
             self.trace.line(self.now_us, "world", &text);

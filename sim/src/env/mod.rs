@@ -8,6 +8,7 @@ mod held_requests;
 pub(crate) mod long_outage;
 pub(crate) mod observations;
 pub(crate) mod reads;
+mod scheduler;
 pub mod scripted_faults;
 pub(crate) mod settings;
 pub(crate) mod snapshot;
@@ -230,7 +231,7 @@ impl Env {
     /// Returns the broker at the other end of a connection.
     pub(crate) fn broker_of(&self, conn: ConnId) -> usize {
         let of_client = self.network.broker_of(conn);
-        of_client.or_else(|| self.peer_broker(conn)).unwrap_or(0)
+        of_client.or_else(|| self.peer(conn).map(|peer| peer.to)).unwrap_or(0)
     }
 
     /// Returns whether the brokers are clustered.
@@ -253,8 +254,8 @@ impl Env {
     }
 
     pub(crate) fn was_reset(&self, conn: ConnId) -> bool {
-        if let Some(gave_up) = self.peer_gave_up(conn) {
-            return gave_up && !self.held_requests.is_released(conn);
+        if let Some(peer) = self.peer(conn) {
+            return peer.given_up && !self.held_requests.is_released(conn);
         }
         self.network.was_reset(conn)
     }
@@ -366,7 +367,7 @@ impl Env {
         self.trace_line(client, || {
             format!("  {api} is duplicated, the copy arrives in {delay_us} us")
         });
-        let broker = self.route_now(client, request);
+        let broker = self.cluster.as_ref().map_or(0, |cluster| cluster.route_now(client, request));
         let conn = self.connect(client, broker);
         self.note_request(client, RequestKey { conn, corr: 0 }, version, request, true);
         self.add_request_to_timeline(
@@ -389,7 +390,7 @@ impl Env {
         request: Request,
         delay_us: u64,
     ) {
-        let broker = self.route_now(client, &request);
+        let broker = self.cluster.as_ref().map_or(0, |cluster| cluster.route_now(client, &request));
         let conn = self.connect(client, broker);
         self.network.delay_requests(conn, self.now_us + delay_us);
         self.observations.on_request(self.observations.current_op(), RequestKey { conn, corr: 0 });
@@ -410,12 +411,16 @@ impl Env {
         api: &'static str,
         response: Response,
     ) {
-        if self.respond_to_peer(conn, api, &response) {
+        if self.peer(conn).is_some() {
+            self.with_cluster(|cluster, scheduler| {
+                cluster.peers.respond(scheduler, conn, api, &response);
+            });
             return;
         }
         self.observations.on_response_sent(RequestKey { conn, corr }, || code_of(&response));
         self.check_lease(RequestKey { conn, corr }, api, &response);
-        let of_old = self.is_stale_response(conn, corr);
+        let of_old =
+            self.cluster.as_mut().is_some_and(|cluster| cluster.is_stale_response(conn, corr));
         let Some(client) = self.network.client_of(conn) else { return };
         if !self.network.is_open(conn) {
             return;
@@ -468,8 +473,9 @@ impl Env {
 
     pub(crate) fn remove_link(&mut self, conn: ConnId) {
         self.network.remove(conn);
-        self.discard_requests(conn);
-        self.remove_peer(conn);
+        if let Some(cluster) = &mut self.cluster {
+            cluster.on_conn_closed(conn);
+        }
     }
 
     /// Appends an event to the history and the trace.

@@ -220,7 +220,10 @@ impl Env {
     /// Records that the node started to handle an attempt.
     pub(crate) fn note_begun(&mut self, broker: usize, key: RequestKey, request: &Request) {
         self.note_static_join(key.conn, request);
-        let coordinated = self.begin_request(broker, key, request);
+        let coordinated = match &mut self.cluster {
+            Some(cluster) => cluster.begin_request(self.now_us, broker, key, request),
+            None => None,
+        };
         if coordinated.is_some() || !self.is_cluster() {
             self.txn_requests.on_begin(key, coordinated);
         }
@@ -239,7 +242,7 @@ impl Env {
     pub(crate) fn note_leader_change(&mut self, id: PartitionId) {
         self.txn_requests
             .settle(&mut self.history, self.now_us, |coordinated| coordinated == Some(id));
-        if self.clocks_differ && self.is_txn_coordinator_partition(id) {
+        if self.clocks_differ && self.cluster_mut().is_txn_coordinator_partition(id) {
             self.history.push(self.now_us, 0, Event::ClockJumped);
         }
     }

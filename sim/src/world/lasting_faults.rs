@@ -57,12 +57,14 @@ impl World {
                 ("is down", false)
             }
             1 => {
-                env.cut_off(broker, u64::MAX);
+                env.with_bucket(|bucket, scheduler| bucket.cut_off(scheduler, broker, u64::MAX));
                 ("cannot reach the bucket", false)
             }
             _ => {
                 let others: Vec<usize> = (0..count).filter(|other| *other != broker).collect();
-                env.cut_peers(broker, &others, u64::MAX);
+                env.with_cluster(|cluster, scheduler| {
+                    cluster.peers.cut(scheduler, broker, &others, u64::MAX);
+                });
                 ("is partitioned from the other brokers", true)
             }
         };

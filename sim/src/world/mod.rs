@@ -389,7 +389,8 @@ impl World {
                 self.brokers[broker].cluster_input(env, *input);
             }
             ScheduledEvent::Confirm { broker, incarnation, id, changes } => {
-                env.commit(BrokerIncarnation { broker, incarnation }, id, changes);
+                let from = BrokerIncarnation { broker, incarnation };
+                env.with_cluster(|cluster, scheduler| cluster.commit(scheduler, from, id, changes));
             }
             ScheduledEvent::Bucket { broker, incarnation, ticket, op, fate, sent_us } => {
                 let arrived = ArrivedBucketOp { ticket, op: *op, fate, sent_us };
@@ -600,7 +601,9 @@ impl World {
         // Pauses are not cut short: a client or broker that resumed early would receive the
         // deferred events out of order.
         let profile = core::mem::replace(&mut self.env.profile, FaultProfile::no_faults());
-        self.env.heal_cluster();
+        if let Some(cluster) = &mut self.env.cluster {
+            cluster.heal(&mut self.env.queue, self.env.now_us);
+        }
         self.env.history.push(self.env.now_us, 0, Event::Healed);
         for broker in &mut self.brokers {
             broker.heal(&mut self.env);

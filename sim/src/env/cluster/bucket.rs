@@ -16,12 +16,13 @@ use verdict_core::in_memory;
 use verdict_core::types::PartitionId;
 use verdict_page::StepKind;
 
-use super::PlacedTopic;
 use super::bucket_invariants::{self, BucketInvariants};
+use super::{PlacedTopic, SimCluster};
 use crate::choices::{Choices, Fault, Label};
 use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
-use crate::env::event_queue::{BucketOpFate, ScheduledEvent};
+use crate::env::event_queue::{BucketOpFate, EventQueue, ScheduledEvent};
+use crate::env::scheduler::Scheduler;
 use crate::env::scripted_faults::FaultAction;
 use crate::history::Event;
 
@@ -65,6 +66,8 @@ pub(crate) struct ArrivedBucketOp {
 pub(crate) struct SimBucket {
     pub(crate) memory: in_memory::InMemoryBucket,
     invariants: BucketInvariants,
+    /// The number of brokers that a total outage affects.
+    broker_count: usize,
     /// Per broker: the time until which it cannot reach the bucket.
     cut_until_us: ChunkMap<usize, u64>,
     /// The latency that is added in each direction.
@@ -90,9 +93,10 @@ impl SimBucket {
 
     /// Creates an empty bucket. At the highest `slowness`, 10,000, a round trip takes a twelfth of
     /// the lease and the bandwidth is the lowest that brokers support.
-    pub(super) fn with_slowness(lease_ms: u64, slowness: u32) -> Self {
+    pub(super) fn with_slowness(broker_count: usize, lease_ms: u64, slowness: u32) -> Self {
         let slowness = u64::from(slowness);
         Self {
+            broker_count,
             extra_latency_us: lease_ms.min(1_000) * 1_000 / 24 * slowness / 10_000,
             bytes_per_second: (BucketQueue::BYTES_PER_SECOND_MIN * 10_000).checked_div(slowness),
             has_latency_tail: slowness > 0,
@@ -180,31 +184,25 @@ impl SimBucket {
         }
         topics
     }
-}
-
-impl Env {
-    /// Returns whether the brokers store their logs in a bucket.
-    pub(crate) fn has_bucket(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.bucket.is_some())
-    }
 
     /// Sends a broker's request to the bucket.
-    pub(crate) fn send_to_bucket(
+    pub(crate) fn send(
         &mut self,
+        scheduler: &mut Scheduler<'_>,
         sender: BrokerIncarnation,
         ticket: BucketTicket,
         op: BucketOp,
         cause: RequestCause,
     ) {
-        let (BrokerIncarnation { broker, incarnation }, sent_us) = (sender, self.now_us);
-        let mut at = sent_us + self.bucket_latency_us();
-        let mut fate = self.bucket_fate(broker, &op);
-        let is_delayed =
-            self.choices.chance(Label::ConfirmDelayed, self.profile.rate(Fault::ConfirmDelayed));
+        let BrokerIncarnation { broker, incarnation } = sender;
+        let sent_us = scheduler.now_us;
+        let mut at = sent_us + self.latency_us(scheduler);
+        let mut fate = self.draw_fate(scheduler, broker, &op);
+        let is_delayed = scheduler.fires(Label::ConfirmDelayed, Fault::ConfirmDelayed);
         if is_delayed {
-            at += self.choices.between(Label::ConfirmFate, 10_000, 1_500_000);
+            at += scheduler.choices.between(Label::ConfirmFate, 10_000, 1_500_000);
         }
-        match self.scripted_faults.bucket(op.name(), op.key(), broker) {
+        match scheduler.scripted_faults.bucket(op.name(), op.key(), broker) {
             Some(FaultAction::Unheard(us)) => (fate, at) = (BucketOpFate::ResponseLost, at + us),
             Some(FaultAction::Delay(us)) => at += us,
             Some(FaultAction::Repeated) => fate = BucketOpFate::Repeated,
@@ -213,111 +211,114 @@ impl Env {
             Some(FaultAction::Hang) => fate = BucketOpFate::RequestHangs,
             Some(FaultAction::HangResponse) => fate = BucketOpFate::ResponseHangs,
             Some(FaultAction::Cut(us)) => {
-                self.cut_off(broker, sent_us + us);
+                self.cut_off(scheduler, broker, sent_us + us);
                 fate = BucketOpFate::RequestLost;
             }
             _ => {}
         }
-        if fate == BucketOpFate::ResponseLost && self.choices.below(Label::BucketFate, 3) == 2 {
+        if fate == BucketOpFate::ResponseLost && scheduler.choices.below(Label::BucketFate, 3) == 2
+        {
             // An operation that timed out can still take effect much later.
-            at += self.choices.between(Label::BucketFate, 100_000, MAX_LATE_APPLY_US);
+            at += scheduler.choices.between(Label::BucketFate, 100_000, MAX_LATE_APPLY_US);
         }
         let arrives = !matches!(fate, BucketOpFate::RequestLost | BucketOpFate::RequestHangs);
         let lists_journal_first = arrives
             && matches!(&op, BucketOp::List { folder } if folder.starts_with("lives"))
-            && self.choices.below(Label::JournalBucket, 2) == 1;
-        let Some(bucket) = self.bucket_mut() else { return };
+            && scheduler.choices.below(Label::JournalBucket, 2) == 1;
         if lists_journal_first {
-            bucket.list_journal((sender, ticket), &op);
+            self.list_journal((sender, ticket), &op);
         }
-        bucket.needs_timers |=
+        self.needs_timers |=
             is_delayed || matches!(fate, BucketOpFate::RequestHangs | BucketOpFate::ResponseHangs);
         if let BucketOp::Create { key, .. } = &op {
             if cause == RequestCause::First {
-                bucket.invariants.assert_puttable(&bucket.memory, key);
+                self.invariants.assert_puttable(&self.memory, key);
             }
-            at += bucket.transfer_us(sent_us, (broker, Direction::ToBucket), op.known_size());
+            at += self.transfer_us(sent_us, (broker, Direction::ToBucket), op.known_size());
         }
         if arrives {
-            bucket.awaited.insert((sender, ticket));
+            self.awaited.insert((sender, ticket));
         }
-        self.trace.update_timeline(|timeline| {
+        scheduler.trace.update_timeline(|timeline| {
             timeline.bucket_request(sent_us, sender, ticket, &op, arrives.then_some(at));
         });
         if matches!(fate, BucketOpFate::ResponseLost | BucketOpFate::RequestLost) {
-            let after_us = self.choices.between(Label::BucketFate, 10_000, TIMEOUT_US);
-            self.schedule_bucket_result(sender, sent_us + after_us, ticket, Err(UnknownOutcome));
+            let after_us = scheduler.choices.between(Label::BucketFate, 10_000, TIMEOUT_US);
+            schedule_result(
+                scheduler.queue,
+                sender,
+                sent_us + after_us,
+                ticket,
+                Err(UnknownOutcome),
+            );
         }
         if arrives {
             let op = Box::new(op);
             let event = ScheduledEvent::Bucket { broker, incarnation, ticket, op, fate, sent_us };
-            self.queue.push(at, event);
-        }
-    }
-
-    /// Notes that a broker has abandoned a request. The bucket still applies it.
-    pub(crate) fn cancel_bucket_request(
-        &mut self,
-        sender: BrokerIncarnation,
-        ticket: BucketTicket,
-    ) {
-        if let Some(bucket) = self.bucket_mut() {
-            bucket.awaited.remove(&(sender, ticket));
+            scheduler.queue.push(at, event);
         }
     }
 
     /// Returns the latency of one message. Its tail follows a Pareto distribution.
-    fn bucket_latency_us(&mut self) -> u64 {
-        let drawn_us = self.choices.between(Label::Latency, LATENCY_US_MIN, LATENCY_US_MAX);
-        let Some(bucket) = self.bucket() else { return drawn_us };
-        let factor_max = if bucket.has_latency_tail { TAIL_FACTOR_MAX } else { 1 };
+    fn latency_us(&self, scheduler: &mut Scheduler<'_>) -> u64 {
+        let drawn_us = scheduler.choices.between(Label::Latency, LATENCY_US_MIN, LATENCY_US_MAX);
+        let factor_max = if self.has_latency_tail { TAIL_FACTOR_MAX } else { 1 };
         let factor = (TAIL_WIDTH_US / (LATENCY_US_MAX + 1 - drawn_us)).clamp(1, factor_max);
-        drawn_us + bucket.extra_latency_us * factor
+        drawn_us + self.extra_latency_us * factor
     }
 
     /// Schedules the first half of the data of a read. Returns the other half, and the time that
     /// the whole transfer takes.
     fn send_first_half(
         &mut self,
+        scheduler: &mut Scheduler<'_>,
         receiver: BrokerIncarnation,
         request: BucketTicket,
         key: &str,
         mut data: Bytes,
         latency_us: u64,
     ) -> (Bytes, u64) {
-        let (BrokerIncarnation { broker, incarnation }, now_us) = (receiver, self.now_us);
-        let Some(bucket) = self.bucket_mut().filter(|it| it.needs_timers) else { return (data, 0) };
-        let Some(object) = bucket.memory.objects.get(key) else { return (data, 0) };
+        let BrokerIncarnation { broker, incarnation } = receiver;
+        let now_us = scheduler.now_us;
+        if !self.needs_timers {
+            return (data, 0);
+        }
+        let Some(object) = self.memory.objects.get(key) else { return (data, 0) };
         let version = ObjectVersion::new(object.len() as u64, object);
         let link = (broker, Direction::FromBucket);
-        let transfer_us = bucket.transfer_us(now_us, link, data.len() as u64);
+        let transfer_us = self.transfer_us(now_us, link, data.len() as u64);
         let bytes = data.split_to(data.len() / 2);
         let event = ScheduledEvent::BucketData { broker, incarnation, request, version, bytes };
-        self.queue.push(now_us + latency_us + transfer_us / 2, event);
+        scheduler.queue.push(now_us + latency_us + transfer_us / 2, event);
         (data, transfer_us)
     }
 
     /// Makes the bucket unreachable from a broker. Half of the long outages affect all brokers.
-    fn begin_bucket_outage(&mut self, broker: usize) {
-        let usual_us = self.choices.between(Label::BucketFate, 100_000, 8_000_000);
-        let long_us = self.draw_long_outage();
-        let is_total = long_us.is_some() && self.choices.below(Label::OutageLength, 2) == 1;
-        for affected in if is_total { 0..self.cluster_mut().size } else { broker..broker + 1 } {
-            self.cut_off(affected, self.now_us + long_us.unwrap_or(usual_us));
+    fn begin_outage(&mut self, scheduler: &mut Scheduler<'_>, broker: usize) {
+        let usual_us = scheduler.choices.between(Label::BucketFate, 100_000, 8_000_000);
+        let long_us = scheduler.draw_long_outage();
+        let is_total = long_us.is_some() && scheduler.choices.below(Label::OutageLength, 2) == 1;
+        for affected in if is_total { 0..self.broker_count } else { broker..broker + 1 } {
+            self.cut_off(scheduler, affected, scheduler.now_us + long_us.unwrap_or(usual_us));
         }
     }
 
-    fn bucket_fate(&mut self, broker: usize, op: &BucketOp) -> BucketOpFate {
-        let now_us = self.now_us;
-        let cut = self.profile.rate(Fault::BucketCut);
-        if self.choices.chance(Label::BucketCut, cut) {
-            self.begin_bucket_outage(broker);
+    fn draw_fate(
+        &mut self,
+        scheduler: &mut Scheduler<'_>,
+        broker: usize,
+        op: &BucketOp,
+    ) -> BucketOpFate {
+        let now_us = scheduler.now_us;
+        let cut = scheduler.profile.rate(Fault::BucketCut);
+        if scheduler.choices.chance(Label::BucketCut, cut) {
+            self.begin_outage(scheduler, broker);
         }
-        let cut_until = self.bucket_mut().and_then(|bucket| bucket.cut_until_us.get(&broker));
+        let cut_until = self.cut_until_us.get(&broker);
         if cut_until.is_some_and(|until| *until > now_us) {
             return BucketOpFate::RequestLost;
         }
-        if !self.choices.chance(Label::BucketFails, self.profile.rate(Fault::BucketFails)) {
+        if !scheduler.fires(Label::BucketFails, Fault::BucketFails) {
             return BucketOpFate::Success;
         }
         let fates = [
@@ -329,40 +330,89 @@ impl Env {
             BucketOpFate::ResponseHangs,
         ];
         let is_put = matches!(op, BucketOp::Create { .. });
-        let index = self.choices.below(Label::BucketFate, if is_put { 6 } else { 4 }) as usize;
+        let index = scheduler.choices.below(Label::BucketFate, if is_put { 6 } else { 4 }) as usize;
         // Only a PUT can report an existing object.
         fates[if is_put || index < 2 { index } else { index + 2 }]
     }
 
     /// Makes the bucket unreachable from a broker until the given time.
-    pub(crate) fn cut_off(&mut self, broker: usize, until_us: u64) {
-        if let Some(bucket) = self.bucket_mut() {
-            let known_us = bucket.cut_until_us.entry(broker).or_default();
-            *known_us = until_us.max(*known_us);
-        }
-        let now_us = self.now_us;
-        self.trace.update_timeline(|timeline| {
+    pub(crate) fn cut_off(&mut self, scheduler: &mut Scheduler<'_>, broker: usize, until_us: u64) {
+        let known_us = self.cut_until_us.entry(broker).or_default();
+        *known_us = until_us.max(*known_us);
+        let now_us = scheduler.now_us;
+        scheduler.trace.update_timeline(|timeline| {
             timeline.broker(now_us, broker, StepKind::Fault, "cannot reach the bucket");
         });
-        if self.trace.wants_lines() {
-            self.trace.line(now_us, &format!("b{broker}"), "cannot reach the bucket");
+        if scheduler.trace.wants_lines() {
+            scheduler.trace.line(now_us, &format!("b{broker}"), "cannot reach the bucket");
         }
     }
 
-    fn bucket_mut(&mut self) -> Option<&mut SimBucket> {
-        self.cluster.as_mut()?.bucket.as_mut()
+    /// Sends the outcome of an operation to its broker, unless a fault prevents that.
+    fn respond(
+        &mut self,
+        scheduler: &mut Scheduler<'_>,
+        sender: BrokerIncarnation,
+        ticket: BucketTicket,
+        fate: BucketOpFate,
+        key: &str,
+        outcome: &BucketOutcome,
+    ) {
+        let has_response =
+            !matches!(fate, BucketOpFate::ResponseLost | BucketOpFate::ResponseHangs);
+        let mut rest = outcome.clone();
+        let mut delay_us =
+            if fate == BucketOpFate::ResponseLost { 0 } else { self.latency_us(scheduler) };
+        if let (BucketOutcome::Bytes(data), false) = (&mut rest, fate == BucketOpFate::ResponseLost)
+        {
+            let transfer_us;
+            (*data, transfer_us) =
+                self.send_first_half(scheduler, sender, ticket, key, data.clone(), delay_us);
+            delay_us += transfer_us;
+        }
+        let arrives_us = has_response.then_some(scheduler.now_us + delay_us);
+        scheduler.trace.update_timeline(|timeline| {
+            timeline.bucket_response(scheduler.now_us, sender, ticket, outcome, arrives_us);
+        });
+        if let Some(at) = arrives_us {
+            schedule_result(scheduler.queue, sender, at, ticket, Ok(rest));
+        }
     }
 
-    pub(crate) fn schedule_bucket_result(
-        &mut self,
-        sender: BrokerIncarnation,
-        at: u64,
-        ticket: BucketTicket,
-        result: BucketResult,
-    ) {
-        let BrokerIncarnation { broker, incarnation } = sender;
-        let input = Box::new(ClusterInput::Bucket { ticket, result });
-        self.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
+    /// Notes that a broker has abandoned a request. The bucket still applies it.
+    pub(crate) fn cancel(&mut self, sender: BrokerIncarnation, ticket: BucketTicket) {
+        self.awaited.remove(&(sender, ticket));
+    }
+
+    /// Makes the bucket reachable from all brokers.
+    pub(super) fn heal(&mut self) {
+        self.cut_until_us.clear();
+        self.has_latency_tail = false;
+    }
+}
+
+pub(crate) fn schedule_result(
+    queue: &mut EventQueue,
+    sender: BrokerIncarnation,
+    at: u64,
+    ticket: BucketTicket,
+    result: BucketResult,
+) {
+    let BrokerIncarnation { broker, incarnation } = sender;
+    let input = Box::new(ClusterInput::Bucket { ticket, result });
+    queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
+}
+
+impl SimCluster {
+    pub(crate) fn bucket_mut(&mut self) -> &mut SimBucket {
+        self.bucket.as_mut().expect("only worlds with a bucket use it")
+    }
+}
+
+impl Env {
+    /// Returns whether the brokers store their logs in a bucket.
+    pub(crate) fn has_bucket(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.bucket.is_some())
     }
 
     /// Applies an operation that has reached the bucket, even if the broker has crashed since.
@@ -371,8 +421,6 @@ impl Env {
         let Some(cluster) = &mut self.cluster else { return };
         let Some(bucket) = &mut cluster.bucket else { return };
         let is_awaited = bucket.awaited.remove(&(sender, ticket));
-        let has_response =
-            !matches!(fate, BucketOpFate::ResponseLost | BucketOpFate::ResponseHangs);
         if let BucketOp::Create { key, .. } = &op
             && fate != BucketOpFate::Conflict
             && !bucket.memory.objects.contains_key(key)
@@ -393,28 +441,14 @@ impl Env {
         if bucket.invariants.observe(&bucket.memory) {
             self.on_new_metadata();
         }
-        let mut rest = outcome.clone();
-        let mut delay_us =
-            if fate == BucketOpFate::ResponseLost { 0 } else { self.bucket_latency_us() };
-        if let (BucketOutcome::Bytes(data), false) = (&mut rest, fate == BucketOpFate::ResponseLost)
-        {
-            let transfer_us;
-            (*data, transfer_us) =
-                self.send_first_half(sender, ticket, &key, data.clone(), delay_us);
-            delay_us += transfer_us;
-        }
-        let arrives_us = has_response.then_some(self.now_us + delay_us);
-        self.trace.update_timeline(|timeline| {
-            timeline.bucket_response(self.now_us, sender, ticket, &outcome, arrives_us);
+        self.with_bucket(|bucket, scheduler| {
+            bucket.respond(scheduler, sender, ticket, fate, &key, &outcome);
         });
-        if let Some(at) = arrives_us {
-            self.schedule_bucket_result(sender, at, ticket, Ok(rest));
-        }
     }
 
     /// Performs an operation of an administrative tool, immediately and without faults.
     pub(crate) fn perform_bucket_op(&mut self, op: BucketOp) -> BucketOutcome {
-        let bucket = self.bucket_mut().expect("only worlds with a bucket use it");
+        let bucket = self.cluster_mut().bucket_mut();
         let outcome = bucket.perform(op);
         if bucket.invariants.observe(&bucket.memory) {
             self.on_new_metadata();
@@ -443,18 +477,10 @@ impl Env {
                 self.trace.line(self.now_us, "world", &text);
             }
             self.note_leader_change(id);
-            if self.is_txn_coordinator_partition(id) {
+            if self.cluster_mut().is_txn_coordinator_partition(id) {
                 // The new coordinator recomputes the ages of transactions with its own clock.
                 self.history.push(self.now_us, 0, Event::Served);
             }
-        }
-    }
-
-    /// Makes the bucket reachable from all brokers.
-    pub(super) fn heal_bucket(&mut self) {
-        if let Some(bucket) = self.bucket_mut() {
-            bucket.cut_until_us.clear();
-            bucket.has_latency_tail = false;
         }
     }
 

@@ -32,7 +32,7 @@ impl Env {
     /// per run.
     pub(super) fn maybe_age_epochs(&mut self, id: PartitionId) {
         if !self.epochs_to_age
-            || !self.is_txn_coordinator_partition(id)
+            || !self.cluster_mut().is_txn_coordinator_partition(id)
             || self.choices.below(Label::Move, 2) == 0
         {
             return;

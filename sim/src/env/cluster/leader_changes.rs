@@ -10,13 +10,60 @@ use verdict_core::types::{PartitionId, TRANSACTION_STATE_TOPIC};
 use verdict_core::wire::Request;
 use verdict_page::StepKind;
 
+use super::SimCluster;
 use crate::choices::{Choices, Fault, Label};
 use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
-use crate::env::event_queue::ScheduledEvent;
+use crate::env::event_queue::{EventQueue, ScheduledEvent};
+use crate::env::scheduler::Scheduler;
 
 /// An incarnation that no broker has. Responses addressed to it are dropped.
 const NO_INCARNATION: u32 = u32::MAX;
+
+impl SimCluster {
+    /// Returns whether the leader of a partition is a transaction coordinator.
+    pub(crate) fn is_txn_coordinator_partition(&self, id: PartitionId) -> bool {
+        self.topic_of(id) == TRANSACTION_STATE_TOPIC
+    }
+
+    /// Notifies each broker of a partition's new leader after its own delay.
+    fn announce_leader(&mut self, scheduler: &mut Scheduler<'_>, id: PartitionId, to: usize) {
+        self.schedule_leader_update(scheduler, to);
+        for other in (0..self.size).filter(|other| *other != to) {
+            if scheduler.fires(Label::NewsLate, Fault::NewsLate) {
+                let until =
+                    scheduler.now_us + scheduler.choices.between(Label::News, 100_000, 6_000_000);
+                self.hidden_until_us.insert((other, id), until);
+                scheduler.queue.push(until, ScheduledEvent::LeaderUpdate { broker: other });
+            } else {
+                self.schedule_leader_update(scheduler, other);
+            }
+        }
+    }
+
+    /// Schedules a leader update for a broker.
+    fn schedule_leader_update(&mut self, scheduler: &mut Scheduler<'_>, broker: usize) {
+        let at = scheduler.now_us + scheduler.choices.between(Label::News, 100, 10_000);
+        let planned = &mut self.next_update_us[broker];
+        if planned.is_none_or(|planned| planned > at) {
+            *planned = Some(at);
+            scheduler.queue.push(at, ScheduledEvent::LeaderUpdate { broker });
+        }
+    }
+
+    /// Ends all network partitions and delayed leader updates.
+    pub(crate) fn heal(&mut self, queue: &mut EventQueue, now_us: u64) {
+        if let Some(bucket) = &mut self.bucket {
+            return bucket.heal();
+        }
+        self.hidden_until_us.clear();
+        self.peers.heal();
+        for broker in 0..self.size {
+            self.next_update_us[broker] = None;
+            queue.push(now_us, ScheduledEvent::LeaderUpdate { broker });
+        }
+    }
+}
 
 impl Env {
     /// Changes the leader of a partition. The old leader and the other brokers are notified after
@@ -46,16 +93,7 @@ impl Env {
         });
         self.maybe_age_epochs(id);
         self.note_leader_change(id);
-        self.schedule_leader_update(to);
-        for other in (0..self.cluster_mut().size).filter(|other| *other != to) {
-            if self.choices.chance(Label::NewsLate, self.profile.rate(Fault::NewsLate)) {
-                let until = now_us + self.choices.between(Label::News, 100_000, 6_000_000);
-                self.cluster_mut().hidden_until_us.insert((other, id), until);
-                self.queue.push(until, ScheduledEvent::LeaderUpdate { broker: other });
-            } else {
-                self.schedule_leader_update(other);
-            }
-        }
+        self.with_cluster(|cluster, scheduler| cluster.announce_leader(scheduler, id, to));
     }
 
     /// Sends AlterPartitionReassignments to a broker that uses a bucket, as an operator would, and
@@ -80,36 +118,6 @@ impl Env {
             "".into(),
             request,
         );
-    }
-
-    /// Returns whether the leader of a partition is a transaction coordinator.
-    pub(crate) fn is_txn_coordinator_partition(&self, id: PartitionId) -> bool {
-        let cluster = self.cluster.as_ref();
-        cluster.is_some_and(|cluster| cluster.topic_of(id) == TRANSACTION_STATE_TOPIC)
-    }
-
-    /// Schedules a leader update for a broker.
-    fn schedule_leader_update(&mut self, broker: usize) {
-        let at = self.now_us + self.choices.between(Label::News, 100, 10_000);
-        let planned = &mut self.cluster_mut().next_update_us[broker];
-        if planned.is_none_or(|planned| planned > at) {
-            *planned = Some(at);
-            self.queue.push(at, ScheduledEvent::LeaderUpdate { broker });
-        }
-    }
-
-    /// Ends all network partitions and delayed leader updates.
-    pub(crate) fn heal_cluster(&mut self) {
-        self.heal_bucket();
-        let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.bucket.is_none()) else {
-            return;
-        };
-        cluster.hidden_until_us.clear();
-        cluster.cut_until_us.clear();
-        for broker in 0..cluster.size {
-            cluster.next_update_us[broker] = None;
-            self.queue.push(self.now_us, ScheduledEvent::LeaderUpdate { broker });
-        }
     }
 
     /// Moves the leadership of a random partition to a random broker.
@@ -143,7 +151,7 @@ impl Env {
         let until = self.now_us + late_us;
         for other in (0..cluster.size).filter(|other| late_us > 0 && *other != to) {
             if self.has_bucket() {
-                self.cut_off(other, until);
+                self.with_bucket(|bucket, scheduler| bucket.cut_off(scheduler, other, until));
                 continue;
             }
             self.cluster_mut().hidden_until_us.insert((other, id), until);
@@ -173,7 +181,7 @@ impl Env {
                 self.move_leader(id, to);
             }
         }
-        self.schedule_leader_update(broker);
+        self.with_cluster(|cluster, scheduler| cluster.schedule_leader_update(scheduler, broker));
     }
 
     /// Handles a broker resigning as the leader of a partition.

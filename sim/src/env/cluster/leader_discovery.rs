@@ -7,7 +7,7 @@ use verdict_core::io::ConnId;
 use verdict_core::types::PartitionId;
 use verdict_core::wire::{Request, Response};
 
-use super::{GROUP, TRANSACTIONAL_ID};
+use super::{GROUP, SimCluster, TRANSACTIONAL_ID};
 use crate::choices::{Choices, Label};
 use crate::client_requests::TOPIC;
 use crate::client_requests::find_coordinator;
@@ -102,6 +102,39 @@ pub(super) fn coordinator_key(request: &Request) -> Option<(i8, &str)> {
     })
 }
 
+impl SimCluster {
+    /// Returns the actual leader of a partition.
+    fn leader_now(&self, id: PartitionId) -> usize {
+        self.leader(id).map_or(0, |leader| leader.node as usize - 1)
+    }
+
+    /// Sends a client's fetches of a partition to its preferred read replica, until one fails.
+    pub(crate) fn prefer_read_replica(
+        &mut self,
+        client: ClientId,
+        part: PartitionNumber,
+        node: i32,
+    ) {
+        if let Some(id) = self.partition_named(TOPIC, part.into()) {
+            self.routes.read_replicas.insert((client, id), node as usize - 1);
+        }
+    }
+
+    /// Like [`Env::route`], but uses the actual leader instead of waiting for a lookup.
+    pub(crate) fn route_now(&self, client: ClientId, request: &Request) -> usize {
+        let Some(id) = self.target(request) else { return self.any_broker(client) };
+        let known = self.routes.cached(client, id, request);
+        known.unwrap_or_else(|| self.leader_now(id))
+    }
+
+    /// Invalidates a client's cached routes to a broker that is no longer the leader or does not
+    /// respond.
+    pub(crate) fn invalidate_routes(&mut self, client: ClientId, broker: usize) {
+        self.routes.known.retain(|(of, _), to| *of != client || *to != broker);
+        self.routes.read_replicas.retain(|(of, _), to| *of != client || *to != broker);
+    }
+}
+
 impl Env {
     /// Returns the broker to which a client sends a request. Returns `None` if a lookup is needed
     /// first; the client is woken when it ends.
@@ -117,54 +150,9 @@ impl Env {
             self.start_lookup(client, id, request);
             return None;
         }
-        let leader = self.leader_now(id);
+        let leader = cluster.leader_now(id);
         self.cluster.as_mut()?.routes.known.insert((client, id), leader);
         Some(leader)
-    }
-
-    /// Sends a client's fetches of a partition to its preferred read replica, until one fails.
-    pub(crate) fn prefer_read_replica(
-        &mut self,
-        client: ClientId,
-        part: PartitionNumber,
-        node: i32,
-    ) {
-        if let Some(cluster) = &mut self.cluster
-            && let Some(id) = cluster.partition_named(TOPIC, part.into())
-        {
-            cluster.routes.read_replicas.insert((client, id), node as usize - 1);
-        }
-    }
-
-    /// Returns the actual leader of a partition.
-    fn leader_now(&self, id: PartitionId) -> usize {
-        let leader = self.cluster.as_ref().and_then(|cluster| cluster.leader(id));
-        leader.map_or(0, |leader| leader.node as usize - 1)
-    }
-
-    /// Like [`Self::route`], but uses the actual leader instead of waiting for a lookup.
-    pub(crate) fn route_now(&mut self, client: ClientId, request: &Request) -> usize {
-        let Some(cluster) = &self.cluster else { return 0 };
-        let Some(id) = cluster.target(request) else { return cluster.any_broker(client) };
-        let known = cluster.routes.cached(client, id, request);
-        known.unwrap_or_else(|| self.leader_now(id))
-    }
-
-    /// Invalidates a client's cached routes to a broker that is no longer the leader or does not
-    /// respond.
-    pub(crate) fn invalidate_routes(&mut self, client: ClientId, broker: usize) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.routes.known.retain(|(of, _), to| *of != client || *to != broker);
-            cluster.routes.read_replicas.retain(|(of, _), to| *of != client || *to != broker);
-        }
-    }
-
-    /// Invalidates the cached routes to the broker that a request would be sent to.
-    pub(crate) fn invalidate_route_for(&mut self, client: ClientId, request: &Request) {
-        if self.cluster.is_some() {
-            let broker = self.route_now(client, request);
-            self.invalidate_routes(client, broker);
-        }
     }
 
     fn start_lookup(&mut self, client: ClientId, id: PartitionId, request: &Request) {

@@ -24,9 +24,8 @@ use verdict_collections::ChunkMap;
 use verdict_core::batch::StoredBatch;
 use verdict_core::cluster::{
     BrokerEndpoint, ClusterInput, ClusterPlacement, ConfirmId, LeaderAssignment, LogChange,
-    PartitionLeader, PeerRequestId, PlacedTopic, SharedChange,
+    PartitionLeader, PlacedTopic, SharedChange,
 };
-use verdict_core::io::ConnId;
 use verdict_core::types::{
     CONSUMER_OFFSETS_TOPIC, PartitionId, TRANSACTION_STATE_TOPIC, TopicId, TopicName, partition_for,
 };
@@ -35,6 +34,8 @@ use verdict_core::wire::Request;
 use self::bucket::SimBucket;
 use self::leader_discovery::{ClientRoutes, coordinator_key};
 use self::leases::LeaseTracker;
+use self::peers::PeerNetwork;
+pub(super) use self::peers::PeerRequest;
 use self::stale_responses::StaleResponseTracker;
 use super::Env;
 use super::event_queue::ScheduledEvent;
@@ -42,16 +43,13 @@ use crate::choices::{Choices, Fault, Label};
 use crate::client_requests::SIDE_PARTS;
 use crate::client_requests::SIDE_TOPIC;
 use crate::client_requests::TOPIC;
+use crate::env::scheduler::Scheduler;
 use crate::env::scripted_faults::{COMMIT, FaultAction};
 use crate::history::{ClientId, PartitionNumber};
 pub(crate) use crate::timeline::BrokerIncarnation;
 
-/// The timeout of an inter-broker request, in microseconds.
-const PEER_TIMEOUT_US: u64 = 1_000_000;
 /// The size of a producer id block.
 const PRODUCER_ID_BLOCK_SIZE: i64 = 20;
-/// The first id of inter-broker connections.
-const FIRST_PEER_CONN: u64 = 1 << 40;
 /// The FindCoordinator key types.
 const GROUP: i8 = 0;
 const TRANSACTIONAL_ID: i8 = 1;
@@ -62,18 +60,6 @@ struct SharedLog {
     log_start: i64,
     log_end: i64,
     batches: Vec<StoredBatch>,
-}
-
-/// An inter-broker request in flight.
-#[derive(Clone, Debug)]
-pub(super) struct PeerRequest {
-    from: usize,
-    incarnation: u32,
-    id: PeerRequestId,
-    client_id: Arc<str>,
-    to: usize,
-    /// Whether the sender has stopped waiting for the response.
-    given_up: bool,
 }
 
 /// The true state of the cluster, which brokers cannot access directly.
@@ -88,18 +74,13 @@ pub(crate) struct SimCluster {
     /// arrive after them.
     store_arrivals_us: Vec<(u64, u64)>,
     next_producer_id: i64,
-    next_conn: u64,
-    peers: ChunkMap<ConnId, PeerRequest>,
     /// Per broker: the leaders in its last update.
     known_leaders: Vec<ChunkMap<PartitionId, PartitionLeader>>,
     /// The time until which a partition's new leader is hidden from a broker.
     hidden_until_us: ChunkMap<(usize, PartitionId), u64>,
     /// Per broker: the time of its next leader update.
     next_update_us: Vec<Option<u64>>,
-    /// The time until which messages from one broker to another are dropped.
-    cut_until_us: ChunkMap<(usize, usize), u64>,
-    /// The older brokers that do not support WriteTxnMarkers v2.
-    legacy_brokers: Vec<usize>,
+    pub(crate) peers: PeerNetwork,
     routes: ClientRoutes,
     /// The common prefix of the names of the racks, if the brokers have racks.
     rack_prefix: Option<String>,
@@ -164,13 +145,10 @@ impl SimCluster {
             sent_epochs: vec![ChunkMap::new(); size],
             store_arrivals_us: vec![(0, 0); size],
             next_producer_id: 0,
-            next_conn: FIRST_PEER_CONN,
-            peers: ChunkMap::new(),
             known_leaders: vec![ChunkMap::new(); size],
             hidden_until_us: ChunkMap::new(),
             next_update_us: vec![None; size],
-            cut_until_us: ChunkMap::new(),
-            legacy_brokers,
+            peers: PeerNetwork::new(legacy_brokers),
             routes: ClientRoutes::default(),
             rack_prefix: None,
             stale_tracker: StaleResponseTracker::new(size),
@@ -185,7 +163,7 @@ impl SimCluster {
     /// `slowness` is the rate of [`Fault::BucketSlow`].
     pub(crate) fn in_bucket(mut self, lease_ms: u64, slowness: u32) -> Self {
         self.topics.clear();
-        self.bucket = Some(SimBucket::with_slowness(lease_ms, slowness));
+        self.bucket = Some(SimBucket::with_slowness(self.size, lease_ms, slowness));
         self
     }
 
@@ -282,7 +260,7 @@ impl SimCluster {
 
     /// Applies the changes of a turn to the store. Returns the partitions for which the broker was
     /// fenced.
-    fn commit(&mut self, broker: usize, changes: Vec<SharedChange>) -> Vec<PartitionId> {
+    fn apply(&mut self, broker: usize, changes: Vec<SharedChange>) -> Vec<PartitionId> {
         let mut fenced = Vec::new();
         for SharedChange { partition, epoch, what } in changes {
             let Some(leader) = self.leader_mut(partition).copied() else { continue };
@@ -396,60 +374,65 @@ impl SimCluster {
         inputs.extend(leads);
         inputs
     }
-}
-
-/// Operations on the shared store.
-impl Env {
-    fn cluster_mut(&mut self) -> &mut SimCluster {
-        self.cluster.as_mut().expect("cluster operations require a clustered world")
-    }
 
     /// Sends a broker's commit request to the store.
     pub(crate) fn confirm(
         &mut self,
+        scheduler: &mut Scheduler<'_>,
         sender: BrokerIncarnation,
         id: ConfirmId,
         changes: Vec<SharedChange>,
     ) {
         let BrokerIncarnation { broker, incarnation } = sender;
-        let mut latency_us = self.choices.between(Label::Latency, 50, 500);
-        if let Some(FaultAction::Delay(us)) = self.scripted_faults.bucket(COMMIT, "", broker) {
+        let mut latency_us = scheduler.choices.between(Label::Latency, 50, 500);
+        if let Some(FaultAction::Delay(us)) = scheduler.scripted_faults.bucket(COMMIT, "", broker) {
             latency_us += us;
         }
-        if self.choices.chance(Label::ConfirmDelayed, self.profile.rate(Fault::ConfirmDelayed)) {
-            latency_us += self.choices.between(Label::ConfirmFate, 10_000, 2_000_000);
+        if scheduler.fires(Label::ConfirmDelayed, Fault::ConfirmDelayed) {
+            latency_us += scheduler.choices.between(Label::ConfirmFate, 10_000, 2_000_000);
         }
-        let now_us = self.now_us;
-        let last_arrival = &mut self.cluster_mut().store_arrivals_us[broker].0;
+        let now_us = scheduler.now_us;
+        let last_arrival = &mut self.store_arrivals_us[broker].0;
         let at = (now_us + latency_us).max(*last_arrival + 1);
         *last_arrival = at;
-        self.queue.push(at, ScheduledEvent::Confirm { broker, incarnation, id, changes });
+        scheduler.queue.push(at, ScheduledEvent::Confirm { broker, incarnation, id, changes });
     }
 
     /// Applies a commit request that has reached the store, even if the broker has crashed since.
     pub(crate) fn commit(
         &mut self,
+        scheduler: &mut Scheduler<'_>,
         sender: BrokerIncarnation,
         id: ConfirmId,
         changes: Vec<SharedChange>,
     ) {
         let BrokerIncarnation { broker, incarnation } = sender;
-        let fenced = self.cluster_mut().commit(broker, changes);
-        let latency_us = self.choices.between(Label::Latency, 50, 500);
-        let now_us = self.now_us;
-        let last_arrival = &mut self.cluster_mut().store_arrivals_us[broker].1;
+        let fenced = self.apply(broker, changes);
+        let latency_us = scheduler.choices.between(Label::Latency, 50, 500);
+        let now_us = scheduler.now_us;
+        let last_arrival = &mut self.store_arrivals_us[broker].1;
         let at = (now_us + latency_us).max(*last_arrival + 1);
         *last_arrival = at;
         let input = Box::new(ClusterInput::Confirmed { id, fenced });
-        self.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
+        scheduler.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
     }
 
     /// Allocates a block of producer ids to a broker.
-    pub(crate) fn allocate_producer_ids(&mut self, broker: usize, incarnation: u32) {
-        let at = self.now_us + self.choices.between(Label::Latency, 50, 1_000);
-        let first = self.cluster_mut().next_producer_id;
-        self.cluster_mut().next_producer_id += PRODUCER_ID_BLOCK_SIZE;
+    pub(crate) fn allocate_producer_ids(
+        &mut self,
+        scheduler: &mut Scheduler<'_>,
+        broker: usize,
+        incarnation: u32,
+    ) {
+        let at = scheduler.now_us + scheduler.choices.between(Label::Latency, 50, 1_000);
+        let first = self.next_producer_id;
+        self.next_producer_id += PRODUCER_ID_BLOCK_SIZE;
         let input = Box::new(ClusterInput::ProducerIds { first, count: PRODUCER_ID_BLOCK_SIZE });
-        self.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
+        scheduler.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
+    }
+}
+impl Env {
+    pub(super) fn cluster_mut(&mut self) -> &mut SimCluster {
+        self.cluster.as_mut().expect("cluster operations require a clustered world")
     }
 }

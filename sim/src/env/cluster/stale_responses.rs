@@ -11,7 +11,6 @@ use verdict_core::wire::Request;
 
 use super::{SimCluster, TRANSACTIONAL_ID};
 use crate::client_requests::RequestKey;
-use crate::env::Env;
 
 /// The leaderships that a response depends on.
 #[derive(Clone, Copy, Debug)]
@@ -93,55 +92,50 @@ impl SimCluster {
         };
         Some([led, coordinator])
     }
-}
 
-impl Env {
     /// Records that a broker has started to handle a client request. Returns the target partition,
     /// unless the broker has to consult a transaction coordinator.
     pub(crate) fn begin_request(
         &mut self,
+        now_us: u64,
         broker: usize,
         key: RequestKey,
         request: &Request,
     ) -> Option<PartitionId> {
         let RequestKey { conn, corr } = key;
-        let cluster = self.cluster.as_mut()?;
-        if cluster.bucket.is_some() {
-            cluster.track_lease(broker, key, request, self.now_us);
+        if self.bucket.is_some() {
+            self.track_lease(broker, key, request, now_us);
         }
         let transactional_id = verified_transactional_id(request);
-        let coordinator =
-            transactional_id.and_then(|id| cluster.coordinated_by(TRANSACTIONAL_ID, id));
-        let led = cluster.target(request);
+        let coordinator = transactional_id.and_then(|id| self.coordinated_by(TRANSACTIONAL_ID, id));
+        let led = self.target(request);
         let basis = ResponseBasis { broker, led, coordinator };
-        let epochs = cluster.epochs(basis);
-        cluster.stale_tracker.begun.insert((conn, corr), (basis, epochs));
+        let epochs = self.epochs(basis);
+        self.stale_tracker.begun.insert((conn, corr), (basis, epochs));
         led.filter(|_| coordinator.is_none())
     }
 
     /// Returns whether the response being sent depends on a leadership that was not current for the
     /// whole request.
     pub(crate) fn is_stale_response(&mut self, conn: ConnId, corr: u32) -> bool {
-        let Some(cluster) = &mut self.cluster else { return false };
-        if cluster.bucket.is_some() {
+        if self.bucket.is_some() {
             // Brokers that use a bucket respond only while they are the leader: see `leases`.
             return false;
         }
-        let Some((basis, epochs)) = cluster.stale_tracker.begun.remove(&(conn, corr)) else {
+        let Some((basis, epochs)) = self.stale_tracker.begun.remove(&(conn, corr)) else {
             return true;
         };
-        epochs.is_none() || cluster.epochs(basis) != epochs
+        epochs.is_none() || self.epochs(basis) != epochs
     }
 
     /// Discards the requests of a closed connection.
-    pub(crate) fn discard_requests(&mut self, conn: ConnId) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.leases.discard_requests(conn);
-            let begun = &mut cluster.stale_tracker.begun;
-            let keys = begun.range((conn, 0)..=(conn, u32::MAX)).map(|(key, _)| *key);
-            for key in keys.collect::<Vec<_>>() {
-                begun.remove(&key);
-            }
+    pub(crate) fn on_conn_closed(&mut self, conn: ConnId) {
+        self.peers.remove(conn);
+        self.leases.discard_requests(conn);
+        let begun = &mut self.stale_tracker.begun;
+        let keys = begun.range((conn, 0)..=(conn, u32::MAX)).map(|(key, _)| *key);
+        for key in keys.collect::<Vec<_>>() {
+            begun.remove(&key);
         }
     }
 }

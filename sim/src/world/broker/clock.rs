@@ -94,7 +94,7 @@ impl Broker {
     }
 
     pub(super) fn pause(&mut self, env: &mut Env) {
-        let us = env.outage_us(Label::NodePause, 10_000, 3_000_000);
+        let us = env.scheduler().outage_us(Label::NodePause, 10_000, 3_000_000);
         let may_suspend = us >= SUSPENSION_US_MIN && env.profile.rate(Fault::ClockDrift) > 0;
         if may_suspend && env.choices.below(Label::ClockDrift, 2) == 1 {
             self.clock.suspend(env.now_us, us);

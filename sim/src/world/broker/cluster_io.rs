@@ -112,9 +112,13 @@ impl Broker {
                     self.trace_line(env, || {
                         format!("> bucket {} {} ({cause:?})", op.name(), op.key())
                     });
-                    env.send_to_bucket(me, request, op, cause);
+                    env.with_bucket(|bucket, scheduler| {
+                        bucket.send(scheduler, me, request, op, cause);
+                    });
                 }
-                BucketAction::Cancel { request, .. } => env.cancel_bucket_request(me, request),
+                BucketAction::Cancel { request, .. } => {
+                    env.with_bucket(|bucket, _| bucket.cancel(me, request));
+                }
                 BucketAction::Complete { ticket, result } => {
                     results.push(ClusterInput::Bucket { ticket, result });
                 }
@@ -141,7 +145,9 @@ impl Broker {
     pub(super) fn cluster_output(&mut self, env: &mut Env, output: ClusterOutput) {
         let me = BrokerIncarnation { broker: self.index, incarnation: self.incarnation };
         match output {
-            ClusterOutput::Confirm { id, changes } => env.confirm(me, id, changes),
+            ClusterOutput::Confirm { id, changes } => {
+                env.with_cluster(|cluster, scheduler| cluster.confirm(scheduler, me, id, changes));
+            }
             ClusterOutput::Request { id, to, version, request } => {
                 let api = api_name(&request);
                 self.trace_line(env, || format!("> {api} v{version} to b{}", to - 1));
@@ -166,7 +172,9 @@ impl Broker {
                 self.drive_bucket_queue(env);
             }
             ClusterOutput::WantProducerIds => {
-                env.allocate_producer_ids(self.index, self.incarnation);
+                env.with_cluster(|cluster, scheduler| {
+                    cluster.allocate_producer_ids(scheduler, self.index, self.incarnation);
+                });
             }
         }
     }

@@ -438,7 +438,7 @@ impl Broker {
                 self.journal_failed |= matches!(self.stopping, ShutdownState::Requested);
             }
             if *error == FileError::NoSpace
-                && let Some(us) = env.draw_long_outage()
+                && let Some(us) = env.scheduler().draw_long_outage()
             {
                 self.disk.fill_until(env.now_us + us);
             }
@@ -503,7 +503,7 @@ impl Broker {
             }
             if let Some(left) = &mut outputs_until_crash {
                 if *left == 0 {
-                    let restart_us = env.restart_delay_us();
+                    let restart_us = env.scheduler().restart_delay_us();
                     return self.crash(env, restart_us);
                 }
                 *left -= 1;
@@ -526,7 +526,7 @@ impl Broker {
             }
         }
         if outputs_until_crash.or(self.follow_marks(env, &mut marks_seen)).is_some() {
-            let restart_us = env.restart_delay_us();
+            let restart_us = env.scheduler().restart_delay_us();
             return self.crash(env, restart_us);
         }
         self.after_input(env, stops);
@@ -592,7 +592,7 @@ impl Broker {
         // records that are edited on disk while the node is down.
         let is_clean = self.ready && self.fatal_error.is_none() && !self.journal_failed;
         self.stopping = if is_clean { ShutdownState::Done } else { ShutdownState::NotRequested };
-        let restart_us = env.restart_delay_us();
+        let restart_us = env.scheduler().restart_delay_us();
         self.crash(env, restart_us);
     }
 

@@ -88,7 +88,7 @@ impl Broker {
         env.note_begun(self.index, RequestKey { conn, corr }, &request);
         note_deletion(env, &request);
         // The fetches of a follower are not those of a consumer.
-        let mut read = match env.peer_client_id(conn) {
+        let mut read = match env.peer(conn) {
             None => env.reads.on_request(&request, env.now_us),
             Some(_) => None,
         };
@@ -120,7 +120,7 @@ impl Broker {
         if let Some(principal) = env.principal(conn) {
             self.handle(env, Input::LoggedIn { conn, principal });
         }
-        let client_id = Arc::clone(env.peer_client_id(conn).unwrap_or(&self.client_id));
+        let client_id = Arc::clone(env.peer(conn).map_or(&self.client_id, |peer| &peer.client_id));
         self.handle(env, Input::Request { id, conn, version, client_id, request: *request });
     }
 

@@ -93,7 +93,7 @@ impl World {
         env.trace.update_timeline(|timeline| timeline.set_bucket_arrival(sender, ticket, None));
         if !has_timeout {
             let at_us = env.now_us + bucket::TIMEOUT_US;
-            env.schedule_bucket_result(sender, at_us, ticket, Err(UnknownOutcome));
+            bucket::schedule_result(&mut env.queue, sender, at_us, ticket, Err(UnknownOutcome));
         }
     }
 

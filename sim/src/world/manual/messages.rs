@@ -160,7 +160,7 @@ impl World {
         match self.env.queue.get(position.slot) {
             ScheduledEvent::RequestArrives { conn, request, .. } => {
                 let api = api_name(request);
-                let from = match self.env.peer_sender(*conn) {
+                let from = match self.env.peer(*conn).map(|peer| peer.from) {
                     Some(_) if is_minor(api) => return None,
                     Some(broker) => broker_name(broker),
                     None => self.client_name(self.env.network.client_of(*conn)?, api)?,

@@ -137,7 +137,8 @@ fn collect_source(dir: &Path, text: &mut String) {
 fn config_is_listed_as_unimplemented_iff_nothing_reads_it() {
     let root =
         Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is inside the workspace");
-    let mut text = String::new();
+    // The bounds of the group configs are the only code in this directory that uses properties.
+    let mut text = String::from(include_str!("group_keys.rs"));
     for dir in [
         "core/src",
         "core/txn/src",

@@ -15,8 +15,7 @@ use super::{FileOpPurpose, Store};
 use crate::io::{FileError, FileOp, FileOutcome, FileResult, IoQueue};
 use crate::mark;
 use crate::store::StoreStatus;
-use crate::store::outbox::StoreOutbox;
-use crate::store::outbox::WriteFailure;
+use crate::store::outbox::{StoreOutbox, WriteFailure};
 use crate::time::Timestamp;
 
 /// The time between two erasures, in checkpoint intervals.

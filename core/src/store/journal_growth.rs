@@ -14,8 +14,7 @@ use super::{FileOpPurpose, Store};
 use crate::io::{FileOp, FileOutcome, FilePath, FileResult};
 use crate::mark;
 use crate::store::StoreStatus;
-use crate::store::outbox::StoreOutbox;
-use crate::store::outbox::WriteFailure;
+use crate::store::outbox::{StoreOutbox, WriteFailure};
 
 /// The size of a journal file for each log that a checkpoint covers.
 const BYTES_PER_LOG: u64 = 2 << 20;

@@ -98,9 +98,7 @@ use self::writing::removals::RemovalQueue;
 use crate::io::{FileError, FileOp, FileResult, Ticket};
 use crate::mark;
 use crate::outstanding::OutstandingWork;
-use crate::store::outbox::FileOpPurpose;
-use crate::store::outbox::StoreOutbox;
-use crate::store::outbox::WriteFailure;
+use crate::store::outbox::{FileOpPurpose, StoreOutbox, WriteFailure};
 use crate::time::{Now, Timestamp};
 
 /// Retry state for failed writes.

@@ -5,8 +5,7 @@ use alloc::string::String;
 
 use verdict_collections::ChunkMap;
 
-use super::events::StorageError;
-use super::events::{ReadId, StoreEvent};
+use super::events::{ReadId, StorageError, StoreEvent};
 use super::reading::request::ReadBatches;
 use crate::io::{FileError, FileOp, Ticket};
 use crate::types::PartitionId;

@@ -4,13 +4,12 @@ use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use kacrab_protocol::KafkaString;
-use kacrab_protocol::RawTaggedField;
 use kacrab_protocol::generated::{
     delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
     read_share_group_state_request as read, read_share_group_state_response as was_read,
     read_share_group_state_summary_request as summarize, write_share_group_state_request as write,
 };
+use kacrab_protocol::{KafkaString, RawTaggedField};
 
 use super::delayed::DelayedShareState;
 use crate::api::context::RequestContext;

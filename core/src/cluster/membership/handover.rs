@@ -6,18 +6,16 @@
 
 use verdict_collections::ChunkMap;
 
-use super::Membership;
 use super::join_and_leave::MembershipPhase;
-use super::led_logs::OpenPartitionMap;
 use super::outbox::Outbox;
 use super::view::ClusterView;
+use super::{Membership, OpenPartitionMap};
 use crate::cluster::metadata::balance::{self, LeaderRacks, PartitionLoads};
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{Leadership, MembershipEvent, NodeId};
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
-use crate::types::CONSUMER_OFFSETS_TOPIC;
-use crate::types::PartitionId;
+use crate::types::{CONSUMER_OFFSETS_TOPIC, PartitionId};
 
 /// The fixed load, in bytes, added for each batch, because small batches also cost work.
 const BATCH_WEIGHT_BYTES: u64 = 512;

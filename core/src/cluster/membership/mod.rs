@@ -46,7 +46,6 @@ use self::format_upgrade::FormatStatus;
 use self::gc::GarbageCollector;
 use self::join_and_leave::MembershipPhase;
 use self::led_logs::LedLogs;
-use self::led_logs::OpenPartitionMap;
 use self::metadata_integrity::MetadataIntegrity;
 use self::metadata_prefetch::MetadataPrefetch;
 use self::op_kind::{BucketOpKind, RetriedOpKind};
@@ -54,8 +53,7 @@ use self::outbox::Outbox;
 use self::probe::ProbeCleanup;
 use self::reachability::Reachability;
 use self::view::ClusterView;
-use crate::clean::CleanerJob;
-use crate::clean::CleanerJobResult;
+use crate::clean::{CleanerJob, CleanerJobResult};
 use crate::cluster::bucket::{BucketOp, BucketTicket};
 use crate::cluster::chain::journal::PendingTurn;
 use crate::cluster::logs::block_cache::RemoteBlockCache;
@@ -70,13 +68,18 @@ use crate::cluster::{
 use crate::config::BrokerConfig;
 use crate::id_generator::IdGenerator;
 use crate::outstanding::OutstandingWork;
+use crate::partition::Partition;
 use crate::time::{Now, Timestamp};
+use crate::types::PartitionId;
 
 /// The number of producer ids in a block.
 const PRODUCER_IDS: i64 = 1_000;
 /// The number of brokers that each broker monitors. That many can fail together without delaying
 /// detection.
 const MONITORED_MAX: usize = 3;
+
+/// The broker's open partitions, which carry their topic configuration.
+type OpenPartitionMap = ChunkMap<PartitionId, Partition>;
 
 /// The broker state that the membership state machine reads.
 #[derive(Clone, Copy)]
@@ -88,7 +91,7 @@ pub(crate) struct BrokerView<'a> {
     /// Whether the broker is still loading partitions that it has been assigned to lead.
     pub(crate) is_loading_logs: bool,
     /// Whether a coordinator is reading a log, which must not be compacted meanwhile.
-    pub(crate) is_replaying: &'a dyn Fn(crate::types::PartitionId) -> bool,
+    pub(crate) is_replaying: &'a dyn Fn(PartitionId) -> bool,
 }
 
 /// An output of the membership state machine.

@@ -2,19 +2,16 @@
 
 use alloc::collections::VecDeque;
 
+use verdict_collections::ChunkMap;
+
 use super::MembershipOutput;
-use super::op_kind::BucketOpKind;
-use super::op_kind::RetriedOpKind;
+use super::op_kind::{BucketOpKind, RetriedOpKind};
 use super::view::ClusterView;
-use crate::cluster::BucketOp;
-use crate::cluster::BucketTicket;
-use crate::cluster::ClusterInput;
-use crate::cluster::MembershipEvent;
 use crate::cluster::batch_locations::BatchLocations;
 use crate::cluster::chain::journal::PendingTurn;
 use crate::cluster::metadata::writer::MetadataChain;
 use crate::cluster::retry_queue::RetryQueue;
-use verdict_collections::ChunkMap;
+use crate::cluster::{BucketOp, BucketTicket, ClusterInput, MembershipEvent};
 
 #[derive(Clone, Debug)]
 pub(super) struct Outbox {

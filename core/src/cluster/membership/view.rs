@@ -1,16 +1,16 @@
 //! What a broker knows about the cluster and its own place in it. The background jobs only read it.
 
+use verdict_collections::ChunkMap;
+
 use super::config::MembershipConfig;
 use super::handover::Handover;
 use super::join_and_leave::MembershipPhase;
 use super::lease::Leases;
-use crate::cluster::Incarnation;
-use crate::cluster::Leadership;
 use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::chain::journal::BucketJournal;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
+use crate::cluster::{Incarnation, Leadership};
 use crate::time::Timestamp;
-use verdict_collections::ChunkMap;
 
 #[derive(Clone, Debug)]
 pub(super) struct ClusterView {

@@ -23,6 +23,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+pub(crate) use self::schedule::CleaningState;
 use super::{FileOpPurpose, Store};
 use crate::clean::{CleanPlan, Cleaner, CleanerJob, CleanerJobResult};
 use crate::invariants::impossible;
@@ -37,11 +38,8 @@ use crate::store::journal_erasure::JournalErasure;
 use crate::store::log::Log;
 use crate::store::log::registry::LogRegistry;
 use crate::store::log::segment::Segment;
-use crate::store::outbox::StoreOutbox;
-use crate::store::outbox::WriteFailure;
+use crate::store::outbox::{StoreOutbox, WriteFailure};
 use crate::types::{Offset, PartitionId};
-
-pub(crate) use self::schedule::CleaningState;
 
 /// The cleanable range of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

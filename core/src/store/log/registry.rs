@@ -1,6 +1,7 @@
 //! All logs of a node.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
@@ -8,7 +9,6 @@ use super::Log;
 use super::cache::BatchCache;
 use crate::damage::DamageLog;
 use crate::types::PartitionId;
-use alloc::vec::Vec;
 
 /// The damage that the store has found.
 #[derive(Clone, Debug, Default)]

@@ -12,8 +12,6 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use verdict_collections::{ChunkSet, IndirectSort};
 
-use super::deleted_producers;
-use super::direct_writes;
 use super::direct_writes::LogSuffix;
 use super::log_damage::LogFindings;
 use super::plan::{LogOrigin, LogRecoveryPlan};
@@ -21,6 +19,7 @@ use super::recovered::{BatchSummary, RecoveredLog};
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::scan_dir::{GapPolicy, JournalBatches, ScannedLog};
 use super::segments::{finish_interrupted_cleaning, live_segments, load_segment, restore};
+use super::{deleted_producers, direct_writes};
 use crate::batch::BatchHeader;
 use crate::damage::Damage;
 use crate::io::{FileOp, FilePath};

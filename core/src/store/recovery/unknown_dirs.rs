@@ -12,8 +12,7 @@ use alloc::vec::Vec;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::{FileOpPurpose, Store, StorePhase};
-use crate::damage::DamageKind;
-use crate::damage::{Damage, Impact};
+use crate::damage::{Damage, DamageKind, Impact};
 use crate::io::{FileError, FileOp, FilePath, FileResult};
 use crate::mark;
 use crate::store::config::Durability;

@@ -19,8 +19,7 @@ use crate::store::files::{self, SEGMENT_KINDS};
 use crate::store::log::Log;
 use crate::store::log::registry::LogRegistry;
 use crate::store::log::sync_set::SyncSet;
-use crate::store::outbox::StoreOutbox;
-use crate::store::outbox::WriteFailure;
+use crate::store::outbox::{StoreOutbox, WriteFailure};
 use crate::types::{Offset, PartitionId, TopicId};
 
 /// The queue of removals.

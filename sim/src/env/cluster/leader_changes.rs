@@ -51,7 +51,8 @@ impl SimCluster {
         }
     }
 
-    /// Ends all network partitions and delayed leader updates.
+    /// Ends the outages of the bucket, or without one, all network partitions and delayed leader
+    /// updates. With a bucket, a partition between brokers lasts until its drawn end.
     pub(crate) fn heal(&mut self, queue: &mut EventQueue, now_us: u64) {
         if let Some(bucket) = &mut self.bucket {
             return bucket.heal();

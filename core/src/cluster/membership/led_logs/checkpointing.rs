@@ -17,12 +17,13 @@ use alloc::string::String;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
+use super::LedLogs;
 use crate::cluster::logs::checkpoint::{BucketCheckpoint, CheckpointContext};
 use crate::cluster::logs::shared_registry::SharedObjectRegistry;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::membership::BrokerView;
+use crate::cluster::membership::OpenPartitionMap;
 use crate::cluster::membership::RetriedOpKind;
-use crate::cluster::membership::led_logs::LedLogs;
 use crate::cluster::membership::outbox::Outbox;
 use crate::cluster::membership::view::ClusterView;
 use crate::cluster::metadata::entry::MetadataEntry;
@@ -31,17 +32,12 @@ use crate::cluster::{BucketOp, BucketOutcome, Leadership, MembershipEvent, keys}
 use crate::invariants::impossible;
 use crate::mark;
 use crate::outstanding::OutstandingWork;
-use crate::partition::Partition;
 use crate::time::Timestamp;
-use crate::types::PartitionId;
 
 /// The number of journal objects after which a checkpoint is written, apart from those in flight.
 const JOURNAL_OBJECTS_MAX: u64 = 256;
 /// The maximum number of DELETEs in flight.
 const DELETING_MAX: usize = 8;
-
-/// The broker's open partitions, which carry their topic configuration.
-pub(in crate::cluster::membership) type OpenPartitionMap = ChunkMap<PartitionId, Partition>;
 
 /// An object that is scheduled for deletion.
 #[derive(Clone, Debug)]

@@ -6,10 +6,10 @@ use core::ops::Bound;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
+use super::LedLogs;
 use crate::clean::{CleanerJobResult, UnreadableBatch};
 use crate::cluster::logs::rewrite::{self, SegmentRewrite};
 use crate::cluster::membership::BrokerView;
-use crate::cluster::membership::led_logs::LedLogs;
 use crate::cluster::membership::outbox::Outbox;
 use crate::cluster::membership::view::ClusterView;
 use crate::cluster::membership::{MembershipOutput, RetriedOpKind};

@@ -5,19 +5,13 @@ mod compaction;
 mod repacking;
 
 use self::checkpointing::BucketCheckpointer;
-pub(super) use self::checkpointing::OpenPartitionMap;
 use self::compaction::RewriteScheduler;
 use self::repacking::RepackScheduler;
-use crate::cluster::LeaderAssignment;
-use crate::cluster::Leadership;
-use crate::cluster::MembershipEvent;
-use crate::cluster::RemotePrefix;
-use crate::cluster::SharedChange;
 use crate::cluster::chain::changes;
-use crate::cluster::logs::image::BucketLogImage;
-use crate::cluster::logs::image::BucketLogImages;
+use crate::cluster::logs::image::{BucketLogImage, BucketLogImages};
 use crate::cluster::membership::outbox::Outbox;
 use crate::cluster::membership::view::ClusterView;
+use crate::cluster::{LeaderAssignment, Leadership, MembershipEvent, RemotePrefix, SharedChange};
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 

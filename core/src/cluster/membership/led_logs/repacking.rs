@@ -10,12 +10,12 @@ use core::ops::Bound;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::checkpointing::OpenPartitionMap;
+use super::LedLogs;
 use crate::cluster::keys::SharedObjectId;
 use crate::cluster::logs::repack::{RepackJob, RepackOpKind, SegmentGroup, UnreadableSegment};
 use crate::cluster::logs::shared_registry::Repack;
+use crate::cluster::membership::OpenPartitionMap;
 use crate::cluster::membership::RetriedOpKind;
-use crate::cluster::membership::led_logs::LedLogs;
 use crate::cluster::membership::outbox::Outbox;
 use crate::cluster::membership::view::ClusterView;
 use crate::cluster::{BucketOutcome, Leadership, MembershipEvent, UploadedSegments};

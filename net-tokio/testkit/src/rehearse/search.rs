@@ -80,8 +80,8 @@ impl Rehearsal {
                 let was_silent = !has_printed.swap(false, Ordering::Relaxed);
                 if was_silent {
                     (self.on_progress)(&format!(
-                        "      still running after {}",
-                        format_time(started.elapsed())
+                        "      still running after {} s",
+                        started.elapsed().as_secs()
                     ));
                 }
             }

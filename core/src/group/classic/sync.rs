@@ -142,7 +142,7 @@ impl ClassicGroup {
         // A group that was deleted and created again repeats generations, but not member ids.
         let is_current = self.state == GroupState::CompletingRebalance
             && self.generation == assignment.generation
-            && self.members.keys().eq(assignment.members.keys());
+            && assignment.members.keys().any(|id| self.members.contains_key(id));
         if !is_current {
             crate::mark!(GroupMovedOnBeforeAssignment);
             return;

@@ -79,19 +79,23 @@ pub fn empty() -> Bytes {
     encode(core::iter::empty())
 }
 
-/// Returns a snapshot of the producers whose batches are all below `offset`, without their open
-/// transactions. A replay of the log from `offset` cannot rebuild them.
+/// Returns a snapshot with only the retained batches below `offset`, which a replay of the log from
+/// there cannot rebuild. It has no open transactions.
 ///
-/// Returns `None` if there are no such producers, or if `snapshot` is unreadable.
+/// Returns `None` if there are no such batches, or if `snapshot` is unreadable.
 #[must_use]
 pub fn producers_below(snapshot: &[u8], offset: crate::types::Offset) -> Option<Bytes> {
     let mut entries = decode(snapshot).ok()?;
-    entries.retain(|(_, entry)| entry.window.last().is_some_and(|it| it.last_offset < offset));
-    if entries.is_empty() {
-        return None;
-    }
     for (_, entry) in &mut entries {
         entry.current_txn_first_offset = None;
+        let window = core::mem::take(&mut entry.window);
+        for batch in window.batches().iter().filter(|it| it.last_offset < offset) {
+            entry.window.push(*batch);
+        }
+    }
+    entries.retain(|(_, entry)| entry.window.last().is_some());
+    if entries.is_empty() {
+        return None;
     }
     Some(encode(entries.iter().map(|(id, entry)| (*id, entry))))
 }
@@ -228,4 +232,28 @@ fn get_window(rest: &mut &[u8]) -> Option<(ProducerId, RetainedBatches)> {
         });
     }
     Some((producer_id, window))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_batches_below_the_offset_are_kept() {
+        let mut entry = ProducerStateEntry {
+            producer_epoch: 0,
+            current_txn_first_offset: Some(10),
+            ..ProducerStateEntry::UNKNOWN
+        };
+        let deleted =
+            BatchMeta { last_sequence: 0, last_offset: 10, offset_delta: 0, timestamp_ms: 5 };
+        entry.window.push(deleted);
+        entry.window.push(BatchMeta { last_sequence: 1, last_offset: 11, ..deleted });
+        let snapshot = encode([(7, &entry)].into_iter());
+
+        let kept = decode(&producers_below(&snapshot, 11).unwrap()).unwrap();
+        assert_eq!(kept[0].1.window.batches(), [deleted]);
+        assert_eq!(kept[0].1.current_txn_first_offset, None);
+        assert_eq!(producers_below(&snapshot, 10), None);
+    }
 }

@@ -69,6 +69,9 @@ pub(super) fn finish_interrupted_cleaning(
     // A crashed process may have renamed the files without syncing the directory. Sync it now,
     // because later checkpoints do not record the cleaning run.
     let replaced = images.iter().any(|image| image.cleaned);
+    for image in images.iter().filter(|image| image.cleaned) {
+        set_aside_source(steps, dir, &names, image)?;
+    }
     let mut found = false;
     for (kind, offset) in names.iter().filter_map(|name| LogFileKind::parse_cleaned(name)) {
         let source = kind.cleaned_path(dir, offset);
@@ -86,6 +89,30 @@ pub(super) fn finish_interrupted_cleaning(
     }
     let names = if found { steps.list(dir)? } else { names };
     Ok(names.into_iter().collect())
+}
+
+/// Renames a source segment whose replacement was lost before its rename, so that the segment is
+/// reported as missing. The source would be cut to the new size, and served with a transaction index
+/// that no longer lists its aborted records.
+fn set_aside_source(
+    steps: &mut StepResults,
+    dir: &str,
+    names: &[String],
+    image: &SegmentImage,
+) -> Result<(), StepInterrupt> {
+    let awaits_rename = |kind: LogFileKind| {
+        let path = kind.cleaned_path(dir, image.base);
+        names.iter().any(|name| name == path.name())
+    };
+    if awaits_rename(LogFileKind::Log) || !awaits_rename(LogFileKind::Index) {
+        return Ok(());
+    }
+    let source = LogFileKind::Log.path(dir, image.base);
+    if steps.length(&source)?.is_some_and(|length| length != image.size) {
+        let target = FilePath::from(alloc::format!("{source}.uncompacted").as_str());
+        steps.perform(FileOp::Rename { source, target })?;
+    }
+    Ok(())
 }
 
 /// The result of loading a segment.

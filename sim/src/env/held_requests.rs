@@ -1,29 +1,10 @@
 //! Requests that the network keeps after their connection has closed, and delivers later.
 
 use verdict_core::io::ConnId;
-use verdict_core::wire::Request;
 
-use super::cluster::PeerRequest;
 use super::event_queue::ScheduledEvent;
-use super::{Env, RequestKey};
-use crate::history::ClientId;
+use super::{Env, HeldRequest, HeldRoute, RequestKey};
 use crate::timeline::display::api_name;
-
-/// The ends of the connection on which a request was sent.
-#[derive(Clone, Debug)]
-pub(super) enum HeldRoute {
-    Client { client: ClientId, broker: usize },
-    Peer(PeerRequest),
-}
-
-/// A request that waits for its release.
-#[derive(Clone, Debug)]
-pub(super) struct HeldRequest {
-    pub(super) route: HeldRoute,
-    pub(super) key: RequestKey,
-    pub(super) version: i16,
-    pub(super) request: Box<Request>,
-}
 
 /// The requests that the network has held in this run.
 #[derive(Clone, Debug, Default)]

@@ -22,10 +22,10 @@ use verdict_core::wire::{Request, Response, code_of};
 use verdict_page::StepKind;
 
 use self::client_network::ClientNetwork;
-use self::cluster::SimCluster;
+use self::cluster::{PeerRequest, SimCluster};
 use self::event_queue::{EventQueue, ScheduledEvent};
 use self::external_database::ExternalDatabases;
-use self::held_requests::{HeldRequest, HeldRequests, HeldRoute};
+use self::held_requests::HeldRequests;
 use self::long_outage::LongOutage;
 use self::observations::Observations;
 use self::scripted_faults::{FaultAction, ScriptedFaults};
@@ -102,6 +102,22 @@ pub struct Env {
 
 /// The wall-clock time at the start of every world, in ms.
 const EPOCH_MS: i64 = 1_700_000_000_000;
+
+/// The ends of the connection on which a request was sent.
+#[derive(Clone, Debug)]
+enum HeldRoute {
+    Client { client: ClientId, broker: usize },
+    Peer(PeerRequest),
+}
+
+/// A request that waits for its release.
+#[derive(Clone, Debug)]
+struct HeldRequest {
+    route: HeldRoute,
+    key: RequestKey,
+    version: i16,
+    request: Box<Request>,
+}
 
 impl Env {
     pub(crate) fn new(

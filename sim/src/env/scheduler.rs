@@ -1,8 +1,6 @@
 //! What a component needs to decide whether and when a message arrives.
 
 use super::Env;
-use super::cluster::SimCluster;
-use super::cluster::bucket::SimBucket;
 use super::event_queue::EventQueue;
 use super::long_outage::LongOutage;
 use super::scripted_faults::ScriptedFaults;
@@ -41,33 +39,5 @@ impl Env {
             queue: &mut self.queue,
             trace: &mut self.trace,
         }
-    }
-
-    /// Runs an operation of the cluster. Panics with a standalone broker.
-    pub(crate) fn with_cluster<T>(
-        &mut self,
-        operation: impl FnOnce(&mut SimCluster, &mut Scheduler<'_>) -> T,
-    ) -> T {
-        // `Self::scheduler` would borrow the cluster too.
-        let mut scheduler = Scheduler {
-            now_us: self.now_us,
-            has_bucket: self.has_bucket(),
-            choices: &mut self.choices,
-            profile: &self.profile,
-            scripted_faults: &mut self.scripted_faults,
-            long_outage: &mut self.long_outage,
-            queue: &mut self.queue,
-            trace: &mut self.trace,
-        };
-        let cluster = self.cluster.as_mut().expect("cluster operations require a clustered world");
-        operation(cluster, &mut scheduler)
-    }
-
-    /// Runs an operation of the bucket. Panics in a world without one.
-    pub(crate) fn with_bucket<T>(
-        &mut self,
-        operation: impl FnOnce(&mut SimBucket, &mut Scheduler<'_>) -> T,
-    ) -> T {
-        self.with_cluster(|cluster, scheduler| operation(cluster.bucket_mut(), scheduler))
     }
 }

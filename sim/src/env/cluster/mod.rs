@@ -432,6 +432,34 @@ impl SimCluster {
     }
 }
 impl Env {
+    /// Runs an operation of the cluster. Panics with a standalone broker.
+    pub(crate) fn with_cluster<T>(
+        &mut self,
+        operation: impl FnOnce(&mut SimCluster, &mut Scheduler<'_>) -> T,
+    ) -> T {
+        // `Self::scheduler` would borrow the cluster too.
+        let mut scheduler = Scheduler {
+            now_us: self.now_us,
+            has_bucket: self.has_bucket(),
+            choices: &mut self.choices,
+            profile: &self.profile,
+            scripted_faults: &mut self.scripted_faults,
+            long_outage: &mut self.long_outage,
+            queue: &mut self.queue,
+            trace: &mut self.trace,
+        };
+        let cluster = self.cluster.as_mut().expect("cluster operations require a clustered world");
+        operation(cluster, &mut scheduler)
+    }
+
+    /// Runs an operation of the bucket. Panics in a world without one.
+    pub(crate) fn with_bucket<T>(
+        &mut self,
+        operation: impl FnOnce(&mut SimBucket, &mut Scheduler<'_>) -> T,
+    ) -> T {
+        self.with_cluster(|cluster, scheduler| operation(cluster.bucket_mut(), scheduler))
+    }
+
     pub(super) fn cluster_mut(&mut self) -> &mut SimCluster {
         self.cluster.as_mut().expect("cluster operations require a clustered world")
     }

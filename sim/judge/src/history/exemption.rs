@@ -60,8 +60,8 @@ exemptions! {
         reason: "The only copy is unreadable, and transactions wait for their markers in it."
     }
     DataDestroyed = "data-destroyed" {
-        scope: "After data of unknown extent is destroyed, only received records are checked, and \
-                earlier ones may have lost their abort marker.",
+        scope: "After data of unknown extent is destroyed, only received records are checked. In \
+                the corrupt partition, a producer's commit may expose its earlier aborted records.",
         reason: "Without a checkpoint, recovery cannot tell corruption from a torn write, and may \
                  fail on direct writes or an interrupted compaction."
     }
@@ -174,5 +174,9 @@ exemptions! {
     FollowerLag = "follower-lag" {
         scope: "A broker in the rack of a Fetch returns offsets behind those of the leader.",
         reason: "A follower may serve it (KIP-392)."
+    }
+    DeletedLog = "deleted-log" {
+        scope: "`check` reports no damage in the log of a deleted topic.",
+        reason: "The next start removes that log."
     }
 }

@@ -189,7 +189,11 @@ impl<'h> HistoryIndex<'h> {
         self.exempts(Exemption::CorruptLog, self.corruptions.iter().any(is_active))
     }
 
-    fn stays_corrupt(&self, part: PartitionNumber) -> bool {
+    pub(super) fn was_corrupted(&self, part: PartitionNumber) -> bool {
+    self.corruptions.iter().any(|it| it.part == Some(part))
+}
+
+fn stays_corrupt(&self, part: PartitionNumber) -> bool {
         let remains = |it: &Corruption| it.part == Some(part) && it.until_us == u64::MAX;
         self.exempts(Exemption::CorruptLog, self.corruptions.iter().any(remains))
     }

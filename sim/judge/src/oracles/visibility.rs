@@ -3,7 +3,7 @@
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::explanation::batch_text;
-use super::history_index::{FinalLog, TxnSpan};
+use super::history_index::{FinalLog, RecordInfo, TxnSpan};
 use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{
     BatchKind, Event, ObservedBatch, ObservedFetch, OpOutcome, TxnNumber, deliver,
@@ -75,9 +75,7 @@ fn check_against_requests(
             continue;
         };
         let pid = known.pid;
-        // If recovery has truncated the abort marker, the producer's next commit covers the record.
-        let may_lack_marker = index.may_be_truncated(at_us) && index.is_intact_at(known.sent_us);
-        if !may_lack_marker && txn.commit_asked_us.is_none_or(|asked| asked > at_us) {
+        if txn.commit_asked_us.is_none_or(|asked| asked > at_us) && !may_have_lost_marker(index, known, at_us) {
             violations.add(VISIBLE_AFTER_COMMIT_REQUEST, || {
                 Report::new(format!(
                     "read_committed returned record {} at {}-{}, but the commit of its \
@@ -92,6 +90,20 @@ fn check_against_requests(
             });
         }
     }
+}
+
+/// Returns whether recovery may have truncated the abort marker of a record, and a later commit of
+/// its producer may then have covered the record.
+fn may_have_lost_marker(index: &HistoryIndex<'_>, record: &RecordInfo, at_us: u64) -> bool {
+    let is_later_commit = |other: &RecordInfo| {
+        let requested_us = other.txn.and_then(|txn| index.txns.get(&txn)?.commit_asked_us);
+        other.pid == record.pid
+            && requested_us.is_some_and(|us| (record.sent_us..=at_us).contains(&us))
+    };
+    index.may_be_truncated(at_us)
+        && index.is_intact_at(record.sent_us)
+        && index.was_corrupted(record.part)
+        && index.apps.values().any(is_later_commit)
 }
 
 fn is_marker_for(event: &Event, producer: i64) -> bool {

@@ -23,15 +23,23 @@ pub(super) struct Lookup {
     timestamp: i64,
 }
 
+/// A record that remains at the end of the run.
+#[derive(Clone, Copy, Debug)]
+struct FinalRecord {
+    partition: i32,
+    offset: i64,
+    sent_us: u64,
+}
+
 impl Lookup {
     /// Returns whether a client had requested the deletion of a record. As in Kafka, the leader
     /// hides it at once, and the next leader has it again if the request never completed.
-    fn follows_deletion(self, history: &History, record: i64) -> bool {
+    fn follows_deletion(self, history: &History, record: FinalRecord) -> bool {
         let mut earlier = history.entries.iter().take_while(|entry| entry.at_us <= self.at_us);
         earlier.any(|entry| match entry.event {
-            Event::DeletionRequested { part, offset } => {
-                i32::from(part) == self.partition && (offset == LATEST || record < offset)
-            }
+            Event::DeletionRequested { part, offset } if i32::from(part) == self.partition => {
+    if offset == LATEST { record.sent_us <= entry.at_us } else { record.offset < offset }
+}
             _ => false,
         })
     }
@@ -88,12 +96,11 @@ impl ReadModel {
     /// Returns whether a lookup has skipped a record whose deletion was requested.
     pub(crate) fn finish(self, history: &History) -> Result<bool, String> {
         let mut has_skipped = false;
-        // A simulated client stamps a record with the time at which it first sends it.
-        let mut timestamps = ChunkMap::new();
+        let mut sent_times = ChunkMap::new();
         for entry in &history.entries {
             match &entry.event {
                 Event::Sent { app, .. } => {
-                    timestamps.insert(*app, EPOCH_MS + (entry.at_us / 1_000) as i64);
+                    sent_times.insert(*app, entry.at_us);
                 }
                 Event::Fetched(fetch) if fetch.is_final && fetch.committed == self.is_compacted => {
                     for DeliveredRecord { offset, app } in deliver(fetch) {
@@ -103,9 +110,10 @@ impl ReadModel {
                         if is_removable || offset < fetch.log_start {
                             continue;
                         }
-                        let timestamp = timestamps.get(&app).copied().unwrap_or(-1);
-                        has_skipped |=
-                            self.check_record(history, fetch.part.into(), offset, timestamp)?;
+                        // O4 reports a record that no client sent.
+let Some(&sent_us) = sent_times.get(&app) else { continue };
+let record = FinalRecord { partition: fetch.part.into(), offset, sent_us };
+has_skipped |= self.check_record(history, record)?;
                     }
                 }
                 _ => {}
@@ -117,10 +125,10 @@ impl ReadModel {
     fn check_record(
         &self,
         history: &History,
-        partition: i32,
-        offset: i64,
-        timestamp: i64,
-    ) -> Result<bool, String> {
+        record: FinalRecord) -> Result<bool, String> {
+let FinalRecord { partition, offset, sent_us } = record;
+// A simulated client stamps a record with the time at which it first sends it.
+let timestamp = EPOCH_MS + (sent_us / 1_000) as i64;
         let mut differing = self
             .lookups
             .iter()
@@ -128,7 +136,7 @@ impl ReadModel {
             .peekable();
         let has_skipped = differing.peek().is_some();
         let Some(wrong) =
-            differing.find(|it| it.offset == offset || !it.follows_deletion(history, offset))
+            differing.find(|it| it.offset == offset || !it.follows_deletion(history, record))
         else {
             return Ok(has_skipped);
         };
@@ -137,5 +145,33 @@ impl ReadModel {
              timestamp {}, but offset {offset} has timestamp {timestamp}",
             wrong.requested, wrong.offset, wrong.timestamp
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks a lookup at 30 us that misses offset 5, which was sent at 20 us.
+    fn missed_after_deletion(at_us: u64, part: u16, offset: i64) -> Result<bool, String> {
+        let mut history = History::default();
+        history.push(at_us, 0, Event::DeletionRequested { part, offset });
+        let mut model = ReadModel::new(1, false);
+        model.lookups.push(Lookup { at_us: 30, partition: 0, requested: 0, bound: 6, offset: -1, timestamp: -1 });
+        model.check_record(&history, FinalRecord { partition: 0, offset: 5, sent_us: 20 })
+    }
+
+    #[test]
+    fn lookup_may_miss_only_the_records_of_an_earlier_deletion() {
+        assert_eq!(missed_after_deletion(25, 0, 6), Ok(true));
+        assert!(missed_after_deletion(25, 0, 5).is_err());
+        assert!(missed_after_deletion(25, 1, 6).is_err());
+        assert!(missed_after_deletion(31, 0, 6).is_err());
+    }
+
+    #[test]
+    fn deletion_up_to_the_high_watermark_excuses_no_later_record() {
+        assert_eq!(missed_after_deletion(20, 0, LATEST), Ok(true));
+        assert!(missed_after_deletion(19, 0, LATEST).is_err());
     }
 }

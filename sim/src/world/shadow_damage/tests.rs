@@ -28,6 +28,10 @@ fn stopped_disk() -> (BrokerConfig, SimDisk) {
 
 /// Flips a bit of the first batch, and checks the rules.
 fn flip(position: usize, is_compacted: bool) -> ExperimentResult {
+    after_flip(position, is_compacted, |experiment, disk| experiment.run(disk))
+}
+
+fn after_flip(position: usize, is_compacted: bool, check: fn(Experiment<'_>, &SimDisk) -> ExperimentResult) -> ExperimentResult {
     let (config, mut disk) = stopped_disk();
     let store_config =
         StoreConfig { journal_bytes: config.verdict_journal_bytes, ..StoreConfig::default() };
@@ -41,8 +45,7 @@ fn flip(position: usize, is_compacted: bool) -> ExperimentResult {
     };
     bytes[position] ^= 1;
     disk.replace(SEGMENT, Some(bytes.into()));
-    let config = &config;
-    Experiment {
+    let config = &config; let experiment = Experiment {
         config,
         store_config,
         wall_ms: 0,
@@ -51,8 +54,17 @@ fn flip(position: usize, is_compacted: bool) -> ExperimentResult {
         may_discard: false,
         must_report: true,
         is_compacted,
-    }
-    .run(&disk)
+    }; check(experiment, &disk) }
+
+#[test]
+fn check_must_find_damage_in_a_topic_that_still_exists() {
+    let missed = after_flip(15, false, |experiment, disk| experiment.check_tools(disk, true));
+    assert_eq!(missed, Err("check found no damage".into()));
+}
+
+#[test]
+fn damaged_batch_does_not_count_as_unrepairable() {
+    assert_eq!(after_flip(30, false, |experiment, disk| experiment.check_tools(disk, true)), Ok(None));
 }
 
 #[test]

@@ -64,6 +64,25 @@ fn destroyed_data_excuses_nothing_that_happened_before() {
 }
 
 #[test]
+fn lost_abort_marker_needs_the_corrupt_partition_and_a_later_commit_of_the_producer() {
+    let exposed = |corrupt_part, next_pid| {
+        let log = [data(0, 7, 0, 0, &[1]), data(1, next_pid, 0, 1, &[2]), marker(2, next_pid, 0, true)];
+        HistoryBuilder::new()
+            .sent(1, 0, Some(1), 7, 0)
+            .aborted(1)
+            .then(Event::Corrupted { part: Some(corrupt_part) })
+            .then(Event::Damaged { records: false })
+            .then(Event::Damaged { records: true })
+            .sent(2, 0, Some(2), next_pid, 0)
+            .committed(2)
+            .final_read(0, &log, &[])
+    };
+    assert_exempt(&exposed(0, 7), Exemption::DataDestroyed);
+    exposed(1, 7).assert_violates(4);
+    exposed(0, 8).assert_violates(4);
+}
+
+#[test]
 fn lost_checkpoints_do_not_excuse_a_broker_that_never_starts() {
     let stuck = Event::Stuck { reason: "no start".to_owned() };
     HistoryBuilder::new().then(Event::Damaged { records: false }).then(stuck).assert_violates(14);

@@ -126,6 +126,24 @@ fn o26_reports_record_that_is_never_finished() {
 }
 
 #[test]
+fn group_may_skip_only_a_record_that_compaction_can_remove() {
+    // Records 1 and 8 share a key.
+    let first_skipped = |second| {
+        let log = [plain(0, 7, 0, &[1, second])];
+        let delivery = ShareEvent::Delivered { part: 0, acquired: vec![(1, 1)], batches: log.to_vec(), asked_us: 0 };
+        written()
+            .then(Event::Compacts { tombstones_expire: false })
+            .sent(second, 0, None, 7, 0)
+            .acked(second, 1)
+            .by(FIRST, Event::Share(delivery))
+            .by(FIRST, Event::Share(ShareEvent::Finishing { part: 0, offsets: vec![1] }))
+            .final_read(0, &log, &[])
+    };
+    first_skipped(8).assert_passes();
+    first_skipped(2).assert_o26_reports("never finished");
+}
+
+#[test]
 fn o26_reports_acquired_record_without_its_batch() {
     let history = written().delivered_in(FIRST, 1, &[], 0).accepted(FIRST).ended();
     history.assert_o26_reports("lacks its batch");

@@ -119,7 +119,7 @@ pub(crate) struct PeerRequests {
 /// The contents of an in-flight inter-broker request.
 #[derive(Clone, Debug)]
 enum PeerRequest {
-    Markers { to: NodeId, markers: Vec<PeerMarker> },
+    Markers { to: NodeId, version: i16, markers: Vec<PeerMarker> },
     Verifications { to: NodeId, ids: Vec<(VerifyId, KafkaString)> },
     Call { to: NodeId, id: RequestId },
     Follower { to: NodeId, id: RequestId },
@@ -232,7 +232,7 @@ impl PeerRequests {
         let old = self.without_markers_v2.contains(&to);
         let version = if old { MARKERS_V1 } else { MARKERS_V2 };
         let request = Request::WriteTxnMarkers(markers_request(&markers, version));
-        self.send_request(to, version, request, PeerRequest::Markers { to, markers })
+        self.send_request(to, version, request, PeerRequest::Markers { to, version, markers })
     }
 
     fn send_verifications(
@@ -288,8 +288,7 @@ impl PeerRequests {
             }));
         }
         match (request, result) {
-            (Some(PeerRequest::Markers { to, markers }), Err(PeerError::UnsupportedVersion))
-                if !self.without_markers_v2.contains(&to) =>
+            (Some(PeerRequest::Markers { to, version: MARKERS_V2, markers }), Err(PeerError::UnsupportedVersion)) =>
             {
                 self.without_markers_v2.insert(to);
                 mark!(MarkersFellBack);
@@ -298,7 +297,7 @@ impl PeerRequests {
             (Some(PeerRequest::Markers { markers, .. }), Ok(Response::WriteTxnMarkers(data))) => {
                 on_markers_response(messages, markers, &data);
             }
-            (Some(PeerRequest::Markers { to, markers }), _) => {
+            (Some(PeerRequest::Markers { to, markers, .. }), _) => {
                 self.without_markers_v2.remove(&to);
                 mark!(MarkersUnanswered);
                 for one in markers {

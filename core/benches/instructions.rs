@@ -126,6 +126,19 @@ fn transacts(written: i32) -> Fixture {
     warm(Fixture::new(written, written, Some("tx")), Fixture::transact)
 }
 
+/// Like [`transacts`], while other producers have open transactions in the same partition.
+fn transacts_beside(open: i32) -> Fixture {
+    let mut node = Fixture::new(1, 1, Some("tx"));
+    for number in 0..open {
+        let name = format!("open-{number}");
+        let (producer_id, producer_epoch) = node.driver.init(Some(&name));
+        let writer = TestProducer { producer_id, producer_epoch, base_sequence: 0 };
+        let id = node.driver.send(1, PRODUCE, produce("t", 0..1, writer, Some(&name)));
+        assert_produced(&node.driver.take(id).expect("the response is immediate"));
+    }
+    warm(node, Fixture::transact)
+}
+
 fn fetches(written: i32) -> Fixture {
     let mut node = Fixture::new(written, written, None);
     (0..20).for_each(|_| node.produce());
@@ -185,21 +198,21 @@ fn limited(mut callgrind: Callgrind, each: u64) -> LibraryBenchmarkConfig {
 }
 
 #[library_benchmark]
-#[bench::one(args = (1, 1), setup = produces, config = at_most(28_000))]
-#[bench::eleven(args = (11, 11), setup = produces, config = at_most(129_000))]
-#[bench::one_of_ten_thousand(args = (10_000, 1), setup = produces, config = at_most(31_000))]
+#[bench::one(args = (1, 1), setup = produces, config = at_most(26_500))]
+#[bench::eleven(args = (11, 11), setup = produces, config = at_most(99_000))]
+#[bench::one_of_ten_thousand(args = (10_000, 1), setup = produces, config = at_most(27_000))]
 fn produce_to(node: Fixture) -> Fixture {
     counted(node, Fixture::produce)
 }
 
 #[library_benchmark]
-#[bench::one(args = (1, 1), setup = produces, config = node_at_most(24_000))]
+#[bench::one(args = (1, 1), setup = produces, config = node_at_most(22_000))]
 fn produce_64_kib_to(node: Fixture) -> Fixture {
     node_counted(node, |node| node.produce_bytes(64 << 10))
 }
 
 #[library_benchmark]
-#[bench::hundred(args = (100, 100), setup = produces, config = node_at_most(1_170_000))]
+#[bench::hundred(args = (100, 100), setup = produces, config = node_at_most(745_000))]
 fn produce_1_kib_to(node: Fixture) -> Fixture {
     node_counted(node, |node| node.produce_bytes(1 << 10))
 }
@@ -211,15 +224,16 @@ fn produce_again(node: Fixture) -> Fixture {
 }
 
 #[library_benchmark]
-#[bench::one(args = (1), setup = transacts, config = at_most(127_000))]
-#[bench::twenty(args = (20), setup = transacts, config = at_most(680_000))]
+#[bench::one(args = (1), setup = transacts, config = at_most(120_000))]
+#[bench::twenty(args = (20), setup = transacts, config = at_most(555_000))]
+#[bench::one_beside_ten_thousand(args = (10_000), setup = transacts_beside, config = at_most(156_000))]
 fn transaction_over(node: Fixture) -> Fixture {
     counted(node, Fixture::transact)
 }
 
 #[library_benchmark]
-#[bench::one(args = (1), setup = fetches, config = at_most(18_500))]
-#[bench::hundred(args = (100), setup = fetches, config = at_most(1_060_000))]
+#[bench::one(args = (1), setup = fetches, config = at_most(17_500))]
+#[bench::hundred(args = (100), setup = fetches, config = at_most(755_000))]
 fn fetch_of(node: Fixture) -> Fixture {
     counted(node, Fixture::fetch)
 }

@@ -10,6 +10,7 @@ extern crate alloc;
 
 mod chunks;
 mod entry;
+mod indexed;
 pub mod iter;
 mod map;
 mod set;
@@ -18,6 +19,7 @@ mod sort;
 mod tests;
 
 pub use self::entry::{Entry, OccupiedEntry, VacantEntry};
+pub use self::indexed::IndexedMap;
 pub use self::map::ChunkMap;
 pub use self::set::ChunkSet;
 pub use self::sort::IndirectSort;

@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 
 use crate::chunks::Chunks;
-use crate::{ChunkMap, ChunkSet, IndirectSort};
+use crate::{ChunkMap, ChunkSet, IndexedMap, IndirectSort};
 
 /// Large, so that a few keys fill several chunks.
 type Value = [u64; 20];
@@ -166,5 +166,28 @@ fn removals_in_either_direction_free_sparse_chunks() {
             map.remove(&key);
         }
         assert!(map.0.leading.len() <= map.len() / 16, "{} chunks", map.0.leading.len());
+    }
+}
+
+proptest! {
+    #![proptest_config(Config { rng_seed: RngSeed::Fixed(1), cases: 12, ..Config::default() })]
+
+    #[test]
+    fn cached_positions_never_change_a_lookup(keys in prop::collection::vec(0..100_u32, 0..200)) {
+        let mut map = IndexedMap::<u32, Value>::default();
+        let mut model = BTreeMap::new();
+        // Multiples of 16 collide, and the second pass empties the map again.
+        for key in keys.iter().chain(&keys).map(|key| key * 16) {
+            let removed = model.remove(&key);
+            prop_assert_eq!(map.remove(&key), removed);
+            if removed.is_none() {
+                model.insert(key, [key.into(); 20]);
+                map.insert(key, [key.into(); 20]);
+            }
+            for key in (0..100).map(|key| key * 16) {
+                prop_assert_eq!(map.get(&key), model.get(&key));
+                prop_assert_eq!(map.get_mut(&key), model.get_mut(&key));
+            }
+        }
     }
 }

@@ -38,6 +38,10 @@ use crate::txn::TxnReply;
 use crate::wire::Request;
 
 impl EventSink for ApiState {
+    fn after_events(broker: &mut ApiBroker) {
+        fetch::evaluate_woken(broker);
+    }
+
     fn notify(broker: &mut ApiBroker, notice: BrokerEvent) {
         match notice {
             BrokerEvent::PartCompleted { request, part, result } => {

@@ -45,6 +45,8 @@ pub(crate) struct Purgatory {
     concurrent: ChunkMap<String, ChunkSet<RequestId>>,
     /// Fetch requests that wait for a partition's offsets to advance.
     watchers: ChunkSet<(PartitionId, RequestId)>,
+    /// Fetch requests that may be able to complete. It is empty between inputs.
+    pub(super) woken: ChunkSet<RequestId>,
     /// Requests with a storage read in flight.
     pub(super) reads: ChunkMap<ReadId, ReadTarget>,
     /// Requests that wait for a metadata change.
@@ -71,6 +73,10 @@ impl Purgatory {
 
     pub(super) fn get(&self, id: RequestId) -> Option<&DelayedRequest> {
         self.requests.get(&id).map(|(_, delayed)| delayed)
+    }
+
+    pub(super) fn get_mut(&mut self, id: RequestId) -> Option<&mut DelayedRequest> {
+        self.requests.get_mut(&id).map(|(_, delayed)| delayed)
     }
 
     /// Updates a delayed request in place, and removes it if the closure returns `true`.
@@ -123,6 +129,9 @@ impl Purgatory {
     }
 
     pub(super) fn watchers_of(&self, partition: PartitionId) -> Vec<RequestId> {
+        if self.watchers.is_empty() {
+            return Vec::new();
+        }
         let all = (partition, RequestId(0))..=(partition, RequestId(u64::MAX));
         self.watchers.range(all).map(|(_, id)| *id).collect()
     }
@@ -149,6 +158,7 @@ impl Purgatory {
             }
         }
         assert_eq!(self.memory_bytes, memory_bytes, "bytes reserved by fetches");
+        assert!(self.woken.is_empty(), "a woken Fetch was not evaluated");
         for (_, id) in &self.watchers {
             assert!(self.requests.contains_key(id), "a completed request watches a partition");
         }

@@ -26,7 +26,10 @@ impl<L: EventSink> Broker<L> {
     /// Processes effects and events until none remain, then closes the turn.
     pub(crate) fn process_effects(&mut self) {
         loop {
-            while self.process_one_effect() {}
+            L::after_events(self);
+            while self.process_one_effect() {
+                L::after_events(self);
+            }
             let has_closed = self.close_turn();
             if !has_closed {
                 return;

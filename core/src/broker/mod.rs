@@ -77,6 +77,9 @@ pub(crate) trait EventSink: Sized {
     /// Handles an event. The handler may use the broker immediately; its appends join the open
     /// turn.
     fn notify(broker: &mut Broker<Self>, notice: BrokerEvent);
+
+    /// Runs after all events of one input, message or effect.
+    fn after_events(broker: &mut Broker<Self>);
 }
 
 /// The state machines, the open turn and the actions that wait for persistence.

@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 use core::ops::Deref;
 
-use verdict_collections::{ChunkMap, ChunkSet};
+use verdict_collections::{ChunkSet, IndexedMap};
 
 use super::OnPersisted;
 use super::component_configs::segment_bytes;
@@ -16,14 +16,14 @@ use crate::types::{Offset, PartitionId};
 /// The open partitions.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OpenPartitions {
-    all: ChunkMap<PartitionId, Partition>,
+    all: IndexedMap<PartitionId, Partition>,
     compacted: ChunkSet<PartitionId>,
     /// Whether any partition has had a `compression.type` other than `producer` since startup.
     may_recompress: bool,
 }
 
 impl Deref for OpenPartitions {
-    type Target = ChunkMap<PartitionId, Partition>;
+    type Target = IndexedMap<PartitionId, Partition>;
 
     fn deref(&self) -> &Self::Target {
         &self.all

@@ -32,6 +32,10 @@ impl TurnQueue {
         core::mem::take(&mut self.open_turn)
     }
 
+    pub(crate) fn reserve(&mut self, actions: usize) {
+        self.open_turn.reserve(actions);
+    }
+
     pub(super) fn push_closed(&mut self, id: TurnId, waiting: Vec<OnPersisted>) {
         self.unpersisted.push_back(ClosedTurn { id, waiting });
     }

@@ -134,6 +134,15 @@ pub struct TopicImage {
     pub configs: BTreeMap<Arc<str>, Arc<str>>,
 }
 
+impl TopicImage {
+    /// Returns the id of a partition, or `None` if it does not exist.
+    pub(crate) fn partition_id(&self, partition: i32) -> Option<PartitionId> {
+        (0..self.partitions)
+            .contains(&partition)
+            .then_some(PartitionId { topic_id: self.id, partition })
+    }
+}
+
 /// The effect of a persisted metadata record that the node must act on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum MetadataChange {
@@ -596,10 +605,7 @@ impl MetadataImage {
     /// Returns the id of a partition, or `None` if it does not exist.
     #[must_use]
     pub fn partition_id(&self, tp: &TopicPartition) -> Option<PartitionId> {
-        let topic = self.topics.get(&tp.topic)?;
-        (0..topic.partitions)
-            .contains(&tp.partition)
-            .then_some(PartitionId { topic_id: topic.id, partition: tp.partition })
+        self.topics.get(&tp.topic)?.partition_id(tp.partition)
     }
 
     /// Returns a topic's effective config in typed form. The node derives the log config of its

@@ -50,6 +50,7 @@ impl Store {
             !recent.queued || self.writing.queue.contains(id),
             "{topic} is not in the write queue"
         );
+        assert!(!log.is_marked_dirty || self.logs.dirty.contains(id), "{topic} would stay clean");
         match &self.checkpoints.current {
             Some(checkpoint) if checkpoint.waits_for(*id) => {
                 let is_blocked = self.removals.dirs.contains_key(&log.dir.name);

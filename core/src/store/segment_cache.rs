@@ -61,7 +61,7 @@ impl Store {
             return;
         }
         let mut by_age: Vec<(i64, PartitionId)> = Vec::new();
-        for (id, log) in &self.logs.by_id {
+        for (id, log) in self.logs.by_id.iter() {
             by_age.extend(log.segments.iter().map(|segment| (segment.max_timestamp, *id)));
         }
         by_age.order_by(Ord::cmp);

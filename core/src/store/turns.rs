@@ -79,6 +79,11 @@ impl Store {
         self.journal.push(JournalEntry::Append { id, block });
     }
 
+    /// Reserves memory for appends to the open turn.
+    pub(crate) fn reserve_appends(&mut self, count: usize) {
+        self.journal.reserve(count);
+    }
+
     /// Copies the batches of the open turn, so that the cache does not keep their request in memory.
     pub(crate) fn unshare_open_turn(&mut self) {
         self.journal.unshare_open_turn();
@@ -154,15 +159,17 @@ impl Store {
     pub(super) fn journal_done(&mut self, result: &FileResult) {
         match *result {
             Ok(_) => {
-                let entries = self.journal.write_done();
+                let turns = self.journal.write_done();
                 let through = TurnId(self.journal.persisted());
                 self.out.events.push_back(StoreEvent::TurnsPersisted { through });
                 self.logs.cache.resize_for(
                     self.checkpoints.written_logs(&self.logs),
                     self.growth.limits.cache_bytes,
                 );
-                for entry in entries {
-                    self.apply(entry);
+                for turn in turns {
+                    for entry in turn.entries {
+                        self.apply(entry);
+                    }
                 }
             }
             Err(error) => self.journal_write_failed(error),
@@ -179,12 +186,15 @@ impl Store {
                 self.logs.cache.added(id, &block);
                 let rolls = log.append(block, self.config.index_interval_bytes);
                 log.record_boundary(self.config.unread_bytes_min);
+                if !log.is_marked_dirty {
+                    log.is_marked_dirty = true;
+                    self.logs.dirty.insert(id);
+                }
                 if rolls {
                     mark!(SegmentRolled);
                     // Cleaning and segment deletion wait until a closed segment is fully written.
                     self.writing.queue_now(id, &mut self.logs);
                 }
-                self.logs.dirty.insert(id);
                 self.writing.queue_if_due(id, &self.config, &self.checkpoints, &mut self.logs);
                 self.writing.evict(&mut self.logs);
             }
@@ -197,12 +207,12 @@ impl Store {
             JournalEntry::Create { id, topic, segment_bytes } => {
                 let topic = TopicPartition::new(topic, id.partition);
                 self.delete_log_with_same_name(id, &topic);
-                if let verdict_collections::Entry::Vacant(slot) = self.logs.by_id.entry(id) {
+                if !self.logs.by_id.contains_key(&id) {
                     self.logs.created += 1;
                     let new = Log::new(id, topic, segment_bytes);
                     let log = Log { number: self.logs.created, ..new };
                     self.logs.by_dir.insert(log.dir.name.clone(), id);
-                    slot.insert(log);
+                    self.logs.by_id.insert(id, log);
                     self.logs.dirty.insert(id);
                     self.writing.queue_if_due(id, &self.config, &self.checkpoints, &mut self.logs);
                 }

@@ -412,14 +412,24 @@ fn drop_excess_records(fetch: &mut DelayedFetch) {
 /// advanced, or it has been removed.
 pub(crate) fn on_partition_changed(broker: &mut ApiBroker, partition: PartitionId) {
     for id in broker.api.purgatory.watchers_of(partition) {
-        let partitions = &broker.partitions;
-        let store = &broker.store;
-        let woken = broker.api.purgatory.take_if(id, |delayed| match delayed {
-            DelayedRequest::Fetch(fetch) => {
-                may_complete(fetch, partitions, store, partition) && fetch.pending_reads == 0
-            }
-            _ => false,
-        });
+        let purgatory = &mut broker.api.purgatory;
+        if !purgatory.woken.contains(&id)
+            && let Some(DelayedRequest::Fetch(fetch)) = purgatory.get_mut(id)
+            && may_complete(fetch, &broker.partitions, &broker.store, partition)
+        {
+            purgatory.woken.insert(id);
+        }
+    }
+}
+
+/// Evaluates the fetches that [`on_partition_changed`] has woken. One journal write often changes
+/// many partitions, and an earlier response would have only the first of them.
+pub(crate) fn evaluate_woken(broker: &mut ApiBroker) {
+    while let Some(id) = broker.api.purgatory.woken.pop_first() {
+        let woken = broker.api.purgatory.take_if(
+            id,
+            |delayed| matches!(delayed, DelayedRequest::Fetch(fetch) if fetch.pending_reads == 0),
+        );
         if let Some((context, DelayedRequest::Fetch(fetch))) = woken {
             evaluate(broker, context, fetch);
         }

@@ -31,7 +31,7 @@ use kacrab_protocol::generated::fetch_response::PartitionData;
 use verdict_collections::ChunkMap;
 
 use self::evaluate::evaluate;
-pub(super) use self::evaluate::{on_read_done, on_timeout, release};
+pub(super) use self::evaluate::{evaluate_woken, on_read_done, on_timeout, release};
 use self::partition_state::DelayedFetch;
 use self::partition_state::FetchPartitionStatus;
 use self::partition_state::FetchSessionMode;
@@ -47,8 +47,9 @@ use super::state::ApiBroker;
 use crate::access::{AclResource, Operation};
 use crate::error::ErrorCode;
 use crate::mark;
+use crate::metadata::TopicImage;
 use crate::store::ReadBatches;
-use crate::types::{IsolationLevel, PartitionId, TopicId, TopicName, TopicPartition};
+use crate::types::{IsolationLevel, PartitionId, TopicId, TopicName};
 use crate::wire::Request;
 
 /// The first Fetch version that carries the replica id in a tagged field.
@@ -170,19 +171,16 @@ fn wake_idle(broker: &mut ApiBroker, partition: PartitionId) {
         // The topic may have been deleted, but was known when the request arrived.
         topic.partitions[0].id = Ok(partition);
         broker.api.purgatory.watch(partition, id);
-        broker.api.purgatory.take_if(id, |delayed| {
-            if let DelayedRequest::Fetch(fetch) = delayed {
-                let key = (&topic.request_name, topic.topic_id);
-                match fetch.topics.last_mut().filter(|it| (&it.request_name, it.topic_id) == key) {
-                    Some(last) => last.partitions.append(&mut topic.partitions),
-                    None => fetch.topics.push(topic),
-                }
-                let last = fetch.topics.len() - 1;
-                let watched = (partition, last, fetch.topics[last].partitions.len() - 1);
-                fetch.watched.insert(fetch.watched.partition_point(|it| *it < watched), watched);
+        if let Some(DelayedRequest::Fetch(fetch)) = broker.api.purgatory.get_mut(id) {
+            let key = (&topic.request_name, topic.topic_id);
+            match fetch.topics.last_mut().filter(|it| (&it.request_name, it.topic_id) == key) {
+                Some(last) => last.partitions.append(&mut topic.partitions),
+                None => fetch.topics.push(topic),
             }
-            false
-        });
+            let last = fetch.topics.len() - 1;
+            let watched = (partition, last, fetch.topics[last].partitions.len() - 1);
+            fetch.watched.insert(fetch.watched.partition_point(|it| *it < watched), watched);
+        }
     }
 }
 
@@ -272,19 +270,20 @@ fn by_topic(
     version: i16,
 ) -> Vec<FetchTopicStatus> {
     let mut topics: Vec<FetchTopicStatus> = Vec::new();
+    let mut image = None;
     for partition in partitions {
         let ((request_name, topic_id, index), cached) = partition.borrow();
         let same = topics
             .last_mut()
             .filter(|last| last.request_name == *request_name && last.topic_id == *topic_id);
         if let Some(topic) = same {
-            let name = topic.is_known.then_some(&topic.name);
-            topic.partitions.push(prepare(broker, name, *index, cached));
+            topic.partitions.push(prepare(topic.is_known, image, *index, cached));
             continue;
         }
         let name = known_name(broker, version >= TOPIC_ID_VERSION, request_name, *topic_id);
+        image = name.as_ref().and_then(|name| broker.meta.topic(name.as_str()));
         topics.push(FetchTopicStatus {
-            partitions: alloc::vec![prepare(broker, name.as_ref(), *index, cached)],
+            partitions: alloc::vec![prepare(name.is_some(), image, *index, cached)],
             is_known: name.is_some(),
             name: name.unwrap_or_else(|| request_name.clone()),
             request_name: request_name.clone(),
@@ -308,20 +307,17 @@ fn known_name(
 }
 
 fn prepare(
-    broker: &ApiBroker,
-    name: Option<&TopicName>,
+    is_named: bool,
+    topic: Option<&TopicImage>,
     index: i32,
     requested: &CachedPartition,
 ) -> FetchPartitionStatus {
-    let id = match name {
+    let id = match topic {
         // A session remembers a topic that has since been deleted, so its id is not reported as
         // unknown.
-        None if requested.was_known => Err(ErrorCode::UnknownTopicOrPartition),
+        None if is_named || requested.was_known => Err(ErrorCode::UnknownTopicOrPartition),
         None => Err(ErrorCode::UnknownTopicId),
-        Some(name) => broker
-            .meta
-            .partition_id(&TopicPartition { topic: name.clone(), partition: index })
-            .ok_or(ErrorCode::UnknownTopicOrPartition),
+        Some(topic) => topic.partition_id(index).ok_or(ErrorCode::UnknownTopicOrPartition),
     };
     FetchPartitionStatus {
         index,

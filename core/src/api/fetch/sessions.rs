@@ -11,7 +11,7 @@
 //! * A partition that the client has read to its end is *idle*: requests skip it until it changes.
 //!   A request therefore costs what has changed, not what the session contains.
 
-use verdict_collections::{ChunkMap, ChunkSet, Entry};
+use verdict_collections::{ChunkMap, ChunkSet, Entry, IndexedMap};
 
 use crate::config::topic_name::NAME_BYTES_MAX;
 use crate::error::ErrorCode;
@@ -104,7 +104,7 @@ pub(super) type SessionEntry = (FetchPartitionKey, CachedPartition);
 /// The position of each idle partition in each session.
 type IdlePositions = ChunkMap<(PartitionId, i32), u64>;
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq)]
 struct FetchSession {
     epoch: i32,
     by_id: bool,
@@ -114,7 +114,7 @@ struct FetchSession {
     /// The partitions that are not idle, in read order.
     partitions: ChunkMap<u64, SessionEntry>,
     idle: ChunkMap<u64, (PartitionId, SessionEntry)>,
-    positions: ChunkMap<FetchPartitionKey, u64>,
+    positions: IndexedMap<FetchPartitionKey, u64>,
     /// The last request, and (next field) its circumstances. The request may have completed.
     request: Option<RequestId>,
     circumstances: Option<FetchCircumstances>,
@@ -131,7 +131,7 @@ pub(super) struct FetchSessionLimits {
 }
 
 /// The fetch session cache.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct FetchSessionCache {
     sessions: ChunkMap<i32, FetchSession>,
     /// The sessions ordered by last use. The first is the next eviction candidate.
@@ -180,7 +180,7 @@ impl FetchSessionCache {
             next_position: 0,
             partitions: ChunkMap::new(),
             idle: ChunkMap::new(),
-            positions: ChunkMap::new(),
+            positions: IndexedMap::default(),
             request: None,
             circumstances: None,
         };
@@ -363,21 +363,19 @@ impl FetchSessionCache {
         response: &PartitionResponseSummary,
     ) -> bool {
         let Some(session) = self.sessions.get_mut(&id) else { return true };
-        let Some(position) = session.positions.get(key).copied() else { return true };
-        let Some((_, cached)) = session.partitions.get_mut(&position) else { return true };
-        let must_send = cached.update_from_response(response);
-        if response.has_records
-            && let Some(entry) = session.partitions.remove(&position)
-        {
-            session.partitions.insert(session.next_position, entry);
-            session.positions.insert(key.clone(), session.next_position);
+        let Some(position) = session.positions.get_mut(key) else { return true };
+        let Entry::Occupied(mut entry) = session.partitions.entry(*position) else { return true };
+        let must_send = entry.get_mut().1.update_from_response(response);
+        if response.has_records {
+            let entry = entry.remove();
+            *position = session.next_position;
+            session.partitions.insert(*position, entry);
             session.next_position += 1;
         } else if let Some(partition) = response.idle_as
             && let Entry::Vacant(slot) = self.idle.entry((partition, id))
-            && let Some(entry) = session.partitions.remove(&position)
         {
-            slot.insert(position);
-            session.idle.insert(position, (partition, entry));
+            slot.insert(*position);
+            session.idle.insert(*position, (partition, entry.remove()));
         }
         must_send
     }
@@ -391,7 +389,7 @@ impl FetchSessionCache {
                 "{id} cannot be evicted"
             );
             assert_eq!(session.positions.len(), session.partitions.len() + session.idle.len());
-            for (key, position) in &session.positions {
+            for (key, position) in session.positions.iter() {
                 let entry = session
                     .partitions
                     .get(position)

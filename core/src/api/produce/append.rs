@@ -1,7 +1,6 @@
 //! Appends the batches of a Produce request after verification.
 
-use super::partition_state::DelayedProduce;
-use super::partition_state::ProducePartitionStatus;
+use super::partition_state::{AppendedBatch, DelayedProduce, ProducePartitionStatus};
 use super::result::ProducePartitionResult;
 use crate::api::context::RequestContext;
 use crate::api::state::ApiBroker;
@@ -9,7 +8,7 @@ use crate::batch::{BatchError, BatchErrorScope, CheckedBatch, is_stored_shared};
 use crate::broker::{BrokerTimer, OnPersisted};
 use crate::error::ErrorCode;
 use crate::io::RequestId;
-use crate::partition::{AppendOrigin, AppendOutcome, Partition};
+use crate::partition::{AppendOrigin, Partition};
 
 /// The client id that may write to internal topics (Kafka's `AdminClient`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";
@@ -30,8 +29,13 @@ pub(super) fn append_all(
             produce.parts.iter_mut().filter_map(|part| part.batch.as_mut()?.as_mut().ok());
         batches.filter(|batch| is_stored_shared(batch.size())).for_each(CheckedBatch::unshare);
     }
-    for index in produce.pending_parts() {
+    broker.store.reserve_appends(produce.pending);
+    broker.turns.reserve(2 * produce.pending);
+    for index in 0..produce.parts.len() {
         let part = &produce.parts[index];
+        if part.result.is_some() {
+            continue;
+        }
         let result = if !acks_valid {
             Err(ProducePartitionResult::code(ErrorCode::InvalidRequiredAcks))
         } else if part.topic.is_internal() && !admin {
@@ -54,7 +58,7 @@ pub(super) fn append_all(
         }
     }
     let is_cached = |part: &ProducePartitionStatus| {
-        matches!(part.appended, Some(AppendOutcome::New(_))) && part.recompressed.is_none()
+        part.appended.is_some_and(|it| it.is_new) && part.recompressed.is_none()
     };
     if produce.parts.len() > 1 && !produce.parts.iter().all(is_cached) {
         broker.store.unshare_open_turn();
@@ -89,11 +93,11 @@ fn wait_for_addition(
 fn record_stats(
     broker: &mut ApiBroker,
     part: &ProducePartitionStatus,
-    result: &Result<AppendOutcome, ProducePartitionResult>,
+    result: &Result<AppendedBatch, ProducePartitionResult>,
 ) {
     let Some(partition) = part.id else { return };
     let written = match (result, &part.batch) {
-        (Ok(AppendOutcome::New(_)), Some(Ok(batch))) => {
+        (Ok(AppendedBatch { is_new: true, .. }), Some(Ok(batch))) => {
             let records = u64::from(batch.header().record_count.unsigned_abs());
             Some((records, batch.bytes().len() as u64))
         }
@@ -109,7 +113,7 @@ fn append_partition(
     request: RequestId,
     index: usize,
     part: &ProducePartitionStatus,
-) -> Result<AppendOutcome, ProducePartitionResult> {
+) -> Result<AppendedBatch, ProducePartitionResult> {
     let (partition, batch) = match (part.id, &part.batch) {
         (Some(partition), Some(Ok(batch))) => (partition, batch),
         (_, Some(Err(error))) => {
@@ -123,16 +127,20 @@ fn append_partition(
         }
         _ => return Err(ProducePartitionResult::code(ErrorCode::UnknownServerError)),
     };
-    let log_start = broker.partitions.get(&partition).map(Partition::log_start);
-    let appended = broker
-        .append_recompressed(
-            partition,
-            batch,
-            AppendOrigin::Client,
-            part.guard,
-            part.recompressed.as_deref(),
-        )
-        .map_err(|rejected| ProducePartitionResult::rejected(&rejected, log_start))?;
+    let recompressed = part.recompressed.as_deref();
+    let appended = match broker.append_recompressed(
+        partition,
+        batch,
+        AppendOrigin::Client,
+        part.guard,
+        recompressed,
+    ) {
+        Ok(ref outcome) => AppendedBatch::of(outcome),
+        Err(rejected) => {
+            let log_start = broker.partitions.get(&partition).map(Partition::log_start);
+            return Err(ProducePartitionResult::rejected(&rejected, log_start));
+        }
+    };
     broker.turns.when_persisted(OnPersisted::Part { request, part: index, partition });
     broker.split_large_turn();
     Ok(appended)

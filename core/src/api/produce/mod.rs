@@ -76,20 +76,19 @@ fn prepare(
     // As in Kafka, a topic without partitions is omitted from the response.
     for topic in request.topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
         let by_id = context.version >= 13;
-        let name = if by_id {
-            broker.meta.topic_by_id(topic.topic_id).map(|known| known.name.clone())
+        let known = if by_id {
+            broker.meta.topic_by_id(topic.topic_id)
         } else {
-            Some(topic.name.clone())
+            broker.meta.topic(topic.name.as_str())
         };
-        let is_named = name.is_some();
-        let response_name = name.unwrap_or(topic.name);
+        let is_named = !by_id || known.is_some();
+        let response_name = known.map_or(topic.name, |known| known.name.clone());
         topics.push((response_name.clone(), topic.topic_id, topic.partitions.len()));
         for (index, set) in topic.partitions {
-            let to = TopicPartition { topic: response_name.clone(), partition: index };
-            let partition = broker.meta.partition_id(&to);
-            let mut part = ProducePartitionStatus {
+            let partition = known.and_then(|known| known.partition_id(index));
+            let part = parts.push_mut(ProducePartitionStatus {
                 index,
-                topic: to.topic,
+                topic: response_name.clone(),
                 id: partition,
                 batch: None,
                 recompressed: None,
@@ -97,7 +96,7 @@ fn prepare(
                 verifying: false,
                 appended: None,
                 result: None,
-            };
+            });
             match (is_named, partition) {
                 (false, _) => {
                     part.result = Some(ProducePartitionResult::code(ErrorCode::UnknownTopicId));
@@ -106,9 +105,8 @@ fn prepare(
                     part.result =
                         Some(ProducePartitionResult::code(ErrorCode::UnknownTopicOrPartition));
                 }
-                (true, Some(_)) => apply_validation_result(&mut part, set),
+                (true, Some(_)) => apply_validation_result(part, set),
             }
-            parts.push(part);
         }
     }
     let pending = parts.iter().filter(|part| part.result.is_none()).count();

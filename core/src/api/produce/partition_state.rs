@@ -10,7 +10,7 @@ use crate::broker::OpenPartitions;
 use crate::error::ErrorCode;
 use crate::partition::{AppendOutcome, Partition, RecompressedBatch, VerificationGuard};
 use crate::time::Timestamp;
-use crate::types::{PartitionId, TopicId, TopicName};
+use crate::types::{Offset, PartitionId, TopicId, TopicName};
 
 /// An in-flight Produce request.
 #[derive(Clone, Debug)]
@@ -49,8 +49,28 @@ pub(super) struct ProducePartitionStatus {
     /// Whether verification by the coordinator is in flight.
     pub(super) verifying: bool,
     /// The append result to return once it is persisted.
-    pub(super) appended: Option<AppendOutcome>,
+    pub(super) appended: Option<AppendedBatch>,
     pub(super) result: Option<ProducePartitionResult>,
+}
+
+/// What the response needs to know about an append.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AppendedBatch {
+    base_offset: Offset,
+    log_append_time_ms: i64,
+    /// `false` for a duplicate.
+    pub(super) is_new: bool,
+}
+
+impl AppendedBatch {
+    pub(super) const fn of(outcome: &AppendOutcome) -> Self {
+        let log_append_time_ms = match outcome {
+            AppendOutcome::New(new) => new.log_append_time_ms,
+            AppendOutcome::Duplicate { timestamp_ms, .. } => *timestamp_ms,
+        };
+        let is_new = matches!(outcome, AppendOutcome::New(_));
+        Self { base_offset: outcome.base_offset(), log_append_time_ms, is_new }
+    }
 }
 
 impl ProducePartitionStatus {
@@ -92,10 +112,12 @@ impl DelayedProduce {
             (Err(code), _) => Some(ProducePartitionResult::code(code)),
             (Ok(()), Some(appended)) => {
                 let log = part.and_then(|part| part.id).and_then(|id| partitions.get(&id));
-                Some(ProducePartitionResult::from_append(
-                    appended,
-                    log.map_or(-1, Partition::log_start),
-                ))
+                Some(ProducePartitionResult {
+                    base_offset: appended.base_offset,
+                    log_append_time_ms: appended.log_append_time_ms,
+                    log_start: log.map_or(-1, Partition::log_start),
+                    ..ProducePartitionResult::code(ErrorCode::None)
+                })
             }
             (Ok(()), None) => None,
         };

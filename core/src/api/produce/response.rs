@@ -53,7 +53,7 @@ pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, produce:
     }
     let version = context.version;
     let node_endpoints = if version >= 10 { endpoints(broker, &produce.parts) } else { Vec::new() };
-    let mut parts = produce.parts.into_iter();
+    let mut parts = produce.parts.as_slice();
     let responses = produce
         .topics
         .into_iter()
@@ -61,8 +61,9 @@ pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, produce:
             name: name.to_kafka(),
             topic_id: topic_id.to_kafka(),
             partition_responses: parts
-                .by_ref()
-                .take(partitions)
+                .split_off(..partitions)
+                .expect("each topic has its partitions")
+                .iter()
                 .map(|part| partition_response(broker, part, version))
                 .collect(),
             ..Default::default()
@@ -101,12 +102,10 @@ fn endpoints(broker: &ApiBroker, parts: &[ProducePartitionStatus]) -> Vec<NodeEn
 
 fn partition_response(
     broker: &ApiBroker,
-    part: ProducePartitionStatus,
+    part: &ProducePartitionStatus,
     version: i16,
 ) -> PartitionProduceResponse {
-    let leader = if is_not_leader(&part) { leader_of(broker, &part) } else { None };
-    let result =
-        part.result.unwrap_or_else(|| ProducePartitionResult::code(ErrorCode::UnknownServerError));
+    let result = part.result.as_ref().expect("every partition has a result");
     let mut response = PartitionProduceResponse {
         index: part.index,
         error_code: result.code.code(),
@@ -115,11 +114,15 @@ fn partition_response(
         log_start_offset: result.log_start,
         ..Default::default()
     };
+    if result.code == ErrorCode::None {
+        return response;
+    }
     if version >= 8 {
-        response.error_message = result.message.map(KafkaString::from);
+        response.error_message = result.message.clone().map(KafkaString::from);
         response.record_errors = result
             .record_errors
-            .into_iter()
+            .iter()
+            .cloned()
             .map(|(batch_index, text)| BatchIndexAndErrorMessage {
                 batch_index,
                 batch_index_error_message: Some(KafkaString::from(text)),
@@ -127,8 +130,10 @@ fn partition_response(
             })
             .collect();
     }
-    if let Some(PartitionLeader { node: leader_id, epoch: leader_epoch }) = leader
-        && version >= 10
+    if version >= 10
+        && is_not_leader(part)
+        && let Some(PartitionLeader { node: leader_id, epoch: leader_epoch }) =
+            leader_of(broker, part)
     {
         response.current_leader =
             LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use crate::batch::BatchError;
 use crate::broker::AppendRejection;
 use crate::error::ErrorCode;
-use crate::partition::{AppendError, AppendOutcome};
+use crate::partition::AppendError;
 use crate::types::Offset;
 
 /// The fields of one partition's Produce response.
@@ -68,16 +68,5 @@ impl ProducePartitionResult {
             record_errors,
             ..Self::code(code)
         }
-    }
-
-    /// Returns the result for a persisted append.
-    pub(super) fn from_append(appended: &AppendOutcome, log_start: Offset) -> Self {
-        let (base_offset, log_append_time_ms) = match appended {
-            AppendOutcome::New(new) => (new.base_offset, new.log_append_time_ms),
-            AppendOutcome::Duplicate { base_offset, timestamp_ms, .. } => {
-                (*base_offset, *timestamp_ms)
-            }
-        };
-        Self { base_offset, log_append_time_ms, log_start, ..Self::code(ErrorCode::None) }
     }
 }

@@ -288,8 +288,10 @@ impl PeerRequests {
             }));
         }
         match (request, result) {
-            (Some(PeerRequest::Markers { to, version: MARKERS_V2, markers }), Err(PeerError::UnsupportedVersion)) =>
-            {
+            (
+                Some(PeerRequest::Markers { to, version: MARKERS_V2, markers }),
+                Err(PeerError::UnsupportedVersion),
+            ) => {
                 self.without_markers_v2.insert(to);
                 mark!(MarkersFellBack);
                 return Some(self.send_markers(to, markers));
@@ -409,5 +411,22 @@ fn verification_of(message: Message) -> Option<VerifyRequest> {
     match message {
         Message::Verify(request) => Some(request),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_rejected_marker_request_in_flight_falls_back() {
+        let mut peers = PeerRequests::default();
+        let txn = TxnCoordinator::new(crate::txn::TxnConfig::default());
+        for sent in [peers.send_markers(2, Vec::new()), peers.send_markers(2, Vec::new())] {
+            let ClusterOutput::Request { id, .. } = sent else { panic!("expected a request") };
+            let rejected = Err(PeerError::UnsupportedVersion);
+            let retry = peers.on_response(id, rejected, &mut MessageQueue::default(), &txn);
+            assert!(matches!(retry, Some(ClusterOutput::Request { version: MARKERS_V1, .. })));
+        }
     }
 }

@@ -157,3 +157,24 @@ fn negative_fetch_limit_is_an_invalid_request() {
         assert_eq!(seen, expected, "partition limit {of_partition}, max_bytes {max_bytes}");
     }
 }
+
+#[test]
+fn waiting_fetch_returns_every_partition_of_one_write() {
+    let mut node = TestNode::open();
+    node.topic("t", 2);
+    let mut fetch = fetch_request(COMMITTED, &[("t-0", 0), ("t-1", 0)]);
+    (fetch.max_wait_ms, fetch.min_bytes) = (10_000, 1);
+    let id = node.send(12, Request::Fetch(fetch));
+
+    let mut batch = BatchBuilder::new(node.wall_ms());
+    batch.push(None, Some(b"v"), &[]);
+    let records = ValidatedRecords::Batch(batch.build());
+    let Request::Produce(mut both) = produce(11, None, "t-0", records.clone()) else {
+        panic!("expected a Produce")
+    };
+    both.topics[0].partitions.push((1, records));
+    node.call(11, Request::Produce(both));
+
+    let partitions = fetched(node.take(id).expect("the write completes the Fetch"));
+    assert_eq!(partitions.iter().map(|it| it.records.len()).sum::<usize>(), 2);
+}

@@ -374,7 +374,7 @@ impl Store {
             generation: self.journal.generation(),
             sequence: self.journal.persisted(),
             stage: CheckpointStage::Logs,
-            remaining: core::mem::take(&mut self.logs.dirty).into_iter().collect(),
+            remaining: self.logs.take_dirty().into_iter().collect(),
             awaiting_snapshot: ChunkSet::new(),
             waiting: ChunkMap::new(),
             logs: Vec::new(),
@@ -395,6 +395,7 @@ impl Store {
             return;
         }
         self.logs.dirty.remove(&id);
+        log.is_marked_dirty = false;
         let files = CheckpointedLog::capture(log, snapshot);
         checkpoint.waiting.insert(id, checkpoint.logs.len());
         checkpoint.logs.push(files);

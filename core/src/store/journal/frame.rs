@@ -44,7 +44,7 @@ pub(crate) const HEADER_BYTES: u64 = 36;
 /// Position of the first byte that the CRC covers.
 const CRC_START: usize = 12;
 /// Largest part of a batch that is copied into the frame's buffer. Larger parts are shared.
-const COPIED_BYTES_MAX: usize = 1024;
+const COPIED_BYTES_MAX: usize = 2048;
 /// Length of an entry's kind and partition id.
 const ENTRY_HEAD: u64 = 21;
 

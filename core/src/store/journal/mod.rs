@@ -263,7 +263,12 @@ impl Journal {
         self.writing.is_some() || !self.waiting.is_empty()
     }
 
+    pub(crate) fn reserve(&mut self, entries: usize) {
+        self.open.reserve(entries);
+    }
+
     /// Adds an entry to the open turn.
+    #[inline]
     pub(crate) fn push(&mut self, entry: JournalEntry) {
         self.open_bytes = self.open_bytes.saturating_add(entry.size());
         self.open.push(entry);
@@ -469,8 +474,8 @@ impl Journal {
         (self.file_bytes, self.has_stale_state) = (bytes, true);
     }
 
-    /// Completes the in-flight write and returns its entries in order.
-    pub(crate) fn write_done(&mut self) -> Vec<JournalEntry> {
+    /// Completes the in-flight write and returns its turns in order.
+    pub(crate) fn write_done(&mut self) -> Vec<EndedTurn> {
         let turns = self.writing.take().unwrap_or_default();
         self.filler_sequence = None;
         let file = &mut self.files[self.active];
@@ -483,7 +488,7 @@ impl Journal {
         if let Some(error) = self.faulted {
             self.fail(error);
         }
-        turns.into_iter().flat_map(|turn| turn.entries).collect()
+        turns
     }
 
     /// Fails all unpersisted turns, because the in-flight write failed or there is no space for the

@@ -1,6 +1,7 @@
 //! The store's representation of a batch: a decoded header and shared bytes, whether the batch came
 //! from a partition, the journal or a segment.
 
+use alloc::vec::Vec;
 use core::ops::Range;
 
 use bytes::{Buf, Bytes};
@@ -19,7 +20,7 @@ pub(crate) struct LogBatch {
 
 impl From<StoredBatch> for LogBatch {
     fn from(batch: StoredBatch) -> Self {
-        Self { header: *batch.header(), parts: batch.parts() }
+        Self { header: *batch.header(), parts: batch.into_parts() }
     }
 }
 
@@ -101,6 +102,15 @@ impl LogBatch {
     /// Returns the non-empty buffers in order.
     pub(crate) fn bytes(&self) -> impl Iterator<Item = &Bytes> {
         self.parts.iter().filter(|part| !part.is_empty())
+    }
+
+    /// Adds the non-empty buffers to `out`.
+    pub(crate) fn push_bytes(&self, out: &mut Vec<Bytes>) {
+        let [first, second] = &self.parts;
+        out.push(first.clone());
+        if !second.is_empty() {
+            out.push(second.clone());
+        }
     }
 
     /// Moves the records to a buffer of their own, so that they do not keep a larger one in memory.

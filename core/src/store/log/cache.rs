@@ -6,7 +6,7 @@
 
 use alloc::collections::VecDeque;
 
-use verdict_collections::ChunkMap;
+use verdict_collections::IndexedMap;
 
 use crate::store::log::Log;
 use crate::store::log::block::LogBatch;
@@ -68,7 +68,7 @@ impl BatchCache {
 
     /// Evicts the oldest batches until the cache is within its limit. If an unwritten batch blocks
     /// eviction, returns its log.
-    pub(crate) fn evict(&mut self, logs: &mut ChunkMap<PartitionId, Log>) -> Option<PartitionId> {
+    pub(crate) fn evict(&mut self, logs: &mut IndexedMap<PartitionId, Log>) -> Option<PartitionId> {
         while self.bytes > self.max_bytes {
             let (id, base_offset) = self.order.front()?;
             if let Some(log) = logs.get_mut(id)
@@ -87,7 +87,7 @@ impl BatchCache {
         None
     }
 
-    pub(crate) fn check_invariants(&self, logs: &ChunkMap<PartitionId, Log>) {
+    pub(crate) fn check_invariants(&self, logs: &IndexedMap<PartitionId, Log>) {
         let batches = logs.values().flat_map(|log| &log.recent.batches);
         assert_eq!(
             self.bytes,
@@ -149,7 +149,8 @@ mod tests {
             log.append(block, 4_096);
         }
         log.recent.unwritten = 0;
-        let mut logs = ChunkMap::from([(id, log)]);
+        let mut logs = IndexedMap::default();
+        logs.insert(id, log);
         assert_eq!(cache.evict(&mut logs), None);
         let left = &logs[&id].recent.batches;
         assert!(left.len() < 4 && left.capacity() <= SHRINK_THRESHOLD, "{}", left.capacity());

@@ -159,6 +159,8 @@ pub(crate) struct Log {
     pub(crate) cleaned: LogCleaningState,
     /// The log is corrupt on disk and is not served.
     pub(crate) offline: bool,
+    /// Set only while the registry lists the log as dirty, so that an append need not search there.
+    pub(crate) is_marked_dirty: bool,
     /// The parts of its segments that are known to be unreadable.
     pub(crate) damaged: Vec<(FilePath, DamagedRange)>,
 }
@@ -181,6 +183,7 @@ impl Log {
             durable: DurableLogState::default(),
             cleaned: LogCleaningState::default(),
             offline: false,
+            is_marked_dirty: false,
             damaged: Vec::new(),
         }
     }
@@ -434,9 +437,12 @@ impl Log {
     /// Returns the cache index of the first batch that ends after `offset`, if the cache covers it.
     pub(crate) fn cached_from(&self, offset: Offset) -> Option<usize> {
         let batches = &self.recent.batches;
-        // Most reads are of the newest batch, and each step of a search is a cache miss.
-        if let Some(last) = batches.back().filter(|it| it.block.header.base_offset <= offset) {
-            return Some(batches.len() - usize::from(offset < last.block.end()));
+        // Most reads are of the newest batches, and each step of a binary search is a cache miss.
+        for index in (batches.len().saturating_sub(4)..batches.len()).rev() {
+            let batch = &batches[index].block;
+            if batch.header.base_offset <= offset {
+                return Some(index + usize::from(offset >= batch.end()));
+            }
         }
         if batches.front()?.block.header.base_offset > offset {
             return None;

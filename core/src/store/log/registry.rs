@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use verdict_collections::{ChunkMap, ChunkSet};
+use verdict_collections::{ChunkMap, ChunkSet, IndexedMap};
 
 use super::Log;
 use super::cache::BatchCache;
@@ -27,7 +27,7 @@ pub(crate) struct DamageState {
 /// The logs, indexed by id and by directory name.
 #[derive(Clone, Debug)]
 pub(crate) struct LogRegistry {
-    pub(crate) by_id: ChunkMap<PartitionId, Log>,
+    pub(crate) by_id: IndexedMap<PartitionId, Log>,
     /// Logs that exist but are not served because their durable data is corrupt.
     pub(crate) corrupt: ChunkSet<PartitionId>,
     /// The log that owns each directory.
@@ -46,12 +46,22 @@ impl LogRegistry {
         Self {
             dirty: ChunkSet::new(),
             damage: DamageState::default(),
-            by_id: ChunkMap::new(),
+            by_id: IndexedMap::default(),
             corrupt: ChunkSet::new(),
             by_dir: ChunkMap::new(),
             created: 0,
             cache: BatchCache::new(cache_bytes),
         }
+    }
+
+    /// Returns the dirty logs, and marks them as clean.
+    pub(crate) fn take_dirty(&mut self) -> ChunkSet<PartitionId> {
+        for id in &self.dirty {
+            if let Some(log) = self.by_id.get_mut(id) {
+                log.is_marked_dirty = false;
+            }
+        }
+        core::mem::take(&mut self.dirty)
     }
 
     /// Removes a log and its cached batches.

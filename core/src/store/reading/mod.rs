@@ -35,6 +35,9 @@ use crate::types::{Offset, PartitionId};
 /// Maximum size of one file read, unless a single batch is larger.
 const READ_BYTES_MAX: u64 = 4 << 20;
 
+/// The most cached batches for which a read allocates in advance. Its size limit may allow only one.
+const RESERVED_BATCHES_MAX: usize = 32;
+
 /// Serves reads, and inspects the segments in which they find corruption.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogReader {
@@ -371,6 +374,7 @@ fn read_from_cache(
     request: ReadRequest,
 ) -> ReadBatches {
     let mut found = ReadBatches::default();
+    found.parts.reserve(cached.len().saturating_sub(from).min(RESERVED_BATCHES_MAX));
     for batch in cached_batches(cached, from, request) {
         found.add_cached(batch);
     }

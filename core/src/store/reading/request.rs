@@ -64,7 +64,7 @@ impl ReadBatches {
     }
 
     pub(crate) fn add_cached(&mut self, batch: &CachedBatch) {
-        self.parts.extend(batch.block.bytes().cloned());
+        batch.block.push_bytes(&mut self.parts);
         self.end = batch.block.end();
     }
 }

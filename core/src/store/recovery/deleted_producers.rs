@@ -59,15 +59,16 @@ pub(super) fn restore(
     }
     deleted.reverse();
     // With a gap after the snapshot, an outdated sequence would reject a producer's next batch.
-    let snapshot = newest_snapshot.filter(|(offset, bytes)| *offset >= known_from && snapshot::decode(bytes).is_ok());
+    let snapshot = newest_snapshot
+        .filter(|(offset, bytes)| *offset >= known_from && snapshot::decode(bytes).is_ok());
     if snapshot.is_none() && known_from > 0 {
-    tracing::warn!(
-        partition = %log.topic,
-        offset = known_from,
-        "no producer snapshot covers the deleted records; a retry of one would be stored again"
-    );
-}
-let before_first = RecoveredLog {
+        tracing::warn!(
+            partition = %log.topic,
+            offset = known_from,
+            "no producer snapshot covers the deleted records; a retry of one would be stored again"
+        );
+    }
+    let before_first = RecoveredLog {
         id: log.id,
         topic: log.topic.clone(),
         log_start: 0,

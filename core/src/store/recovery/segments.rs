@@ -110,7 +110,7 @@ fn set_aside_source(
     let source = LogFileKind::Log.path(dir, image.base);
     if steps.length(&source)?.is_some_and(|length| length != image.size) {
         let target = FilePath::from(alloc::format!("{source}.uncompacted").as_str());
-tracing::warn!(file = %target, "the result of a compaction is missing; keeping its source");
+        tracing::warn!(file = %target, "the result of a compaction is missing; keeping its source");
         steps.perform(FileOp::Rename { source, target })?;
     }
     Ok(())

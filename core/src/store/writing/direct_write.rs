@@ -26,7 +26,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use verdict_collections::{ChunkMap, ChunkSet};
+use verdict_collections::{ChunkMap, ChunkSet, IndexedMap};
 
 use super::{FileOpPurpose, Store};
 use crate::invariants::impossible;
@@ -136,7 +136,7 @@ impl LogDirectWrites {
 /// Plans the direct writes of a group of turns.
 #[derive(Debug)]
 pub(crate) struct DirectWritePlanner<'a> {
-    logs: &'a ChunkMap<PartitionId, Log>,
+    logs: &'a IndexedMap<PartitionId, Log>,
     min_bytes: u64,
     runs: ChunkMap<PartitionId, LogDirectWrites>,
     /// A log could switch to direct writes after a checkpoint.
@@ -145,7 +145,7 @@ pub(crate) struct DirectWritePlanner<'a> {
 
 impl<'a> DirectWritePlanner<'a> {
     /// Creates a planner that treats batches of at least `min_bytes` as large.
-    pub(crate) const fn new(logs: &'a ChunkMap<PartitionId, Log>, min_bytes: u64) -> Self {
+    pub(crate) const fn new(logs: &'a IndexedMap<PartitionId, Log>, min_bytes: u64) -> Self {
         Self { logs, min_bytes, runs: ChunkMap::new(), needs_checkpoint: false }
     }
 
@@ -165,8 +165,9 @@ impl<'a> DirectWritePlanner<'a> {
                 continue;
             }
             let Some(log) = self.logs.get(id) else { continue };
-            let is_internal = log.topic.topic.is_internal() || *id == PartitionId::METADATA;
-            let large = block.size() >= self.min_bytes && !is_internal;
+            let large = block.size() >= self.min_bytes
+                && !log.topic.topic.is_internal()
+                && *id != PartitionId::METADATA;
             let known = allows_direct_writes(log);
             if log.has_direct_writes() || (large && known && !log.recent.busy) {
                 self.runs.insert(*id, LogDirectWrites::begin(log));

@@ -181,13 +181,15 @@ fn next_op(log: &mut Log) -> Option<FileOp> {
         let first = log.first_unwritten()?;
         (first.segment, first.position)
     };
-    let (mut data, mut bytes, mut count): (Vec<Bytes>, u64, usize) = (Vec::new(), 0, 0);
+    let mut data: Vec<Bytes> = Vec::with_capacity(log.recent.unwritten);
+    let mut bytes = 0;
+    let mut count = 0;
     for batch in log.recent.batches.iter().skip(log.recent.batches.len() - log.recent.unwritten) {
         let size = batch.block.size();
         if batch.segment != segment || (count > 0 && bytes + size > WRITE_BYTES_MAX) {
             break;
         }
-        data.extend(batch.block.bytes().cloned());
+        batch.block.push_bytes(&mut data);
         bytes += size;
         count += 1;
     }

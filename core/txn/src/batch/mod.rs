@@ -24,7 +24,7 @@ mod split;
 mod validate;
 mod view;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 pub use self::buffers::{BatchHeaderIter, headers, join};
 #[doc(hidden)]
@@ -126,6 +126,16 @@ impl CheckedBatch {
         leader_epoch: i32,
         log_append_time_ms: Option<i64>,
     ) -> StoredBatch {
+        self.to_stored(base_offset, leader_epoch, log_append_time_ms)
+    }
+
+    /// Like [`Self::store_at`], for a borrowed batch.
+    pub(crate) fn to_stored(
+        &self,
+        base_offset: Offset,
+        leader_epoch: i32,
+        log_append_time_ms: Option<i64>,
+    ) -> StoredBatch {
         let mut header = self.header;
         header.base_offset = base_offset;
         header.partition_leader_epoch = leader_epoch;
@@ -134,19 +144,18 @@ impl CheckedBatch {
             None => TimestampType::CreateTime,
         });
         header.max_timestamp = log_append_time_ms.unwrap_or(self.facts().max_timestamp);
-        let records = self.payload();
+        let records = &self.bytes[BatchHeader::LENGTH..];
         if header.attributes != self.header.attributes
             || header.max_timestamp != self.header.max_timestamp
         {
-            header.crc = crc_of(&header, &records);
+            header.crc = crc_of(&header, records);
         }
         if records.len() > COPIED_BYTES_MAX {
-            return StoredBatch { header, parts: [encode_header(&header), records] };
+            return StoredBatch { header, parts: [encode_header(&header), self.payload()] };
         }
-        let mut buffer = BytesMut::with_capacity(BatchHeader::LENGTH + records.len());
-        header.encode(&mut buffer);
-        buffer.extend_from_slice(&records);
-        StoredBatch { header, parts: [buffer.freeze(), Bytes::new()] }
+        let mut buffer = self.bytes.to_vec();
+        buffer[..BatchHeader::LENGTH].copy_from_slice(&header.bytes());
+        StoredBatch { header, parts: [buffer.into(), Bytes::new()] }
     }
 }
 
@@ -180,6 +189,13 @@ impl StoredBatch {
     #[must_use]
     pub fn parts(&self) -> [Bytes; 2] {
         self.parts.clone()
+    }
+
+    /// Converts the batch into its [`Self::parts`].
+    #[must_use]
+    #[inline]
+    pub fn into_parts(self) -> [Bytes; 2] {
+        self.parts
     }
 
     /// Returns the bytes after the header, which may be compressed.

@@ -77,6 +77,11 @@ impl AbortedIndex {
 
     /// Returns the entries with a marker below `offset` that have not been drained yet.
     pub(super) fn drain_below(&mut self, offset: Offset) -> Vec<AbortedTxn> {
+        // This runs after every append, and few of them abort a transaction.
+        if self.entries.back().is_none_or(|newest| newest.last_offset < self.drained) {
+            self.drained = self.drained.max(offset);
+            return Vec::new();
+        }
         let from = self.entries.partition_point(|entry| entry.last_offset < self.drained);
         let to = self.entries.partition_point(|entry| entry.last_offset < offset);
         self.drained = self.drained.max(offset);

@@ -1,7 +1,10 @@
 //! Appends data batches and markers. The checks run in Kafka's order before any state changes
 //! (`docs/protocol.md` §2.1 rows 12 and 19 to 25, §2.2, §2.3, §2.5, §6.4; `UnifiedLog.append`).
 
+use verdict_collections::Entry;
+
 use super::error::AppendError;
+use super::last_stable_offset::UnstableTransactions;
 use super::producers::ProducerStateEntry;
 use super::recompression::{RecompressedBatch, RecompressionTarget};
 use super::rollback::{AppendUndo, ProducerUndo, TxnChange};
@@ -133,8 +136,8 @@ impl Partition {
             self.check_transaction(header, entry, guard)?;
             self.check_sequence(header, entry, origin)?;
         }
-        let batch = self.maybe_recompress(batch, recompressed)?;
-        let new = self.assign_offsets(now_ms, batch)?;
+        let converted = self.maybe_recompress(batch, recompressed)?;
+        let new = self.assign_offsets(now_ms, converted.as_ref().unwrap_or(batch))?;
         self.update_producer_state(new.batch.header());
         Ok(AppendOutcome::New(new))
     }
@@ -215,19 +218,19 @@ impl Partition {
         )))
     }
 
-    /// Returns the batch with the topic's codec. A result that was computed in advance is used
-    /// unless the topic's configuration has changed since.
+    /// Returns the batch with the topic's codec, if it has another. A result that was computed in
+    /// advance is used unless the topic's configuration has changed since.
     fn maybe_recompress(
         &self,
         batch: &CheckedBatch,
         recompressed: Option<&RecompressedBatch>,
-    ) -> Result<CheckedBatch, AppendError> {
+    ) -> Result<Option<CheckedBatch>, AppendError> {
         let Some(target) = RecompressionTarget::of(&self.config, batch) else {
-            return Ok(batch.clone());
+            return Ok(None);
         };
         mark!(BatchRecompressed);
         let recompressed = recompressed.filter(|it| it.target == target);
-        recompressed.map_or_else(|| target.apply(batch), |it| it.result.clone())
+        recompressed.map_or_else(|| target.apply(batch), |it| it.result.clone()).map(Some)
     }
 
     fn check_max_message_bytes(&self, size: usize) -> Result<(), AppendError> {
@@ -301,7 +304,7 @@ impl Partition {
     fn assign_offsets(
         &mut self,
         now_ms: i64,
-        batch: CheckedBatch,
+        batch: &CheckedBatch,
     ) -> Result<NewBatch, AppendError> {
         let base_offset = self.log_end;
         let last_offset = base_offset
@@ -310,7 +313,7 @@ impl Partition {
         let log_end = last_offset.checked_add(1).ok_or(AppendError::OffsetsExhausted)?;
         let append_time = self.append_time(now_ms);
         self.log_end = log_end;
-        let batch = batch.store_at(base_offset, self.leader_epoch, append_time);
+        let batch = batch.to_stored(base_offset, self.leader_epoch, append_time);
         Ok(NewBatch {
             batch,
             base_offset,
@@ -320,29 +323,36 @@ impl Partition {
     }
 
     fn update_producer_state(&mut self, stored: &BatchHeader) {
-        let producer = stored.has_producer().then(|| {
-            let known = self.producers.get(&stored.producer_id).copied();
-            let mut entry = known.unwrap_or(ProducerStateEntry::UNKNOWN);
-            let transaction = self.add_data(&mut entry, stored);
-            self.producers.insert(stored.producer_id, entry);
-            let verification = if stored.is_transactional() {
-                self.verifications.remove(stored.producer_id)
-            } else {
-                None
-            };
-            ProducerUndo {
-                producer_id: stored.producer_id,
-                entry: known,
-                verification,
-                transaction,
-            }
+        let undo = self
+            .undo
+            .push_back_mut(AppendUndo { last_offset: stored.last_offset(), producer: None });
+        if !stored.has_producer() {
+            return;
+        }
+        let producer_id = stored.producer_id;
+        // The entries are large, so they are updated in place.
+        let undo = undo.producer.insert(ProducerUndo {
+            producer_id,
+            entry: None,
+            verification: None,
+            transaction: TxnChange::None,
         });
-        self.undo.push_back(AppendUndo { last_offset: stored.last_offset(), producer });
+        let entry = match self.producers.entry(producer_id) {
+            Entry::Occupied(known) => {
+                undo.entry = Some(*known.get());
+                known.into_mut()
+            }
+            Entry::Vacant(slot) => slot.insert(ProducerStateEntry::UNKNOWN),
+        };
+        undo.transaction = Self::add_data(&mut self.transactions, entry, stored);
+        if stored.is_transactional() {
+            undo.verification = self.verifications.remove(producer_id);
+        }
     }
 
     /// Adds a data batch to its producer's entry, and opens a transaction if the batch starts one.
     pub(super) fn add_data(
-        &mut self,
+        transactions: &mut UnstableTransactions,
         entry: &mut ProducerStateEntry,
         stored: &BatchHeader,
     ) -> TxnChange {
@@ -350,7 +360,7 @@ impl Partition {
         entry.add_batch(stored);
         match entry.current_txn_first_offset {
             Some(first_offset) if !was_open => {
-                self.transactions.open(first_offset, stored.producer_id);
+                transactions.open(first_offset, stored.producer_id);
                 TxnChange::Opened(first_offset)
             }
             _ => TxnChange::None,

@@ -71,7 +71,7 @@ impl RetainedBatches {
             self.batches[length] = batch;
             self.length += 1;
         } else {
-            self.batches.rotate_left(1);
+            self.batches.copy_within(1.., 0);
             self.batches[RETAINED_BATCHES_MAX - 1] = batch;
         }
     }

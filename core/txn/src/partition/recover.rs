@@ -117,7 +117,7 @@ impl Partition {
             }
             None if header.is_control() => return,
             None => {
-                self.add_data(&mut entry, header);
+                Self::add_data(&mut self.transactions, &mut entry, header);
             }
         }
         self.producers.insert(header.producer_id, entry);

@@ -154,7 +154,7 @@ pub trait Platform: Sync {
         true
     }
 
-    /// Sends up to `count` bytes of a file to a socket without copying them.
+    /// Sends up to `count` bytes of a file to a socket or a device without copying them.
     fn send_file(
         &self,
         _socket: BorrowedFd<'_>,

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
@@ -29,6 +29,8 @@ use crate::storage::file_regions::OpenRegions;
 const READ_CHUNK_BYTES: u64 = 256 * 1024;
 /// The part of a region that is loaded into the page cache before it is sent.
 const LOAD_BYTES_MAX: u64 = 2 << 20;
+/// A fast consumer's socket is always writable, so the task must yield to serve other connections.
+const YIELD_BYTES: usize = 1 << 20;
 
 /// The unsent part of a response.
 pub(crate) struct ResponseSend {
@@ -79,6 +81,7 @@ impl ResponseSend {
     /// Writes the rest of the response and flushes the stream, because TLS and madsim streams
     /// buffer data. Cancel safe: written bytes are removed from `self`.
     pub(crate) async fn write_to(&mut self, stream: &mut ConnectionStream) -> io::Result<()> {
+        let mut bytes_since_yield = 0;
         loop {
             let written = match self.regions.front_mut() {
                 None if !self.buffers.has_remaining() => return stream.flush().await,
@@ -97,6 +100,11 @@ impl ResponseSend {
                 }
                 Some(region) => region.send(stream).await?,
             };
+            bytes_since_yield += written;
+            if bytes_since_yield >= YIELD_BYTES && !self.regions.is_empty() {
+                bytes_since_yield = 0;
+                tokio::task::yield_now().await;
+            }
             if written == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }
@@ -166,14 +174,15 @@ impl RegionSend {
     }
 }
 
-/// Reads a range and discards it. Unlike `posix_fadvise`, this waits for the disk and triggers the
-/// kernel's read-ahead. The send that follows reports any error.
-fn read_into_page_cache(file: &File, range: Range<u64>) {
-    let mut chunk = vec![0; READ_CHUNK_BYTES as usize];
-    for position in range.clone().step_by(chunk.len()) {
-        let length = READ_CHUNK_BYTES.min(range.end - position) as usize;
-        if file.read_exact_at(&mut chunk[..length], position).is_err() {
-            return;
+/// Sends a range to `/dev/null`, which loads it without a copy. Unlike `posix_fadvise`, this waits for
+/// the disk and triggers the kernel's read-ahead. The send that follows reports any error.
+fn read_into_page_cache(file: &File, mut range: Range<u64>) {
+    let Ok(null) = File::options().write(true).open("/dev/null") else { return };
+    while !range.is_empty() {
+        let count = (range.end - range.start) as usize;
+        match crate::platform::platform().send_file(null.as_fd(), file, range.start, count) {
+            Ok(0) | Err(_) => return,
+            Ok(sent) => range.start += sent as u64,
         }
     }
 }

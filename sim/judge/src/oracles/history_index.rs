@@ -190,10 +190,10 @@ impl<'h> HistoryIndex<'h> {
     }
 
     pub(super) fn was_corrupted(&self, part: PartitionNumber) -> bool {
-    self.corruptions.iter().any(|it| it.part == Some(part))
-}
+        self.corruptions.iter().any(|it| it.part == Some(part))
+    }
 
-fn stays_corrupt(&self, part: PartitionNumber) -> bool {
+    fn stays_corrupt(&self, part: PartitionNumber) -> bool {
         let remains = |it: &Corruption| it.part == Some(part) && it.until_us == u64::MAX;
         self.exempts(Exemption::CorruptLog, self.corruptions.iter().any(remains))
     }

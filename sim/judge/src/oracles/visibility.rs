@@ -75,7 +75,9 @@ fn check_against_requests(
             continue;
         };
         let pid = known.pid;
-        if txn.commit_asked_us.is_none_or(|asked| asked > at_us) && !may_have_lost_marker(index, known, at_us) {
+        if txn.commit_asked_us.is_none_or(|asked| asked > at_us)
+            && !may_have_lost_marker(index, known, at_us)
+        {
             violations.add(VISIBLE_AFTER_COMMIT_REQUEST, || {
                 Report::new(format!(
                     "read_committed returned record {} at {}-{}, but the commit of its \

@@ -38,8 +38,12 @@ impl Lookup {
         let mut earlier = history.entries.iter().take_while(|entry| entry.at_us <= self.at_us);
         earlier.any(|entry| match entry.event {
             Event::DeletionRequested { part, offset } if i32::from(part) == self.partition => {
-    if offset == LATEST { record.sent_us <= entry.at_us } else { record.offset < offset }
-}
+                if offset == LATEST {
+                    record.sent_us <= entry.at_us
+                } else {
+                    record.offset < offset
+                }
+            }
             _ => false,
         })
     }
@@ -111,9 +115,9 @@ impl ReadModel {
                             continue;
                         }
                         // O4 reports a record that no client sent.
-let Some(&sent_us) = sent_times.get(&app) else { continue };
-let record = FinalRecord { partition: fetch.part.into(), offset, sent_us };
-has_skipped |= self.check_record(history, record)?;
+                        let Some(&sent_us) = sent_times.get(&app) else { continue };
+                        let record = FinalRecord { partition: fetch.part.into(), offset, sent_us };
+                        has_skipped |= self.check_record(history, record)?;
                     }
                 }
                 _ => {}
@@ -122,13 +126,10 @@ has_skipped |= self.check_record(history, record)?;
         Ok(has_skipped)
     }
 
-    fn check_record(
-        &self,
-        history: &History,
-        record: FinalRecord) -> Result<bool, String> {
-let FinalRecord { partition, offset, sent_us } = record;
-// A simulated client stamps a record with the time at which it first sends it.
-let timestamp = EPOCH_MS + (sent_us / 1_000) as i64;
+    fn check_record(&self, history: &History, record: FinalRecord) -> Result<bool, String> {
+        let FinalRecord { partition, offset, sent_us } = record;
+        // A simulated client stamps a record with the time at which it first sends it.
+        let timestamp = EPOCH_MS + (sent_us / 1_000) as i64;
         let mut differing = self
             .lookups
             .iter()
@@ -157,7 +158,14 @@ mod tests {
         let mut history = History::default();
         history.push(at_us, 0, Event::DeletionRequested { part, offset });
         let mut model = ReadModel::new(1, false);
-        model.lookups.push(Lookup { at_us: 30, partition: 0, requested: 0, bound: 6, offset: -1, timestamp: -1 });
+        model.lookups.push(Lookup {
+            at_us: 30,
+            partition: 0,
+            requested: 0,
+            bound: 6,
+            offset: -1,
+            timestamp: -1,
+        });
         model.check_record(&history, FinalRecord { partition: 0, offset: 5, sent_us: 20 })
     }
 

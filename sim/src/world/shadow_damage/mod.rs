@@ -344,12 +344,13 @@ impl Experiment<'_> {
         let mut disk = disk.clone();
         let before = read_only(&mut disk, |files| maintenance::check(files, &mut |_| {}))?;
         let mut exemption = None;
-if needs_operator && !before.damage.iter().any(|it| it.impact.needs_operator()) {
-    ensure(self.is_in_deleted_log(&disk), || "check found no damage".into())?;
-    exemption = Some(Exemption::DeletedLog);
-}
+        if needs_operator && !before.damage.iter().any(|it| it.impact.needs_operator()) {
+            ensure(self.is_in_deleted_log(&disk), || "check found no damage".into())?;
+            exemption = Some(Exemption::DeletedLog);
+        }
         let plan = read_only(&mut disk, |files| maintenance::repair(files, false, &mut |_| {}))?;
-        if before.damage.is_empty() { return Ok(exemption);
+        if before.damage.is_empty() {
+            return Ok(exemption);
         }
         if plan.unrepairable.iter().any(|it| it.kind == DamageKind::UnknownOutcomes) {
             return Ok(Some(Exemption::UnrepairableDamage));
@@ -382,7 +383,8 @@ if needs_operator && !before.damage.iter().any(|it| it.impact.needs_operator()) 
             }
         }
         let (_, is_ready) = shadow_recovery::start_and_stop(self.config, disk, self.wall_ms);
-        ensure(is_ready, || "the broker does not start after the repair".into())?; Ok(exemption)
+        ensure(is_ready, || "the broker does not start after the repair".into())?;
+        Ok(exemption)
     }
 }
 

@@ -31,7 +31,11 @@ fn flip(position: usize, is_compacted: bool) -> ExperimentResult {
     after_flip(position, is_compacted, |experiment, disk| experiment.run(disk))
 }
 
-fn after_flip(position: usize, is_compacted: bool, check: fn(Experiment<'_>, &SimDisk) -> ExperimentResult) -> ExperimentResult {
+fn after_flip(
+    position: usize,
+    is_compacted: bool,
+    check: fn(Experiment<'_>, &SimDisk) -> ExperimentResult,
+) -> ExperimentResult {
     let (config, mut disk) = stopped_disk();
     let store_config =
         StoreConfig { journal_bytes: config.verdict_journal_bytes, ..StoreConfig::default() };
@@ -45,7 +49,8 @@ fn after_flip(position: usize, is_compacted: bool, check: fn(Experiment<'_>, &Si
     };
     bytes[position] ^= 1;
     disk.replace(SEGMENT, Some(bytes.into()));
-    let config = &config; let experiment = Experiment {
+    let config = &config;
+    let experiment = Experiment {
         config,
         store_config,
         wall_ms: 0,
@@ -54,7 +59,9 @@ fn after_flip(position: usize, is_compacted: bool, check: fn(Experiment<'_>, &Si
         may_discard: false,
         must_report: true,
         is_compacted,
-    }; check(experiment, &disk) }
+    };
+    check(experiment, &disk)
+}
 
 #[test]
 fn check_must_find_damage_in_a_topic_that_still_exists() {
@@ -64,7 +71,10 @@ fn check_must_find_damage_in_a_topic_that_still_exists() {
 
 #[test]
 fn damaged_batch_does_not_count_as_unrepairable() {
-    assert_eq!(after_flip(30, false, |experiment, disk| experiment.check_tools(disk, true)), Ok(None));
+    assert_eq!(
+        after_flip(30, false, |experiment, disk| experiment.check_tools(disk, true)),
+        Ok(None)
+    );
 }
 
 #[test]

@@ -66,7 +66,8 @@ fn destroyed_data_excuses_nothing_that_happened_before() {
 #[test]
 fn lost_abort_marker_needs_the_corrupt_partition_and_a_later_commit_of_the_producer() {
     let exposed = |corrupt_part, next_pid| {
-        let log = [data(0, 7, 0, 0, &[1]), data(1, next_pid, 0, 1, &[2]), marker(2, next_pid, 0, true)];
+        let log =
+            [data(0, 7, 0, 0, &[1]), data(1, next_pid, 0, 1, &[2]), marker(2, next_pid, 0, true)];
         HistoryBuilder::new()
             .sent(1, 0, Some(1), 7, 0)
             .aborted(1)

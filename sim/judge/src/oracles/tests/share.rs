@@ -130,7 +130,12 @@ fn group_may_skip_only_a_record_that_compaction_can_remove() {
     // Records 1 and 8 share a key.
     let first_skipped = |second| {
         let log = [plain(0, 7, 0, &[1, second])];
-        let delivery = ShareEvent::Delivered { part: 0, acquired: vec![(1, 1)], batches: log.to_vec(), asked_us: 0 };
+        let delivery = ShareEvent::Delivered {
+            part: 0,
+            acquired: vec![(1, 1)],
+            batches: log.to_vec(),
+            asked_us: 0,
+        };
         written()
             .then(Event::Compacts { tombstones_expire: false })
             .sent(second, 0, None, 7, 0)

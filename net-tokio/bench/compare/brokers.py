@@ -1,0 +1,120 @@
+"""Starts the brokers of a comparison on loopback, and stops them afterwards."""
+
+import contextlib
+import os
+import socket
+import subprocess
+import threading
+import time
+import urllib.parse
+import uuid
+from dataclasses import dataclass
+from pathlib import Path
+
+NO_REBALANCE_DELAY = "group.initial.rebalance.delay.ms=0"
+
+
+@dataclass(frozen=True)
+class Broker:
+    address: str
+    pid: int
+    data: Path
+
+    def cpu_seconds(self) -> float:
+        fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    def resident_mib(self) -> float:
+        return int(Path(f"/proc/{self.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20
+
+    def evict_from_page_cache(self, topic: str) -> None:
+        segments = list(self.data.glob(f"{topic}-*/*.log"))
+        if not segments:
+            raise RuntimeError(f"{self.data} has no segments of {topic}")
+        for path in segments:
+            with path.open("rb") as file:
+                os.fsync(file)
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return int(listener.getsockname()[1])
+
+
+@dataclass(frozen=True)
+class Launcher:
+    cleanup: contextlib.ExitStack
+    directory: Path
+
+    def start(self, command: list[str], port: int) -> Broker:
+        log = self.directory / f"{port}.log"
+        with log.open("w") as output:
+            process = self.cleanup.enter_context(subprocess.Popen(command, stdout=output, stderr=output))
+        self.cleanup.callback(process.kill)
+        deadline = time.monotonic() + 120
+        while process.poll() is None and time.monotonic() < deadline:
+            with contextlib.suppress(ConnectionRefusedError), socket.create_connection(("127.0.0.1", port)):
+                return Broker(f"127.0.0.1:{port}", process.pid, self.directory / str(port))
+            time.sleep(0.05)
+        raise RuntimeError(f"{command[0]} did not start:\n{log.read_text()}")
+
+    def verdict(self, binary: str, *flags: str) -> Broker:
+        port = free_port()
+        places = ["--listen", f"127.0.0.1:{port}", "--data", str(self.directory / str(port))]
+        return self.start([binary, "serve", *places, "-o", NO_REBALANCE_DELAY, *flags], port)
+
+    def cluster(self, binary: str, bucket: str) -> Broker:
+        """Starts three brokers under a new prefix of the bucket, and returns the first."""
+        prefix = f"{bucket}/compare-{uuid.uuid4()}"
+        brokers = [self.verdict(binary, "--bucket", prefix, "--node-id", node) for node in "123"]
+        # A new broker receives partitions after one lease.
+        time.sleep(7)
+        return brokers[0]
+
+    def kafka(self, java: list[str], *settings: str) -> Broker:
+        port = free_port()
+        controller = f"127.0.0.1:{free_port()}"
+        properties = self.directory / f"{port}.properties"
+        lines = [
+            "node.id=1",
+            "process.roles=broker,controller",
+            f"listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://{controller}",
+            "controller.listener.names=CONTROLLER",
+            f"controller.quorum.voters=1@{controller}",
+            f"log.dirs={self.directory / str(port)}",
+            "offsets.topic.replication.factor=1",
+            "transaction.state.log.replication.factor=1",
+            "transaction.state.log.min.isr=1",
+            NO_REBALANCE_DELAY,
+            *settings,
+        ]
+        properties.write_text("\n".join(lines))
+        tool = [*java, "kafka.tools.StorageTool", "format", "--cluster-id", "compare", "--config", str(properties)]
+        subprocess.run(tool, check=True, stdout=subprocess.DEVNULL)
+        return self.start([*java, "-Xmx1g", "kafka.Kafka", str(properties)], port)
+
+
+def delaying_proxy(endpoint: str, seconds: float) -> str:
+    """Returns the URL of a proxy that delays each request to a plain HTTP endpoint."""
+    target = urllib.parse.urlsplit(endpoint)
+    listener = socket.create_server(("127.0.0.1", 0))
+
+    def forward(source: socket.socket, sink: socket.socket) -> None:
+        sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 20):
+                if data.startswith((b"PUT /", b"GET /")):
+                    time.sleep(seconds)
+                sink.sendall(data)
+            sink.shutdown(socket.SHUT_WR)
+
+    def accept() -> None:
+        while True:
+            client = listener.accept()[0]
+            server = socket.create_connection((target.hostname, target.port or 80))
+            for pair in [(client, server), (server, client)]:
+                threading.Thread(target=forward, args=pair, daemon=True).start()
+
+    threading.Thread(target=accept, daemon=True).start()
+    return f"http://127.0.0.1:{listener.getsockname()[1]}"

@@ -115,10 +115,10 @@ pub(super) fn connection_error(
     let kind = if let ClientError::Io(error) = error { Some(error.kind()) } else { None };
     let is_closed = matches!(error, ClientError::Closed)
         || matches!(kind, Some(ConnectionReset | UnexpectedEof));
+    let is_rejected = matches!(error, ClientError::Refused(_))
+        || (matches!(error, ClientError::Protocol(_)) && security.login.is_some());
     let hint = match (error, security.tls.is_some()) {
-        (ClientError::Refused(_), _) => {
-            "check security.protocol, sasl.mechanism and the credentials"
-        }
+        _ if is_rejected => "check security.protocol, sasl.mechanism and the credentials",
         _ if kind == Some(ConnectionRefused) => {
             "no broker listens there; start one, or set --bootstrap"
         }

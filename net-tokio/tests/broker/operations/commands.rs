@@ -202,3 +202,11 @@ fn options_that_would_silently_do_something_else_are_rejected() {
         assert!(outcome.code == Some(2) && outcome.stderr.contains(hint), "{line}: {outcome:?}");
     }
 }
+
+#[test]
+fn error_for_a_wrong_password_points_to_the_credentials() {
+    let mut broker = Broker::with_acls(&[]);
+    broker.log_in("PLAIN", "alice", "wrong");
+    let error = broker.error_of("topic list");
+    assert!(error.contains("sasl.mechanism and the credentials"), "{error}");
+}

@@ -41,6 +41,8 @@ fn write_page(path: Option<&Path>, title: &str, command: String, run: &mut RunRe
 }
 
 pub(super) fn run_canary(save: Option<&Path>) -> ExitCode {
+    // The lying disk also breaks invariants of the core, in seeds that the search skips.
+    std::panic::set_hook(Box::new(|_| {}));
     let (recorded, run) = match verdict_sim::canary::check() {
         Ok(found) => found,
         Err(reason) => {

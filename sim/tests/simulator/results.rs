@@ -202,3 +202,12 @@ fn coverage_rejects_incomplete_results() {
     dir.run(&["explore", "--seeds", "0"]);
     assert_eq!(dir.run(&["coverage", "a.json", "out/r.json"]).status.code(), Some(1));
 }
+
+#[test]
+fn canary_reports_only_the_effects_of_its_defect() {
+    let output = Command::new(env!("CARGO_BIN_EXE_verdict-sim")).arg("canary").output().unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.starts_with("canary detected as expected"), "{report}");
+    assert!(!report.contains("was not requested"), "{report}");
+    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+}

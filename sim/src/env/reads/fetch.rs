@@ -51,12 +51,28 @@ impl ReadModel {
         if response.data.error_code != 0 {
             return Ok(());
         }
+        let mut wanted = self.wanted_partitions(request);
+        let result = self.check_fetch(read, request, response, context, &mut wanted);
+        // A violation does not end the session, whose later responses may be correct.
+        if response.data.session_id != 0 {
+            self.sessions.insert(response.data.session_id, wanted);
+        }
+        result
+    }
+
+    fn check_fetch(
+        &mut self,
+        read: &PendingRead,
+        request: &k::FetchRequestData,
+        response: &FetchResponse,
+        context: ResponseContext,
+        wanted: &mut FetchSession,
+    ) -> ReadResult {
         let data = response.data.responses.iter().flat_map(|topic| &topic.partitions);
         let served = data.zip(response.records.iter().flatten());
         let served: Vec<Served<'_>> =
             served.map(|(data, records)| Served { data, records }).collect();
-        let mut wanted = self.wanted_partitions(request);
-        check_sizes(request, &wanted, &served)?;
+        check_sizes(request, wanted, &served)?;
         let waited_ms = (context.now_us - read.arrived_us) / 1_000;
         let has_expired = request.max_wait_ms > 0 && waited_ms >= request.max_wait_ms as u64;
         let bytes: usize = served.iter().map(Served::bytes).sum();
@@ -66,16 +82,13 @@ impl ReadModel {
             ));
         }
         if !read.may_lag {
-            check_offsets(&read.known, &mut wanted, &served)?;
-            self.check_progress(read, request, &mut wanted, &served)?;
+            check_offsets(&read.known, wanted, &served)?;
+            self.check_progress(read, request, wanted, &served)?;
         }
         for Served { data, .. } in served.iter().filter(|it| !it.is_redirected()) {
             let known = &mut self.known[data.partition_index as usize];
             known.stable = known.stable.max(data.last_stable_offset);
             known.end = known.end.max(data.high_watermark);
-        }
-        if response.data.session_id != 0 {
-            self.sessions.insert(response.data.session_id, wanted);
         }
         Ok(())
     }

@@ -106,7 +106,6 @@ def check(page: Path, verdict: Path, simulator: Path) -> str | None:
             "PATH": f"{directory}:{Path(sys.executable).parent}:{os.environ['PATH']}",
             "LD_LIBRARY_PATH": os.environ.get("LD_LIBRARY_PATH", ""),
             "HOME": temporary,
-            "PYTHONUNBUFFERED": "1",
             "VERDICT_BOOTSTRAP": address,
         }
         for command, expected in steps:

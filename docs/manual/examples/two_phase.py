@@ -261,7 +261,7 @@ def take_over(database, broker):
     if ongoing:
         found = database.execute("SELECT 1 FROM commits WHERE pid = ? AND epoch = ?", ongoing)
         commit = found.fetchone() is not None
-        print(f"open transaction {ongoing}: the decision is {'commit' if commit else 'abort'}")
+        print(f"open transaction {ongoing}: the decision is {'commit' if commit else 'abort'}", flush=True)
         producer = broker.end(producer, commit)
     return instance, producer
 
@@ -286,7 +286,7 @@ def run(database, broker, count, die):
         if last and die == "decided":
             os._exit(1)
         producer = broker.end(producer, True)
-        print(f"{name} committed to the database and the topic")
+        print(f"{name} committed to the database and the topic", flush=True)
 
 
 def check(database, broker):

@@ -24,7 +24,7 @@
 #   # Scenario: NAME   Random worlds rarely trigger the bug, so scenarios/NAME.toml must fail.
 #   # Regression: NAME This is the bug that seeds/NAME.toml guards against. That file must report a
 #                      violation or a panic. It is not enough that it becomes stale.
-#   # Test: NAME       No world can trigger the bug, so this unit test of the core must fail.
+#   # Test: NAME       Worlds rarely or never trigger the bug, so this unit test of the core must fail.
 #
 # The exit status is 1 if a mutant survives from any start seed, or if a patch does not apply or
 # does not build.

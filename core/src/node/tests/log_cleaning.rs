@@ -271,3 +271,20 @@ fn checkpoints_to_compact(partitions: i32) -> u32 {
 fn compactions_share_their_two_checkpoints() {
     assert_eq!([1, 10, 100].map(checkpoints_to_compact), [2; 3]);
 }
+
+#[test]
+fn largest_timestamp_is_found_before_a_batch_that_compaction_has_emptied() {
+    let mut node = TestNode::open_with(frequent_cleaning);
+    node.topic_with("t", 1, &COMPACT);
+    let p = node.idempotent();
+    let largest = node.now.wall_ms + 500;
+    for (sequence, key, at) in [(0, "kept", largest), (1, "k", largest + 1)] {
+        let mut batch = BatchBuilder::new(at).producer(p.0, p.1, sequence);
+        batch.push(Some(key.as_bytes()), Some(b"v"), &[]);
+        let request = produce(9, None, "t-0", ValidatedRecords::Batch(batch.build()));
+        produced(node.call(9, request)).unwrap();
+    }
+    node.fill("t-0", "k", 0..30);
+    node.pass_ms(20_000);
+    assert_eq!(node.list_offset(UNCOMMITTED, "t-0", -3), Ok((0, largest)));
+}

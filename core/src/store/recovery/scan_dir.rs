@@ -270,4 +270,24 @@ mod tests {
             assert_eq!(gaps.admit_empty(base, expected), empty, "{case:?}");
         }
     }
+
+    /// Only the name of the first segment says that compaction emptied the log below offset 10.
+    #[test]
+    fn first_segment_of_a_compacted_log_is_durable_before_later_ones_are_removed() {
+        let mut disk = crate::in_memory::InMemoryDisk::default();
+        disk.perform(&FileOp::CreateFolder { folder: "t-0".into() }).unwrap();
+        disk.perform(&FileOp::SyncFolder { folder: "".into() }).unwrap();
+        let mut steps = StepResults::default();
+        loop {
+            let scan = steps.run(|it| ScannedLog::read(it, "t-0", alloc::vec![20], 0, Some(10), 0));
+            match scan {
+                Err(StepInterrupt::NeedsIo(FileOp::Remove { .. })) => break,
+                Err(StepInterrupt::NeedsIo(op)) => steps.push_result(disk.perform(&op)),
+                other => panic!("expected the removal of segment 20, got {other:?}"),
+            }
+        }
+        disk.crash(|| false);
+        let length = disk.perform(&FileOp::Length { path: LogFileKind::Log.path("t-0", 10) });
+        assert_eq!(length, Ok(crate::io::FileOutcome::Length(Some(0))));
+    }
 }

@@ -417,3 +417,26 @@ fn group_config_overrides_broker_defaults() {
     harness.groups.settings_changed(&Arc::from("g"), GroupConfigOverrides::default());
     assert_eq!(harness.heartbeat(&join_request("m", &["a"])).unwrap().interval_ms, 5_000);
 }
+
+/// Compaction may run during a load, which then misses any record that a later one replaces.
+#[test]
+fn group_is_loaded_unchanged_whichever_replaced_records_compaction_removed() {
+    let mut harness = ConsumerHarness::new();
+    harness.join("m1", &["a"]);
+    harness.join("m2", &["a"]);
+    for member in ["m1", "m1", "m2"] {
+        harness.acknowledge(member).unwrap();
+    }
+    harness.join("m1", &["a", "b"]);
+    let expected = ConsumerHarness::consumer_of(&harness.reloaded());
+    let log = harness.log.clone();
+    let is_replaced = |at: usize| log[at + 1..].iter().any(|(key, _)| *key == log[at].0);
+    for end in 0..log.len() {
+        for start in 0..end {
+            let kept = (0..log.len()).filter(|at| !(start..end).contains(at) || !is_replaced(*at));
+            harness.log = kept.map(|at| log[at].clone()).collect();
+            let loaded = ConsumerHarness::consumer_of(&harness.reloaded());
+            assert_eq!(loaded, expected, "records {start} to {end} are compacted");
+        }
+    }
+}

@@ -11,13 +11,16 @@ use super::racks::{create, in_racks};
 use super::test_cluster::TestCluster;
 use crate::access::Principal;
 use crate::cluster::follower_protocol::{FollowerRequest, FollowerResponse, VERSION};
+use crate::cluster::{BucketOp, ClusterOutput};
 use crate::config::BrokerConfig;
 use crate::error::ErrorCode;
 use crate::io::{ConnId, Input, RequestId};
 use crate::node::tests::queries::{
     COMMITTED, PartitionFetchResult, UNCOMMITTED, fetch_request, fetched,
 };
-use crate::node::tests::requests::{ABORT, COMMIT, TestProducer, delete_records, end, ended, text};
+use crate::node::tests::requests::{
+    ABORT, COMMIT, TestProducer, create_topics, delete_records, end, ended, text,
+};
 use crate::types::TxnDecision;
 use crate::wire::{Request, Response};
 
@@ -345,4 +348,25 @@ fn client_without_acls_gets_neither_records_nor_locations() {
     let locate =
         FollowerRequest::Locate { subscription: 1, queries: Vec::new() }.to_request(FOLLOWER);
     assert_eq!(FollowerResponse::from_response(&as_bob(LEADER, VERSION, locate)), None);
+}
+
+#[test]
+fn follower_that_finds_its_seal_while_stopping_does_not_report_offsets() {
+    let mut cluster = start(1, in_racks);
+    let request = FetchRequestData { max_wait_ms: 150, ..request(COMMITTED, &[("t-0", 0)]) };
+    let id = cluster.broker(FOLLOWER).send(12, Request::Fetch(request));
+    // The follower keeps running until broker 3 has read this change.
+    cluster.isolated = Some(3);
+    cluster.broker(FOLLOWER).send(7, create_topics("u", 1, &[]));
+    cluster.pass_ms(100);
+    cluster.broker(FOLLOWER).input(Input::Stop);
+    for output in cluster.broker(FOLLOWER).cluster_outputs.clone() {
+        if let ClusterOutput::Bucket { op: BucketOp::Create { key, .. }, .. } = output {
+            // Any object of another writer ends the journal.
+            cluster.bucket.objects.insert(key, bytes::Bytes::new());
+        }
+    }
+    cluster.pass_ms(100);
+    let follower = cluster.broker(FOLLOWER);
+    assert!(follower.was_disconnected(id), "{:?}", follower.take(id));
 }

@@ -8,6 +8,7 @@ use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::cluster::testing::bootstrap_in_format_2;
 use crate::config::BrokerConfig;
 use crate::damage::Impact;
+use crate::error::ErrorCode;
 use crate::node::tests::queries::{UNCOMMITTED, fetch_request, fetched, list_offset_request};
 use crate::node::tests::requests::{delete_records, produce, produced};
 use crate::wire::{Request, Response};
@@ -172,4 +173,21 @@ fn largest_timestamp_is_found_in_a_segment_whose_former_largest_is_deleted() {
     cluster.call(1, 2, delete_records("t-0", NEWEST + 1));
     let expected = (NEWEST + 1..RECORDS).max_by_key(|offset| timestamp_of(*offset));
     assert_eq!(Some(look_up(&mut cluster, "t-0", MAX_TIMESTAMP).0), expected);
+}
+
+#[test]
+fn timestamp_lookup_is_redirected_if_the_leader_changes_during_its_read() {
+    let mut cluster = remote_log(false);
+    cluster.join(2);
+    let id = cluster.broker(1).send(8, list_offset_request(UNCOMMITTED, "t-0", 500_100));
+    let reads = core::mem::take(&mut cluster.broker(1).cluster_outputs);
+    assert!(!reads.is_empty(), "the lookup waits for the bucket");
+
+    assert_eq!(super::admin::assign(&mut cluster, Some(alloc::vec![2])), ErrorCode::None);
+    cluster.pass_ms(500);
+    assert_eq!(cluster.leader("t-0"), 2);
+    cluster.broker(1).cluster_outputs.extend(reads);
+    let response = cluster.await_response(1, id);
+    let Response::ListOffsets(response) = response else { panic!("{response:?}") };
+    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::NotLeaderOrFollower.code());
 }

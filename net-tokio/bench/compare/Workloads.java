@@ -25,14 +25,25 @@ public record Workloads(Clients clients, int seconds) {
         return switch (input.next()) {
             case "topic" -> List.of('"' + clients.createTopic(input.nextInt()) + '"');
             case "pipeline" -> new Pipeline(clients, Pipeline.Service.valueOf(input.next())).measure(input.nextInt(), seconds);
-            case "commits" -> List.of(commitRate());
+            case "commits" -> List.of(commitRate(input.nextInt()));
             case "stream" -> List.of(stream(input.next(), input.nextInt()));
             case "read" -> readBesideProducer(input.next(), input.nextInt());
             default -> throw new IllegalArgumentException("unknown workload");
         };
     }
 
-    double commitRate() throws Exception {
+    double commitRate(int producers) throws Exception {
+        ExecutorService threads = Executors.newCachedThreadPool();
+        Callable<Double> producer = this::commitRateOfOne;
+        double sum = 0;
+        for (Future<Double> rate : threads.invokeAll(Collections.nCopies(producers, producer))) {
+            sum += rate.get();
+        }
+        threads.shutdown();
+        return sum;
+    }
+
+    double commitRateOfOne() throws Exception {
         String topic = clients.createTopic(1);
         try (var producer = clients.producer(topic, 0)) {
             producer.partitionsFor(topic);

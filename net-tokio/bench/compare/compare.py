@@ -27,10 +27,12 @@ JARS = HERE.parents[2] / "target" / "compare"
 JAVA = ["java", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", f"{JARS}:{JARS}/*"]
 TUNING = ["add.partitions.to.txn.retry.backoff.ms=1", "group.coordinator.append.linger.ms=0"]
 STREAM_RECORDS = 400_000
+WARM_UP_SECONDS = 30
 PIPELINES = {
     "Pipeline, Java": "JAVA 500",
     "Pipeline, Java, without transactions": "JAVA_WITHOUT_TRANSACTIONS 500",
     "Pipeline, Java, 50 records/s": "JAVA 50",
+    "Pipeline, Java, 50 records/s, without transactions": "JAVA_WITHOUT_TRANSACTIONS 50",
     "Pipeline, librdkafka": "LIBRDKAFKA 500",
     "Pipeline, Kafka Streams": "STREAMS 500",
 }
@@ -48,16 +50,16 @@ class Comparison:
         pipe = subprocess.PIPE
         self.client = cleanup.enter_context(subprocess.Popen(command, cwd=HERE, stdin=pipe, stdout=pipe, text=True))
 
-    def run(self, broker: Broker, workload: str) -> Any:
+    def run(self, broker: Broker, workload: str, seconds: int | None = None) -> Any:
         assert self.client.stdout
-        print(broker.address, self.options.seconds, workload, file=self.client.stdin, flush=True)
+        print(broker.address, seconds or self.options.seconds, workload, file=self.client.stdin, flush=True)
         line = self.client.stdout.readline()
         if not line:
             sys.exit(f"the workload '{workload}' failed")
         return json.loads(line)
 
     def measure(self, name: str, brokers: dict[str, Broker], workload: Callable[[Broker], Figures]) -> None:
-        """Runs a workload on the brokers in turn. The first round warms up the virtual machines."""
+        """Runs a workload on the brokers in turn. The first round is not counted."""
         if not re.search(self.options.only, name):
             return
         for number in range(self.options.rounds + 1):
@@ -74,7 +76,7 @@ class Comparison:
         return dict(zip(["p50 ms", "p99 ms"], self.run(broker, f"pipeline {arguments}")))
 
     def commits(self, broker: Broker) -> Figures:
-        return {"commits/s": self.run(broker, "commits")[0]}
+        return {"commits/s": self.run(broker, "commits 1")[0]}
 
     def stream(self, partitions: int, broker: Broker) -> Figures:
         if (broker, partitions) not in self.topics:
@@ -94,6 +96,10 @@ class Comparison:
     def compare_single_brokers(self, launcher: Launcher) -> None:
         defaults = {"Verdict": launcher.verdict(self.options.verdict), "Kafka": launcher.kafka(JAVA)}
         brokers = {**defaults, "tuned Kafka": launcher.kafka(JAVA, *TUNING)}
+        # A JVM compiles a code path only after thousands of requests, which one round does not send.
+        for broker in brokers.values():
+            self.run(broker, "commits 32", WARM_UP_SECONDS)
+            self.run(broker, "pipeline JAVA 50", WARM_UP_SECONDS)
         self.measure("One producer", brokers, self.commits)
         for name, arguments in PIPELINES.items():
             self.measure(name, brokers, partial(self.pipeline, arguments))

@@ -204,6 +204,7 @@ fn coverage_rejects_incomplete_results() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn canary_reports_only_the_effects_of_its_defect() {
     let output = Command::new(env!("CARGO_BIN_EXE_verdict-sim")).arg("canary").output().unwrap();
     let report = String::from_utf8_lossy(&output.stdout);

@@ -303,11 +303,7 @@ impl LogRecovery {
 
     /// Returns the log start offset after the journal's tail has been replayed.
     pub(super) fn start_offset(&self) -> Offset {
-        let moves = self.plan.entries.iter().filter_map(|entry| match entry {
-            JournalEntry::LogStart { offset, .. } => Some(*offset),
-            _ => None,
-        });
-        moves.fold(self.plan.image.log_start, Offset::max)
+        journal_log_start(&self.plan.entries).max(self.plan.image.log_start)
     }
 
     fn load_segment(
@@ -571,8 +567,18 @@ impl LogRecovery {
     }
 }
 
+/// Returns the highest log start offset in the journal's tail, or 0 if there is none.
+fn journal_log_start(entries: &[JournalEntry]) -> Offset {
+    let moves = entries.iter().filter_map(|entry| match entry {
+        JournalEntry::LogStart { offset, .. } => Some(*offset),
+        _ => None,
+    });
+    moves.fold(0, Offset::max)
+}
+
 /// Returns the offset range of a log's batches in the journal's tail.
 fn journal_range(entries: &[JournalEntry]) -> Option<(Offset, Offset)> {
+    let log_start = journal_log_start(entries);
     let blocks = entries.iter().filter_map(|entry| match entry {
         JournalEntry::Append { block, .. } => Some(block),
         _ => None,
@@ -582,7 +588,11 @@ fn journal_range(entries: &[JournalEntry]) -> Option<(Offset, Offset)> {
         Some((begin, end)) if block.header.base_offset <= end => {
             Some((begin, block.end().max(end)))
         }
-        // Ignore batches after a gap.
+        // A directly written batch leaves a gap, which does not matter once it is deleted.
+        Some(_) if block.header.base_offset <= log_start => {
+            Some((block.header.base_offset, block.end()))
+        }
+        // Ignore batches after any other gap.
         Some(_) => known,
     })
 }

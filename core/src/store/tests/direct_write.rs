@@ -522,3 +522,28 @@ fn direct_write_is_not_confirmed_after_another_sync_has_failed() {
     writes(&mut world);
     assert_eq!(world.confirmed[&id].end, 0);
 }
+
+#[test]
+fn without_checkpoint_batch_at_the_log_start_survives_a_deleted_direct_write() {
+    for steps in 0..40 {
+        let (mut world, id) = checkpointed_log(LARGE);
+        for value in [10, 1000] {
+            world.append(id, 1, &alloc::vec![7; value]);
+            writes(&mut world);
+        }
+        world.advance_time(2000);
+        world.settle();
+        world.turn(alloc::vec![ModelChange::MoveStart(id, 2)]);
+        writes(&mut world);
+        for _ in 0..steps {
+            let _ = world.step(1, None) || world.step(2, None);
+        }
+        world.append(id, 3, &[8; 10]);
+        world.turn(alloc::vec![ModelChange::MoveStart(id, 3)]);
+        writes(&mut world);
+        world.lose_checkpoints();
+        world.restart();
+        world.recover();
+        assert_eq!((world.confirmed[&id].start, world.confirmed[&id].end), (3, 5), "{steps}");
+    }
+}

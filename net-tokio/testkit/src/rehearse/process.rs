@@ -101,6 +101,20 @@ pub(super) fn last_lines(
     lines[lines.len().saturating_sub(count)..].join("\n")
 }
 
+/// Describes the exits of a program that has exited by itself more than once.
+pub(super) fn repeated_exits(events: &[ProcessEvent]) -> Option<String> {
+    let mut statuses = Vec::new();
+    for event in events {
+        if let ProcessRole::Program(_) = event.role
+            && let ProcessEventKind::Exited(status) = event.kind
+        {
+            statuses.push(status);
+        }
+    }
+    let [_, .., last] = statuses[..] else { return None };
+    Some(format!("the service exited {} times, most recently with {last}", statuses.len()))
+}
+
 /// The events of all processes of a run.
 #[derive(Clone)]
 pub(super) struct ProcessLog {
@@ -257,5 +271,29 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
         self.output.abort();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::process::ExitStatusExt;
+
+    use super::*;
+
+    #[test]
+    fn only_repeated_exits_of_the_program_are_described() {
+        let exit = |role, code: i32| ProcessEvent {
+            at_us: 0,
+            role,
+            kind: ProcessEventKind::Exited(ExitStatus::from_raw(code << 8)),
+        };
+        let mut events = vec![exit(ProcessRole::Setup, 0), exit(ProcessRole::Program(1), 1)];
+        assert_eq!(repeated_exits(&events), None);
+
+        events.push(exit(ProcessRole::Program(2), 3));
+        assert_eq!(
+            repeated_exits(&events).as_deref(),
+            Some("the service exited 2 times, most recently with exit status: 3")
+        );
     }
 }

@@ -10,7 +10,7 @@ use super::descriptions::describe_faults;
 use super::error::RunError;
 use super::outcome::RunOutcome;
 use super::outcome::RunResult;
-use super::process::{ProcessEventKind, ProcessLog, ProcessRole, last_lines};
+use super::process::{ProcessEventKind, ProcessLog, ProcessRole, last_lines, repeated_exits};
 use super::violation::Violation;
 use crate::fault_injection::Fault;
 
@@ -115,7 +115,11 @@ impl RehearsalReport {
         }
         if let Some(log) = &self.first_run_log {
             text += "  the run without faults had not finished; a --hang below --time shows what it waits for\n";
-            text += &quote(&last_lines(&log.events(), SHOWN_LINES, |_| true));
+            let events = log.events();
+            if let Some(exits) = repeated_exits(&events) {
+                text += &format!("  {exits}\n");
+            }
+            text += &quote(&last_lines(&events, SHOWN_LINES, |_| true));
         }
         if let Some(error) = &self.error
             && !self.violations.is_empty()

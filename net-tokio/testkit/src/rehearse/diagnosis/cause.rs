@@ -83,8 +83,8 @@ impl Cause {
             ),
             Self::IgnoredSendError => (
                 "ignored-send-error",
-                "the program ignores the error of a failed send. Check the result of every send, and then retry, \
-                 abort or exit.",
+                "the program ignores the error of a failed send, or records its progress before the result is known. \
+                 Check the result of every send first, and after an error retry, abort or exit.",
             ),
             Self::SkippedAfterAbort => (
                 "skipped-after-abort",

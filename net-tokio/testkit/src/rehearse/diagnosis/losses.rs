@@ -216,25 +216,25 @@ impl<'a> Examination<'a> {
                 Cause::SkippedAfterAbort
             });
         }
-        let has_input = !plan.check.from.is_empty();
+        let early_progress = if plan.check.from.is_empty() {
+            Cause::CommitBeforeSideEffect
+        } else {
+            Cause::CommitBeforeOutput
+        };
         let was_replaced = self.was_replaced(attempt.process);
         let Some((response_us, code)) = attempt.response else {
             if !was_replaced {
                 return Some(Cause::IgnoredSendError);
             }
             // The process ended with the request in flight, and its successor skipped the record.
-            return Some(if has_input {
-                Cause::CommitBeforeOutput
-            } else {
-                Cause::CommitBeforeSideEffect
-            });
+            return Some(early_progress);
         };
         if commit.is_some_and(|commit| writes[commit].at_us < response_us) {
             return Some(Cause::CommitBeforeOutput);
         }
-        if code == ErrorCode::NotEnoughReplicas.code() && has_input && was_replaced {
+        if code == ErrorCode::NotEnoughReplicas.code() && was_replaced {
             // The producer may still have been retrying.
-            return Some(Cause::CommitBeforeOutput);
+            return Some(early_progress);
         }
         if attempt.has_succeeded() { None } else { Some(Cause::IgnoredSendError) }
     }

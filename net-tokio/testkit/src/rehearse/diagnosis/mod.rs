@@ -13,7 +13,7 @@ pub(super) use self::cause::Cause;
 use super::action::ServiceAction;
 use super::outcome::{RunOutcome, RunResult};
 use super::plan::RehearsalPlan;
-use super::process::{ProcessEvent, ProcessEventKind, ProcessNumber, ProcessRole};
+use super::process::{ProcessEvent, ProcessEventKind, ProcessNumber, ProcessRole, repeated_exits};
 use super::traffic::{Write, WriteContents};
 use crate::exactly_once_check::Mismatch;
 use crate::fault_injection::{Event, Fault};
@@ -261,6 +261,7 @@ impl<'a> Examination<'a> {
     }
 
     fn explain_hang(&mut self) -> Option<Cause> {
+        self.evidence.extend(repeated_exits(&self.result.process_events));
         if let Some(write) = self.writes().last() {
             self.evidence.push(format!("the last write was this: {}", describe(write)));
         }

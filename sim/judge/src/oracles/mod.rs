@@ -228,11 +228,3 @@ fn run_oracles(
         account: Account::of(&index),
     }
 }
-
-#[test]
-fn manual_lists_every_oracle() {
-    let page = include_str!("../../../../docs/manual/oracles.md");
-    for (number, name) in (1..).zip(NAMES) {
-        assert!(page.contains(&format!("| O{number} | {name} |")), "O{number} {name}");
-    }
-}

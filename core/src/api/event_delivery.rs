@@ -63,15 +63,14 @@ impl EventSink for ApiState {
                 }
             }
             BrokerEvent::TransactionChanged { transactional_id } => {
-                for request in broker.api.purgatory.take_concurrent(&transactional_id) {
-                    retry_verification(broker, request);
+                resume_held(broker, &transactional_id);
+            }
+            BrokerEvent::TransactionsUnloaded { partition } => {
+                for transactional_id in held::ids_in(broker, partition) {
+                    resume_held(broker, &transactional_id);
                 }
             }
-            BrokerEvent::OffsetsSettled => {
-                for request in broker.api.purgatory.take_concurrent(held::OFFSET_MARKERS) {
-                    retry_verification(broker, request);
-                }
-            }
+            BrokerEvent::OffsetsSettled => resume_held(broker, held::OFFSET_MARKERS),
             BrokerEvent::PartitionChanged { partition } => {
                 fetch::on_partition_changed(broker, partition);
                 share::on_partition_changed(broker, partition);
@@ -258,6 +257,12 @@ fn retry_verification(broker: &mut ApiBroker, request: RequestId) {
             dispatch::route(broker, RequestContext { authorized: false, ..context }, *request);
         }
         _ => {}
+    }
+}
+
+fn resume_held(broker: &mut ApiBroker, key: &str) {
+    for request in broker.api.purgatory.take_concurrent(key) {
+        retry_verification(broker, request);
     }
 }
 

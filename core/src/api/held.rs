@@ -5,6 +5,7 @@
 
 use alloc::boxed::Box;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use super::context::RequestContext;
 use super::delayed_request_state::DelayedRequest;
@@ -44,6 +45,12 @@ pub(super) fn hold(
         .api
         .purgatory
         .insert(context, DelayedRequest::Held { key, deadline, request: Box::new(request) });
+}
+
+/// Returns the transactional ids of a partition of the transaction log for which requests wait.
+pub(super) fn ids_in(broker: &ApiBroker, partition: i32) -> Vec<String> {
+    let ids = broker.api.purgatory.concurrent_keys().filter(|key| *key != OFFSET_MARKERS);
+    ids.filter(|id| broker.txn.partition_of(id) == partition).cloned().collect()
 }
 
 /// Ends the wait of a request that has been taken out of the purgatory.

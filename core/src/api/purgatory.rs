@@ -116,6 +116,10 @@ impl Purgatory {
         }
     }
 
+    pub(super) fn concurrent_keys(&self) -> impl Iterator<Item = &String> {
+        self.concurrent.keys()
+    }
+
     pub(super) fn take_concurrent(&mut self, transactional_id: &str) -> ChunkSet<RequestId> {
         self.concurrent.remove(transactional_id).unwrap_or_default()
     }

@@ -28,7 +28,9 @@ pub(crate) enum BrokerEvent {
     Verified { verify: VerifyId, whole: ErrorCode, results: Vec<(TopicPartition, ErrorCode)> },
     /// The transaction with this id changed state. Requests that found it completing may retry.
     TransactionChanged { transactional_id: Arc<str> },
-    /// The group coordinator has applied a marker.
+    /// This broker no longer coordinates the ids in this partition of the transaction log.
+    TransactionsUnloaded { partition: i32 },
+    /// The group coordinator has applied a marker, or has unloaded a partition.
     OffsetsSettled,
     /// A partition changed: its high watermark, last stable offset or log start offset advanced, or
     /// it was removed.

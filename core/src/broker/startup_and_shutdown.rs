@@ -254,11 +254,18 @@ impl<L: EventSink> Broker<L> {
         self.timers.set(self.now.at.after_ms(CREATE_LOG_RETRY_MS), BrokerTimer::CreateLogs);
     }
 
-    /// Unloads the coordinator that a partition backs, if any.
+    /// Unloads the coordinator that a partition backs, if any, and resumes the requests that wait
+    /// for it, so that their clients can find the new one.
     pub(super) fn resign(&mut self, topic: &TopicPartition) {
         match topic.topic.as_str() {
-            TRANSACTION_STATE_TOPIC => self.txn.resign(topic.partition),
-            CONSUMER_OFFSETS_TOPIC => self.group.resign(topic.partition),
+            TRANSACTION_STATE_TOPIC => {
+                self.txn.resign(topic.partition);
+                L::notify(self, BrokerEvent::TransactionsUnloaded { partition: topic.partition });
+            }
+            CONSUMER_OFFSETS_TOPIC => {
+                self.group.resign(topic.partition);
+                L::notify(self, BrokerEvent::OffsetsSettled);
+            }
             SHARE_GROUP_STATE_TOPIC => self.share.resign(topic.partition),
             _ => {}
         }

@@ -331,6 +331,22 @@ fn replaced_coordinator_cannot_commit_a_transaction() {
     assert_eq!(pair.log(RECORDS).len(), 2);
 }
 
+#[test]
+fn held_request_is_rejected_as_soon_as_its_coordinator_moves() {
+    let mut pair = TwoBrokers::with(|config| config.holds_txn_requests = true);
+    let producer = pair.init(1);
+    assert_eq!(pair.write(2, producer, 0), (0, 0));
+    pair.drops_markers = true;
+    assert_eq!(pair.end(1, producer), 0);
+    let held = pair.brokers[0].send(3, add_offsets("a", producer.next_epoch(), "g"));
+    pair.run_until_idle();
+    assert!(pair.brokers[0].take(held).is_none());
+
+    pair.move_to(TRANSACTIONS, 2);
+    pair.send_placement(0);
+    assert_eq!(pair.brokers[0].take(held).map(offsets_added), Some(NOT_COORDINATOR));
+}
+
 /// Returns requests, with their versions, that a coordinator can serve from memory without a write.
 fn read_only_requests(producer: TestProducer) -> [(i16, Request); 3] {
     let open = Request::AddPartitionsToTxn(AddPartitionsToTxnRequestData {

@@ -2,9 +2,11 @@
 //! of the simulator itself.
 
 use verdict_core::config::BrokerConfig;
+use verdict_core::types::TopicPartition;
 
 use super::Env;
 use super::reads::ReadModel;
+use crate::client_requests::TOPIC;
 use crate::history::{ClientId, Event, Exemption, History, PartitionNumber};
 
 /// The size of the largest batch with one record that a simulated client writes to the main topic.
@@ -59,6 +61,22 @@ pub(crate) fn has_lasting_damage(history: &History) -> bool {
         }
     }
     is_corrupt
+}
+
+/// Returns whether this partition was corrupt during a recovery without a checkpoint.
+pub(crate) fn may_be_truncated(history: &History, log: &TopicPartition) -> bool {
+    let mut is_corrupt = false;
+    for entry in &history.entries {
+        match entry.event {
+            Event::Damaged { records: true } if is_corrupt => return true,
+            Event::Corrupted { part: Some(part) } => {
+                is_corrupt |= *log == TopicPartition::new(TOPIC, i32::from(part));
+            }
+            Event::Restored => is_corrupt = false,
+            _ => {}
+        }
+    }
+    false
 }
 
 impl Env {
@@ -121,5 +139,22 @@ impl Env {
     pub(crate) fn note_destroyed(&mut self) {
         self.history.push(self.now_us, 0, Event::Damaged { records: true });
         self.reads = ReadModel::default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_corrupt_log_without_a_checkpoint_may_be_truncated() {
+        let log = |partition| TopicPartition::new(TOPIC, partition);
+        let mut history = History::default();
+        history.push(1, 0, Event::Corrupted { part: Some(2) });
+        assert!(!may_be_truncated(&history, &log(2)));
+
+        history.push(2, 0, Event::Damaged { records: true });
+        assert!(may_be_truncated(&history, &log(2)));
+        assert!(!may_be_truncated(&history, &log(1)));
     }
 }

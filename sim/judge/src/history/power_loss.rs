@@ -24,7 +24,13 @@ impl History {
             return None;
         }
         let left = |entry: &HistoryEntry| {
-            if losses.iter().any(|lost| lost.contains(&entry.at_us)) {
+            // A deletion is recorded when the broker applies it, so at the start of the interval it
+            // may belong to the last surviving turn.
+            let is_deletion = matches!(entry.event, Event::DeletionRequested { .. });
+            let is_lost = losses.iter().any(|lost| {
+                lost.contains(&entry.at_us) && !(is_deletion && entry.at_us == *lost.start())
+            });
+            if is_lost {
                 let event = surviving_part(&entry.event)?;
                 return Some(HistoryEntry { event, ..*entry });
             }
@@ -95,6 +101,16 @@ mod tests {
         let history = acknowledged_at(15, 20);
         let left = history.without_losses().expect("the history has a power loss");
         assert_eq!(left.entries, history.entries);
+    }
+
+    #[test]
+    fn deletion_is_kept_only_at_the_start_of_the_lost_interval() {
+        let mut history = History::default();
+        history.push(20, 0, Event::DeletionRequested { part: 0, offset: 1 });
+        history.push(21, 0, Event::DeletionRequested { part: 0, offset: 2 });
+        history.push(50, 0, Event::PowerLost { since_us: 20, lost_us: 40, keeps_durable: true });
+        let left = history.without_losses().expect("the history has a power loss");
+        assert_eq!(left.entries.iter().map(|entry| entry.at_us).collect::<Vec<_>>(), [20, 50]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
+use super::log_start::may_have_been_hidden;
 use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{Event, Exemption, GroupProtocol, PartitionNumber};
 
@@ -166,7 +167,10 @@ fn check_exactly_once(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 // checkpoint recorded.
                 let unseen = index.may_be_compacted(app, Some(at), &index.latest_offsets);
                 let fits = if at < end {
-                    count > 0 || unseen || cleaned.contains(&(*group, app))
+                    count > 0
+                        || unseen
+                        || cleaned.contains(&(*group, app))
+                        || may_have_been_hidden(index, app, at)
                 } else {
                     count == 0
                 };

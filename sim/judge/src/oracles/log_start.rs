@@ -48,6 +48,19 @@ impl Deletable {
     }
 }
 
+/// Returns whether a client requested the deletion of a record after it was sent. As in Kafka, the
+/// leader hides it at once, and the next leader has it again if the request never completed.
+pub(super) fn may_have_been_hidden(index: &HistoryIndex<'_>, app: u64, at: i64) -> bool {
+    let Some(record) = index.apps.get(&app) else { return false };
+    let is_requested = index.deletions.iter().any(|entry| match entry.event {
+        Event::DeletionRequested { part, offset } => {
+            part == record.part && record.sent_us <= entry.at_us && (offset == -1 || at < offset)
+        }
+        _ => false,
+    });
+    index.exempts(Exemption::Deleted, is_requested)
+}
+
 /// A log start offset that a broker reported.
 struct ReportedStart<'h> {
     part: PartitionNumber,

@@ -36,9 +36,9 @@ use crate::env::Env;
 use crate::env::cluster::racks::rack_name;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::scripted_faults::{FaultAction, FiredFault};
+use crate::env::settings::may_be_truncated;
 use crate::env::snapshot::Snapshot;
-use crate::history::Event;
-use crate::history::Exemption;
+use crate::history::{Event, Exemption};
 use crate::marks;
 use crate::trace::TraceEventKind;
 
@@ -355,7 +355,7 @@ impl Broker {
     /// Reads the node's metrics, as an operator may at any time, and asserts that there is no
     /// hanging transaction: every producer that holds back the last stable offset is known to the
     /// coordinator.
-    fn assert_no_hanging_transaction(&self) {
+    fn assert_no_hanging_transaction(&self, env: &mut Env) {
         let Some(node) = &self.node else { return };
         // Without verification the protocol allows one, which the oracles report.
         if !self.ready
@@ -368,14 +368,19 @@ impl Broker {
         for held in &metrics.held {
             let is_its = |open: &OpenTransaction| open.producer_id == held.producer.producer_id;
             let has_owner = !metrics.knows_transactions || metrics.transactions.iter().any(is_its);
-            assert!(has_owner, "hanging transaction, unknown to the coordinator: {held:?}");
+            if has_owner {
+                continue;
+            }
+            let lost_marker = may_be_truncated(&env.history, &held.partition);
+            let is_exempt = env.exempts(Exemption::DataDestroyed, lost_marker);
+            assert!(is_exempt, "hanging transaction, unknown to the coordinator: {held:?}");
         }
     }
 
     /// Crashes the node and schedules its restart after `back_after_us`.
     pub(super) fn crash(&mut self, env: &mut Env, restart_after_us: u64) {
         self.track_turns(env);
-        self.assert_no_hanging_transaction();
+        self.assert_no_hanging_transaction(env);
         if self.node.take().is_none() {
             return;
         }

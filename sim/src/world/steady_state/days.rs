@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use verdict_core::node::NodeView;
+use verdict_core::txn::TxnError;
 use verdict_core::types::{ProducerId, TopicPartition};
 
 use super::CheckResult;
@@ -41,10 +42,7 @@ impl World {
         let active = self.choose_active_clients();
         self.stop_clients(|index| index == 0 || active.contains(&index));
         // A transaction that timed out later would count as activity.
-        self.eventually(|world| {
-            let mut open = world.working_nodes().flat_map(|(_, node)| node.metrics().transactions);
-            open.next().map_or(Ok(()), |open| Err(format!("a transaction did not end: {open:?}")))
-        })?;
+        self.eventually(|world| world.check_transactions_ended(&all_ids))?;
         let active_ids =
             active.iter().filter_map(|&at| Some(self.clients[at].transactional_id()?.0));
         let idle_ids = &all_ids - &active_ids.collect();
@@ -79,6 +77,22 @@ impl World {
             self.run_for(REMOVAL_NOTICE_US, |world| is_member &= world.is_stable_member());
         }
         if is_member { result } else { Ok(()) }
+    }
+
+    fn check_transactions_ended(&self, ids: &BTreeSet<String>) -> CheckResult {
+        // While a coordinator moves, no broker reports its transactions.
+        let has_coordinators =
+            self.env.history.entries.iter().any(|it| matches!(it.event, Event::Begun { .. }));
+        for id in ids {
+            let is_loaded = self.working_nodes().any(|(_, node)| {
+                matches!(node.txn().describe(id), Ok(_) | Err(TxnError::TransactionalIdNotFound))
+            });
+            if has_coordinators && !is_loaded {
+                return Err(format!("transactional id {id} has no coordinator"));
+            }
+        }
+        let mut open = self.working_nodes().flat_map(|(_, node)| node.metrics().transactions);
+        open.next().map_or(Ok(()), |open| Err(format!("a transaction did not end: {open:?}")))
     }
 
     /// Returns the indexes of the surviving member and of about two in three producers.

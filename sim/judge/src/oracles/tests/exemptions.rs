@@ -145,6 +145,21 @@ fn history_is_incomplete_until_every_partition_has_been_read() {
 }
 
 #[test]
+fn group_may_skip_only_a_record_whose_deletion_was_requested() {
+    let aborted = [data(0, 7, 0, 0, &[2]), marker(1, 7, 1, false)];
+    let skipped = |part, offset| {
+        pipeline(1).then(Event::DeletionRequested { part, offset }).final_read(
+            1,
+            &aborted,
+            &[(7, 0)],
+        )
+    };
+    assert_exempt(&skipped(0, 1), Exemption::Deleted);
+    skipped(0, 0).assert_violates(11);
+    skipped(1, 1).assert_violates(11);
+}
+
+#[test]
 fn commits_after_the_faults_are_not_counted() {
     let builder = committed_transaction().then(Event::Healed).committed(2);
     assert_eq!(assess_history(&builder.history).account.commits.total, 1);

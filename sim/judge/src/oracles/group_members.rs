@@ -170,7 +170,7 @@ fn check_exactly_once(index: &HistoryIndex<'_>, violations: &mut Violations) {
                     count > 0
                         || unseen
                         || cleaned.contains(&(*group, app))
-                        || may_have_been_hidden(index, app, at)
+                        || may_have_been_hidden(index, *group, app, at)
                 } else {
                     count == 0
                 };

@@ -48,11 +48,23 @@ impl Deletable {
     }
 }
 
-/// Returns whether a client requested the deletion of a record after it was sent. As in Kafka, the
-/// leader hides it at once, and the next leader has it again if the request never completed.
-pub(super) fn may_have_been_hidden(index: &HistoryIndex<'_>, app: u64, at: i64) -> bool {
+/// Returns whether a client requested the deletion of a record after it was sent, and before the
+/// group's offset was seen beyond it. The leader hides such a record at once, and the next leader
+/// has it again if the request never completed.
+pub(super) fn may_have_been_hidden(
+    index: &HistoryIndex<'_>,
+    from_group: u16,
+    app: u64,
+    at: i64,
+) -> bool {
     let Some(record) = index.apps.get(&app) else { return false };
-    let is_requested = index.deletions.iter().any(|entry| match entry.event {
+    let mut earlier = index.intact.iter().take_while(|entry| match entry.event {
+        Event::OffsetSeen { group, part, offset, .. } => {
+            group != from_group || part != record.part || offset <= at
+        }
+        _ => true,
+    });
+    let is_requested = earlier.any(|entry| match entry.event {
         Event::DeletionRequested { part, offset } => {
             part == record.part && record.sent_us <= entry.at_us && (offset == -1 || at < offset)
         }

@@ -132,7 +132,8 @@ impl<L: EventSink> Broker<L> {
             };
         };
         let Some(partition) = self.meta.partition_id(&to) else {
-            return self.early_completions.abandon(append, self.now, &mut self.txn);
+            mark!(MarkerToDeletedTopic);
+            return self.messages.send(Message::CompleteEarly(append));
         };
         let appended = self.append_marker(partition, &marker);
         if appended.is_err() {

@@ -1,7 +1,7 @@
 //! Tests held transaction requests and shared syncs.
 
 use super::error_codes::OUT_OF_ORDER_SEQUENCE_NUMBER;
-use super::requests::{batch, produce, produced};
+use super::requests::{COMMIT, batch, produce, produced};
 use crate::node::testing::TestNode;
 use crate::wire::Request;
 
@@ -52,4 +52,17 @@ fn rejected_batch_gets_its_response_once_its_partition_has_been_added() {
     assert!(node.take(id).is_none());
     node.release();
     assert_eq!(produced(node.await_response(id)), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
+}
+
+#[test]
+fn deleted_topic_does_not_repeat_the_markers_of_other_partitions() {
+    let mut node = open();
+    node.topic("u", 1);
+    let producer = node.init("a").unwrap();
+    for to in ["t-0", "u-0"] {
+        assert_eq!(node.write_in(12, "a", to, producer, 0, 1), Ok(0));
+    }
+    assert_eq!(node.delete_topic("u"), 0);
+    node.end(5, "a", producer, COMMIT).unwrap();
+    assert_eq!(node.plain("t-0", 1), 2);
 }

@@ -190,7 +190,7 @@ pub const GROUP_CONFIGS: [GroupConfigKey; 27] = [
     ),
     GroupConfigKey {
         name: "streams.assignor.name",
-        broker_synonym: "",
+        broker_synonym: "group.streams.assignors",
         values: Values::Text {
             type_id: STRING,
             default: "sticky",

@@ -31,7 +31,7 @@ impl PropertyDef {
             "password" => 9,
             // Kafka defines this list as a string.
             _ if self.name == "max.connections.per.ip.overrides" => 2,
-            _ if self.is_list() => 7,
+            _ if self.is_list() || self.name == "group.streams.rack.aware.assignment.tags" => 7,
             _ => 2,
         }
     }

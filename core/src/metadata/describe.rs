@@ -286,7 +286,13 @@ fn broker_default(name: &str) -> Option<&'static str> {
 
 /// "" means no default, except for the configs whose default is the empty string.
 fn is_default(name: &str, text: &str) -> bool {
-    !text.is_empty() || matches!(name, "authorizer.class.name" | "max.connections.per.ip.overrides")
+    !text.is_empty()
+        || matches!(
+            name,
+            "authorizer.class.name"
+                | "group.streams.rack.aware.assignment.tags"
+                | "max.connections.per.ip.overrides"
+        )
 }
 
 /// Returns the synonym for a default value, or `None` if the config has no default.

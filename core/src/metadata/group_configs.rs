@@ -14,7 +14,7 @@ use super::describe::{
 use super::synonyms::normalized;
 use super::{MetadataError, MetadataImage, RESOURCE_TYPE_GROUP, SHARE_VERSION};
 use crate::config::group_keys::{GROUP_CONFIGS, GroupConfigKey, Values};
-use crate::config::{BrokerConfig, PROPERTIES};
+use crate::config::{BrokerConfig, PROPERTIES, is_internal};
 use crate::group::{GroupConfigOverrides, StreamsSettings};
 use crate::share::{OffsetReset, ShareConfig};
 use crate::types::IsolationLevel;
@@ -153,7 +153,8 @@ impl MetadataImage {
     /// Describes all configs of a group. The group does not have to exist.
     pub fn describe_group<'a>(&'a self, group: &str) -> impl Iterator<Item = DescribedConfig> + 'a {
         let own = self.group_configs.get(group);
-        GROUP_CONFIGS.iter().map(move |key| self.describe_group_config(own, key))
+        let all = GROUP_CONFIGS.iter().map(move |key| self.describe_group_config(own, key));
+        all.filter(|config| config.source != ConfigSource::Default || !is_internal(config.name))
     }
 
     fn describe_group_config(
@@ -170,7 +171,8 @@ impl MetadataImage {
         if let Values::Text { type_id, default, .. } = key.values {
             let value = default.into();
             let source = ConfigSource::Default;
-            synonyms.push(ConfigSynonym { name: key.name, value, source });
+            let name = if key.broker_synonym.is_empty() { key.name } else { key.broker_synonym };
+            synonyms.push(ConfigSynonym { name, value, source });
             let value = normalized(type_id, &synonyms[0].value);
             let source = synonyms[0].source;
             return DescribedConfig {

@@ -98,6 +98,12 @@ fn group_config_without_a_broker_synonym_lists_its_own_default() {
 }
 
 #[test]
+fn group_config_lists_its_default_under_the_name_of_its_broker_synonym() {
+    let described = describe(&mut start(""), GROUP, "streams.assignor.name");
+    assert_eq!(described, "sticky 5, group.streams.assignors=sticky 5");
+}
+
+#[test]
 fn config_that_is_dynamic_per_listener_is_not_read_only() {
     let mut node = start("");
     for (name, read_only) in [

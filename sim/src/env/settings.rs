@@ -63,15 +63,24 @@ pub(crate) fn has_lasting_damage(history: &History) -> bool {
     is_corrupt
 }
 
-/// Returns whether this partition was corrupt during a recovery without a checkpoint.
-pub(crate) fn may_be_truncated(history: &History, log: &TopicPartition) -> bool {
+/// Returns whether this epoch of a producer wrote to a partition that was then corrupt during a
+/// recovery without a checkpoint.
+pub(crate) fn may_have_lost_marker(
+    history: &History,
+    log: &TopicPartition,
+    producer_id: i64,
+    producer_epoch: i32,
+) -> bool {
+    let is_log = |part| *log == TopicPartition::new(TOPIC, i32::from(part));
     let mut is_corrupt = false;
+    let mut has_written = false;
     for entry in &history.entries {
         match entry.event {
-            Event::Damaged { records: true } if is_corrupt => return true,
-            Event::Corrupted { part: Some(part) } => {
-                is_corrupt |= *log == TopicPartition::new(TOPIC, i32::from(part));
+            Event::Damaged { records: true } if is_corrupt && has_written => return true,
+            Event::Sent { part, pid, epoch, .. } if pid == producer_id => {
+                has_written |= i32::from(epoch) == producer_epoch && is_log(part);
             }
+            Event::Corrupted { part: Some(part) } => is_corrupt |= is_log(part),
             Event::Restored => is_corrupt = false,
             _ => {}
         }
@@ -147,14 +156,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_corrupt_log_without_a_checkpoint_may_be_truncated() {
+    fn only_an_earlier_transaction_in_a_truncated_log_may_lose_its_marker() {
         let log = |partition| TopicPartition::new(TOPIC, partition);
+        let sent =
+            |part, epoch| Event::Sent { app: 1, part, txn: Some(1), pid: 7, epoch, sequence: 0 };
         let mut history = History::default();
+        history.push(0, 0, sent(1, 0));
+        history.push(0, 0, sent(2, 0));
         history.push(1, 0, Event::Corrupted { part: Some(2) });
-        assert!(!may_be_truncated(&history, &log(2)));
+        assert!(!may_have_lost_marker(&history, &log(2), 7, 0));
 
         history.push(2, 0, Event::Damaged { records: true });
-        assert!(may_be_truncated(&history, &log(2)));
-        assert!(!may_be_truncated(&history, &log(1)));
+        history.push(3, 0, sent(2, 1));
+        assert!(may_have_lost_marker(&history, &log(2), 7, 0));
+        assert!(!may_have_lost_marker(&history, &log(1), 7, 0));
+        assert!(!may_have_lost_marker(&history, &log(2), 8, 0));
+        assert!(!may_have_lost_marker(&history, &log(2), 7, 1));
     }
 }

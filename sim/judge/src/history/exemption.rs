@@ -61,7 +61,7 @@ exemptions! {
     }
     DataDestroyed = "data-destroyed" {
         scope: "After data of unknown extent is destroyed, only received records are checked. In \
-                the corrupt partition, a transaction may hang, or commit with its producer's next one.",
+                the corrupt partition, an earlier transaction may hang, or commit with its producer's next one.",
         reason: "Without a checkpoint, recovery cannot tell corruption from a torn write, and may \
                  fail on direct writes or an interrupted compaction."
     }

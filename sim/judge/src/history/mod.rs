@@ -512,8 +512,8 @@ pub enum Event {
     DeletionRequested {
         /// The partition.
         part: PartitionNumber,
-        /// The new log start offset. -1 covers the records that have been sent so far, so such a
-        /// request is recorded again when it ends.
+        /// The new log start offset, or -1 for the high watermark. It covers only records that have
+        /// been sent so far, so a client records the request again when it ends.
         offset: i64,
     },
     /// Retention may delete the oldest records of a partition from now on.
@@ -601,7 +601,23 @@ pub struct History {
     pub entries: Vec<HistoryEntry>,
 }
 
+impl HistoryEntry {
+    /// Returns whether this entry requests the deletion of a record. No request covers a record
+    /// that was sent later, because a broker rejects an offset above the high watermark.
+    #[must_use]
+    pub const fn deletes(&self, partition: PartitionNumber, at: i64, sent_us: u64) -> bool {
+        let Event::DeletionRequested { part, offset } = self.event else { return false };
+        part == partition && sent_us <= self.at_us && (offset == -1 || at < offset)
+    }
+}
+
 impl History {
+    /// Returns whether the history is that of a cluster.
+    #[must_use]
+    pub fn is_clustered(&self) -> bool {
+        self.entries.iter().any(|entry| entry.event == Event::Members)
+    }
+
     /// Adds an entry.
     pub fn push(&mut self, at_us: u64, client: ClientId, event: Event) {
         self.entries.push(HistoryEntry { at_us, client, event });

@@ -15,42 +15,31 @@ const ONLY_REQUESTED_DELETIONS: Invariant = Invariant::new(
 /// Record timestamps and the broker's clock are each rounded to a millisecond.
 const ROUNDING_US: u64 = 2_000;
 
-/// What may be gone from a partition at some time.
+/// The shortest retention that a partition has had until some time.
 #[derive(Default)]
-struct Deletable {
-    below_offset: i64,
-    /// The time of the last request to delete up to the high watermark.
-    all_until_us: Option<u64>,
-    retention_ms: Option<u64>,
+struct Retention {
+    ms: Option<u64>,
     min_offsets: Option<i64>,
 }
 
-impl Deletable {
+impl Retention {
     fn at(index: &HistoryIndex<'_>, partition: PartitionNumber, now_us: u64) -> Self {
-        let mut deletable = Self::default();
+        let mut shortest = Self::default();
         for entry in index.deletions.iter().filter(|entry| entry.at_us <= now_us) {
-            match entry.event {
-                Event::DeletionRequested { part, offset } if part == partition => {
-                    deletable.below_offset = deletable.below_offset.max(offset);
-                    if offset == -1 {
-                        deletable.all_until_us = Some(entry.at_us);
-                    }
-                }
-                Event::Retention { part, ms, min_offsets } if part == partition => {
-                    deletable.retention_ms = deletable.retention_ms.into_iter().chain(ms).min();
-                    deletable.min_offsets =
-                        deletable.min_offsets.into_iter().chain(min_offsets).min();
-                }
-                _ => {}
+            if let Event::Retention { part, ms, min_offsets } = entry.event
+                && part == partition
+            {
+                shortest.ms = shortest.ms.into_iter().chain(ms).min();
+                shortest.min_offsets = shortest.min_offsets.into_iter().chain(min_offsets).min();
             }
         }
-        deletable
+        shortest
     }
 }
 
-/// Returns whether a client requested the deletion of a record after it was sent, and before the
-/// group's offset was seen beyond it. The leader hides such a record at once, and the next leader
-/// has it again if the request never completed.
+/// Returns whether a client of a cluster requested the deletion of a record before the group's
+/// offset was seen beyond it. The leader hides such a record at once, and the next leader has it
+/// again if the request never completed.
 pub(super) fn may_have_been_hidden(
     index: &HistoryIndex<'_>,
     from_group: u16,
@@ -64,13 +53,8 @@ pub(super) fn may_have_been_hidden(
         }
         _ => true,
     });
-    let is_requested = earlier.any(|entry| match entry.event {
-        Event::DeletionRequested { part, offset } => {
-            part == record.part && record.sent_us <= entry.at_us && (offset == -1 || at < offset)
-        }
-        _ => false,
-    });
-    index.exempts(Exemption::Deleted, is_requested)
+    let is_requested = earlier.any(|entry| entry.deletes(record.part, at, record.sent_us));
+    index.exempts(Exemption::Deleted, is_requested && index.history.is_clustered())
 }
 
 /// A log start offset that a broker reported.
@@ -112,7 +96,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
 
 fn check_start(index: &HistoryIndex<'_>, start: &ReportedStart<'_>, violations: &mut Violations) {
     let part = start.part;
-    let deletable = Deletable::at(index, part, start.by_us);
+    let retention = Retention::at(index, part, start.by_us);
     // Retention also counts the records above the high watermark.
     let end = index.logs.get(&part).map_or(i64::MAX, |log| log.end).max(start.end);
     for (&app, record) in index.apps.iter().filter(|(_, record)| record.part == part) {
@@ -122,11 +106,11 @@ fn check_start(index: &HistoryIndex<'_>, start: &ReportedStart<'_>, violations: 
             None if record.outcome == OpOutcome::Ok && index.deletions.is_empty() => 0,
             _ => continue,
         };
-        let is_deleted = offset < deletable.below_offset
-            || deletable.all_until_us.is_some_and(|until_us| record.sent_us <= until_us);
+        let mut earlier = index.deletions.iter().filter(|entry| entry.at_us <= start.by_us);
+        let is_deleted = earlier.any(|entry| entry.deletes(part, offset, record.sent_us));
         let age_ms = start.by_us.saturating_sub(record.sent_us).saturating_add(ROUNDING_US) / 1_000;
-        let is_expired = deletable.retention_ms.is_some_and(|ms| age_ms >= ms)
-            || deletable.min_offsets.is_some_and(|kept| end.saturating_sub(offset) > kept);
+        let is_expired = retention.ms.is_some_and(|ms| age_ms >= ms)
+            || retention.min_offsets.is_some_and(|kept| end.saturating_sub(offset) > kept);
         if index.exempts(Exemption::Deleted, is_deleted)
             || index.exempts(Exemption::Retention, is_expired)
             || index.may_be_compacted(app, Some(offset), &index.latest_offsets)

@@ -5,7 +5,9 @@ use verdict_collections::ChunkMap;
 
 use super::{KnownOffsets, ReadModel, ReadResult, check_not_behind};
 use crate::env::EPOCH_MS;
-use crate::history::{DeliveredRecord, Event, History, deliver, is_tombstone, key_of};
+use crate::history::{
+    DeliveredRecord, Event, History, PartitionNumber, deliver, is_tombstone, key_of,
+};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -36,16 +38,9 @@ impl Lookup {
     /// hides it at once, and the next leader has it again if the request never completed.
     fn follows_deletion(self, history: &History, record: FinalRecord) -> bool {
         let mut earlier = history.entries.iter().take_while(|entry| entry.at_us <= self.at_us);
-        earlier.any(|entry| match entry.event {
-            Event::DeletionRequested { part, offset } if i32::from(part) == self.partition => {
-                if offset == LATEST {
-                    record.sent_us <= entry.at_us
-                } else {
-                    record.offset < offset
-                }
-            }
-            _ => false,
-        })
+        let part = self.partition as PartitionNumber;
+        history.is_clustered()
+            && earlier.any(|entry| entry.deletes(part, record.offset, record.sent_us))
     }
 
     /// Returns whether the result is possible in a log that has this record.
@@ -156,6 +151,7 @@ mod tests {
     /// Checks a lookup at 30 us that misses offset 5, which was sent at 20 us.
     fn missed_after_deletion(at_us: u64, part: u16, offset: i64) -> Result<bool, String> {
         let mut history = History::default();
+        history.push(0, 0, Event::Members);
         history.push(at_us, 0, Event::DeletionRequested { part, offset });
         let mut model = ReadModel::new(1, false);
         model.lookups.push(Lookup {
@@ -178,8 +174,9 @@ mod tests {
     }
 
     #[test]
-    fn deletion_up_to_the_high_watermark_excuses_no_later_record() {
+    fn deletion_excuses_no_later_record() {
         assert_eq!(missed_after_deletion(20, 0, LATEST), Ok(true));
         assert!(missed_after_deletion(19, 0, LATEST).is_err());
+        assert!(missed_after_deletion(19, 0, 6).is_err());
     }
 }

@@ -36,7 +36,7 @@ use crate::env::Env;
 use crate::env::cluster::racks::rack_name;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::scripted_faults::{FaultAction, FiredFault};
-use crate::env::settings::may_be_truncated;
+use crate::env::settings::may_have_lost_marker;
 use crate::env::snapshot::Snapshot;
 use crate::history::{Event, Exemption};
 use crate::marks;
@@ -371,7 +371,12 @@ impl Broker {
             if has_owner {
                 continue;
             }
-            let lost_marker = may_be_truncated(&env.history, &held.partition);
+            let lost_marker = may_have_lost_marker(
+                &env.history,
+                &held.partition,
+                held.producer.producer_id,
+                held.producer.producer_epoch,
+            );
             let is_exempt = env.exempts(Exemption::DataDestroyed, lost_marker);
             assert!(is_exempt, "hanging transaction, unknown to the coordinator: {held:?}");
         }

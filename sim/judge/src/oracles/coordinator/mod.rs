@@ -46,7 +46,7 @@ const RESPONSES_ARE_LINEARIZABLE: Invariant = Invariant::new(
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     let levels = levels(index);
-    let is_clustered = index.history.entries.iter().any(|entry| entry.event == Event::Members);
+    let is_clustered = index.history.is_clustered();
     for (id, id_history) in split_by_id(index) {
         let checker = LinearizabilityChecker::new(index, &id_history, levels, is_clustered);
         if let Some(mut report) = checker.first_violation() {

@@ -148,7 +148,7 @@ fn history_is_incomplete_until_every_partition_has_been_read() {
 fn group_may_skip_only_a_record_whose_deletion_was_requested() {
     let aborted = [data(0, 7, 0, 0, &[2]), marker(1, 7, 1, false)];
     let skipped = |part, offset| {
-        let mut builder = pipeline(1).final_read(1, &aborted, &[(7, 0)]);
+        let mut builder = pipeline(1).then(Event::Members).final_read(1, &aborted, &[(7, 0)]);
         let entries = &mut builder.history.entries;
         let commit =
             entries.iter().position(|it| matches!(it.event, Event::OffsetAsked { .. })).unwrap();
@@ -160,7 +160,11 @@ fn group_may_skip_only_a_record_whose_deletion_was_requested() {
     assert_exempt(&skipped(0, 1), Exemption::Deleted);
     skipped(0, 0).assert_violates(11);
     skipped(1, 1).assert_violates(11);
-    let too_late = pipeline(1).then(Event::DeletionRequested { part: 0, offset: 1 });
+    let mut standalone = skipped(0, 1);
+    standalone.history.entries.retain(|entry| entry.event != Event::Members);
+    standalone.assert_violates(11);
+    let too_late =
+        pipeline(1).then(Event::Members).then(Event::DeletionRequested { part: 0, offset: 1 });
     too_late.final_read(1, &aborted, &[(7, 0)]).assert_violates(11);
 }
 

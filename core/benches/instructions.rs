@@ -193,6 +193,8 @@ fn node_at_most(each: u64) -> LibraryBenchmarkConfig {
 fn limited(mut callgrind: Callgrind, each: u64) -> LibraryBenchmarkConfig {
     let mut config = LibraryBenchmarkConfig::default();
     let all = each * u64::from(COUNTED.unsigned_abs());
+    // Simulating the caches takes most of the time, and no limit uses it.
+    callgrind.args(["--cache-sim=no"]);
     config.tool(callgrind.hard_limits([(EventKind::Ir, all)]));
     config
 }

@@ -193,7 +193,7 @@ fn node_at_most(each: u64) -> LibraryBenchmarkConfig {
 fn limited(mut callgrind: Callgrind, each: u64) -> LibraryBenchmarkConfig {
     let mut config = LibraryBenchmarkConfig::default();
     let all = each * u64::from(COUNTED.unsigned_abs());
-    // Simulating the caches takes most of the time, and no limit uses it.
+    // No limit uses the cache simulation, which slows Valgrind down.
     callgrind.args(["--cache-sim=no"]);
     config.tool(callgrind.hard_limits([(EventKind::Ir, all)]));
     config

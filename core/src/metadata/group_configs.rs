@@ -150,7 +150,7 @@ impl MetadataImage {
         }
     }
 
-    /// Describes all configs of a group. The group does not have to exist.
+    /// Describes the configs of a group, except unset internal ones. The group need not exist.
     pub fn describe_group<'a>(&'a self, group: &str) -> impl Iterator<Item = DescribedConfig> + 'a {
         let own = self.group_configs.get(group);
         let all = GROUP_CONFIGS.iter().map(move |key| self.describe_group_config(own, key));
@@ -167,7 +167,11 @@ impl MetadataImage {
             let value = String::from(&**value);
             synonyms.push(ConfigSynonym { name: key.name, value, source: ConfigSource::Group });
         }
-        synonyms.extend(self.broker_synonyms(key.broker_synonym));
+        let property = PROPERTIES.iter().find(|property| property.name == key.broker_synonym);
+        // A group does not inherit the value of a property that the broker ignores.
+        if let Some(property) = property {
+            synonyms.extend(self.broker_synonyms(property.name));
+        }
         if let Values::Text { type_id, default, .. } = key.values {
             let value = default.into();
             let source = ConfigSource::Default;
@@ -185,7 +189,6 @@ impl MetadataImage {
                 synonyms,
             };
         }
-        let property = PROPERTIES.iter().find(|property| property.name == key.broker_synonym);
         let property = property.expect("every number has a broker synonym");
         synonyms.extend(default_synonym(key.broker_synonym, property.default));
         let read_only = false;

@@ -104,6 +104,13 @@ fn group_config_lists_its_default_under_the_name_of_its_broker_synonym() {
 }
 
 #[test]
+fn group_does_not_inherit_an_ignored_broker_property() {
+    let mut node = start("group.streams.assignors=com.example.A");
+    let described = describe(&mut node, GROUP, "streams.assignor.name");
+    assert_eq!(described, "sticky 5, group.streams.assignors=sticky 5");
+}
+
+#[test]
 fn config_that_is_dynamic_per_listener_is_not_read_only() {
     let mut node = start("");
     for (name, read_only) in [

@@ -41,14 +41,15 @@ impl GroupConfigKey {
     }
 }
 
-const fn offload(name: &'static str) -> GroupConfigKey {
-    let values = Values::Text { type_id: BOOLEAN, default: "true", is_valid: is_boolean };
-    GroupConfigKey {
-        name,
-        broker_synonym: "",
-        values,
-        doc: "Has no effect: the coordinator computes assignments itself.",
-    }
+macro_rules! offload {
+    ($name:literal) => {
+        GroupConfigKey {
+            name: $name,
+            broker_synonym: concat!("group.", $name),
+            values: Values::Text { type_id: BOOLEAN, default: "true", is_valid: is_boolean },
+            doc: "Has no effect: the coordinator computes assignments itself.",
+        }
+    };
 }
 
 fn is_boolean(text: &str) -> bool {
@@ -77,7 +78,7 @@ pub const GROUP_CONFIGS: [GroupConfigKey; 27] = [
         group_consumer_max_assignment_interval_ms,
         "Minimum interval between two assignment computations for the group, in ms."
     ),
-    offload("consumer.assignor.offload.enable"),
+    offload!("consumer.assignor.offload.enable"),
     bounded!(
         "consumer.heartbeat.interval.ms",
         group_consumer_min_heartbeat_interval_ms,
@@ -115,7 +116,7 @@ pub const GROUP_CONFIGS: [GroupConfigKey; 27] = [
         group_share_max_assignment_interval_ms,
         "Minimum interval between two assignment computations for the group, in ms."
     ),
-    offload("share.assignor.offload.enable"),
+    offload!("share.assignor.offload.enable"),
     GroupConfigKey {
         name: "share.auto.offset.reset",
         broker_synonym: "",
@@ -198,7 +199,7 @@ pub const GROUP_CONFIGS: [GroupConfigKey; 27] = [
         },
         doc: "The task assignor.",
     },
-    offload("streams.assignor.offload.enable"),
+    offload!("streams.assignor.offload.enable"),
     bounded!(
         "streams.heartbeat.interval.ms",
         group_streams_min_heartbeat_interval_ms,

@@ -26,6 +26,14 @@ fn start(properties: &str) -> TestNode {
 }
 
 fn entry(node: &mut TestNode, resource: (i8, &str), name: &str) -> DescribeConfigsResourceResult {
+    find(node, resource, name).expect("the config is described")
+}
+
+fn find(
+    node: &mut TestNode,
+    resource: (i8, &str),
+    name: &str,
+) -> Option<DescribeConfigsResourceResult> {
     let resource = DescribeConfigsResource {
         resource_type: resource.0,
         resource_name: text(resource.1),
@@ -38,7 +46,7 @@ fn entry(node: &mut TestNode, resource: (i8, &str), name: &str) -> DescribeConfi
     let Response::DescribeConfigs(mut reply) = node.call(4, Request::DescribeConfigs(data)) else {
         panic!("expected a DescribeConfigs response")
     };
-    reply.results[0].configs.remove(0)
+    reply.results[0].configs.pop()
 }
 
 /// Returns an entry as `VALUE SOURCE`, followed by `, NAME=VALUE SOURCE` for each synonym.
@@ -127,4 +135,17 @@ fn config_that_is_dynamic_per_listener_is_not_read_only() {
 fn per_address_overrides_are_an_empty_string_by_default() {
     let entry = entry(&mut start(""), BROKER, "max.connections.per.ip.overrides");
     assert_eq!((entry.value, entry.config_type), (Some(text("")), 2));
+}
+
+#[test]
+fn internal_config_is_described_only_if_it_is_set() {
+    let mut unset = start("");
+    let mut set = start("group.streams.acceptable.recovery.lag=7");
+    for (resource, name) in [
+        (BROKER, "group.streams.acceptable.recovery.lag"),
+        (GROUP, "streams.acceptable.recovery.lag"),
+    ] {
+        assert_eq!(find(&mut unset, resource, name), None);
+        assert_eq!(entry(&mut set, resource, name).value, Some(text("7")));
+    }
 }

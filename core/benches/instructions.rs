@@ -214,7 +214,7 @@ fn produce_64_kib_to(node: Fixture) -> Fixture {
 }
 
 #[library_benchmark]
-#[bench::hundred(args = (100, 100), setup = produces, config = node_at_most(745_000))]
+#[bench::hundred(args = (100, 100), setup = produces, config = node_at_most(610_000))]
 fn produce_1_kib_to(node: Fixture) -> Fixture {
     node_counted(node, |node| node.produce_bytes(1 << 10))
 }

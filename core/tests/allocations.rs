@@ -58,7 +58,34 @@ fn single_batch_produce_is_within_the_allocation_limit() {
 fn each_additional_produce_partition_is_within_the_allocation_limit() {
     let one = produces(&mut TestDriver::start(), 1);
     let eleven = produces(&mut TestDriver::start(), 11);
-    assert_at_most("produce, each further partition", (eleven - one) / 10.0, 3.5);
+    assert_at_most("produce, each further partition", (eleven - one) / 10.0, 1.5);
+}
+
+#[test]
+fn cached_batch_does_not_keep_the_memory_of_rejected_batches() {
+    let mut driver = TestDriver::start();
+    driver.create_topic("t", 200);
+    let (producer_id, producer_epoch) = driver.init(None);
+    let writer = TestProducer { producer_id, producer_epoch, base_sequence: 0 };
+    assert_produced(&call(&mut driver, PRODUCE, produce("t", 0..200, writer, None)));
+    let mut retained_bytes = |partitions, sequences: std::ops::Range<i32>| {
+        let memory = allocation_counter::measure(|| {
+            for base_sequence in sequences {
+                let request =
+                    produce("t", 0..partitions, TestProducer { base_sequence, ..writer }, None);
+                let Response::Produce(response) = call(&mut driver, PRODUCE, request) else {
+                    panic!("expected a Produce response")
+                };
+                let results = &response.responses[0].partition_responses;
+                assert_eq!(results.iter().filter(|result| result.error_code == 0).count(), 1);
+            }
+        });
+        memory.bytes_current
+    };
+    // From now on, only the first partition expects the producer's sequence.
+    retained_bytes(1, 1..2);
+    let per_request = retained_bytes(200, 2..202) / 200;
+    assert!(per_request < 4_000, "{per_request} bytes per request");
 }
 
 #[test]

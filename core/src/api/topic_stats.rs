@@ -49,26 +49,9 @@ impl BrokerTopicStats {
         Self { topics: ChunkMap::new(), deleted: None }
     }
 
-    /// Counts a produce to one partition. `written` holds the records and bytes, or `None` if it
-    /// was rejected.
-    pub(super) fn record_produce(&mut self, topic: TopicId, written: Option<(u64, u64)>) {
-        let counters = self.topics.entry(topic).or_default();
-        counters.produces += 1;
-        match written {
-            Some((messages, bytes)) => {
-                counters.messages_in += messages;
-                counters.bytes_in += bytes;
-            }
-            None => counters.failed_produces += 1,
-        }
-    }
-
-    /// Adds the fetch counters of one response.
-    pub(super) fn record_fetch(&mut self, topic: TopicId, read: &TopicTraffic) {
-        let counters = self.topics.entry(topic).or_default();
-        counters.fetches += read.fetches;
-        counters.bytes_out += read.bytes_out;
-        counters.failed_fetches += read.failed_fetches;
+    /// Adds the counters of one request.
+    pub(super) fn record(&mut self, topic: TopicId, traffic: &TopicTraffic) {
+        self.topics.entry(topic).or_default().add(traffic);
     }
 
     /// Returns the counters of a topic.

@@ -6,7 +6,7 @@ use verdict_collections::ChunkMap;
 
 use super::on_persisted::{OnPersisted, PersistFailure};
 use super::{AppendRejection, Broker, BrokerEvent, EventSink, Message};
-use crate::batch::CheckedBatch;
+use crate::batch::{CheckedBatch, CopyBuffer};
 use crate::error::ErrorCode;
 use crate::mark;
 use crate::partition::{
@@ -37,17 +37,19 @@ impl<L: EventSink> Broker<L> {
         origin: AppendOrigin,
         guard: Option<VerificationGuard>,
     ) -> Result<AppendOutcome, AppendRejection> {
-        self.append_recompressed(id, batch, origin, guard, None)
+        self.append_produced(id, batch, origin, guard, None, &mut CopyBuffer::default())
     }
 
-    /// Like [`Self::append`], for a batch that may have been recompressed in advance.
-    pub(crate) fn append_recompressed(
+    /// Like [`Self::append`], for a batch of a Produce request. It may have been recompressed in
+    /// advance, and shares `copies` with the other batches.
+    pub(crate) fn append_produced(
         &mut self,
         id: PartitionId,
         batch: &CheckedBatch,
         origin: AppendOrigin,
         guard: Option<VerificationGuard>,
         recompressed: Option<&RecompressedBatch>,
+        copies: &mut CopyBuffer,
     ) -> Result<AppendOutcome, AppendRejection> {
         let now_ms = self.now.wall_ms;
         let partition = self.partitions.get_mut(&id).ok_or(AppendRejection::NotLeader)?;
@@ -55,7 +57,7 @@ impl<L: EventSink> Broker<L> {
             return Err(AppendRejection::DiskFull);
         }
         let appended = partition
-            .append_recompressed(now_ms, batch, origin, guard, recompressed)
+            .append_produced(now_ms, batch, origin, guard, recompressed, copies)
             .map_err(AppendRejection::Partition)?;
         match &appended {
             AppendOutcome::New(new) => self.store_new(id, new),

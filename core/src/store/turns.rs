@@ -194,8 +194,9 @@ impl Store {
                     mark!(SegmentRolled);
                     // Cleaning and segment deletion wait until a closed segment is fully written.
                     self.writing.queue_now(id, &mut self.logs);
+                } else {
+                    self.writing.queue_log_if_due(log, &self.config, &self.checkpoints);
                 }
-                self.writing.queue_if_due(id, &self.config, &self.checkpoints, &mut self.logs);
                 self.writing.evict(&mut self.logs);
             }
             JournalEntry::Refer { id, at, block } => {

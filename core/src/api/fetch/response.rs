@@ -106,7 +106,7 @@ pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, mut fetc
             number += 1;
         }
         if let Some(topic) = known {
-            broker.api.topic_stats.record_fetch(topic, &read);
+            broker.api.topic_stats.record(topic, &read);
         }
         responses.push(FetchableTopicResponse {
             topic: topic.name.to_kafka(),

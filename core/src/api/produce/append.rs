@@ -4,7 +4,8 @@ use super::partition_state::{AppendedBatch, DelayedProduce, ProducePartitionStat
 use super::result::ProducePartitionResult;
 use crate::api::context::RequestContext;
 use crate::api::state::ApiBroker;
-use crate::batch::{BatchError, BatchErrorScope, CheckedBatch, is_stored_shared};
+use crate::api::topic_stats::TopicTraffic;
+use crate::batch::{BatchError, BatchErrorScope, CheckedBatch, CopyBuffer, is_stored_shared};
 use crate::broker::{BrokerTimer, OnPersisted};
 use crate::error::ErrorCode;
 use crate::io::RequestId;
@@ -22,13 +23,9 @@ pub(super) fn append_all(
 ) {
     let acks_valid = matches!(produce.acks, -1..=1);
     let admin = &*context.client_id == ADMIN_CLIENT_ID;
-    // The batches of a request are slices of one buffer. A standalone broker's cache evicts them
-    // together, but a cluster keeps the batches of a quiet partition for longer than the others.
-    if produce.parts.len() > 1 && broker.mode.is_clustered() {
-        let batches =
-            produce.parts.iter_mut().filter_map(|part| part.batch.as_mut()?.as_mut().ok());
-        batches.filter(|batch| is_stored_shared(batch.size())).for_each(CheckedBatch::unshare);
-    }
+    let mut copies = prepare_buffers(broker, &mut produce.parts);
+    let mut traffic = TopicTraffic::default();
+    let mut counted_topic = None;
     broker.store.reserve_appends(produce.pending);
     broker.turns.reserve(2 * produce.pending);
     for index in 0..produce.parts.len() {
@@ -46,9 +43,16 @@ pub(super) fn append_all(
                 "Too much data is waiting to be uploaded to the bucket.",
             ))
         } else {
-            append_partition(broker, context.id, index, part)
+            append_partition(broker, context.id, index, part, &mut copies)
         };
-        record_stats(broker, &produce.parts[index], &result);
+        if let Some(id) = part.id {
+            if let Some(previous) = counted_topic.replace(id.topic_id)
+                && previous != id.topic_id
+            {
+                broker.api.topic_stats.record(previous, &core::mem::take(&mut traffic));
+            }
+            count_traffic(&mut traffic, part, &result);
+        }
         match result {
             Ok(appended) => produce.parts[index].appended = Some(appended),
             Err(result) => {
@@ -56,6 +60,9 @@ pub(super) fn append_all(
                 wait_for_addition(broker, context.id, produce, index);
             }
         }
+    }
+    if let Some(topic) = counted_topic {
+        broker.api.topic_stats.record(topic, &traffic);
     }
     let is_cached = |part: &ProducePartitionStatus| {
         part.appended.is_some_and(|it| it.is_new) && part.recompressed.is_none()
@@ -69,6 +76,20 @@ pub(super) fn append_all(
     if produce.pending > 0 && produce.acks != 0 && broker.mode.is_clustered() {
         broker.timers.set(produce.deadline, BrokerTimer::Deadline(context.id));
     }
+}
+
+/// Decides whether the batches of a request share memory. A standalone broker's cache evicts them
+/// together, but a cluster keeps the batches of a quiet partition for longer than the others.
+fn prepare_buffers(broker: &ApiBroker, parts: &mut [ProducePartitionStatus]) -> CopyBuffer {
+    if parts.len() == 1 {
+        return CopyBuffer::default();
+    }
+    let batches = parts.iter_mut().filter_map(|part| part.batch.as_mut()?.as_mut().ok());
+    if broker.mode.is_clustered() {
+        batches.filter(|batch| is_stored_shared(batch.size())).for_each(CheckedBatch::unshare);
+        return CopyBuffer::default();
+    }
+    CopyBuffer::for_batches(batches.map(|batch| batch.size()))
 }
 
 /// Delays the response for a rejected batch until its partition has been added to the transaction,
@@ -90,22 +111,21 @@ fn wait_for_addition(
     }
 }
 
-fn record_stats(
-    broker: &mut ApiBroker,
+fn count_traffic(
+    traffic: &mut TopicTraffic,
     part: &ProducePartitionStatus,
     result: &Result<AppendedBatch, ProducePartitionResult>,
 ) {
-    let Some(partition) = part.id else { return };
-    let written = match (result, &part.batch) {
+    traffic.produces += 1;
+    match (result, &part.batch) {
         (Ok(AppendedBatch { is_new: true, .. }), Some(Ok(batch))) => {
-            let records = u64::from(batch.header().record_count.unsigned_abs());
-            Some((records, batch.bytes().len() as u64))
+            traffic.messages_in += u64::from(batch.header().record_count.unsigned_abs());
+            traffic.bytes_in += batch.size() as u64;
         }
         // A duplicate batch.
-        (Ok(_), _) => Some((0, 0)),
-        (Err(_), _) => None,
-    };
-    broker.api.topic_stats.record_produce(partition.topic_id, written);
+        (Ok(_), _) => {}
+        (Err(_), _) => traffic.failed_produces += 1,
+    }
 }
 
 fn append_partition(
@@ -113,6 +133,7 @@ fn append_partition(
     request: RequestId,
     index: usize,
     part: &ProducePartitionStatus,
+    copies: &mut CopyBuffer,
 ) -> Result<AppendedBatch, ProducePartitionResult> {
     let (partition, batch) = match (part.id, &part.batch) {
         (Some(partition), Some(Ok(batch))) => (partition, batch),
@@ -128,12 +149,13 @@ fn append_partition(
         _ => return Err(ProducePartitionResult::code(ErrorCode::UnknownServerError)),
     };
     let recompressed = part.recompressed.as_deref();
-    let appended = match broker.append_recompressed(
+    let appended = match broker.append_produced(
         partition,
         batch,
         AppendOrigin::Client,
         part.guard,
         recompressed,
+        copies,
     ) {
         Ok(ref outcome) => AppendedBatch::of(outcome),
         Err(rejected) => {

@@ -112,7 +112,15 @@ fn partition_response(
         base_offset: result.base_offset,
         log_append_time_ms: result.log_append_time_ms,
         log_start_offset: result.log_start,
-        ..Default::default()
+        // This runs for every batch, and the generated `default` is not inlined.
+        record_errors: Vec::new(),
+        error_message: None,
+        current_leader: LeaderIdAndEpoch {
+            leader_id: -1,
+            leader_epoch: -1,
+            _unknown_tagged_fields: Vec::new(),
+        },
+        _unknown_tagged_fields: Vec::new(),
     };
     if result.code == ErrorCode::None {
         return response;

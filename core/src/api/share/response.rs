@@ -91,7 +91,7 @@ pub(super) fn respond_or_wait(
             bytes_out: outcome.records.len() as u64,
             ..Default::default()
         };
-        broker.api.topic_stats.record_fetch(id.topic_id, &traffic);
+        broker.api.topic_stats.record(id.topic_id, &traffic);
     }
     let responses = by_topic!(fetched, ShareFetchableTopicResponse, |outcome| {
         error_code: code(outcome.fetch_error),

@@ -8,12 +8,12 @@ use kacrab_protocol::generated::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 
-use super::requests::{COMMIT, TV2, text};
+use super::requests::{COMMIT, TV2, TestProducer, batch, text};
 use crate::node::testing::TestNode;
 use crate::node::{BrokerMetrics, CommittedOffset, MetricsScan};
 use crate::txn::TxnState;
-use crate::types::TopicPartition;
-use crate::wire::{Request, Response};
+use crate::types::{TopicId, TopicPartition};
+use crate::wire::{ProduceRequest, ProduceTopic, Request, Response};
 
 impl TestNode {
     /// Runs a scan, calling `between` between steps. Returns the metrics and the number of steps.
@@ -136,4 +136,29 @@ fn total_traffic_includes_deleted_topics() {
     }
     assert!(node.inner.view().topic_traffic().count() < 5);
     assert_eq!(node.inner.view().total_traffic().messages_in, 15);
+}
+
+#[test]
+fn traffic_of_one_request_is_counted_for_each_of_its_topics() {
+    let mut node = TestNode::open();
+    let topics = [("t", 2), ("u", 3)].map(|(name, count)| {
+        node.topic(name, count);
+        let partitions = (0..count).map(|index| (index, batch(TestProducer::NONE, -1, 5, false)));
+        ProduceTopic {
+            name: name.into(),
+            topic_id: TopicId::default(),
+            partitions: partitions.collect(),
+        }
+    });
+    let request = ProduceRequest {
+        transactional_id: None,
+        acks: -1,
+        timeout_ms: 1_000,
+        topics: topics.into(),
+    };
+    node.call(9, Request::Produce(request));
+    let mut counted: Vec<_> =
+        node.inner.view().topic_traffic().map(|(_, it)| (it.produces, it.messages_in)).collect();
+    counted.sort_unstable();
+    assert_eq!(counted, [(2, 10), (3, 15)]);
 }

@@ -113,9 +113,11 @@ impl LogBatch {
         }
     }
 
-    /// Moves the records to a buffer of their own, so that they do not keep a larger one in memory.
+    /// Moves the batch to buffers of its own, so that it does not keep larger ones in memory.
     pub(crate) fn unshare(&mut self) {
-        self.parts[1] = Bytes::copy_from_slice(&self.parts[1]);
+        for part in &mut self.parts {
+            *part = Bytes::copy_from_slice(part);
+        }
     }
 
     /// Returns the size of the batch in bytes.

@@ -87,7 +87,19 @@ impl WritebackState {
         checkpoints: &CheckpointState,
         logs: &mut LogRegistry,
     ) {
-        let Some(log) = logs.by_id.get_mut(&id) else { return };
+        if let Some(log) = logs.by_id.get_mut(&id) {
+            self.queue_log_if_due(log, config, checkpoints);
+        }
+    }
+
+    /// Like [`Self::queue_if_due`], for a log that the caller has already looked up.
+    pub(crate) fn queue_log_if_due(
+        &mut self,
+        log: &mut Log,
+        config: &StoreConfig,
+        checkpoints: &CheckpointState,
+    ) {
+        let id = log.id;
         if log.recent.queued || log.recent.busy {
             // The log is checked again when the queued or in-flight write completes.
             return;

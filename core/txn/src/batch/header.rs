@@ -138,6 +138,12 @@ impl BatchHeader {
         bytes
     }
 
+    /// Overwrites the base offset and the leader epoch of an encoded header.
+    pub(super) fn write_assigned_fields(&self, encoded: &mut [u8]) {
+        encoded[..8].copy_from_slice(&self.base_offset.to_be_bytes());
+        encoded[12..16].copy_from_slice(&self.partition_leader_epoch.to_be_bytes());
+    }
+
     /// Writes the header's 61 bytes.
     pub fn encode(&self, out: &mut BytesMut) {
         out.put_slice(&self.bytes());

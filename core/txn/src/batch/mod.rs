@@ -14,6 +14,7 @@ mod buffers;
 mod build;
 mod compress;
 mod continuity;
+mod copy_buffer;
 mod decompress;
 mod error;
 pub mod fuzz;
@@ -32,6 +33,8 @@ pub use self::build::put_varlong;
 pub use self::build::{BatchBuilder, control_batch, parse_marker};
 #[doc(hidden)]
 pub use self::continuity::ContinuityCheck;
+#[doc(hidden)]
+pub use self::copy_buffer::CopyBuffer;
 pub use self::decompress::Compression;
 pub use self::error::{BatchError, BatchErrorReason, BatchErrorScope};
 pub use self::header::{BatchAttributes, BatchHeader, TimestampType};
@@ -126,7 +129,7 @@ impl CheckedBatch {
         leader_epoch: i32,
         log_append_time_ms: Option<i64>,
     ) -> StoredBatch {
-        self.to_stored(base_offset, leader_epoch, log_append_time_ms)
+        self.to_stored(base_offset, leader_epoch, log_append_time_ms, &mut CopyBuffer::default())
     }
 
     /// Like [`Self::store_at`], for a borrowed batch.
@@ -135,6 +138,7 @@ impl CheckedBatch {
         base_offset: Offset,
         leader_epoch: i32,
         log_append_time_ms: Option<i64>,
+        copies: &mut CopyBuffer,
     ) -> StoredBatch {
         let mut header = self.header;
         header.base_offset = base_offset;
@@ -144,18 +148,17 @@ impl CheckedBatch {
             None => TimestampType::CreateTime,
         });
         header.max_timestamp = log_append_time_ms.unwrap_or(self.facts().max_timestamp);
-        let records = &self.bytes[BatchHeader::LENGTH..];
-        if header.attributes != self.header.attributes
-            || header.max_timestamp != self.header.max_timestamp
+        let mut copy = copies.copy(&self.bytes);
+        if header.attributes == self.header.attributes
+            && header.max_timestamp == self.header.max_timestamp
         {
-            header.crc = crc_of(&header, records);
+            header.write_assigned_fields(&mut copy);
+        } else {
+            header.crc = crc_of(&header, &self.bytes[BatchHeader::LENGTH..]);
+            copy[..BatchHeader::LENGTH].copy_from_slice(&header.bytes());
         }
-        if records.len() > COPIED_BYTES_MAX {
-            return StoredBatch { header, parts: [encode_header(&header), self.payload()] };
-        }
-        let mut buffer = self.bytes.to_vec();
-        buffer[..BatchHeader::LENGTH].copy_from_slice(&header.bytes());
-        StoredBatch { header, parts: [buffer.into(), Bytes::new()] }
+        let shared = if is_stored_shared(self.size()) { self.payload() } else { Bytes::new() };
+        StoredBatch { header, parts: [copy.freeze(), shared] }
     }
 }
 

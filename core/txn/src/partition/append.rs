@@ -10,7 +10,7 @@ use super::recompression::{RecompressedBatch, RecompressionTarget};
 use super::rollback::{AppendUndo, ProducerUndo, TxnChange};
 use super::verification::{VerificationGuard, VerificationRequirement};
 use super::{AbortedTxn, Partition, TimestampType, log_validator, markers};
-use crate::batch::{BatchHeader, CheckedBatch, StoredBatch, control_batch};
+use crate::batch::{BatchHeader, CheckedBatch, CopyBuffer, StoredBatch, control_batch};
 use crate::mark;
 use crate::types::{Offset, ProducerEpoch, ProducerId, TxnDecision, TxnMarker};
 
@@ -81,20 +81,22 @@ impl Partition {
         origin: AppendOrigin,
         guard: Option<VerificationGuard>,
     ) -> Result<AppendOutcome, AppendError> {
-        self.append_recompressed(now_ms, batch, origin, guard, None)
+        self.append_produced(now_ms, batch, origin, guard, None, &mut CopyBuffer::default())
     }
 
-    /// Like [`Self::append`], for a batch that may have been recompressed in advance.
+    /// Like [`Self::append`], for a batch of a Produce request. It may have been recompressed in
+    /// advance, and shares `copies` with the other batches.
     #[doc(hidden)]
-    pub fn append_recompressed(
+    pub fn append_produced(
         &mut self,
         now_ms: i64,
         batch: &CheckedBatch,
         origin: AppendOrigin,
         guard: Option<VerificationGuard>,
         recompressed: Option<&RecompressedBatch>,
+        copies: &mut CopyBuffer,
     ) -> Result<AppendOutcome, AppendError> {
-        let appended = self.validate_and_append(now_ms, batch, origin, guard, recompressed);
+        let appended = self.validate_and_append(now_ms, batch, origin, guard, recompressed, copies);
         if let Err(error) = &appended
             && origin == AppendOrigin::Client
         {
@@ -110,6 +112,7 @@ impl Partition {
         origin: AppendOrigin,
         guard: Option<VerificationGuard>,
         recompressed: Option<&RecompressedBatch>,
+        copies: &mut CopyBuffer,
     ) -> Result<AppendOutcome, AppendError> {
         let header = batch.header();
         self.check_max_message_bytes(batch.size())?;
@@ -137,7 +140,7 @@ impl Partition {
             self.check_sequence(header, entry, origin)?;
         }
         let converted = self.maybe_recompress(batch, recompressed)?;
-        let new = self.assign_offsets(now_ms, converted.as_ref().unwrap_or(batch))?;
+        let new = self.assign_offsets(now_ms, converted.as_ref().unwrap_or(batch), copies)?;
         self.update_producer_state(new.batch.header());
         Ok(AppendOutcome::New(new))
     }
@@ -305,6 +308,7 @@ impl Partition {
         &mut self,
         now_ms: i64,
         batch: &CheckedBatch,
+        copies: &mut CopyBuffer,
     ) -> Result<NewBatch, AppendError> {
         let base_offset = self.log_end;
         let last_offset = base_offset
@@ -313,7 +317,7 @@ impl Partition {
         let log_end = last_offset.checked_add(1).ok_or(AppendError::OffsetsExhausted)?;
         let append_time = self.append_time(now_ms);
         self.log_end = log_end;
-        let batch = batch.to_stored(base_offset, self.leader_epoch, append_time);
+        let batch = batch.to_stored(base_offset, self.leader_epoch, append_time, copies);
         Ok(NewBatch {
             batch,
             base_offset,

@@ -33,6 +33,18 @@ pub(super) fn validate_keys_and_timestamps(
     if keys_valid && timestamps_valid {
         return Ok(());
     }
+    validate_each_record(config, topic, now_ms, batch)
+}
+
+/// Finds the invalid records of a batch whose summary did not show it to be valid.
+#[cold]
+fn validate_each_record(
+    config: &LogConfig,
+    topic: &TopicPartition,
+    now_ms: i64,
+    batch: &CheckedBatch,
+) -> Result<(), AppendError> {
+    let claims_append_time = batch.header().timestamp_type() == TimestampType::LogAppendTime;
     let mut errors = Vec::new();
     let mut timestamp = false;
     for (index, record) in records(batch).flatten().enumerate() {

@@ -52,6 +52,8 @@ public record Workloads(Clients clients, int seconds) {
             while (System.nanoTime() - start < TimeUnit.SECONDS.toNanos(seconds)) {
                 producer.beginTransaction();
                 producer.send(Clients.numbered(topic, commits++, RECORD_BYTES));
+                // Otherwise the client can send EndTxn before the record (docs/manual/tested-software.md).
+                producer.flush();
                 producer.commitTransaction();
             }
             return commits * 1e9 / (System.nanoTime() - start);

@@ -19,6 +19,7 @@ class Broker:
     address: str
     pid: int
     data: Path
+    program: str
 
     def cpu_seconds(self) -> float:
         fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
@@ -55,7 +56,7 @@ class Launcher:
         deadline = time.monotonic() + 120
         while process.poll() is None and time.monotonic() < deadline:
             with contextlib.suppress(ConnectionRefusedError), socket.create_connection(("127.0.0.1", port)):
-                return Broker(f"127.0.0.1:{port}", process.pid, self.directory / str(port))
+                return Broker(f"127.0.0.1:{port}", process.pid, self.directory / str(port), command[0])
             time.sleep(0.05)
         raise RuntimeError(f"{command[0]} did not start:\n{log.read_text()}")
 

@@ -55,7 +55,7 @@ class Comparison:
         print(broker.address, seconds or self.options.seconds, workload, file=self.client.stdin, flush=True)
         line = self.client.stdout.readline()
         if not line:
-            sys.exit(f"the workload '{workload}' failed")
+            sys.exit(f"the workload '{workload}' failed on {broker.program}")
         return json.loads(line)
 
     def measure(self, name: str, brokers: dict[str, Broker], workload: Callable[[Broker], Figures]) -> None:

@@ -42,6 +42,8 @@ while (($#)); do
     --shrink) shrink=$2; shift 2 ;;
     --binary) binary=$2; shift 2 ;;
     --regressions)
+      # Each build replays a single file, which takes less time than optimizing it.
+      export CARGO_PROFILE_SIM_OPT_LEVEL=0
       mapfile -t -O "${#ids[@]}" ids < <(grep -l '^# Regression: ' "$here"/*.patch | sed 's|.*/||; s/-.*//')
       shift ;;
     --jobs) jobs=$2; shift 2 ;;

@@ -61,6 +61,8 @@ pub enum DamageKind {
     OfflineSinceEarlierStart,
     /// There is no room for the markers of the transactions whose outcome is lost.
     UnknownOutcomes,
+    /// An import left the log offline, because no source directory had its records.
+    NotImported,
     Other,
 }
 

@@ -9,7 +9,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use super::markers::{TransactionRun, TransactionScan};
 use super::offline_store::{OfflineStore, is_in};
 use super::{MaintenanceError, PerformFileOp, read};
-use crate::damage::{Damage, Impact, Progress};
+use crate::damage::{Damage, DamageKind, Impact, Progress};
 use crate::io::FilePath;
 use crate::partition::Partition;
 use crate::store::files;
@@ -218,7 +218,9 @@ impl Survey {
             }
             let logs = &open.store.logs;
             let log = logs.by_dir.get(&files::dir_name(topic)).and_then(|id| logs.by_id.get(id));
-            if log.zip(damage.offsets.as_ref()).is_some_and(|(log, it)| it.end <= log.log_start) {
+            let is_below_start =
+                log.zip(damage.offsets.as_ref()).is_some_and(|(log, it)| it.end <= log.log_start);
+            if is_below_start && damage.kind != DamageKind::NotImported {
                 self.damaged_below_start.insert(topic.clone());
             } else {
                 self.unlisted.insert(topic.clone());

@@ -280,7 +280,8 @@ impl LogRecovery {
 
     /// Records the files of the log's directory, and what their presence says about the log.
     fn set_names(&mut self, names: ChunkSet<String>) {
-        if names.contains(files::NOT_IMPORTED) {
+        self.findings.is_not_imported = names.contains(files::NOT_IMPORTED);
+        if self.findings.is_not_imported {
             let reason = "the log's records are in a directory that was not imported";
             self.corruption.get_or_insert_with(|| String::from(reason));
         }

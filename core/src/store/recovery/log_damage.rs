@@ -9,7 +9,7 @@ use verdict_collections::ChunkSet;
 use super::log::{LogRecovery, LogRecoveryStep};
 use super::plan::LogOrigin;
 use super::resumable_step::{StepInterrupt, StepResults};
-use crate::damage::{Damage, Impact};
+use crate::damage::{Damage, DamageKind, Impact};
 use crate::invariants::impossible;
 use crate::io::{FileOp, FilePath, IoQueue};
 use crate::store::config::StoreConfig;
@@ -31,6 +31,7 @@ pub(super) struct LogFindings {
     /// Whether the indexes of the segment that is being loaded are missing or corrupt.
     pub(super) lacks_indexes: bool,
     pub(super) lacks_partition_metadata: bool,
+    pub(super) is_not_imported: bool,
 }
 
 impl LogRecovery {
@@ -191,8 +192,11 @@ impl LogRecovery {
         if reports.iter().all(|damage| damage.impact != Impact::Offline) {
             let end =
                 if self.plan.origin == LogOrigin::Files { Offset::MAX } else { self.log.log_end };
-            let damage =
+            let mut damage =
                 Damage::new(&self.dir, format!("cannot be recovered: {reason}"), Impact::Offline);
+            if self.findings.is_not_imported {
+                damage = damage.of_kind(DamageKind::NotImported);
+            }
             reports.push(damage.in_partition(&self.plan.topic).at_offsets(self.log.log_start..end));
         }
         reports

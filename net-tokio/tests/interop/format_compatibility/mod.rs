@@ -184,6 +184,20 @@ fn import_with_missing_partitions_fails_unless_a_flag_accepts_it() {
     }
 }
 
+#[test]
+fn repair_does_not_promise_to_fix_a_partition_that_was_not_imported() {
+    let root = tempfile::tempdir().expect("a temporary directory");
+    unpack("kafka-dirs/stopped", root.path());
+    let run = |args: &[&str]| {
+        let mut verdict = Command::new(env!("CARGO_BIN_EXE_verdict"));
+        verdict.current_dir(root.path()).args(args).args(["--data", "a"]).output().expect("it runs")
+    };
+    assert!(run(&["import", "disk-1", "--allow-offline"]).status.success());
+    let plan = run(&["repair"]);
+    assert_eq!(plan.status.code(), Some(6), "{plan:?}");
+    assert!(!String::from_utf8_lossy(&plan.stdout).contains("rebuild"), "{plan:?}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_directories_are_imported_completely_and_left_unchanged() {
     for name in ["stopped", "killed"] {

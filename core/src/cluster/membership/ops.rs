@@ -240,7 +240,13 @@ impl Membership {
                 self.out.retries.push(RetriedOpKind::ListSnapshots, snapshot::list());
             }
             RetriedOpKind::ListSnapshots => self.delete_old_snapshots(outcome),
-            RetriedOpKind::DeleteSnapshot => {}
+            RetriedOpKind::DeleteSnapshot => {
+                if outcome == BucketOutcome::Exists {
+                    tracing::warn!(
+                        "failed to delete an old metadata snapshot; trying again after the next one"
+                    );
+                }
+            }
             RetriedOpKind::Read(block) => self.reads.on_result(&block, outcome),
             RetriedOpKind::Gc(key) => self.gc.on_result(key, outcome, &self.view),
             RetriedOpKind::Takeover(number, part) => {

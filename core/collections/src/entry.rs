@@ -39,17 +39,6 @@ impl<'a, K, V> Entry<'a, K, V> {
         }
     }
 
-    /// Like [`Entry::or_insert_with`], with access to the key.
-    pub fn or_insert_with_key(self, make: impl FnOnce(&K) -> V) -> &'a mut V {
-        match self {
-            Self::Vacant(entry) => {
-                let value = make(&entry.key);
-                entry.insert(value)
-            }
-            Self::Occupied(entry) => entry.into_mut(),
-        }
-    }
-
     /// Returns the value, after inserting the default if there is none.
     #[inline(never)]
     pub fn or_default(self) -> &'a mut V

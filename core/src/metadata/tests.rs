@@ -220,6 +220,15 @@ fn topic_config_falls_back_to_broker_config_then_default() {
 }
 
 #[test]
+fn unset_internal_group_configs_are_not_described() {
+    let (meta, _) = booted();
+    let names: Vec<_> = meta.describe_group("g").map(|config| config.name).collect();
+    assert!(names.contains(&"streams.session.timeout.ms"));
+    assert!(!names.contains(&"streams.num.warmup.replicas"));
+    assert!(!names.contains(&"consumer.assignor.offload.enable"));
+}
+
+#[test]
 fn planned_topic_name_is_reserved_until_creation_fails() {
     let (mut meta, _) = booted();
     let spec = TopicSpec::named("a.b");

@@ -1,7 +1,8 @@
 //! Tests held transaction requests and shared syncs.
 
-use super::error_codes::OUT_OF_ORDER_SEQUENCE_NUMBER;
-use super::requests::{COMMIT, batch, produce, produced};
+use super::error_codes::{OUT_OF_ORDER_SEQUENCE_NUMBER, UNSTABLE_OFFSET_COMMIT};
+use super::queries::{fetched_offset, offset_fetch};
+use super::requests::{COMMIT, TV2, batch, end, produce, produced, txn_offset, txn_offsets};
 use crate::node::testing::TestNode;
 use crate::wire::Request;
 
@@ -65,4 +66,45 @@ fn deleted_topic_does_not_repeat_the_markers_of_other_partitions() {
     assert_eq!(node.delete_topic("u"), 0);
     node.end(5, "a", producer, COMMIT).unwrap();
     assert_eq!(node.plain("t-0", 1), 2);
+}
+
+/// Returns a node on which a transaction has committed offset 7, but whose sync does not complete.
+fn with_commit_in_flight() -> TestNode {
+    let mut node = open();
+    let producer = node.init("a").unwrap();
+    assert_eq!(node.commit_txn_offset(TV2, "a", producer, "g", "t-0", 7), 0);
+    node.files.hold_after(0);
+    node.send(5, end("a", producer, COMMIT));
+    node
+}
+
+#[test]
+fn stable_offset_fetch_waits_for_the_marker_that_is_being_written() {
+    let mut node = with_commit_in_flight();
+    let id = node.send(9, offset_fetch("g", "t-0", true));
+    assert!(node.take(id).is_none());
+    node.release();
+    assert_eq!(fetched_offset(node.await_response(id)), Ok(7));
+}
+
+#[test]
+fn stable_offset_fetch_is_rejected_if_the_marker_takes_too_long() {
+    let mut node = with_commit_in_flight();
+    let id = node.send(9, offset_fetch("g", "t-0", true));
+    node.pass_ms(499);
+    assert!(node.take(id).is_none());
+    node.pass_ms(1);
+    assert_eq!(node.take(id).map(fetched_offset), Some(Err(UNSTABLE_OFFSET_COMMIT)));
+}
+
+#[test]
+fn offset_commit_waits_for_a_partition_that_is_being_added() {
+    let mut node = open();
+    let producer = node.init("a").unwrap();
+    node.files.hold_after(0);
+    node.send(12, produce(12, Some("a"), "t-0", batch(producer, 0, 1, true)));
+    let id = node.send(5, txn_offset("a", producer, "g", "t-0", 7, ""));
+    assert!(node.take(id).is_none());
+    node.release();
+    assert_eq!(txn_offsets(node.await_response(id)), 0);
 }

@@ -172,6 +172,33 @@ pub(super) fn list_offset_request(isolation: i8, to: &str, timestamp: i64) -> Re
     })
 }
 
+pub(super) fn offset_fetch(group: &str, to: &str, require_stable: bool) -> Request {
+    let (topic, partition) = split(to);
+    Request::OffsetFetch(OffsetFetchRequestData {
+        groups: vec![OffsetFetchRequestGroup {
+            group_id: text(group),
+            member_id: None,
+            member_epoch: -1,
+            topics: Some(vec![OffsetFetchRequestTopics {
+                name: text(topic),
+                partition_indexes: vec![partition],
+                ..Default::default()
+            }]),
+            ..Default::default()
+        }],
+        require_stable,
+        ..Default::default()
+    })
+}
+
+pub(super) fn fetched_offset(response: Response) -> Result<i64, i16> {
+    let Response::OffsetFetch(response) = response else { panic!() };
+    let group = &response.groups[0];
+    ok(group.error_code)?;
+    let part = &group.topics[0].partitions[0];
+    ok(part.error_code).map(|()| part.committed_offset)
+}
+
 impl TestNode {
     pub(super) fn fetch_all(
         &mut self,
@@ -252,27 +279,7 @@ impl TestNode {
         to: &str,
         require_stable: bool,
     ) -> Result<i64, i16> {
-        let (topic, partition) = split(to);
-        let request = Request::OffsetFetch(OffsetFetchRequestData {
-            groups: vec![OffsetFetchRequestGroup {
-                group_id: text(group),
-                member_id: None,
-                member_epoch: -1,
-                topics: Some(vec![OffsetFetchRequestTopics {
-                    name: text(topic),
-                    partition_indexes: vec![partition],
-                    ..Default::default()
-                }]),
-                ..Default::default()
-            }],
-            require_stable,
-            ..Default::default()
-        });
-        let Response::OffsetFetch(response) = self.call(9, request) else { panic!() };
-        let group = &response.groups[0];
-        ok(group.error_code)?;
-        let part = &group.topics[0].partitions[0];
-        ok(part.error_code).map(|()| part.committed_offset)
+        fetched_offset(self.call(9, offset_fetch(group, to, require_stable)))
     }
 
     /// Sends DescribeTransactions and returns the state, producer and partitions.

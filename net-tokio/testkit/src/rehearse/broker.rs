@@ -15,8 +15,9 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use verdict_client::ClientError;
 use verdict_transport::listeners::{Listener, SecurityProtocol};
+use verdict_transport::reserved_port::ReservedPort;
 
-use super::dependency::{Dependencies, free_port};
+use super::dependency::Dependencies;
 use super::error::RunError;
 use super::group_offsets;
 use super::outcome::BrokerSnapshot;
@@ -145,7 +146,8 @@ impl RunBroker {
             }
             _ => self.dependencies.addresses.clone(),
         };
-        let free_port = free_port().map_err(start_error)?.to_string();
+        let port = ReservedPort::new().map_err(start_error)?;
+        let free_port = port.number().to_string();
         let expand = |text: &String| {
             let mut text = text.replace("{free-port}", &free_port);
             for (name, address) in &dependencies {
@@ -186,7 +188,7 @@ impl RunBroker {
             ProcessRole::Companion(_) => {}
             ProcessRole::Setup | ProcessRole::Check => self.traffic().listeners.clear(),
         }
-        Process::start(Launch { role, command, env, directory }, &self.log)
+        Process::start(Launch { role, command, env, directory, port }, &self.log)
     }
 
     async fn wait_until_ready(&self) -> Result<(), RunError> {

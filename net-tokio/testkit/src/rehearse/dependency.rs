@@ -13,6 +13,7 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
+use verdict_transport::reserved_port::ReservedPort;
 
 use super::action::dependency_of;
 use super::plan::Dependency;
@@ -68,30 +69,33 @@ fn lock(state: &Mutex<ProxyState>) -> MutexGuard<'_, ProxyState> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns a port that is free now.
-pub(super) fn free_port() -> io::Result<u16> {
-    Ok(std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
-}
-
 /// The dependencies of one run.
 pub(super) struct Dependencies {
     /// The real `HOST:PORT` of each dependency, by name.
     pub(super) addresses: BTreeMap<String, String>,
     clock: Arc<FaultInjector>,
     state: Arc<Mutex<ProxyState>>,
+    /// The ports of the companions, which bind them only after they have started.
+    _ports: Vec<ReservedPort>,
 }
 
 impl Dependencies {
     pub(super) fn new(all: Vec<Dependency>, clock: Arc<FaultInjector>) -> io::Result<Self> {
         let mut addresses = BTreeMap::new();
+        let mut ports = Vec::new();
         for Dependency { name, address } in all {
             let address = match address {
                 Some(address) => address,
-                None => format!("127.0.0.1:{}", free_port()?),
+                None => {
+                    let port = ReservedPort::new()?;
+                    let address = format!("127.0.0.1:{}", port.number());
+                    ports.push(port);
+                    address
+                }
             };
             addresses.insert(name, address);
         }
-        Ok(Self { addresses, clock, state: Arc::default() })
+        Ok(Self { addresses, clock, state: Arc::default(), _ports: ports })
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, ProxyState> {

@@ -13,6 +13,7 @@ use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
+use verdict_transport::reserved_port::ReservedPort;
 
 use super::descendants::{ProcessTree, new_marker};
 use super::error::RunError;
@@ -167,6 +168,8 @@ pub(super) struct Launch<'a> {
     pub(super) command: Vec<String>,
     pub(super) env: Vec<(String, String)>,
     pub(super) directory: &'a Path,
+    /// The value of `{free-port}`, which stays reserved while the process runs.
+    pub(super) port: ReservedPort,
 }
 
 /// A running command. It is killed on drop with its descendants, so that none outlives its run.
@@ -177,11 +180,12 @@ pub(super) struct Process {
     tree: Option<ProcessTree>,
     output: JoinHandle<()>,
     log: ProcessLog,
+    _port: ReservedPort,
 }
 
 impl Process {
     pub(super) fn start(launch: Launch<'_>, log: &ProcessLog) -> Result<Self, RunError> {
-        let Launch { role, command, env, directory } = launch;
+        let Launch { role, command, env, directory, port } = launch;
         let marker = new_marker();
         let spawn = || {
             let (reader, writer) = std::io::pipe()?;
@@ -205,7 +209,7 @@ impl Process {
         let group = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
         let output = tokio::spawn(log.clone().copy_lines(role, reader));
         let tree = group.map(|group| ProcessTree { group, marker });
-        Ok(Self { role, child, tree, output, log: log.clone() })
+        Ok(Self { role, child, tree, output, log: log.clone(), _port: port })
     }
 
     fn signal(&self, signal: Signal) {

@@ -70,3 +70,23 @@ fn misspelt_input_topic_is_an_error() {
     assert_eq!(reported.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&reported.stderr).contains("topic ordrs does not exist"));
 }
+
+#[test]
+fn passing_program_gets_a_warning_only_if_it_skips_input() {
+    let verdict = env!("CARGO_BIN_EXE_verdict");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    std::fs::write(dir.path().join("orders.jsonl"), "{\"value\": 1}\n{\"value\": 2}\n")
+        .expect("written");
+    for (from, skips) in [("-1", true), ("beginning", false)] {
+        let output = Command::new(verdict)
+            .args(["rehearse", "--input", "orders=orders.jsonl", "--check", "true", "--runs", "1"])
+            .args(["--", verdict, "topic", "consume", "orders", "-b", "{bootstrap}"])
+            .args(["--from", from, "--until-end"])
+            .current_dir(&dir)
+            .output()
+            .expect("it runs");
+        let progress = String::from_utf8_lossy(&output.stderr);
+        assert!(progress.contains("run without faults: "), "{progress}");
+        assert_eq!(progress.contains("the program skips input records"), skips, "{progress}");
+    }
+}

@@ -2,16 +2,17 @@
 
 use std::fs::File;
 use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep, timeout};
+use verdict_transport::reserved_port::ReservedPort;
 
-use super::ports::BrokerPorts;
 use super::proxy::TcpProxy;
 use super::{LocalClusterConfig, endpoint};
 
@@ -28,7 +29,10 @@ pub struct BrokerProcess {
     /// The proxy through which the broker reaches the bucket, if the bucket's endpoint can be
     /// proxied.
     pub(crate) bucket_proxy: Option<TcpProxy>,
-    ports: BrokerPorts,
+    clients: SocketAddr,
+    http: SocketAddr,
+    /// Keeps the ports available while the broker is down.
+    _ports: [ReservedPort; 3],
     command: Command,
     log: PathBuf,
     process: Option<Child>,
@@ -38,8 +42,13 @@ impl BrokerProcess {
     /// Creates a broker without starting it. Its data directory and log file are placed in the
     /// given directory.
     pub(super) async fn new(config: &LocalClusterConfig, id: u16, dir: &Path) -> io::Result<Self> {
-        let (ports, [from_others, to_bucket]) = BrokerPorts::allocate().await?;
-        let BrokerPorts { clients, inter_broker, http, .. } = ports;
+        let from_others = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let to_bucket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let peer_proxy = from_others.local_addr()?;
+        let bucket_proxy = to_bucket.local_addr()?;
+        let ports = [ReservedPort::new()?, ReservedPort::new()?, ReservedPort::new()?];
+        let [clients, inter_broker, http] =
+            ports.each_ref().map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port.number())));
         let data = dir.join(format!("member-{id}-at-{}", clients.port()));
         let log = data.with_extension("log");
         let mut command = Command::new(&config.program);
@@ -47,7 +56,7 @@ impl BrokerProcess {
         command.args(config.bucket.iter().flat_map(|bucket| ["--bucket", bucket]));
         let overrides = [
             format!("listeners=CLIENTS://{clients},MEMBERS://{inter_broker}"),
-            format!("advertised.listeners=CLIENTS://{clients},MEMBERS://{}", ports.peer_proxy),
+            format!("advertised.listeners=CLIENTS://{clients},MEMBERS://{peer_proxy}"),
             "listener.security.protocol.map=CLIENTS:PLAINTEXT,MEMBERS:PLAINTEXT".to_owned(),
             "inter.broker.listener.name=MEMBERS".to_owned(),
             format!("verdict.http.listen={http}"),
@@ -56,9 +65,7 @@ impl BrokerProcess {
         let file = File::options().create(true).append(true).open(&log)?;
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(file);
         let to_bucket = config.bucket.as_deref().and_then(endpoint::for_bucket).map(|server| {
-            command.envs(
-                endpoint::ENV_VARS.map(|name| (name, format!("http://{}", ports.bucket_proxy))),
-            );
+            command.envs(endpoint::ENV_VARS.map(|name| (name, format!("http://{bucket_proxy}"))));
             TcpProxy::start(to_bucket, server)
         });
         let from_others = TcpProxy::start(from_others, inter_broker.to_string());
@@ -66,7 +73,9 @@ impl BrokerProcess {
             id,
             peer_proxy: from_others,
             bucket_proxy: to_bucket,
-            ports,
+            clients,
+            http,
+            _ports: ports,
             command,
             log,
             process: None,
@@ -75,7 +84,7 @@ impl BrokerProcess {
 
     /// Returns the address of the client listener.
     pub fn address(&self) -> String {
-        self.ports.clients.to_string()
+        self.clients.to_string()
     }
 
     /// Starts the process unless it has already been started.
@@ -140,8 +149,8 @@ impl BrokerProcess {
     /// Sends a GET request to the broker's HTTP endpoint, and returns the body if the status is
     /// 200.
     pub async fn http_get(&self, path: &str) -> io::Result<String> {
-        let mut stream = TcpStream::connect(self.ports.http).await?;
-        let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.ports.http);
+        let mut stream = TcpStream::connect(self.http).await?;
+        let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.http);
         stream.write_all(request.as_bytes()).await?;
         let mut response = String::new();
         timeout(TIMEOUT, stream.read_to_string(&mut response)).await??;

@@ -7,7 +7,6 @@
 
 mod broker_process;
 mod endpoint;
-mod ports;
 mod proxy;
 
 use std::io;

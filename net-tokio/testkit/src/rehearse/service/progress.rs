@@ -236,8 +236,13 @@ impl Service<'_> {
         let assessment = &self.progress.assessment;
         let reason = match &assessment.unconsumed {
             _ if self.run.broker.traffic().processes.is_empty() => {
-                "it never connected to the broker; pass the address with --env 'NAME={bootstrap}'"
-                    .to_owned()
+                let mut reason = String::from(
+                    "it never connected to the broker; pass the address with --env 'NAME={bootstrap}'",
+                );
+                if self.run.broker.address() != self.run.broker.addresses[0] {
+                    reason += ", and check its credentials; a certificate must include 127.0.0.1";
+                }
+                reason
             }
             Some(record) => format!("it has not consumed {record}"),
             None if assessment.has_open_transaction => "it has left a transaction open".to_owned(),

@@ -19,8 +19,8 @@ use super::report::ProgressReporter;
 use super::source::KafkaLogDir;
 use super::transfer::{TransferMethod, transfer_file};
 
-/// The prefix of the marker file of an unfinished mirror. The marker text is compared when a mirror
-/// resumes, so it must not change.
+/// The prefix of the marker file of an unfinished mirror. The whole text is compared when a mirror
+/// resumes, so every text that a release has written must stay accepted.
 const MIRROR_MARKER_PREFIX: &str = "a copy of the cluster ";
 
 /// An unfinished target directory.
@@ -50,7 +50,7 @@ impl TargetDir {
         }
         let sources: Vec<String> =
             sources.iter().map(|source| source.display().to_string()).collect();
-        Self::claim(place, &import_marker_text(&sources.join(", ")), false)
+        Self::claim(place, &import_marker_text(&sources.join(", ")), &[])
     }
 
     /// Like [`Self::begin`], for an import from a bucket.
@@ -59,37 +59,37 @@ impl TargetDir {
         if dir.is_dir() {
             return Self::begin(root, &[dir.to_owned()]);
         }
-        Self::claim(create_dir(root)?, &import_marker_text(bucket), false)
+        Self::claim(create_dir(root)?, &import_marker_text(bucket), &[])
     }
 
     /// Creates the destination of a restore, or clears one that an interrupted restore left behind.
     pub(crate) fn begin_restore(root: &Path, source: &str) -> Result<Self, ImportFailure> {
         let text =
             format!("the restore from {source} did not finish: run `verdict restore` again\n");
-        Self::claim(create_dir(root)?, &text, false)
+        Self::claim(create_dir(root)?, &text, &[])
     }
 
     /// Creates the target directory of a mirror, or resumes an unfinished mirror of the same
     /// cluster.
     pub(crate) fn mirror(root: &Path, cluster_id: &str) -> Result<Self, ImportFailure> {
-        let text = format!(
-            "{MIRROR_MARKER_PREFIX}{cluster_id} has not ended: `verdict mirror` goes on with it\n"
-        );
-        Self::claim(create_dir(root)?, &text, true)
+        let mirror = format!("{MIRROR_MARKER_PREFIX}{cluster_id}");
+        let text = format!("{mirror} is unfinished: run `verdict mirror` again to resume it\n");
+        let released_text = format!("{mirror} has not ended: `verdict mirror` goes on with it\n");
+        Self::claim(create_dir(root)?, &text, &[&text, &released_text])
     }
 
     /// Locks a directory and marks it as unfinished.
     ///
     /// Files from an earlier import are removed, because its sources still have them. An unfinished
     /// mirror is never removed, because it may be the only remaining copy: only a mirror of the
-    /// same cluster can resume it.
-    fn claim(place: PathBuf, text: &str, resume: bool) -> Result<Self, ImportFailure> {
+    /// same cluster can resume it, which `resumes` identifies by the text of its marker.
+    fn claim(place: PathBuf, text: &str, resumes: &[&str]) -> Result<Self, ImportFailure> {
         let marker = place.join(UNFINISHED_IMPORT);
         read_leftovers(&place, &marker)?;
         let dir = DataDir::open(&place)?;
         // Check again under the lock, because another import may have just finished.
         let (existing, previous) = read_leftovers(&place, &marker)?;
-        let is_same = resume && previous.as_deref() == Some(text);
+        let is_same = previous.as_deref().is_some_and(|previous| resumes.contains(&previous));
         if let Some(copy) =
             previous.filter(|previous| !is_same && previous.starts_with(MIRROR_MARKER_PREFIX))
         {

@@ -190,3 +190,11 @@ fn only_segments_that_kafka_never_truncates_are_hard_linked() {
         assert_eq!(found, is_immutable, "{files:?}, {end}");
     }
 }
+
+#[test]
+fn mirror_that_an_earlier_release_began_is_resumed() {
+    let marker = "a copy of the cluster one has not ended: `verdict mirror` goes on with it\n";
+    let disk = log_dir(&[(UNFINISHED_IMPORT, marker), ("orders-0/partition.metadata", "")]);
+    TargetDir::mirror(disk.path(), "one").expect("the mirror resumes");
+    assert!(disk.path().join("orders-0").exists());
+}

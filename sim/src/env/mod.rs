@@ -455,6 +455,7 @@ impl Env {
         }
         if self.fires(client, Label::ResponseDelayed, Fault::ResponseDelayed) {
             latency_us += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
+            self.trace_line(client, || format!("  {api} response is delayed by {latency_us} us"));
         }
         let Some(at) = self.network.order_response(conn, self.now_us + latency_us) else { return };
         self.add_response_to_timeline(client, RequestKey { conn, corr }, api, &response, Some(at));

@@ -267,10 +267,11 @@ impl CheckParser<'_> {
     fn add_states(&mut self, entry: &CheckEntry) -> ParseResult<()> {
         let ids = &self.clients.transactional_ids;
         for (id, state) in &entry.transactions {
-            resolve("transactional ID", id, ids.iter().map(|id| (id.as_str(), ())))?;
+            let known = ids.iter().map(|(name, actual)| (name.as_str(), actual.as_str()));
+            let actual = Text::new(id.span(), resolve("transactional ID", id, known)?.to_owned());
             let state =
                 resolve("transaction state", state, TxnState::ALL.map(|it| (it.name(), it)))?;
-            self.add(id, Expected::Transaction(state));
+            self.add(&actual, Expected::Transaction(state));
         }
         for (name, offset) in &entry.last_stable_offsets {
             self.add(name, Expected::LastStableOffset(self.partition(name)?, *offset));

@@ -1,6 +1,6 @@
 //! Builds the clients of a scenario, and resolves the names of clients and operations.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::cluster::ClusterSettings;
 use super::format::{ClientEntry, Text};
@@ -97,8 +97,8 @@ pub(super) struct ScenarioClients {
     pub(super) ops: BTreeMap<String, NamedOp>,
     /// The producers' transactional IDs. The history numbers them from 1 in this order.
     producer_ids: Vec<String>,
-    /// The transactional IDs of all clients.
-    pub(super) transactional_ids: BTreeSet<String>,
+    /// The transactional IDs of all clients, by the names that a check may use for them.
+    pub(super) transactional_ids: BTreeMap<String, String>,
 }
 
 impl ScenarioClients {
@@ -177,8 +177,12 @@ impl ScenarioClients {
                 members::member(id, before.count() as u32, entry, cluster)?
             }
         };
-        self.transactional_ids.extend(entry.id.as_ref().map(|id| id.get_ref().clone()));
-        self.transactional_ids.extend(client.transactional_id().map(|(id, _)| id));
+        let actual = client.transactional_id().map(|(id, _)| id);
+        if let Some(written) = entry.id.as_ref().map(|id| id.get_ref()) {
+            let padded = actual.as_ref().filter(|id| id.starts_with(written));
+            self.transactional_ids.insert(written.clone(), padded.unwrap_or(written).clone());
+        }
+        self.transactional_ids.extend(actual.map(|id| (id.clone(), id)));
         self.clients.push(client);
         Ok(())
     }
@@ -224,6 +228,13 @@ impl ScenarioClients {
             && invalid.reason != InvalidOpReason::ForgedMarker
         {
             return Err(op_error(&entry.ops[invalid.index], invalid.reason.to_string()));
+        }
+        let mut crashes = ops.iter().enumerate().filter(|(_, op)| **op == ClientOp::Die);
+        if let Some((last, _)) = crashes.nth(Producer::MAX_RESTARTS as usize - 1)
+            && let Some(skipped) = entry.ops.get(last + 1)
+        {
+            let reason = format!("a producer stops after {} crashes", Producer::MAX_RESTARTS);
+            return Err(op_error(skipped, reason));
         }
         let length = usize::from(number(entry.id_length.as_ref(), 0, 1..=ID_LENGTH_MAX)?);
         let id = entry.id.as_ref().map(|id| {

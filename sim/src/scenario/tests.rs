@@ -427,3 +427,22 @@ fn expect_accepts_every_oracle() {
     assert_ne!(name(LAST_ORACLE), name(0));
     assert_eq!(name(LAST_ORACLE + 1), name(0));
 }
+
+#[test]
+fn operation_after_the_last_possible_crash_is_a_parse_error() {
+    let producer = |crashes| {
+        let ops = "'crash', ".repeat(crashes);
+        format!(
+            "title = 't'\n[[client]]\nkind = 'v2'\nid = 't'\nops = [{ops}'begin', 'send p0', 'commit']"
+        )
+    };
+    assert!(Scenario::parse(&producer(5)).is_ok());
+    assert_contains(&error(&producer(6)), "stops after 6 crashes");
+}
+
+#[test]
+fn check_finds_a_padded_transactional_id_by_its_written_name() {
+    let text = "title = 't'\n[[client]]\nkind = 'v2'\nid = 't'\nid_length = 90\n\
+        ops = ['begin', 'send p0', 'commit']\n[[check]]\ntransactions = { t = 'CompleteCommit' }";
+    assert_eq!(complaint(text), None);
+}

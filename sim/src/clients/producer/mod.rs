@@ -183,14 +183,14 @@ enum LivenessCheck {
     Passed,
 }
 
-/// The maximum number of restarts of a producer.
-const MAX_RESTARTS: u32 = 6;
-
 /// The total time that a producer sleeps after fault injection has ended. It is well below the time
 /// after which the run counts as stuck, and above the sleeps of a generated transaction.
 const WIND_DOWN_SLEEP_US: u64 = 20_000_000;
 
 impl Producer {
+    /// The maximum number of restarts of a producer.
+    pub(crate) const MAX_RESTARTS: u32 = 6;
+
     /// Creates a producer that runs the given operations.
     #[must_use]
     pub fn new(
@@ -337,7 +337,7 @@ impl Producer {
     /// Called when fault injection ends. The producer finishes its current transaction and starts
     /// no new one.
     pub(super) fn heal(&mut self, env: &mut Env) {
-        self.restarts = self.restarts.min(MAX_RESTARTS - 3);
+        self.restarts = self.restarts.min(Self::MAX_RESTARTS - 3);
         // Drop the rest of the plan, which adds little without faults.
         let cut = self.ops.iter().position(|op| *op == ClientOp::Begin).unwrap_or(self.ops.len());
         let keep = if self.open.is_some() || self.skip { cut } else { 0 };
@@ -356,7 +356,7 @@ impl Producer {
             return env.wake(self.client, env.now_us);
         }
         self.liveness = LivenessCheck::Waiting;
-        self.restarts = self.restarts.min(MAX_RESTARTS - 3);
+        self.restarts = self.restarts.min(Self::MAX_RESTARTS - 3);
         self.done = false;
         env.wake(self.client, env.now_us);
     }
@@ -484,7 +484,7 @@ impl Producer {
             self.ops.clear();
             self.skip = false;
         }
-        if self.restarts >= MAX_RESTARTS && self.liveness == LivenessCheck::NotRequested {
+        if self.restarts >= Self::MAX_RESTARTS && self.liveness == LivenessCheck::NotRequested {
             self.ops.clear();
             self.done = true;
         }

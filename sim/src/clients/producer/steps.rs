@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::responses::NO_COORDINATOR_EPOCH;
-use super::{LivenessCheck, MAX_RESTARTS, OpenTransaction, Producer, ProducerCall, ProducerKind};
+use super::{LivenessCheck, OpenTransaction, Producer, ProducerCall, ProducerKind};
 use crate::client_requests as ask;
 use crate::client_requests::ProducerIdAndEpoch;
 use crate::clients::SIDE_TOPIC;
@@ -81,7 +81,7 @@ impl Producer {
                 self.done = true;
                 false
             }
-            LivenessCheck::Waiting if self.restarts > MAX_RESTARTS + 2 => false,
+            LivenessCheck::Waiting if self.restarts > Self::MAX_RESTARTS + 2 => false,
             LivenessCheck::Waiting => {
                 self.liveness = LivenessCheck::Running;
                 // A restart in the last transaction must not skip this one.

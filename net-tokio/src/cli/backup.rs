@@ -78,12 +78,16 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
         json["backups_of_other_clusters"] = pruned.other_clusters.clone().into();
     }
     output.print(&text, &json);
-    pruned.map(drop).map_err(|error| {
-        CliError::new(
-            EXIT_FAILURE,
-            format_args!("the backup is complete, but --keep failed: {error}"),
-        )
-    })
+    let reason = match pruned {
+        Ok(_) => return Ok(()),
+        // The error's own advice is for a restore.
+        Err(BackupFailure::Copy(BackupError::DamagedBackup { key, problem })) => {
+            format!("{key} {problem}, so nothing is deleted until that backup is old enough")
+        }
+        Err(error) => error.to_string(),
+    };
+    let message = format!("the backup is complete, but --keep failed: {reason}");
+    Err(CliError::new(EXIT_FAILURE, message))
 }
 
 pub(super) fn location(data: Option<PathBuf>, bucket: Option<String>) -> Option<DataLocation> {

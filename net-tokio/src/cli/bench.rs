@@ -32,8 +32,8 @@ pub(super) struct Options {
     /// Duration of each round, per workload and broker, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 3.0)]
     seconds: f64,
-    /// Regular expression that selects the workloads. The growth-*, beside-* and share-* workloads run only
-    /// if selected explicitly
+    /// Regular expression that selects the workloads. The growth-*, beside-*, share-* and stream-*
+    /// workloads run only if selected explicitly
     #[arg(long, value_name = "REGEX", default_value = "")]
     workloads: regex::Regex,
     /// Benchmark only the core state machine, on one thread, without network or disk I/O

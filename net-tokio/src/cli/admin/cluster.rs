@@ -64,8 +64,9 @@ pub(super) fn check(
         ErrorCode::UnknownTopicOrPartition
         | ErrorCode::GroupIdNotFound
         | ErrorCode::TransactionalIdNotFound => "it does not exist",
-        ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => {
-            "the group has members; stop its consumers first"
+        ErrorCode::UnknownMemberId => "the group has members; stop its consumers first",
+        ErrorCode::NonEmptyGroup => {
+            "the group has members, or offsets in an open transaction; stop its clients first"
         }
         ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => {
             "the transaction timed out, or another producer has its transactional id"

@@ -342,6 +342,10 @@ async fn delete_offsets(
         it.topic.as_str() == topic && (indexes.is_empty() || indexes.contains(&it.partition))
     });
     if offsets.is_empty() {
+        if share::find(cluster, group).await?.is_some() {
+            let advice = "use `group reset` or `group delete`";
+            return Err(failure(format_args!("group {group} is a share group; {advice}")));
+        }
         return Err(failure(format_args!("group {group} has no such offsets for topic {topic}")));
     }
     let partitions = offsets

@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixDatagram;
+use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::time::Duration;
 
@@ -111,6 +112,42 @@ fn second_broker_on_the_same_data_directory_is_rejected() {
     assert!(startup_error(&args, 4).contains("in use by another broker"));
 }
 
+/// Starts a broker in `dir` and stops it cleanly. Returns its log.
+fn serve_in(dir: &Path, args: &[&str]) -> String {
+    let mut broker =
+        spawn_broker(verdict(&["--listen", "127.0.0.1:0"]).args(args).current_dir(dir));
+    signal(&broker, "TERM");
+    let mut log = String::new();
+    broker.child.stderr.take().expect("piped").read_to_string(&mut log).expect("UTF-8");
+    log
+}
+
+#[test]
+fn default_data_directory_inside_another_one_causes_a_warning() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let warning = "the current directory is a data directory";
+    assert!(!serve_in(dir.path(), &["--data", "."]).contains(warning));
+    assert!(serve_in(dir.path(), &[]).contains(warning));
+}
+
+#[test]
+fn keep_names_the_damaged_manifest_without_the_advice_for_a_restore() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    serve_in(dir.path(), &["--data", "data"]);
+    let back_up = || {
+        let mut command = verdict(&["backup", "target", "--data", "data", "--keep", "3"]);
+        command.current_dir(&dir).output().expect("it runs")
+    };
+    assert!(back_up().status.success());
+    for manifest in dir.path().join("target/backups").read_dir().expect("listed") {
+        std::fs::write(manifest.expect("listed").path(), "corrupt").expect("written");
+    }
+    let output = back_up();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{error}");
+    assert!(error.contains("is corrupt, so nothing is deleted"), "{error}");
+}
+
 #[test]
 fn kafka_log_directory_is_rejected_unchanged_with_an_import_hint() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -123,7 +160,7 @@ fn kafka_log_directory_is_rejected_unchanged_with_an_import_hint() {
         std::fs::create_dir_all(path.parent().expect("a directory")).expect("created");
         std::fs::write(path, text).expect("written");
     }
-    let names = |folder: &std::path::Path| {
+    let names = |folder: &Path| {
         let entries = std::fs::read_dir(folder).expect("readable");
         let mut names: Vec<_> = entries.map(|entry| entry.expect("readable").file_name()).collect();
         names.sort();

@@ -14,12 +14,16 @@ use tokio::sync::watch;
 use verdict_migrate::bucket::upload;
 use verdict_server::config::{ContainerEnvironment, RawProperties, ServerConfig};
 use verdict_server::server::{Env, LifecycleState, ServeError, serve};
-use verdict_server::storage::{DataDir, DiskFiles};
+use verdict_server::storage::{DataDir, DiskFiles, is_verdict_dir};
 use verdict_testkit::fault_injection::SETTINGS;
 use verdict_transport::listeners::{host_and_port, reachable};
 
 use super::{CliError, EXIT_CONFIG, EXIT_DATA_DIR, EXIT_FAILURE, EXIT_SECOND_SIGNAL, entropy};
 use crate::cli::systemd;
+
+/// The flags that a broker with the control API would ignore. clap waives a required flag if one that
+/// conflicts with it is present, so `requires` alone does not reject them.
+const STORAGE_FLAGS: [&str; 3] = ["data", "bucket", "durability"];
 
 /// The default data directory.
 const DEFAULT_DATA_DIR: &str = "./verdict-data";
@@ -60,13 +64,13 @@ pub(super) struct ServeFlags {
     pub(super) ephemeral: bool,
     /// Serve the HTTP control API, with which tests inject faults, crash the broker and advance its
     /// clock. Port 0 selects a free port
-    #[arg(long, value_name = "HOST:PORT", requires = "ephemeral", conflicts_with = "durability")]
+    #[arg(long, value_name = "HOST:PORT", requires = "ephemeral", conflicts_with_all = STORAGE_FLAGS)]
     control: Option<String>,
     /// Serve the web console with its record browser, and the metrics [default address: 127.0.0.1:9404]
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = "127.0.0.1:9404", value_parser = console_address)]
     console: Option<String>,
     /// Stop when stdin is closed, so that the broker exits with the test that started it
-    #[arg(long, requires = "control")]
+    #[arg(long, requires = "control", conflicts_with_all = STORAGE_FLAGS)]
     until_stdin_closes: bool,
     /// When to acknowledge writes: after they are synced to disk (fsync), or once they are in the
     /// page cache (os) [default: fsync]
@@ -226,7 +230,7 @@ fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, C
             )
         })?;
     }
-    let environment = ContainerEnvironment::of_process();
+    let environment = ContainerEnvironment::of_process().with_overrides(&args.set);
     if args.config_from_env {
         source.add_environment(&environment);
     }
@@ -310,7 +314,16 @@ fn data_dir(args: &ServeFlags, config: &ServerConfig) -> Result<PathBuf, CliErro
         return Ok(data.clone());
     }
     let configured = config.data_dir().map_err(|error| CliError::new(EXIT_CONFIG, error))?;
-    let Some(configured) = configured else { return Ok(PathBuf::from(DEFAULT_DATA_DIR)) };
+    let Some(configured) = configured else {
+        // This happens in the image if a mounted properties file omits `log.dirs`.
+        if !args.ephemeral && is_verdict_dir(Path::new(".")) {
+            tracing::warn!(
+                "log.dirs is not set, so the broker uses {DEFAULT_DATA_DIR}, although the current \
+                 directory is a data directory; set log.dirs to use the existing data"
+            );
+        }
+        return Ok(PathBuf::from(DEFAULT_DATA_DIR));
+    };
     for warning in data_dir_warnings(&configured, Path::new(DEFAULT_DATA_DIR)) {
         tracing::warn!("{warning}");
     }

@@ -57,6 +57,8 @@ const CONFIG_DIRS: [&str; 3] =
 pub struct ContainerEnvironment {
     variables: BTreeMap<String, String>,
     root: PathBuf,
+    /// The properties from the command line, which take precedence over the variables.
+    overrides: BTreeMap<String, String>,
 }
 
 /// The value of a property, and the variable that it comes from.
@@ -81,6 +83,7 @@ struct Mapper<'a> {
     variables: BTreeMap<String, String>,
     /// The properties from the file.
     base: BTreeMap<String, String>,
+    overrides: &'a BTreeMap<String, String>,
     mapped: MappedEnvironment,
 }
 
@@ -91,7 +94,18 @@ impl ContainerEnvironment {
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         let variables =
             std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect();
-        Self { variables, root: PathBuf::from("/") }
+        Self { variables, root: PathBuf::from("/"), overrides: BTreeMap::new() }
+    }
+
+    /// Sets the `KEY=VALUE` overrides that will be applied afterwards, so that the credentials in
+    /// the environment also reach the listeners and mechanisms that these define.
+    #[must_use]
+    pub fn with_overrides(mut self, settings: &[String]) -> Self {
+        for setting in settings {
+            let (name, value) = verdict_core::config::split(setting);
+            self.overrides.insert(name.to_owned(), value.to_owned());
+        }
+        self
     }
 
     /// Returns the warning for a broker that does not read the environment, if that has security settings.
@@ -127,8 +141,13 @@ impl ContainerEnvironment {
 
     /// Maps the variables. `base` has the properties that they override.
     pub(super) fn map(&self, base: BTreeMap<String, String>) -> MappedEnvironment {
-        let (root, variables) = (&*self.root, self.variables.clone());
-        let mut mapper = Mapper { root, variables, base, mapped: MappedEnvironment::default() };
+        let mut mapper = Mapper {
+            root: &self.root,
+            variables: self.variables.clone(),
+            base,
+            overrides: &self.overrides,
+            mapped: MappedEnvironment::default(),
+        };
         let conventions = mapper.take_convention_variables();
         for variable in ["KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID", "CLUSTER_ID"] {
             if let Some(id) = mapper.variables.remove(variable).filter(|id| !id.is_empty()) {
@@ -146,7 +165,9 @@ impl ContainerEnvironment {
 impl Mapper<'_> {
     fn get(&self, name: &str) -> Option<&str> {
         let mapped = self.mapped.properties.get(name).map(|it| &it.value);
-        mapped
+        self.overrides
+            .get(name)
+            .or(mapped)
             .or_else(|| self.base.get(name))
             .map(|value| value.trim())
             .filter(|value| !value.is_empty())

@@ -27,6 +27,7 @@ impl Container {
         ContainerEnvironment {
             variables: self.variables.clone(),
             root: self.root.path().to_owned(),
+            overrides: BTreeMap::new(),
         }
     }
 
@@ -117,6 +118,20 @@ fn jaas_file_provides_the_module_of_each_mechanism() {
     let plain = &container.properties()["listener.name.sasl_plaintext.plain.sasl.jaas.config"];
     assert_eq!(verdict_transport::sasl::jaas::read(plain).unwrap().options["user_a"], "x\"}");
     assert_eq!(container.apply(), Ok(Vec::new()));
+}
+
+#[test]
+fn jaas_file_applies_to_a_listener_from_the_command_line() {
+    let file = "KafkaServer { org.apache.kafka.common.security.plain.PlainLoginModule required user_a=b; };";
+    let variables = "KAFKA_OPTS=-Djava.security.auth.login.config=$ROOT/jaas";
+    let container = Container::new(variables, &[("jaas", file)]);
+    let options = ["listeners=SASL_PLAINTEXT://127.0.0.1:1", "sasl.enabled.mechanisms=PLAIN"];
+    let mut raw = RawProperties::default();
+    raw.add_environment(&container.environment().with_overrides(&options.map(String::from)));
+    for option in options {
+        raw.add_option(option);
+    }
+    assert_eq!(raw.apply(&mut ServerConfig::default(), false), Ok(Vec::new()));
 }
 
 #[test]

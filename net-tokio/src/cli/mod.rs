@@ -1,13 +1,16 @@
-//! Command-line parsing and exit codes. Each subcommand has its own module.
+//! Command-line parsing. Each subcommand has its own module.
 
 mod admin;
 mod backup;
 mod bench;
 mod check;
+mod exit_codes;
 mod export;
 mod health;
 mod import;
 mod man_pages;
+#[cfg(test)]
+mod manual_tests;
 mod mirror;
 mod progress_bar;
 mod rehearse;
@@ -33,30 +36,15 @@ use verdict_server::server::ServeError;
 use verdict_server::storage::DataDirError;
 pub(crate) use verdict_transport::entropy::entropy;
 
-/// Exit code for any failure that has no specific code.
-pub const EXIT_FAILURE: u8 = 1;
-/// Exit code for an invalid command line or configuration.
-pub const EXIT_CONFIG: u8 = 2;
-/// Exit code when an address is in use or cannot be bound.
-pub const EXIT_ADDRESS: u8 = 3;
-/// Exit code when the data directory is locked by another process or is unusable.
-pub const EXIT_DATA_DIR: u8 = 4;
-/// Exit code when `torture` finds a violated guarantee.
-pub const EXIT_VIOLATION: u8 = 5;
-/// Exit code when `check` finds damage, or `repair` finds damage that it cannot repair.
-pub const EXIT_DAMAGE: u8 = 6;
-/// Exit code when a second signal forces an immediate exit.
-pub const EXIT_SECOND_SIGNAL: u8 = 130;
+pub use self::exit_codes::{
+    EXIT_ADDRESS, EXIT_CONFIG, EXIT_DAMAGE, EXIT_DATA_DIR, EXIT_FAILURE, EXIT_SECOND_SIGNAL,
+    EXIT_VIOLATION,
+};
 
 /// Kafka-compatible, exactly-once broker. Runs `serve` if no subcommand is given.
 #[derive(Debug, Parser)]
 #[command(name = "verdict", version)]
-#[command(
-    after_help = "Exit codes: 0 success or clean shutdown, 1 failure, 2 invalid command line or \
-     configuration, 3 address in use, 4 data directory in use or unusable, 5 torture found a \
-     violation, 6 check or repair found damage, 127 to 129 rehearse found a failure, 130 forced \
-     exit after a second signal."
-)]
+#[command(after_help = exit_codes::help(&exit_codes::ALL))]
 struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
@@ -207,6 +195,20 @@ mod tests {
     #[test]
     fn clap_definition_is_valid() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn option_that_would_be_ignored_is_rejected() {
+        for line in [
+            "serve --control h:1 --data d",
+            "serve --control h:1 --bucket b",
+            "serve --until-stdin-closes --durability os",
+            "torture --bootstrap h:1 --faults crash",
+        ] {
+            let parsed = Cli::try_parse_from(format!("verdict {line}").split(' '));
+            let kind = parsed.err().map(|error| error.kind());
+            assert_eq!(kind, Some(clap::error::ErrorKind::ArgumentConflict), "{line}");
+        }
     }
 
     #[test]

@@ -46,6 +46,7 @@ pub(super) struct Options {
         alias = "deaths",
         value_name = "KINDS",
         requires = "brokers",
+        conflicts_with = "bootstrap",
         value_delimiter = ','
     )]
     faults: Vec<Nemesis>,

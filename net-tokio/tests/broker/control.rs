@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use verdict_client::history_recorder::HistoryRecorder;
 use verdict_client::workload::{self, WorkloadTarget};
+use verdict_manual_tables::{check, former_name};
 
 /// A broker process with the control API, which is killed on drop.
 struct ControlledBroker {
@@ -227,4 +228,20 @@ fn check_of_unknown_topics_does_not_hold() {
     let (status, body) =
         ControlledBroker::start().call("GET", "/verdict?from=ordrs&to=reciepts", "");
     assert_eq!((status, &body["holds"]), (200, &json!(false)), "{body}");
+}
+
+#[test]
+fn manual_lists_former_names_that_the_control_api_accepts() {
+    let broker = ControlledBroker::start();
+    let actions = ["reject", "refuse"];
+    for action in actions {
+        let fault = json!({"at": {"request": "EndTxn"}, "do": format!("{action} NOT_COORDINATOR")});
+        let (status, response) = broker.call("POST", "/faults", &fault.to_string());
+        assert!((200..300).contains(&status), "{action}: {response}");
+    }
+    let fields = ["fired", "struck"];
+    let faults = broker.call("GET", "/faults", "").1.to_string();
+    assert!(fields.iter().all(|field| faults.contains(&format!("\"{field}\":"))), "{faults}");
+    let names = [fields, actions].map(|[current, former]| former_name(current, former));
+    check("compatibility.md", "former control API names", &names.join(", "));
 }

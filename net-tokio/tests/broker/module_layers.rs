@@ -185,7 +185,9 @@ fn no_crate_has_an_import_cycle_between_directories() {
     let mut found = Vec::new();
     for crate_dir in members.split('"').skip(1).step_by(2) {
         let imports = imports(crate_dir);
-        assert!(imports.values().any(|targets| !targets.is_empty()), "no imports in {crate_dir}");
+        // This guards against a parser that finds nothing. A single module has nothing to import.
+        let has_imports = imports.values().any(|targets| !targets.is_empty());
+        assert!(has_imports || imports.len() == 1, "no imports in {crate_dir}");
         let mut cycles = file_cycles(&imports);
         // In the core, a directory often holds both a state type and the handlers above it, such
         // as `api::fetch`, so its layers are defined between files.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Parser, Subcommand};
+use clap::{ArgGroup, Parser, Subcommand};
 use verdict_core::marks::Mark;
 use verdict_sim::exhaust::Schedule;
 use verdict_sim::search::{FAULTS_MAX, FaultKind};
@@ -17,12 +17,35 @@ fn version() -> &'static str {
     format!("{} ({COMMIT})", env!("CARGO_PKG_VERSION")).leak()
 }
 
+/// The arguments of a search on a scenario. clap waives a required argument if one that conflicts
+/// with it is present, so a conflict with the scenario must name all of them.
+const SEARCH_ARGS: [&str; 4] = ["scenario", "faults", "kinds", "unreduced"];
+
+/// The exit codes, with the descriptions that `--help` and the manual show.
+const EXIT_CODES: [(u8, &str); 7] = [
+    (0, "No violation was found."),
+    (
+        1,
+        "The run is incomplete, the canary was not detected, a coverage mark was not hit, or another error occurred.",
+    ),
+    (2, "The command line is invalid."),
+    (
+        127,
+        "The core panicked on a broken invariant, the world could not be set up, or a scenario or saved run could not be used.",
+    ),
+    (128, "The liveness oracle (O14) reported that an operation never completed."),
+    (129, "Any other oracle reported a safety violation, or a replayed file is stale."),
+    (130, "Two runs of the same seed differed, or a second Ctrl-C forced an exit."),
+];
+
+fn exit_code_help() -> String {
+    let lines = EXIT_CODES.map(|(code, meaning)| format!("\n  {code:>3}  {meaning}"));
+    format!("Exit codes:{}", lines.concat())
+}
+
 /// Deterministic simulator for Verdict's core.
-///
-/// Exit codes: 1 incomplete run or other error, 2 invalid option, 127 broken invariant, 128 liveness violation, 129 safety violation, 130
-/// nondeterminism.
 #[derive(Parser)]
-#[command(version = version(), about)]
+#[command(version = version(), about, after_help = exit_code_help())]
 pub(super) struct Cli {
     #[command(subcommand)]
     pub(super) command: Command,
@@ -80,6 +103,9 @@ pub(super) enum Command {
     /// Tries every schedule of faults on a scenario, within the given bounds.
     ///
     /// Without a scenario, it reorders the events of a built-in world with two producers and one crash.
+    #[command(group = ArgGroup::new("built-in").multiple(true)
+        .args(["late", "schedule", "takeover", "trace", "page"])
+        .conflicts_with_all(SEARCH_ARGS).conflicts_with_all(["jobs", "save"]))]
     Exhaust {
         #[command(flatten)]
         search: SearchArgs,
@@ -95,10 +121,10 @@ pub(super) enum Command {
         #[arg(long)]
         time_limit_s: Option<u64>,
         /// Maximum number of delayed events in the built-in world. By default it grows until the time limit.
-        #[arg(long, conflicts_with = "scenario")]
+        #[arg(long)]
         late: Option<u32>,
         /// Run only this schedule of the built-in world, in the form printed with a failure.
-        #[arg(long, conflicts_with = "scenario")]
+        #[arg(long)]
         schedule: Option<Schedule>,
         /// Give both producers of that schedule the same transactional ID, so that one fences the
         /// other.
@@ -196,7 +222,7 @@ pub(super) struct SearchArgs {
 
 /// The flags of `explore`.
 #[derive(clap::Args)]
-#[command(group = clap::ArgGroup::new("generated").multiple(true).conflicts_with("scenario")
+#[command(group = ArgGroup::new("generated").multiple(true).conflicts_with_all(SEARCH_ARGS)
     .args(["size", "clusters", "os", "bucket", "failures", "check_every", "without_checks", "reaches"]))]
 pub(super) struct ExploreArgs {
     #[command(flatten)]
@@ -307,4 +333,47 @@ fn parse_hours(text: &str) -> Result<f64, String> {
 
 fn parse_mark(name: &str) -> Result<Mark, String> {
     Mark::from_name(name).ok_or_else(|| format!("unknown coverage mark \"{name}\""))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+    use clap::error::ErrorKind;
+    use verdict_manual_tables::{check, former_name, table};
+
+    use super::*;
+
+    #[test]
+    fn option_that_would_be_ignored_is_rejected() {
+        for line in [
+            "explore --os --faults 2",
+            "exhaust --late 1 --faults 2",
+            "exhaust --late 1 --save found",
+            "exhaust scenario.toml --trace",
+            "exhaust --trace --faults 2",
+        ] {
+            let parsed = Cli::try_parse_from(format!("verdict-sim {line}").split(' '));
+            assert_eq!(
+                parsed.err().map(|it| it.kind()),
+                Some(ErrorKind::ArgumentConflict),
+                "{line}"
+            );
+        }
+    }
+
+    #[test]
+    fn manual_lists_every_exit_code() {
+        let rows = EXIT_CODES.map(|(code, meaning)| [code.to_string(), meaning.to_owned()]);
+        check("simulate.md", "exit codes", &table(["exit code", "meaning"], rows));
+    }
+
+    #[test]
+    fn manual_lists_every_former_subcommand() {
+        let mut names = Vec::new();
+        for command in Cli::command().get_subcommands() {
+            let current = command.get_name();
+            names.extend(command.get_all_aliases().map(|former| former_name(current, former)));
+        }
+        check("compatibility.md", "former simulator subcommands", &names.join(", "));
+    }
 }

@@ -89,26 +89,42 @@ fn every_saved_seed_has_its_expected_result() {
     replay_all("seeds", |_| true);
 }
 
+/// The text that precedes a keyword in a scenario, the keyword, and its former name.
+const FORMER_KEYWORDS: [[&str; 3]; 7] = [
+    ["\n", "legacy_brokers", "of_old"],
+    ["\n", "discover_leaders", "asked"],
+    ["bucket = \"", "put", "create"],
+    ["\"", "lose-response", "unheard"],
+    ["\"", "corrupt ", "rot "],
+    ["\", \"", "crash", "die"],
+    ["\"", "cluster.broker.sealed", "cluster.member.sealed"],
+];
+
+#[test]
+fn manual_lists_every_former_scenario_keyword() {
+    // The manual refers to the source for the names of marks.
+    let keywords = FORMER_KEYWORDS.iter().filter(|[_, current, _]| !current.contains('.'));
+    let names: Vec<_> = keywords
+        .map(|[_, current, former]| {
+            verdict_manual_tables::former_name(current.trim(), former.trim())
+        })
+        .collect();
+    verdict_manual_tables::check("compatibility.md", "former scenario keywords", &names.join(", "));
+}
+
 #[test]
 #[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn former_scenario_keywords_describe_the_same_run() {
-    const FORMER: [(&str, &str); 7] = [
-        ("legacy_brokers =", "of_old ="),
-        ("discover_leaders =", "asked ="),
-        ("bucket = \"put\"", "bucket = \"create\""),
-        ("\"lose-response", "\"unheard"),
-        ("\"corrupt ", "\"rot "),
-        ("\", \"crash", "\", \"die"),
-        ("\"cluster.broker.sealed\"", "\"cluster.member.sealed\""),
-    ];
     let texts: Vec<String> = files("scenarios")
         .iter()
         .map(|path| std::fs::read_to_string(path).expect("the scenario is readable"))
         .collect();
     let hash = |text: &str| Scenario::parse(text).expect("valid").run(Trace::quiet()).hash;
-    for (current, former) in FORMER {
-        let text = texts.iter().find(|text| text.contains(current));
+    for [before, current, former] in FORMER_KEYWORDS {
+        let current = format!("{before}{current}");
+        let former = format!("{before}{former}");
+        let text = texts.iter().find(|text| text.contains(&current));
         let text = text.unwrap_or_else(|| panic!("no scenario uses {current}"));
-        assert_eq!(hash(text), hash(&text.replace(current, former)), "{former}");
+        assert_eq!(hash(text), hash(&text.replace(&current, &former)), "{former}");
     }
 }

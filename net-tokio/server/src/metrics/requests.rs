@@ -37,11 +37,8 @@ pub(crate) struct RequestTimestamps {
 /// The latency stages, with Kafka's metric names and the help text.
 pub(crate) const STAGES: [(&str, &str); 6] = [
     ("totaltimems", "Total time from receiving a request to sending its response, in ms."),
-    (
-        "requestqueuetimems",
-        "Time that a request waited before the node started processing it, in ms.",
-    ),
-    ("localtimems", "Time that the node spent processing a request, in ms."),
+    ("requestqueuetimems", "Time that a request waited for the request handler, in ms."),
+    ("localtimems", "Time that the request handler spent on a request, in ms."),
     (
         "remotetimems",
         "Time that a request waited for a disk sync, new records or other requests, in ms.",

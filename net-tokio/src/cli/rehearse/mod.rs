@@ -14,14 +14,9 @@ use verdict_testkit::rehearse::{Rehearsal, RehearsalReport, RunOutcome};
 
 pub(super) use self::options::Options;
 use self::options::{ResolvedOptions, parse_time};
+use super::exit_codes::{EXIT_FAILED, EXIT_HUNG, EXIT_WRONG_OUTPUT};
 use super::serve::handle_signals;
 use super::{CliError, EXIT_FAILURE};
-
-/// The exit codes for a program that failed, hung, or did not meet the expectation. They match the
-/// simulator's.
-const EXIT_FAILED: u8 = 127;
-const EXIT_HUNG: u8 = 128;
-const EXIT_WRONG_OUTPUT: u8 = 129;
 
 const VIOLATIONS_DEFAULT: usize = 10;
 

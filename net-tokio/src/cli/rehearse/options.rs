@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 use verdict_testkit::rehearse::Schedule;
 
-use crate::cli::{CliError, EXIT_CONFIG};
+use crate::cli::{CliError, EXIT_CONFIG, exit_codes};
 
 const DEFAULT_FILE: &str = "rehearse.toml";
 
@@ -37,6 +37,7 @@ const RESULTS: &str = "Results";
 
 #[derive(Debug, Default, Args, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[command(after_help = exit_codes::help(&exit_codes::OF_REHEARSE))]
 pub(in crate::cli) struct Options {
     /// Read the options from this file [default: rehearse.toml, if no command is given]
     #[arg(long, value_name = "FILE", conflicts_with = "replay")]

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{HistoryIndex, NAMES};
+use super::HistoryIndex;
+use super::catalog::ORACLES;
 use crate::history::{Event, Exemption, OpOutcome};
 
 /// How often something happened.
@@ -56,7 +57,7 @@ pub struct Account {
 impl Account {
     /// Counts one history, after the oracles have run.
     pub(super) fn of(index: &HistoryIndex<'_>) -> Self {
-        let mut account = Self { runs: 1, checked: vec![0; NAMES.len()], ..Self::default() };
+        let mut account = Self { runs: 1, checked: vec![0; ORACLES.len()], ..Self::default() };
         account.count_work(index);
         for entry in index.intact {
             oracles_of(&entry.event).iter().for_each(|&oracle| account.set_checked(oracle));
@@ -128,7 +129,7 @@ impl Account {
         self.recoveries.add(other.recoveries);
         self.fenced_producers.add(other.fenced_producers);
         self.fenced_members.add(other.fenced_members);
-        self.checked.resize(NAMES.len(), 0);
+        self.checked.resize(ORACLES.len(), 0);
         self.checked.iter_mut().zip(&other.checked).for_each(|(sum, runs)| *sum += runs);
         for (&exemption, runs) in &other.exemptions {
             *self.exemptions.entry(exemption).or_default() += runs;
@@ -197,7 +198,8 @@ impl fmt::Display for Account {
         }
         let mut checked = Vec::new();
         let mut skipped = Vec::new();
-        for ((number, name), &runs) in (1..).zip(NAMES).zip(&self.checked) {
+        for ((number, oracle), &runs) in (1..).zip(&ORACLES).zip(&self.checked) {
+            let name = oracle.name;
             if runs == 0 {
                 skipped.push(format!("O{number}"));
             } else if is_single {

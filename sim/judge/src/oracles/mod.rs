@@ -7,10 +7,11 @@
 //!
 //! The oracles use only what clients observed and the final contents of the logs, never the
 //! broker's internal state, and depend only on [`crate::history`].
-//! `docs/manual/oracles.md` lists them.
+//! `catalog` lists them.
 
 mod account;
 mod authorization;
+mod catalog;
 mod compaction;
 mod conformance;
 mod coordinator;
@@ -54,39 +55,6 @@ use self::explanation::{INVARIANT_LABEL, Invariant, OBSERVED_LABEL, Report};
 pub use self::history_index::HistoryIndex;
 use crate::history::{Exemption, History};
 
-/// The names of the oracles, starting with O1.
-const NAMES: [&str; 29] = [
-    "durability",
-    "duplicates",
-    "ordering",
-    "isolation",
-    "atomicity",
-    "last-stable-offset",
-    "aborted-transactions",
-    "stable-decisions",
-    "epochs",
-    "fencing",
-    "groups",
-    "recovery",
-    "coordinator-linearizability",
-    "liveness",
-    "two-phase-commit",
-    "file-regions",
-    "unknown-files",
-    "internal-records",
-    "authorization",
-    "conformance",
-    "damage",
-    "expectations",
-    "leaks",
-    "expiration",
-    "leases",
-    "share-groups",
-    "streams-groups",
-    "state-survival",
-    "reads",
-];
-
 /// A violated guarantee.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
@@ -102,7 +70,7 @@ impl Violation {
     #[must_use]
     pub fn oracle_name(&self) -> &'static str {
         let index = usize::from(self.oracle).checked_sub(1);
-        index.and_then(|index| NAMES.get(index)).unwrap_or(&"unknown")
+        index.and_then(|index| catalog::ORACLES.get(index)).map_or("unknown", |oracle| oracle.name)
     }
 
     /// Returns the first line of the description.

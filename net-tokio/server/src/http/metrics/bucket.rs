@@ -71,7 +71,7 @@ pub(super) fn write(out: &mut MetricsWriter, metrics: &BucketMetrics) {
         }
     }
     let name = "verdict_bucket_operation_time_ms";
-    out.family(name, "summary", "Latency of bucket operations, in ms.");
+    out.family(name, "summary", "Latency of bucket operations, in ms, by operation.");
     for (op, times, _) in &ops {
         write_summary(out, name, Some(("operation", op)), &times.summary());
     }
@@ -84,7 +84,7 @@ fn write_link(out: &mut MetricsWriter, metrics: &BucketMetrics) {
     let help = "Number of interrupted bucket reads that continued where they had stopped.";
     let resumed = metrics.resumed_reads.load(Relaxed);
     out.single("verdict_bucket_resumed_reads_total", "counter", help, resumed);
-    let help = "Current limit on concurrent reads of remote segments.";
+    let help = "Current limit on concurrent reads of remote segments, from 4 to 64.";
     let limit = metrics.read_concurrency.load(Relaxed);
     out.single("verdict_bucket_read_concurrency", "gauge", help, limit);
 }

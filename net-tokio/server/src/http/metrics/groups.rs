@@ -21,10 +21,15 @@ pub(super) fn write(out: &mut MetricsWriter, metrics: &BrokerMetrics) {
         };
         let count = metrics.group_figures.iter().filter(is_in_state).count();
         let name = format!("{prefix}{}", state.to_ascii_lowercase());
-        out.single(&name, "gauge", "Number of classic groups in this state.", count);
+        out.single(
+            &name,
+            "gauge",
+            "Number of classic groups in the state that ends the name.",
+            count,
+        );
     }
     let name = "kafka_consumergroup_members";
-    out.family(name, "gauge", "Number of members in the group.");
+    out.family(name, "gauge", "Number of members in the group, which may be a share group.");
     for group in metrics.group_figures.iter().take(SERIES_MAX) {
         out.sample(name, &[("consumergroup", &group.group.id)], group.group.members);
     }
@@ -77,7 +82,7 @@ fn write_offsets(out: &mut MetricsWriter, metrics: &BrokerMetrics) {
 fn write_topic_sums(out: &mut MetricsWriter, metrics: &BrokerMetrics) {
     for (name, help, value) in OFFSET_METRICS {
         let name = format!("{name}_sum");
-        out.family(&name, "gauge", help);
+        out.family(&name, "gauge", &format!("{help} Summed over a topic's partitions."));
         let series = metrics.group_figures.iter().flat_map(|group| {
             let mut topics: ChunkMap<&str, i64> = ChunkMap::new();
             for offset in &group.offsets {

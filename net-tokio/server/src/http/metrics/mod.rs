@@ -7,6 +7,8 @@
 mod bucket;
 mod cluster;
 mod groups;
+#[cfg(test)]
+mod manual_tests;
 mod partitions;
 mod process;
 mod requests;

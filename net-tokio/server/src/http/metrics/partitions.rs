@@ -14,7 +14,7 @@ const GAUGES: [PartitionGauge; 10] = [
         offset(log.log_start)
     }),
     ("kafka_log_log_logendoffset", "Log end offset of the partition.", |log| offset(log.log_end)),
-    ("kafka_topic_partition_oldest_offset", "Log start offset of the partition.", |log| {
+    ("kafka_topic_partition_oldest_offset", "First offset of the partition.", |log| {
         offset(log.log_start)
     }),
     ("kafka_topic_partition_current_offset", "High watermark of the partition.", |log| {
@@ -28,9 +28,11 @@ const GAUGES: [PartitionGauge; 10] = [
         |_| 1,
     ),
     ("kafka_cluster_partition_underminisr", "Always 0.", |_| 0),
-    ("verdict_last_stable_offset_lag", "Log end offset minus last stable offset.", |log| {
-        offset(log.log_end - log.last_stable_offset)
-    }),
+    (
+        "verdict_last_stable_offset_lag",
+        "Log end offset minus last stable offset: the part of the partition that read_committed consumers cannot read yet.",
+        |log| offset(log.log_end - log.last_stable_offset),
+    ),
 ];
 
 fn offset(offset: i64) -> u64 {

@@ -9,12 +9,16 @@ use crate::network::listener_state::ListenerStates;
 
 pub(super) fn write(out: &mut MetricsWriter, metrics: &ServerMetrics, states: &ListenerStates) {
     let name = "verdict_failed_authentications_total";
-    out.family(name, "counter", "Number of failed TLS handshakes and SASL authentications.");
+    out.family(
+        name,
+        "counter",
+        "Number of failed TLS handshakes and SASL authentications, by listener.",
+    );
     for listener in &metrics.listeners {
         out.sample(name, &[("listener", &listener.name)], listener.failed_authentications());
     }
     let name = "verdict_tls_certificate_expiry_timestamp_seconds";
-    out.family(name, "gauge", "Time at which a certificate that the listener presents expires.");
+    out.family(name, "gauge", "Time at which a certificate expires, by listener and subject.");
     for listener in &states.listeners {
         // Several certificates can have the same subject, but a series must be unique.
         let mut earliest = ChunkMap::new();

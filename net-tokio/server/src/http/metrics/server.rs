@@ -11,19 +11,18 @@ pub(super) fn write(out: &mut MetricsWriter, metrics: &ServerMetrics, rates: &Mi
     out.family(name, "summary", "Latency of file syncs, in ms.");
     write_summary(out, name, None, &syncs);
     let name = "verdict_node_busy_seconds_total";
-    let help = "Time spent processing requests. The node is single-threaded, so a rate of 1 means that \
-         it is saturated.";
+    let help = "Time spent processing requests. One thread does this, so a rate of 1 means that \
+         the broker is saturated.";
     out.single(name, "counter", help, metrics.busy_time().as_secs_f64());
-    for (name, idle) in [
-        ("kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", rates.node_idle),
-        (
-            "kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent_total",
-            rates.node_idle,
-        ),
-        ("kafka_network_socketserver_networkprocessoravgidle_percent", rates.network_idle),
-        ("kafka_network_socketserver_networkprocessoravgidlepercent", rates.network_idle),
-    ] {
-        out.single(name, "gauge", "Fraction of the last minute spent idle, from 0 to 1.", idle);
+    for suffix in ["_percent", "percent_total"] {
+        let name = format!("kafka_server_kafkarequesthandlerpool_requesthandleravgidle{suffix}");
+        let help = "Idle fraction of the request handler over the last minute, from 0 to 1.";
+        out.single(&name, "gauge", help, rates.node_idle);
+    }
+    for suffix in ["_percent", "percent"] {
+        let name = format!("kafka_network_socketserver_networkprocessoravgidle{suffix}");
+        let help = "Idle fraction of the network threads over the last minute, from 0 to 1.";
+        out.single(&name, "gauge", help, rates.network_idle);
     }
     write_connections(out, metrics, rates);
     write_client_software(out, metrics);

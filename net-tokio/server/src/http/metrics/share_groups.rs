@@ -28,7 +28,11 @@ const PARTITION_METRICS: [PartitionMetric; 3] = [
 pub(super) fn write(out: &mut MetricsWriter, share: &ShareMetrics) {
     let counters = share.counters;
     let name = "kafka_server_sharegroupmetrics_recordacknowledgements_total";
-    out.family(name, "counter", "Records that share consumers have acknowledged.");
+    out.family(
+        name,
+        "counter",
+        "Acknowledged records, by acktype: Accept, Release, Reject or Renew.",
+    );
     for (kind, records) in [
         ("Accept", counters.accepted),
         ("Release", counters.released),
@@ -38,7 +42,12 @@ pub(super) fn write(out: &mut MetricsWriter, share: &ShareMetrics) {
         out.sample(name, &[("acktype", kind)], records);
     }
     let name = "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total";
-    out.single(name, "counter", "Records whose acquisition lock has expired.", counters.expired);
+    out.single(
+        name,
+        "counter",
+        "Records on this broker whose acquisition lock has expired.",
+        counters.expired,
+    );
     let help = "Records that were archived although their dead letters could not be written.";
     out.single(
         "verdict_share_dead_letters_lost_total",

@@ -178,7 +178,7 @@ impl ScenarioClients {
             }
         };
         let actual = client.transactional_id().map(|(id, _)| id);
-        if let Some(written) = entry.id.as_ref().map(|id| id.get_ref()) {
+        if let Some(written) = entry.id.as_ref().map(Text::get_ref) {
             let padded = actual.as_ref().filter(|id| id.starts_with(written));
             self.transactional_ids.insert(written.clone(), padded.unwrap_or(written).clone());
         }

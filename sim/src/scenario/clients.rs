@@ -229,13 +229,6 @@ impl ScenarioClients {
         {
             return Err(op_error(&entry.ops[invalid.index], invalid.reason.to_string()));
         }
-        let mut crashes = ops.iter().enumerate().filter(|(_, op)| **op == ClientOp::Die);
-        if let Some((last, _)) = crashes.nth(Producer::MAX_RESTARTS as usize - 1)
-            && let Some(skipped) = entry.ops.get(last + 1)
-        {
-            let reason = format!("a producer stops after {} crashes", Producer::MAX_RESTARTS);
-            return Err(op_error(skipped, reason));
-        }
         let length = usize::from(number(entry.id_length.as_ref(), 0, 1..=ID_LENGTH_MAX)?);
         let id = entry.id.as_ref().map(|id| {
             let id = id.get_ref().clone() + &"x".repeat(length.saturating_sub(id.get_ref().len()));
@@ -244,6 +237,7 @@ impl ScenarioClients {
         });
         let mut producer = Producer::new(client, kind, id, cluster.timeout_ms, ops);
         producer.choose_values(values);
+        producer.limit_restarts_per_op();
         if entry.kind.get_ref() == "plain" {
             producer.disable_idempotence();
         }

@@ -429,15 +429,29 @@ fn expect_accepts_every_oracle() {
 }
 
 #[test]
-fn operation_after_the_last_possible_crash_is_a_parse_error() {
-    let producer = |crashes| {
-        let ops = "'crash', ".repeat(crashes);
-        format!(
-            "title = 't'\n[[client]]\nkind = 'v2'\nid = 't'\nops = [{ops}'begin', 'send p0', 'commit']"
-        )
-    };
-    assert!(Scenario::parse(&producer(5)).is_ok());
-    assert_contains(&error(&producer(6)), "stops after 6 crashes");
+fn producer_completes_its_script_after_many_crashes() {
+    let crashes = "'crash', ".repeat(8);
+    let text = format!(
+        "title = 't'\n[[client]]\nkind = 'v2'\nid = 't'\n\
+         ops = [{crashes}'begin', 'send p0 as last', 'commit']\n[[check]]\nvisible = ['last']"
+    );
+    assert_eq!(complaint(&text), None);
+}
+
+#[test]
+fn producer_completes_its_script_after_being_fenced_many_times() {
+    let mut fenced = String::new();
+    let mut fencing = String::new();
+    for second in 1..=8 {
+        fenced += &format!("'begin', 'send p0', 'until {second}500', 'commit', ");
+        fencing += &format!("'until {second}000', 'init', ");
+    }
+    let text = format!(
+        "title = 't'\n[[client]]\nkind = 'v2'\nid = 't'\n\
+         ops = [{fenced}'begin', 'send p0 as last', 'commit']\n\
+         [[client]]\nkind = 'v2'\nid = 't'\nops = [{fencing}]\n[[check]]\nvisible = ['last']"
+    );
+    assert_eq!(complaint(&text), None);
 }
 
 #[test]

@@ -189,7 +189,7 @@ const WIND_DOWN_SLEEP_US: u64 = 20_000_000;
 
 impl Producer {
     /// The maximum number of restarts of a producer.
-    pub(crate) const MAX_RESTARTS: u32 = 6;
+    const MAX_RESTARTS: u32 = 6;
 
     /// Creates a producer that runs the given operations.
     #[must_use]
@@ -478,6 +478,9 @@ impl Producer {
         self.side_sequences.clear();
         self.last_ends = [None; 2];
         self.bump = false;
+        if self.liveness == LivenessCheck::NotRequested {
+            self.forget_restarts_of_earlier_ops();
+        }
         self.restarts += 1;
         if self.liveness == LivenessCheck::Running {
             self.liveness = LivenessCheck::Waiting;

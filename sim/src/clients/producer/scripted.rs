@@ -25,6 +25,8 @@ pub(super) struct ScriptState {
     pub(super) give_up_us: Option<u64>,
     /// The chosen keys and offsets, and the uses of `anyway`, by the length of the queue at their operation.
     pub(super) values: BTreeMap<usize, u32>,
+    /// The length of the queue at the last restart, or initially. A generated producer has none.
+    ops_at_restart: Option<usize>,
     pub(super) resumed: Option<TxnNumber>,
     saved: Option<SavedTransaction>,
 }
@@ -45,6 +47,19 @@ impl Producer {
     pub(crate) const fn give_up_after(&mut self, us: u64) {
         self.delivery_us = us;
         self.script.give_up_us = Some(us);
+    }
+
+    /// Applies the restart limit to each operation, so that restarts do not cut the script short.
+    pub(crate) fn limit_restarts_per_op(&mut self) {
+        self.script.ops_at_restart = Some(self.ops.len());
+    }
+
+    /// Resets the restart count if the script has advanced since the last restart.
+    pub(super) fn forget_restarts_of_earlier_ops(&mut self) {
+        if self.script.ops_at_restart.is_some_and(|before| self.ops.len() < before) {
+            self.script.ops_at_restart = Some(self.ops.len());
+            self.restarts = 0;
+        }
     }
 
     pub(crate) fn choose_values(&mut self, values: BTreeMap<usize, u32>) {

@@ -34,6 +34,7 @@ pub mod disk;
 mod emit;
 pub mod env;
 pub mod exhaust;
+pub mod exit_codes;
 pub mod explore;
 pub mod marks;
 pub mod nightly;

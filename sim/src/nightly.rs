@@ -18,7 +18,7 @@ use crate::report::{SEEDS_TO_HIT, averages, marks_due, progress, speed};
 use crate::save::{commit, save_page, save_scenario, save_seed, save_shrunk, shrunk_name};
 use crate::scenario::recorded_run::RecordedRun;
 pub use crate::stdout::worst;
-use crate::{canary, say, stdout};
+use crate::{canary, exit_codes, say, stdout};
 
 /// The configuration of a nightly run.
 #[derive(Clone, Debug)]
@@ -113,7 +113,7 @@ impl NightlyConfig {
         let second = self.check_second_process();
         if let Err(differs) = &second {
             complaints.push(differs.clone());
-            codes.push(130);
+            codes.push(exit_codes::NONDETERMINISM);
         }
         if codes.is_empty() && !complaints.is_empty() {
             codes.push(1);

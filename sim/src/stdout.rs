@@ -6,6 +6,8 @@ use std::io::{Error, ErrorKind, Write};
 use std::process::exit;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use crate::exit_codes::{BROKEN, LIVENESS, NONDETERMINISM, SAFETY};
+
 /// The exit code of the worst failure so far.
 static WORST_EXIT_CODE: AtomicU8 = AtomicU8::new(0);
 
@@ -46,7 +48,9 @@ macro_rules! say {
 /// liveness.
 #[must_use]
 pub fn worst(codes: impl Iterator<Item = u8>) -> u8 {
-    let rank = |code: u8| [127, 129, 130, 128].iter().position(|&known| known == code);
+    let rank = |code: u8| {
+        [BROKEN, SAFETY, NONDETERMINISM, LIVENESS].iter().position(|&known| known == code)
+    };
     codes.filter(|&code| code != 0).min_by_key(|&code| rank(code).unwrap_or(9)).unwrap_or(0)
 }
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Parser, Subcommand};
 use verdict_core::marks::Mark;
 use verdict_sim::exhaust::Schedule;
+use verdict_sim::exit_codes::{BROKEN, LIVENESS, NONDETERMINISM, SAFETY};
 use verdict_sim::search::{FAULTS_MAX, FaultKind};
 use verdict_sim::world::WorldSize;
 
@@ -30,12 +31,12 @@ const EXIT_CODES: [(u8, &str); 7] = [
     ),
     (2, "The command line is invalid."),
     (
-        127,
+        BROKEN,
         "The core panicked on a broken invariant, the world could not be set up, or a scenario or saved run could not be used.",
     ),
-    (128, "The liveness oracle (O14) reported that an operation never completed."),
-    (129, "Any other oracle reported a safety violation, or a replayed file is stale."),
-    (130, "Two runs of the same seed differed, or a second Ctrl-C forced an exit."),
+    (LIVENESS, "The liveness oracle (O14) reported that an operation never completed."),
+    (SAFETY, "Any other oracle reported a safety violation, or a replayed file is stale."),
+    (NONDETERMINISM, "Two runs of the same seed differed, or a second Ctrl-C forced an exit."),
 ];
 
 fn exit_code_help() -> String {

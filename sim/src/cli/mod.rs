@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use verdict_sim::exhaust::TxnIdSharing;
 use verdict_sim::explore::Exploration;
-use verdict_sim::say;
 use verdict_sim::world::{Seed, WorldOverrides, WorldSize};
+use verdict_sim::{exit_codes, say};
 
 use self::args::SearchArgs;
 use self::args::{Cli, Command, TraceLevel};
@@ -115,7 +115,7 @@ fn stop_flag() -> Arc<AtomicBool> {
     let set = Arc::clone(&stop);
     let installed = ctrlc::set_handler(move || {
         if set.swap(true, Ordering::Relaxed) {
-            std::process::exit(130);
+            std::process::exit(exit_codes::NONDETERMINISM.into());
         }
         eprintln!("stopping; results so far are kept (press Ctrl-C again to exit immediately)");
     });

@@ -9,7 +9,7 @@ use verdict_sim::save::commit;
 use verdict_sim::scenario::Scenario;
 use verdict_sim::trace::{Trace, TraceDetail};
 use verdict_sim::world::Seed;
-use verdict_sim::{page, say, stdout};
+use verdict_sim::{exit_codes, page, say, stdout};
 
 use super::args::TraceLevel;
 use super::results::{Problem, ResultFiles, Results, TestCase, WriteError, shell_word};
@@ -130,9 +130,9 @@ pub(super) fn replay(
                 Some(problem)
             }
             Err(error) => {
-                stdout::found(127);
+                stdout::found(exit_codes::BROKEN);
                 say!("{}: {error}", path.display());
-                Some(Problem::new("invalid", error.to_string(), 127))
+                Some(Problem::new("invalid", error.to_string(), exit_codes::BROKEN))
             }
         });
         let case = TestCase::new(path.display().to_string(), took, problem);
@@ -148,7 +148,7 @@ pub(super) fn replay(
 /// Returns the reason why a run does not meet the expectations of its file.
 fn problem_of(scenario: &Scenario, run: &RunResult) -> Option<Problem> {
     let message = scenario.complaint(run)?;
-    let exit_code = run.failure.as_ref().map_or(129, RunFailure::exit_code);
+    let exit_code = run.failure.as_ref().map_or(exit_codes::SAFETY, RunFailure::exit_code);
     let kind = match &run.failure {
         _ if message.starts_with("stale") => "stale".to_owned(),
         Some(failure) => failure.found_by(),

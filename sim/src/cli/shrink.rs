@@ -5,9 +5,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use verdict_sim::save::{commit, save_scenario, save_shrunk, save_shrunk_to_marks, shrunk_name};
-use verdict_sim::say;
 use verdict_sim::scenario::Scenario;
 use verdict_sim::scenario::recorded_run::RecordedRun;
+use verdict_sim::{exit_codes, say};
 
 use super::results::shell_word;
 use super::timed;
@@ -24,12 +24,12 @@ pub(super) fn shrink_file(file: &Path, limit: Duration, to: Option<PathBuf>) -> 
         Ok(scenario) => scenario,
         Err(error) => {
             say!("{}: {error}", file.display());
-            return ExitCode::from(127);
+            return ExitCode::from(exit_codes::BROKEN);
         }
     };
     let Some(recorded) = recorded_run(&scenario) else {
         say!("{}: not a recorded run or a saved seed", file.display());
-        return ExitCode::from(127);
+        return ExitCode::from(exit_codes::BROKEN);
     };
     let target = to.unwrap_or_else(|| shrunk_name(file));
     let (result, took) = timed(|| -> std::io::Result<_> {
@@ -74,7 +74,7 @@ pub(super) fn shrink_file(file: &Path, limit: Duration, to: Option<PathBuf>) -> 
         }
         Err(error) => {
             say!("failed to write {}: {error}", target.display());
-            ExitCode::from(127)
+            ExitCode::from(exit_codes::BROKEN)
         }
     }
 }

@@ -10,6 +10,7 @@ use super::panic_site;
 use crate::choices::{ChoiceLog, ChoiceSource};
 use crate::clients::Client;
 use crate::env::scripted_faults::ScriptedFaults;
+use crate::exit_codes;
 use crate::history::History;
 use crate::marks;
 use crate::oracles::{Account, Assessment, Violation, assess_history};
@@ -70,10 +71,12 @@ impl RunFailure {
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
-            Self::Panic(_) | Self::Setup(_) => 127,
-            Self::Violations(found) if found.iter().all(Violation::is_liveness) => 128,
-            Self::Violations(_) => 129,
-            Self::Nondeterminism { .. } => 130,
+            Self::Panic(_) | Self::Setup(_) => exit_codes::BROKEN,
+            Self::Violations(found) if found.iter().all(Violation::is_liveness) => {
+                exit_codes::LIVENESS
+            }
+            Self::Violations(_) => exit_codes::SAFETY,
+            Self::Nondeterminism { .. } => exit_codes::NONDETERMINISM,
         }
     }
 }

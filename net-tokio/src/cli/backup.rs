@@ -82,7 +82,8 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
         Ok(_) => return Ok(()),
         // The error's own advice is for a restore.
         Err(BackupFailure::Copy(BackupError::DamagedBackup { key, problem })) => {
-            format!("{key} {problem}, so nothing is deleted until that backup is old enough")
+            let later = "that backup is deleted once enough newer ones exist";
+            format!("{key} {problem}, so nothing was deleted; {later}")
         }
         Err(error) => error.to_string(),
     };

@@ -41,7 +41,7 @@ pub(super) const ALL: [DescribedCode; 11] = [
     describe(EXIT_ADDRESS, "A listen address is in use or cannot be bound."),
     describe(
         EXIT_DATA_DIR,
-        "The data directory is in use, unusable, or too damaged for a standalone broker to start.",
+        "A data directory is in use, unusable or too damaged for a standalone broker, a source is missing, or a destination is not empty.",
     ),
     describe(EXIT_VIOLATION, "`torture` found a violation."),
     describe(EXIT_DAMAGE, "`check` found damage, or `repair` found damage that it cannot repair."),

@@ -145,7 +145,7 @@ fn keep_names_the_damaged_manifest_without_the_advice_for_a_restore() {
     let output = back_up();
     let error = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{error}");
-    assert!(error.contains("is corrupt, so nothing is deleted"), "{error}");
+    assert!(error.contains("is corrupt, so nothing was deleted"), "{error}");
 }
 
 #[test]

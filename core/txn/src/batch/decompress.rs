@@ -8,7 +8,7 @@
 use alloc::vec::Vec;
 
 #[cfg(feature = "protocol")]
-use kacrab_protocol::compression::{CompressionErrorKind, gzip, zstd};
+use kacrab_protocol::compression::{CompressionErrorKind, zstd};
 
 /// A compression codec, as encoded in the low three attribute bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -80,9 +80,7 @@ pub(super) fn decompress(
         #[cfg(not(feature = "protocol"))]
         Compression::Gzip | Compression::Zstd => Err(DecompressError::Corrupt),
         #[cfg(feature = "protocol")]
-        Compression::Gzip => {
-            gzip::decompress_bounded(compressed, limit).map_err(|e| map_error_kind(&e.kind))
-        }
+        Compression::Gzip => gzip(compressed, limit),
         #[cfg(feature = "protocol")]
         Compression::Zstd => {
             zstd::decompress_bounded(compressed, limit).map_err(|e| map_error_kind(&e.kind))
@@ -97,6 +95,31 @@ fn map_error_kind(kind: &CompressionErrorKind) -> DecompressError {
     match kind {
         CompressionErrorKind::DecompressedTooLarge { .. } => DecompressError::TooLarge,
         _ => DecompressError::Corrupt,
+    }
+}
+
+/// Reads every member and ignores other trailing bytes, like Java's `GZIPInputStream`. Consumers
+/// also read every member, so records in a later one must be validated.
+#[cfg(feature = "protocol")]
+fn gzip(compressed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
+    extern crate std;
+    use std::io::Read;
+
+    const MAGIC: &[u8] = &[0x1f, 0x8b];
+    let mut out = Vec::new();
+    let mut decoder = flate2::bufread::GzDecoder::new(compressed);
+    loop {
+        let allowed = (limit - out.len()) as u64;
+        let mut member = (&mut decoder).take(allowed.saturating_add(1));
+        member.read_to_end(&mut out).map_err(|_| DecompressError::Corrupt)?;
+        if out.len() > limit {
+            return Err(DecompressError::TooLarge);
+        }
+        let rest = *decoder.get_ref();
+        if !rest.starts_with(MAGIC) {
+            return Ok(out);
+        }
+        decoder.reset(rest);
     }
 }
 
@@ -310,6 +333,28 @@ mod tests {
                 "{codec:?}"
             );
         }
+    }
+
+    #[test]
+    fn concatenated_streams_are_read_whole_within_one_limit() {
+        for (codec, with) in &CODECS[..2] {
+            let both = [b"ver", b"dic"].map(|part| compress(*codec, *with, part)).concat();
+            assert_eq!(decompress(*codec, &both, 6), Ok(b"verdic".to_vec()), "{codec:?}");
+            assert_eq!(decompress(*codec, &both, 5), Err(DecompressError::TooLarge), "{codec:?}");
+            let truncated = &both[..both.len() - 1];
+            assert_eq!(
+                decompress(*codec, truncated, 6),
+                Err(DecompressError::Corrupt),
+                "{codec:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn padding_after_the_last_gzip_member_is_ignored() {
+        let mut padded = kacrab::Compression::Gzip.compress(b"verdict").expect("compresses");
+        padded.extend([0; 8]);
+        assert_eq!(decompress(Compression::Gzip, &padded, 100), Ok(b"verdict".to_vec()));
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! Compiles client-supplied regular expressions with resource limits. They are used by
 //! ListTransactions filters (KIP-1152) and consumer group subscriptions (KIP-848). Kafka uses RE2.
-//! The `regex` crate has the same syntax except for rare escapes, and also matches in linear time.
+//! The `regex` crate has nearly the same syntax, and also matches in linear time.
 
 use alloc::format;
+use alloc::string::String;
 
 use regex::{Regex, RegexBuilder};
 
@@ -30,8 +31,41 @@ pub fn compile_full_match(pattern: &str) -> Result<Regex, InvalidPattern> {
             .map_err(|_| InvalidPattern)
     };
     // Check the bare pattern first: "a)(b" is invalid, but becomes valid inside parentheses.
-    build(pattern)?;
+    let pattern = translate_escapes(pattern);
+    build(&pattern)?;
     build(&format!(r"\A(?:{pattern})\z"))
+}
+
+/// Replaces the escapes that differ in RE2. The `regex` crate lacks `\Q…\E`, and its Perl classes
+/// cover all of Unicode, so that a few repetitions of `\w` exceed the size limit.
+fn translate_escapes(pattern: &str) -> String {
+    let mut translated = String::new();
+    let mut rest = pattern;
+    while let Some((before, after)) = rest.split_once('\\') {
+        translated.push_str(before);
+        let mut chars = after.chars();
+        let escaped = chars.next();
+        rest = chars.as_str();
+        match escaped {
+            Some('Q') => {
+                let (literal, after) = rest.split_once(r"\E").unwrap_or((rest, ""));
+                translated.push_str(&regex::escape(literal));
+                rest = after;
+            }
+            // A class may be nested in another, so these are valid in any position.
+            Some('d') => translated.push_str("[0-9]"),
+            Some('D') => translated.push_str("[^0-9]"),
+            Some('s') => translated.push_str(r"[\t\n\f\r\x20]"),
+            Some('S') => translated.push_str(r"[^\t\n\f\r\x20]"),
+            Some('w') => translated.push_str("[0-9A-Za-z_]"),
+            Some('W') => translated.push_str("[^0-9A-Za-z_]"),
+            _ => {
+                translated.push('\\');
+                translated.extend(escaped);
+            }
+        }
+    }
+    translated + rest
 }
 
 #[cfg(test)]
@@ -45,9 +79,37 @@ mod tests {
         assert!(!pattern.is_match("ab") && !pattern.is_match("xa"));
     }
 
+    fn matches(pattern: &str, input: &str) -> bool {
+        compile_full_match(pattern).expect(pattern).is_match(input)
+    }
+
+    #[test]
+    fn repetition_can_cover_the_longest_topic_name() {
+        for pattern in [r"\w{1,249}", r"[\w.-]{1,249}", r"[\w-.]{249}", r"\S{1,249}", ".{1,249}"] {
+            assert!(matches(pattern, &"a".repeat(249)), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn perl_classes_are_ascii() {
+        assert!(matches(r"\d\s\w", "1 _") && matches(r"\D\S\W", "٣\u{a0}é"));
+        assert!(matches(r"[^\w]", "é") && !matches(r"\w", "é"));
+    }
+
+    #[test]
+    fn quoted_text_is_literal() {
+        assert!(matches(r"\Qa.\w\E.*", r"a.\wx") && !matches(r"\Qa.b\E", "axb"));
+        assert!(matches(r"\Q(", "("));
+    }
+
+    #[test]
+    fn escaped_backslash_does_not_start_an_escape() {
+        assert!(matches(r"\\w\\Q", r"\w\Q"));
+    }
+
     #[test]
     fn invalid_or_oversized_pattern_is_rejected() {
-        for text in ["(", "a)(b", "(?:a{1000}){1000}"] {
+        for text in ["(", "a)(b", "a\\", "(?:a{1000}){1000}"] {
             assert_eq!(compile_full_match(text).err(), Some(InvalidPattern), "{text}");
         }
     }

@@ -56,10 +56,7 @@ impl MembershipConfig {
             lease_ms,
             linger_ms: config.verdict_bucket_linger_ms,
             poll_ms: config.verdict_bucket_poll_ms,
-            log_check_interval_ms: config
-                .log_cleaner_backoff_ms
-                .unsigned_abs()
-                .clamp(lease_ms / 6, lease_ms * 10),
+            log_check_interval_ms: log_check_interval_ms(config),
             rewrites_max: config.cleaner_threads(),
             snapshot_interval: match config.metadata_snapshot_interval {
                 0 => snapshot::INTERVAL,
@@ -80,4 +77,17 @@ impl MembershipConfig {
             bootstrap_records,
         }
     }
+
+    /// Updates every field that derives from a dynamic property.
+    pub(super) fn apply_dynamic(&mut self, config: &BrokerConfig) {
+        self.log_check_interval_ms = log_check_interval_ms(config);
+        self.rewrites_max = config.cleaner_threads();
+        self.policy.map_bytes_max = config.log_cleaner_enable.then(|| config.cleaner_map_bytes());
+        self.policy.producer_id_expiration_ms = config.producer_id_expiration_ms.into();
+    }
+}
+
+fn log_check_interval_ms(config: &BrokerConfig) -> u64 {
+    let lease_ms = config.verdict_lease_ms;
+    config.log_cleaner_backoff_ms.unsigned_abs().clamp(lease_ms / 6, lease_ms * 10)
 }

@@ -186,11 +186,9 @@ impl Membership {
         self.out.outputs.pop_front()
     }
 
-    /// Applies the dynamic configs of compaction to the rewrites that begin from now on.
-    pub(crate) fn configure_cleaner(&mut self, config: &BrokerConfig) {
-        self.view.config.rewrites_max = config.cleaner_threads();
-        self.view.config.policy.map_bytes_max =
-            config.log_cleaner_enable.then(|| config.cleaner_map_bytes());
+    /// Applies the dynamic configs to the checkpoints and rewrites that begin from now on.
+    pub(crate) fn reconfigure(&mut self, config: &BrokerConfig) {
+        self.view.config.apply_dynamic(config);
     }
 
     /// Handles a completed compaction job.

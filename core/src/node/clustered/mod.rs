@@ -115,10 +115,6 @@ impl ClusterRuntime {
                 self.unverified.on_connection_closed(conn);
                 return Some(input);
             }
-            Input::Tick => {
-                membership.configure_cleaner(&broker.config);
-                return Some(input);
-            }
             // Hand over the partitions before stopping.
             Input::Stop if !self.stopping => {
                 self.stopping = true;
@@ -155,6 +151,8 @@ impl ClusterRuntime {
             while let Some((id, records)) = broker.cluster.proposals.poll() {
                 self.membership.propose(id, records);
             }
+            // A checkpoint can begin before the next tick, and must not use the former values.
+            self.membership.reconfigure(&broker.config);
             let node = BrokerView {
                 open: &broker.partitions,
                 topics: &broker.meta,

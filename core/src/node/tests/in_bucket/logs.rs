@@ -8,7 +8,7 @@ use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::node::tests::dynamic_config::alter_request_for_each;
 use crate::node::tests::queries::UNCOMMITTED;
 use crate::node::tests::requests::{
-    ABORT, COMMIT, delete_records, delete_topics, end, ended, produce, produced,
+    ABORT, COMMIT, TestProducer, delete_records, delete_topics, end, ended, produce, produced,
 };
 
 /// Enough time for a log to be checked and rewritten, and for its old objects to be deleted.
@@ -217,4 +217,35 @@ fn log_cleaner_threads_limits_the_remote_logs_that_are_compacted_at_once() {
             assert_eq!(cluster.read(log, 0), [1]);
         }
     }
+}
+
+#[test]
+fn dynamic_cleaner_backoff_applies_to_remote_logs() {
+    let mut cluster = TestCluster::with(&[1], |config| config.log_cleaner_backoff_ms = 30_000);
+    let change = [("log.cleaner.backoff.ms", 0, Some("1000"))];
+    cluster.call(1, 1, alter_request_for_each(4, &["".into()], &change));
+    cluster.create(1, &COMPACTED);
+    cluster.broker(1).held_jobs = Some(Vec::new());
+    cluster.pass_ms(31_000);
+    cluster.produce_record("t-0", 0, 1);
+    cluster.produce_record("t-0", 0, 1);
+    cluster.pass_ms(15_000);
+    assert_eq!(cluster.broker(1).release_jobs(), 1);
+}
+
+#[test]
+fn checkpoint_keeps_producers_for_the_dynamic_expiration_time() {
+    let mut cluster = TestCluster::with(&[1], |config| config.producer_id_expiration_ms = 2_000);
+    let change = [("producer.id.expiration.ms", 0, Some("3600000"))];
+    cluster.call(1, 1, alter_request_for_each(4, &["".into()], &change));
+    cluster.create(1, &[]);
+    let producer = TestProducer(0, 0);
+    assert_eq!(cluster.write("t-0", None, producer, 0), Ok(0));
+    // Each round is large enough for a checkpoint.
+    for _ in 0..2 {
+        fill(&mut cluster, 200, 10_000);
+        cluster.pass_ms(10_000);
+    }
+    cluster.join(1);
+    assert_eq!(cluster.write("t-0", None, producer, 0), Ok(0), "the retry is deduplicated");
 }

@@ -145,7 +145,7 @@ impl OutputBarrier {
     fn disconnect(&mut self, id: RequestId) {
         self.released.push_back(Output::Disconnect {
             id,
-            reason: "another broker may have taken over leadership",
+            reason: "the lease was not renewed in the bucket, so another broker may have taken over",
         });
     }
 

@@ -24,9 +24,9 @@ use kacrab_protocol::generated::{
     OffsetCommitRequestData, WriteTxnMarkersRequestData,
 };
 
-use super::error_codes::UNKNOWN_TOPIC_OR_PARTITION;
+use super::error_codes::{INVALID_PRODUCER_ID_MAPPING, UNKNOWN_TOPIC_OR_PARTITION};
 use super::queries::{UNCOMMITTED, fetch_request, fetched};
-use super::requests::{add, added, create_topics, text};
+use super::requests::{TestProducer, add, added, batch, create_topics, produce, text};
 use crate::error::ErrorCode;
 use crate::node::testing::TestNode;
 use crate::types::{TopicId, TopicName};
@@ -37,6 +37,38 @@ fn one_node() -> TestNode {
     node.topic("t", 2);
     node.plain("t-0", 3);
     node
+}
+
+/// Sends two Produce requests as one. Returns the error code and base offset of each entry.
+fn produce_together(node: &mut TestNode, requests: [Request; 2]) -> Vec<(i16, i64)> {
+    let [Request::Produce(mut first), Request::Produce(second)] = requests else {
+        panic!("expected Produce requests")
+    };
+    first.topics.extend(second.topics);
+    let Response::Produce(response) = node.call(12, Request::Produce(first)) else {
+        panic!("expected a Produce response")
+    };
+    let entries = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    entries.map(|entry| (entry.error_code, entry.base_offset)).collect()
+}
+
+#[test]
+fn produce_appends_both_entries_of_a_duplicate_partition_in_order() {
+    let mut node = one_node();
+    let entry = |count| produce(12, None, "t-0", batch(TestProducer::NONE, -1, count, false));
+    assert_eq!(produce_together(&mut node, [entry(2), entry(1)]), [(0, 3), (0, 5)]);
+    assert_eq!(node.plain("t-0", 1), 6);
+}
+
+#[test]
+fn produce_rejects_transactional_batches_of_two_producers() {
+    let mut node = one_node();
+    let requests = ["a", "b"].map(|id| {
+        let producer = node.init(id).unwrap();
+        produce(12, Some(id), "t-0", batch(producer, 0, 1, true))
+    });
+    assert_eq!(produce_together(&mut node, requests), [(INVALID_PRODUCER_ID_MAPPING, -1); 2]);
+    assert_eq!(node.plain("t-0", 1), 3);
 }
 
 #[test]

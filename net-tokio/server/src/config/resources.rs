@@ -17,6 +17,8 @@ const CONNECTION_BYTES: u64 = 256 * 1024;
 /// is for connections, the state of partitions and groups, and the allocator.
 const SHARES: u64 = 16;
 
+const JOURNAL_MAX: &str = "verdict.journal.max.bytes";
+
 const BUFFER_SIZES: [&str; 7] = [
     // This limit applies to requests and to responses.
     "verdict.inflight.bytes",
@@ -26,7 +28,7 @@ const BUFFER_SIZES: [&str; 7] = [
     // This also limits the unwritten batches, and the block cache of a clustered broker.
     "verdict.journal.bytes",
     // Recovery keeps the contents of the journal in memory.
-    "verdict.journal.max.bytes",
+    JOURNAL_MAX,
     "log.cleaner.dedupe.buffer.size",
 ];
 
@@ -68,6 +70,8 @@ fn cgroup_limit(root: &Path, cgroups: &str) -> Option<u64> {
 pub(super) fn divide_memory(broker: &mut BrokerConfig, limit: u64) -> Vec<String> {
     let mut warnings = Vec::new();
     let share = limit.max(MEMORY_BYTES_MIN) / SHARES;
+    let has_fixed_journal =
+        broker.given.contains("verdict.journal.bytes") && !broker.given.contains(JOURNAL_MAX);
     for name in BUFFER_SIZES {
         let size: u64 = broker.get(name).and_then(|size| size.parse().ok()).unwrap_or(0);
         if !broker.given.contains(name) && size > share {
@@ -80,6 +84,10 @@ pub(super) fn divide_memory(broker: &mut BrokerConfig, limit: u64) -> Vec<String
                  broker may run out of memory; remove the property to use {share}"
             ));
         }
+    }
+    // Only a maximum that the operator has set lets a journal of explicit size grow.
+    if has_fixed_journal {
+        broker.given.remove(JOURNAL_MAX);
     }
     warnings
 }
@@ -142,6 +150,14 @@ mod tests {
             matches!(&warnings[..], [only] if only.starts_with("verdict.cache.bytes: ")),
             "{warnings:?}"
         );
+    }
+
+    #[test]
+    fn limit_does_not_allow_a_journal_of_explicit_size_to_grow() {
+        let mut broker = BrokerConfig::default();
+        broker.set("verdict.journal.bytes", &MIB.to_string()).unwrap();
+        divide_memory(&mut broker, 256 * MIB);
+        assert!(!broker.given.contains(JOURNAL_MAX));
     }
 
     #[test]

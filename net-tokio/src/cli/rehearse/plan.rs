@@ -206,6 +206,8 @@ fn service(options: &Options, directory: &Path) -> Result<Option<ServicePlan>, C
 }
 
 fn load_config(set: &[String], is_service: bool) -> Result<ServerConfig, CliError> {
+    let is_set =
+        |name: &str| set.iter().any(|it| it.split('=').next().map(str::trim) == Some(name));
     let mut raw = RawProperties::default();
     SETTINGS.iter().for_each(|(name, value)| raw.add_option(&format!("{name}={value}")));
     // With the default of 5 s, a run could end before a member has learned of a rebalance.
@@ -218,7 +220,8 @@ fn load_config(set: &[String], is_service: bool) -> Result<ServerConfig, CliErro
         raw.add_option("group.streams.heartbeat.interval.ms=500");
     }
     // Captured input may be older than the default retention time.
-    if !set.iter().any(|setting| setting.starts_with("log.retention.")) {
+    if !["log.retention.ms", "log.retention.minutes", "log.retention.hours"].into_iter().any(is_set)
+    {
         raw.add_option("log.retention.ms=-1");
     }
     set.iter().for_each(|setting| raw.add_option(setting));
@@ -228,7 +231,7 @@ fn load_config(set: &[String], is_service: bool) -> Result<ServerConfig, CliErro
     for warning in raw.apply(&mut settings, true).map_err(config_error)? {
         tracing::warn!("{warning}");
     }
-    if !set.iter().any(|setting| setting.split('=').next().map(str::trim) == Some("listeners")) {
+    if !is_set("listeners") {
         "127.0.0.1:0".clone_into(&mut settings.listen);
     }
     Ok(settings)
@@ -237,6 +240,16 @@ fn load_config(set: &[String], is_service: bool) -> Result<ServerConfig, CliErro
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_retention_time_of_the_user_makes_the_input_expire() {
+        let retention = |setting: &str| {
+            let config = load_config(&[setting.to_owned()], false).expect("valid");
+            config.broker.get("log.retention.ms")
+        };
+        assert_eq!(retention("log.retention.bytes=1000000").as_deref(), Some("-1"));
+        assert_ne!(retention("log.retention.hours=1").as_deref(), Some("-1"));
+    }
 
     #[test]
     fn minimum_heartbeat_interval_of_the_user_does_not_conflict_with_the_default() {

@@ -58,7 +58,7 @@ pub(super) struct ServeFlags {
     /// Broker id, which must be unique within the cluster [default: the node.id property]
     #[arg(long, value_name = "ID")]
     node_id: Option<u32>,
-    /// Use a temporary data directory that is removed on exit. Implies --durability os. With
+    /// Use a temporary data directory that is removed on exit. --durability defaults to os. With
     /// --control, data is kept in memory
     #[arg(long, conflicts_with = "data")]
     pub(super) ephemeral: bool,
@@ -286,7 +286,7 @@ fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, C
 }
 
 fn apply_storage_flags(config: &mut ServerConfig, args: &ServeFlags) -> Result<(), CliError> {
-    let durability = if args.ephemeral { Some("os") } else { args.durability.as_deref() };
+    let durability = args.durability.as_deref().or(args.ephemeral.then_some("os"));
     let id = args.node_id.map(|id| id.to_string());
     for (name, value) in [
         ("verdict.durability", durability),
@@ -401,6 +401,15 @@ mod tests {
             load_config(None, &ServeFlags { set, ephemeral: true, ..ServeFlags::default() })
                 .is_ok()
         );
+    }
+
+    #[test]
+    fn explicit_durability_applies_to_an_ephemeral_broker() {
+        for (flag, expected) in [(None, "os"), (Some("fsync".to_owned()), "fsync")] {
+            let flags = ServeFlags { ephemeral: true, durability: flag, ..ServeFlags::default() };
+            let config = load_config(None, &flags).expect("valid");
+            assert_eq!(config.broker.get("verdict.durability").as_deref(), Some(expected));
+        }
     }
 
     #[test]

@@ -56,7 +56,7 @@ properties! {
     /// Address of the HTTP endpoint that serves the console, `/metrics`, `/ready` and `/live`. If
     /// not set, the endpoint is disabled.
     verdict_http_listen: Option<HostPort> = None, "", "verdict.http.listen", [MIN, MAX];
-    /// The id that identifies this node to clients and other nodes.
+    /// The id that identifies this node to clients and other nodes. A clustered broker has no default.
     node_id: i32 = 1, "1", "node.id", [0, MAX];
     /// The rack or availability zone of this broker.
     broker_rack: Option<Text> = None, "", "broker.rack", [MIN, MAX];
@@ -104,7 +104,8 @@ properties! {
     /// Whether old records are deleted, compacted or both (topic: `cleanup.policy`).
     log_cleanup_policy: CleanupPolicy =
         CleanupPolicy::DELETE, "delete", "log.cleanup.policy", [MIN, MAX];
-    /// Size at which a segment is rolled, in bytes (topic: `segment.bytes`).
+    /// Size at which a segment is rolled, in bytes (topic: `segment.bytes`). Segments in a bucket are
+    /// rolled at half of `verdict.journal.bytes` if that is smaller.
     log_segment_bytes: i32 = 1073741824, "1073741824", "log.segment.bytes", [1048576, MAX];
     /// Delay before the files of a deleted segment are removed, in ms.
     log_segment_delete_delay_ms: i64 = 60000, "60000", "log.segment.delete.delay.ms", [0, MAX];
@@ -133,7 +134,8 @@ properties! {
     log_initial_task_delay_ms: i64 = 30000, "30000", "log.initial.task.delay.ms", [0, MAX];
     /// Whether log compaction is enabled.
     log_cleaner_enable: bool = true, "true", "log.cleaner.enable", [MIN, MAX];
-    /// Interval between checks for logs to compact, in ms.
+    /// Interval between checks for logs to compact, in ms. A clustered broker uses at least a sixth
+    /// of `verdict.lease.ms`, and at most ten times the lease.
     log_cleaner_backoff_ms: i64 = 15000, "15000", "log.cleaner.backoff.ms", [0, MAX];
     /// Maximum number of logs that are compacted at the same time, each on its own thread.
     log_cleaner_threads: i32 = 1, "1", "log.cleaner.threads", [1, MAX];
@@ -190,6 +192,7 @@ properties! {
     add_partitions_to_txn_retry_backoff_ms: i32 =
         20, "20", "add.partitions.to.txn.retry.backoff.ms", [1, MAX];
     /// Maximum total time for which the leader retries adding a partition to a transaction, in ms.
+    /// With the default value, or in a cluster, it retries for at least 500 ms.
     add_partitions_to_txn_retry_backoff_max_ms: i32 =
         100, "100", "add.partitions.to.txn.retry.backoff.max.ms", [0, MAX];
     /// Time after which a partition expires the state of an inactive producer, in ms.
@@ -455,11 +458,11 @@ properties! {
     metadata_log_segment_bytes: i32 =
         1073741824, "1073741824", "metadata.log.segment.bytes", [8388608, MAX];
     /// Durability of acknowledged writes: `fsync` (synced to disk) or `os` (in the page cache, as
-    /// in Apache Kafka).
+    /// in Apache Kafka). A clustered broker ignores it, and acknowledges a write once it is in the bucket.
     verdict_durability: Durability = Durability::Fsync, "fsync", "verdict.durability", [MIN, MAX];
     /// Size of the journal (the write-ahead log of all partitions), in bytes. A standalone broker
-    /// has two journal files of this size. A clustered broker writes a checkpoint each time it has
-    /// added this much data to its journal in the bucket.
+    /// has two journal files of this size. A clustered broker writes a checkpoint at the latest when it
+    /// has added this much data to its journal in the bucket.
     verdict_journal_bytes: u64 = 67108864, "67108864", "verdict.journal.bytes", [1048576, MAX];
     /// Size up to which a standalone broker enlarges each journal file, in bytes. It uses 2 MiB for
     /// each partition that is being written, because a checkpoint syncs the files of all of them. If
@@ -478,7 +481,8 @@ properties! {
     /// `verdict.journal.bytes`.
     verdict_cache_bytes: u64 = 16777216, "16777216", "verdict.cache.bytes", [0, MAX];
     /// Threshold for zero-copy fetches, in bytes. If a Fetch response has at least this much data
-    /// for a partition, the broker sends that data from the segment file with `sendfile`.
+    /// for a partition, the broker sends that data from the segment file with `sendfile`. With TLS
+    /// or on macOS, it reads the file in chunks instead.
     verdict_sendfile_min_bytes: u64 = 65536, "65536", "verdict.sendfile.min.bytes", [1, MAX];
     /// Interval between checkpoints, which sync the segments and recycle the journal, in ms.
     verdict_checkpoint_interval_ms: u64 =
@@ -509,7 +513,8 @@ properties! {
     /// upgraded once all running brokers support that format. An upgrade cannot be undone.
     verdict_bucket_format: Option<i16> = None, "", "verdict.bucket.format", [2, 3];
     /// Minimum interval between two PUTs to a broker's journal in the bucket, in ms. Writes that
-    /// arrive in between are batched into one object.
+    /// arrive in between are batched into one object. An object of 1 MiB or more, or one that renews
+    /// the lease, does not wait.
     verdict_bucket_linger_ms: u64 = 0, "0", "verdict.bucket.linger.ms", [0, 1000];
     /// Interval at which a clustered broker polls the bucket for metadata changes, in ms. Brokers
     /// also notify each other of changes, so polling matters only if a notification is missed.
@@ -517,6 +522,7 @@ properties! {
     /// Bytes of records that a clustered broker caches in its data directory. Older records are
     /// read from the bucket.
     verdict_bucket_cache_bytes: u64 = 4294967296, "4294967296", "verdict.bucket.cache.bytes", [0, MAX];
-    /// The finalized level of the `transaction.version` feature.
+    /// The level of the `transaction.version` feature in a new data directory or bucket. An existing
+    /// cluster keeps its level, which `kafka-features.sh` can change.
     transaction_version: i16 = 2, "2", "verdict.feature.transaction.version", [0, 2];
 }

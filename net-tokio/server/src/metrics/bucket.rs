@@ -80,8 +80,16 @@ impl BucketMetrics {
     /// Returns the number of brokers and whether this one has the lowest id. A standalone broker
     /// returns `(1, true)`.
     pub(crate) fn brokers(&self) -> (usize, bool) {
+        if self.is_standalone() {
+            return (1, true);
+        }
         let brokers = self.brokers.load(Relaxed);
-        (brokers.max(1), brokers == 0 || self.has_lowest_id.load(Relaxed))
+        (brokers, brokers > 0 && self.has_lowest_id.load(Relaxed))
+    }
+
+    /// Joining a cluster requires bucket operations, so a broker without any is standalone.
+    pub(crate) fn is_standalone(&self) -> bool {
+        self.ops().all(|(.., results)| results.iter().all(|count| *count == 0))
     }
 
     pub(crate) fn set_format(&self, format: Option<i16>) {

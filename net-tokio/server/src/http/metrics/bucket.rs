@@ -16,11 +16,10 @@ fn price(op: &str) -> f64 {
 }
 
 pub(super) fn write(out: &mut MetricsWriter, metrics: &BucketMetrics) {
-    let ops: Vec<_> = metrics.ops().collect();
-    // Joining a cluster requires bucket operations, so a broker without any is standalone.
-    if ops.iter().all(|(.., results)| results.iter().all(|count| *count == 0)) {
+    if metrics.is_standalone() {
         return;
     }
+    let ops: Vec<_> = metrics.ops().collect();
     let help = "1 if this broker has joined its cluster. While it is 0, other brokers lead its \
          partitions.";
     let joined = u8::from(metrics.has_joined());
@@ -96,6 +95,14 @@ mod tests {
     use verdict_core::cluster::BucketOutcome;
 
     use super::*;
+
+    #[test]
+    fn clustered_broker_is_not_the_controller_before_it_knows_the_brokers() {
+        let metrics = BucketMetrics::default();
+        assert_eq!(metrics.brokers(), (1, true));
+        metrics.record("get", None, Duration::from_millis(4));
+        assert_eq!(metrics.brokers(), (0, false));
+    }
 
     #[test]
     fn bucket_operations_are_counted_by_result_and_omitted_when_standalone() {

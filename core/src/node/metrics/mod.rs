@@ -87,7 +87,7 @@ pub struct CommittedOffset {
     pub partition: TopicPartition,
     /// The committed offset.
     pub offset: Offset,
-    /// The partition's high watermark at the time of the scan.
+    /// The partition's high watermark at the time of the scan, or -1 if another broker leads it.
     pub end: Offset,
 }
 

@@ -134,11 +134,9 @@ impl NodeView<'_> {
         });
         let held_since_ms = holder.as_ref().map_or(-1, |held| held.producer.last_timestamp_ms);
         held.extend(holder);
-        let leader = self.broker.placement().leader_of(id);
-        let own = self.broker.config.node_id;
         PartitionMetrics {
             is_led: log.is_some(),
-            is_led_elsewhere: leader.is_some_and(|leader| leader.node != own),
+            is_led_elsewhere: self.is_led_elsewhere(id),
             log_start: log.map_or(-1, Partition::log_start),
             log_end: log.map_or(-1, Partition::log_end),
             high_watermark,
@@ -146,6 +144,11 @@ impl NodeView<'_> {
             held_since_ms,
             bytes: self.broker.store.log_bytes(id),
         }
+    }
+
+    fn is_led_elsewhere(&self, id: PartitionId) -> bool {
+        let leader = self.broker.placement().leader_of(id);
+        leader.is_some_and(|leader| leader.node != self.broker.config.node_id)
     }
 
     /// Returns whether `topic` has exactly `partitions` partitions or does not exist.
@@ -206,8 +209,13 @@ impl NodeView<'_> {
         found.is_cut |= is_full && is_all;
         scan.after = seen.last().filter(|_| !is_all).map(|(partition, _)| partition.clone());
         found.offsets.extend(seen.into_iter().filter_map(|(partition, offset)| {
-            let log = broker.partitions.get(&broker.meta.partition_id(&partition)?)?;
-            Some(CommittedOffset { partition, offset: offset?, end: log.high_watermark() })
+            let id = broker.meta.partition_id(&partition)?;
+            let end = match broker.partitions.get(&id) {
+                Some(log) => log.high_watermark(),
+                None if self.is_led_elsewhere(id) => -1,
+                None => return None,
+            };
+            Some(CommittedOffset { partition, offset: offset?, end })
         }));
         (ScanStage::Group(if is_all { at + 1 } else { at }), scanned)
     }

@@ -13,6 +13,7 @@ mod listener;
 mod local_client;
 mod metrics;
 mod one_minute_rates;
+mod remote_lag;
 mod snapshot;
 mod throughput;
 mod ttl_cache;
@@ -63,6 +64,8 @@ pub(crate) struct BootstrapInfo {
 struct AppState {
     shared: Arc<ConnectionContext>,
     snapshot: TtlCache<Option<Arc<BrokerSnapshot>>>,
+    /// The snapshot for the metrics. In a cluster, it has the lag in partitions of other brokers.
+    with_all_lags: TtlCache<Option<Arc<BrokerSnapshot>>>,
     /// The snapshot of all brokers, in a cluster.
     cluster: Option<TtlCache<Result<Arc<BrokerSnapshot>, ClusterError>>>,
     alive: TtlCache<bool>,
@@ -123,8 +126,17 @@ fn routes(
         let local = snapshot.clone();
         TtlCache::new(move || capture_cluster(Arc::clone(&shared), config.clone(), local.clone()))
     });
+    let with_all_lags = match bootstrap_info.inter_broker.clone() {
+        Some(config) => {
+            let shared = Arc::clone(&shared);
+            let local = snapshot.clone();
+            TtlCache::new(move || capture_lags(Arc::clone(&shared), config.clone(), local.clone()))
+        }
+        None => snapshot.clone(),
+    };
     let state = AppState {
         snapshot,
+        with_all_lags,
         cluster,
         alive: TtlCache::new(move || is_alive(Arc::clone(&for_liveness))),
         throughput: ThroughputHistory::start(Arc::clone(&shared)),
@@ -151,6 +163,15 @@ async fn capture_cluster(
     cluster_view::capture(ClusterClient::connect(&shared, &config).await?, &local).await
 }
 
+async fn capture_lags(
+    shared: Arc<ConnectionContext>,
+    config: InterBrokerConfig,
+    local: TtlCache<Option<Arc<BrokerSnapshot>>>,
+) -> Option<Arc<BrokerSnapshot>> {
+    let local = local.get().await.flatten()?;
+    Some(remote_lag::complete(&shared, &config, local).await)
+}
+
 async fn is_alive(shared: Arc<ConnectionContext>) -> bool {
     matches!(timeout(NODE_TIMEOUT, shared.inspect(|_| ())).await, Ok(Some(())))
 }
@@ -159,7 +180,7 @@ const UNRESPONSIVE: (StatusCode, &str) =
     (StatusCode::SERVICE_UNAVAILABLE, "the broker is not responding\n");
 
 async fn metrics(State(state): State<AppState>) -> Response {
-    match state.snapshot.get().await.flatten() {
+    match state.with_all_lags.get().await.flatten() {
         Some(snapshot) => {
             let text = snapshot.metrics_text(|snapshot| {
                 let listeners = state.listeners.borrow().clone();

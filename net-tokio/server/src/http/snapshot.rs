@@ -94,6 +94,9 @@ pub(super) struct BrokerSnapshot {
     pub(super) wall_ms: i64,
     /// The lag of each group, in the same order as the groups.
     pub(super) group_lags: Vec<GroupLag>,
+    /// The offsets of each group whose end offset only another broker knows, in the same order.
+    /// They are not in `broker_metrics`.
+    pub(super) remote_offsets: Vec<Vec<CommittedOffset>>,
     /// The metrics text, rendered on first use.
     metrics_text: OnceLock<Bytes>,
 }
@@ -119,8 +122,19 @@ impl BrokerSnapshot {
             (&one.group, &one.partition).cmp(&(&other.group, &other.partition))
         });
         shares.dedup_by(|one, other| one.group == other.group && one.partition == other.partition);
+        let remote = |group: &mut GroupMetrics| -> Vec<CommittedOffset> {
+            group.offsets.extract_if(.., |offset| offset.end < 0).collect()
+        };
+        let remote_offsets = broker_metrics.group_figures.iter_mut().map(remote).collect();
         let group_lags = group_lags(&broker_metrics);
-        Self { broker_metrics, total_traffic, wall_ms, group_lags, metrics_text: OnceLock::new() }
+        Self {
+            broker_metrics,
+            total_traffic,
+            wall_ms,
+            group_lags,
+            remote_offsets,
+            metrics_text: OnceLock::new(),
+        }
     }
 
     /// Returns the metrics text. It is rendered at most once per snapshot.

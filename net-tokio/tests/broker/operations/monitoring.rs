@@ -264,6 +264,23 @@ fn console_of_any_broker_shows_the_whole_cluster() {
 }
 
 #[test]
+fn lag_metrics_include_the_partitions_of_other_brokers() {
+    let bucket = tempfile::tempdir().unwrap();
+    let brokers = cluster(Broker::start, &bucket);
+    // Each broker leads one partition of the topic, and coordinates one of these groups.
+    brokers[0].run("group reset a --topic wide --to earliest");
+    brokers[0].run("group reset b --topic wide --to earliest");
+    for broker in &brokers {
+        // The lag is eight records and two markers.
+        let texts = ["topic=\"wide\"} 10\n", "\nverdict_group_offsets_omitted 0\n"];
+        await_page(broker, "/metrics", None, &texts);
+        let page = broker.get("/metrics", None);
+        let lags = page.lines().filter(|line| line.starts_with("kafka_consumergroup_lag{"));
+        assert_eq!(lags.count(), 2, "{page}");
+    }
+}
+
+#[test]
 fn records_of_another_broker_need_the_permission_of_the_console_user() {
     let bucket = tempfile::tempdir().unwrap();
     let [broker, _other] = &cluster(Broker::with_acls, &bucket);

@@ -65,7 +65,7 @@ fn partition_mut<'a>(
     metrics.topics[at].partitions.get_mut(usize::try_from(partition.partition).ok()?)
 }
 
-async fn list_offsets(
+pub(super) async fn list_offsets(
     client: &mut ClusterClient,
     node: NodeId,
     timestamp: i64,

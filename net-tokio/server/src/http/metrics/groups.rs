@@ -8,11 +8,13 @@ use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics};
 
 use super::SERIES_MAX;
 use crate::http::exposition::MetricsWriter;
+use crate::http::snapshot::BrokerSnapshot;
 
 /// The classic group states for which Kafka reports a count.
 const STATES: [&str; 5] = ["PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty"];
 
-pub(super) fn write(out: &mut MetricsWriter, metrics: &BrokerMetrics) {
+pub(super) fn write(out: &mut MetricsWriter, snapshot: &BrokerSnapshot) {
+    let metrics = &snapshot.broker_metrics;
     let prefix = "kafka_coordinator_group_groupmetadatamanager_numgroups";
     out.single(prefix, "gauge", "Number of groups.", metrics.groups);
     for state in STATES {
@@ -35,6 +37,13 @@ pub(super) fn write(out: &mut MetricsWriter, metrics: &BrokerMetrics) {
     }
     write_offsets(out, metrics);
     write_topic_sums(out, metrics);
+    out.single(
+        "verdict_group_offsets_omitted",
+        "gauge",
+        "Number of committed offsets that the lag metrics omit because their partition's leader \
+         did not return its end offset.",
+        snapshot.remote_offsets.iter().map(Vec::len).sum::<usize>(),
+    );
 }
 
 /// A metric of a committed offset: its name, help text and accessor.

@@ -41,7 +41,7 @@ pub(super) fn render(
     cluster::write(&mut out, &snapshot.broker_metrics, &server_metrics.bucket);
     bucket::write(&mut out, &server_metrics.bucket);
     partitions::write(&mut out, &snapshot.broker_metrics, snapshot.wall_ms);
-    groups::write(&mut out, &snapshot.broker_metrics);
+    groups::write(&mut out, snapshot);
     share_groups::write(&mut out, &snapshot.broker_metrics.share);
     transactions::write(&mut out, &snapshot.broker_metrics, snapshot.wall_ms);
     requests::write(&mut out, &server_metrics.requests);

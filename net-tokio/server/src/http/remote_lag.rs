@@ -1,0 +1,68 @@
+//! Completes the lag of this broker's groups with the end offsets that other brokers have.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+use verdict_client::consumer::IsolationLevel;
+use verdict_collections::IndirectSort;
+use verdict_core::node::CommittedOffset;
+use verdict_core::types::{Offset, TopicPartition};
+
+use super::cluster_client::{ClusterClient, ClusterError};
+use super::cluster_view::list_offsets;
+use super::snapshot::BrokerSnapshot;
+use crate::cluster::InterBrokerConfig;
+use crate::network::connection::ConnectionContext;
+
+/// Well below the scrape timeout of Prometheus, so that a hung broker does not hide all metrics.
+const TIME_MAX: Duration = Duration::from_secs(3);
+
+/// The timestamp with which ListOffsets returns the end of the log.
+const LATEST: i64 = -1;
+
+/// Returns `local` with the offsets whose leaders responded. The others stay in `remote_offsets`.
+pub(super) async fn complete(
+    shared: &ConnectionContext,
+    config: &InterBrokerConfig,
+    local: Arc<BrokerSnapshot>,
+) -> Arc<BrokerSnapshot> {
+    if local.remote_offsets.iter().all(Vec::is_empty) {
+        return local;
+    }
+    let mut ends = BTreeMap::new();
+    let result = timeout(TIME_MAX, read_ends(shared, config, &local, &mut ends)).await;
+    if let Err(error) = result.unwrap_or(Err(ClusterError::TimedOut)) {
+        tracing::warn!(%error, "the consumer lag metrics omit partitions of other brokers");
+    }
+    let mut metrics = local.broker_metrics.clone();
+    for (group, remote) in metrics.group_figures.iter_mut().zip(&local.remote_offsets) {
+        for committed in remote {
+            let end = ends.get(&committed.partition).copied().unwrap_or(committed.end);
+            group.offsets.push(CommittedOffset { end, ..committed.clone() });
+        }
+        group.offsets.order_by(|one, other| one.partition.cmp(&other.partition));
+    }
+    Arc::new(BrokerSnapshot::new(metrics, local.total_traffic, local.wall_ms))
+}
+
+/// Asks each leader, also after another has failed.
+async fn read_ends(
+    shared: &ConnectionContext,
+    config: &InterBrokerConfig,
+    local: &BrokerSnapshot,
+    ends: &mut BTreeMap<TopicPartition, Offset>,
+) -> Result<(), ClusterError> {
+    let mut client = ClusterClient::connect(shared, config).await?;
+    let offsets = local.remote_offsets.iter().flatten();
+    let leaders: BTreeSet<_> = offsets.filter_map(|it| client.leader(&it.partition)).collect();
+    let mut result = Ok(());
+    for leader in leaders {
+        match list_offsets(&mut client, leader, LATEST, IsolationLevel::Uncommitted).await {
+            Ok(found) => ends.extend(found),
+            Err(error) => result = Err(error),
+        }
+    }
+    result
+}

@@ -29,7 +29,7 @@ const EXIT_CODES: [(u8, &str); 7] = [
         1,
         "The run is incomplete, the canary was not detected, a coverage mark was not hit, or another error occurred.",
     ),
-    (2, "The command line is invalid."),
+    (2, "The command line, or the scenario of a search, is invalid."),
     (
         BROKEN,
         "The core panicked on a broken invariant, the world could not be set up, or a scenario or saved run could not be used.",

@@ -460,3 +460,20 @@ fn check_finds_a_padded_transactional_id_by_its_written_name() {
         ops = ['begin', 'send p0', 'commit']\n[[check]]\ntransactions = { t = 'CompleteCommit' }";
     assert_eq!(complaint(text), None);
 }
+
+const TWO_BROKERS: &str = "title = 't'\n[cluster]\nbrokers = 2\n[[client]]\nkind = 'v2'\nid = 't'\n\
+    ops = ['begin', 'send p0 as a', 'send p1 as b', 'offsets g0 p0 as first', \
+    'offsets g0 p1 as second', 'commit', 'sleep 3000']\n";
+
+#[test]
+fn check_finds_the_group_offsets_of_every_broker() {
+    let check = "[[check]]\ngroup_offsets = { g0 = { p0 = 'first', p1 = 'second' } }";
+    assert_eq!(complaint(&format!("{TWO_BROKERS}{check}")), None);
+}
+
+#[test]
+fn delayed_marker_response_keeps_the_transaction_prepared() {
+    let fault = "[[fault]]\nat = { response = 'peer WriteTxnMarkers' }\ndo = 'delay 800'\n";
+    let check = "[[check]]\nat = { ms = 500 }\ntransactions = { t = 'PrepareCommit' }";
+    assert_eq!(complaint(&format!("{TWO_BROKERS}{fault}{check}")), None);
+}

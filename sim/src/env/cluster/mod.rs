@@ -320,6 +320,10 @@ impl SimCluster {
                 let topic = delete.topics.first()?;
                 (topic.name.as_str(), topic.partitions.first()?.partition_index)
             }
+            Request::DescribeProducers(describe) => {
+                let topic = describe.topics.first()?;
+                (topic.name.as_str(), *topic.partition_indexes.first()?)
+            }
             Request::WriteTxnMarkers(markers) => {
                 let topic = markers.markers.first()?.topics.first()?;
                 (topic.name.as_str(), *topic.partition_indexes.first()?)

@@ -181,12 +181,17 @@ impl PeerNetwork {
         let Some(peer) = self.requests.get(&conn).cloned() else { return };
         let scripted =
             scheduler.scripted_faults.response(&format!("peer {api}"), peer.from as ClientId);
+        let delay_us = match scripted {
+            Some(scripted_faults::FaultAction::Delay(us)) => us,
+            _ => 0,
+        };
         let lost = scripted == Some(scripted_faults::FaultAction::Drop)
+            || delay_us >= PEER_TIMEOUT_US
             || self.is_cut(scheduler, peer.to, peer.from);
         let mut arrives_us = None;
         // If the response is lost, the sender's request times out.
         if !lost {
-            arrives_us = self.complete(scheduler, conn, &Ok(response.clone()));
+            arrives_us = self.complete(scheduler, conn, &Ok(response.clone()), delay_us);
             scheduler.queue.push(scheduler.now_us + 1, ScheduledEvent::ConnClosed { conn });
         }
         let from = peer.to;
@@ -210,6 +215,7 @@ impl PeerNetwork {
         scheduler: &mut Scheduler<'_>,
         conn: ConnId,
         result: &Result<Response, PeerError>,
+        delay_us: u64,
     ) -> Option<u64> {
         let peer = self.requests.get_mut(&conn)?;
         if std::mem::replace(&mut peer.given_up, true) {
@@ -218,7 +224,8 @@ impl PeerNetwork {
         let broker = peer.from;
         let incarnation = peer.incarnation;
         let id = peer.id;
-        let mut at = scheduler.now_us + scheduler.choices.between(Label::Latency, 50, 1_000);
+        let mut at =
+            scheduler.now_us + delay_us + scheduler.choices.between(Label::Latency, 50, 1_000);
         if scheduler.fires(Label::PeerSlow, Fault::PeerSlow) {
             at += scheduler.choices.between(Label::PeerFate, 1_000, 80_000);
         }
@@ -235,7 +242,7 @@ impl Env {
         let is_peer = self.peer(conn).is_some();
         if is_peer {
             self.with_cluster(|cluster, scheduler| {
-                cluster.peers.complete(scheduler, conn, &Err(PeerError::Disconnected))
+                cluster.peers.complete(scheduler, conn, &Err(PeerError::Disconnected), 0)
             });
         }
         is_peer

@@ -77,6 +77,17 @@ impl ClusterClient {
         Ok(client)
     }
 
+    /// Returns a client that can send requests at the same time as this one.
+    pub(super) fn with_own_connections(&self) -> Self {
+        Self {
+            config: self.config.clone(),
+            brokers: self.brokers.clone(),
+            connections: BTreeMap::new(),
+            leaders: self.leaders.clone(),
+            failures: self.failures.clone(),
+        }
+    }
+
     pub(super) fn nodes(&self) -> Vec<NodeId> {
         self.brokers.iter().map(|broker| broker.id).collect()
     }

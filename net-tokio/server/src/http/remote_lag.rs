@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use verdict_client::consumer::IsolationLevel;
 use verdict_collections::IndirectSort;
@@ -47,19 +48,30 @@ pub(super) async fn complete(
     Arc::new(BrokerSnapshot::new(metrics, local.total_traffic, local.wall_ms))
 }
 
-/// Asks each leader, also after another has failed.
+/// Asks the leaders concurrently, so that one that fails or hangs does not affect the others.
 async fn read_ends(
     shared: &ConnectionContext,
     config: &InterBrokerConfig,
     local: &BrokerSnapshot,
     ends: &mut BTreeMap<TopicPartition, Offset>,
 ) -> Result<(), ClusterError> {
-    let mut client = ClusterClient::connect(shared, config).await?;
+    let client = ClusterClient::connect(shared, config).await?;
     let offsets = local.remote_offsets.iter().flatten();
     let leaders: BTreeSet<_> = offsets.filter_map(|it| client.leader(&it.partition)).collect();
-    let mut result = Ok(());
+    let (sender, mut responses) = mpsc::unbounded_channel();
     for leader in leaders {
-        match list_offsets(&mut client, leader, LATEST, IsolationLevel::Uncommitted).await {
+        let mut client = client.with_own_connections();
+        let sender = sender.clone();
+        tokio::spawn(async move {
+            let ends = list_offsets(&mut client, leader, LATEST, IsolationLevel::Uncommitted).await;
+            // The receiver is gone if the time is up.
+            let _ = sender.send(ends);
+        });
+    }
+    drop(sender);
+    let mut result = Ok(());
+    while let Some(response) = responses.recv().await {
+        match response {
             Ok(found) => ends.extend(found),
             Err(error) => result = Err(error),
         }

@@ -281,6 +281,27 @@ fn lag_metrics_include_the_partitions_of_other_brokers() {
 }
 
 #[test]
+fn lag_metrics_omit_only_the_partitions_of_a_hung_broker() {
+    let bucket = tempfile::tempdir().unwrap();
+    let [hung, _, broker] = &["1", "2", "3"].map(|id| {
+        Broker::start(&[
+            ("KAFKA_NODE_ID", id),
+            ("KAFKA_VERDICT_BUCKET", bucket.path().to_str().unwrap()),
+            ("KAFKA_VERDICT_LEASE_MS", "60000"),
+            ("KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS", "3"),
+        ])
+    });
+    // Each broker leads one partition of the topic, and coordinates one of the groups.
+    broker.run("topic create wide --partitions 3");
+    for group in ["a", "b", "c"] {
+        broker.run(&format!("group reset {group} --topic wide --to earliest"));
+    }
+    let script = format!("kill -s STOP {}", hung.child.id());
+    assert!(Command::new("sh").args(["-c", &script]).status().unwrap().success());
+    await_page(broker, "/metrics", None, &["\nverdict_group_offsets_omitted 1\n"]);
+}
+
+#[test]
 fn records_of_another_broker_need_the_permission_of_the_console_user() {
     let bucket = tempfile::tempdir().unwrap();
     let [broker, _other] = &cluster(Broker::with_acls, &bucket);

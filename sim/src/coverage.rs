@@ -33,6 +33,12 @@ pub const fn reached_by(mark: Mark) -> ReachedBy {
         Mark::SealOnDeletedGround => {
             ReachedBy::Scenario("it needs a seal that is delayed until after a cleanup")
         }
+        Mark::SealUnconfirmed => {
+            ReachedBy::Scenario("it needs a LIST that lasts until a checkpoint is replaced")
+        }
+        Mark::ShareDeletionAwaited => {
+            ReachedBy::Scenario("it needs a ShareFetch during the PUT of a deletion")
+        }
         Mark::CleaningFoundDamage => ReachedBy::Scenario(
             "it needs a corrupt batch in a compacted log that no read has found",
         ),

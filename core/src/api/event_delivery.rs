@@ -139,6 +139,9 @@ fn on_part_completed(
     part: usize,
     result: Result<(), ErrorCode>,
 ) {
+    if let Err(code) = result {
+        produce::on_append_failed(broker, request, part, code);
+    }
     let partitions = &broker.partitions;
     let is_last = |delayed: &mut DelayedRequest| match delayed {
         DelayedRequest::Produce(produce) => produce.persisted(partitions, part, result),

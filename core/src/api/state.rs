@@ -8,6 +8,7 @@ use super::context::RequestContext;
 use super::fetch::follower_state::FollowerFetchState;
 use super::fetch::sessions::FetchSessionCache;
 use super::pending_authorization::PendingAuthorization;
+use super::produce::expected_batches::ExpectedBatches;
 use super::purgatory::Purgatory;
 use super::share::ShareApiState;
 use super::topic_stats::BrokerTopicStats;
@@ -56,6 +57,7 @@ pub(crate) struct MeteredRequest {
 #[derive(Clone, Debug)]
 pub(crate) struct ApiState {
     pub(super) purgatory: Purgatory,
+    pub(super) expected_batches: ExpectedBatches,
     pub(super) fetch_sessions: FetchSessionCache,
     pub(super) followers: FollowerFetchState,
     pub(super) share: ShareApiState,
@@ -84,6 +86,7 @@ impl ApiState {
     pub(crate) fn new(config: &BrokerConfig) -> Self {
         Self {
             purgatory: Purgatory::default(),
+            expected_batches: ExpectedBatches::default(),
             fetch_sessions: FetchSessionCache::new(config.entropy),
             followers: FollowerFetchState::default(),
             share: ShareApiState::default(),

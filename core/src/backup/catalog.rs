@@ -114,8 +114,10 @@ pub(super) fn identify(
 /// Fails without deleting anything if the newest backup cannot be identified, or if the manifest of
 /// a remaining backup is unreadable.
 pub fn prune(backups: &mut BucketIo<'_>, keep: NonZeroUsize) -> Result<PruneReport, BackupError> {
+    let Some(newest) = list(backups)?.pop() else { return Ok(PruneReport::default()) };
+    // That LIST may have missed an older backup that was completed meanwhile, whose pieces must stay.
     let mut numbers = list(backups)?;
-    let Some(newest) = numbers.pop() else { return Ok(PruneReport::default()) };
+    numbers.retain(|number| *number < newest);
     let manifest = read_manifest(backups, newest)?;
     let cluster = identify_backup(backups, newest, &manifest)?;
     let mut kept = Vec::from([newest]);

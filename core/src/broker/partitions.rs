@@ -18,6 +18,8 @@ use crate::types::{Offset, PartitionId};
 pub(crate) struct OpenPartitions {
     all: IndexedMap<PartitionId, Partition>,
     compacted: ChunkSet<PartitionId>,
+    /// The partitions that another process or an earlier leader epoch has served.
+    inherited: ChunkSet<PartitionId>,
     /// Whether any partition has had a `compression.type` other than `producer` since startup.
     may_recompress: bool,
 }
@@ -47,7 +49,16 @@ impl OpenPartitions {
 
     pub(super) fn remove(&mut self, id: &PartitionId) -> Option<Partition> {
         self.compacted.remove(id);
+        self.inherited.remove(id);
         self.all.remove(id)
+    }
+
+    pub(super) fn set_inherited(&mut self, id: PartitionId) {
+        self.inherited.insert(id);
+    }
+
+    pub(crate) fn had_earlier_leader(&self, id: PartitionId) -> bool {
+        self.inherited.contains(&id)
     }
 
     /// Sets the configuration of a partition if it is open. All config changes must go through this

@@ -301,6 +301,10 @@ impl<L: EventSink> Broker<L> {
         // this one.
         self.replays.cancel(id);
         self.partitions.insert(id, partition);
+        // In a cluster, the first leader of a new partition also loads its log.
+        if epoch > 0 || self.mode.is_standalone() {
+            self.partitions.set_inherited(id);
+        }
         self.deleted_logs.set_initial_sequences(id, &self.meta, &mut self.partitions);
         self.partitions.set_segment_limits(id, &self.config, &mut self.store);
         match topic.topic.as_str() {

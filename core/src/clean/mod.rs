@@ -12,10 +12,12 @@
 //! Rules:
 //! * The latest record of every key is retained, unless it is an expired tombstone. Records of
 //!   aborted transactions do not count as a value of their key.
+//! * A tombstone gets its delete horizon in the run that removes the older values of its key.
 //! * A marker is retained while any record of its transaction remains, and then until its delete
 //!   horizon has passed. Control records are not added to the offset map.
 //! * Every batch that the producer state refers to is retained, as an empty batch if necessary, so
-//!   that sequences can be rebuilt from the log. Kafka retains only the last of the five.
+//!   that sequences can be rebuilt from the log. Kafka retains only the last of the five, so a
+//!   Fetch omits empty batches.
 //! * The last batch of the range is retained, as an empty batch if necessary, so that every offset
 //!   below the end of the range is at or before the last offset of some batch.
 
@@ -168,10 +170,16 @@ impl Cleaner {
                 Ok(None)
             };
         }
-        let tombstones = retained.iter().any(|record| record.value.is_none());
-        let horizon = ((tombstones || (discardable && header.is_control()))
-            && header.delete_horizon_ms().is_none())
-        .then(|| self.plan.now_ms.saturating_add(self.plan.delete_retention_ms));
+        let needs_horizon = if header.is_control() {
+            discardable && header.delete_horizon_ms().is_none()
+        } else {
+            // Beyond the offset map, this run leaves the values that a tombstone deletes.
+            header.last_offset() <= self.offset_map.latest()
+                && self.tombstone_horizon_ms(&header).is_none()
+                && retained.iter().any(|record| record.value.is_none())
+        };
+        let horizon =
+            needs_horizon.then(|| self.plan.now_ms.saturating_add(self.plan.delete_retention_ms));
         if horizon.is_none() && retained.len() == usize::try_from(header.record_count).unwrap_or(0)
         {
             return Ok(Some(batch));
@@ -188,8 +196,14 @@ impl Cleaner {
         }
         let Some(key) = &record.key else { return false };
         let newest = self.offset_map.get(key).is_none_or(|last| offset >= last);
-        let expired = header.delete_horizon_ms().is_some_and(|at| at <= self.plan.now_ms);
+        let expired = self.tombstone_horizon_ms(header).is_some_and(|at| at <= self.plan.now_ms);
         newest && (record.value.is_some() || !expired)
+    }
+
+    /// Returns the time at which the tombstones of a batch expire. A horizon in the dirty section
+    /// does not count: an earlier release set it before the deleted values were removed.
+    fn tombstone_horizon_ms(&self, header: &BatchHeader) -> Option<i64> {
+        header.delete_horizon_ms().filter(|_| header.last_offset() < self.plan.first_dirty)
     }
 
     /// Checks offset continuity. A misplaced batch would join or end the wrong transaction.

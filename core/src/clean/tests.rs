@@ -413,3 +413,37 @@ fn keys_beyond_offset_map_capacity_are_left_for_next_run() {
     assert_eq!(log.clean_end, 16);
     assert_eq!(log.batches.len(), 8);
 }
+
+/// Returns a log whose last tombstone is several runs beyond a small offset map.
+fn log_with_a_distant_tombstone() -> ModelLog {
+    let mut log = ModelLog::default();
+    for key in 0..12 {
+        log.data(P, false, &[(key, Some(1))]);
+    }
+    log.data(P, false, &[(0, None)]);
+    log
+}
+
+fn clean_in_small_runs(log: &mut ModelLog) {
+    for run in 0..8 {
+        log.clean(CleanPlan { map_bytes_max: 160, ..log.plan(2_000 + 1_000 * run) }, 4096);
+        assert_eq!(table(&log.committed()).get(&[0][..]), None, "after run {run}");
+    }
+    assert_eq!(keys(log).len(), 11, "the tombstone has expired");
+}
+
+#[test]
+fn tombstone_beyond_the_offset_map_outlasts_its_value() {
+    clean_in_small_runs(&mut log_with_a_distant_tombstone());
+}
+
+#[test]
+fn delete_horizon_that_an_earlier_release_set_too_early_is_ignored() {
+    let mut log = log_with_a_distant_tombstone();
+    let mut alone = ModelLog { end: 12, clean_end: 12, ..ModelLog::default() };
+    alone.data(P, false, &[(0, None)]);
+    alone.clean(alone.plan(1_000), 4096);
+    assert_eq!(alone.batches[0].header().delete_horizon_ms(), Some(1_100));
+    log.batches[12] = alone.batches.remove(0);
+    clean_in_small_runs(&mut log);
+}

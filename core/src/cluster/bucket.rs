@@ -39,6 +39,7 @@ pub enum BucketOp {
         length: u32,
     },
     /// A LIST of the keys that start with `folder` followed by `/`. Yields [`BucketOutcome::Keys`].
+    /// It is not a snapshot: a key that is created or deleted meanwhile may be missing.
     List {
         /// The key prefix, without the trailing `/`.
         folder: String,

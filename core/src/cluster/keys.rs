@@ -84,6 +84,11 @@ pub(super) fn checkpoint(of: Incarnation, number: u64) -> String {
     format!("{}/checkpoint/{number:020}", incarnation(of))
 }
 
+/// Returns the key of a checkpoint, or that of the first journal object if there is none.
+pub(super) fn base(of: Incarnation, newest_checkpoint: Option<u64>) -> String {
+    newest_checkpoint.map_or_else(|| journal(of, 0), |number| checkpoint(of, number))
+}
+
 /// Returns the key of a metadata object.
 pub(super) fn metadata(number: u64) -> String {
     format!("{METADATA}/{number:020}")
@@ -185,6 +190,10 @@ pub(super) fn probe(nonce: u128) -> String {
 }
 
 /// The state of an incarnation's journal, derived from a LIST of its prefix.
+///
+/// A LIST returns only the keys that exist from its start to its end for certain, so it can miss
+/// every checkpoint of a running broker. It has not if [`JournalListing::base_key`] still exists
+/// after the LIST, because a broker deletes its first object and its checkpoints in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct JournalListing {
     /// The newest checkpoint.
@@ -200,7 +209,12 @@ impl JournalListing {
         self.checkpoint > Some(number)
     }
 
-    /// Parses the keys under an incarnation's prefix, given in ascending order.
+    /// Returns the key of the object from which the listed journal is read.
+    pub(super) fn base_key(&self, of: Incarnation) -> String {
+        base(of, self.checkpoint)
+    }
+
+    /// Parses the keys under an incarnation's prefix.
     pub(super) fn parse(of: Incarnation, keys: &[String]) -> Self {
         let checkpoint = checkpoint_numbers(of, keys).last().copied();
         // The objects that a checkpoint covers existed, but may have been deleted.

@@ -19,7 +19,11 @@ fn metadata_end(bucket: &InMemoryBucket) -> u64 {
 /// Joins as a broker that publishes no properties.
 pub(crate) fn join_as_former_release(bucket: &mut InMemoryBucket, id: NodeId) {
     let member = BrokerRegistration { id, host: "old".into(), port: 1, listeners: String::new() };
-    let join = MetadataEntry::Join { member, properties: BrokerProperties::default() };
+    let join = MetadataEntry::Join {
+        member,
+        properties: BrokerProperties::default(),
+        process: Default::default(),
+    };
     let number = metadata_end(bucket);
     let object = scan::repack(number, Incarnation(0), &entry::encode(&[join]));
     bucket.objects.insert(keys::metadata(number), object.bytes);

@@ -13,6 +13,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -63,12 +64,21 @@ impl Node {
         Self { broker: ApiBroker::clustered(config, clients), cluster: None }
     }
 
-    /// Creates a clustered node that stores its logs in a bucket shared with the other brokers.
+    /// Creates a clustered node that stores its logs in a bucket shared with the other brokers. After
+    /// a crash, the next node with its id waits for its lease to expire.
     #[must_use]
     pub fn in_bucket(config: BrokerConfig) -> Self {
+        Self::in_bucket_with_locks(config, Vec::new())
+    }
+
+    /// Like [`Node::in_bucket`], for a driver that holds exclusive locks until it has dropped the
+    /// node. A node that holds one of its predecessor's locks replaces it at once, so no two locks
+    /// may have the same name, even on different hosts.
+    #[must_use]
+    pub fn in_bucket_with_locks(config: BrokerConfig, locks: Vec<String>) -> Self {
         let clients = ApiState::new(&config);
         let mut broker = ApiBroker::in_bucket(config, clients);
-        let cluster = Some(alloc::boxed::Box::new(ClusterRuntime::new(&mut broker)));
+        let cluster = Some(alloc::boxed::Box::new(ClusterRuntime::new(&mut broker, locks)));
         Self { broker, cluster }
     }
 

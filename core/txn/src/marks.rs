@@ -613,6 +613,18 @@ marks! {
     RecoveryDeletedProducers = "store.recovery.deleted_producers",
     /// A late or repeated initialization of a share partition kept the existing state.
     ShareStateKept = "share.state.kept",
+    /// A batch was rejected because an earlier batch of its producer awaits its retry.
+    FirstBatchAwaited = "api.produce.first_batch_awaited",
+    /// A batch was deferred, because an earlier batch may be in flight to another leader.
+    FirstBatchDeferred = "api.produce.first_batch_deferred",
+    /// A Fetch found only empty batches, and read on after them.
+    FetchSkippedEmptyBatches = "api.fetch.empty_batches_skipped",
+    /// A broker left the cluster, because a newer process with its node id and address asked it to.
+    MemberReplaced = "cluster.member.replaced",
+    /// A LIST could not confirm a seal, because it may have missed the newest checkpoint.
+    SealUnconfirmed = "cluster.seal.unconfirmed",
+    /// A ShareFetch waited, because the deletion of its next records was not final.
+    ShareDeletionAwaited = "share.records.deletion_awaited",
 }
 
 impl Mark {

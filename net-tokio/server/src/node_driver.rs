@@ -25,6 +25,7 @@ use verdict_core::wire::{Request, Response};
 use verdict_transport::clock::micros;
 
 use crate::cluster::ClusterIo;
+use crate::cluster::process_locks::ProcessLocks;
 use crate::config::dynamic::DynamicConfig;
 use crate::dispatch::combiner::queue::QueuedInput;
 use crate::dispatch::combiner::{Combiner, StateMachine};
@@ -575,7 +576,11 @@ impl StateMachine for NodeDriver {
 }
 
 /// Runs the owner thread: starts the node and drives it until it stops or is killed.
-pub(crate) async fn own(mut driver: NodeDriver, node: Arc<Combiner<NodeDriver>>) {
+pub(crate) async fn own(
+    mut driver: NodeDriver,
+    node: Arc<Combiner<NodeDriver>>,
+    locks: Option<ProcessLocks>,
+) {
     let mut clock = driver.clock.clone();
     let mut phase = driver.phase.clone();
     driver.feed(Input::Start);
@@ -597,4 +602,6 @@ pub(crate) async fn own(mut driver: NodeDriver, node: Arc<Combiner<NodeDriver>>)
         }
     }
     node.close();
+    // The next process with these locks assumes that this node sends no further response.
+    drop(locks);
 }

@@ -22,6 +22,7 @@ use verdict_transport::runtime::WorkerHandle;
 use verdict_transport::{listeners, runtime};
 
 use crate::cluster::InterBrokerConfig;
+use crate::cluster::process_locks::ProcessLocks;
 use crate::cluster::{ClusterIo, ClusterIoConfig};
 use crate::config::connection_limits::{ConnectionLimits, IpConnectionRates};
 use crate::config::dynamic::DynamicConfig;
@@ -284,8 +285,10 @@ impl RunningServer {
         let processors = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         let scheduler = RequestScheduler::new(&broker, io_hints, processors);
         let inflight_bytes = usize::try_from(broker.verdict_inflight_bytes).unwrap_or(usize::MAX);
+        let locks =
+            settings.bucket().map(|it| ProcessLocks::acquire(it, broker.node_id, &env.files));
         let driver = NodeDriver::new(NodeDriverParts {
-            node: new_node(broker, is_clustered, hooks.as_deref()),
+            node: new_node(broker, locks.as_ref(), hooks.as_deref()),
             node_id: settings.broker.node_id,
             has_authorizer,
             location: storage_option(settings),
@@ -300,7 +303,7 @@ impl RunningServer {
             phase: env.phase.clone(),
             hooks,
         });
-        let owner = node_driver::own(driver, Arc::clone(&node));
+        let owner = node_driver::own(driver, Arc::clone(&node), locks);
         workers.push(runtime::dedicated("node", owner).map_err(ServeError::Thread)?);
         Ok(Self {
             context,
@@ -465,12 +468,15 @@ fn effective_listeners(served: &[BoundListener]) -> (String, String) {
 
 fn new_node(
     mut config: verdict_core::config::BrokerConfig,
-    is_clustered: bool,
+    locks: Option<&ProcessLocks>,
     hooks: Option<&dyn Hooks>,
 ) -> Node {
     config.offloads_recompression = true;
     config.holds_txn_requests = true;
     // A test's fault at `txn.prepare.persisted` expects that no marker has been written.
     config.shares_txn_syncs = hooks.is_none();
-    if is_clustered { Node::in_bucket(config) } else { Node::new(config) }
+    match locks {
+        Some(locks) => Node::in_bucket_with_locks(config, locks.names.clone()),
+        None => Node::new(config),
+    }
 }

@@ -34,6 +34,7 @@ pub(super) struct DraftProducer {
     pub(super) client: ClientId,
     kind: ProducerKind,
     id: Option<String>,
+    pipelines: bool,
     pub(super) ops: Vec<String>,
 }
 
@@ -131,7 +132,9 @@ fn producer(
             omitted.extend(ops.contains(&None).then(|| "a marker with an older epoch".to_owned()));
             let id = client.transactional_id().map(|(id, _)| id);
             let ops = ops.into_iter().flatten().collect();
-            return Some(DraftProducer { client: number, kind: producer.kind(), id, ops });
+            let kind = producer.kind();
+            let pipelines = producer.pipelines_first_batch() && kind != ProducerKind::V2;
+            return Some(DraftProducer { client: number, kind, id, pipelines, ops });
         }
         Client::Reader(_) | Client::Auditor(_) | Client::Gone => return None,
         Client::Producer(_) => "a producer with an unsupported transaction version",
@@ -196,6 +199,9 @@ impl DraftProducer {
             let short = id.trim_end_matches('x');
             text += &format!("id = {}\n", Value::from(short));
             text.extend((short.len() < id.len()).then(|| format!("id_length = {}\n", id.len())));
+        }
+        if self.pipelines {
+            text += "pipeline = true\n";
         }
         text + &format!("ops = {}\n", Value::from(self.ops.clone()))
     }

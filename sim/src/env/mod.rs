@@ -31,7 +31,7 @@ use self::observations::Observations;
 use self::scripted_faults::{FaultAction, ScriptedFaults};
 use self::settings::WorldSettings;
 use self::txn_requests::TxnRequests;
-use self::workload::{IdAllocator, PrivatePartitions};
+use self::workload::{IdAllocator, PipelinedBatches, PrivatePartitions};
 use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
 use crate::client_requests::RequestKey;
 use crate::client_requests::is_safe_when_late;
@@ -67,6 +67,7 @@ pub struct Env {
     pub(crate) held_requests: HeldRequests,
     pub(crate) responder: Responder,
     pub(crate) private_partitions: PrivatePartitions,
+    pub(crate) pipelined_batches: PipelinedBatches,
     ids: IdAllocator,
     pub(crate) scripted_faults: ScriptedFaults,
     pub(crate) observations: Observations,
@@ -140,6 +141,7 @@ impl Env {
             held_requests: HeldRequests::default(),
             responder: Responder::default(),
             private_partitions: PrivatePartitions::default(),
+            pipelined_batches: PipelinedBatches::default(),
             ids: IdAllocator::default(),
             scripted_faults,
             observations: Observations::default(),
@@ -364,7 +366,9 @@ impl Env {
             // Without a producer id, a duplicate would be appended again.
             Request::Produce(_) if self.settings.restricted_client == Some(client) => false,
             Request::Produce(produce) => {
-                !self.settings.forgets_producers && !self.private_partitions.is_target_of(produce)
+                !self.settings.forgets_producers
+                    && !self.private_partitions.is_target_of(produce)
+                    && !self.pipelined_batches.is_target_of(client, produce)
             }
             Request::EndTxn(_) | Request::TxnOffsetCommit(_) => is_safe_when_late(request, version),
             _ => false,

@@ -14,6 +14,7 @@ use crate::client_requests::TOPIC;
 
 use crate::disk::AgedEpochs;
 use crate::env::Env;
+use crate::env::cluster::BrokerIncarnation;
 use crate::history::{ClientId, Event, History, PartitionNumber, TxnRequestKind};
 
 /// The known transactional ids and the outstanding requests for them.
@@ -218,10 +219,15 @@ impl Env {
     }
 
     /// Records that the node started to handle an attempt.
-    pub(crate) fn note_begun(&mut self, broker: usize, key: RequestKey, request: &Request) {
+    pub(crate) fn note_begun(
+        &mut self,
+        process: BrokerIncarnation,
+        key: RequestKey,
+        request: &Request,
+    ) {
         self.note_static_join(key.conn, request);
         let coordinated = match &mut self.cluster {
-            Some(cluster) => cluster.begin_request(self.now_us, broker, key, request),
+            Some(cluster) => cluster.begin_request(self.now_us, process, key, request),
             None => None,
         };
         if coordinated.is_some() || !self.is_cluster() {

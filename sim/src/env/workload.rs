@@ -1,9 +1,9 @@
 //! The state that the clients share, so that the oracles can tell their writes apart.
 
-use verdict_collections::ChunkMap;
+use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::wire::ProduceRequest;
 
-use crate::history::{PartitionNumber, TxnNumber};
+use crate::history::{ClientId, PartitionNumber, TxnNumber};
 
 /// Allocates numbers that are unique across all clients, starting with 1.
 #[derive(Clone, Debug, Default)]
@@ -51,5 +51,26 @@ impl PrivatePartitions {
         parts
             .into_iter()
             .any(|(part, _)| self.first_producers.contains_key(&(*part as PartitionNumber)))
+    }
+}
+
+/// The partitions to which a client has sent further batches before the first one was accepted.
+///
+/// Only the connection keeps those in order, so the network must not deliver a copy on another one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PipelinedBatches(ChunkSet<(ClientId, PartitionNumber)>);
+
+impl PipelinedBatches {
+    pub(crate) fn on_send(&mut self, client: ClientId, part: PartitionNumber) {
+        self.0.insert((client, part));
+    }
+
+    pub(crate) fn on_accepted(&mut self, client: ClientId, part: PartitionNumber) {
+        self.0.remove(&(client, part));
+    }
+
+    pub(super) fn is_target_of(&self, client: ClientId, request: &ProduceRequest) -> bool {
+        let mut parts = request.topics.iter().flat_map(|topic| &topic.partitions);
+        parts.any(|(part, _)| self.0.contains(&(client, *part as PartitionNumber)))
     }
 }

@@ -183,14 +183,10 @@ fn late_batch_of_an_idempotent_producer_is_fenced_by_its_next_epoch() {
 }
 
 #[test]
-fn second_batch_overtakes_a_failed_first_one_only_with_pipelining() {
-    for pipeline in [true, false] {
-        let text = format!(
-            "title = 'KAFKA-14359'\n[[client]]\nkind = 'idempotent'\nops = ['send p0']\n\
-             [[client]]\nkind = 'idempotent'\npipeline = {pipeline}\n\
-             ops = ['sleep 100', 'send p0', 'send p0']\n[search]\nkinds = ['storage']"
-        );
-        let report = exhaust(&Search::new(&text, Bounds::default()).unwrap(), 1);
-        assert_eq!(report.counterexample.is_some(), pipeline, "{report:?}");
-    }
+fn second_batch_does_not_overtake_a_failed_first_one() {
+    let text = "title = 'KAFKA-14359'\n[[client]]\nkind = 'idempotent'\nops = ['send p0']\n\
+                [[client]]\nkind = 'idempotent'\npipeline = true\n\
+                ops = ['sleep 100', 'send p0', 'send p0']\n[search]\nkinds = ['storage']";
+    let report = exhaust(&Search::new(text, Bounds::default()).unwrap(), 1);
+    assert!(report.is_complete && report.counterexample.is_none(), "{report:?}");
 }

@@ -78,5 +78,7 @@ impl World {
             env.trace.line(env.now_us, "world", &text);
         }
         self.permanent_fault = Some(text);
+        // Otherwise it could take the place of a broker that is down, at an address that is too.
+        self.kill_replaced();
     }
 }

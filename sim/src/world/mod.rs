@@ -22,6 +22,7 @@ pub(crate) mod manual;
 mod plan;
 mod power_loss;
 mod progress;
+mod replacement;
 mod scripted;
 mod shadow_damage;
 mod shadow_recovery;
@@ -37,6 +38,7 @@ pub use self::plan::removals::PlanRemovals;
 use self::plan::restart_config::{of_broker, restart_overrides};
 pub use self::plan::size::{Seed, WorldOverrides, WorldSize};
 pub use self::plan::{BrokerPlan, Plan, SWEEP_MS, base_properties, broker_config};
+use self::replacement::Replacement;
 use self::steady_state::SteadyStateChecks;
 pub(crate) use self::stepper::CrashPoint;
 use crate::choices::{ChoiceSource, Choices, FaultProfile, Label};
@@ -115,6 +117,7 @@ pub struct RunOutcome {
 pub struct World {
     env: Env,
     brokers: Vec<Broker>,
+    replacement: Replacement,
     /// Client 0 is the auditor.
     clients: Vec<Client>,
     phase: RunPhase,
@@ -179,6 +182,7 @@ impl World {
             brokers.push(broker.with_restart_group_size(later).with_restart_overrides(overrides));
         }
         let cluster = plan.cluster(&config);
+        let replacement = Replacement::of(&plan)?;
         let steady_state = SteadyStateChecks::of(&plan.profile);
         let mut clients = vec![Client::Auditor(auditor)];
         clients.extend(plan.clients);
@@ -207,6 +211,7 @@ impl World {
         Ok(Self {
             env,
             brokers,
+            replacement,
             clients,
             phase: RunPhase::Create,
             phase_began_us: 0,
@@ -339,11 +344,27 @@ impl World {
 
     fn dispatch(&mut self, event: ScheduledEvent) {
         self.observe_points();
+        let is_for_replaced = self.is_for_replaced(&event);
+        if is_for_replaced {
+            self.swap_replaced();
+        }
+        let is_delivered = self.route(event);
+        if is_for_replaced {
+            self.swap_replaced();
+        }
+        if is_delivered {
+            self.apply_due_faults();
+        }
+    }
+
+    /// Returns `false` if the event is deferred or dropped.
+    fn route(&mut self, event: ScheduledEvent) -> bool {
         if let Some(until_us) = self.deferred_until(&event) {
-            return self.env.queue.push(until_us, event);
+            self.env.queue.push(until_us, event);
+            return false;
         }
         if self.targets_stopped_broker(&event) {
-            return;
+            return false;
         }
         let env = &mut self.env;
         match event {
@@ -406,7 +427,7 @@ impl World {
             }
             ScheduledEvent::ScriptedFault => env.scripted_faults.time(env.now_us),
         }
-        self.apply_due_faults();
+        true
     }
 
     fn apply_due_faults(&mut self) {
@@ -486,6 +507,7 @@ impl World {
     /// Enters the next phase if the current one is complete.
     fn advance(&mut self) {
         self.pace_faults();
+        self.replace_if_due();
         if self.phase == RunPhase::Work && self.follow_long_outage() {
             return;
         }
@@ -554,6 +576,8 @@ impl World {
     fn enter(&mut self, phase: RunPhase) {
         if phase == RunPhase::Over {
             self.env.note_checked(18);
+            // The checks that follow stop and start brokers, and expect no other process.
+            self.kill_replaced();
         }
         if phase == RunPhase::Over && marks::count(Mark::OwnRecordsTooLarge) > 0 {
             self.env.history.push(self.env.now_us, 0, Event::Overlarge);
@@ -608,6 +632,7 @@ impl World {
         for broker in &mut self.brokers {
             broker.heal(&mut self.env);
         }
+        self.heal_replaced();
         self.draw_permanent_fault(&profile);
         self.spread_power_loss();
         for client in &mut self.clients {

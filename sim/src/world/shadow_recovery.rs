@@ -130,7 +130,7 @@ pub(super) fn take_over(
 ) -> Vec<Event> {
     let config =
         BrokerConfig { node_id: 99, entropy: !config.entropy, ..without_retention(config) };
-    let mut shadow = ShadowNode::new(Node::in_bucket(config), SimDisk::default(), wall_ms);
+    let mut shadow = ShadowNode::in_bucket(config, wall_ms);
     shadow.bucket = bucket;
     shadow.start();
     shadow.read_all(parts)
@@ -168,7 +168,7 @@ fn collect_garbage(config: &BrokerConfig, bucket: SimBucket, wall_ms: i64) -> Si
         log_initial_task_delay_ms: 3_600_000,
         ..config.clone()
     };
-    let mut shadow = ShadowNode::new(Node::in_bucket(config), SimDisk::default(), wall_ms);
+    let mut shadow = ShadowNode::in_bucket(config, wall_ms);
     shadow.bucket = bucket;
     shadow.start();
     shadow.sleep(8_000 * lease_ms);
@@ -190,6 +190,11 @@ fn collect_garbage(config: &BrokerConfig, bucket: SimBucket, wall_ms: i64) -> Si
 }
 
 impl ShadowNode {
+    fn in_bucket(config: BrokerConfig, wall_ms: i64) -> Self {
+        let node = Node::in_bucket_with_locks(config, vec!["the shadow host".to_owned()]);
+        Self::new(node, SimDisk::default(), wall_ms)
+    }
+
     fn new(node: Node, disk: SimDisk, wall_ms: i64) -> Self {
         Self {
             node,

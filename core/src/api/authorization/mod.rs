@@ -23,8 +23,10 @@ use self::resources::PartiallyAuthorized;
 use super::context::RequestContext;
 use super::error_response::reject;
 use super::pending_authorization::PendingAuthorization;
+use super::produce::first_batches;
 use super::state::{ApiBroker, ApiState};
 use crate::access::{AclIndex, AclResource, Authorizer, Operation, RequestPrincipal, ResourceType};
+use crate::error::ErrorCode;
 use crate::io::{ConnId, Output};
 use crate::mark;
 use crate::metadata::MetadataImage;
@@ -134,11 +136,14 @@ pub(super) fn authorize(
     }
     let api = request.api_key();
     let requested = filter_response::requested_details(&request, version);
-    let PartiallyAuthorized { rest, rejected, is_silent } =
+    let PartiallyAuthorized { rest, rejected, is_silent, denied_batches } =
         resources::split(&permissions, &broker.meta, request, version);
     if rejected.is_some() || is_silent {
         mark!(RequestPartWithoutRight);
         permissions.log_denial(api);
+    }
+    if let Some(denied) = denied_batches {
+        first_batches::record_request(broker, &denied, ErrorCode::TopicAuthorizationFailed);
     }
     let Some(rest) = rest else {
         match rejected {

@@ -16,7 +16,7 @@ use crate::batch::ValidatedRecords;
 use crate::error::ErrorCode;
 use crate::metadata::MetadataImage;
 use crate::types::{TopicId, TopicName};
-use crate::wire::{self, Request, Response};
+use crate::wire::{self, ProduceRequest, Request, Response};
 
 /// A request, split into its authorized and unauthorized entries.
 #[derive(Debug)]
@@ -27,11 +27,13 @@ pub(super) struct PartiallyAuthorized {
     pub(super) rejected: Option<Response>,
     /// Whether entries were removed from a request that has no response (Produce with `acks=0`).
     pub(super) is_silent: bool,
+    /// The unauthorized part of a Produce request.
+    pub(super) denied_batches: Option<ProduceRequest>,
 }
 
 impl PartiallyAuthorized {
     const fn fully_authorized(request: Request) -> Self {
-        Self { rest: Some(request), rejected: None, is_silent: false }
+        Self { rest: Some(request), rejected: None, is_silent: false, denied_batches: None }
     }
 }
 
@@ -42,6 +44,7 @@ struct RequestSplitter<'a> {
     version: i16,
     rejected: Option<Response>,
     is_silent: bool,
+    denied_batches: Option<ProduceRequest>,
 }
 
 /// Removes and returns the items that match the predicate.
@@ -77,7 +80,14 @@ pub(super) fn split(
     request: Request,
     version: i16,
 ) -> PartiallyAuthorized {
-    let mut to = RequestSplitter { permissions, meta, version, rejected: None, is_silent: false };
+    let mut to = RequestSplitter {
+        permissions,
+        meta,
+        version,
+        rejected: None,
+        is_silent: false,
+        denied_batches: None,
+    };
     let group = |operation, name: &KafkaString| {
         !permissions.may(operation, AclResource::group(name.as_str()))
     };
@@ -129,11 +139,15 @@ fn name(text: &KafkaString) -> TopicName {
 
 impl RequestSplitter<'_> {
     fn finish(self, rest: Option<Request>) -> PartiallyAuthorized {
-        PartiallyAuthorized { rest, rejected: self.rejected, is_silent: self.is_silent }
+        let Self { rejected, is_silent, denied_batches, .. } = self;
+        PartiallyAuthorized { rest, rejected, is_silent, denied_batches }
     }
 
     /// Adds the error response for `part` to the errors collected so far.
     fn reject(&mut self, part: &Request, code: ErrorCode) {
+        if let (Request::Produce(produce), ErrorCode::TopicAuthorizationFailed) = (part, code) {
+            self.denied_batches = Some(produce.clone());
+        }
         let Some(response) = wire::error_response(part, self.version, code) else {
             self.is_silent = true;
             return;

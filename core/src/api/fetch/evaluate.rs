@@ -8,6 +8,7 @@ use kacrab_protocol::generated::fetch_response::{
     AbortedTransaction, EpochEndOffset, PartitionData,
 };
 
+use super::empty_batches::RecordSearch;
 use super::follower_state::ReadLimit;
 use super::partition_state::DelayedFetch;
 use super::partition_state::FetchPartitionStatus;
@@ -248,7 +249,7 @@ fn read_partition(
         let offset = part.offset;
         let read_request =
             ReadRequest { offset, bound, max_bytes, at_least_one, may_be_unread: true };
-        broker.store.read(id, read_request)
+        RecordSearch::start(&mut broker.store, id, read_request, &mut part.search)
     };
     match outcome {
         ReadOutcome::Ready(found) => {
@@ -362,15 +363,29 @@ pub(crate) fn on_read_done(
     mut fetch: DelayedFetch,
     topic: usize,
     partition: usize,
-    result: Result<ReadBatches, StorageError>,
+    mut result: Result<ReadBatches, StorageError>,
 ) {
-    fetch.pending_reads -= 1;
     let isolation = fetch.isolation;
     let part = &mut fetch.topics[topic].partitions[partition];
-    let data = core::mem::take(&mut part.data);
     // The log may have changed during the read. The aborted transactions of deleted records are
     // discarded, and without them the client would treat those records as committed.
     let is_leader = part.id.is_ok_and(|id| broker.partitions.contains_key(&id));
+    let mut search = part.search.take().expect("a pending read has a search");
+    if is_leader && let (Ok(id), Ok(found)) = (part.id, &mut result) {
+        let outcome = ReadOutcome::Ready(core::mem::take(found));
+        match search.advance(&mut broker.store, id, outcome) {
+            ReadOutcome::Ready(records) => *found = records,
+            ReadOutcome::Error(error) => result = Err(error),
+            ReadOutcome::Pending(read) => {
+                part.search = Some(search);
+                let reader = ReadTarget::Fetch { request: context.id, topic, partition };
+                broker.api.purgatory.reads.insert(read, reader);
+                return broker.api.purgatory.insert(context, DelayedRequest::Fetch(fetch));
+            }
+        }
+    }
+    fetch.pending_reads -= 1;
+    let data = core::mem::take(&mut part.data);
     match result {
         Ok(_) if !is_leader => {
             fail(part, data, ErrorCode::NotLeaderOrFollower);

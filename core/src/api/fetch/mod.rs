@@ -12,6 +12,7 @@
 //! broker requests the locations of the records from the leader ([`follower`], [`locate`]) and reads
 //! them from the bucket ([`object_reads`]).
 
+mod empty_batches;
 pub(super) mod evaluate;
 mod follower;
 pub(super) mod follower_events;
@@ -277,13 +278,13 @@ fn by_topic(
             .last_mut()
             .filter(|last| last.request_name == *request_name && last.topic_id == *topic_id);
         if let Some(topic) = same {
-            topic.partitions.push(prepare(topic.is_known, image, *index, cached));
+            topic.partitions.push(prepare(broker, topic.is_known, image, *index, cached));
             continue;
         }
         let name = known_name(broker, version >= TOPIC_ID_VERSION, request_name, *topic_id);
         image = name.as_ref().and_then(|name| broker.meta.topic(name.as_str()));
         topics.push(FetchTopicStatus {
-            partitions: alloc::vec![prepare(name.is_some(), image, *index, cached)],
+            partitions: alloc::vec![prepare(broker, name.is_some(), image, *index, cached)],
             is_known: name.is_some(),
             name: name.unwrap_or_else(|| request_name.clone()),
             request_name: request_name.clone(),
@@ -307,16 +308,22 @@ fn known_name(
 }
 
 fn prepare(
+    broker: &ApiBroker,
     is_named: bool,
     topic: Option<&TopicImage>,
     index: i32,
     requested: &CachedPartition,
 ) -> FetchPartitionStatus {
     let id = match topic {
-        // A session remembers a topic that has since been deleted, so its id is not reported as
-        // unknown.
-        None if is_named || requested.was_known => Err(ErrorCode::UnknownTopicOrPartition),
-        None => Err(ErrorCode::UnknownTopicId),
+        None if is_named => Err(ErrorCode::UnknownTopicOrPartition),
+        // A session remembers the name of a topic that has since been deleted.
+        None => Err(match &requested.known_name {
+            Some(name) if broker.meta.topic(name.as_str()).is_some() => {
+                ErrorCode::InconsistentTopicId
+            }
+            Some(_) => ErrorCode::UnknownTopicOrPartition,
+            None => ErrorCode::UnknownTopicId,
+        }),
         Some(topic) => topic.partition_id(index).ok_or(ErrorCode::UnknownTopicOrPartition),
     };
     FetchPartitionStatus {
@@ -329,6 +336,7 @@ fn prepare(
         max_bytes: requested.max_bytes,
         data: PartitionData::default(),
         batches: ReadBatches::default(),
+        search: None,
         file_region: None,
         bytes: 0,
         respond_now: false,

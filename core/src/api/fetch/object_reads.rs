@@ -11,6 +11,7 @@ use kacrab_protocol::generated::fetch_response::{
 };
 use verdict_collections::ChunkSet;
 
+use super::empty_batches::{self, FilteredBatches};
 use super::follower_state::{FetchPart, ObjectRead, ReadLimit, SegmentScan};
 use super::partition_state::{DelayedFetch, FetchPartitionStatus, empty_partition_data};
 use crate::api::state::ApiBroker;
@@ -21,7 +22,7 @@ use crate::cluster::follower_protocol::{
 use crate::error::ErrorCode;
 use crate::io::{FileOp, FilePath, Output, RequestId, Ticket};
 use crate::mark;
-use crate::store::{ReadBatches, RemoteIndex};
+use crate::store::{ReadBatches, ReadRequest, RemoteIndex};
 use crate::types::{IsolationLevel, Offset};
 
 /// The maximum number of objects that one Fetch reads.
@@ -196,10 +197,7 @@ pub(super) fn complete(
                 }
                 Some(ScanStep::Found(bytes)) => {
                     broker.api.followers.positions.remember(&scan);
-                    if !bytes.is_empty() {
-                        (part.batches.parts, part.batches.end) = (alloc::vec![bytes], scan.next);
-                    }
-                    Some(())
+                    without_empty_batches(part, &bytes).map(|found| part.batches = found)
                 }
                 None => None,
             }
@@ -210,6 +208,16 @@ pub(super) fn complete(
         fail(part, ErrorCode::NotLeaderOrFollower);
     }
     true
+}
+
+/// Returns the batches for the response, or `None` if they are all empty and the leader has to read
+/// on.
+fn without_empty_batches(part: &FetchPartitionStatus, bytes: &Bytes) -> Option<ReadBatches> {
+    let end = part.data.high_watermark;
+    match empty_batches::split(bytes, ReadRequest::all(part.offset, end, u32::MAX)) {
+        FilteredBatches::Records(records) => Some(records),
+        FilteredBatches::Empty(last) => (bytes.is_empty() || last.end >= end).then_some(last),
+    }
 }
 
 fn located(part: &FetchPartitionStatus) -> Option<&LocatedRecords> {

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use kacrab_protocol::generated::fetch_response::PartitionData;
 
+use super::empty_batches::RecordSearch;
 use super::follower_state::FollowedPartition;
 use crate::broker::BrokerTimerQueue;
 use crate::cluster::NodeId;
@@ -65,6 +66,8 @@ pub(super) struct FetchPartitionStatus {
     pub(super) max_bytes: i32,
     pub(super) data: PartitionData,
     pub(super) batches: ReadBatches,
+    /// Set while a file read is in flight.
+    pub(super) search: Option<Box<RecordSearch>>,
     /// The file region of the records that were not read into memory. Set just before the response
     /// is sent.
     pub(super) file_region: Option<FileRegion>,

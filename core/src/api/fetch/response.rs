@@ -23,6 +23,7 @@ use crate::cluster::{NodeId, PartitionLeader};
 use crate::error::ErrorCode;
 use crate::io::RequestId;
 use crate::partition::Partition;
+use crate::types::TopicName;
 use crate::wire::{FetchResponse, Response};
 
 /// The first Fetch version whose response can carry a diverging epoch.
@@ -172,12 +173,15 @@ fn set_current_leader(
     Some(leader_id)
 }
 
-fn summarize(part: &FetchPartitionStatus) -> PartitionResponseSummary {
+fn summarize<'a>(
+    name: Option<&'a TopicName>,
+    part: &FetchPartitionStatus,
+) -> PartitionResponseSummary<'a> {
     PartitionResponseSummary {
         has_records: part.batches.bytes() > 0,
         failed: part.data.error_code != 0,
         redirects: part.data.diverging_epoch.epoch >= 0 || part.preferred_replica.is_some(),
-        is_known: part.data.error_code != ErrorCode::UnknownTopicId.code(),
+        name,
         high_watermark: part.data.high_watermark,
         log_start: part.data.log_start_offset,
         idle_as: None,
@@ -217,7 +221,7 @@ fn create_session(broker: &mut ApiBroker, version: i16, fetch: &DelayedFetch) ->
                 part.last_fetched_epoch,
                 part.max_bytes,
             );
-            (key(topic, part), cached, summarize(part))
+            (key(topic, part), cached, summarize(topic.is_known.then_some(&topic.name), part))
         })
     });
     let by_id = version >= TOPIC_ID_VERSION;
@@ -230,10 +234,11 @@ fn retain_changed(broker: &mut ApiBroker, session: i32, fetch: &mut DelayedFetch
     let partitions = &broker.partitions;
     for topic in &mut fetch.topics {
         let mut key = (topic.request_name.clone(), topic.topic_id, 0);
+        let name = topic.is_known.then_some(&topic.name);
         topic.partitions.retain(|part| {
             key.2 = part.index;
             let idle_as = part.id.ok().filter(|id| is_read_to_end(part, || partitions.get(id)));
-            let summary = PartitionResponseSummary { idle_as, ..summarize(part) };
+            let summary = PartitionResponseSummary { idle_as, ..summarize(name, part) };
             sessions.record_response(session, &key, &summary)
         });
     }

@@ -52,8 +52,8 @@ pub(super) struct CachedPartition {
     pub(super) leader_epoch: i32,
     pub(super) last_fetched_epoch: i32,
     pub(super) max_bytes: i32,
-    /// Whether the topic id was known in an earlier response.
-    pub(super) was_known: bool,
+    /// The name of the topic, if it was known in an earlier response.
+    pub(super) known_name: Option<TopicName>,
     high_watermark: Offset,
     log_start: Offset,
 }
@@ -70,7 +70,7 @@ impl CachedPartition {
             leader_epoch,
             last_fetched_epoch,
             max_bytes,
-            was_known: false,
+            known_name: None,
             high_watermark: -1,
             log_start: -1,
         }
@@ -79,12 +79,13 @@ impl CachedPartition {
 
 /// The fields of a partition response that decide whether an incremental response includes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PartitionResponseSummary {
+pub(super) struct PartitionResponseSummary<'a> {
     pub(super) has_records: bool,
     pub(super) failed: bool,
     /// Whether the response has a diverging epoch or a preferred read replica.
     pub(super) redirects: bool,
-    pub(super) is_known: bool,
+    /// The name of the topic, unless its id is unknown.
+    pub(super) name: Option<&'a TopicName>,
     pub(super) high_watermark: Offset,
     pub(super) log_start: Offset,
     /// The partition, if the client has read all of it.
@@ -165,12 +166,14 @@ impl FetchSessionCache {
 
     /// Creates a session from a full fetch and its response. Returns the session id, or 0 if the
     /// session cannot be cached.
-    pub(super) fn create(
+    pub(super) fn create<'a>(
         &mut self,
         now_ms: u64,
         limits: FetchSessionLimits,
         by_id: bool,
-        partitions: impl Iterator<Item = (FetchPartitionKey, CachedPartition, PartitionResponseSummary)>,
+        partitions: impl Iterator<
+            Item = (FetchPartitionKey, CachedPartition, PartitionResponseSummary<'a>),
+        >,
     ) -> i32 {
         let mut session = FetchSession {
             epoch: 1,
@@ -360,7 +363,7 @@ impl FetchSessionCache {
         &mut self,
         id: i32,
         key: &FetchPartitionKey,
-        response: &PartitionResponseSummary,
+        response: &PartitionResponseSummary<'_>,
     ) -> bool {
         let Some(session) = self.sessions.get_mut(&id) else { return true };
         let Some(position) = session.positions.get_mut(key) else { return true };
@@ -438,8 +441,9 @@ impl FetchSession {
         if let Some(position) = self.positions.get(&key)
             && let Some((_, old)) = self.partitions.get_mut(position)
         {
-            let CachedPartition { high_watermark, log_start, was_known, .. } = *old;
-            *old = CachedPartition { high_watermark, log_start, was_known, ..cached };
+            let CachedPartition { high_watermark, log_start, .. } = *old;
+            let known_name = old.known_name.take();
+            *old = CachedPartition { high_watermark, log_start, known_name, ..cached };
             return;
         }
         self.positions.insert(key.clone(), self.next_position);
@@ -451,13 +455,15 @@ impl FetchSession {
 impl CachedPartition {
     /// Updates the cached offsets and returns whether the response must be sent
     /// (`CachedPartition.maybeUpdateResponseData`).
-    fn update_from_response(&mut self, response: &PartitionResponseSummary) -> bool {
+    fn update_from_response(&mut self, response: &PartitionResponseSummary<'_>) -> bool {
         let moved =
             self.high_watermark != response.high_watermark || self.log_start != response.log_start;
         // Reset after an error, so that the partition is included again once it recovers.
         self.high_watermark = if response.failed { -1 } else { response.high_watermark };
         self.log_start = response.log_start;
-        self.was_known |= response.is_known;
+        if self.known_name.is_none() {
+            self.known_name = response.name.cloned();
+        }
         moved || response.has_records || response.failed || response.redirects
     }
 }
@@ -479,12 +485,12 @@ mod tests {
         (TopicName::from("t"), TopicId::default(), index)
     }
 
-    fn summary(high_watermark: Offset) -> PartitionResponseSummary {
+    fn summary(high_watermark: Offset) -> PartitionResponseSummary<'static> {
         PartitionResponseSummary {
             has_records: false,
             failed: false,
             redirects: false,
-            is_known: true,
+            name: None,
             high_watermark,
             log_start: 0,
             idle_as: None,

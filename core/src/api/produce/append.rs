@@ -1,5 +1,7 @@
 //! Appends the batches of a Produce request after verification.
 
+use super::expected_batches::ProducedBatch;
+use super::first_batches;
 use super::partition_state::{AppendedBatch, DelayedProduce, ProducePartitionStatus};
 use super::result::ProducePartitionResult;
 use crate::api::context::RequestContext;
@@ -43,7 +45,7 @@ pub(super) fn append_all(
                 "Too much data is waiting to be uploaded to the bucket.",
             ))
         } else {
-            append_partition(broker, context.id, index, part, &mut copies)
+            append_partition(broker, context, index, part, &mut copies)
         };
         if let Some(id) = part.id {
             if let Some(previous) = counted_topic.replace(id.topic_id)
@@ -57,6 +59,7 @@ pub(super) fn append_all(
             Ok(appended) => produce.parts[index].appended = Some(appended),
             Err(result) => {
                 produce.set_result(index, result);
+                first_batches::record_result(broker, &mut produce.parts[index]);
                 wait_for_addition(broker, context.id, produce, index);
             }
         }
@@ -130,7 +133,7 @@ fn count_traffic(
 
 fn append_partition(
     broker: &mut ApiBroker,
-    request: RequestId,
+    context: &RequestContext,
     index: usize,
     part: &ProducePartitionStatus,
     copies: &mut CopyBuffer,
@@ -148,6 +151,8 @@ fn append_partition(
         }
         _ => return Err(ProducePartitionResult::code(ErrorCode::UnknownServerError)),
     };
+    let produced = ProducedBatch { header: batch.header(), name: &part.topic, id: partition };
+    first_batches::check(broker, context, produced)?;
     let recompressed = part.recompressed.as_deref();
     let appended = match broker.append_produced(
         partition,
@@ -163,7 +168,8 @@ fn append_partition(
             return Err(ProducePartitionResult::rejected(&rejected, log_start));
         }
     };
-    broker.turns.when_persisted(OnPersisted::Part { request, part: index, partition });
+    first_batches::on_appended(broker, produced);
+    broker.turns.when_persisted(OnPersisted::Part { request: context.id, part: index, partition });
     broker.split_large_turn();
     Ok(appended)
 }

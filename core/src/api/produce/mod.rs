@@ -5,12 +5,15 @@
 //! sets, the transaction (KIP-890), acks, and finally each partition's own rules.
 
 mod append;
+pub(super) mod expected_batches;
+pub(super) mod first_batches;
 mod ordering;
 pub(super) mod partition_state;
 mod response;
 mod result;
 mod verify;
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use self::partition_state::DelayedProduce;
@@ -84,11 +87,13 @@ fn prepare(
         let is_named = !by_id || known.is_some();
         let response_name = known.map_or(topic.name, |known| known.name.clone());
         topics.push((response_name.clone(), topic.topic_id, topic.partitions.len()));
+        let topic_id = known.map_or(topic.topic_id, |known| known.id);
         for (index, set) in topic.partitions {
             let partition = known.and_then(|known| known.partition_id(index));
             let part = parts.push_mut(ProducePartitionStatus {
                 index,
                 topic: response_name.clone(),
+                topic_id,
                 id: partition,
                 batch: None,
                 recompressed: None,
@@ -96,16 +101,19 @@ fn prepare(
                 verifying: false,
                 appended: None,
                 result: None,
+                unused_header: None,
+                is_error_recorded: false,
             });
-            match (is_named, partition) {
-                (false, _) => {
-                    part.result = Some(ProducePartitionResult::code(ErrorCode::UnknownTopicId));
-                }
-                (true, None) => {
-                    part.result =
-                        Some(ProducePartitionResult::code(ErrorCode::UnknownTopicOrPartition));
-                }
-                (true, Some(_)) => apply_validation_result(part, set),
+            if partition.is_some() {
+                apply_validation_result(part, set);
+            } else {
+                let code = if is_named {
+                    ErrorCode::UnknownTopicOrPartition
+                } else {
+                    ErrorCode::UnknownTopicId
+                };
+                part.result = Some(ProducePartitionResult::code(code));
+                part.unused_header = set.header().copied().map(Box::new);
             }
         }
     }
@@ -135,6 +143,7 @@ fn apply_validation_result(part: &mut ProducePartitionStatus, set: ValidatedReco
         }
         ValidatedRecords::Fault(error) if error.scope() == BatchErrorScope::Shape => {
             part.result = Some(ProducePartitionResult::invalid_batch(&error));
+            part.unused_header = error.header.map(Box::new);
         }
         ValidatedRecords::Fault(error) => part.batch = Some(Err(error)),
     }
@@ -298,12 +307,31 @@ pub(super) fn on_timeout(
     respond_or_wait(broker, context, produce);
 }
 
+/// Records an append that was rolled back. Other partitions of its request may still be pending.
+pub(super) fn on_append_failed(
+    broker: &mut ApiBroker,
+    id: RequestId,
+    part: usize,
+    code: ErrorCode,
+) {
+    let Some(DelayedRequest::Produce(produce)) = broker.api.purgatory.get_mut(id) else { return };
+    let Some(part) = produce.parts.get_mut(part).filter(|it| it.result.is_none()) else { return };
+    part.is_error_recorded = true;
+    let part = part.clone();
+    if let Some(batch) = part.produced() {
+        first_batches::record(broker, batch, code);
+    }
+}
+
 /// Responds if every partition has a result, and otherwise parks the request.
 pub(super) fn respond_or_wait(
     broker: &mut ApiBroker,
     context: RequestContext,
-    produce: DelayedProduce,
+    mut produce: DelayedProduce,
 ) {
+    for part in &mut produce.parts {
+        first_batches::record_result(broker, part);
+    }
     if produce.pending > 0 {
         return broker.api.purgatory.insert(context, DelayedRequest::Produce(produce));
     }

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use super::expected_batches::ProducedBatch;
 use super::result::ProducePartitionResult;
 use crate::batch::{BatchError, BatchHeader, CheckedBatch};
 use crate::broker::OpenPartitions;
@@ -41,6 +42,8 @@ pub(crate) struct DelayedProduce {
 pub(super) struct ProducePartitionStatus {
     pub(super) index: i32,
     pub(super) topic: TopicName,
+    /// Zero if the request has an unknown topic name.
+    pub(super) topic_id: TopicId,
     pub(super) id: Option<PartitionId>,
     pub(super) batch: Option<Result<CheckedBatch, BatchError>>,
     /// The batch with the codec of its topic, if the driver has recompressed it.
@@ -51,6 +54,10 @@ pub(super) struct ProducePartitionStatus {
     /// The append result to return once it is persisted.
     pub(super) appended: Option<AppendedBatch>,
     pub(super) result: Option<ProducePartitionResult>,
+    /// The header of a batch that was rejected on arrival, and so is not in `batch`.
+    pub(super) unused_header: Option<Box<BatchHeader>>,
+    /// Whether [`first_batches`](super::first_batches) knows about the error in `result`.
+    pub(super) is_error_recorded: bool,
 }
 
 /// What the response needs to know about an append.
@@ -80,6 +87,13 @@ impl ProducePartitionStatus {
             Ok(batch) => Some(batch.header()),
             Err(error) => error.header.as_ref(),
         }
+    }
+
+    /// Returns the batch and its destination, unless its header is unreadable.
+    pub(super) fn produced(&self) -> Option<ProducedBatch<'_>> {
+        let header = self.header().or(self.unused_header.as_deref())?;
+        let id = PartitionId { topic_id: self.topic_id, partition: self.index };
+        Some(ProducedBatch { header, name: &self.topic, id })
     }
 }
 

@@ -29,6 +29,7 @@ pub(super) fn fail(
 ) {
     for part in &mut produce.parts {
         part.result = Some(ProducePartitionResult::message(code, alloc::format!("{code}")));
+        super::first_batches::record_result(broker, part);
     }
     respond(broker, context, produce);
 }

@@ -21,7 +21,7 @@ use crate::partition::VerificationRequirement;
 use crate::types::TopicPartition;
 
 /// The first Produce version that implicitly adds its partitions to the transaction.
-const IMPLICIT_ADD_VERSION: i16 = 12;
+pub(super) const IMPLICIT_ADD_VERSION: i16 = 12;
 /// The first version whose clients support `TRANSACTION_ABORTABLE`.
 const ABORTABLE_ERROR_VERSION: i16 = 11;
 

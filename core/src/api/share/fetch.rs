@@ -270,8 +270,12 @@ fn visit(
     }
     let Some(delivery) = &mut state.delivery else { return Ok(()) };
     if delivery.start() < log.log_start() {
-        delivery.truncate(log.log_start());
-        // Truncation stops at a record that needs a dead letter, whose write then resumes the fetch.
+        // Until a deletion is final, the next leader may still have the records.
+        if log.deleted_to() < log.log_start() {
+            mark!(ShareDeletionAwaited);
+        }
+        delivery.truncate(log.deleted_to());
+        // Truncation also stops at a record that needs a dead letter. Either write resumes the fetch.
         if delivery.start() >= log.log_start() {
             fetch.is_stale = true;
         }
@@ -398,7 +402,9 @@ fn log_batch(header: &BatchHeader, aborted: &[AbortedTxn]) -> LogBatch {
         txn.producer_id == header.producer_id
             && (txn.first_offset..txn.last_offset).contains(&header.base_offset)
     };
-    let is_hidden = header.is_transactional() && !header.is_control() && aborted.iter().any(is_in);
+    let is_aborted = header.is_transactional() && !header.is_control() && aborted.iter().any(is_in);
+    // As in a Fetch, consumers do not receive the batches that compaction has emptied.
+    let is_hidden = is_aborted || header.record_count == 0;
     LogBatch { offsets: header.base_offset..header.last_offset() + 1, is_hidden }
 }
 

@@ -51,6 +51,8 @@ struct JournalEnd {
     listing: JournalListing,
     /// The last object, if the incarnation is live and that object follows a missing one.
     after_gap: Option<u64>,
+    /// Whether the listing [cannot have missed a checkpoint](JournalListing).
+    is_confirmed: bool,
 }
 
 /// The journals that are needed to rebuild all logs.
@@ -113,7 +115,9 @@ impl JournalCut {
                 listed.iter().filter_map(|key| key.split_once("/journal/")?.1.parse().ok());
             let after_gap =
                 numbers.max().filter(|last| *last > listing.end && state.is_live(incarnation));
-            journals.insert(incarnation, JournalEnd { listing, after_gap });
+            // An incarnation that has ended writes no further checkpoint.
+            let is_confirmed = !state.is_live(incarnation);
+            journals.insert(incarnation, JournalEnd { listing, after_gap, is_confirmed });
         }
         Ok(Self { journals })
     }
@@ -149,10 +153,11 @@ impl JournalCut {
         let checks_max = lease_ms * 4 / 3 / GAP_CHECK_INTERVAL_MS;
         loop {
             let mut cut = Self::list(bucket, state)?;
+            cut.confirm_listings(bucket)?;
             if get(bucket, &keys::metadata(state.next()))?.is_some() {
                 return Ok(None);
             }
-            for (incarnation, JournalEnd { listing, after_gap }) in &mut cut.journals {
+            for (incarnation, JournalEnd { listing, after_gap, .. }) in &mut cut.journals {
                 let end = self.end(*incarnation);
                 if listing.is_checkpointed(end) {
                     return Ok(None);
@@ -162,14 +167,28 @@ impl JournalCut {
                 }
                 listing.end = end;
             }
-            cut.check_gaps(bucket)?;
-            // A PUT in flight leaves a gap only briefly.
+            // A PUT in flight leaves a gap or an empty journal only briefly.
             checks += 1;
-            if cut.gaps().next().is_none() || checks == checks_max {
-                return Ok(Some(cut));
+            if cut.journals.values().all(|it| it.is_confirmed) || checks == checks_max {
+                cut.check_gaps(bucket)?;
+                if cut.gaps().next().is_none() || checks == checks_max {
+                    return Ok(Some(cut));
+                }
             }
             writer.observer.sleep_ms(GAP_CHECK_INTERVAL_MS);
         }
+    }
+
+    fn confirm_listings(&mut self, bucket: &mut BucketIo<'_>) -> Result<(), BackupError> {
+        let unconfirmed = self.journals.iter_mut().filter(|(_, it)| !it.is_confirmed);
+        let unconfirmed: Vec<_> = unconfirmed.collect();
+        let bases =
+            unconfirmed.iter().map(|(of, it)| BucketOp::look_for(it.listing.base_key(**of)));
+        let outcomes = perform_all(bucket, bases)?;
+        for ((_, journal), outcome) in unconfirmed.into_iter().zip(outcomes) {
+            journal.is_confirmed = outcome != BucketOutcome::Absent;
+        }
+        Ok(())
     }
 
     /// Returns each incarnation with a gap, and the number of its last object.
@@ -196,11 +215,16 @@ impl JournalCut {
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
-        let warning = |(incarnation, _)| {
+        let warning = |incarnation| {
             let key = keys::journal(incarnation, self.end(incarnation));
             format!("{key} is missing, as after a crash; the journal was copied up to that object")
         };
-        self.gaps().map(warning).collect()
+        let is_incomplete = |it: &JournalEnd| it.after_gap.is_some() || !it.is_confirmed;
+        self.journals
+            .iter()
+            .filter(|(_, it)| is_incomplete(it))
+            .map(|(of, _)| warning(*of))
+            .collect()
     }
 
     /// Returns the first object number of a journal that is not part of the cut.

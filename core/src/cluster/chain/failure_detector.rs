@@ -6,7 +6,8 @@
 //! the broker writes afterwards is committed.
 //!
 //! Objects covered by a checkpoint are deleted, so a detector that was paused may write its seal at
-//! such a number. It therefore checks for a newer checkpoint before it treats a seal as valid.
+//! such a number. It therefore checks for a newer checkpoint before it treats a seal as valid,
+//! and confirms that the LIST [cannot have missed one](JournalListing).
 //!
 //! A missing object is the end of the journal only if no later object shows that it was committed.
 //! Otherwise it is lost, and the seal goes after it.
@@ -51,6 +52,8 @@ enum DetectorStep {
     Sealing(ConditionalPut),
     /// Check whether a newer checkpoint covers the seal's number, which makes the seal invalid.
     ValidatingSeal,
+    /// Check that the object with this key has outlasted the LIST that found no newer checkpoint.
+    ConfirmingListing(String),
     /// The seal is invalid, so delete it.
     DeletingSeal,
     /// The seal is valid and the incarnation has ended.
@@ -82,6 +85,8 @@ pub(crate) struct FailureDetector {
     grace_until: Timestamp,
     step: DetectorStep,
     is_waiting: bool,
+    /// The start time of the last operation, unless the monotonic clock may have stopped since.
+    sent_at: Option<Timestamp>,
     next_at: Timestamp,
     backoff: Backoff,
 }
@@ -103,6 +108,7 @@ impl FailureDetector {
             grace_until: Timestamp::default(),
             step: DetectorStep::Listing,
             is_waiting: false,
+            sent_at: None,
             next_at: Timestamp::default(),
             backoff: Backoff::default(),
         }
@@ -140,12 +146,14 @@ impl FailureDetector {
                 BucketOp::Get { key: keys::journal(self.incarnation, self.end - 1) }
             }
             DetectorStep::Sealing(seal) => seal.op(),
+            DetectorStep::ConfirmingListing(key) => BucketOp::look_for(key.clone()),
             DetectorStep::DeletingSeal => {
                 BucketOp::Delete { key: keys::journal(self.incarnation, self.end) }
             }
             DetectorStep::Sealed => return None,
         };
         self.is_waiting = true;
+        self.sent_at = Some(now);
         Some(op)
     }
 
@@ -222,20 +230,51 @@ impl FailureDetector {
             }
             (DetectorStep::CheckingLastObject, _) => self.seal(writer),
             (DetectorStep::ValidatingSeal, BucketOutcome::Keys(listed)) => {
-                let found = JournalListing::parse(self.incarnation, &listed);
-                if !found.is_checkpointed(self.end) {
-                    self.step = DetectorStep::Sealed;
-                    return Some(self.end);
-                }
-                mark!(SealOnDeletedGround);
-                self.step = DetectorStep::DeletingSeal;
+                self.validate_seal(now, &JournalListing::parse(self.incarnation, &listed));
             }
+            (DetectorStep::ConfirmingListing(_), BucketOutcome::Absent) => self.validate_later(now),
+            (DetectorStep::ConfirmingListing(_), _) => self.step = DetectorStep::Sealed,
             _ => {
                 self.since = None;
                 self.step = DetectorStep::Listing;
             }
         }
-        None
+        matches!(self.step, DetectorStep::Sealed).then_some(self.end)
+    }
+
+    /// Notes that the operation in flight may have taken longer than the monotonic clock shows.
+    pub(crate) const fn on_clock_stopped(&mut self) {
+        self.sent_at = None;
+    }
+
+    fn validate_seal(&mut self, now: Timestamp, found: &JournalListing) {
+        let has_base = found.checkpoint.is_some() || self.end > 0;
+        if found.is_checkpointed(self.end) {
+            mark!(SealOnDeletedGround);
+            self.step = DetectorStep::DeletingSeal;
+        } else if self.timeout_ms == 0 {
+            // A dead process has not replaced its checkpoint during the LIST.
+            self.step = DetectorStep::Sealed;
+        } else if has_base && found.end > self.end {
+            self.step = DetectorStep::ConfirmingListing(found.base_key(self.incarnation));
+        } else if self.sent_at.is_some_and(|at| now.ms_since(at) < self.timeout_ms / 3) {
+            // A broker keeps a replaced checkpoint for half a lease, which is longer than this LIST
+            // took. The journal is therefore empty or damaged, and no object can confirm the LIST.
+            self.step = DetectorStep::Sealed;
+        } else {
+            self.validate_later(now);
+        }
+    }
+
+    /// Repeats the validation. The seal stays, because it may be valid.
+    fn validate_later(&mut self, now: Timestamp) {
+        mark!(SealUnconfirmed);
+        tracing::warn!(
+            seal = keys::journal(self.incarnation, self.end),
+            "cannot confirm a seal, because the LIST may have missed a checkpoint; listing again"
+        );
+        self.step = DetectorStep::ValidatingSeal;
+        self.next_at = now.after_ms(self.poll_interval_ms);
     }
 
     fn on_listed(&mut self, now: Timestamp, listed: &[String], writer: SealWriter) {
@@ -377,6 +416,48 @@ mod tests {
         write(&mut bucket, keys::journal(INCARNATION, 9));
         assert_eq!(watch(&mut detector, 3_300, 5_000, &mut bucket, |_, _| {}), None);
         assert_eq!(bucket.objects.len(), 2, "the invalid seal must be deleted");
+    }
+
+    /// Seals a journal, which has meanwhile been checkpointed beyond the seal. The LIST that
+    /// validates the seal takes a lease and returns only these keys.
+    fn stale_seal_is_accepted(listed: &[String], is_suspended: bool) -> bool {
+        let mut bucket = InMemoryBucket::default();
+        let mut detector = FailureDetector::new(INCARNATION, LEASE_MS);
+        let writer = SealWriter { incarnation: Incarnation(1), nonce: 1 };
+        write(&mut bucket, keys::journal(INCARNATION, 0));
+        let mut now = Timestamp(0);
+        while !matches!(detector.step, DetectorStep::ValidatingSeal) {
+            match detector.poll_op(now) {
+                Some(op) => _ = detector.on_result(now, writer, Ok(bucket.perform(op))),
+                None => now = now.after_ms(1),
+            }
+        }
+        detector.poll_op(now).unwrap();
+        bucket.objects.remove(&keys::journal(INCARNATION, 0));
+        write(&mut bucket, keys::checkpoint(INCARNATION, 9));
+        if is_suspended {
+            detector.on_clock_stopped();
+        } else {
+            now = now.after_ms(LEASE_MS);
+        }
+        let from = now.0 / 1_000;
+        detector.on_result(now, writer, Ok(BucketOutcome::Keys(listed.to_vec()))).is_some()
+            || watch(&mut detector, from, from + 1_000, &mut bucket, |_, _| {}).is_some()
+    }
+
+    #[test]
+    fn list_that_misses_every_checkpoint_does_not_validate_a_seal() {
+        assert!(!stale_seal_is_accepted(&[keys::journal(INCARNATION, 1)], false));
+    }
+
+    #[test]
+    fn list_during_which_the_clock_stopped_does_not_validate_a_seal() {
+        assert!(!stale_seal_is_accepted(&[keys::journal(INCARNATION, 1)], true));
+    }
+
+    #[test]
+    fn list_that_has_only_deleted_objects_does_not_validate_a_seal() {
+        assert!(!stale_seal_is_accepted(&[0, 1].map(|it| keys::journal(INCARNATION, it)), false));
     }
 
     #[test]

@@ -39,6 +39,8 @@ pub(crate) enum JournalReadTarget {
     /// A second LIST after a seal is found, to check that no newer checkpoint makes the seal
     /// invalid.
     ValidateSeal,
+    /// The object at which reading began, which must have outlasted that LIST.
+    Base,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -183,6 +185,9 @@ impl JournalReader {
             JournalReadTarget::List | JournalReadTarget::ValidateSeal => {
                 BucketOp::List { folder: keys::incarnation(self.incarnation) }
             }
+            JournalReadTarget::Base => {
+                BucketOp::look_for(keys::base(self.incarnation, self.checkpoints.last().copied()))
+            }
             JournalReadTarget::Checkpoint(number) => {
                 BucketOp::Get { key: keys::checkpoint(self.incarnation, number) }
             }
@@ -210,6 +215,15 @@ impl JournalReader {
             (JournalReadTarget::ValidateSeal, BucketOutcome::Keys(listed))
                 if !JournalListing::parse(self.incarnation, &listed).is_checkpointed(self.next) =>
             {
+                // A damaged journal may have lost that object.
+                let is_damaged = !self.bad_checkpoints.is_empty() || !self.gaps.is_empty();
+                self.step = if is_damaged {
+                    JournalReaderStep::Sealed
+                } else {
+                    JournalReaderStep::Request(JournalReadTarget::Base)
+                };
+            }
+            (JournalReadTarget::Base, BucketOutcome::Bytes(_)) => {
                 self.step = JournalReaderStep::Sealed;
             }
             (JournalReadTarget::AfterSeal(number), outcome) => {

@@ -1,6 +1,6 @@
 //! One pass over everything in a bucket that the cluster needs.
 
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
@@ -20,6 +20,9 @@ use crate::types::{PartitionId, TopicPartition};
 /// The node id and host with which a repair joins the cluster. No broker can advertise that host.
 pub(super) const REPAIR_NODE: NodeId = NodeId::MAX;
 pub(super) const REPAIR_HOST: &str = "verdict repair";
+
+/// The maximum number of times that a journal is listed.
+const LISTINGS_MAX: usize = 8;
 
 /// The metadata and logs of a bucket, and their damage.
 #[derive(Debug, Default)]
@@ -140,12 +143,35 @@ impl Inspection {
     }
 }
 
+/// Lists the objects of a live incarnation until the listing has a checkpoint or the first object.
+/// An outdated listing only causes another pass. A journal that is empty or has lost its checkpoint
+/// has neither in several listings.
+fn list_journal(
+    bucket: &mut BucketAccess<'_, '_>,
+    incarnation: Incarnation,
+) -> Result<Vec<String>, MaintenanceError> {
+    let mut listed = Vec::new();
+    let mut is_unchanged = true;
+    for attempt in 0..LISTINGS_MAX {
+        let previous =
+            core::mem::replace(&mut listed, bucket.list(&keys::incarnation(incarnation))?);
+        let base = JournalListing::parse(incarnation, &listed).base_key(incarnation);
+        if listed.contains(&base) {
+            return Ok(listed);
+        }
+        // A broker that keeps writing to a damaged journal only adds objects.
+        is_unchanged &=
+            attempt == 0 || previous.iter().all(|key| listed.binary_search(key).is_ok());
+    }
+    if is_unchanged { Ok(listed) } else { Err(MaintenanceError::KeepsChanging) }
+}
+
 /// Returns the first object number of a live incarnation's journal that may be uncommitted.
 fn journal_end(
     bucket: &mut BucketAccess<'_, '_>,
     incarnation: Incarnation,
 ) -> Result<u64, MaintenanceError> {
-    let listed = bucket.list(&keys::incarnation(incarnation))?;
+    let listed = list_journal(bucket, incarnation)?;
     let numbers = keys::journal_numbers(incarnation, &listed);
     let mut end = JournalListing::parse(incarnation, &listed).end;
     for &number in numbers.range(end..).rev() {

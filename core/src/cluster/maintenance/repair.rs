@@ -126,7 +126,11 @@ impl RepairPlan {
         let host = REPAIR_HOST.into();
         let listeners = String::new();
         let member = BrokerRegistration { id: REPAIR_NODE, host, port: 0, listeners };
-        entries.push(MetadataEntry::Join { member, properties: BrokerProperties::default() });
+        entries.push(MetadataEntry::Join {
+            member,
+            properties: BrokerProperties::default(),
+            process: Default::default(),
+        });
         self.append_metadata(incarnation.0, Incarnation(0), &entries);
         let mut encoder = CheckpointEncoder::new(inspection.state.format());
         let mut open = Vec::new();

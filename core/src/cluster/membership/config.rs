@@ -1,5 +1,6 @@
 //! The membership configuration, derived from the broker configuration.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -16,6 +17,8 @@ pub(crate) struct MembershipConfig {
     /// This broker's id and endpoints.
     pub(super) member: BrokerRegistration,
     pub(super) properties: BrokerProperties,
+    /// The names of the locks that this process holds for as long as it runs.
+    pub(super) locks: Vec<String>,
     /// The format of a new bucket, and the one to which an older bucket is upgraded.
     pub(super) format: Option<i16>,
     /// The lease duration. A broker that writes nothing for this long may be sealed.
@@ -38,7 +41,11 @@ pub(crate) struct MembershipConfig {
 }
 
 impl MembershipConfig {
-    pub(crate) fn new(config: &BrokerConfig, bootstrap_records: Vec<Bytes>) -> Self {
+    pub(crate) fn new(
+        config: &BrokerConfig,
+        bootstrap_records: Vec<Bytes>,
+        locks: Vec<String>,
+    ) -> Self {
         let lease_ms = config.verdict_lease_ms;
         Self {
             member: BrokerRegistration {
@@ -52,6 +59,7 @@ impl MembershipConfig {
                 lease_ms: Some(lease_ms),
                 rack: config.rack().map(Into::into),
             },
+            locks,
             format: config.verdict_bucket_format,
             lease_ms,
             linger_ms: config.verdict_bucket_linger_ms,

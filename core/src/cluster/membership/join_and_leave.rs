@@ -34,6 +34,8 @@ pub(super) enum MembershipPhase {
     ReadingMetadata,
     /// The bucket has no metadata, so the first object is being written.
     Bootstrapping,
+    /// Reading the entry with which the [previous incarnation](super::replacement) joined.
+    ReadingPredecessor(Incarnation),
     /// Sealing the previous incarnation.
     SealingPredecessor(Incarnation, FailureDetector),
     /// Writing the `Join` entry.
@@ -42,6 +44,8 @@ pub(super) enum MembershipPhase {
     Joined,
     /// Draining the journal and then sealing it.
     Leaving(Option<ConditionalPut>),
+    /// Another process has replaced this one, which does not join before this time.
+    Standby(Timestamp),
 }
 
 impl MembershipPhase {
@@ -93,7 +97,21 @@ impl Membership {
             MembershipPhase::SealingPredecessor(incarnation, _)
                 if !self.view.state.is_live(*incarnation) =>
             {
-                self.join_or_seal_predecessor();
+                if self.succession.is_replaced {
+                    self.stand_by(now);
+                } else {
+                    self.join_or_seal_predecessor();
+                }
+            }
+            MembershipPhase::Standby(until) if *until <= now => {
+                self.view.phase = MembershipPhase::ReadingMetadata;
+                self.advance(now);
+            }
+            MembershipPhase::Joined => {
+                self.leave_if_replaced();
+                if self.view.phase.is_leaving() {
+                    self.continue_leaving(now);
+                }
             }
             MembershipPhase::SealingPredecessor(_, detector) => {
                 if let Some(op) = detector.poll_op(now) {
@@ -121,46 +139,16 @@ impl Membership {
         };
     }
 
-    /// Joins, or first seals the previous incarnation. The seal is immediate if that process is
-    /// known to be dead.
-    fn join_or_seal_predecessor(&mut self) {
-        let own = &self.view.config.member;
-        let Some(previous) = self.view.state.members().get(&own.id) else {
-            self.out.metadata.submit(MetadataEntry::Join {
-                member: own.clone(),
-                properties: self.view.config.properties.clone(),
-            });
-            self.view.phase = MembershipPhase::Joining;
-            return;
-        };
-        // Two processes cannot listen on the same address.
-        let is_dead = !self.is_replaced && previous.registration == *own;
-        let incarnation = previous.incarnation;
-        let detector = if is_dead {
-            FailureDetector::for_dead_process(incarnation)
-        } else {
-            tracing::warn!(
-                node_id = own.id,
-                address = %alloc::format!("{}:{}", previous.registration.host, previous.registration.port),
-                "node.id is in use by another broker; waiting for its lease to expire"
-            );
-            FailureDetector::new(incarnation, self.view.leases.of(previous))
-        };
-        self.view.phase = MembershipPhase::SealingPredecessor(incarnation, detector);
-        self.out.ignore_results(|kind| matches!(kind, BucketOpKind::Predecessor));
-    }
-
     /// Records the seal of the previous incarnation and joins.
     pub(super) fn on_predecessor_sealed(&mut self, end: u64) {
         let MembershipPhase::SealingPredecessor(incarnation, _) = self.view.phase else {
             return impossible("no predecessor is being sealed");
         };
         self.out.metadata.submit(MetadataEntry::End { incarnation, end });
-        self.out.metadata.submit(MetadataEntry::Join {
-            member: self.view.config.member.clone(),
-            properties: self.view.config.properties.clone(),
-        });
-        self.view.phase = MembershipPhase::Joining;
+        // A replaced process first stands by, so that its successor can restart.
+        if !self.succession.is_replaced {
+            self.join(None);
+        }
     }
 
     /// Starts a new incarnation once the `Join` entry is written, unless another process joined
@@ -171,10 +159,12 @@ impl Membership {
             .map(|joined| joined.incarnation)
             .filter(|incarnation| Some(*incarnation) == self.joined_as)
         else {
-            self.is_replaced = joined.is_some();
             return self.join_or_seal_predecessor();
         };
         mark!(MemberJoined);
+        self.succession.first.get_or_insert(incarnation);
+        self.succession.own = Some(incarnation);
+        self.succession.is_replaced = false;
         self.view.phase = MembershipPhase::Joined;
         self.view.journal = Some(BucketJournal::new(now, incarnation, self.view.config.linger_ms));
         self.notify_all_leaders(now);
@@ -222,12 +212,12 @@ impl Membership {
         self.view.detectors.clear();
         self.out.ignore_results(|kind| matches!(kind, BucketOpKind::FailureDetector(_)));
         self.view.handover = Default::default();
-        if self.view.phase.is_leaving() {
+        if self.succession.is_replaced {
+            self.stand_by(self.now.at);
+        } else if self.view.phase.is_leaving() {
             // Do not retry the broker's own seal: the incarnation has ended either way.
             self.view.phase = MembershipPhase::Leaving(None);
         } else {
-            self.is_replaced = self.view.state.members().contains_key(&self.view.config.member.id)
-                && !self.view.state.is_live(incarnation);
             self.view.phase = MembershipPhase::ReadingMetadata;
         }
     }

@@ -7,6 +7,7 @@
 //! them is live, this broker assumes a long lease for it and relies only on a short one for itself.
 
 use super::Membership;
+use super::join_and_leave::MembershipPhase;
 use crate::cluster::BucketLag;
 use crate::cluster::chain::journal::BucketJournal;
 use crate::cluster::metadata::brokers_and_leaders::{ClusterMetadata, LiveBroker};
@@ -55,10 +56,17 @@ impl Membership {
         let before = core::mem::replace(&mut self.now, now);
         self.view.config.policy.now_ms = now.wall_ms;
         let by_wall_ms = u64::try_from(now.wall_ms.saturating_sub(before.wall_ms)).unwrap_or(0);
-        if by_wall_ms > now.at.ms_since(before.at) + self.view.leases.own_ms / 20
-            && let Some(journal) = &mut self.view.journal
-        {
+        if by_wall_ms <= now.at.ms_since(before.at) + self.view.leases.own_ms / 20 {
+            return;
+        }
+        if let Some(journal) = &mut self.view.journal {
             journal.invalidate_lease(now.at);
+        }
+        for detector in self.view.detectors.values_mut() {
+            detector.on_clock_stopped();
+        }
+        if let MembershipPhase::SealingPredecessor(_, detector) = &mut self.view.phase {
+            detector.on_clock_stopped();
         }
     }
 

@@ -93,6 +93,7 @@ impl Membership {
         if is_own && entries.iter().any(|entry| matches!(entry, MetadataEntry::Join { .. })) {
             self.joined_as = Some(Incarnation(self.view.state.next()));
         }
+        self.note_replacements(&entries);
         let outdated = if is_own { Vec::new() } else { self.withdraw_conflicting(&entries) };
         let members: Vec<_> = self.view.incarnations().collect();
         let is_urgent = is_own && entries.iter().any(MetadataEntry::is_urgent);

@@ -6,8 +6,8 @@
 //!    └── Confirmed, leadership, metadata ◄─────────────────┘ metadata, failure detectors, takeovers
 //! ```
 //!
-//! * A starting broker reads the metadata, seals its previous incarnation and joins. It then leads
-//!   the partitions that the metadata assigns to it.
+//! * A starting broker reads the metadata, [ends its previous incarnation](replacement) and joins.
+//!   It then leads the partitions that the metadata assigns to it.
 //! * A broker that is sealed loses all its partitions at once and rejoins as a new incarnation.
 //! * Responses based only on in-memory state are sent while the lease guarantees that this
 //!   incarnation has not been sealed ([`Membership::may_respond`]).
@@ -31,6 +31,7 @@ mod outbox;
 mod pause;
 pub(super) mod probe;
 mod reachability;
+mod replacement;
 mod view;
 
 use alloc::string::String;
@@ -52,6 +53,7 @@ use self::op_kind::{BucketOpKind, RetriedOpKind};
 use self::outbox::Outbox;
 use self::probe::ProbeCleanup;
 use self::reachability::Reachability;
+use self::replacement::Succession;
 use self::view::ClusterView;
 use crate::clean::{CleanerJob, CleanerJobResult};
 use crate::cluster::bucket::{BucketOp, BucketTicket};
@@ -141,8 +143,7 @@ pub(crate) struct Membership {
     retry_at: Timestamp,
     /// The time at which a broker that is shutting down begins to leave.
     leave_at: Option<Timestamp>,
-    /// Whether another process has joined with the same node id.
-    is_replaced: bool,
+    succession: Succession,
     out: Outbox,
 }
 
@@ -168,7 +169,7 @@ impl Membership {
             joins: JoinHistory::default(),
             retry_at: Timestamp::default(),
             leave_at: None,
-            is_replaced: false,
+            succession: Succession::default(),
             out: Outbox::new(),
             view: ClusterView::new(config),
         }
@@ -269,6 +270,11 @@ impl Membership {
     /// brokers.
     fn leave(&mut self) {
         self.leave_at = None;
+        // A broker that is asked to stop while it leaves for a successor does not become a standby.
+        self.succession.is_replaced = false;
+        if self.view.phase.is_leaving() {
+            return;
+        }
         self.out.metadata.retain(|entry| !matches!(entry, MetadataEntry::Join { .. }));
         self.retry_at = Timestamp::default();
         if let MembershipPhase::Probing(probe) = &self.view.phase {

@@ -32,6 +32,8 @@ pub(super) enum RetriedOpKind {
     ProbePastEnd(u64),
     /// A read of the copy of this metadata object.
     CheckCopy(u64, Bytes),
+    /// A read of the metadata object in which the previous incarnation joined.
+    ReadPredecessor,
     WriteCopy,
     WriteSnapshot,
     /// A LIST that finds the snapshots to delete.
@@ -56,6 +58,7 @@ impl RetriedOpKind {
                 | Self::Prefetch(_)
                 | Self::ProbePastEnd(_)
                 | Self::CheckCopy(..)
+                | Self::ReadPredecessor
                 | Self::WriteCopy
                 | Self::WriteSnapshot
                 | Self::ListSnapshots

@@ -113,6 +113,7 @@ impl Membership {
                 Some(self.retry_at).filter(|at| *at < Timestamp(u64::MAX))
             }
             MembershipPhase::SealingPredecessor(_, detector) => detector.next_timeout(),
+            MembershipPhase::Standby(until) => Some(*until),
             _ => None,
         };
         let is_probing = self.view.phase.is_probing();
@@ -235,6 +236,7 @@ impl Membership {
             RetriedOpKind::CheckCopy(number, bytes) => {
                 self.integrity.on_copy_checked(number, bytes, outcome, &mut self.out);
             }
+            RetriedOpKind::ReadPredecessor => self.on_predecessor_read(outcome),
             RetriedOpKind::WriteCopy => self.integrity.on_copy_written(),
             RetriedOpKind::WriteSnapshot => {
                 self.out.retries.push(RetriedOpKind::ListSnapshots, snapshot::list());

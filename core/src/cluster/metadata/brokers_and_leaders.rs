@@ -232,7 +232,7 @@ impl ClusterMetadata {
                 }
                 MetadataEntry::PauseJournals { .. } => {}
                 MetadataEntry::Bootstrap { format } => return Err(UnsupportedBucketFormat(format)),
-                MetadataEntry::Join { member, properties } => {
+                MetadataEntry::Join { member, properties, .. } => {
                     self.join(member, properties, &mut deltas);
                 }
                 MetadataEntry::End { incarnation, end } => self.end(incarnation, end, &mut deltas),

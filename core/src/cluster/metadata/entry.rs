@@ -57,13 +57,47 @@ impl BrokerProperties {
     }
 }
 
+/// What a `Join` entry says about the process that wrote it. It is not part of the cluster's state,
+/// and releases up to a7595ec9 neither write nor read it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct JoiningProcess {
+    /// The names of locks that the process holds for as long as it runs.
+    pub(crate) locks: Vec<String>,
+    /// The live incarnation with the same node id that is asked to leave. The entry then has no
+    /// other effect.
+    pub(crate) replaces: Option<Incarnation>,
+    /// The first incarnation of the process, if it has joined before.
+    pub(crate) first: Option<Incarnation>,
+}
+
+impl JoiningProcess {
+    fn encode(&self, out: &mut BytesMut) {
+        put_compact_length(out, self.locks.len());
+        for lock in &self.locks {
+            put_compact_string(out, lock);
+        }
+        for incarnation in [self.replaces, self.first] {
+            out.put_u64(incarnation.map_or(u64::MAX, |it| it.0));
+        }
+    }
+
+    fn decode(reader: &mut RecordReader<'_>) -> Result<Self, RecordDecodeError> {
+        let incarnation = |number: i64| u64::try_from(number).ok().map(Incarnation);
+        Ok(Self {
+            locks: reader.compact_array(|reader| reader.compact_string().map(String::from))?,
+            replaces: incarnation(reader.i64()?),
+            first: incarnation(reader.i64()?),
+        })
+    }
+}
+
 /// An entry of the metadata chain. "The writer" is the incarnation that wrote the enclosing object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MetadataEntry {
     /// Sets the format of the bucket. The first entry of the chain is always of this kind.
     Bootstrap { format: i16 },
     /// A broker joins as a new incarnation, which is identified by the number of this object.
-    Join { member: BrokerRegistration, properties: BrokerProperties },
+    Join { member: BrokerRegistration, properties: BrokerProperties, process: JoiningProcess },
     /// An incarnation was sealed. Its journal objects from `end` on were never committed.
     End { incarnation: Incarnation, end: u64 },
     /// The writer hands over these partitions. Its changes to them are in journal objects below
@@ -121,12 +155,13 @@ impl MetadataEntry {
     fn encode_fields(&self, out: &mut BytesMut) {
         match self {
             Self::Bootstrap { format } => out.put_i16(*format),
-            Self::Join { member, properties } => {
+            Self::Join { member, properties, process } => {
                 out.put_i32(member.id);
                 put_compact_string(out, &member.host);
                 out.put_i32(member.port);
                 put_compact_string(out, &member.listeners);
                 properties.encode(out);
+                process.encode(out);
             }
             Self::End { incarnation, end } => {
                 out.put_u64(incarnation.0);
@@ -188,6 +223,11 @@ impl MetadataEntry {
                     BrokerProperties::default()
                 } else {
                     BrokerProperties::decode(reader)?
+                },
+                process: if reader.is_empty() {
+                    JoiningProcess::default()
+                } else {
+                    JoiningProcess::decode(reader)?
                 },
             },
             3 => Self::End { incarnation: Incarnation(u64(reader)?), end: u64(reader)? },
@@ -268,6 +308,11 @@ mod tests {
                     format_max: FORMAT,
                     lease_ms: Some(900),
                     rack: Some("a".into()),
+                },
+                process: JoiningProcess {
+                    locks: alloc::vec!["l".into()],
+                    replaces: Some(Incarnation(3)),
+                    first: None,
                 },
             },
             MetadataEntry::End { incarnation: Incarnation(4), end: 17 },

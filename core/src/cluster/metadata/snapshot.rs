@@ -246,6 +246,7 @@ mod tests {
 
     fn state(partitions: i32) -> ClusterMetadata {
         let join = |id| MetadataEntry::Join {
+            process: Default::default(),
             member: BrokerRegistration { id, host: "b".into(), port: 1, listeners: "l".into() },
             properties: BrokerProperties {
                 lease_ms: Some(900),

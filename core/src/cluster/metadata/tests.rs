@@ -23,6 +23,7 @@ fn topic(id: u128, partitions: i32) -> MetadataEntry {
 
 fn member(id: NodeId) -> MetadataEntry {
     MetadataEntry::Join {
+        process: Default::default(),
         properties: super::entry::BrokerProperties::default(),
         member: BrokerRegistration { id, host: "h".into(), port: 1, listeners: "".into() },
     }

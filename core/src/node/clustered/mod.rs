@@ -6,6 +6,7 @@
 mod output_barrier;
 mod unverified_requests;
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use self::output_barrier::OutputBarrier;
@@ -47,8 +48,8 @@ impl LeaderRacks for MetadataImage {
 }
 
 impl ClusterRuntime {
-    pub(super) fn new(broker: &mut ApiBroker) -> Self {
-        let config = MembershipConfig::new(&broker.config, broker.meta.plan_bootstrap());
+    pub(super) fn new(broker: &mut ApiBroker, locks: Vec<String>) -> Self {
+        let config = MembershipConfig::new(&broker.config, broker.meta.plan_bootstrap(), locks);
         let membership = Membership::new(config);
         Self {
             membership,

@@ -100,7 +100,14 @@ impl TestNode {
             ..BrokerConfig::default()
         };
         change(&mut config);
-        Self::start_node(Node::in_bucket(config.clone()), config, TestDisk::default(), now)
+        // The directory's name stands for the host.
+        let locks = Vec::from([alloc::format!("{} of b{node_id}", config.log_dir)]);
+        Self::start_node(
+            Node::in_bucket_with_locks(config.clone(), locks),
+            config,
+            TestDisk::default(),
+            now,
+        )
     }
 
     fn start_on(config: BrokerConfig, files: TestDisk, now: Now) -> Self {

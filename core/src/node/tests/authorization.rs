@@ -427,3 +427,17 @@ fn create_topics_over_the_mutation_quota_is_rejected() {
     assert_eq!(create(7, "c"), (exceeded, true));
     assert_eq!(create(5, "c"), (0, true), "an older client is only throttled");
 }
+
+#[test]
+fn denied_first_batch_is_not_overtaken_by_the_third() {
+    let mut node = with_authorizer();
+    let p = node.idempotent();
+    let write = |node: &mut TestNode, sequence| {
+        let request = produce(12, None, "orders-0", batch(p, sequence, 1, false));
+        super::requests::produced(node.as_bob(12, request))
+    };
+    assert_eq!(write(&mut node, 0), Err(TOPIC_AUTHORIZATION_FAILED));
+    node.allow(Operation::Write, "orders");
+    assert_eq!(write(&mut node, 2), Err(ErrorCode::NotEnoughReplicas.code()));
+    assert_eq!(write(&mut node, 0), Ok(3));
+}

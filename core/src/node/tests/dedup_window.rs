@@ -264,3 +264,72 @@ fn batch_ending_at_the_maximum_sequence_is_followed_by_zero() {
         assert_eq!(node.write("t-0", p, 0, 1), Ok(1 + i64::from(last)));
     }
 }
+
+/// Returns a node that has lost the newer of two snapshots, and all records that they cover.
+fn with_only_the_older_snapshot() -> (TestNode, TestProducer) {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    let p = node.idempotent();
+    assert_eq!(node.write("t-0", p, 0, 1), Ok(0));
+    let mut node = node.restart();
+    assert_eq!(node.write("t-0", p, 1, 1), Ok(1));
+    (lose_records_and_newest_snapshot(node), p)
+}
+
+fn lose_records_and_newest_snapshot(mut node: TestNode) -> TestNode {
+    assert_eq!(node.delete_records("t-0", -1), Ok(2));
+    node.pass_ms(40_000);
+    node.restart_after(|files| {
+        let snapshots = files.paths("t-0/").into_iter().filter(|it| it.ends_with(".snapshot"));
+        let [_, newest] = &snapshots.collect::<Vec<_>>()[..] else { panic!() };
+        files.truncate_last_byte(newest);
+    })
+}
+
+#[test]
+fn older_snapshot_deduplicates_a_retry_if_the_newest_is_damaged() {
+    let (mut node, p) = with_only_the_older_snapshot();
+    assert_eq!(node.write("t-0", p, 0, 1), Ok(0));
+}
+
+#[test]
+fn older_snapshot_does_not_reject_the_next_batch_of_its_producer() {
+    let (node, p) = with_only_the_older_snapshot();
+    let mut node = node.restart();
+    assert_eq!(node.write("t-0", p, 2, 1), Ok(2));
+    assert_eq!(node.write("t-0", p, 4, 1), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
+}
+
+#[test]
+fn producer_state_that_only_the_damaged_snapshot_had_is_reported_as_lost() {
+    let (node, _) = with_only_the_older_snapshot();
+    let report = node.inner.view().damage().since(0).next().unwrap();
+    assert_eq!((report.impact, &report.offsets), (crate::damage::Impact::Discarded, &Some(1..2)));
+}
+
+#[test]
+fn marker_after_the_older_snapshot_does_not_block_the_next_transaction() {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    let p = node.init("a").unwrap();
+    node.write_as(CLASSIC, "a", "t-0", p, 0, 1).unwrap();
+    let mut node = node.restart();
+    node.write_as(CLASSIC, "a", "t-0", p, 1, 1).unwrap();
+    let mut node = lose_records_and_newest_snapshot(node);
+    node.end(CLASSIC.end, "a", p, COMMIT).unwrap();
+    assert_eq!(node.write_as(CLASSIC, "a", "t-0", p, 2, 1), Ok(3));
+}
+
+#[test]
+fn older_snapshot_is_used_if_only_the_journal_has_the_deletion() {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    let p = node.idempotent();
+    assert_eq!(node.write("t-0", p, 0, 1), Ok(0));
+    let mut node = node.restart();
+    node.plain("t-0", 1);
+    let mut node = node.restart();
+    assert_eq!(node.delete_records("t-0", -1), Ok(2));
+    node.files.truncate_last_byte("t-0/00000000000000000002.snapshot");
+    assert_eq!(node.crash().write("t-0", p, 0, 1), Ok(0));
+}

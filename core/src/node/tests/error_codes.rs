@@ -26,6 +26,7 @@ error_codes! {
     COORDINATOR_LOAD_IN_PROGRESS = 14 => CoordinatorLoadInProgress,
     COORDINATOR_NOT_AVAILABLE = 15 => CoordinatorNotAvailable,
     NOT_COORDINATOR = 16 => NotCoordinator,
+    NOT_ENOUGH_REPLICAS = 19 => NotEnoughReplicas,
     INVALID_REQUIRED_ACKS = 21 => InvalidRequiredAcks,
     TOPIC_AUTHORIZATION_FAILED = 29 => TopicAuthorizationFailed,
     UNSUPPORTED_VERSION = 35 => UnsupportedVersion,

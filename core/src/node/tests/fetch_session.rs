@@ -141,6 +141,22 @@ fn session_remembers_the_name_of_a_deleted_topic() {
 }
 
 #[test]
+fn session_reports_that_its_topic_was_recreated() {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    let mut by_id = request(0, 0, &[("t-0", 0)]);
+    by_id.topics[0].topic = text("");
+    by_id.topics[0].topic_id = node.inner.broker.meta.topic("t").unwrap().id.to_kafka();
+    let Response::Fetch(first) = node.call(13, Request::Fetch(by_id)) else { panic!() };
+    node.delete_topic("t");
+    node.topic("t", 1);
+    let next = Request::Fetch(request(first.data.session_id, 1, &[]));
+    let Response::Fetch(second) = node.call(13, next) else { panic!() };
+    let code = second.data.responses[0].partitions[0].error_code;
+    assert_eq!(code, ErrorCode::InconsistentTopicId.code());
+}
+
+#[test]
 fn no_session_is_created_without_cache_slots() {
     let mut node =
         TestNode::open_with(|config| config.max_incremental_fetch_session_cache_slots = 0);

@@ -5,12 +5,13 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::error_codes::OUT_OF_ORDER_SEQUENCE_NUMBER;
-use super::queries::{COMMITTED, UNCOMMITTED};
+use super::queries::{COMMITTED, UNCOMMITTED, fetch_request, fetched};
 use super::requests::{ABORT, COMMIT, TV2, TestProducer, produce, produced};
 use crate::batch::{self, BatchBuilder, BatchHeader, ValidatedRecords};
 use crate::config::BrokerConfig;
 use crate::node::testing::TestNode;
 use crate::types::{PartitionId, TopicPartition};
+use crate::wire::Request;
 
 /// Configures small segments and frequent cleaner and retention runs.
 fn frequent_cleaning(config: &mut BrokerConfig) {
@@ -156,6 +157,27 @@ fn retry_is_deduplicated_after_its_record_is_compacted() {
     }
     assert_eq!(node.write("t-0", p, 6, 1), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
     assert_eq!(node.write("t-0", p, 5, 1), Ok(35));
+}
+
+#[test]
+fn fetch_skips_the_empty_batches_that_compaction_keeps_for_producers() {
+    let mut node = TestNode::open_with(frequent_cleaning);
+    node.topic_with("t", 1, &COMPACT);
+    for _ in 0..8 {
+        let p = node.idempotent();
+        (0..5).for_each(|sequence| _ = node.write("t-0", p, sequence, 1).unwrap());
+    }
+    node.fill("t-0", "k", 0..30);
+    node.pass_ms(20_000);
+    let mut node = node.restart();
+    for max_bytes in [1, 200, 1 << 20] {
+        let mut request = fetch_request(UNCOMMITTED, &[("t-0", 0)]);
+        request.topics[0].partitions[0].partition_max_bytes = max_bytes;
+        let bytes = [fetched(node.call(12, Request::Fetch(request))).remove(0).bytes];
+        let counts: Vec<_> = batch::headers(&bytes).map(|it| it.record_count).collect();
+        assert!(!counts.is_empty() && !counts.contains(&0), "{max_bytes}: {counts:?}");
+        assert!(max_bytes > 1 || counts.len() == 1, "{counts:?}");
+    }
 }
 
 #[test]

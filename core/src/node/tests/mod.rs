@@ -16,6 +16,7 @@ mod epoch_fencing;
 mod error_codes;
 mod fetch_min_bytes;
 mod fetch_session;
+mod first_batches;
 mod hanging_transaction;
 mod in_bucket;
 mod internal_topics;

@@ -100,6 +100,14 @@ impl Store {
         )
     }
 
+    /// Returns whether compaction has rewritten the part of a log that begins at `offset`.
+    pub(crate) fn is_compacted(&self, id: PartitionId, offset: Offset) -> bool {
+        self.logs.by_id.get(&id).is_some_and(|log| {
+            offset < log.cleaned.holes_end
+                || log.remote.as_ref().is_some_and(|remote| offset < remote.holes_end)
+        })
+    }
+
     /// Returns an upper bound on the bytes that [`Store::read`] with `at_least_one` would return,
     /// without visiting each batch. Returns `None` unless the range is cached and within one
     /// segment.

@@ -1,12 +1,15 @@
 //! Restores the state of producers whose records were deleted, when a log is rebuilt from its
 //! batches. Such a producer may still retry those records.
 
+use alloc::format;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use bytes::Bytes;
 
-use super::log::LogRecovery;
+use super::log::{LogRecovery, LogRecoveryResult};
 use super::resumable_step::{StepInterrupt, StepResults};
+use crate::damage::{Damage, Impact, OffsetRange};
 use crate::mark;
 use crate::partition::{LogConfig, Partition, snapshot};
 use crate::store::files::LogFileKind;
@@ -24,7 +27,7 @@ impl LogRecovery {
             && (self.log.log_start > 0 || self.log.durable.log_start > 0 || self.start_offset() > 0)
     }
 
-    /// Reads the newest snapshot file, if [`restore`] will need it.
+    /// Reads the newest intact snapshot file, if [`Self::restore_producers`] will need it.
     pub(super) fn read_untrusted_snapshot(
         &self,
         steps: &mut StepResults,
@@ -32,42 +35,80 @@ impl LogRecovery {
         if !self.may_lack_producers() {
             return Ok(None);
         }
-        let Some(&offset) = self.log.durable.snapshots.last() else { return Ok(None) };
-        let path = LogFileKind::Snapshot.path(&self.dir, offset);
-        Ok(steps.read_all(&path, SNAPSHOT_BYTES_MAX)?.map(|bytes| (offset, bytes)))
+        for &offset in self.log.durable.snapshots.iter().rev() {
+            let path = LogFileKind::Snapshot.path(&self.dir, offset);
+            let bytes = steps.read_all(&path, SNAPSHOT_BYTES_MAX)?;
+            if let Some(bytes) = bytes.filter(|bytes| snapshot::decode(bytes).is_ok()) {
+                return Ok(Some((offset, bytes)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Gives the recovered log a snapshot at its first batch, from a snapshot file and the deleted
+    /// batches that are still in the journal.
+    pub(super) fn restore_producers(
+        &self,
+        result: &mut LogRecoveryResult,
+        mut snapshot: Option<(Offset, Bytes)>,
+    ) {
+        let log = &result.recovered;
+        let first = log.tail.first().map_or(log.log_end, |batch| batch.header.base_offset);
+        let deleted = journaled_batches_before(first, &result.entries);
+        let known_from = deleted.first().map_or(first, |batch| batch.header.base_offset);
+        let unknown = snapshot.as_ref().map_or(0, |(offset, _)| *offset)..known_from;
+        if !unknown.is_empty() {
+            if let Some((_, bytes)) = &mut snapshot {
+                *bytes = snapshot::with_lost_batches(bytes).expect("the snapshot was decoded");
+            }
+            self.report_lost_producers(result, unknown);
+        }
+        result.recovered.snapshot = replay(&result.recovered, first, snapshot, deleted);
+    }
+
+    /// Reports the deleted offsets whose producers are unknown. That replaces a report that the
+    /// snapshot was rebuilt without loss.
+    fn report_lost_producers(&self, result: &mut LogRecoveryResult, offsets: Range<Offset>) {
+        const CONSEQUENCE: &str = "a retry of one of these deleted records would be stored again";
+        let path =
+            self.plan.image.snapshot.map(|it| LogFileKind::Snapshot.path(&self.dir, it.offset));
+        let is_of_snapshot =
+            |it: &&mut Damage| path.as_ref().is_some_and(|path| path.as_str() == it.file);
+        if let Some(damage) = result.reports.iter_mut().find(is_of_snapshot) {
+            damage.problem = format!("is missing or corrupt, so {CONSEQUENCE}");
+            damage.offsets = Some(offsets);
+            damage.impact = Impact::Discarded;
+        } else {
+            let partition = &result.recovered.topic;
+            let offsets = OffsetRange(&offsets);
+            tracing::warn!(%partition, "no producer snapshot covers {offsets}; {CONSEQUENCE}");
+        }
     }
 }
 
-/// Returns a snapshot at the first batch of `log`, from the newest snapshot file and the deleted
-/// batches that are still in the journal.
-pub(super) fn restore(
-    log: &RecoveredLog,
-    newest_snapshot: Option<(Offset, Bytes)>,
-    journal: &[JournalEntry],
-) -> Option<(Offset, Bytes)> {
-    let first = log.tail.first().map_or(log.log_end, |batch| batch.header.base_offset);
-    let mut deleted = Vec::new();
-    let mut known_from = first;
+/// Returns the consecutive batches in the journal that end at `offset`.
+fn journaled_batches_before(mut offset: Offset, journal: &[JournalEntry]) -> Vec<BatchSummary> {
+    let mut batches = Vec::new();
     for entry in journal.iter().rev() {
         if let JournalEntry::Append { block, .. } = entry
-            && block.end() == known_from
+            && block.end() == offset
             && !block.is_damaged()
         {
-            known_from = block.header.base_offset;
-            deleted.push(BatchSummary::from(block));
+            offset = block.header.base_offset;
+            batches.push(BatchSummary::from(block));
         }
     }
-    deleted.reverse();
-    // With a gap after the snapshot, an outdated sequence would reject a producer's next batch.
-    let snapshot = newest_snapshot
-        .filter(|(offset, bytes)| *offset >= known_from && snapshot::decode(bytes).is_ok());
-    if snapshot.is_none() && known_from > 0 {
-        tracing::warn!(
-            partition = %log.topic,
-            offset = known_from,
-            "no producer snapshot covers the deleted records; a retry of one would be stored again"
-        );
-    }
+    batches.reverse();
+    batches
+}
+
+/// Returns the state at offset `first` of the producers in `snapshot` and in the `deleted` batches.
+fn replay(
+    log: &RecoveredLog,
+    first: Offset,
+    snapshot: Option<(Offset, Bytes)>,
+    deleted: Vec<BatchSummary>,
+) -> Option<(Offset, Bytes)> {
     let before_first = RecoveredLog {
         id: log.id,
         topic: log.topic.clone(),

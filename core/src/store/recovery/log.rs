@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use verdict_collections::{ChunkSet, IndirectSort};
 
+use super::direct_writes;
 use super::direct_writes::LogSuffix;
 use super::log_damage::LogFindings;
 use super::plan::{LogOrigin, LogRecoveryPlan};
@@ -19,7 +20,6 @@ use super::recovered::{BatchSummary, RecoveredLog};
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::scan_dir::{GapPolicy, JournalBatches, ScannedLog};
 use super::segments::{finish_interrupted_cleaning, live_segments, load_segment, restore};
-use super::{deleted_producers, direct_writes};
 use crate::batch::BatchHeader;
 use crate::damage::Damage;
 use crate::io::{FileOp, FilePath};
@@ -192,13 +192,11 @@ impl LogRecovery {
                     self.remove_replaced_segments(steps)?;
                     self.read_untrusted_snapshot(steps)
                 })?;
+                // The journal may have the only record of the deletion, and moves into the result.
+                let may_lack_producers = self.may_lack_producers();
                 let mut result = self.end();
-                if self.may_lack_producers() {
-                    result.recovered.snapshot = deleted_producers::restore(
-                        &result.recovered,
-                        newest_snapshot,
-                        &result.entries,
-                    );
+                if may_lack_producers {
+                    self.restore_producers(&mut result, newest_snapshot);
                 }
                 return Ok(Some(result));
             }
@@ -391,6 +389,8 @@ impl LogRecovery {
                     mark!(RecoverySnapshotIgnored);
                     if found.is_none() {
                         self.report_rebuilt(&path);
+                        // Even a log without batches has had producers.
+                        self.trusted = false;
                     }
                 }
             }

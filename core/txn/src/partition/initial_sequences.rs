@@ -16,6 +16,19 @@ use crate::batch::BatchHeader;
 use crate::mark;
 use crate::types::{ProducerEpoch, ProducerId};
 
+/// What a log knows about the earlier batches of a producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ProducerHistory {
+    /// The log has the producer's state, and checks its sequences.
+    Known,
+    /// The log has no state, but the producer may have expired.
+    MayHaveExpired,
+    /// The log has no evidence that it ever had the producer. Logs of Kafka and of earlier releases
+    /// do not record expired producers.
+    Absent,
+}
+
 /// The range of sequences that one producer may start at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct InitialSequenceRange {
@@ -67,7 +80,11 @@ impl InitialSequences {
         if !self.accept(batch) || self.accepts_any {
             return;
         }
-        let next = batch.last_sequence().wrapping_add(1) & i32::MAX;
+        self.expect(now_ms, batch, batch.last_sequence().wrapping_add(1) & i32::MAX);
+    }
+
+    /// Lets the producer of `batch` start at `next`.
+    fn expect(&mut self, now_ms: i64, batch: &BatchHeader, next: i32) {
         let range = InitialSequenceRange {
             producer_epoch: batch.producer_epoch,
             first: next,
@@ -124,6 +141,26 @@ impl Partition {
     pub fn set_initial_sequences(&mut self, initial_sequences: InitialSequences) {
         if self.log_end == 0 {
             self.initial_sequences = initial_sequences;
+        }
+    }
+
+    /// Returns what the log knows about the earlier batches of a producer.
+    #[must_use]
+    pub fn producer_history(&self, id: ProducerId) -> ProducerHistory {
+        if self.producers.contains_key(&id) {
+            ProducerHistory::Known
+        } else if Some(id) <= self.highest_expired_id {
+            ProducerHistory::MayHaveExpired
+        } else {
+            ProducerHistory::Absent
+        }
+    }
+
+    /// Lets a producer start with this batch, even in a log that has never held a record. The
+    /// caller has established that the producer will not send an earlier one.
+    pub fn allow_first_batch(&mut self, now_ms: i64, batch: &BatchHeader) {
+        if self.log_end == 0 && !self.initial_sequences.accept(batch) {
+            self.initial_sequences.expect(now_ms, batch, batch.base_sequence);
         }
     }
 

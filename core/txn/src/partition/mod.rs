@@ -41,10 +41,12 @@ pub use self::append::{AppendOrigin, AppendOutcome, NewBatch};
 pub use self::config::{LogConfig, TimestampType};
 pub use self::describe::ProducerDescription;
 pub use self::error::{AppendError, RecordError};
-pub use self::initial_sequences::InitialSequences;
+pub use self::initial_sequences::{InitialSequences, ProducerHistory};
 use self::last_stable_offset::UnstableTransactions;
 use self::leader_epochs::LeaderEpochCache;
-pub use self::producers::{BatchMeta, ProducerStateEntry, RETAINED_BATCHES_MAX, RetainedBatches};
+pub use self::producers::{
+    BatchMeta, ProducerStateEntry, RETAINED_BATCHES_MAX, RetainedBatches, is_sequence_after,
+};
 #[doc(hidden)]
 pub use self::recompression::{RecompressedBatch, RecompressionTarget};
 pub use self::recompression::{RecompressionJob, RecompressionResult};
@@ -77,6 +79,8 @@ pub struct Partition {
     log_end: Offset,
     high_watermark: Offset,
     producers: ChunkMap<ProducerId, ProducerStateEntry>,
+    /// No producer with a higher id has expired in this log.
+    highest_expired_id: Option<ProducerId>,
     verifications: InFlightVerifications,
     transactions: UnstableTransactions,
     aborted: AbortedIndex,
@@ -108,6 +112,7 @@ impl Partition {
             log_end: 0,
             high_watermark: 0,
             producers: ChunkMap::new(),
+            highest_expired_id: None,
             verifications: InFlightVerifications::new(leader_epoch),
             transactions: UnstableTransactions::default(),
             aborted: AbortedIndex::default(),
@@ -169,6 +174,13 @@ impl Partition {
     #[must_use]
     pub const fn log_start(&self) -> Offset {
         self.log_start
+    }
+
+    /// Returns the offset below which the deletion of records is final. It may lag the log start
+    /// offset.
+    #[must_use]
+    pub const fn deleted_to(&self) -> Offset {
+        self.deleted_to
     }
 
     /// Returns the log end offset, which includes appends that are not yet persisted.

@@ -12,6 +12,13 @@ use crate::types::{NO_SEQUENCE, Offset, ProducerEpoch};
 /// The number of batches retained per producer (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
 pub const RETAINED_BATCHES_MAX: usize = 5;
 
+/// Returns whether `sequence` is later than `other`, given that sequences wrap.
+#[must_use]
+pub const fn is_sequence_after(sequence: i32, other: i32) -> bool {
+    let distance = sequence.wrapping_sub(other) & i32::MAX;
+    distance > 0 && distance < i32::MAX / 2
+}
+
 /// The metadata of a retained data batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct BatchMeta {
@@ -118,6 +125,10 @@ impl ProducerStateEntry {
         },
     };
 
+    /// The coordinator epoch of an entry that may lack the producer's latest batches. It is part of
+    /// the snapshot format.
+    pub(super) const OUTDATED: i32 = -2;
+
     /// Returns whether a transaction with exactly this epoch is open.
     pub(super) fn has_open_transaction(&self, epoch: ProducerEpoch) -> bool {
         self.current_txn_first_offset.is_some() && self.producer_epoch == epoch
@@ -175,10 +186,12 @@ impl ProducerStateEntry {
             }
             return accepted;
         }
+        let is_outdated = self.coordinator_epoch == Self::OUTDATED;
         if self.producer_epoch != batch.producer_epoch {
-            return first == 0;
+            return first == 0 || is_outdated;
         }
         first == self.next_sequence()
+            || (is_outdated && is_sequence_after(first, self.next_sequence()))
     }
 
     /// Updates the entry for a data batch that has been assigned its offsets.
@@ -194,6 +207,9 @@ impl ProducerStateEntry {
             timestamp_ms: stored.max_timestamp,
         });
         self.last_timestamp_ms = stored.max_timestamp;
+        if self.coordinator_epoch == Self::OUTDATED {
+            self.coordinator_epoch = -1;
+        }
         if stored.is_transactional() && self.current_txn_first_offset.is_none() {
             self.current_txn_first_offset = Some(stored.base_offset);
         }
@@ -207,11 +223,14 @@ impl ProducerStateEntry {
         coordinator_epoch: i32,
         timestamp_ms: i64,
     ) -> Option<Offset> {
+        // A marker of the same epoch does not reveal the producer's next sequence.
+        if self.producer_epoch != epoch || self.coordinator_epoch != Self::OUTDATED {
+            self.coordinator_epoch = coordinator_epoch;
+        }
         if self.producer_epoch != epoch {
             self.producer_epoch = epoch;
             self.window = RetainedBatches::default();
         }
-        self.coordinator_epoch = coordinator_epoch;
         self.last_timestamp_ms = timestamp_ms;
         self.current_txn_first_offset.take()
     }

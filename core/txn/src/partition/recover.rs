@@ -56,6 +56,7 @@ impl Partition {
             log_end: log.log_end,
             high_watermark: log.log_end,
             producers: ChunkMap::new(),
+            highest_expired_id: None,
             verifications: InFlightVerifications::new(leader_epoch),
             transactions: UnstableTransactions::default(),
             aborted: AbortedIndex::recovered(kept.copied(), log.log_end),
@@ -63,7 +64,10 @@ impl Partition {
             initial_sequences: InitialSequences::NONE,
         };
         for (producer_id, entry) in entries {
-            if entry.is_expired(now_ms, partition.config.producer_id_expiration_ms) {
+            if entry == ProducerStateEntry::UNKNOWN
+                || entry.is_expired(now_ms, partition.config.producer_id_expiration_ms)
+            {
+                partition.highest_expired_id = partition.highest_expired_id.max(Some(producer_id));
                 continue;
             }
             if let Some(first_offset) = entry.current_txn_first_offset {

@@ -98,8 +98,10 @@ impl Partition {
         for undo in self.undo.iter().rev().filter_map(|undo| undo.producer.as_ref()) {
             before.insert(undo.producer_id, undo.entry.as_ref());
         }
+        let expired = self.expired_entry();
         if before.is_empty() {
-            return snapshot::encode(self.producers.iter().map(|(id, entry)| (*id, entry)));
+            let entries = self.producers.iter().map(|(id, entry)| (*id, entry));
+            return snapshot::encode(entries.chain(expired));
         }
         mark!(SnapshotWithAppendsInFlight);
         debug_assert!(
@@ -111,10 +113,19 @@ impl Partition {
             "a producer snapshot has a batch that is not persisted"
         );
         // Producers with an append in flight never expire, so the live table contains all of them.
-        snapshot::encode(self.producers.iter().filter_map(|(id, entry)| match before.get(id) {
+        let entries = self.producers.iter().filter_map(|(id, entry)| match before.get(id) {
             Some(before) => before.map(|entry| (*id, entry)),
             None => Some((*id, entry)),
-        }))
+        });
+        snapshot::encode(entries.chain(expired))
+    }
+
+    /// Returns the snapshot entry that stands for all expired producers. The highest of them may
+    /// have returned, and an id can have only one entry.
+    fn expired_entry(&self) -> Option<(ProducerId, &'static ProducerStateEntry)> {
+        let mut ids = self.highest_expired_id?..=ProducerId::MAX;
+        let unused = ids.find(|id| !self.producers.contains_key(id))?;
+        Some((unused, &ProducerStateEntry::UNKNOWN))
     }
 
     /// Removes producers that have no open transaction and have been idle for
@@ -124,12 +135,18 @@ impl Partition {
         let expiration_ms = self.config.producer_id_expiration_ms;
         let in_flight: ChunkSet<ProducerId> =
             self.undo.iter().filter_map(|undo| Some(undo.producer.as_ref()?.producer_id)).collect();
-        let before = self.producers.len();
-        self.producers
-            .retain(|id, entry| in_flight.contains(id) || !entry.is_expired(now_ms, expiration_ms));
-        if self.producers.len() < before {
+        let mut highest = None;
+        self.producers.retain(|id, entry| {
+            let is_kept = in_flight.contains(id) || !entry.is_expired(now_ms, expiration_ms);
+            if !is_kept {
+                highest = highest.max(Some(*id));
+            }
+            is_kept
+        });
+        if highest.is_some() {
             mark!(ProducerExpired);
         }
+        self.highest_expired_id = self.highest_expired_id.max(highest);
         self.verifications.expire(now_ms, expiration_ms);
         self.expire_initial_sequences(now_ms);
     }

@@ -11,6 +11,9 @@
 //!
 //! The section lists only producers whose state does not fit in Kafka's entry. Files written by
 //! Kafka have no such section, and a file that needs none is byte-identical to Kafka's.
+//!
+//! Once a producer has expired, one entry has no epoch, batch or timestamp. No producer with a
+//! higher id has expired. Kafka and earlier releases discard that entry as expired.
 
 use alloc::vec::Vec;
 
@@ -43,7 +46,7 @@ pub enum SnapshotError {
     Content,
 }
 
-/// Encodes entries, which must come in ascending order of producer id.
+/// Encodes entries, which must have distinct producer ids.
 pub(super) fn encode<'a>(
     entries: impl Iterator<Item = (ProducerId, &'a ProducerStateEntry)>,
 ) -> Bytes {
@@ -96,6 +99,19 @@ pub fn producers_below(snapshot: &[u8], offset: crate::types::Offset) -> Option<
     entries.retain(|(_, entry)| entry.window.last().is_some());
     if entries.is_empty() {
         return None;
+    }
+    Some(encode(entries.iter().map(|(id, entry)| (*id, entry))))
+}
+
+/// Returns the snapshot for a log that has lost some of the batches after it. Its producers' retries
+/// are still recognized, but each may continue with any later sequence.
+///
+/// Returns `None` if `snapshot` is unreadable.
+#[must_use]
+pub fn with_lost_batches(snapshot: &[u8]) -> Option<Bytes> {
+    let mut entries = decode(snapshot).ok()?;
+    for (_, entry) in &mut entries {
+        entry.coordinator_epoch = ProducerStateEntry::OUTDATED;
     }
     Some(encode(entries.iter().map(|(id, entry)| (*id, entry))))
 }

@@ -134,7 +134,7 @@ impl BucketClient {
         };
         let mut keys = Vec::new();
         // The journal comes first. A journal object is deleted only after a checkpoint covers it,
-        // so the second LIST shows a checkpoint for every object that the first one has missed.
+        // so the second LIST usually shows that checkpoint, and the node need not list again.
         if folder.is_empty() || folder.starts_with("lives") || is_probe {
             keys = journal.list(DATA_PREFIX, folder, progress).await?;
             keys.retain(|key| is_probe || BucketOp::is_journal_key(key));

@@ -15,6 +15,7 @@ mod directory_writer;
 mod inter_broker_config;
 mod journal_bucket;
 mod peers;
+pub(crate) mod process_locks;
 mod store;
 
 use std::sync::Arc;

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -107,6 +108,14 @@ impl Platform for Linux {
             [b'@', name @ ..] => SocketAddr::from_abstract_name(name),
             _ => SocketAddr::from_pathname(name),
         }
+    }
+
+    fn boot_id(&self) -> Option<String> {
+        Some(read_proc("sys/kernel/random/boot_id").trim().to_owned()).filter(|id| !id.is_empty())
+    }
+
+    fn network_namespace(&self) -> Option<u64> {
+        fs::metadata("/proc/thread-self/ns/net").ok().map(|namespace| namespace.ino())
     }
 
     fn cgroups(&self) -> String {

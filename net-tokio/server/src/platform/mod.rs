@@ -175,6 +175,19 @@ pub trait Platform: Sync {
         SocketAddr::from_pathname(name)
     }
 
+    /// Returns a random id that the kernel has chosen at boot.
+    fn boot_id(&self) -> Option<String> {
+        let mut sysctl = std::process::Command::new("/usr/sbin/sysctl");
+        let output = sysctl.args(["-n", "kern.bootsessionuuid"]).output().ok()?;
+        let id = String::from_utf8(output.stdout).ok()?.trim().to_owned();
+        (output.status.success() && !id.is_empty()).then_some(id)
+    }
+
+    /// Returns the id of the namespace of abstract Unix sockets, if the system has those.
+    fn network_namespace(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns the cgroups of this process, one in each line.
     fn cgroups(&self) -> String {
         String::new()

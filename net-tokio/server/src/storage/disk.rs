@@ -419,6 +419,11 @@ impl FileSystem for DiskFiles {
         self.dir.names.perform(op, |op| self.perform_on_disk(op))
     }
 
+    fn lock_id(&self) -> Option<String> {
+        let lock = self.dir.lock.0.metadata().ok()?;
+        Some(format!("{}-{}", lock.dev(), lock.ino()))
+    }
+
     fn open(&self, region: &FileRegion) -> Option<OpenRegion> {
         if Arc::strong_count(&self.open_regions) as u64 > self.open_regions_max {
             return None;

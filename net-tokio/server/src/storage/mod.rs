@@ -61,6 +61,12 @@ pub trait FileSystem: Send + Sync + 'static {
         None
     }
 
+    /// Returns the identity of a file that stays locked while this value exists. No other open file
+    /// on this host has it.
+    fn lock_id(&self) -> Option<String> {
+        None
+    }
+
     /// Returns the size of the volume that holds the files, or `None` if it is unknown.
     fn volume(&self) -> Option<VolumeUsage> {
         None

@@ -40,6 +40,7 @@ impl Producer {
             }
             ProducerCall::Produce { part, apps } => {
                 self.accepted_parts.insert(part);
+                env.pipelined_batches.on_accepted(self.client, part);
                 self.written_parts.insert(part);
                 let base = base_offset(response).filter(|&base| base >= 0);
                 for (index, app) in (0_i64..).zip(apps) {

@@ -40,6 +40,10 @@ impl Producer {
         self.script.pipelines_first_batch = true;
     }
 
+    pub(crate) const fn pipelines_first_batch(&self) -> bool {
+        self.script.pipelines_first_batch
+    }
+
     pub(crate) const fn is_plain(&self) -> bool {
         self.script.is_plain
     }

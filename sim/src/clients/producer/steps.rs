@@ -262,14 +262,15 @@ impl Producer {
                 return OpProgress::Wait;
             }
         }
-        // A log accepts any first sequence number from an expired or unknown producer
-        // (`docs/protocol.md` §2.2, rule 6). Classic and idempotent producers therefore wait for
-        // the first batch before they send the second.
+        // Some clients wait for the response to a partition's first batch, and others do not.
         let overtakes = self.own_partition == Some(part) && env.is_first_producer(part, pid);
         let first =
             self.kind != ProducerKind::V2 && !self.accepted_parts.contains(&part) && !overtakes;
-        if first && !self.script.pipelines_first_batch && !self.session.is_idle() {
-            return OpProgress::Wait;
+        if first && !self.session.is_idle() {
+            if !self.script.pipelines_first_batch {
+                return OpProgress::Wait;
+            }
+            env.pipelined_batches.on_send(self.client, part);
         }
         let transactional = self.open.is_some();
         let first = if self.high_sequences && self.written_parts.contains(&part) {

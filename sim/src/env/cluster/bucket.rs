@@ -2,12 +2,10 @@
 //! already exists, and an operation without a response can still take effect, possibly much later.
 //! Requests in flight share the bandwidth of their broker. A request can hang, and on a slow bucket
 //! the latency has a long tail. The broker's `BucketQueue` reacts to both, as in the server.
-//!
-//! With a journal bucket, a LIST consists of two requests, of which the first returns the journal
-//! objects. That is the only difference that a node can observe, so half of the LISTs work this way.
+//! A LIST is [not a snapshot](super::listings).
 
 use bytes::Bytes;
-use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
+use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::cluster::{
     BucketOp, BucketOutcome, BucketQueue, BucketResult, BucketTicket, ClusterInput, ObjectVersion,
     PartitionLeader, RequestCause, UnknownOutcome,
@@ -17,6 +15,8 @@ use verdict_core::types::PartitionId;
 use verdict_page::StepKind;
 
 use super::bucket_invariants::{self, BucketInvariants};
+use super::leases::JournalPut;
+use super::listings::{ListingKind, StartedListing};
 use super::{PlacedTopic, SimCluster};
 use crate::choices::{Choices, Fault, Label};
 use crate::env::Env;
@@ -78,8 +78,8 @@ pub(crate) struct SimBucket {
     transfers: ChunkMap<(usize, Direction), Vec<Transfer>>,
     /// The requests that are on their way to the bucket, and that their broker still waits for.
     awaited: ChunkSet<(BrokerIncarnation, BucketTicket)>,
-    /// The journal objects that existed when a LIST was sent, if it is to return those.
-    listed_journals: ChunkMap<(BrokerIncarnation, BucketTicket), Vec<String>>,
+    /// The LISTs in flight that are not atomic.
+    listings: ChunkMap<(BrokerIncarnation, BucketTicket), StartedListing>,
     /// Whether the brokers hedge and time out requests. This starts with the first hung request or
     /// random fault, so that a scenario or a user can delay a request without cancelling it.
     pub(crate) needs_timers: bool,
@@ -143,26 +143,14 @@ impl SimBucket {
         self.memory.perform(op)
     }
 
-    fn list_journal(&mut self, request: (BrokerIncarnation, BucketTicket), op: &BucketOp) {
-        if let BucketOutcome::Keys(mut keys) = self.memory.peek(op) {
-            keys.retain(|key| BucketOp::is_journal_key(key));
-            self.listed_journals.insert(request, keys);
-        }
-    }
-
-    /// Performs a broker's request. A LIST returns the journal objects that were listed earlier.
+    /// Performs a broker's request.
     fn perform_request(
         &mut self,
         request: (BrokerIncarnation, BucketTicket),
         op: BucketOp,
     ) -> BucketOutcome {
-        match (self.perform(op), self.listed_journals.remove(&request)) {
-            (BucketOutcome::Keys(mut keys), Some(journal)) => {
-                keys.retain(|key| !BucketOp::is_journal_key(key));
-                keys.extend(journal);
-                keys.order_by(Ord::cmp);
-                BucketOutcome::Keys(keys)
-            }
+        match (self.perform(op), self.listings.remove(&request)) {
+            (BucketOutcome::Keys(keys), Some(started)) => BucketOutcome::Keys(started.finish(keys)),
             (outcome, _) => outcome,
         }
     }
@@ -202,7 +190,8 @@ impl SimBucket {
         if is_delayed {
             at += scheduler.choices.between(Label::ConfirmFate, 10_000, 1_500_000);
         }
-        match scheduler.scripted_faults.bucket(op.name(), op.key(), broker) {
+        let scripted = scheduler.scripted_faults.bucket(op.name(), op.key(), broker);
+        match scripted {
             Some(FaultAction::Unheard(us)) => (fate, at) = (BucketOpFate::ResponseLost, at + us),
             Some(FaultAction::Delay(us)) => at += us,
             Some(FaultAction::Repeated) => fate = BucketOpFate::Repeated,
@@ -222,11 +211,12 @@ impl SimBucket {
             at += scheduler.choices.between(Label::BucketFate, 100_000, MAX_LATE_APPLY_US);
         }
         let arrives = !matches!(fate, BucketOpFate::RequestLost | BucketOpFate::RequestHangs);
-        let lists_journal_first = arrives
-            && matches!(&op, BucketOp::List { folder } if folder.starts_with("lives"))
-            && scheduler.choices.below(Label::JournalBucket, 2) == 1;
-        if lists_journal_first {
-            self.list_journal((sender, ticket), &op);
+        let is_held_up = matches!(scripted, Some(FaultAction::Delay(_)));
+        if arrives
+            && let Some(kind) = ListingKind::draw(scheduler.choices, &op, is_held_up)
+            && let BucketOutcome::Keys(keys) = self.memory.peek(&op)
+        {
+            self.listings.insert((sender, ticket), StartedListing { kind, keys });
         }
         self.needs_timers |=
             is_delayed || matches!(fate, BucketOpFate::RequestHangs | BucketOpFate::ResponseHangs);
@@ -421,13 +411,14 @@ impl Env {
         let Some(cluster) = &mut self.cluster else { return };
         let Some(bucket) = &mut cluster.bucket else { return };
         let is_awaited = bucket.awaited.remove(&(sender, ticket));
-        if let BucketOp::Create { key, .. } = &op
+        if let BucketOp::Create { key, data } = &op
             && fate != BucketOpFate::Conflict
             && !bucket.memory.objects.contains_key(key)
         {
             let node = sender.broker as i32 + 1;
             bucket.invariants.on_put(node, key, fate == BucketOpFate::ResponseLost || !is_awaited);
-            cluster.leases.on_journal_put(&bucket.invariants.observer, sender.broker, key, sent_us);
+            let put = JournalPut { sender, key, data, sent_us };
+            cluster.leases.on_journal_put(&bucket.invariants.observer, put);
         }
         let key = op.key().to_owned();
         let outcome = match fate {

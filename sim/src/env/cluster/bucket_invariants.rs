@@ -105,6 +105,15 @@ impl BucketInvariants {
         }
     }
 
+    /// Asserts that no earlier checkpoint outlasts this one, because that would confirm a LIST that
+    /// has missed all later ones.
+    fn assert_oldest_base(&self, bucket: &InMemoryBucket, object: &JournalKey<'_>, key: &str) {
+        let prefix = format!("{}/checkpoint", object.incarnation);
+        let mut kept = bucket.with_prefix(&prefix).filter(|(it, _)| !self.late.contains(*it));
+        let earlier = kept.next().map(|(it, _)| it).filter(|it| it.as_str() < key);
+        assert!(earlier.is_none(), "{key} of a live broker was deleted before {earlier:?}");
+    }
+
     /// Asserts that an object is safe to delete.
     pub(super) fn assert_deletable(&mut self, bucket: &InMemoryBucket, key: &str) {
         self.observe(bucket);
@@ -123,6 +132,9 @@ impl BucketInvariants {
                 object.is_replaced(bucket),
                 "{key} of a live broker was deleted, but the bucket has no newer checkpoint"
             );
+            if key.contains("/checkpoint/") {
+                self.assert_oldest_base(bucket, &object, key);
+            }
         }
         // A leader may reference an object in memory only, so its later checkpoints are checked too.
         let is_checkpoint = key.contains("/checkpoint/") && !self.deleted_shared.is_empty();

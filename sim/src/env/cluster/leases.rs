@@ -4,21 +4,39 @@
 //! at that moment. These checks use the true time and the contents of the bucket, so they do not
 //! need that coincidence.
 
+use bytes::Bytes;
 use verdict_collections::ChunkMap;
+use verdict_core::batch;
 use verdict_core::cluster::{MetadataObserver, PartitionLeader};
 use verdict_core::io::ConnId;
 use verdict_core::types::PartitionId;
 use verdict_core::wire::{Request, Response, code_of};
 
-use super::SimCluster;
+use super::{BrokerIncarnation, SimCluster};
 use crate::client_requests::{RequestKey, SIDE_TOPIC};
 use crate::env::Env;
 use crate::history::{Event, Exemption};
 
+/// The machine of a broker process. A host runs one process of a broker at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Host {
+    broker: usize,
+    is_replacement: bool,
+}
+
+/// A PUT that creates an object.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct JournalPut<'a> {
+    pub(super) sender: BrokerIncarnation,
+    pub(super) key: &'a str,
+    pub(super) data: &'a [Bytes],
+    pub(super) sent_us: u64,
+}
+
 /// A request that a broker may serve only as the leader of a partition.
 #[derive(Clone, Copy, Debug)]
 struct LedRequest {
-    broker: usize,
+    host: Host,
     partition: PartitionId,
     /// The true leader when the request arrived.
     leader: Option<PartitionLeader>,
@@ -29,50 +47,49 @@ struct LedRequest {
 /// The true leases of the brokers, and the requests that depend on them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LeaseTracker {
-    /// Per broker: the time without a journal object after which another broker may seal its
-    /// journal.
-    timeouts_us: ChunkMap<usize, u64>,
-    /// Per journal object: the earliest time at which its broker's lease can have expired.
-    expiries_us: ChunkMap<String, u64>,
-    /// Per broker: the time at which it sent the newest of its journal objects that exist.
-    renewed_us: ChunkMap<usize, u64>,
+    /// Per host: the time without a journal object after which another broker may seal its journal.
+    timeouts_us: ChunkMap<Host, u64>,
+    /// Per journal object: its writer, and the earliest time at which that lease can have expired.
+    expiries_us: ChunkMap<String, (Host, u64)>,
+    /// Per host: the time at which it sent the newest of its journal objects that exist.
+    renewed_us: ChunkMap<Host, u64>,
     requests: ChunkMap<(ConnId, u32), LedRequest>,
+    /// The process whose successors run on another host.
+    replaced: Option<BrokerIncarnation>,
 }
 
 impl LeaseTracker {
-    pub(super) fn set_lease(&mut self, broker: usize, lease_ms: u64) {
-        self.timeouts_us.insert(broker, lease_ms * 1_100);
+    fn host_of(&self, process: BrokerIncarnation) -> Host {
+        let BrokerIncarnation { broker, incarnation } = process;
+        let is_replacement =
+            self.replaced.is_some_and(|it| it.broker == broker && it.incarnation < incarnation);
+        Host { broker, is_replacement }
     }
 
-    /// Records that the bucket stores an object in a live broker's journal. Asserts that another
-    /// broker has waited for the lease before sending it.
-    pub(super) fn on_journal_put(
-        &mut self,
-        observer: &MetadataObserver,
-        sender: usize,
-        key: &str,
-        sent_us: u64,
-    ) {
+    /// Records that the bucket stores an object in a live broker's journal. Asserts that a process
+    /// on another host has waited for the lease before sending it.
+    pub(super) fn on_journal_put(&mut self, observer: &MetadataObserver, put: JournalPut<'_>) {
+        let JournalPut { sender, key, data, sent_us } = put;
         let Some((prefix, number)) = key.rsplit_once("/journal/") else { return };
         let Some(owner) = observer.owner_of(key) else { return };
-        if owner == sender as i32 + 1 {
+        let host = self.host_of(sender);
+        if owner == host.broker as i32 + 1 && !MetadataObserver::is_seal(&batch::join(data)) {
             let lease_us = observer.lease_ms(owner).unwrap_or(0) * 1_000;
-            self.expiries_us.entry(key.to_owned()).or_insert(sent_us + lease_us);
-            return self.renew(sender, sent_us);
+            self.expiries_us.entry(key.to_owned()).or_insert((host, sent_us + lease_us));
+            let renewed_us = self.renewed_us.entry(host).or_default();
+            *renewed_us = sent_us.max(*renewed_us);
+            return;
         }
         let previous = number.parse::<u64>().ok().and_then(|number| number.checked_sub(1));
         let previous = previous.map(|number| format!("{prefix}/journal/{number:020}"));
-        let expiry_us = previous.and_then(|key| self.expiries_us.get(&key).copied()).unwrap_or(0);
+        let Some(&(writer, expiry_us)) = previous.and_then(|key| self.expiries_us.get(&key)) else {
+            return;
+        };
         assert!(
-            sent_us >= expiry_us,
-            "b{sender} sent the seal {key} at {sent_us} us, but the lease lasts until {expiry_us} us"
+            writer == host || sent_us >= expiry_us,
+            "b{} sent the seal {key} at {sent_us} us, but the lease lasts until {expiry_us} us",
+            host.broker
         );
-    }
-
-    /// Records that the bucket has stored a journal object that a live broker sent at `sent_us`.
-    fn renew(&mut self, broker: usize, sent_us: u64) {
-        let renewed_us = self.renewed_us.entry(broker).or_default();
-        *renewed_us = sent_us.max(*renewed_us);
     }
 
     pub(super) fn discard_requests(&mut self, conn: ConnId) {
@@ -82,23 +99,29 @@ impl LeaseTracker {
 
 impl SimCluster {
     /// Records the lease with which a broker starts.
-    pub(crate) fn set_lease(&mut self, broker: usize, lease_ms: u64) {
-        self.leases.set_lease(broker, lease_ms);
+    pub(crate) fn set_lease(&mut self, process: BrokerIncarnation, lease_ms: u64) {
+        self.leases.timeouts_us.insert(self.leases.host_of(process), lease_ms * 1_100);
+    }
+
+    /// Records that the successors of a process run on another host.
+    pub(crate) const fn note_replaced(&mut self, process: BrokerIncarnation) {
+        self.leases.replaced = Some(process);
     }
 
     /// Records that a broker has started to handle a request.
     pub(super) fn track_lease(
         &mut self,
-        broker: usize,
+        process: BrokerIncarnation,
         key: RequestKey,
         request: &Request,
         now_us: u64,
     ) {
         let is_heartbeat = matches!(request, Request::Heartbeat(_));
         let Some(partition) = self.target(request) else { return };
+        let host = self.leases.host_of(process);
         // A follower needs its own lease, but not the leadership.
-        let leader = self.leader(partition).filter(|_| !self.may_follow(broker, request));
-        let request = LedRequest { broker, partition, leader, arrived_us: now_us, is_heartbeat };
+        let leader = self.leader(partition).filter(|_| !self.may_follow(host.broker, request));
+        let request = LedRequest { host, partition, leader, arrived_us: now_us, is_heartbeat };
         self.leases.requests.insert((key.conn, key.corr), request);
     }
 
@@ -109,11 +132,11 @@ impl SimCluster {
 
     /// Returns the reason why a broker had no right to serve a request, if there is one.
     fn lease_violation(&self, request: LedRequest) -> Option<String> {
-        let LedRequest { broker, partition, leader, arrived_us, .. } = request;
+        let LedRequest { host, partition, leader, arrived_us, .. } = request;
         let topic = self.topic_of(partition);
 
         let name = || format!("{topic}-{}", partition.partition);
-        let is_other = |it: &PartitionLeader| it.epoch >= 0 && it.node != broker as i32 + 1;
+        let is_other = |it: &PartitionLeader| it.epoch >= 0 && it.node != host.broker as i32 + 1;
         if let Some(other) = leader.filter(|it| is_other(it) && leader == self.leader(partition)) {
             let name = name();
             let node = other.node - 1;
@@ -122,8 +145,8 @@ impl SimCluster {
                 "b{node} has led {name} at epoch {epoch} since before it arrived"
             ));
         }
-        let renewed_us = self.leases.renewed_us.get(&broker).copied().unwrap_or(0);
-        let timeout_us = self.leases.timeouts_us.get(&broker).copied().unwrap_or(0);
+        let renewed_us = self.leases.renewed_us.get(&host).copied().unwrap_or(0);
+        let timeout_us = self.leases.timeouts_us.get(&host).copied().unwrap_or(0);
         (arrived_us >= renewed_us + timeout_us).then(|| {
             format!(
                 "it arrived at {arrived_us} us, the broker sent its newest journal object at \
@@ -149,7 +172,8 @@ impl Env {
         if let Some(reason) = violation
             && !self.exempts(Exemption::UncheckedLease, is_exempt)
         {
-            let what = format!("lease: b{} served a {api} request, but {reason}", request.broker);
+            let what =
+                format!("lease: b{} served a {api} request, but {reason}", request.host.broker);
             self.note(0, Event::Misanswered { what });
         }
     }
@@ -164,12 +188,12 @@ mod tests {
     /// brokers last renewed their lease of 1 s at time 0.
     fn violation(broker: usize, arrived_us: u64) -> Option<String> {
         let mut cluster = SimCluster::new(2, Vec::new(), 1, (1, 1), 0);
-        cluster.set_lease(broker, 1_000);
+        cluster.set_lease(BrokerIncarnation { broker, incarnation: 1 }, 1_000);
         let partition = cluster.partition_named(TOPIC, 0).unwrap();
         let leader = cluster.leader(partition);
         cluster.lease_violation(LedRequest {
             is_heartbeat: false,
-            broker,
+            host: Host { broker, is_replacement: false },
             partition,
             leader,
             arrived_us,
@@ -187,8 +211,13 @@ mod tests {
         let cluster = SimCluster::new(2, Vec::new(), 1, (1, 1), 0);
         let partition = cluster.partition_named(TOPIC, 0).unwrap();
         for is_heartbeat in [false, true] {
-            let request =
-                LedRequest { is_heartbeat, broker: 0, partition, leader: None, arrived_us: 0 };
+            let request = LedRequest {
+                is_heartbeat,
+                host: Host { broker: 0, is_replacement: false },
+                partition,
+                leader: None,
+                arrived_us: 0,
+            };
             assert_eq!(cluster.needs_no_lease(request), is_heartbeat);
         }
     }

@@ -14,6 +14,7 @@ mod epoch_exhaustion;
 mod leader_changes;
 mod leader_discovery;
 mod leases;
+mod listings;
 mod peers;
 pub(crate) mod racks;
 mod stale_responses;

@@ -9,7 +9,7 @@ use verdict_core::io::ConnId;
 use verdict_core::types::PartitionId;
 use verdict_core::wire::Request;
 
-use super::{SimCluster, TRANSACTIONAL_ID};
+use super::{BrokerIncarnation, SimCluster, TRANSACTIONAL_ID};
 use crate::client_requests::RequestKey;
 
 /// The leaderships that a response depends on.
@@ -98,18 +98,18 @@ impl SimCluster {
     pub(crate) fn begin_request(
         &mut self,
         now_us: u64,
-        broker: usize,
+        process: BrokerIncarnation,
         key: RequestKey,
         request: &Request,
     ) -> Option<PartitionId> {
         let RequestKey { conn, corr } = key;
         if self.bucket.is_some() {
-            self.track_lease(broker, key, request, now_us);
+            self.track_lease(process, key, request, now_us);
         }
         let transactional_id = verified_transactional_id(request);
         let coordinator = transactional_id.and_then(|id| self.coordinated_by(TRANSACTIONAL_ID, id));
         let led = self.target(request);
-        let basis = ResponseBasis { broker, led, coordinator };
+        let basis = ResponseBasis { broker: process.broker, led, coordinator };
         let epochs = self.epochs(basis);
         self.stale_tracker.begun.insert((conn, corr), (basis, epochs));
         led.filter(|_| coordinator.is_none())

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use kacrab_protocol::generated as k;
-use verdict_collections::ChunkMap;
-use verdict_core::batch::headers;
+use verdict_collections::{ChunkMap, ChunkSet};
+use verdict_core::batch::{self, headers};
 use verdict_core::wire::FetchResponse;
 
 use super::{KnownOffsets, PendingRead, ReadModel, ReadResult, ResponseContext, check_not_behind};
@@ -73,6 +73,12 @@ impl ReadModel {
         let served: Vec<Served<'_>> =
             served.map(|(data, records)| Served { data, records }).collect();
         check_sizes(request, wanted, &served)?;
+        if self.is_compacted {
+            for one in &served {
+                check_empty_batches(one, request.isolation_level)?;
+                check_delete_horizons(one)?;
+            }
+        }
         let waited_ms = (context.now_us - read.arrived_us) / 1_000;
         let has_expired = request.max_wait_ms > 0 && waited_ms >= request.max_wait_ms as u64;
         let bytes: usize = served.iter().map(Served::bytes).sum();
@@ -168,6 +174,48 @@ fn check_sizes(
             ));
         }
         total += one.bytes();
+    }
+    Ok(())
+}
+
+/// Checks that a batch without records is sent only to take a consumer to the end of the log. Some
+/// clients fail on several of them, or do not advance past them.
+fn check_empty_batches(served: &Served<'_>, isolation_level: i8) -> ReadResult {
+    let Some(empty) = headers(served.records).find(|it| it.record_count == 0) else {
+        return Ok(());
+    };
+    let data = served.data;
+    let end = if isolation_level == 1 { data.last_stable_offset } else { data.high_watermark };
+    if headers(served.records).count() == 1 && empty.last_offset() + 1 >= end {
+        return Ok(());
+    }
+    Err(format!(
+        "a Fetch returned the empty batch at offset {} of partition {}, which ends at {end}",
+        empty.base_offset, data.partition_index
+    ))
+}
+
+/// Checks that a tombstone does not begin to expire while a value that it deletes is still there.
+fn check_delete_horizons(served: &Served<'_>) -> ReadResult {
+    if headers(served.records).all(|it| it.is_control() || it.delete_horizon_ms().is_none()) {
+        return Ok(());
+    }
+    let mut keys_with_values = ChunkSet::new();
+    let batches = batch::batches(batch::join(served.records)).flatten();
+    for batch in batches.filter(|it| !it.header().is_control()) {
+        let expires = batch.header().delete_horizon_ms().is_some();
+        for record in batch::records(&batch).flatten() {
+            if record.value.is_some() {
+                keys_with_values.insert(record.key);
+            } else if expires && keys_with_values.contains(&record.key) {
+                return Err(format!(
+                    "the tombstone in the batch at offset {} of partition {} has a delete horizon, \
+                     but an earlier value of its key remains",
+                    batch.header().base_offset,
+                    served.data.partition_index
+                ));
+            }
+        }
     }
     Ok(())
 }

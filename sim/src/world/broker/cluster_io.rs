@@ -104,7 +104,7 @@ impl Broker {
 
     /// Performs the actions of the bucket queue and sets its timer.
     fn drive_bucket_queue(&mut self, env: &mut Env) {
-        let me = BrokerIncarnation { broker: self.index, incarnation: self.incarnation };
+        let me = self.process();
         let mut results = Vec::new();
         while let Some(action) = self.bucket_queue.poll(queue_time(env)) {
             match action {
@@ -143,7 +143,7 @@ impl Broker {
     }
 
     pub(super) fn cluster_output(&mut self, env: &mut Env, output: ClusterOutput) {
-        let me = BrokerIncarnation { broker: self.index, incarnation: self.incarnation };
+        let me = self.process();
         match output {
             ClusterOutput::Confirm { id, changes } => {
                 env.with_cluster(|cluster, scheduler| cluster.confirm(scheduler, me, id, changes));

@@ -7,6 +7,7 @@ mod disk_damage;
 mod encoding;
 mod file_io;
 mod log_reader;
+mod replacement;
 mod requests;
 
 use std::collections::VecDeque;
@@ -33,6 +34,7 @@ use super::shadow_recovery;
 use crate::choices::{Choices, Fault, Label};
 use crate::disk::{SimDisk, op_name, op_path};
 use crate::env::Env;
+use crate::env::cluster::BrokerIncarnation;
 use crate::env::cluster::racks::rack_name;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::scripted_faults::{FaultAction, FiredFault};
@@ -82,6 +84,8 @@ pub(super) struct Broker {
     pub(super) node: Option<Node>,
     pub(super) disk: SimDisk,
     pub(super) incarnation: u32,
+    /// The number of times that the broker has moved to another host.
+    host: u32,
     pub(super) ready: bool,
     /// Whether the broker is not restarted after a crash.
     pub(super) stays_down: bool,
@@ -172,6 +176,7 @@ impl Broker {
             node: None,
             disk: SimDisk::default(),
             incarnation: 0,
+            host: 0,
             ready: false,
             stays_down: false,
             fatal_error: None,
@@ -229,6 +234,10 @@ impl Broker {
     /// Returns whether the node has recovered and none of its journal writes has failed since.
     pub(super) const fn is_healthy(&self) -> bool {
         self.ready && self.fatal_error.is_none() && !self.journal_failed
+    }
+
+    const fn process(&self) -> BrokerIncarnation {
+        BrokerIncarnation { broker: self.index, incarnation: self.incarnation }
     }
 
     fn is_clustered(&self) -> bool {
@@ -294,7 +303,7 @@ impl Broker {
         if let Some(cluster) = env.cluster.as_mut()
             && self.role == BrokerMode::InBucket
         {
-            cluster.set_lease(self.index, config.verdict_lease_ms);
+            cluster.set_lease(self.process(), config.verdict_lease_ms);
         }
         self.syncs = config.verdict_durability == Durability::Fsync;
         self.uses_direct_io = self.syncs
@@ -303,7 +312,7 @@ impl Broker {
         self.node = Some(match self.role {
             BrokerMode::Standalone => Node::new(config),
             BrokerMode::Clustered => Node::member(config),
-            BrokerMode::InBucket => Node::in_bucket(config),
+            BrokerMode::InBucket => Node::in_bucket_with_locks(config, self.locks()),
         });
         self.schedule_repeat_crash(env);
         self.trace_heading(env, StepKind::Note, || "starts".to_owned());

@@ -85,7 +85,7 @@ impl Broker {
         let id = RequestId(self.next_request);
         self.next_request += 1;
         let api = api_name(&request);
-        env.note_begun(self.index, RequestKey { conn, corr }, &request);
+        env.note_begun(self.process(), RequestKey { conn, corr }, &request);
         note_deletion(env, &request);
         // The fetches of a follower are not those of a consumer.
         let mut read = match env.peer(conn) {

@@ -11,7 +11,7 @@ use super::request_helpers::produce;
 use super::request_helpers::text;
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::clients::error_codes::{
-    INVALID_TIMESTAMP, NONE, OFFSET_OUT_OF_RANGE, OUT_OF_ORDER_SEQUENCE_NUMBER,
+    INVALID_TIMESTAMP, NONE, NOT_ENOUGH_REPLICAS, OFFSET_OUT_OF_RANGE, OUT_OF_ORDER_SEQUENCE_NUMBER,
 };
 use crate::clients::records::BatchProducer;
 use crate::clients::{self, read_fetch};
@@ -355,11 +355,11 @@ pub(super) fn recreated_topic(harness: &mut BrokerHarness<'_>) -> CheckResult {
         // These sequences expire after `producer.id.expiration.ms`, like other producer state.
         harness.advance_clock(11 * HOUR_MS);
         harness.sleep(1_000)?;
-        send(harness, 1, 2, 0, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
+        send(harness, 1, 2, 0, NOT_ENOUGH_REPLICAS)?;
         harness.advance_clock(2 * HOUR_MS);
         harness.sleep(1_000)?;
         send(harness, 0, 3, 0, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
-        send(harness, 1, 1, 0, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
+        send(harness, 1, 1, 0, NOT_ENOUGH_REPLICAS)?;
         return send(harness, 2, 0, 0, NONE);
     }
     send(harness, 1, 1, 0, NONE)?;

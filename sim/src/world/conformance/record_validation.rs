@@ -15,7 +15,9 @@ use super::request_helpers::produce;
 use super::request_helpers::produce_bytes;
 use super::transactions::TxnProducer;
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
-use crate::clients::error_codes::{MESSAGE_TOO_LARGE, NONE, OUT_OF_ORDER_SEQUENCE_NUMBER};
+use crate::clients::error_codes::{
+    MESSAGE_TOO_LARGE, NONE, NOT_ENOUGH_REPLICAS, OUT_OF_ORDER_SEQUENCE_NUMBER,
+};
 use crate::clients::records::BatchProducer;
 
 const MINUTE_MS: i64 = 60_000;
@@ -103,7 +105,7 @@ fn check_sequence_after_rejection(harness: &mut BrokerHarness<'_>) -> CheckResul
     create(harness, &topic, 1, &configs)?;
     // A batch of two records is too large, so they are resent separately.
     send(harness, 0, &[1, 2], 200, MESSAGE_TOO_LARGE)?;
-    send(harness, 2, &[1], 0, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
+    send(harness, 2, &[1], 0, NOT_ENOUGH_REPLICAS)?;
     send(harness, 0, &[1], 200, MESSAGE_TOO_LARGE)?;
     send(harness, 1, &[1, 2], 0, NONE)?;
     delete(harness, &topic)?;

@@ -67,7 +67,12 @@ impl SingleBroker {
             ..in_memory::small()
         };
         let now = Now { at: Timestamp(1), wall_ms: 1_000_000 + 100_000 * i64::from(run) };
-        Self::start_node(Node::in_bucket(config), InMemoryFiles::default(), bucket, now)
+        Self::start_node(Self::node_in_bucket(config), InMemoryFiles::default(), bucket, now)
+    }
+
+    /// Creates a clustered node on the same host as the previous one.
+    pub(super) fn node_in_bucket(config: BrokerConfig) -> Node {
+        Node::in_bucket_with_locks(config, vec!["the only host".to_owned()])
     }
 
     /// Starts a standalone or clustered node.

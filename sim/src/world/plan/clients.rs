@@ -31,11 +31,15 @@ pub(super) fn draw_clients(
             let high = version < 2 || choices.below(Label::Size, 3) == 2;
             let mut ops = draw_sends(choices, common, own, count, high);
             params.put_sleep(choices, client, &mut ops);
-            let producer = Producer::new(client, kind, None, timeout_ms, ops)
+            let mut producer = Producer::new(client, kind, None, timeout_ms, ops)
                 .with_own_partition(own)
                 .with_high_sequences(high)
                 .with_back_off(draw_back_off(choices))
                 .with_produce_timeout(draw_produce_timeout(choices));
+            // Such a producer stands for one that has expired, and skips sequences.
+            if !high {
+                draw_pipelining(choices, &mut producer);
+            }
             clients.push(Client::Producer(Box::new(producer)));
             continue;
         }
@@ -57,12 +61,13 @@ pub(super) fn draw_clients(
             TxnWorkload { parts: common, groups, count, late_markers, races, long, v2, own };
         let mut ops = draw_transactions(choices, workload);
         params.put_sleep(choices, client, &mut ops);
-        let producer = Producer::new(client, kind, Some(id), timeout_ms, ops)
+        let mut producer = Producer::new(client, kind, Some(id), timeout_ms, ops)
             .with_own_partition(own)
             .with_delivery_timeout(draw_delivery_timeout(choices))
             .with_old_produce(choices.below(Label::ClientKind, 3) == 2)
             .with_unsupported_version(version < 2 && kind == ProducerKind::V2)
             .with_produce_timeout(draw_produce_timeout(choices));
+        draw_pipelining(choices, &mut producer);
         clients.push(Client::Producer(Box::new(producer)));
     }
     if let Some(group) = &params.group {
@@ -85,6 +90,14 @@ fn draw_producer_kind(choices: &mut impl Choices, version: i16, must_commit: boo
         0 | 1 if !must_commit && choices.below(Label::ClientKind, 8) == 7 => ProducerKind::V2,
         0..=3 => ProducerKind::Classic,
         _ => ProducerKind::Idempotent,
+    }
+}
+
+/// Lets most producers send a partition's second batch before the first one is acknowledged, as
+/// librdkafka and the Java client do.
+fn draw_pipelining(choices: &mut impl Choices, producer: &mut Producer) {
+    if choices.below(Label::Pacing, 4) > 0 {
+        producer.pipeline_first_batch();
     }
 }
 

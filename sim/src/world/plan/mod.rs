@@ -172,6 +172,7 @@ impl BrokerPlan {
         set("verdict.lease.ms", lease_ms.to_string());
         restart_config::draw_leases(choices, count, lease_ms, set);
         restart_config::draw_format(choices, set);
+        restart_config::draw_replacement(choices, count, set);
         let interval = [128, 2, 5, 16][choices.below(Label::Later, 4) as usize];
         set("sim.metadata.snapshot.interval", interval.to_string());
         set("verdict.bucket.poll.ms", (lease_ms / 6).to_string());
@@ -237,6 +238,7 @@ pub(super) fn set_property(
         "sim.first.producer.epoch" => {
             config.first_producer_epoch = number()?.min(i16::MAX as u64 - 1) as i16;
         }
+        restart_config::REPLACED_MS => {}
         "sim.held.requests" => config.holds_txn_requests = number()? > 0,
         "sim.shared.syncs" => config.shares_txn_syncs = number()? > 0,
         "sim.segment.bytes.max" => config.segment_bytes_max = number()? as _,

@@ -93,6 +93,19 @@ impl FileFault {
         is_changed.then_some(Self { path, kind, bytes, original })
     }
 
+    /// Flips a bit in the newest producer snapshot of a log, if it has one.
+    pub(super) fn flip_in_snapshot(disk: &mut SimDisk, dir: &str) -> Option<Self> {
+        let prefix = format!("{dir}/");
+        let paths = disk.durable_files().map(|(path, _)| path.as_str());
+        let snapshots = paths.filter(|it| it.starts_with(&prefix) && it.ends_with(".snapshot"));
+        let path = snapshots.max()?.to_owned();
+        let original = Bytes::copy_from_slice(disk.bytes(&path));
+        let mut changed = original.to_vec();
+        *changed.first_mut()? ^= 1;
+        disk.replace(&path, Some(changed.into()));
+        Some(Self { path, kind: FaultKind::BitFlip, bytes: 0..1, original })
+    }
+
     pub(super) fn is_in_journal(&self) -> bool {
         self.path.starts_with("journal-")
     }

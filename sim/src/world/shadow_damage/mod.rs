@@ -9,8 +9,10 @@
 //! 4. A start that fails changes nothing, and putting the file back restores everything.
 //! 5. `check` changes nothing and finds the damage. After `repair` it finds none, the broker starts,
 //!    the report names all that is lost, and no aborted record is visible.
+//! 6. A damaged producer snapshot loses no producer of the previous one, and any other with a report.
 
 mod fault;
+mod producers;
 mod stored_logs;
 #[cfg(test)]
 mod tests;
@@ -87,6 +89,7 @@ pub(super) fn check(
     {
         return Ok(Some(Exemption::SecondFault));
     }
+    producers::check(&disk, &reference, store_config)?;
     let original = disk.clone();
     let Some(fault) = FileFault::inject(&mut disk, &mut ChoiceSource::seeded(seed)) else {
         // The fault has changed no byte.

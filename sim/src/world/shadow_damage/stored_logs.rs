@@ -1,9 +1,10 @@
 //! Reads everything that a store recovers from a disk.
 
 use bytes::Bytes;
-use verdict_collections::ChunkMap;
+use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::batch::{self, CheckedBatch};
 use verdict_core::damage::Damage;
+use verdict_core::partition::snapshot;
 use verdict_core::store::{
     ReadBatches, ReadOutcome, ReadRequest, RecoveredLog, StorageError, Store, StoreConfig,
     StoreEvent,
@@ -23,6 +24,14 @@ pub(super) struct StoredLog {
     pub(super) batches: ChunkMap<Offset, CheckedBatch>,
     /// The offsets whose reads fail.
     pub(super) unreadable: Vec<Offset>,
+    /// The producers whose retries the log recognizes.
+    pub(super) producers: ChunkSet<ProducerId>,
+}
+
+/// Returns the producers that have a batch in a snapshot, or `None` if it is damaged.
+pub(super) fn producers_in(snapshot: &[u8]) -> Option<ChunkSet<ProducerId>> {
+    let entries = snapshot::decode(snapshot).ok()?.into_iter();
+    Some(entries.filter(|(_, entry)| entry.window.last().is_some()).map(|(id, _)| id).collect())
 }
 
 /// The outcome of recovering a disk and reading all of it.
@@ -92,6 +101,12 @@ impl Reader<'_> {
             end: log.log_end,
             ..StoredLog::default()
         };
+        let in_snapshot = log.snapshot.as_ref().and_then(|(_, bytes)| producers_in(bytes));
+        stored.producers = in_snapshot.unwrap_or_default();
+        let headers = log.tail.iter().map(|batch| &batch.header);
+        stored.producers.extend(
+            headers.filter(|it| it.has_producer() && !it.is_control()).map(|it| it.producer_id),
+        );
         let mut offset = log.log_start;
         while offset < log.log_end {
             let result =

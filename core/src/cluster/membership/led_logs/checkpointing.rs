@@ -11,6 +11,9 @@
 //!
 //! For a shared object, the first condition must hold for every log that has used it. A log that was
 //! handed over keeps its shared objects until the new leader has released this journal.
+//!
+//! The first journal object and the checkpoints are deleted one at a time and in order. That lets a
+//! reader [confirm a LIST](crate::cluster::keys::JournalListing).
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -70,6 +73,9 @@ pub(super) struct BucketCheckpointer {
     pub(super) checkpoint: Option<(BucketCheckpoint, Option<u64>)>,
     pub(super) shared: SharedObjectRegistry,
     garbage: VecDeque<PendingDelete>,
+    /// The objects that are deleted in order. The first stays here until its DELETE has succeeded.
+    ordered_garbage: VecDeque<PendingDelete>,
+    is_deleting_ordered: bool,
     deleting: usize,
     /// The time of the next check of all logs.
     pub(super) check_at: Timestamp,
@@ -81,8 +87,20 @@ impl BucketCheckpointer {
         self.garbage.push_back(PendingDelete { key, after_commit: 0, at: Timestamp(0) });
     }
 
+    /// Returns the next object to delete, if one is due.
+    fn next_garbage(&mut self, now: Timestamp, committed: u64) -> Option<String> {
+        let is_due = |it: &PendingDelete| it.after_commit < committed && it.at <= now;
+        if !self.is_deleting_ordered
+            && let Some(first) = self.ordered_garbage.front().filter(|it| is_due(it))
+        {
+            self.is_deleting_ordered = true;
+            return Some(first.key.clone());
+        }
+        self.garbage.pop_front_if(|it| is_due(it)).map(|it| it.key)
+    }
+
     pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
-        work.add("objects waiting for deletion", self.garbage.len());
+        work.add("objects waiting for deletion", self.garbage.len() + self.ordered_garbage.len());
         work.add("DELETE slots in use", self.deleting);
         work.add(
             "scans for orphaned objects",
@@ -131,8 +149,7 @@ impl LedLogs {
             out.retries.push(RetriedOpKind::Checkpoint, op);
         }
         while checkpointer.deleting < DELETING_MAX
-            && let Some(PendingDelete { key, .. }) =
-                checkpointer.garbage.pop_front_if(|it| it.after_commit < committed && it.at <= now)
+            && let Some(key) = checkpointer.next_garbage(now, committed)
         {
             checkpointer.deleting += 1;
             out.retries.push(RetriedOpKind::DeleteGarbage(key.clone()), BucketOp::Delete { key });
@@ -253,18 +270,21 @@ impl LedLogs {
         }
         self.repacker.is_due = true;
         let before = self.checkpointer.newest.replace(covers);
+        let mut covered = before.unwrap_or(0)..covers;
+        let first_object = if covered.start == 0 { covered.next() } else { None };
+        let ordered = before
+            .map(|number| keys::checkpoint(incarnation, number))
+            .into_iter()
+            .chain(first_object.map(|number| keys::journal(incarnation, number)));
         let obsolete = unneeded
             .into_iter()
             .map(|(_, key)| key)
             .chain(shared.into_iter().map(keys::SharedObjectId::key))
-            .chain(before.map(|number| keys::checkpoint(incarnation, number)))
-            .chain((before.unwrap_or(0)..covers).map(|number| keys::journal(incarnation, number)));
+            .chain(covered.map(|number| keys::journal(incarnation, number)));
         let at = now.after_ms(view.config.lease_ms / 2);
-        self.checkpointer.garbage.extend(obsolete.map(|key| PendingDelete {
-            key,
-            after_commit,
-            at,
-        }));
+        let pending = |key| PendingDelete { key, after_commit, at };
+        self.checkpointer.ordered_garbage.extend(ordered.map(pending));
+        self.checkpointer.garbage.extend(obsolete.map(pending));
         self.rewriter.candidates.extend(uploaded.iter().map(|uploaded| uploaded.leadership));
         out.notify_broker(MembershipEvent::SegmentsUploaded(uploaded));
         if let Some(through) = through {
@@ -279,11 +299,19 @@ impl LedLogs {
         outcome: &BucketOutcome,
         view: &ClusterView,
     ) {
+        let checkpointer = &mut self.checkpointer;
+        let is_ordered = checkpointer.ordered_garbage.pop_front_if(|it| it.key == key).is_some();
+        checkpointer.is_deleting_ordered &= !is_ordered;
         if *outcome == BucketOutcome::Exists {
             let at = now.after_ms(view.config.lease_ms / 2);
-            self.checkpointer.garbage.push_back(PendingDelete { key, after_commit: 0, at });
+            let retry = PendingDelete { key, after_commit: 0, at };
+            if is_ordered {
+                checkpointer.ordered_garbage.push_front(retry);
+            } else {
+                checkpointer.garbage.push_back(retry);
+            }
         }
-        self.checkpointer.deleting -= 1;
+        checkpointer.deleting -= 1;
     }
 
     /// Handles the LIST of a log's prefix. An object of an earlier leader that this leader does not

@@ -49,6 +49,29 @@ fn idle_cluster_is_backed_up_without_a_write_to_its_bucket() {
 }
 
 #[test]
+fn list_that_misses_every_checkpoint_does_not_shorten_a_backup() {
+    let (mut cluster, mut backups) = (filled(&[1]), TestBackups::default());
+    cluster.pass_ms(20_000);
+    let mut incomplete_lists = 3;
+    let report = backups.create(Storage::Bucket(&mut |ops: Vec<BucketOp>| {
+        let perform = |op| cluster.perform_with_incomplete_list(op, &mut incomplete_lists);
+        Ok(ops.into_iter().map(perform).collect())
+    }));
+    assert_eq!((report.unwrap().warnings, incomplete_lists), (Vec::new(), 0));
+    assert!(restored(&mut backups).read("t-0", 0).into_iter().eq(0..300));
+}
+
+#[test]
+fn list_that_misses_every_checkpoint_is_not_reported_as_damage() {
+    let mut cluster = filled(&[1]);
+    cluster.pass_ms(20_000);
+    let mut incomplete_lists = 1;
+    let mut perform = |op| Ok(cluster.perform_with_incomplete_list(op, &mut incomplete_lists));
+    let report = crate::cluster::maintenance::check(&mut perform, &mut |_| {});
+    assert_eq!((report.unwrap().damage, incomplete_lists), (Vec::new(), 0));
+}
+
+#[test]
 fn journals_of_a_busy_cluster_are_cut_at_one_instant() {
     let (mut cluster, mut backups) = (TestCluster::start(&[1, 2]), TestBackups::default());
     cluster.create(2, &[]);

@@ -249,3 +249,16 @@ fn checkpoint_keeps_producers_for_the_dynamic_expiration_time() {
     cluster.join(1);
     assert_eq!(cluster.write("t-0", None, producer, 0), Ok(0), "the retry is deduplicated");
 }
+
+#[test]
+fn second_batch_waits_for_a_first_batch_that_the_previous_leader_has_not_stored() {
+    let mut cluster = TestCluster::start(&[1, 2]);
+    cluster.create(1, &[]);
+    cluster.produce_record("t-0", 0, 1);
+    let producer = cluster.init("a");
+    cluster.stop(cluster.leader("t-0"));
+    let deferred = crate::error::ErrorCode::NotEnoughReplicas.code();
+    assert_eq!(cluster.write("t-0", None, producer, 1), Err(deferred));
+    assert_eq!(cluster.write("t-0", None, producer, 0), Ok(1));
+    assert_eq!(cluster.write("t-0", None, producer, 1), Ok(2));
+}

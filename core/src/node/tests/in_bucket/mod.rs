@@ -16,6 +16,7 @@ mod maintenance;
 mod membership;
 mod put_rate;
 mod racks;
+mod replacement;
 mod scale;
 mod segment_index;
 mod shared_objects;

@@ -223,6 +223,22 @@ impl TestCluster {
         self.send_input(node, ClusterInput::Bucket { ticket, result });
     }
 
+    /// Performs a tool's operation. The next `count` LISTs of a journal miss its checkpoints.
+    pub(super) fn perform_with_incomplete_list(
+        &mut self,
+        op: BucketOp,
+        count: &mut u32,
+    ) -> BucketOutcome {
+        let mut outcome = self.bucket.perform(op);
+        if let BucketOutcome::Keys(keys) = &mut outcome
+            && *count > 0
+            && keys.extract_if(.., |key| key.contains("/checkpoint/")).count() > 0
+        {
+            *count -= 1;
+        }
+        outcome
+    }
+
     /// Returns the number of `op` operations on keys with the given prefix.
     pub(super) fn count(&self, op: &str, prefix: &str) -> usize {
         self.bucket_ops.iter().filter(|(name, key)| *name == op && key.starts_with(prefix)).count()

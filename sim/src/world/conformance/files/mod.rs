@@ -123,6 +123,10 @@ fn check_log(dir: &LogDirCopy, log: &ExportedLog) -> CheckResult {
     for producer in actual.ok_or_else(|| {
         CheckFailure("no valid producer snapshot at the log end offset".to_owned())
     })? {
+        // This entry, without an epoch or a timestamp, stands for the expired producers.
+        if producer[8..10].iter().chain(&producer[26..]).all(|byte| *byte == 0xff) {
+            continue;
+        }
         // A producer that expired in the meantime has lost its last batch and coordinator epoch.
         // Compare only the id, epoch, timestamp and open transaction.
         let stable_fields =

@@ -62,7 +62,9 @@ fn start(config: &BrokerConfig, stored: Stored, now: Now) -> CheckResult<SingleB
     let config = config.clone();
     let (node, files, bucket) = match stored {
         Stored::Directory(files) => (Node::new(config), files, InMemoryBucket::default()),
-        Stored::Bucket(bucket) => (Node::in_bucket(config), InMemoryFiles::default(), bucket),
+        Stored::Bucket(bucket) => {
+            (SingleBroker::node_in_bucket(config), InMemoryFiles::default(), bucket)
+        }
     };
     let mut broker = SingleBroker::start_node(node, files, bucket, now)?;
     for (conn, (user, host)) in (0..).map(ConnId).zip(USERS.into_iter().zip(HOSTS)) {

@@ -1,0 +1,245 @@
+//! The batch that each producer should send next after a rejection, for the rules of
+//! [`first_batches`](super::first_batches).
+
+use verdict_collections::{ChunkMap, ChunkSet};
+
+use crate::batch::BatchHeader;
+use crate::config::topic_name::NAME_BYTES_MAX;
+use crate::error::{ErrorCode, is_retriable};
+use crate::partition::is_sequence_after;
+use crate::time::Timestamp;
+use crate::types::{PartitionId, ProducerEpoch, ProducerId, TopicId, TopicName};
+
+/// The time for which a batch is deferred, and for which a rejected batch's retry is awaited.
+const DEFERRAL_MS: u64 = 3_000;
+/// The maximum number of remembered batches.
+const ENTRIES_MAX: usize = 20_000;
+/// The longest that clients retry a batch by default (librdkafka's `message.timeout.ms`).
+const DELIVERY_TIMEOUT_MS: u64 = 300_000;
+
+/// A topic as a request identifies it. A batch can be rejected because its topic is not known yet.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum TopicKey {
+    Id(TopicId),
+    Name(TopicName),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ProducerKey {
+    producer_id: ProducerId,
+    partition: i32,
+    topic: TopicKey,
+}
+
+/// A producer's batch for one partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ProducedBatch<'a> {
+    pub(super) header: &'a BatchHeader,
+    /// Empty if the request has an unknown topic id.
+    pub(super) name: &'a TopicName,
+    /// Zero if the request has an unknown topic name.
+    pub(super) id: PartitionId,
+}
+
+impl ProducedBatch<'_> {
+    /// Returns the keys that its producer may have, the preferred one first.
+    fn keys(self) -> impl Iterator<Item = ProducerKey> {
+        let is_valid = (1..=NAME_BYTES_MAX).contains(&self.name.as_str().len());
+        let id = (self.id.topic_id != TopicId(0)).then_some(TopicKey::Id(self.id.topic_id));
+        let name = is_valid.then(|| TopicKey::Name(self.name.clone()));
+        let producer_id = self.header.producer_id;
+        let partition = self.id.partition;
+        id.into_iter().chain(name).map(move |topic| ProducerKey { producer_id, partition, topic })
+    }
+}
+
+/// The batch that a producer should send next.
+#[derive(Clone, Copy, Debug)]
+struct ExpectedBatch {
+    producer_epoch: ProducerEpoch,
+    sequence: i32,
+    /// Whether this batch itself was rejected. Otherwise its predecessor was, permanently.
+    is_retried: bool,
+    /// The time from which it is accepted, or `None` if it is accepted like any first batch.
+    accepted_from: Option<Timestamp>,
+    rejected_at: Timestamp,
+}
+
+impl ExpectedBatch {
+    /// Returns whether `header` must wait, because the producer is still retrying this batch.
+    const fn precedes(&self, header: &BatchHeader, now: Timestamp) -> bool {
+        self.is_retried
+            && is_sequence_after(header.base_sequence, self.sequence)
+            && now.ms_since(self.rejected_at) < DEFERRAL_MS
+    }
+}
+
+/// The decision on a batch whose producer the log does not know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Admission {
+    /// Nothing is known about earlier batches, so the log's own rule applies.
+    Unrestricted,
+    /// The producer has no earlier batch left.
+    First,
+    OutOfOrder,
+    Deferred,
+}
+
+/// The batches that this broker expects after a rejection.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ExpectedBatches {
+    entries: ChunkMap<ProducerKey, ExpectedBatch>,
+    by_age: ChunkSet<(Timestamp, ProducerKey)>,
+    /// The time until which a client may retry a batch whose entry was evicted.
+    incomplete_until: Timestamp,
+}
+
+impl ExpectedBatches {
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    fn get(&self, batch: ProducedBatch<'_>) -> Option<ExpectedBatch> {
+        batch.keys().find_map(|key| self.entries.get(&key).copied())
+    }
+
+    fn in_epoch_of(&self, batch: ProducedBatch<'_>) -> Option<ExpectedBatch> {
+        self.get(batch).filter(|it| it.producer_epoch == batch.header.producer_epoch)
+    }
+
+    /// Removes the entry of the batch's producer, unless it is of a later epoch. Returns whether the
+    /// producer has no entry now.
+    pub(super) fn remove(&mut self, batch: ProducedBatch<'_>) -> bool {
+        for key in batch.keys() {
+            let Some(entry) = self.entries.get(&key).copied() else { continue };
+            if entry.producer_epoch > batch.header.producer_epoch {
+                return false;
+            }
+            self.entries.remove(&key);
+            self.by_age.remove(&(entry.rejected_at, key));
+        }
+        true
+    }
+
+    fn insert(&mut self, batch: ProducedBatch<'_>, entry: ExpectedBatch) {
+        let Some(key) = batch.keys().next() else { return };
+        if !self.remove(batch) {
+            return;
+        }
+        self.by_age.insert((entry.rejected_at, key.clone()));
+        self.entries.insert(key, entry);
+        if self.entries.len() > ENTRIES_MAX {
+            let (rejected_at, oldest) = self.by_age.pop_first().expect("each entry has an age");
+            self.entries.remove(&oldest);
+            self.incomplete_until = rejected_at.after_ms(DELIVERY_TIMEOUT_MS);
+        }
+    }
+
+    /// Removes the oldest entry if it is as old as an expired producer.
+    pub(super) fn expire_oldest(&mut self, now: Timestamp, expiration_ms: u64) {
+        let age_ms = expiration_ms.max(DELIVERY_TIMEOUT_MS);
+        if self.by_age.first().is_some_and(|(at, _)| now.ms_since(*at) >= age_ms)
+            && let Some((_, key)) = self.by_age.pop_first()
+        {
+            self.entries.remove(&key);
+        }
+    }
+
+    /// Decides on a batch that does not start at sequence 0. `is_suspect` is whether it may follow
+    /// a batch that another leader has rejected.
+    pub(super) fn admit(
+        &mut self,
+        now: Timestamp,
+        batch: ProducedBatch<'_>,
+        is_suspect: bool,
+    ) -> Admission {
+        let header = batch.header;
+        let expected = self.in_epoch_of(batch);
+        if expected.is_some_and(|it| it.precedes(header, now)) {
+            return Admission::OutOfOrder;
+        }
+        let same = expected.filter(|it| it.sequence == header.base_sequence);
+        let is_unexpected = expected.is_some() && same.is_none();
+        let accepted_from = match same.and_then(|it| it.accepted_from) {
+            Some(at) if at <= now => return Admission::First,
+            Some(at) => at,
+            None if is_suspect || is_unexpected || now < self.incomplete_until => {
+                now.after_ms(DEFERRAL_MS)
+            }
+            None => return Admission::Unrestricted,
+        };
+        let deferred = ExpectedBatch {
+            producer_epoch: header.producer_epoch,
+            sequence: header.base_sequence,
+            is_retried: true,
+            accepted_from: Some(accepted_from),
+            rejected_at: now,
+        };
+        self.insert(batch, deferred);
+        Admission::Deferred
+    }
+
+    /// Records a rejection. `defers_next` applies to a permanent one, after which the client may
+    /// still send the same records in smaller batches.
+    pub(super) fn on_rejected(
+        &mut self,
+        now: Timestamp,
+        batch: ProducedBatch<'_>,
+        code: ErrorCode,
+        defers_next: bool,
+    ) {
+        let header = batch.header;
+        let expected = self.in_epoch_of(batch);
+        if !header.has_producer()
+            || code == ErrorCode::OutOfOrderSequenceNumber
+            || expected.is_some_and(|it| it.precedes(header, now))
+        {
+            return;
+        }
+        let accepted_from = match expected {
+            _ if header.base_sequence == 0 => Some(now),
+            Some(same) if same.sequence == header.base_sequence => same.accepted_from,
+            Some(_) => Some(now.after_ms(DEFERRAL_MS)),
+            None => None,
+        };
+        let mut entry = ExpectedBatch {
+            producer_epoch: header.producer_epoch,
+            sequence: header.base_sequence,
+            is_retried: is_retriable(code),
+            accepted_from,
+            rejected_at: now,
+        };
+        if !entry.is_retried {
+            entry.sequence = header.last_sequence().wrapping_add(1) & i32::MAX;
+            if defers_next {
+                entry.accepted_from = Some(now.after_ms(DEFERRAL_MS));
+            }
+        }
+        self.insert(batch, entry);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::batch::BatchBuilder;
+
+    #[test]
+    fn every_unknown_producer_is_deferred_after_an_eviction() {
+        let header = |producer_id, sequence| {
+            let mut batch = BatchBuilder::new(1).producer(producer_id, 0, sequence);
+            batch.push(None, Some(b"v"), &[]);
+            *batch.build().header()
+        };
+        let name = &TopicName::from("t");
+        let id = PartitionId { topic_id: TopicId(1), partition: 0 };
+        let mut expected = ExpectedBatches::default();
+        for producer_id in 0..=ENTRIES_MAX as i64 {
+            let batch = ProducedBatch { header: &header(producer_id, 0), name, id };
+            expected.on_rejected(Timestamp(0), batch, ErrorCode::KafkaStorageError, false);
+        }
+        assert_eq!((expected.entries.len(), expected.by_age.len()), (ENTRIES_MAX, ENTRIES_MAX));
+        let second = ProducedBatch { header: &header(0, 1), name, id };
+        assert_eq!(expected.admit(Timestamp(1), second, false), Admission::Deferred);
+    }
+}

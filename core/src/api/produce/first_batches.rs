@@ -1,0 +1,119 @@
+//! Keeps a producer's second batch from becoming its first in a log.
+//!
+//! A log accepts any sequence from a producer that it does not know, because that producer may have
+//! expired. If the first batch is rejected and the second is accepted, the first can never be
+//! stored, and librdkafka reports it as delivered (KAFKA-14359). Two rules prevent that:
+//!
+//! * The broker remembers each rejected batch, and rejects later ones until its retry arrives.
+//! * An earlier leader's rejections are unknown. In a log that had one, a producer that the log has
+//!   never had must start at sequence 0.
+//!
+//! A client may also skip a batch for good, and cannot recover from OUT_OF_ORDER_SEQUENCE_NUMBER
+//! then. If the broker is not sure that an earlier batch will be retried, it therefore *defers* the
+//! later one with a retriable error. Clients retry in order, so a batch that is still retried after
+//! 3 s, with no earlier one in between, has no predecessor and is accepted.
+
+use super::expected_batches::{Admission, ProducedBatch};
+use super::partition_state::ProducePartitionStatus;
+use super::result::ProducePartitionResult;
+use crate::api::context::RequestContext;
+use crate::api::state::ApiBroker;
+use crate::error::ErrorCode;
+use crate::mark;
+use crate::partition::ProducerHistory;
+use crate::types::PartitionId;
+use crate::wire::ProduceRequest;
+
+/// Rejects a batch that may have overtaken an earlier one, if its log cannot detect that.
+pub(super) fn check(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    batch: ProducedBatch<'_>,
+) -> Result<(), ProducePartitionResult> {
+    let header = batch.header;
+    // Each transaction of version 2 starts at sequence 0, which the log enforces.
+    let is_enforced =
+        header.is_transactional() && context.version >= super::verify::IMPLICIT_ADD_VERSION;
+    if header.base_sequence == 0 || !header.has_producer() || is_enforced {
+        return Ok(());
+    }
+    let Some(log) = broker.partitions.get(&batch.id) else { return Ok(()) };
+    let history = log.producer_history(header.producer_id);
+    if history == ProducerHistory::Known {
+        return Ok(());
+    }
+    let log_start = log.log_start();
+    let is_suspect = history == ProducerHistory::Absent
+        && broker.partitions.had_earlier_leader(batch.id)
+        && !broker.meta.is_successor(batch.id.topic_id);
+    match broker.api.expected_batches.admit(broker.now.at, batch, is_suspect) {
+        Admission::Unrestricted => Ok(()),
+        Admission::First => {
+            let log = broker.partitions.get_mut(&batch.id).expect("the log was just used");
+            log.allow_first_batch(broker.now.wall_ms, header);
+            Ok(())
+        }
+        Admission::OutOfOrder => {
+            mark!(FirstBatchAwaited);
+            let message =
+                "An earlier batch of this producer was rejected and must be retried first.";
+            let code = ErrorCode::OutOfOrderSequenceNumber;
+            Err(ProducePartitionResult {
+                log_start,
+                ..ProducePartitionResult::message(code, message)
+            })
+        }
+        Admission::Deferred => {
+            mark!(FirstBatchDeferred);
+            let message = "The partition has no earlier batch of this producer, which may still be \
+                           in flight. Retry the batches in order.";
+            Err(ProducePartitionResult::message(ErrorCode::NotEnoughReplicas, message))
+        }
+    }
+}
+
+/// Forgets the rejections of a producer whose batch is now in the log.
+pub(super) fn on_appended(broker: &mut ApiBroker, batch: ProducedBatch<'_>) {
+    let expected = &mut broker.api.expected_batches;
+    if !expected.is_empty() {
+        expected.remove(batch);
+        let expiration_ms = broker.config.producer_id_expiration_ms.unsigned_abs();
+        expected.expire_oldest(broker.now.at, expiration_ms.into());
+    }
+}
+
+/// Records the error of a partition, once. This must precede the producer's next append, which can
+/// be earlier than the response.
+pub(super) fn record_result(broker: &mut ApiBroker, part: &mut ProducePartitionStatus) {
+    let code = part.result.as_ref().map_or(ErrorCode::None, |result| result.code);
+    if code == ErrorCode::None || core::mem::replace(&mut part.is_error_recorded, true) {
+        return;
+    }
+    if let Some(batch) = part.produced() {
+        record(broker, batch, code);
+    }
+}
+
+/// Records the batches of a request that the handler does not see.
+pub(in crate::api) fn record_request(
+    broker: &mut ApiBroker,
+    request: &ProduceRequest,
+    code: ErrorCode,
+) {
+    for topic in &request.topics {
+        for (partition, records) in &topic.partitions {
+            let Some(header) = records.header() else { continue };
+            let id = PartitionId { topic_id: topic.topic_id, partition: *partition };
+            record(broker, ProducedBatch { header, name: &topic.name, id }, code);
+        }
+    }
+}
+
+pub(super) fn record(broker: &mut ApiBroker, batch: ProducedBatch<'_>, code: ErrorCode) {
+    // The Java client splits such a batch, whereas aiokafka skips it. In a log with records, the next
+    // batch is accepted at once, as in Kafka.
+    let may_be_split = matches!(code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)
+        && batch.header.record_count > 1;
+    let is_empty = broker.partitions.get(&batch.id).is_some_and(|log| log.log_end() == 0);
+    broker.api.expected_batches.on_rejected(broker.now.at, batch, code, may_be_split && is_empty);
+}

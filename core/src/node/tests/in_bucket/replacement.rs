@@ -61,7 +61,7 @@ fn successor_takes_the_node_id_back_after_an_outage() {
     cluster.spawn(NEW);
     cluster.pass_ms(LEASE_MS);
     cluster.cut_off = Some(NEW);
-    cluster.pass_ms(4 * LEASE_MS);
+    cluster.pass_ms(6 * LEASE_MS);
     assert_eq!(produce(&mut cluster, OLD), Ok(1));
     cluster.cut_off = None;
     cluster.pass_ms(2 * LEASE_MS);

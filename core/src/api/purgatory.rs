@@ -160,6 +160,14 @@ impl Purgatory {
             if let DelayedRequest::Fetch(fetch) = delayed {
                 fetch.check_invariants(id, &self.watchers, timers);
             }
+            if let DelayedRequest::Held { key, deadline, .. } = delayed {
+                assert!(timers.has_retry(*deadline, id), "a held request has no deadline");
+                let is_listed = self.concurrent.get(key).is_some_and(|ids| ids.contains(&id));
+                assert!(is_listed, "a held request does not wait for its transaction");
+            }
+        }
+        for id in self.concurrent.values().flatten() {
+            assert!(self.requests.contains_key(id), "a completed request waits for a transaction");
         }
         assert_eq!(self.memory_bytes, memory_bytes, "bytes reserved by fetches");
         assert!(self.woken.is_empty(), "a woken Fetch was not evaluated");

@@ -31,7 +31,7 @@ impl<L: EventSink> Broker<L> {
                 L::after_events(self);
             }
             let has_closed = self.close_turn();
-            if !has_closed {
+            if !has_closed && !self.process_dependent_effect() {
                 return;
             }
         }
@@ -43,7 +43,7 @@ impl<L: EventSink> Broker<L> {
         } else if let Some(id) = self.store.poll_corrupt_cache() {
             // The next leader, which may be this broker, reads the log from the bucket again.
             self.resign_leadership(id);
-        } else if let Some(effect) = self.txn.poll_effect() {
+        } else if let Some(effect) = self.txn.poll_independent_effect() {
             self.txn_effect(effect);
         } else if let Some(effect) = self.group.poll_effect() {
             self.group_effect(effect);
@@ -51,6 +51,23 @@ impl<L: EventSink> Broker<L> {
             self.share_effect(effect);
         } else {
             return false;
+        }
+        true
+    }
+
+    /// Carries out an effect that relies on the order of the journal. It starts a turn, so that a crash
+    /// can separate it from its cause, and all failures so far have been reported. It is not queued as
+    /// a message, because its cause could fail before the delivery.
+    fn process_dependent_effect(&mut self) -> bool {
+        match self.txn.poll_effect() {
+            None => return false,
+            Some(TxnEffect::Reply { to: TxnReplyTo::Verify(verify), reply }) => {
+                self.deliver(verified(verify, reply));
+            }
+            Some(TxnEffect::Marker { to, marker, token }) => {
+                self.write_marker(&to, &marker, MarkerReply::Coordinator(token));
+            }
+            Some(effect) => self.txn_effect(effect),
         }
         true
     }
@@ -120,7 +137,6 @@ impl<L: EventSink> Broker<L> {
         let batch = coordinator_batch(self.now.wall_ms, records);
         match self.append_internal(TRANSACTION_STATE_TOPIC, partition, &batch, None) {
             Ok((partition, _)) => {
-                self.follow_txn_append(append, &key, partition.partition);
                 self.turns.when_persisted(OnPersisted::TxnLog { append, key, partition });
             }
             Err(rejection) => {
@@ -204,14 +220,6 @@ impl<L: EventSink> Broker<L> {
             Message::Verified { verify, whole, results } => {
                 L::notify(self, BrokerEvent::Verified { verify, whole, results });
             }
-            Message::AddedEarly(verify) => {
-                // The leader ignores the coordinator's own response, which follows the sync.
-                L::notify(
-                    self,
-                    BrokerEvent::Verified { verify, whole: ErrorCode::None, results: Vec::new() },
-                );
-            }
-            Message::CompleteEarly(append) => self.continue_completion(append),
             Message::Call(call) => L::notify(self, BrokerEvent::Call(call)),
             Message::CallDone { id, result } => {
                 L::notify(self, BrokerEvent::CallDone { id, result });
@@ -251,9 +259,17 @@ impl<L: EventSink> Broker<L> {
                 if rejection == AppendRejection::NotLeader {
                     mark!(MarkerToUnopenedLog);
                 }
-                let result = Err((&rejection).into());
-                self.messages.send(Message::MarkerWritten { reply, result });
+                self.marker_failed(reply, (&rejection).into());
             }
+        }
+    }
+
+    /// Reports that a marker was not written. The local coordinator learns it at once, because its next
+    /// effect may be the completion record that relies on the marker.
+    pub(super) fn marker_failed(&mut self, reply: MarkerReply, code: ErrorCode) {
+        match reply {
+            MarkerReply::Coordinator(token) => self.txn.marker_done(self.now, token, Err(code)),
+            reply => self.messages.send(Message::MarkerWritten { reply, result: Err(code) }),
         }
     }
 
@@ -264,9 +280,12 @@ impl<L: EventSink> Broker<L> {
     }
 
     /// Notifies requests that found the previous transaction of this transactional id still
-    /// completing.
+    /// completing. While it still is, they keep waiting. A request that resumed would be rejected by
+    /// an effect, and until that is delivered it would miss a completion that the same sync persisted.
     pub(super) fn notify_transaction_changed(&mut self, key: &Bytes) {
-        if let Ok(transactional_id) = txn::decode_key(key) {
+        if let Ok(transactional_id) = txn::decode_key(key)
+            && !self.txn.is_in_transition(&transactional_id)
+        {
             L::notify(self, BrokerEvent::TransactionChanged { transactional_id });
         }
     }

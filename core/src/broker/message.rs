@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 
 use crate::error::ErrorCode;
 use crate::io::RequestId;
-use crate::txn::{AppendId, MarkerToken, VerifyId};
+use crate::txn::{MarkerToken, VerifyId};
 use crate::types::{ProducerEpoch, ProducerId, TopicPartition, TxnMarker};
 use crate::wire::{Request, Response};
 
@@ -56,10 +56,6 @@ pub(crate) enum Message {
     /// Coordinator to leader: the verification result. `whole` is an error that applies to all
     /// requested partitions.
     Verified { verify: VerifyId, whole: ErrorCode, results: Vec<(TopicPartition, ErrorCode)> },
-    /// Coordinator to leader: the record that adds the partitions precedes the next turn.
-    AddedEarly(VerifyId),
-    /// The next step in the completion of a decision that precedes the next turn.
-    CompleteEarly(AppendId),
     /// Coordinator or admin client to leader: ends the transaction in this partition.
     WriteMarker { to: TopicPartition, marker: TxnMarker, reply: MarkerReply },
     /// Leader to coordinator: the result of the marker write.
@@ -109,7 +105,7 @@ impl MessageQueue {
     }
 
     /// Starts holding back markers, or sends the held markers and stops holding.
-    pub(crate) fn hold_markers(&mut self, hold: bool) {
+    pub(super) fn hold_markers(&mut self, hold: bool) {
         if hold {
             self.held_markers.get_or_insert_default();
         } else {
@@ -127,11 +123,8 @@ impl MessageQueue {
                 self.send(Message::MarkerWritten { reply, result: Err(code) });
             }
             Message::Call(call) => self.send(Message::CallDone { id: call.id, result: Err(code) }),
-            Message::Verified { .. }
-            | Message::AddedEarly(_)
-            | Message::CompleteEarly(_)
-            | Message::MarkerWritten { .. }
-            | Message::CallDone { .. } => {}
+            Message::Verified { .. } | Message::MarkerWritten { .. } | Message::CallDone { .. } => {
+            }
         }
     }
 
@@ -145,9 +138,5 @@ impl MessageQueue {
 
     pub(super) fn take_all(&mut self) -> VecDeque<Message> {
         core::mem::take(&mut self.queue)
-    }
-
-    pub(super) fn discard_added_early(&mut self) {
-        self.queue.retain(|message| !matches!(message, Message::AddedEarly(_)));
     }
 }

@@ -56,7 +56,6 @@ use self::mode::BrokerMode;
 pub(crate) use self::on_persisted::OnPersisted;
 pub(crate) use self::partitions::OpenPartitions;
 use self::phase::{BootState, BrokerPhase};
-use self::shared_syncs::EarlyCompletions;
 pub(crate) use self::timers::{BrokerTimer, BrokerTimerQueue};
 use self::turn_queue::TurnQueue;
 use crate::config::BrokerConfig;
@@ -115,7 +114,8 @@ pub(crate) struct Broker<L> {
     /// The offset after the last applied metadata record.
     metadata_end: Offset,
     snapshot: SnapshotState,
-    early_completions: EarlyCompletions,
+    /// Whether a test has suspended `shares_txn_syncs`.
+    has_separate_syncs: bool,
 }
 
 impl<L: EventSink> Broker<L> {
@@ -126,7 +126,7 @@ impl<L: EventSink> Broker<L> {
         if !config.verdict_dynamic_settings {
             meta.ignore_dynamic_configs();
         }
-        Self {
+        let mut broker = Self {
             api,
             now: Now::default(),
             phase: BrokerPhase::New,
@@ -153,11 +153,13 @@ impl<L: EventSink> Broker<L> {
             deleted_logs: DeletedLogProducers::default(),
             metadata_end: 0,
             snapshot: SnapshotState::default(),
-            early_completions: EarlyCompletions::default(),
+            has_separate_syncs: false,
             change_in_flight: false,
             static_config: config.clone(),
             config,
-        }
+        };
+        broker.update_log_order();
+        broker
     }
 
     /// Returns the offset after the last applied metadata record.

@@ -20,8 +20,6 @@ pub(crate) enum OnPersisted {
     Part { request: RequestId, part: usize, partition: PartitionId },
     /// Lets the transaction coordinator apply a transaction log record to its in-memory state.
     TxnLog { append: txn::AppendId, key: Bytes, partition: PartitionId },
-    /// Lets the transaction coordinator apply a decision together with its completion.
-    EarlyCompletion(txn::AppendId),
     /// Lets the group coordinator apply offsets log records to its in-memory state.
     GroupLog { append: group::AppendId, base_offset: Offset, partition: PartitionId },
     /// Lets the share coordinator apply the records of a share partition.
@@ -64,7 +62,6 @@ impl OnPersisted {
             | Self::MetadataSnapshot { .. }
             | Self::MetadataSnapshotEnded
             | Self::Change
-            | Self::EarlyCompletion(_)
             | Self::LogDeleted { .. }
             | Self::Import { .. } => None,
         }

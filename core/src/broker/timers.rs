@@ -91,6 +91,10 @@ impl BrokerTimerQueue {
         }
     }
 
+    pub(crate) fn has_retry(&self, at: Timestamp, id: RequestId) -> bool {
+        self.due.contains(&(at, BrokerTimer::VerifyAgain(id)))
+    }
+
     pub(crate) fn has_deadline(&self, at: Timestamp, id: RequestId) -> bool {
         self.due.contains(&(at, BrokerTimer::Deadline(id)))
     }

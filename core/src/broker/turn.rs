@@ -157,14 +157,9 @@ impl<L: EventSink> Broker<L> {
                 L::notify(self, BrokerEvent::PartCompleted { request, part, result: Ok(()) });
             }
             OnPersisted::TxnLog { append, key, .. } => {
-                if let Some(early) = self.early_completions.get_mut(append) {
-                    early.is_decided = true;
-                    return;
-                }
                 self.txn.appended(self.now, append, Ok(()));
                 self.notify_transaction_changed(&key);
             }
-            OnPersisted::EarlyCompletion(append) => self.completion_persisted(append),
             OnPersisted::GroupLog { append, base_offset, .. } => {
                 self.group.appended(self.now, append, Ok(base_offset));
             }
@@ -251,7 +246,6 @@ impl<L: EventSink> Broker<L> {
         if self.mode.is_clustered() {
             self.cluster.uncommitted.turns_failed(from);
         }
-        self.early_completions.abandon_all(self.now, &mut self.txn, &mut self.messages);
         mark!(TurnsFailed);
         tracing::warn!(%error, "failed to persist appends; rolling them back");
         for action in failed.into_iter().rev().flatten() {
@@ -277,9 +271,6 @@ impl<L: EventSink> Broker<L> {
             OnPersisted::TxnLog { append, .. } => {
                 self.txn.appended(self.now, append, Err(log_error));
             }
-            OnPersisted::EarlyCompletion(append) => {
-                debug_assert!(!self.early_completions.contains(append), "it was not abandoned");
-            }
             OnPersisted::GroupLog { append, .. } => {
                 self.group.appended(self.now, append, Err(code));
             }
@@ -291,10 +282,7 @@ impl<L: EventSink> Broker<L> {
                 self.snapshot.fail(&"a write failed");
             }
             OnPersisted::Change => self.change_completed(),
-            OnPersisted::Marker { reply, .. } => {
-                let result = Err(code);
-                self.messages.send(Message::MarkerWritten { reply, result });
-            }
+            OnPersisted::Marker { reply, .. } => self.marker_failed(reply, code),
             OnPersisted::LogCreated { partition } => self.log_not_created(partition),
             OnPersisted::LogDeleted { partition } => {
                 self.timers.retry_log_deletion(partition, self.now);

@@ -144,6 +144,20 @@ pub struct ConfigWarning {
 }
 
 impl BrokerConfig {
+    /// Enables the behaviour that `verdict serve` always has, and that no property controls. The
+    /// default lacks it, because released drivers rely on Kafka's order of syncs and responses.
+    ///
+    /// The driver must handle [`Output::Recompress`](crate::io::Output::Recompress).
+    #[must_use]
+    pub fn with_server_behavior(self) -> Self {
+        Self {
+            offloads_recompression: true,
+            shares_txn_syncs: true,
+            holds_txn_requests: true,
+            ..self
+        }
+    }
+
     /// Sets one property. A Kafka property that the core does not use ([`is_ignored`]) is only
     /// stored, so that DescribeConfigs can report it. If an earlier release ignored the property,
     /// an invalid value is replaced and reported in [`Self::adjustments`].

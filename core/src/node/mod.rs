@@ -38,7 +38,7 @@ use crate::quota::ClientQuotas;
 use crate::store::{StorePressure, TurnId};
 use crate::time::{Now, Timestamp};
 use crate::txn::TxnCoordinator;
-use crate::types::{Offset, TopicId};
+use crate::types::{Offset, TopicId, TopicPartition};
 
 /// A sans-IO broker.
 #[derive(Clone, Debug)]
@@ -108,6 +108,12 @@ impl Node {
             route_input(broker, input);
         }
         broker.end_input();
+    }
+
+    /// Suspends (`true`) or resumes [`BrokerConfig::shares_txn_syncs`] for later requests. A test uses
+    /// this to stop the node between two steps of a transaction.
+    pub fn set_separate_syncs(&mut self, is_separate: bool) {
+        self.broker.set_separate_syncs(is_separate);
     }
 
     /// Drops an input that would otherwise pass as an internal request, which is not authorized.
@@ -188,7 +194,7 @@ fn route_input(broker: &mut ApiBroker, input: Input) {
         Input::RequestTime { id, micros } => broker.charge_request_time(id, micros),
         Input::Tick => broker.tick(),
         Input::Cluster(input) => broker.cluster_input(*input),
-        Input::HoldMarkers(hold) => broker.messages.hold_markers(hold),
+        Input::HoldMarkers(hold) => broker.hold_markers(hold),
         Input::Stop => broker.stop(),
     }
 }
@@ -204,6 +210,14 @@ impl<'a> NodeView<'a> {
     /// Returns all open partitions.
     pub fn partitions(&self) -> impl Iterator<Item = &'a Partition> {
         self.broker.partitions.values()
+    }
+
+    /// Returns the id of the broker that leads a partition of a cluster, as far as this node knows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leader_of(&self, partition: &TopicPartition) -> Option<i32> {
+        let id = self.broker.meta.partition_id(partition)?;
+        Some(self.broker.placement().leader_of(id)?.node)
     }
 
     /// Returns the transaction coordinator.

@@ -64,6 +64,9 @@
 //!    blocks consumers forever.
 //! 5. Call [`prefetch_producer_ids`](txn::TxnCoordinator::prefetch_producer_ids) at startup, or the
 //!    first producer must retry.
+//! 6. If all logs of the node persist in one order, as in a shared journal, call
+//!    [`set_ordered_log`](txn::TxnCoordinator::set_ordered_log) to save three of a transaction's
+//!    five syncs.
 //!
 //! ```
 //! use verdict_txn::time::{Now, Timestamp};

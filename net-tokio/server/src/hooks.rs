@@ -74,6 +74,12 @@ pub trait Hooks: Send + Sync {
     /// mark, which discards the remaining outputs.
     fn crashed_at_mark(&self) -> bool;
 
+    /// Returns whether each step of a transaction needs its own sync during the next input, as in Kafka.
+    /// A server without hooks shares the syncs. The default is what hooks got before this method existed.
+    fn needs_separate_syncs(&self) -> bool {
+        true
+    }
+
     /// Returns whether the node must defer transaction markers during the next input.
     fn may_hold_markers(&self) -> bool;
 

@@ -317,6 +317,9 @@ impl NodeDriver {
 
     /// Passes one input to the node and drains its outputs.
     fn feed(&mut self, input: Input) {
+        if let Some(hooks) = &self.hooks {
+            self.node.set_separate_syncs(hooks.needs_separate_syncs());
+        }
         // A test may need to observe a commit or abort decision before any of its markers is
         // written.
         if self.hooks.as_ref().is_some_and(|hooks| hooks.may_hold_markers()) {

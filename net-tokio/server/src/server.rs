@@ -288,7 +288,7 @@ impl RunningServer {
         let locks =
             settings.bucket().map(|it| ProcessLocks::acquire(it, broker.node_id, &env.files));
         let driver = NodeDriver::new(NodeDriverParts {
-            node: new_node(broker, locks.as_ref(), hooks.as_deref()),
+            node: new_node(broker, locks.as_ref()),
             node_id: settings.broker.node_id,
             has_authorizer,
             location: storage_option(settings),
@@ -466,15 +466,8 @@ fn effective_listeners(served: &[BoundListener]) -> (String, String) {
     )
 }
 
-fn new_node(
-    mut config: verdict_core::config::BrokerConfig,
-    locks: Option<&ProcessLocks>,
-    hooks: Option<&dyn Hooks>,
-) -> Node {
-    config.offloads_recompression = true;
-    config.holds_txn_requests = true;
-    // A test's fault at `txn.prepare.persisted` expects that no marker has been written.
-    config.shares_txn_syncs = hooks.is_none();
+fn new_node(config: verdict_core::config::BrokerConfig, locks: Option<&ProcessLocks>) -> Node {
+    let config = config.with_server_behavior();
     match locks {
         Some(locks) => Node::in_bucket_with_locks(config, locks.names.clone()),
         None => Node::new(config),

@@ -131,6 +131,10 @@ impl Hooks for ManualClock {
         false
     }
 
+    fn needs_separate_syncs(&self) -> bool {
+        false
+    }
+
     fn may_hold_markers(&self) -> bool {
         false
     }

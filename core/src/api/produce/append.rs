@@ -104,8 +104,7 @@ fn wait_for_addition(
     index: usize,
 ) {
     let part = &produce.parts[index];
-    if broker.config.shares_txn_syncs
-        && !broker.mode.is_clustered()
+    if broker.txn.has_ordered_log()
         && part.guard.is_some()
         && let Some(partition) = part.id
     {

@@ -156,11 +156,7 @@ impl<'a> PlacementView<'a> {
             }
             Message::WriteMarker { to, .. } => to.clone(),
             Message::Call(call) => call.to.clone(),
-            Message::Verified { .. }
-            | Message::AddedEarly(_)
-            | Message::CompleteEarly(_)
-            | Message::MarkerWritten { .. }
-            | Message::CallDone { .. } => {
+            Message::Verified { .. } | Message::MarkerWritten { .. } | Message::CallDone { .. } => {
                 return None;
             }
         };

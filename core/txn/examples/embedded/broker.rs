@@ -1,5 +1,6 @@
-//! A broker with one topic, whose logs are vectors. A push to a vector counts as a durable write.
+//! A broker with one topic, whose logs are vectors. Its writes wait in one queue until a sync.
 
+use std::collections::VecDeque;
 use std::error::Error;
 
 use bytes::Bytes;
@@ -10,8 +11,8 @@ use verdict_txn::partition::{
 };
 use verdict_txn::time::{Now, Timestamp};
 use verdict_txn::txn::{
-    Deployment, InitProducerId, MarkerOutcome, TxnConfig, TxnCoordinator, TxnEffect, TxnProducer,
-    TxnProtocol, TxnReply, TxnReplyTo,
+    AppendId, Deployment, InitProducerId, MarkerOutcome, MarkerToken, TxnConfig, TxnCoordinator,
+    TxnEffect, TxnProducer, TxnProtocol, TxnReply, TxnReplyTo, VerifyId,
 };
 use verdict_txn::types::{PartitionId, RequestId, TopicId, TopicPartition, TxnDecision};
 
@@ -31,39 +32,57 @@ pub(crate) struct Disk {
     starts: i32,
 }
 
+/// A write that is not durable yet.
+enum PendingWrite {
+    TransactionLog { id: AppendId, records: Vec<(Bytes, Option<Bytes>)> },
+    Batch { index: usize, new: NewBatch, marker: Option<MarkerToken> },
+}
+
 pub(crate) struct Broker {
     pub(crate) disk: Disk,
     pub(crate) partitions: Vec<Partition>,
+    pub(crate) syncs: u32,
     coordinator: TxnCoordinator,
+    pending: VecDeque<PendingWrite>,
+    response: Option<TxnReply>,
 }
 
 impl Broker {
     /// Recovers from a disk, and completes the transactions that were decided.
-    pub(crate) fn start(mut disk: Disk) -> Result<Self> {
+    pub(crate) fn start(mut disk: Disk, is_ordered: bool) -> Result<Self> {
         disk.starts += 1;
         let partitions = (0..).zip(&disk.logs).map(|(index, log)| recover(index, log, disk.starts));
         let partitions = partitions.collect();
         let config = TxnConfig { partitions: 1, ..TxnConfig::default() };
         let mut coordinator = TxnCoordinator::for_deployment(config, Deployment::SingleNode);
+        // All logs share the queue of writes, so this broker can offer either order.
+        coordinator.set_ordered_log(is_ordered);
         coordinator.load(NOW, 0, disk.starts);
         for (key, value) in &disk.transaction_log {
             coordinator.load_record(0, key, value.as_ref())?;
         }
         coordinator.loaded(NOW, 0);
         coordinator.prefetch_producer_ids();
-        let mut broker = Self { disk, partitions, coordinator };
-        broker.run_effects();
+        let mut broker = Self {
+            disk,
+            partitions,
+            syncs: 0,
+            coordinator,
+            pending: VecDeque::new(),
+            response: None,
+        };
+        broker.sync_until_idle();
         Ok(broker)
     }
 
     pub(crate) fn init<'a>(&mut self, name: &'a str) -> Result<TxnProducer<'a>> {
-        self.run_effects();
         self.coordinator.init_producer_id(
             NOW,
             REQUEST,
             InitProducerId::transactional(name, 60_000),
         );
-        let Some(TxnReply::InitProducerId(result)) = self.run_effects() else { unreachable!() };
+        let TxnReply::InitProducerId(result) = self.await_response() else { unreachable!() };
+        self.sync_until_idle();
         let result = result?;
         Ok(TxnProducer::new(name, result.producer_id, result.producer_epoch, TxnProtocol::V2))
     }
@@ -75,7 +94,6 @@ impl Broker {
         index: usize,
         batch: &CheckedBatch,
     ) -> Result<i64> {
-        self.run_effects();
         let partition = &mut self.partitions[index];
         let sequence = batch.header().base_sequence;
         let guard = match partition.begin_verification(
@@ -88,56 +106,88 @@ impl Broker {
             VerificationRequirement::NotNeeded => None,
             VerificationRequirement::Needed(guard) => {
                 let added = vec![partition.topic().clone()];
-                self.coordinator.add(NOW, TxnReplyTo::Client(REQUEST), producer, added);
-                let Some(TxnReply::AddPartitions(result)) = self.run_effects() else {
-                    unreachable!()
-                };
+                self.coordinator.add(NOW, TxnReplyTo::Verify(VerifyId(0)), producer, added);
+                // With an ordered log, this needs no sync.
+                let TxnReply::AddPartitions(result) = self.await_response() else { unreachable!() };
                 result?;
                 Some(guard)
             }
         };
         let outcome =
-            self.partitions[index].append(NOW.wall_ms, batch, AppendOrigin::Client, guard)?;
-        let offset = outcome.base_offset();
-        if let AppendOutcome::New(new) = outcome {
-            self.store(index, new);
+            self.partitions[index].append(NOW.wall_ms, batch, AppendOrigin::Client, guard);
+        if let Ok(AppendOutcome::New(new)) = &outcome {
+            self.pending.push_back(PendingWrite::Batch { index, new: new.clone(), marker: None });
         }
-        Ok(offset)
+        self.sync_until_idle();
+        Ok(outcome?.base_offset())
     }
 
-    /// Makes a decision durable, and gives the producer its next epoch. The markers are still due.
+    /// Commits or aborts a transaction, and gives the producer its next epoch.
     pub(crate) fn end(
         &mut self,
         producer: &mut TxnProducer<'_>,
         decision: TxnDecision,
     ) -> Result<()> {
-        self.run_effects();
         self.coordinator.end(NOW, REQUEST, *producer, decision);
-        let Some(TxnReply::EndTxn(result)) = self.run_effects() else { unreachable!() };
+        let TxnReply::EndTxn(result) = self.await_response() else { unreachable!() };
+        self.sync_until_idle();
         (producer.id, producer.epoch) = result?;
         Ok(())
     }
 
-    /// Carries out the coordinator's effects, up to its next response. A real broker would go on,
-    /// but stopping here lets the example crash between a decision and its markers.
-    fn run_effects(&mut self) -> Option<TxnReply> {
+    /// Starts a commit, but makes only its first write durable, as a crash could.
+    pub(crate) fn persist_only_prepare_commit(&mut self, producer: TxnProducer<'_>) {
+        self.coordinator.end(NOW, REQUEST, producer, TxnDecision::Commit);
+        self.run_effects();
+        self.pending.truncate(1);
+        self.sync();
+    }
+
+    fn await_response(&mut self) -> TxnReply {
         loop {
-            match self.coordinator.poll_effect()? {
-                TxnEffect::Reply { reply, .. } => return Some(reply),
+            self.run_effects();
+            if let Some(response) = self.response.take() {
+                return response;
+            }
+            assert!(!self.pending.is_empty(), "a request without a response waits for a write");
+            self.sync();
+        }
+    }
+
+    fn sync_until_idle(&mut self) {
+        self.run_effects();
+        while !self.pending.is_empty() {
+            self.sync();
+            self.run_effects();
+        }
+    }
+
+    /// Carries out the coordinator's effects. The code is the same for both orders.
+    fn run_effects(&mut self) {
+        while let Some(effect) = self.coordinator.poll_effect() {
+            match effect {
+                TxnEffect::Reply { reply, .. } => self.response = Some(reply),
                 TxnEffect::Append { id, records, .. } => {
-                    self.disk.transaction_log.extend(records);
-                    self.coordinator.appended(NOW, id, Ok(()));
+                    self.pending.push_back(PendingWrite::TransactionLog { id, records });
                 }
                 TxnEffect::Marker { to, marker, token } => {
                     let index = to.partition as usize;
-                    let outcome = match self.partitions[index].append_marker(NOW.wall_ms, &marker) {
+                    match self.partitions[index].append_marker(NOW.wall_ms, &marker) {
                         Ok(new) => {
-                            self.store(index, new);
-                            MarkerOutcome::Done
+                            self.pending.push_back(PendingWrite::Batch {
+                                index,
+                                new,
+                                marker: Some(token),
+                            });
                         }
-                        Err(error) => MarkerOutcome::from(&error),
-                    };
-                    self.coordinator.marker_completed(NOW, token, outcome);
+                        Err(error) => {
+                            self.coordinator.marker_completed(
+                                NOW,
+                                token,
+                                MarkerOutcome::from(&error),
+                            );
+                        }
+                    }
                 }
                 TxnEffect::AllocateProducerIds => {
                     let first = self.disk.next_producer_id;
@@ -148,9 +198,24 @@ impl Broker {
         }
     }
 
-    fn store(&mut self, index: usize, new: NewBatch) {
-        self.disk.logs[index].push(new.batch);
-        self.partitions[index].persisted(new.last_offset);
+    /// Makes the pending writes durable, in order, and reports each.
+    fn sync(&mut self) {
+        self.syncs += 1;
+        while let Some(write) = self.pending.pop_front() {
+            match write {
+                PendingWrite::TransactionLog { id, records } => {
+                    self.disk.transaction_log.extend(records);
+                    self.coordinator.appended(NOW, id, Ok(()));
+                }
+                PendingWrite::Batch { index, new, marker } => {
+                    self.disk.logs[index].push(new.batch);
+                    self.partitions[index].persisted(new.last_offset);
+                    if let Some(token) = marker {
+                        self.coordinator.marker_completed(NOW, token, MarkerOutcome::Done);
+                    }
+                }
+            }
+        }
     }
 }
 

@@ -1,5 +1,5 @@
 //! Shows a duplicate batch, an abort, a fenced zombie and the recovery from PrepareCommit on the
-//! broker in `broker.rs`. The client records what it observes, and `verdict-judge` checks that.
+//! broker in `broker.rs`, in Kafka's order of writes and with an ordered log. The client records what it observes, and `verdict-judge` checks that.
 
 mod broker;
 
@@ -12,14 +12,24 @@ use verdict_txn::types::TxnDecision;
 use crate::broker::{Broker, Disk, Result};
 
 fn main() -> Result<()> {
-    let mut client =
-        Client { broker: Broker::start(Disk::default())?, history: History::default(), txn: 1 };
+    println!("In Kafka's order:");
+    run(false)?;
+    println!("\nWith an ordered log:");
+    run(true)
+}
+
+fn run(is_ordered: bool) -> Result<()> {
+    let broker = Broker::start(Disk::default(), is_ordered)?;
+    let mut client = Client { broker, history: History::default(), txn: 1 };
     let mut first = client.init()?;
 
+    client.broker.syncs = 0;
     let offset = client.send(first, 0, 1)?;
     let retry = client.broker.produce(first, 0, &batch(first, 1))?;
     println!("record 1 is at offset {offset}, and its retry gets offset {retry}");
     client.end(&mut first, TxnDecision::Commit)?;
+    println!("its transaction took {} syncs", client.broker.syncs);
+    assert_eq!(client.broker.syncs, if is_ordered { 2 } else { 5 });
 
     client.send(first, 0, 2)?;
     client.end(&mut first, TxnDecision::Abort)?;
@@ -27,17 +37,19 @@ fn main() -> Result<()> {
 
     client.send(first, 0, 3)?;
     // The first attempt aborts the open transaction.
-    let mut second = client.init().or_else(|_| client.init())?;
+    let second = client.init().or_else(|_| client.init())?;
     let error = client.send(first, 1, 4).err().ok_or("the zombie was not fenced")?;
     println!("a second instance starts, and the first cannot write record 4: {error}");
 
     client.txn += 1;
     client.send(second, 0, 5)?;
     client.send(second, 1, 6)?;
-    client.end(&mut second, TxnDecision::Commit)?;
+    client.note(Event::EndAsked { txn: client.txn, commit: true });
+    client.broker.persist_only_prepare_commit(second);
+    client.note(Event::Ended { txn: client.txn, commit: true, outcome: OpOutcome::Maybe });
     let before = client.read(false)?;
     println!("the broker crashes after PrepareCommit, while read_committed has {before:?}");
-    client.broker = Broker::start(client.broker.disk)?;
+    client.broker = Broker::start(client.broker.disk, is_ordered)?;
     let after = client.read(true)?;
     println!("after the recovery, read_committed has {after:?}");
     assert_eq!((before, after), (vec![1], vec![1, 5, 6]));

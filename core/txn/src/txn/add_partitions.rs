@@ -100,8 +100,12 @@ impl TxnCoordinator {
             Ok((_, entry)) => {
                 let metadata = &entry.metadata;
                 // A batch that follows its transaction's marker would open one that never ends.
-                let may_have_markers = self.has_early_markers
-                    && matches!(&entry.pending, Some(PendingTransition::Appending { target, .. }) if target.state.is_prepared());
+                let may_have_markers = match &entry.pending {
+                    Some(PendingTransition::Appending { append, .. }) => {
+                        self.ordered_log.is_completing(*append)
+                    }
+                    _ => false,
+                };
                 match metadata.check_owner(producer_id, producer_epoch) {
                     Err(error) => Err(error),
                     Ok(()) if metadata.state.is_prepared() => Err(TxnError::ConcurrentTransactions),

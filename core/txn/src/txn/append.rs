@@ -46,6 +46,7 @@ impl TxnCoordinator {
         if let Some(pending) = self.shards.get_mut(&partition).and_then(|s| s.pending_mut(id)) {
             *pending = Some(PendingTransition::Appending { target, append });
         }
+        self.ordered_log.on_append(append, continuation);
     }
 
     /// Emits an append. Returns `None` if this node does not lead the partition.
@@ -56,15 +57,29 @@ impl TxnCoordinator {
         what: TxnAppendPurpose,
     ) -> Option<AppendId> {
         let generation = self.shards.get(&partition)?.generation;
-        let id = AppendId(self.next_append);
-        self.next_append += 1;
-        self.appends.insert(id, InFlightTxnAppend { partition, generation, what });
+        let id = self.track_append(partition, generation, what);
         self.effects.push_back(TxnEffect::Append { id, partition, records });
         Some(id)
     }
 
+    /// Assigns an id to an append, and waits for its result.
+    pub(super) fn track_append(
+        &mut self,
+        partition: i32,
+        generation: u64,
+        what: TxnAppendPurpose,
+    ) -> AppendId {
+        let id = AppendId(self.next_append);
+        self.next_append += 1;
+        self.appends.insert(id, InFlightTxnAppend { partition, generation, what });
+        id
+    }
+
     /// Handles the result of an append. An unknown id is ignored.
     pub fn appended(&mut self, now: Now, id: AppendId, result: Result<(), LogAppendError>) {
+        if self.ordered_log.defers(id, result.is_ok()) {
+            return;
+        }
         let Some(InFlightTxnAppend { partition, generation, what }) = self.appends.remove(&id)
         else {
             return;
@@ -83,6 +98,13 @@ impl TxnCoordinator {
                     self.respond_with_error(continuation, error);
                 }
             },
+            TxnAppendPurpose::Completion { decision } => {
+                if owned.is_ok() && result.is_ok() {
+                    self.completion_persisted(now, decision);
+                } else {
+                    self.abandon_completion(now, decision);
+                }
+            }
             TxnAppendPurpose::Tombstones(ids) if owned.is_ok() => {
                 if result == Err(LogAppendError::TooLarge) {
                     mark!(OwnRecordsTooLarge);
@@ -176,6 +198,7 @@ impl TxnCoordinator {
                 self.reply(TxnReplyTo::Client(to), TxnReply::InitProducerId(Ok(response)));
             }
             Continuation::RespondAdd(to) => self.reply(to, TxnReply::AddPartitions(Ok(()))),
+            Continuation::Responded => {}
             Continuation::SendMarkers(initiator) => {
                 self.decision_persisted(now, partition, txn, initiator);
             }
@@ -192,6 +215,8 @@ impl TxnCoordinator {
                 self.reply(TxnReplyTo::Client(to), TxnReply::InitProducerId(Err(error)));
             }
             Continuation::RespondAdd(to) => self.reject_add(to, error),
+            // The leader's batch follows the record in the log, so it fails too.
+            Continuation::Responded => {}
             Continuation::SendMarkers(EndInitiator::Client(to)) => {
                 self.reply(TxnReplyTo::Client(to), TxnReply::EndTxn(Err(error)));
             }

@@ -23,6 +23,10 @@ pub(crate) enum TxnAppendPurpose {
         id: TransactionalId,
         then: Continuation,
     },
+    /// A completion record that follows its decision in an ordered log, without waiting for it.
+    Completion {
+        decision: AppendId,
+    },
     Tombstones(Vec<TransactionalId>),
     /// A rewrite of the current metadata without the partitions of a deleted topic.
     Rewrite(TransactionalId),
@@ -38,6 +42,8 @@ pub(crate) enum TxnAppendPurpose {
 pub(crate) enum Continuation {
     RespondInit(RequestId),
     RespondAdd(TxnReplyTo),
+    /// The leader already has its response, because the log is ordered.
+    Responded,
     SendMarkers(EndInitiator),
     /// The transition completes the transaction. The number of failed attempts determines the
     /// backoff.

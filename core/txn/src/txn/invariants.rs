@@ -12,6 +12,7 @@ impl TxnCoordinator {
             assert!(!shard.has_deadlines() || self.abort_sweep_at.is_some(), "no timeout sweep");
             shard.entries().for_each(|(id, entry)| self.check_entry_invariants(id, entry));
         }
+        self.ordered_log.check_invariants(&self.appends);
         for (token, task) in &self.markers {
             let entry = self.shards.get(&task.partition).and_then(|shard| shard.get(&task.id));
             let expected = match entry.and_then(|entry| entry.pending.as_ref()) {

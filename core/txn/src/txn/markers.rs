@@ -131,7 +131,13 @@ impl TxnCoordinator {
 
     /// Handles the result of a marker. A token that is no longer outstanding is ignored.
     pub fn marker_completed(&mut self, now: Now, token: MarkerToken, outcome: MarkerOutcome) {
-        let Some(task) = self.markers.remove(&token) else { return };
+        let Some(task) = self.markers.remove(&token) else {
+            // In an ordered log, the completion record confirms the markers before it.
+            if outcome != MarkerOutcome::Done {
+                self.dependent_marker_failed(now, token);
+            }
+            return;
+        };
         match outcome {
             MarkerOutcome::Done => self.marker_written(&task),
             MarkerOutcome::Retry => {

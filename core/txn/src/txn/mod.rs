@@ -12,6 +12,8 @@
 //! * A persisted decision never changes. Its markers are retried until every partition has
 //!   acknowledged them, and only then is CompleteCommit or CompleteAbort written.
 //! * The EndTxn response is sent when the decision is persisted, before the markers are written.
+//!   With an [ordered log](TxnCoordinator::set_ordered_log), the decision, the markers and the
+//!   completion record are appended together, and the response follows them.
 //! * The legal transitions between the eight states are defined in one table:
 //!   [`state::LEGAL_PREDECESSORS`].
 
@@ -60,8 +62,7 @@ pub use self::init_producer_id::{InitProducerId, InitProducerIdResult};
 pub use self::list::{ListFilters, ListedTxn, TxnListing};
 pub use self::markers::MarkerOutcome;
 pub use self::open_transactions::OpenTransaction;
-#[doc(hidden)]
-pub use self::ordered_log::Completion;
+use self::ordered_log::OrderedLog;
 use self::producer_ids::ProducerIdManager;
 pub use self::records::{TxnRecordError, decode_key};
 pub use self::requests::{TxnProducer, TxnProtocol};
@@ -192,8 +193,7 @@ pub struct TxnCoordinator {
     replaceable: bool,
     /// Whether responses are sent only while this node holds a valid lease.
     is_leased: bool,
-    /// Whether partitions can have the markers of a decision that is not persisted yet.
-    has_early_markers: bool,
+    ordered_log: OrderedLog,
     /// The epoch that a new transactional id gets.
     first_epoch: i16,
     shards: ChunkMap<i32, TxnShard>,
@@ -217,7 +217,7 @@ impl TxnCoordinator {
             config,
             replaceable: false,
             is_leased: false,
-            has_early_markers: false,
+            ordered_log: OrderedLog::default(),
             first_epoch: 0,
             shards: ChunkMap::new(),
             pids: ProducerIdManager::default(),
@@ -280,7 +280,7 @@ impl TxnCoordinator {
 
     /// Returns the next pending effect.
     pub fn poll_effect(&mut self) -> Option<TxnEffect> {
-        self.effects.pop_front()
+        self.poll_independent_effect().or_else(|| self.poll_dependent_effect())
     }
 
     /// Returns whether this id has an open transaction with no record being written, which an

@@ -83,7 +83,8 @@ impl TxnCoordinator {
     }
 
     /// Commits or aborts a producer's transaction. The response is a
-    /// [`TxnReply::EndTxn`](super::TxnReply::EndTxn), and precedes the markers.
+    /// [`TxnReply::EndTxn`](super::TxnReply::EndTxn), and precedes the markers unless the log is
+    /// [ordered](Self::set_ordered_log).
     pub fn end(
         &mut self,
         now: Now,

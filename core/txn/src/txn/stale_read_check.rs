@@ -37,8 +37,10 @@ impl TxnCoordinator {
     pub fn for_deployment(config: TxnConfig, deployment: Deployment) -> Self {
         Self { replaceable: deployment == Deployment::Replicated, ..Self::new(config) }
     }
-    /// Changes the deployment to [`Deployment::Replicated`].
+
+    /// Changes the deployment to [`Deployment::Replicated`], which has no ordered log.
     pub fn may_be_replaced(&mut self) {
+        self.set_ordered_log(false);
         self.replaceable = true;
     }
 

@@ -88,6 +88,10 @@ impl Hooks for FaultInjector {
         crashed
     }
 
+    fn needs_separate_syncs(&self) -> bool {
+        self.state().faults.needs_separate_syncs()
+    }
+
     fn may_hold_markers(&self) -> bool {
         let is_marker_hold = |trigger: &Trigger, action: &FaultAction| {
             *trigger == Trigger::Mark(DECIDED) && *action == FaultAction::Hold

@@ -108,6 +108,18 @@ struct RegisteredFault {
     occurrences: u64,
     /// The reason why the fault changed nothing although it fired.
     lack_of_effect: Option<&'static str>,
+    needs_separate_syncs: bool,
+}
+
+/// Returns whether a fault would fire at another point if the steps of a transaction shared their syncs.
+/// That changes the number of file operations, and what is durable when the broker reaches a mark.
+fn depends_on_syncs(spec: &Fault, trigger: &Trigger, after: Option<Mark>) -> bool {
+    let at = if let Trigger::Mark(mark) = trigger { Some(*mark) } else { None };
+    let marks = [at, after];
+    if marks.contains(&Some(Mark::TxnCompletedInOneSync)) {
+        return false;
+    }
+    marks.iter().any(Option::is_some) || (spec.at.disk.is_some() && spec.nth > 1)
 }
 
 /// The registered faults, by number.
@@ -126,6 +138,7 @@ impl FaultRegistry {
         action: FaultAction,
     ) -> u64 {
         self.last += 1;
+        let needs_separate_syncs = depends_on_syncs(&spec, &trigger, after);
         let status = FaultStatus { fault: self.last, asked: spec, struck: trigger == Trigger::Now };
         self.by_number.insert(
             self.last,
@@ -136,6 +149,7 @@ impl FaultRegistry {
                 action,
                 occurrences: 0,
                 lack_of_effect: None,
+                needs_separate_syncs,
             },
         );
         self.last
@@ -176,6 +190,11 @@ impl FaultRegistry {
             .any(|entry| !entry.status.struck && predicate(&entry.trigger, &entry.action))
     }
 
+    /// Returns whether a fault that has not fired yet needs each step of a transaction to have its own sync.
+    pub(super) fn needs_separate_syncs(&self) -> bool {
+        self.by_number.values().any(|entry| !entry.status.struck && entry.needs_separate_syncs)
+    }
+
     pub(super) fn on_mark(&mut self, mark: Mark) {
         for entry in self.by_number.values_mut().filter(|entry| entry.after == Some(mark)) {
             entry.after = None;
@@ -203,6 +222,28 @@ impl FaultRegistry {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_pending_fault_that_depends_on_the_syncs_separates_them() {
+        for (json, expected) in [
+            (r#"{"at":{"response":"EndTxn"},"nth":2,"do":"crash"}"#, false),
+            (r#"{"at":{"disk":"WriteSync"},"do":"io"}"#, false),
+            (r#"{"at":{"mark":"txn.complete.shared_sync"},"do":"crash"}"#, false),
+            (r#"{"at":{"disk":"WriteSync"},"nth":2,"do":"io"}"#, true),
+            (r#"{"at":{"mark":"txn.prepare.persisted"},"do":"crash"}"#, true),
+            (r#"{"at":{"disk":"*","after":"txn.prepare.persisted"},"do":"io"}"#, true),
+        ] {
+            let spec: Fault = serde_json::from_str(json).unwrap();
+            let (trigger, after, action) = spec.parse().unwrap();
+            let mut faults = FaultRegistry::default();
+            faults.add(spec, trigger, after, action);
+            faults.on_mark(Mark::TxnPreparePersisted);
+            assert_eq!(faults.needs_separate_syncs(), expected, "{json}");
+            faults.fire(|_| true);
+            faults.fire(|_| true);
+            assert!(!faults.needs_separate_syncs(), "{json} has fired");
+        }
+    }
 
     #[test]
     fn occurrences_are_counted_from_fault_registration() {

@@ -7,6 +7,7 @@ mod end_table;
 mod failures;
 mod init_producer_id;
 mod lifecycle;
+mod ordered_log;
 mod properties;
 mod transitions;
 mod two_phase;

@@ -37,7 +37,10 @@ pub(super) fn evaluate(broker: &mut ApiBroker, context: RequestContext, mut fetc
         fetch.memory_bytes = 0;
         return broker.api.purgatory.insert(context, DelayedRequest::Fetch(fetch));
     }
-    let used = read_all(broker, id, &mut fetch);
+    let limit = usize::try_from(broker.config.verdict_inflight_bytes).unwrap_or(usize::MAX);
+    let memory_max_bytes =
+        FetchResponse::max_bytes_for(limit.saturating_sub(broker.api.purgatory.memory_bytes));
+    let used = read_all(broker, id, &mut fetch, memory_max_bytes);
     // Partitions that were unknown on arrival get an error but do not affect when the request
     // completes.
     let mut known =
@@ -45,7 +48,9 @@ pub(super) fn evaluate(broker: &mut ApiBroker, context: RequestContext, mut fetc
     let is_empty = !fetch.skips_idle && known.clone().next().is_none();
     let failed = known.any(|part| part.respond_now);
     let expired = broker.now.at >= fetch.deadline;
-    let done = fetch.total >= fetch.min_bytes || failed || is_empty || expired;
+    // A response that fills the memory it may use cannot grow, and nothing would wake the request.
+    let min_bytes = fetch.min_bytes.min(non_negative(memory_max_bytes) as usize);
+    let done = fetch.total >= min_bytes || failed || is_empty || expired;
     if fetch.pending_reads == 0 && done {
         return finish(broker, context, fetch);
     }
@@ -61,10 +66,13 @@ pub(super) fn evaluate(broker: &mut ApiBroker, context: RequestContext, mut fetc
 }
 
 /// Reads every partition, or starts or plans its read. Returns the used part of the size limit.
-fn read_all(broker: &mut ApiBroker, id: RequestId, fetch: &mut DelayedFetch) -> u32 {
-    let limit = usize::try_from(broker.config.verdict_inflight_bytes).unwrap_or(usize::MAX);
-    let free = limit.saturating_sub(broker.api.purgatory.memory_bytes);
-    let max_bytes = fetch.max_bytes.min(FetchResponse::max_bytes_for(free));
+fn read_all(
+    broker: &mut ApiBroker,
+    id: RequestId,
+    fetch: &mut DelayedFetch,
+    memory_max_bytes: i32,
+) -> u32 {
+    let max_bytes = fetch.max_bytes.min(memory_max_bytes);
     let mut budget = max_bytes;
     let mut total = 0_usize;
     let mut first = true;

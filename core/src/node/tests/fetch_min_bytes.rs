@@ -178,3 +178,13 @@ fn waiting_fetch_returns_every_partition_of_one_write() {
     let partitions = fetched(node.take(id).expect("the write completes the Fetch"));
     assert_eq!(partitions.iter().map(|it| it.records.len()).sum::<usize>(), 2);
 }
+
+#[test]
+fn fetch_does_not_wait_for_more_bytes_than_the_memory_limit_allows() {
+    let mut node = TestNode::open_with(|config| config.verdict_inflight_bytes = 8_000);
+    node.topic("t", 1);
+    (0..20).for_each(|_| node.produce_sized("t-0", 500));
+    let limits = FetchLimits { min_bytes: 5_000, max_bytes: 1 << 20, of_partition: 1 << 20 };
+    assert_eq!(node.fetch_before_deadline(&[("t-0", 0)], &limits), Some(3));
+    assert_eq!(node.fetch_before_deadline(&[("t-0", 19)], &limits), None);
+}

@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{BackupError, BackupOptions, BackupReport, Observer, Storage};
+use crate::backup::{self, BackupError, BackupOptions, BackupReport, Observer, Storage};
 use crate::cluster::{BucketOp, BucketOutcome};
 use crate::damage::Progress;
 use crate::in_memory::InMemoryBucket;
@@ -36,11 +36,14 @@ pub(crate) fn bucket_io(
 pub(crate) struct TestBackups(pub(crate) InMemoryBucket);
 
 impl TestBackups {
-    pub(crate) const OPTIONS: BackupOptions =
-        BackupOptions { piece_bytes: 600, ..BackupOptions::new(5, 7) };
+    pub(crate) const OPTIONS: BackupOptions = {
+        let mut options = BackupOptions::new(5, 7);
+        options.piece_bytes = 600;
+        options
+    };
 
     pub(crate) fn create(&mut self, source: Storage<'_>) -> Result<BackupReport, BackupError> {
-        super::create(
+        backup::create(
             source,
             &mut bucket_io(&mut self.0),
             Self::OPTIONS,
@@ -51,12 +54,12 @@ impl TestBackups {
     /// Restores the newest backup.
     pub(crate) fn restore(&mut self, destination: Storage<'_>) -> Result<(), BackupError> {
         let backups = &mut bucket_io(&mut self.0);
-        let number = super::describe(backups, None)?.number;
-        super::restore(backups, number, destination, &mut TestObserver::default())
+        let number = backup::describe(backups, None)?.number;
+        backup::restore(backups, number, destination, &mut TestObserver::default())
     }
 
     pub(crate) fn verify(&mut self, number: u64) -> Result<(), BackupError> {
-        super::verify(&mut bucket_io(&mut self.0), number, &mut TestObserver::default())
+        backup::verify(&mut bucket_io(&mut self.0), number, &mut TestObserver::default())
     }
 }
 

@@ -8,6 +8,7 @@ use alloc::{format, vec};
 
 use bytes::Bytes;
 
+use super::files::resize;
 use crate::io::{FileError, FileOp, FileOutcome, FileResult};
 
 /// The granularity of torn writes in bytes.
@@ -60,13 +61,13 @@ impl Change {
             Self::Resize(_) if !keep() => {}
             // A zeroed allocation is cheaper than filling the vector.
             Self::Resize(length) if bytes.is_empty() => *bytes = vec![0; *length],
-            Self::Resize(length) => bytes.resize(*length, 0),
+            Self::Resize(length) => resize(bytes, *length),
             Self::Write { position, data } => {
                 let mut start = *position;
                 for sector in data.chunks(SECTOR) {
                     let end = start + sector.len();
                     if keep() {
-                        bytes.resize(bytes.len().max(end), 0);
+                        resize(bytes, bytes.len().max(end));
                         bytes[start..end].copy_from_slice(sector);
                     }
                     start = end;

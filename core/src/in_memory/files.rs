@@ -11,7 +11,7 @@ use crate::io::{FileError, FileOp, FileOutcome, FileRegion, FileResult};
 
 /// File contents by path relative to the data directory.
 #[derive(Clone, Debug, Default)]
-pub struct InMemoryFiles(pub(crate) BTreeMap<String, Vec<u8>>);
+pub struct InMemoryFiles(#[doc(hidden)] pub BTreeMap<String, Vec<u8>>);
 
 /// Converts a file position to an index.
 fn index(position: u64) -> usize {
@@ -55,7 +55,7 @@ impl InMemoryFiles {
                 self.write(path.as_str(), index(position), &data);
             }
             FileOp::Truncate { path, length } | FileOp::Allocate { path, length } => {
-                self.0.entry(path.as_str().into()).or_default().resize(index(length), 0);
+                resize(self.0.entry(path.as_str().into()).or_default(), index(length));
             }
             FileOp::Rename { source, target } => {
                 if let Some(bytes) = self.0.remove(source.as_str()) {
@@ -101,7 +101,7 @@ impl InMemoryFiles {
         let file = self.0.entry(path.into()).or_default();
         for part in data {
             let end = at + part.len();
-            file.resize(file.len().max(end), 0);
+            resize(file, file.len().max(end));
             file[at..end].copy_from_slice(part);
             at = end;
         }
@@ -116,4 +116,10 @@ impl InMemoryFiles {
         names.dedup();
         names
     }
+}
+
+/// Truncates a file or pads it with zeros. Without optimization, `Vec::resize` writes one byte at a time.
+pub(super) fn resize(file: &mut Vec<u8>, length: usize) {
+    file.truncate(length);
+    file.extend_from_slice(&alloc::vec![0; length - file.len()]);
 }

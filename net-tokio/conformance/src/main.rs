@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use clap::{Args, Parser, Subcommand};
+use verdict_core::config::BrokerConfig;
+use verdict_core::in_memory;
 use verdict_recordings::format::RecordingLine;
 use verdict_recordings::peer::{NodePeer, Peer, RestartKind, Restarter, SocketPeer};
 use verdict_recordings::{Recording, run, settings};
@@ -30,6 +32,9 @@ enum CliCommand {
         /// Write the differences into the files as intentional deviations from Kafka.
         #[arg(long)]
         better: bool,
+        /// Give each step of a transaction its own sync and hold no requests, unlike the server.
+        #[arg(long, conflicts_with = "better")]
+        kafka_order: bool,
         /// Recording files (default: all).
         files: Vec<PathBuf>,
     },
@@ -61,7 +66,10 @@ fn main() -> ExitCode {
     let outcome = match Cli::parse().command {
         CliCommand::Record(broker) => with_broker(&broker, true),
         CliCommand::Check(broker) => with_broker(&broker, false),
-        CliCommand::Replay { better, files } => replay(files, better),
+        CliCommand::Replay { better, kafka_order, files } => {
+            let config = in_memory::small();
+            replay(files, better, &if kafka_order { config } else { config.with_server_behavior() })
+        }
         CliCommand::Settings { files } => print_settings(files),
     };
     match outcome {
@@ -154,12 +162,12 @@ fn show(line: usize, recording: &Recording, expected: &str, got: &str) {
     println!("{}.txt:{line}: {request}\n  - {expected}\n  + {got}", recording.name);
 }
 
-fn replay(files: Vec<PathBuf>, better: bool) -> Result<usize, BoxError> {
+fn replay(files: Vec<PathBuf>, better: bool, config: &BrokerConfig) -> Result<usize, BoxError> {
     let mut differences = 0;
     for path in files_or_all(files)? {
         let recording = read(&path)?;
         let mut written = recording.clone();
-        let mut peer = NodePeer::start(recording.settings())?;
+        let mut peer = NodePeer::start_from(config.clone(), recording.settings())?;
         for step_result in run(&recording, &mut peer, "")? {
             let Some(RecordingLine::Ask(ask)) = written.lines.get_mut(step_result.line - 1) else {
                 continue;

@@ -1,4 +1,5 @@
-//! A harness for request-level tests: runs a node on in-memory files until it is idle.
+//! A harness for request-level tests: runs a node on in-memory files until it is idle. The node
+//! behaves as in the server, unless a test changes its config.
 
 mod disk;
 
@@ -13,7 +14,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 pub(crate) use self::disk::{FailingOps, TestDisk};
 use super::Node;
 use crate::cluster::ClusterOutput;
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, Durability};
 use crate::io::{ConnId, Input, Output, RequestId};
 use crate::time::{Now, Timestamp};
 use crate::wire::{Request, Response, encode_response};
@@ -53,7 +54,7 @@ impl TestNode {
 
     /// Like [`TestNode::start`], with changes to the default test config.
     pub(crate) fn with(change: impl FnOnce(&mut BrokerConfig)) -> Self {
-        let mut config = crate::in_memory::small();
+        let mut config = crate::in_memory::small().with_server_behavior();
         change(&mut config);
         let now = Now { at: Timestamp(1), wall_ms: 1_000_000 };
         Self::start_on(config, TestDisk::default(), now)
@@ -76,7 +77,7 @@ impl TestNode {
             transaction_state_log_num_partitions: 1,
             verdict_journal_bytes: 1 << 20,
             entropy: 42,
-            ..BrokerConfig::default()
+            ..BrokerConfig::default().with_server_behavior()
         };
         change(&mut config);
         let now = Now { at: Timestamp(1), wall_ms: 1_000_000 };
@@ -96,8 +97,9 @@ impl TestNode {
             offsets_topic_num_partitions: 3,
             transaction_state_log_num_partitions: 3,
             verdict_journal_bytes: 1 << 20,
+            verdict_durability: Durability::Os,
             entropy,
-            ..BrokerConfig::default()
+            ..BrokerConfig::default().with_server_behavior()
         };
         change(&mut config);
         // The directory's name stands for the host.
@@ -261,12 +263,6 @@ impl TestNode {
     /// Returns the wall-clock time in milliseconds.
     pub(crate) const fn wall_ms(&self) -> i64 {
         self.now.wall_ms
-    }
-
-    /// Returns the size in bytes of the segments of a topic's first partition.
-    pub(crate) fn log_bytes(&self, topic: &str) -> u64 {
-        let topic_id = self.inner.broker.meta.topic(topic).expect("the topic exists").id;
-        self.inner.broker.store.log_bytes(crate::types::PartitionId { topic_id, partition: 0 })
     }
 
     /// Advances the clock and delivers the ticks that become due.

@@ -18,7 +18,10 @@ use kacrab_protocol::generated::{
 
 use super::error_codes::{TOPIC_AUTHORIZATION_FAILED, UNKNOWN_TOPIC_OR_PARTITION};
 use super::queries::{COMMITTED, fetch_request, fetched};
-use super::requests::{TestProducer, batch, create_topics, delete_topics, produce, text};
+use super::requests::{
+    COMMIT, LONG_MS, TestProducer, batch, create_topics, delete_topics, end, init, inited, produce,
+    text,
+};
 use crate::access::{Operation, Principal, ScramCredential, ScramMechanism};
 use crate::error::ErrorCode;
 use crate::io::{ConnId, Input};
@@ -41,6 +44,19 @@ fn with_authorizer() -> TestNode {
     node.plain("orders-0", 3);
     node.authenticate_bob();
     node
+}
+
+fn delete_acls_of_bob() -> Request {
+    let filter = DeleteAclsFilter {
+        resource_type_filter: ANY,
+        pattern_type_filter: ANY,
+        principal_filter: Some(text("User:bob")),
+        operation: ANY,
+        permission_type: ANY,
+        ..Default::default()
+    };
+    let data = DeleteAclsRequestData { filters: vec![filter], ..Default::default() };
+    Request::DeleteAcls(data)
 }
 
 impl TestNode {
@@ -83,16 +99,7 @@ impl TestNode {
 
     /// Deletes all of bob's ACLs and returns how many there were.
     fn delete_acls(&mut self) -> usize {
-        let filter = DeleteAclsFilter {
-            resource_type_filter: ANY,
-            pattern_type_filter: ANY,
-            principal_filter: Some(text("User:bob")),
-            operation: ANY,
-            permission_type: ANY,
-            ..Default::default()
-        };
-        let data = DeleteAclsRequestData { filters: vec![filter], ..Default::default() };
-        let Response::DeleteAcls(reply) = self.call(3, Request::DeleteAcls(data)) else { panic!() };
+        let Response::DeleteAcls(reply) = self.call(3, delete_acls_of_bob()) else { panic!() };
         reply.filter_results[0].matching_acls.len()
     }
 
@@ -164,6 +171,22 @@ fn delayed_fetch_is_rejected_after_its_acl_is_deleted() {
     let again = node.send_over(BOB, 12, Request::Fetch(request));
     let parts = fetched(node.take(again).expect("an unauthorized fetch completes immediately"));
     assert_eq!(parts[0].code, TOPIC_AUTHORIZATION_FAILED);
+}
+
+#[test]
+fn held_request_is_rejected_after_its_acl_is_deleted() {
+    let mut node = with_authorizer();
+    node.allow_on(Operation::Write, 5, "a");
+    let producer = node.init("a").unwrap();
+    node.write_in(12, "a", "orders-0", producer, 0, 1).unwrap();
+    node.files.hold_after(0);
+    node.send(3, delete_acls_of_bob());
+    node.send_over(2, 5, end("a", producer, COMMIT));
+    let held = node.send_over(BOB, 5, init(Some("a"), LONG_MS, TestProducer::NONE));
+    assert!(node.take(held).is_none());
+    node.release();
+    let code = ErrorCode::TransactionalIdAuthorizationFailed.code();
+    assert_eq!(inited(node.await_response(held)), Err(code));
 }
 
 #[test]

@@ -12,9 +12,22 @@ use crate::io::FileError;
 use crate::node::testing::{FailingOps, TestNode};
 use crate::types::TxnDecision;
 
+/// Whether the steps of a transaction share a sync, as in the server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Syncs {
+    Shared,
+    Separate,
+}
+
+/// Returns each flavour in both orders.
+fn in_both_orders(flavours: &[TxnFlavour]) -> impl Iterator<Item = (TxnFlavour, Syncs)> {
+    flavours.iter().flat_map(|&flavour| [(flavour, Syncs::Shared), (flavour, Syncs::Separate)])
+}
+
 /// Opens a transaction that spans two topics and a group's offsets.
-fn open_transaction(flavour: TxnFlavour) -> (TestNode, TestProducer) {
+fn open_transaction(flavour: TxnFlavour, syncs: Syncs) -> (TestNode, TestProducer) {
     let mut node = TestNode::open_with(|config| {
+        config.shares_txn_syncs = syncs == Syncs::Shared;
         config.transaction_abort_timed_out_transaction_cleanup_interval_ms = 200;
     });
     node.topic("t", 1);
@@ -46,8 +59,8 @@ fn assert_atomic_outcome(node: &mut TestNode, case: &dyn core::fmt::Debug) -> Tx
 }
 
 /// Returns the number of disk changes that an EndTxn causes. Each one is a crash point.
-fn crash_points(flavour: TxnFlavour, decision: TxnDecision) -> u32 {
-    let (mut node, p) = open_transaction(flavour);
+fn crash_points(flavour: TxnFlavour, syncs: Syncs, decision: TxnDecision) -> u32 {
+    let (mut node, p) = open_transaction(flavour, syncs);
     let before = node.files.changes;
     node.end(flavour.end, "a", p, decision).unwrap();
     node.files.changes - before
@@ -55,14 +68,14 @@ fn crash_points(flavour: TxnFlavour, decision: TxnDecision) -> u32 {
 
 #[test]
 fn crash_at_any_point_of_end_txn_is_atomic() {
-    for flavour in [LEGACY, CLASSIC, TV2] {
+    for (flavour, syncs) in in_both_orders(&[LEGACY, CLASSIC, TV2]) {
         for decision in [COMMIT, ABORT] {
-            let points = crash_points(flavour, decision);
-            assert!(points >= 2, "the decision and the markers are separate writes");
+            let points = crash_points(flavour, syncs, decision);
+            assert_eq!(points >= 2, syncs == Syncs::Separate, "{points} writes");
             let mut outcomes = Vec::new();
             for point in 0..=points {
-                let case = (flavour, decision, point);
-                let (mut node, p) = open_transaction(flavour);
+                let case = (flavour, syncs, decision, point);
+                let (mut node, p) = open_transaction(flavour, syncs);
                 node.files.hold_after(point);
                 let id = node.send(flavour.end, end("a", p, decision));
                 let responded = node.take(id).is_some();
@@ -103,16 +116,16 @@ fn crash_at_any_point_of_end_txn_is_atomic() {
 
 #[test]
 fn crash_during_recovery_does_not_change_the_outcome() {
-    for flavour in [CLASSIC, TV2] {
+    for (flavour, syncs) in in_both_orders(&[CLASSIC, TV2]) {
         for decision in [COMMIT, ABORT] {
-            let points = crash_points(flavour, decision);
+            let points = crash_points(flavour, syncs, decision);
             for point in 0..=points {
-                let (mut node, p) = open_transaction(flavour);
+                let (mut node, p) = open_transaction(flavour, syncs);
                 node.files.hold_after(point);
                 node.send(flavour.end, end("a", p, decision));
                 let recovery_changes = node.clone().crash().files.changes;
                 for changes in 0..=recovery_changes.min(40) {
-                    let case = (flavour, decision, point, changes);
+                    let case = (flavour, syncs, decision, point, changes);
                     let mut node = node.clone().crash_twice(changes);
                     assert!(node.ready, "{case:?} {:?}", node.faults);
                     node.pass_ms(1_000);
@@ -129,7 +142,7 @@ fn crash_during_recovery_does_not_change_the_outcome() {
 #[test]
 fn responses_are_consistent_while_a_recovered_commit_completes() {
     for flavour in [CLASSIC, TV2] {
-        let (mut node, p) = open_transaction(flavour);
+        let (mut node, p) = open_transaction(flavour, Syncs::Separate);
         node.files.hold_after(1);
         node.send(flavour.end, end("a", p, COMMIT));
         let mut node = node.crash();
@@ -159,6 +172,7 @@ fn responses_are_consistent_while_a_recovered_commit_completes() {
 fn recovered_commit_completes_while_logs_open_incrementally() {
     for flavour in [CLASSIC, TV2] {
         let mut node = TestNode::open_with(|config| config.verdict_recovery_logs_per_turn = 1);
+        node.inner.set_separate_syncs(true);
         node.topic("many", 30);
         let p = node.init("a").unwrap();
         for i in 0..30 {
@@ -262,7 +276,7 @@ fn tv2_requests_succeed_after_the_log_failure_clears() {
 fn failed_marker_writes_are_retried() {
     for flavour in [CLASSIC, TV2] {
         for crash in [false, true] {
-            let (mut node, p) = open_transaction(flavour);
+            let (mut node, p) = open_transaction(flavour, Syncs::Separate);
             // The disk fills up after the decision is written.
             node.files.hold_after(1);
             let id = node.send(flavour.end, end("a", p, COMMIT));
@@ -286,7 +300,7 @@ fn failed_marker_writes_are_retried() {
 
 #[test]
 fn failed_fsync_is_fatal_until_restart() {
-    let (mut node, p) = open_transaction(TV2);
+    let (mut node, p) = open_transaction(TV2, Syncs::Shared);
     node.files.fail(FailingOps::Journal, FileError::Io, Some(1));
     assert!(node.end(5, "a", p, COMMIT).is_err());
     node.files.clear_fault();
@@ -310,12 +324,12 @@ fn failed_fsync_is_fatal_until_restart() {
 
 #[test]
 fn torn_journal_write_is_atomic_at_any_byte() {
-    for flavour in [CLASSIC, TV2] {
-        let points = crash_points(flavour, COMMIT);
+    for (flavour, syncs) in in_both_orders(&[CLASSIC, TV2]) {
+        let points = crash_points(flavour, syncs, COMMIT);
         for point in 0..points {
             for bytes in (0..1_500).step_by(137) {
-                let case = (flavour, point, bytes);
-                let (mut node, p) = open_transaction(flavour);
+                let case = (flavour, syncs, point, bytes);
+                let (mut node, p) = open_transaction(flavour, syncs);
                 node.files.hold_after(point);
                 node.send(flavour.end, end("a", p, COMMIT));
                 node.files.tear(bytes);
@@ -336,8 +350,8 @@ fn torn_journal_write_is_atomic_at_any_byte() {
 
 #[test]
 fn end_txn_completes_when_the_client_disconnects_before_the_response() {
-    for flavour in [CLASSIC, TV2] {
-        let (mut node, p) = open_transaction(flavour);
+    for (flavour, syncs) in in_both_orders(&[CLASSIC, TV2]) {
+        let (mut node, p) = open_transaction(flavour, syncs);
         node.files.hold_after(0);
         let id = node.send_over(5, flavour.end, end("a", p, COMMIT));
         node.input(crate::io::Input::ConnectionClosed { conn: crate::io::ConnId(5) });
@@ -355,7 +369,7 @@ fn end_txn_completes_when_the_client_disconnects_before_the_response() {
 #[test]
 fn open_transactions_complete_after_a_transaction_version_downgrade() {
     for level in [0, 1] {
-        let (mut node, p) = open_transaction(TV2);
+        let (mut node, p) = open_transaction(TV2, Syncs::Shared);
         node.configure(|config| config.transaction_version = level);
         let mut node = node.restart();
         node.pass_ms(100);

@@ -234,8 +234,8 @@ fn end_txn_writes_markers_to_added_partitions_without_records() {
 }
 
 #[test]
-fn requests_during_end_txn_get_concurrent_transactions() {
-    let mut node = TestNode::open();
+fn requests_during_end_txn_get_concurrent_transactions_unless_they_are_held() {
+    let mut node = TestNode::open_with(|config| config.holds_txn_requests = false);
     node.topic("t", 1);
     let p = node.init("a").unwrap();
     node.write_as(CLASSIC, "a", "t-0", p, 0, 1).unwrap();

@@ -321,8 +321,8 @@ fn concurrent_init_producer_id_returns_distinct_epochs_or_an_error() {
 #[test]
 fn end_txn_racing_with_init_producer_id_has_one_outcome() {
     for init_first in [false, true] {
-        for flavour in [CLASSIC, TV2] {
-            let mut node = TestNode::open();
+        for (flavour, holds) in [(CLASSIC, true), (TV2, true), (CLASSIC, false), (TV2, false)] {
+            let mut node = TestNode::open_with(|config| config.holds_txn_requests = holds);
             node.topic("t", 1);
             let p = node.init("a").unwrap();
             node.write_as(flavour, "a", "t-0", p, 0, 1).unwrap();
@@ -339,7 +339,7 @@ fn end_txn_racing_with_init_producer_id_has_one_outcome() {
             }
             let committed = ended(node.await_response(ids[0])).is_ok();
             let fence = inited(node.await_response(ids[1]));
-            assert_eq!(fence, Err(CONCURRENT_TRANSACTIONS));
+            assert_eq!(fence.err(), (!holds).then_some(CONCURRENT_TRANSACTIONS));
             assert_eq!(committed, !init_first, "{flavour:?}");
             node.init_with_retries("a");
             assert_eq!(node.visible("t-0").len(), usize::from(committed));

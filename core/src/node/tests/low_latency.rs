@@ -1,16 +1,18 @@
 //! Tests held transaction requests and shared syncs.
 
-use super::error_codes::{OUT_OF_ORDER_SEQUENCE_NUMBER, UNSTABLE_OFFSET_COMMIT};
+use alloc::vec::Vec;
+
+use super::error_codes::{INVALID_TXN_STATE, OUT_OF_ORDER_SEQUENCE_NUMBER, UNSTABLE_OFFSET_COMMIT};
 use super::queries::{fetched_offset, offset_fetch};
-use super::requests::{COMMIT, TV2, batch, end, produce, produced, txn_offset, txn_offsets};
+use super::requests::{
+    ABORT, CLASSIC, COMMIT, LONG_MS, TV2, TestProducer, batch, end, ended, init, inited, produce,
+    produced, txn_offset, txn_offsets,
+};
 use crate::node::testing::TestNode;
 use crate::wire::Request;
 
 fn open() -> TestNode {
-    let mut node = TestNode::open_with(|config| {
-        config.holds_txn_requests = true;
-        config.shares_txn_syncs = true;
-    });
+    let mut node = TestNode::open();
     node.topic("t", 2);
     node
 }
@@ -107,4 +109,42 @@ fn offset_commit_waits_for_a_partition_that_is_being_added() {
     assert!(node.take(id).is_none());
     node.release();
     assert_eq!(txn_offsets(node.await_response(id)), 0);
+}
+
+#[test]
+fn requests_that_are_held_during_end_txn_see_its_outcome() {
+    let mut node = open();
+    let producer = node.init("a").unwrap();
+    node.write_as(CLASSIC, "a", "t-0", producer, 0, 1).unwrap();
+    let ids = node.send_at_once(Vec::from([
+        (4, end("a", producer, COMMIT)),
+        (4, end("a", producer, COMMIT)),
+        (4, end("a", producer, ABORT)),
+        (5, init(Some("a"), LONG_MS, TestProducer::NONE)),
+    ]));
+    let results = [0, 1, 2].map(|index| ended(node.await_response(ids[index])).map(drop));
+    assert_eq!(results, [Ok(()), Ok(()), Err(INVALID_TXN_STATE)]);
+    assert_eq!(inited(node.await_response(ids[3])), Ok(producer.next_epoch()));
+    assert_eq!(node.visible("t-0"), [0]);
+}
+
+#[test]
+fn held_request_resumes_with_the_sync_that_completes_the_transaction() {
+    let mut node = with_commit_in_flight();
+    let id = node.send(5, init(Some("a"), LONG_MS, TestProducer::NONE));
+    node.release();
+    assert!(node.take(id).map(inited).is_some_and(|it| it.is_ok()));
+}
+
+#[test]
+fn markers_wait_for_the_decision_if_batches_are_written_directly() {
+    let mut node = TestNode::open_with(|config| config.verdict_place_bytes = 0);
+    node.topic("t", 1);
+    let producer = node.init("a").unwrap();
+    node.write_in(12, "a", "t-0", producer, 0, 1).unwrap();
+    node.files.hold_after(0);
+    node.send(5, end("a", producer, COMMIT));
+    let view = node.inner.view();
+    let mut partitions = view.partitions();
+    assert_eq!(partitions.find(|it| it.topic().topic.as_str() == "t").unwrap().log_end(), 1);
 }

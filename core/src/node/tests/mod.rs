@@ -23,7 +23,6 @@ mod internal_topics;
 mod last_stable_offset;
 mod leaks;
 mod log_cleaning;
-mod long_life;
 mod lost_while_loading;
 mod low_latency;
 mod marker_ordering;
@@ -58,6 +57,14 @@ use kacrab_protocol::generated::{CreateTopicsRequestData, InitProducerIdRequestD
 use super::testing::{FailingOps, TestNode};
 use crate::io::{FileError, Input};
 use crate::wire::{Request, Response};
+
+impl TestNode {
+    /// Returns the size in bytes of the segments of a topic's first partition.
+    pub(crate) fn log_bytes(&self, topic: &str) -> u64 {
+        let topic_id = self.inner.broker.meta.topic(topic).expect("the topic exists").id;
+        self.inner.broker.store.log_bytes(crate::types::PartitionId { topic_id, partition: 0 })
+    }
+}
 
 fn create(name: &'static str) -> Request {
     Request::CreateTopics(CreateTopicsRequestData {

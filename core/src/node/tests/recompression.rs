@@ -14,7 +14,7 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
 fn start(configs: &[(&str, &str)]) -> TestNode {
-    let mut node = TestNode::open_with(|config| config.offloads_recompression = true);
+    let mut node = TestNode::open();
     node.topic_with("t", 1, configs);
     node
 }

@@ -330,8 +330,8 @@ fn delete_create_end(node: &mut TestNode, flavour: super::requests::TxnFlavour, 
 
 #[test]
 fn recreated_topic_gets_no_old_marker_at_any_crash_point() {
-    for flavour in [CLASSIC, TV2] {
-        let mut start = TestNode::open();
+    for (flavour, shares) in [(CLASSIC, true), (TV2, true), (CLASSIC, false), (TV2, false)] {
+        let mut start = TestNode::open_with(|config| config.shares_txn_syncs = shares);
         start.topic("a", 2);
         start.topic("b", 1);
         let p = start.init("x").unwrap();
@@ -383,6 +383,7 @@ fn transaction_completes_when_a_topic_is_deleted_before_its_marker() {
                 }
                 // The decision is persisted but the markers are not. The deletion follows
                 // immediately.
+                node.inner.set_separate_syncs(true);
                 node.files.hold_after(1);
                 node.send(flavour.end, super::requests::end("x", p, COMMIT));
                 node.files.fail(FailingOps::Journal, FileError::NoSpace, Some(1));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use verdict_core::config::ConfigError;
+use verdict_core::config::{BrokerConfig, ConfigError};
 use verdict_core::in_memory::{InMemoryDriver, InMemoryFiles, RequestOutcome};
 use verdict_core::io::{ConnId, Input, RequestId};
 use verdict_core::time::{Now, Timestamp};
@@ -35,14 +35,24 @@ pub struct NodePeer {
 }
 
 impl NodePeer {
-    /// Starts a node with no data and the given configs.
+    /// Starts a node that behaves as in the server, with no data and the given configs.
     ///
     /// # Errors
     /// Fails if a config is unknown or invalid.
     pub fn start<'a>(
         settings: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, ConfigError> {
-        let mut config = verdict_core::in_memory::small();
+        Self::start_from(verdict_core::in_memory::small().with_server_behavior(), settings)
+    }
+
+    /// Like [`Self::start`], but applies the configs to `config`.
+    ///
+    /// # Errors
+    /// Fails if a config is unknown or invalid.
+    pub fn start_from<'a>(
+        mut config: BrokerConfig,
+        settings: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Self, ConfigError> {
         for (name, value) in settings {
             config.set(name, value)?;
         }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use verdict_core::in_memory;
 use verdict_core::wire::Request;
 use verdict_recordings::format::RecordingLine;
 use verdict_recordings::peer::{
@@ -16,8 +17,8 @@ use verdict_testkit::test_broker::TestBroker;
 
 /// Number of brokers that run concurrently. They are mostly idle.
 const BROKERS: usize = 6;
-/// A recording that repeats a step more often than this is replayed only against the in-process
-/// node.
+/// A recording that repeats a step more often than this is replayed only by `.ci/run sim`, against
+/// an optimized in-process node.
 const TIMES_MAX: u32 = 10_000;
 
 fn files() -> Vec<(String, String)> {
@@ -79,12 +80,15 @@ fn recordings_are_formatted_and_start_with_a_comment() {
 }
 
 #[test]
-fn in_process_node_matches_the_recordings() {
-    let all = recordings().into_iter().flat_map(|recording| {
-        let mut peer = NodePeer::start(recording.settings()).expect("the config is valid");
-        differences(&recording, &mut peer)
-    });
-    assert_none(&all.collect::<Vec<_>>());
+fn in_process_node_matches_the_recordings_in_both_orders() {
+    let mut all = Vec::new();
+    for config in [in_memory::small().with_server_behavior(), in_memory::small()] {
+        for recording in recordings().iter().filter(|recording| !takes_too_long(recording)) {
+            let peer = NodePeer::start_from(config.clone(), recording.settings());
+            all.extend(differences(recording, &mut peer.expect("the config is valid")));
+        }
+    }
+    assert_none(&all);
 }
 
 #[test]
@@ -181,8 +185,7 @@ fn over_a_socket(recording: &Recording) -> Vec<String> {
     differences(recording, &mut ManualClockPeer { socket, clock, expected_requests: 0 })
 }
 
-/// Returns whether a step is repeated so often that waiting for a real disk each time would take
-/// minutes.
+/// Returns whether a step is repeated so often that it needs optimization, and no real disk.
 fn takes_too_long(recording: &Recording) -> bool {
     let times = |word: &String| word.strip_prefix("times=").and_then(|times| times.parse().ok());
     recording.lines.iter().any(|line| match line {

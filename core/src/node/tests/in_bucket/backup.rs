@@ -232,3 +232,33 @@ fn emptied_bucket_with_a_configured_cluster_id_is_not_backed_up_to_the_same_targ
     let result = back_up(&mut backups, &mut cluster);
     assert!(matches!(result, Err(BackupError::OtherCluster { .. })), "{result:?}");
 }
+
+#[test]
+fn incremental_backup_reads_only_the_recent_metadata() {
+    let mut cluster = TestCluster::with(&[1], |config| config.metadata_snapshot_interval = 8);
+    let mut backups = TestBackups::default();
+    cluster.add_history(100);
+    cluster.take_daily_backup(&mut backups);
+    for _ in 0..9 {
+        cluster.add_history(6);
+        cluster.take_daily_backup(&mut backups);
+        assert!(cluster.count("get", "metadata/") < 45, "{:?}", cluster.bucket_ops);
+    }
+    assert_eq!(restored(&mut backups).check(), []);
+}
+
+#[test]
+fn incremental_backup_reuses_no_metadata_of_another_history() {
+    let mut cluster = TestCluster::with(&[1], |config| config.metadata_snapshot_interval = 8);
+    let mut backups = TestBackups::default();
+    let mut copy = cluster.copy();
+    cluster.add_history(40);
+    cluster.take_daily_backup(&mut backups);
+    copy.configure = cluster.configure;
+    copy.join(1);
+    copy.add_history(60);
+    copy.take_daily_backup(&mut backups);
+    let restored = restored(&mut backups).bucket.objects;
+    assert!(copy.bytes("metadata") > 0);
+    assert!(copy.bucket.with_prefix("metadata").all(|(key, bytes)| restored[key] == bytes));
+}

@@ -15,10 +15,6 @@ use crate::node::tests::requests::{create_topics, produced};
 pub(super) const SETTLE_MS: u64 = 40_000;
 
 impl TestCluster {
-    pub(super) fn keys(&self, part: &str) -> Vec<String> {
-        self.bucket.objects.keys().filter(|key| key.contains(part)).cloned().collect()
-    }
-
     /// Produces one record and returns the key of the journal object that holds it.
     pub(super) fn journal_record(&mut self, to: &str) -> String {
         self.produce_record(to, 0, 100);
@@ -40,12 +36,6 @@ impl TestCluster {
 
     pub(super) fn remove(&mut self, key: &str) -> Bytes {
         self.bucket.objects.remove(key).unwrap()
-    }
-
-    /// Starts a broker, killing it first if it runs, and waits until it has confirmed any damage.
-    pub(super) fn restart(&mut self, node: i32) {
-        self.join(node);
-        self.pass_ms(500);
     }
 
     pub(super) fn damage(&self, node: i32) -> Vec<Damage> {

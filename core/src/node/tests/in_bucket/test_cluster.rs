@@ -5,9 +5,12 @@ use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::num::NonZeroUsize;
 
 use verdict_collections::ChunkMap;
 
+use crate::backup::testing::{TestBackups, TestObserver, bucket_io};
+use crate::backup::{self, BackupOptions, Storage};
 use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::cluster::{
     BucketOp, BucketOutcome, BucketTicket, ClusterInput, ClusterOutput, PeerError, PeerRequestId,
@@ -120,6 +123,12 @@ impl TestCluster {
         );
     }
 
+    /// Starts a broker, killing it first if it runs, and waits until it has confirmed any damage.
+    pub(super) fn restart(&mut self, node: i32) {
+        self.join(node);
+        self.pass_ms(500);
+    }
+
     /// Stops a broker cleanly, as on SIGTERM.
     pub(super) fn stop(&mut self, node: i32) {
         self.broker(node).input(Input::Stop);
@@ -223,6 +232,28 @@ impl TestCluster {
         self.send_input(node, ClusterInput::Bucket { ticket, result });
     }
 
+    pub(super) fn perform_for_tool(&mut self, op: BucketOp) -> BucketOutcome {
+        self.bucket_ops.push((op.name(), op.key().into()));
+        let outcome = self.bucket.perform(op);
+        if let BucketOutcome::Bytes(bytes) = &outcome {
+            self.read_bytes += bytes.len();
+        }
+        outcome
+    }
+
+    /// Takes a backup, keeps those of a week, and returns the requests to the cluster's bucket.
+    pub(super) fn take_daily_backup(&mut self, backups: &mut TestBackups) -> usize {
+        self.bucket_ops.clear();
+        let options = BackupOptions::new(self.now.wall_ms, 7);
+        let mut source =
+            |ops: Vec<BucketOp>| Ok(ops.into_iter().map(|op| self.perform_for_tool(op)).collect());
+        let target = &mut bucket_io(&mut backups.0);
+        backup::create(Storage::Bucket(&mut source), target, options, &mut TestObserver::default())
+            .unwrap();
+        backup::prune(target, NonZeroUsize::new(7).unwrap()).unwrap();
+        self.bucket_ops.len()
+    }
+
     /// Performs a tool's operation. The next `count` LISTs of a journal miss its checkpoints.
     pub(super) fn perform_with_incomplete_list(
         &mut self,
@@ -242,6 +273,10 @@ impl TestCluster {
     /// Returns the number of `op` operations on keys with the given prefix.
     pub(super) fn count(&self, op: &str, prefix: &str) -> usize {
         self.bucket_ops.iter().filter(|(name, key)| *name == op && key.starts_with(prefix)).count()
+    }
+
+    pub(super) fn keys(&self, part: &str) -> Vec<String> {
+        self.bucket.objects.keys().filter(|key| key.contains(part)).cloned().collect()
     }
 
     /// Returns the total size of the objects under a prefix.
@@ -288,13 +323,8 @@ impl TestCluster {
         let (topic, partition) = split(to);
         let (_, test_node) =
             self.brokers.iter().find(|(node, _)| Some(**node) != self.cut_off).unwrap();
-        let broker = &test_node.inner.broker;
-        let id = broker.meta.partition_id(&TopicPartition::new(topic, partition));
-        broker
-            .placement()
-            .leader_of(id.expect("the partition exists"))
-            .expect("the partition has a leader")
-            .node
+        let partition = TopicPartition::new(topic, partition);
+        test_node.inner.view().leader_of(&partition).expect("the partition has a leader")
     }
 
     /// Produces one record and returns its offset.
@@ -342,7 +372,7 @@ impl TestCluster {
     pub(super) fn coordinator(&mut self, id: &str) -> i32 {
         let node = *self.brokers.keys().find(|node| Some(**node) != self.cut_off).unwrap();
         self.call(node, 4, find_coordinator(id, 1));
-        let partition = self.brokers[&node].inner.broker.txn.partition_of(id);
+        let partition = self.brokers[&node].inner.view().txn().partition_of(id);
         self.leader(&format!("{TRANSACTION_STATE_TOPIC}-{partition}"))
     }
 

@@ -1,7 +1,6 @@
 //! Measures what a load costs that is spread evenly over many partitions of one broker.
 
-use alloc::collections::VecDeque;
-use alloc::format;
+use std::collections::VecDeque;
 
 use super::test_cluster::TestCluster;
 use crate::config::BrokerConfig;
@@ -44,7 +43,7 @@ impl Workload {
         cluster.pass_ms(1_000);
         cluster.bucket_ops.clear();
         let journal_bytes =
-            usize::try_from(cluster.broker(1).inner.broker.config.verdict_journal_bytes).unwrap();
+            usize::try_from(cluster.broker(1).inner.view().config().verdict_journal_bytes).unwrap();
         let (bytes_per_second, batch_bytes) =
             (10_000_000 / ((64 << 20) / journal_bytes), self.value_bytes + 80);
         let (mut sent, mut pending, mut largest_checkpoint_bytes) = (0, VecDeque::new(), 0);
@@ -92,7 +91,7 @@ impl Workload {
     fn assert_bounded(self, durations: &[usize]) {
         for &seconds in durations {
             let cost = self.run(seconds);
-            std::println!("{} partitions, {seconds} s: {cost:?}", self.partitions);
+            println!("{} partitions, {seconds} s: {cost:?}", self.partitions);
             assert!(cost.puts_per_second < 30 && cost.segment_puts < 6 * 60, "{cost:?}");
             assert!(cost.segment_gets < 60 * 60, "{cost:?}");
             assert!(cost.largest_checkpoint_bytes < 1_000 * self.partitions, "{cost:?}");
@@ -102,7 +101,6 @@ impl Workload {
 }
 
 #[test]
-#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn evenly_busy_partitions_need_fewer_than_30_puts_a_second() {
     let configure = |config: &mut _| configure(config, 512 << 10);
     Workload { configure, partitions: 400, value_bytes: 1_200 }.assert_bounded(&[24, 240]);

@@ -1,8 +1,5 @@
 //! Tests how the number of bucket requests scales with brokers and partitions.
 
-use alloc::format;
-use alloc::vec::Vec;
-
 use super::test_cluster::TestCluster;
 
 /// The bucket requests of all brokers together, and the bytes that they read.
@@ -44,7 +41,6 @@ fn crash_one_broker(cluster: &mut TestCluster) {
 }
 
 #[test]
-#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn idle_bucket_requests_per_broker_do_not_grow_with_cluster_size() {
     for brokers in [4, 40] {
         let mut cluster = idle_cluster(brokers, 1);
@@ -56,7 +52,6 @@ fn idle_bucket_requests_per_broker_do_not_grow_with_cluster_size() {
 }
 
 #[test]
-#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn failover_does_not_need_a_request_per_partition() {
     let cost = cost_of(&mut idle_cluster(3, 3_000), crash_one_broker);
     assert!(cost.puts < 30 && cost.lists < 100 && cost.reads < 700, "{cost:?}");
@@ -64,7 +59,6 @@ fn failover_does_not_need_a_request_per_partition() {
 }
 
 #[test]
-#[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn rebalancing_to_a_new_broker_causes_few_metadata_conflicts() {
     let mut cluster = idle_cluster(15, 240);
     cluster.join(16);
@@ -79,9 +73,9 @@ fn rebalancing_to_a_new_broker_causes_few_metadata_conflicts() {
 fn print_bucket_request_costs() {
     for (brokers, partitions) in [(10, 1_000), (10, 10_000), (100, 10_000)] {
         let mut cluster = idle_cluster(brokers, partitions);
-        std::println!("{brokers} brokers, {partitions} partitions");
-        std::println!("  10 s: {:?}", cost_of(&mut cluster, |cluster| cluster.pass_ms(10_000)));
-        std::println!("  10 s after a crash: {:?}", cost_of(&mut cluster, crash_one_broker));
-        std::println!("  startup: {:?}", cost_of(&mut cluster, |cluster| cluster.join(1)));
+        println!("{brokers} brokers, {partitions} partitions");
+        println!("  10 s: {:?}", cost_of(&mut cluster, |cluster| cluster.pass_ms(10_000)));
+        println!("  10 s after a crash: {:?}", cost_of(&mut cluster, crash_one_broker));
+        println!("  startup: {:?}", cost_of(&mut cluster, |cluster| cluster.join(1)));
     }
 }

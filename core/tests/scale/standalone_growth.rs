@@ -1,8 +1,6 @@
 //! Tests that a standalone broker with a steady workload does not grow with its age.
 
-use alloc::format;
-use alloc::vec::Vec;
-use core::num::NonZeroUsize;
+use std::num::NonZeroUsize;
 
 use super::requests::{COMMIT, TV2};
 use crate::backup::testing::{TestObserver, bucket_io};
@@ -48,7 +46,6 @@ fn back_up(node: &mut TestNode, backups: &mut InMemoryBucket) -> usize {
 }
 
 #[test]
-#[ignore = "slow without optimization; `.ci/run test` runs it"]
 fn a_year_of_churn_costs_no_more_than_the_second_month() {
     let mut node = TestNode::open_with(|config| {
         config.verdict_journal_bytes = JOURNAL_BYTES;
@@ -89,9 +86,15 @@ pub(super) fn assert_no_growth<const N: usize>(days: &[[(&str, usize); N]]) {
     for (index, (name, _)) in days[0].iter().enumerate() {
         let [early, late] = [30, 335]
             .map(|first| days[first..first + 30].iter().map(|day| day[index].1).max().unwrap());
-        std::println!("{name}: {early} in the second month, {late} in the last");
+        println!("{name}: {early} in the second month, {late} in the last");
         assert!(late * 5 <= early * 6, "{name} grew from {early} to {late}");
     }
+}
+
+/// Returns the size of the segment files of the partition `t-0`.
+fn segment_bytes(node: &TestNode) -> usize {
+    let paths = node.files.paths("t-0/");
+    paths.iter().filter(|path| path.ends_with(".log")).map(|path| node.files.length(path)).sum()
 }
 
 /// Returns the file operations of each background job, and their bytes.
@@ -121,9 +124,10 @@ fn job_costs(partitions: i32) -> Vec<(&'static str, usize, usize)> {
         crate::store::maintenance::check(&mut |op| node.files.perform(op), &mut |_| {}).unwrap();
     });
     measure("retention and expiry", &mut |node| {
+        assert!(segment_bytes(node) > 0);
         node.now.wall_ms += 2 * DAY_MS;
         node.pass_ms(700_000);
-        assert_eq!(node.log_bytes("t"), 0);
+        assert_eq!(segment_bytes(node), 0);
     });
     measure("topic deletion", &mut |node| {
         node.delete_topic("t");
@@ -139,14 +143,13 @@ pub(super) fn assert_linear(costs: fn(i32) -> Vec<(&'static str, usize, usize)>)
     #[expect(clippy::disallowed_methods, reason = "the manual's results need larger sizes than CI")]
     let partitions = std::env::var("VERDICT_TEST_PARTITIONS").map_or(600, |it| it.parse().unwrap());
     let pairs: Vec<_> = costs(partitions).into_iter().zip(costs(10 * partitions)).collect();
-    pairs.iter().for_each(|pair| std::println!("{pair:?}"));
+    pairs.iter().for_each(|pair| println!("{pair:?}"));
     for (few, many) in pairs {
         assert!(many.1 <= 12 * few.1 && many.2 <= 12 * few.2, "{few:?} grew to {many:?}");
     }
 }
 
 #[test]
-#[ignore = "slow without optimization; `.ci/run test` runs it"]
 fn background_jobs_grow_linearly_with_the_partitions() {
     assert_linear(job_costs);
 }

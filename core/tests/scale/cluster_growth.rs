@@ -1,45 +1,17 @@
 //! Tests how the work of a cluster grows with its age and its partitions.
 
-use alloc::format;
-use alloc::vec::Vec;
-use core::num::NonZeroUsize;
-
-use super::backup::restored;
 use super::test_cluster::TestCluster;
-use crate::backup::testing::{TestBackups, TestObserver, bucket_io};
-use crate::backup::{self, BackupOptions, Storage};
-use crate::cluster::{BucketOp, BucketOutcome, maintenance};
-use crate::node::tests::long_life::{assert_linear, assert_no_growth};
+use crate::backup::testing::TestBackups;
+use crate::cluster::maintenance;
 use crate::node::tests::requests::{
     COMMIT, create_topics, delete_topics, end, ended, find_coordinator, txn_offset, txn_offsets,
 };
+use crate::standalone_growth::{assert_linear, assert_no_growth};
 
 const DAY_MS: i64 = 86_400_000;
 const SEAL_BYTES: usize = 33;
 
 impl TestCluster {
-    fn perform_for_tool(&mut self, op: BucketOp) -> BucketOutcome {
-        self.bucket_ops.push((op.name(), op.key().into()));
-        let outcome = self.bucket.perform(op);
-        if let BucketOutcome::Bytes(bytes) = &outcome {
-            self.read_bytes += bytes.len();
-        }
-        outcome
-    }
-
-    /// Takes a backup, keeps those of a week, and returns the requests to the cluster's bucket.
-    fn take_daily_backup(&mut self, backups: &mut TestBackups) -> usize {
-        self.bucket_ops.clear();
-        let options = BackupOptions::new(self.now.wall_ms, 7);
-        let mut source =
-            |ops: Vec<BucketOp>| Ok(ops.into_iter().map(|op| self.perform_for_tool(op)).collect());
-        let target = &mut bucket_io(&mut backups.0);
-        backup::create(Storage::Bucket(&mut source), target, options, &mut TestObserver::default())
-            .unwrap();
-        backup::prune(target, NonZeroUsize::new(7).unwrap()).unwrap();
-        self.bucket_ops.len()
-    }
-
     /// Uses a new producer, transactional id and group, and replaces the topic of a week ago.
     fn work_for_a_day(&mut self, day: usize) {
         let topic = format!("day-{}", day % 7);
@@ -57,37 +29,6 @@ impl TestCluster {
 }
 
 #[test]
-fn incremental_backup_reads_only_the_recent_metadata() {
-    let mut cluster = TestCluster::with(&[1], |config| config.metadata_snapshot_interval = 8);
-    let mut backups = TestBackups::default();
-    cluster.add_history(100);
-    cluster.take_daily_backup(&mut backups);
-    for _ in 0..9 {
-        cluster.add_history(6);
-        cluster.take_daily_backup(&mut backups);
-        assert!(cluster.count("get", "metadata/") < 45, "{:?}", cluster.bucket_ops);
-    }
-    assert_eq!(restored(&mut backups).check(), []);
-}
-
-#[test]
-fn incremental_backup_reuses_no_metadata_of_another_history() {
-    let mut cluster = TestCluster::with(&[1], |config| config.metadata_snapshot_interval = 8);
-    let mut backups = TestBackups::default();
-    let mut copy = cluster.copy();
-    cluster.add_history(40);
-    cluster.take_daily_backup(&mut backups);
-    copy.configure = cluster.configure;
-    copy.join(1);
-    copy.add_history(60);
-    copy.take_daily_backup(&mut backups);
-    let restored = restored(&mut backups).bucket.objects;
-    assert!(copy.bytes("metadata") > 0);
-    assert!(copy.bucket.with_prefix("metadata").all(|(key, bytes)| restored[key] == bytes));
-}
-
-#[test]
-#[ignore = "slow without optimization; `.ci/run test` runs it"]
 fn a_year_of_churn_adds_only_metadata_objects_and_seals() {
     let mut cluster = TestCluster::with(&[1], |config| {
         config.metadata_snapshot_interval = 8;
@@ -131,7 +72,7 @@ fn a_year_of_churn_adds_only_metadata_objects_and_seals() {
     }
     assert_no_growth(&days);
     let metadata_bytes = cluster.bytes("metadata");
-    std::println!("metadata objects: {metadata_bytes} bytes");
+    println!("metadata objects: {metadata_bytes} bytes");
     assert!((365 * 200..365 * 2_000).contains(&metadata_bytes));
 }
 
@@ -173,7 +114,6 @@ fn job_costs(partitions: i32) -> Vec<(&'static str, usize, usize)> {
 }
 
 #[test]
-#[ignore = "slow without optimization; `.ci/run test` runs it"]
 fn background_jobs_grow_linearly_with_the_partitions() {
     assert_linear(job_costs);
 }

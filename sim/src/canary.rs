@@ -83,8 +83,8 @@ fn find(given: WorldOverrides) -> Option<(RecordedRun, RunResult)> {
 }
 
 /// Returns a small failing run for use in tests. Panics if there is none.
-#[cfg(test)]
-pub(crate) fn failing_run() -> (RecordedRun, RunResult) {
+#[doc(hidden)]
+pub fn failing_run() -> (RecordedRun, RunResult) {
     let size = Some(crate::world::WorldSize::Small);
     let given = WorldOverrides { size, os: Some(false), bucket: Some(false) };
     find(given).expect("the lying disk should be detected within 100 seeds")

@@ -151,6 +151,9 @@ pub(super) enum Command {
         /// Files to run.
         #[arg(required = true)]
         files: Vec<PathBuf>,
+        /// Give the brokers the behaviour of `verdict serve` in scenarios that do not set `low_latency`.
+        #[arg(long)]
+        as_server: bool,
         /// Print one line per event; `--trace=disk` also prints every file operation.
         #[arg(long, value_enum, num_args = 0..=1, require_equals = true,
               default_missing_value = "events")]

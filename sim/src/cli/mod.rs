@@ -52,8 +52,8 @@ pub(crate) fn main() -> ExitCode {
             eprintln!("--page requires a single input file");
             ExitCode::from(2)
         }
-        Command::Replay { files, trace, page, results } => {
-            exit_code(replay(&files, trace, page.as_deref(), &results))
+        Command::Replay { files, as_server, trace, page, results } => {
+            exit_code(replay(&files, as_server, trace, page.as_deref(), &results))
         }
         Command::Coverage { files, minimums } => check_coverage(&files, minimums),
         Command::Shrink { file, time_limit_s, to } => {

@@ -104,6 +104,7 @@ pub(super) fn report_run(
 
 pub(super) fn replay(
     files: &[PathBuf],
+    as_server: bool,
     trace: Option<TraceLevel>,
     page: Option<&Path>,
     result_files: &ResultFiles,
@@ -111,9 +112,13 @@ pub(super) fn replay(
     result_files.start("replay")?;
     let mut results = Results::new("replay");
     for path in files {
-        let command = format!("verdict-sim replay {}", shell_word(path));
+        let flag = if as_server { " --as-server" } else { "" };
+        let command = format!("verdict-sim replay{flag} {}", shell_word(path));
         let (problem, took) = timed(|| match Scenario::load(path) {
-            Ok(scenario) => {
+            Ok(mut scenario) => {
+                if as_server && let Some(changed) = scenario.as_server() {
+                    scenario = changed;
+                }
                 say!("{}: {}", path.display(), scenario.title);
                 let mut run = scenario.run(make_trace(trace, page));
                 results.add_runs(1, &run.marks);

@@ -268,35 +268,3 @@ fn go_on(world: &mut World, crash: Option<CrashPoint>) -> bool {
     let next = world.enabled_events().first().copied().filter(|_| world.is_working());
     next.inspect(|&next| world.deliver(next, crash)).is_some()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    #[ignore = "a long simulated run; `.ci/run test` runs it"]
-    fn no_crash_point_causes_a_violation() {
-        for ids in [TxnIdSharing::Own, TxnIdSharing::Same] {
-            let bound = SearchBound { ids, ..SearchBound::default() };
-            let covered = exhaust(bound, || true).expect("the world should build");
-            assert_eq!(covered.found, None);
-            assert!(covered.is_done && !covered.is_all, "{covered:?}");
-            assert!(covered.runs > 50, "{covered:?}");
-        }
-    }
-
-    #[test]
-    #[ignore = "a long simulated run; `.ci/run test` runs it"]
-    fn lying_disk_is_detected_and_its_schedule_reproduces_it() {
-        let bound = SearchBound { lying_disk: true, ..SearchBound::default() };
-        let covered = exhaust(bound, || true).expect("the world should build");
-        let (schedule, failure) =
-            covered.found.expect("a crash should lose an acknowledged record");
-        let again = schedule.to_string().parse().expect("a printed schedule should parse");
-        assert_eq!(
-            run_schedule(TxnIdSharing::Own, &again, true, Trace::quiet()).failure,
-            Some(failure)
-        );
-        assert_eq!(run_schedule(TxnIdSharing::Own, &again, false, Trace::quiet()).failure, None);
-    }
-}

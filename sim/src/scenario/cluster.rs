@@ -110,9 +110,8 @@ impl ClusterSettings {
         if clients.iter().any(|it| matches!(it, Client::TwoPhase(_))) {
             properties.push(("transaction.two.phase.commit.enable".to_owned(), "true".to_owned()));
         }
-        if entry.low_latency {
-            properties.push(("sim.shared.syncs".to_owned(), "1".to_owned()));
-            properties.push(("sim.held.requests".to_owned(), "1".to_owned()));
+        if entry.low_latency == Some(true) {
+            properties.extend(low_latency_properties());
         }
         if entry.first_epoch.is_some() {
             let epoch = number(entry.first_epoch.as_ref(), 0, 0..=i16::MAX - 1)?;
@@ -140,6 +139,11 @@ impl ClusterSettings {
             ..Plan::dull()
         })
     }
+}
+
+/// Returns the properties with which a broker holds requests and shares syncs, as the server does.
+pub(super) fn low_latency_properties() -> [(String, String); 2] {
+    ["sim.shared.syncs", "sim.held.requests"].map(|key| (key.to_owned(), "1".to_owned()))
 }
 
 fn checked_properties(entry: &ClusterEntry) -> ParseResult<BTreeMap<String, String>> {

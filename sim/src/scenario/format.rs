@@ -86,7 +86,7 @@ pub(super) struct ClusterEntry {
     pub(super) work_ms: Option<Spanned<u64>>,
     pub(super) properties: BTreeMap<Text, toml::Value>,
     /// Whether the brokers hold requests and share journal syncs, as the server does.
-    pub(super) low_latency: bool,
+    pub(super) low_latency: Option<bool>,
     /// The epoch that a new transactional ID gets.
     pub(super) first_epoch: Option<Spanned<i16>>,
     /// The number of brokers. More than one form a cluster.

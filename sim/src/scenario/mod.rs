@@ -191,6 +191,24 @@ impl Scenario {
         Self::parse(&read_file(path)?)
     }
 
+    /// Returns the scenario with the behaviour of `verdict serve`: its brokers hold requests and share
+    /// syncs, and do not sync the cache of a bucket. Returns `None` if the file decides that itself, by
+    /// setting `low_latency` or by describing a generated world.
+    #[must_use]
+    pub fn as_server(&self) -> Option<Self> {
+        if self.file.clients.is_empty() || self.file.cluster.low_latency.is_some() {
+            return None;
+        }
+        let mut properties = Vec::from(cluster::low_latency_properties());
+        if self.plan.brokers.bucket {
+            properties.push(("verdict.durability".to_owned(), "os".to_owned()));
+        }
+        // The file's own properties come later, and so take precedence.
+        let mut scenario = self.clone();
+        scenario.plan.properties.splice(..0, properties);
+        Some(scenario)
+    }
+
     /// Returns whether the file lists clients that run by themselves.
     pub(crate) const fn is_workload(&self) -> bool {
         !self.file.clients.is_empty() && self.steps.is_none()

@@ -104,7 +104,8 @@ pub fn shrink_to_marks(run: &RecordedRun, marks: &[Mark], limit: Duration) -> Op
     shrink_to_marks_until(run, marks, &time_is_up)
 }
 
-pub(crate) fn shrink_to_marks_until(
+#[doc(hidden)]
+pub fn shrink_to_marks_until(
     run: &RecordedRun,
     marks: &[Mark],
     time_is_up: &dyn Fn() -> bool,
@@ -118,10 +119,8 @@ pub(crate) fn shrink_to_marks_until(
 }
 
 /// Shrinks a failing run until `time_is_up` returns `true`.
-pub(crate) fn shrink_until(
-    run: &RecordedRun,
-    time_is_up: &dyn Fn() -> bool,
-) -> Option<ShrinkResult> {
+#[doc(hidden)]
+pub fn shrink_until(run: &RecordedRun, time_is_up: &dyn Fn() -> bool) -> Option<ShrinkResult> {
     let first = run.run(Trace::quiet());
     let kind = first.failure.as_ref().map(RunFailure::kind)?;
     let reproduces =

@@ -6,6 +6,7 @@
 mod catalogue;
 mod conformance;
 mod determinism;
+mod exhaust;
 mod histories;
 mod lasting_faults;
 mod mutants;
@@ -14,3 +15,4 @@ mod play;
 mod recorded;
 mod results;
 mod scenarios;
+mod shrink;

@@ -1,7 +1,8 @@
-//! Replays every scenario and every saved seed.
+//! Tests the files in `scenarios/` and `seeds/`.
 
 use std::path::{Path, PathBuf};
 
+use verdict_core::marks::Mark;
 use verdict_sim::scenario::Scenario;
 use verdict_sim::trace::Trace;
 
@@ -16,38 +17,35 @@ fn files(dir: &str) -> Vec<PathBuf> {
     files
 }
 
-/// These two scenarios take longer than all others together.
-fn is_long(path: &Path) -> bool {
-    path.ends_with("damaged-log-is-not-served-empty.toml")
-        || path.ends_with("cluster-stale-group-coordinator-is-fenced.toml")
-}
-
-fn replay_all(dir: &str, is_selected: fn(&Path) -> bool) {
-    let complaints: Vec<String> = files(dir)
-        .iter()
-        .filter(|path| is_selected(path))
-        .filter_map(|path| {
-            let name = path.display();
-            let scenario = match Scenario::load(path) {
-                Ok(scenario) => scenario,
-                Err(error) => return Some(format!("{name}: {error}")),
-            };
-            let run = scenario.run(Trace::quiet());
-            scenario.complaint(&run).map(|complaint| format!("{name}: {complaint}"))
-        })
-        .collect();
-    assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+/// `.ci/run sim` replays all files in both orders, which takes minutes without optimization.
+#[test]
+fn every_scenario_of_shared_syncs_has_its_expected_result() {
+    let is_selected = |path: &PathBuf| path.to_string_lossy().contains("/shared-sync-");
+    let selected: Vec<PathBuf> = files("scenarios").into_iter().filter(is_selected).collect();
+    assert!(!selected.is_empty());
+    for path in selected {
+        let scenario = Scenario::load(&path).unwrap();
+        assert_eq!(scenario.complaint(&scenario.run(Trace::quiet())), None, "{path:?}");
+    }
 }
 
 #[test]
-fn every_short_scenario_has_its_expected_result() {
-    replay_all("scenarios", |path| !is_long(path));
+fn every_file_loads() {
+    for path in files("scenarios").into_iter().chain(files("seeds")) {
+        assert_eq!(Scenario::load(&path).err(), None, "{path:?}");
+    }
 }
 
 #[test]
-#[ignore = "slow without optimization; `.ci/run sim` runs it"]
-fn every_long_scenario_has_its_expected_result() {
-    replay_all("scenarios", is_long);
+fn scenario_shares_syncs_as_the_server_unless_it_sets_low_latency() {
+    let text =
+        "title = 't'\n[[client]]\nkind = 'v2'\nid = 't'\nops = ['begin', 'send p0', 'commit']";
+    let shares_syncs =
+        |it: &Scenario| it.run(Trace::quiet()).marks[Mark::TxnCompletedInOneSync as usize] > 0;
+    let scenario = Scenario::parse(text).unwrap();
+    assert!(!shares_syncs(&scenario) && shares_syncs(&scenario.as_server().unwrap()));
+    let explicit = Scenario::parse(&format!("{text}\n[cluster]\nlow_latency = false")).unwrap();
+    assert!(explicit.as_server().is_none());
 }
 
 #[test]
@@ -82,11 +80,6 @@ fn every_scenario_states_its_outcome() {
         let text = std::fs::read_to_string(&path).expect("the scenario is readable");
         assert!(text.contains("\n[[check]]\n"), "{} has no check", path.display());
     }
-}
-
-#[test]
-fn every_saved_seed_has_its_expected_result() {
-    replay_all("seeds", |_| true);
 }
 
 /// The text that precedes a keyword in a scenario, the keyword, and its former name.

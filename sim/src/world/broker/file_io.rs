@@ -1,4 +1,4 @@
-//! Submits the node's file operations to the simulated disk and applies scripted faults to them.
+//! Submits the node's file operations to the simulated disk and applies the faults that are aimed at them.
 
 use verdict_core::io::Input;
 use verdict_core::io::{FileOp, IoQueue, Ticket};
@@ -7,6 +7,7 @@ use verdict_core::store::export::{JOURNAL_FILES, JOURNAL_STATE_FILE};
 
 use super::Broker;
 use super::crashes::CrashWindow;
+use crate::choices::{Choices, Label};
 use crate::disk::{DiskFault, op_name, op_path};
 use crate::env::Env;
 use crate::env::event_queue::ScheduledEvent;
@@ -66,6 +67,9 @@ impl Broker {
             Some((FaultAction::Delay(us), _)) => self.disk.stall(env.now_us, op.lane(), us),
             _ => {}
         }
+        if is_turn && core::mem::take(&mut self.has_new_decision) {
+            self.maybe_disturb_shared_write(env, ticket, &mut op);
+        }
         if self.uses_direct_io {
             self.pad_journal_write(&mut op);
         }
@@ -77,6 +81,29 @@ impl Broker {
         if let Some(FaultAction::Crash(restart_us) | FaultAction::Tear(_, restart_us)) = scripted {
             // Crash after the operation completes on disk and before the node sees the result.
             self.crash_when_done = Some((ticket, restart_us));
+        }
+    }
+
+    /// Often tears or stalls the write in which a decision shares its sync with the markers. No coverage
+    /// mark lies between those steps, so a crash at a mark cannot separate them.
+    fn maybe_disturb_shared_write(&mut self, env: &mut Env, ticket: Ticket, op: &mut FileOp) {
+        let is_shared = self.node.as_ref().is_some_and(|node| node.view().txn().has_ordered_log());
+        if !is_shared || !self.syncs || env.profile.suspends_outages {
+            return;
+        }
+        let rate = &mut env.profile.pacing.transaction_crashes;
+        let choices = &mut env.choices.of(1);
+        if choices.chance(Label::CrashAtMark, *rate / 2) {
+            // As for a crash at a mark, the run must get past the step eventually.
+            *rate -= *rate / 4;
+            let frames = 1 + choices.below(Label::CrashOutput, 4);
+            // A write with fewer turns stays whole.
+            let _ = tear(op, frames.into());
+            self.crash_when_done = Some((ticket, env.scheduler().restart_delay_us()));
+        } else if choices.chance(Label::DiskStalls, *rate / 8) {
+            // The requests that the broker holds meanwhile may reach their deadline.
+            let us = choices.between(Label::DiskStall, 100_000, 1_500_000);
+            self.disk.stall(env.now_us, IoQueue::Journal, us);
         }
     }
 

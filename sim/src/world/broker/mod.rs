@@ -150,13 +150,17 @@ pub(super) struct Broker {
     pub(super) pending_damage: Vec<FiredFault>,
     /// Set by a conformance check to fail the next journal write with a disk-full error.
     pub(super) fails_next_turn: bool,
+    /// Whether an EndTxn request has arrived since the last journal write.
+    has_new_decision: bool,
 }
 
 impl Broker {
     /// Creates the broker with the given index.
     pub(super) fn new(index: usize, mut config: BrokerConfig, mode: BrokerMode) -> Self {
         // Simulated responses are small, so lower the threshold to exercise zero-copy fetches.
-        config.verdict_sendfile_min_bytes = 1;
+        if !config.given.contains("verdict.sendfile.min.bytes") {
+            config.verdict_sendfile_min_bytes = 1;
+        }
         if mode != BrokerMode::Standalone {
             config.node_id = index as i32 + 1;
             config.advertised_host = format!("b{index}");
@@ -212,6 +216,7 @@ impl Broker {
             stopping: ShutdownState::NotRequested,
             pending_damage: Vec::new(),
             fails_next_turn: false,
+            has_new_decision: false,
         }
     }
 
@@ -321,7 +326,10 @@ impl Broker {
 
     /// Returns the configuration of the current incarnation.
     fn incarnation_config(&self) -> BrokerConfig {
-        let mut config = BrokerConfig { offloads_recompression: true, ..self.config.clone() };
+        // The world decides these two, so that it also covers the library and a test broker.
+        let BrokerConfig { shares_txn_syncs, holds_txn_requests, .. } = self.config;
+        let served = self.config.clone().with_server_behavior();
+        let mut config = BrokerConfig { shares_txn_syncs, holds_txn_requests, ..served };
         for (key, value) in
             self.restart_overrides.iter().filter(|_| self.incarnation.is_multiple_of(2))
         {
@@ -398,6 +406,8 @@ impl Broker {
         if self.node.take().is_none() {
             return;
         }
+        // The next incarnation reuses the ticket.
+        self.crash_when_done = None;
         self.trace_heading(env, StepKind::Crash, || match restart_after_us {
             NO_RESTART => "crashes".to_owned(),
             _ => format!("crashes, restarts in {restart_after_us} us"),

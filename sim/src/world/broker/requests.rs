@@ -87,6 +87,7 @@ impl Broker {
         let api = api_name(&request);
         env.note_begun(self.process(), RequestKey { conn, corr }, &request);
         note_deletion(env, &request);
+        self.has_new_decision |= matches!(*request, Request::EndTxn(_));
         // The fetches of a follower are not those of a consumer.
         let mut read = match env.peer(conn) {
             None => env.reads.on_request(&request, env.now_us),

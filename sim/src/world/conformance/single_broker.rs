@@ -8,7 +8,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::batch::{self, parse_marker};
 use verdict_core::cluster::{BucketOp, UnknownOutcome};
 use verdict_core::cluster::{ClusterInput, ClusterOutput};
-use verdict_core::config::BrokerConfig;
+use verdict_core::config::{BrokerConfig, Durability};
 use verdict_core::damage::Damage;
 use verdict_core::in_memory::{self, InMemoryBucket, InMemoryFiles};
 use verdict_core::io::{ConnId, Input, Output, RequestId};
@@ -64,7 +64,7 @@ impl SingleBroker {
             verdict_lease_ms: LEASE_MS,
             metadata_snapshot_interval: 8,
             entropy: u128::from(run + 1) << 64,
-            ..in_memory::small()
+            ..in_memory::small().with_server_behavior()
         };
         let now = Now { at: Timestamp(1), wall_ms: 1_000_000 + 100_000 * i64::from(run) };
         Self::start_node(Self::node_in_bucket(config), InMemoryFiles::default(), bucket, now)
@@ -72,6 +72,7 @@ impl SingleBroker {
 
     /// Creates a clustered node on the same host as the previous one.
     pub(super) fn node_in_bucket(config: BrokerConfig) -> Node {
+        let config = BrokerConfig { verdict_durability: Durability::Os, ..config };
         Node::in_bucket_with_locks(config, vec!["the only host".to_owned()])
     }
 

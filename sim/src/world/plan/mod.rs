@@ -5,6 +5,7 @@ mod group;
 mod os_durability;
 pub(crate) mod removals;
 pub(crate) mod restart_config;
+mod server_paths;
 pub(crate) mod size;
 mod two_phase;
 
@@ -290,14 +291,14 @@ impl Plan {
         let (mut clients, parts) = clients::draw_clients(choices, &params);
         let compacts = draw_later_features(choices, &params, &mut properties, &mut clients);
         let intensity = size.draw_intensity(choices);
-        let work_ms = draw_in_range(choices, Label::WorldSize, scale.work_ms);
-        let work_us = if txn.forgets_producers { 25_000_000 } else { u64::from(work_ms) * 1_000 };
+        let work_us = txn.work_us(draw_in_range(choices, Label::WorldSize, scale.work_ms));
         let late_groups = draw_late_groups(choices, standalone && !pipeline);
         draw_newest_features(choices, &params, &mut properties, &mut clients);
         if (standalone || brokers.bucket) && !loses_power {
             draw_share_group(choices, parts, &mut properties, &mut clients);
             draw_streams_group(choices, &mut properties, &mut clients);
         }
+        server_paths::draw(choices, brokers.bucket, &mut properties);
         // AddOffsetsToTxn can precede the offsets topic, and then relies on its configured size.
         properties.retain(|(key, _)| !late_groups || key != "later.offsets.topic.num.partitions");
         // With `durability=os`, a power loss almost always leaves holes.
@@ -390,6 +391,11 @@ impl TransactionPlan {
         let ages_epochs = draw_epoch_exhaustion(choices, profile);
         draw_low_latency(choices, set);
         Self { version, forgets_producers, expires_ids, ages_epochs }
+    }
+
+    /// Returns the duration of the work phase, which must be long enough for producers to expire.
+    fn work_us(&self, drawn_ms: u32) -> u64 {
+        if self.forgets_producers { 25_000_000 } else { u64::from(drawn_ms) * 1_000 }
     }
 
     /// May let the epochs start near exhaustion, instead of editing them in the stored log. That also

@@ -30,7 +30,7 @@ fn inputs_of(seed: u64) -> u64 {
 }
 
 #[test]
-#[ignore = "slow without optimization; `.ci/run test` runs it"]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn allocations_per_input_are_bounded_and_nothing_leaks() {
     let run_all = || -> u64 { (0..SEEDS).map(inputs_of).sum() };
     // Warm up once, to exclude allocations that live as long as the thread.

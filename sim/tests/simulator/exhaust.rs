@@ -1,0 +1,30 @@
+//! Tests the exhaustive search of the built-in world.
+
+use verdict_sim::exhaust::{SearchBound, TxnIdSharing, exhaust, run_schedule};
+use verdict_sim::trace::Trace;
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn no_crash_point_causes_a_violation() {
+    for ids in [TxnIdSharing::Own, TxnIdSharing::Same] {
+        let bound = SearchBound { ids, ..SearchBound::default() };
+        let covered = exhaust(bound, || true).expect("the world should build");
+        assert_eq!(covered.found, None);
+        assert!(covered.is_done && !covered.is_all, "{covered:?}");
+        assert!(covered.runs > 50, "{covered:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn lying_disk_is_detected_and_its_schedule_reproduces_it() {
+    let bound = SearchBound { lying_disk: true, ..SearchBound::default() };
+    let covered = exhaust(bound, || true).expect("the world should build");
+    let (schedule, failure) = covered.found.expect("a crash should lose an acknowledged record");
+    let again = schedule.to_string().parse().expect("a printed schedule should parse");
+    assert_eq!(
+        run_schedule(TxnIdSharing::Own, &again, true, Trace::quiet()).failure,
+        Some(failure)
+    );
+    assert_eq!(run_schedule(TxnIdSharing::Own, &again, false, Trace::quiet()).failure, None);
+}

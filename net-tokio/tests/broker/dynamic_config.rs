@@ -1,11 +1,8 @@
 //! Tests dynamic changes to the listener and connection configuration of a running broker.
-#![expect(clippy::disallowed_methods, reason = "configuration changes take effect in real time")]
 
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::thread::sleep;
-use std::time::Duration;
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{
@@ -17,6 +14,7 @@ use verdict_core::wire::{Request, Response, client};
 use verdict_testkit::test_broker::TestBroker;
 
 use crate::support::connection::{encrypt, encrypted, plain, round_trip, store};
+use crate::support::log::wait_for_error;
 use crate::support::wait_until;
 
 const METADATA: i16 = 3;
@@ -116,8 +114,9 @@ fn listener_switches_certificate_and_keeps_it_if_the_next_keystore_is_missing() 
     set(&mut operator, location, &path(&second));
     wait_until("another certificate", || shown() != before);
     let after = shown();
-    set(&mut operator, location, "/nowhere.pem");
-    sleep(Duration::from_millis(100));
+    wait_for_error(&["keeping the previous configuration", "/nowhere.pem"], || {
+        set(&mut operator, location, "/nowhere.pem");
+    });
     assert_eq!(shown(), after);
 }
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod connection;
 pub(crate) mod http;
+pub(crate) mod log;
 
 use std::time::{Duration, Instant};
 

@@ -1,15 +1,11 @@
 //! Tests client authentication with passwords and certificates.
-#![expect(
-    clippy::disallowed_methods,
-    reason = "keystores are polled and connections are muted in real time"
-)]
+#![expect(clippy::disallowed_methods, reason = "connections are muted in real time")]
 
 mod delegation_tokens;
 mod tokens;
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use kacrab_protocol::KafkaString;
@@ -23,6 +19,7 @@ use verdict_testkit::manual_clock::ManualClock;
 use verdict_testkit::test_broker::TestBroker;
 
 use crate::support::connection::{TlsStream, encrypted, frame, plain, round_trip, store};
+use crate::support::log::wait_for_error;
 use crate::support::{TIMEOUT, wait_until};
 
 const SASL_HANDSHAKE: i16 = 17;
@@ -197,8 +194,9 @@ fn valid_keystore_is_reloaded_and_invalid_keystore_is_ignored() {
     ]);
     let shown = || common_name(&encrypted(&broker.bootstrap(), None).expect("encrypted"));
     assert_eq!(shown(), "broker");
-    std::fs::write(&own, "nothing of the kind").expect("written");
-    sleep(Duration::from_millis(2500));
+    wait_for_error(&["failed to reload TLS certificates", own.to_str().expect("UTF-8")], || {
+        std::fs::write(&own, "nothing of the kind").expect("written");
+    });
     assert_eq!(shown(), "broker", "the old certificate stays in use");
     copy("renewed.pem");
     wait_until("the new certificate is loaded", || shown() == "renewed");

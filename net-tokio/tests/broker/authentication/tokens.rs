@@ -4,8 +4,7 @@
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
-use std::thread::sleep;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
@@ -16,8 +15,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use verdict_testkit::test_broker::TestBroker;
 
-use crate::support::TIMEOUT;
 use crate::support::connection::{plain, round_trip, store};
+use crate::support::wait_until;
 
 /// A signing key of the issuer.
 struct SigningKey {
@@ -56,8 +55,15 @@ impl SigningKey {
     }
 }
 
-/// The JWKS that the issuer serves, or `None` while it is unavailable.
-type ServedJwks = Arc<Mutex<Option<String>>>;
+#[derive(Default)]
+struct IssuerState {
+    /// The JWKS that the issuer serves, or `None` while it is unavailable.
+    jwks: Option<String>,
+    /// The number of connections since the JWKS last changed.
+    connections: u32,
+}
+
+type ServedJwks = Arc<Mutex<IssuerState>>;
 
 /// Starts an issuer on loopback and returns its port.
 fn issuer(response: ServedJwks) -> u16 {
@@ -76,7 +82,10 @@ fn issuer(response: ServedJwks) -> u16 {
     let port = listener.local_addr().expect("its address").port();
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            let body = response.lock().expect("no panic").clone();
+            let mut state = response.lock().expect("no panic");
+            state.connections += 1;
+            let body = state.jwks.clone();
+            drop(state);
             // Errors are ignored, because the broker retries a failed fetch.
             if let Some(body) = body {
                 serve(stream, Arc::clone(&config), &body).unwrap_or(());
@@ -139,11 +148,7 @@ fn start_broker(response: &ServedJwks) -> TestBroker {
 }
 
 fn wait_until_accepted(broker: &TestBroker, token: &str) {
-    let started = Instant::now();
-    while !authenticates(broker, token) {
-        assert!(started.elapsed() < TIMEOUT, "authentication did not succeed in time");
-        sleep(Duration::from_millis(50));
-    }
+    wait_until("authentication succeeds", || authenticates(broker, token));
 }
 
 #[test]
@@ -151,13 +156,14 @@ fn jwks_is_refreshed_and_cached_while_the_issuer_is_unavailable() {
     let (first, second) = (SigningKey::new("first"), SigningKey::new("second"));
     let response = ServedJwks::default();
     let broker = start_broker(&response);
-    let publish = |keys: Option<String>| *response.lock().expect("no panic") = keys;
+    let publish = |jwks| *response.lock().expect("no panic") = IssuerState { jwks, connections: 0 };
     assert!(!authenticates(&broker, &first.token()), "the issuer is unavailable at startup");
     publish(Some(first.jwks()));
     wait_until_accepted(&broker, &first.token());
     assert!(!authenticates(&broker, &second.token()));
     publish(None);
-    sleep(Duration::from_millis(600));
+    // The second attempt shows that the broker has handled the failure of the first.
+    wait_until("the broker retries", || response.lock().expect("no panic").connections >= 2);
     assert!(authenticates(&broker, &first.token()), "the cached keys stay valid");
     publish(Some(second.jwks()));
     wait_until_accepted(&broker, &second.token());
@@ -167,7 +173,8 @@ fn jwks_is_refreshed_and_cached_while_the_issuer_is_unavailable() {
 #[test]
 fn token_with_a_critical_header_is_rejected() {
     let key = SigningKey::new("first");
-    let broker = start_broker(&Arc::new(Mutex::new(Some(key.jwks()))));
+    let broker =
+        start_broker(&Arc::new(Mutex::new(IssuerState { jwks: Some(key.jwks()), connections: 0 })));
     wait_until_accepted(&broker, &key.token_with_header(r#""bound":1,"#));
     assert!(!authenticates(&broker, &key.token_with_header(r#""crit":["bound"],"bound":1,"#)));
 }

@@ -13,31 +13,43 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  stage:
-    name: ${{ matrix.stage }}
+  checks:
+    name: ${{ matrix.name }}
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test, kits, package, sim, builds]
+        # The default stages share one job, because they share their builds.
+        include:
+          - { name: default, stages: "" }
+          - { name: builds, stages: builds }
     env:
       # The minimum supported version, `rust-version` in Cargo.toml.
       RUSTUP_TOOLCHAIN: "1.95"
-      STAGE: ${{ matrix.stage }}
+      STAGES: ${{ matrix.stages }}
     steps:
       - uses: actions/checkout@v4
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
-      - name: Run the stage
-        if: matrix.stage != 'package'
-        run: .ci/run "$STAGE"
-      - name: Run the stage as root
-        if: matrix.stage == 'package'
-        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run "$STAGE"
+      - name: Restore third-party crates and tools
+        uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/verdict-ci
+            ~/.cargo/registry/cache
+            ~/.cargo/registry/index
+          # A saved entry never changes, so the key covers the inputs of the stages that can be skipped.
+          key: ci-${{ matrix.name }}-${{ hashFiles('Cargo.*', '.ci/**', 'kits/**', 'net-tokio/**', 'docs/manual/examples/**') }}
+          restore-keys: ci-${{ matrix.name }}-
+      # The package stage installs a Debian package.
+      - name: Run the stages as root
+        run: |
+          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run ${STAGES:+"$STAGES"}
+          sudo chown -R "$USER" ~/.cache ~/.cargo
       # The sim stage replays scenarios/ and seeds/ before it explores a fixed range of seeds.
       - name: Upload the simulator's results
-        if: ${{ !cancelled() && matrix.stage == 'sim' }}
+        if: ${{ !cancelled() && matrix.name == 'default' }}
         uses: actions/upload-artifact@v4
         with:
           name: sim-results
@@ -57,6 +69,8 @@ jobs:
       - uses: actions/checkout@v4
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - name: Restore third-party crates
+        uses: Swatinem/rust-cache@v2
       - name: Run the tests
         run: cargo test --workspace --features interop --locked --no-fail-fast
 

@@ -27,8 +27,9 @@ jobs:
       - uses: actions/checkout@v4
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      # The last step installs a Debian package.
       - name: Explore new seeds and shrink the failures
-        run: .ci/run nightly
+        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run nightly
       - name: Upload the results, the failing runs and their timelines
         if: always()
         uses: actions/upload-artifact@v4

@@ -66,6 +66,36 @@ fn commit_is_acknowledged_before_consumers_see_it() {
 }
 
 #[test]
+fn commit_shares_its_sync_as_in_the_server() {
+    let broker = FaultyBroker::start();
+    let producer = producer_in_transaction(&broker, "a");
+    let shared = broker.fault(&Fault::at_mark("txn.complete.shared_sync", "jump 0"));
+    producer.commit_transaction(TIMEOUT).unwrap();
+    assert!(broker.wait_for(shared, Duration::ZERO).struck);
+}
+
+#[test]
+fn fault_at_the_decision_skips_a_commit_that_already_shares_its_sync() {
+    let broker = FaultyBroker::start();
+    let producer = producer_in_transaction(&broker, "a");
+    let mut stall = Fault::now("hold");
+    (stall.at.disk, stall.at.path) = (Some("*".to_owned()), Some("journal".to_owned()));
+    let stalled = broker.fault(&stall);
+    let held = std::thread::scope(|scope| {
+        scope.spawn(|| producer.commit_transaction(TIMEOUT).unwrap());
+        assert!(broker.wait_for(stalled, TIMEOUT).struck);
+        let held = broker.fault(&Fault::at_mark("txn.prepare.persisted", "hold"));
+        broker.resume();
+        held
+    });
+    assert!(!broker.wait_for(held, Duration::ZERO).struck);
+    write(&producer, "b");
+    producer.commit_transaction(TIMEOUT).unwrap();
+    assert!(broker.wait_for(held, TIMEOUT).struck);
+    assert_eq!(consumer::committed(&broker.bootstrap(), "t"), ["a"]);
+}
+
+#[test]
 fn prepared_commit_survives_a_crash_and_restart_on_the_same_port() {
     let broker = FaultyBroker::start();
     let producer = producer_in_transaction(&broker, "a");

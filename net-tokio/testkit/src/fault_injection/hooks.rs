@@ -63,7 +63,13 @@ impl Hooks for FaultInjector {
 
     fn crashed_at_mark(&self) -> bool {
         let mut crashed = false;
+        let mut previous = None;
         for mark in mark_subscriber::take() {
+            // A commit that began before the fault was added has shared its sync. Its markers are
+            // durable already, so the fault waits for the next decision.
+            if previous.replace(mark) == Some(Mark::TxnCompletedInOneSync) && mark == DECIDED {
+                continue;
+            }
             let (actions, releases) = self.fire(|trigger| *trigger == Trigger::Mark(mark));
             for action in actions {
                 match action {

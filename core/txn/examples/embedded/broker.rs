@@ -162,11 +162,15 @@ impl Broker {
         }
     }
 
-    /// Carries out the coordinator's effects. The code is the same for both orders.
+    /// Carries out the coordinator's effects, up to its next response. Both orders use this code.
     fn run_effects(&mut self) {
         while let Some(effect) = self.coordinator.poll_effect() {
             match effect {
-                TxnEffect::Reply { reply, .. } => self.response = Some(reply),
+                TxnEffect::Reply { reply, .. } => {
+                    // The batch that a response allows must be appended before the next effect.
+                    self.response = Some(reply);
+                    return;
+                }
                 TxnEffect::Append { id, records, .. } => {
                     self.pending.push_back(PendingWrite::TransactionLog { id, records });
                 }

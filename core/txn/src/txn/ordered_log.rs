@@ -106,7 +106,7 @@ impl TxnCoordinator {
     /// 1. It appends each record and marker, and the batch that a response allows, before it polls
     ///    the next effect.
     /// 2. A write becomes durable only after all earlier ones, also across a crash. If a write fails,
-    ///    so do all that were appended before the failure is reported.
+    ///    so do all later writes that were appended before the failure is reported.
     /// 3. It reports every failure that it knows of before it polls the next effect.
     ///
     /// If a marker or the completion record fails but the decision is persisted, the coordinator

@@ -35,14 +35,15 @@ save_crates() {
     mv "$archive.part" "$archive"
 }
 
-# Prints a hash of all files on which the kits or the packages can depend, except for the core, which
-# the other stages check. Fails if it cannot tell, because there is no repository or a file is modified.
+# Prints a hash of all files on which the kits or the packages can depend, except for the core, the
+# simulator and the text of the manual. Fails if it cannot tell, because there is no repository or a file
+# is modified.
 packaged_inputs() {
-    local all=(. ':!core' ':!sim' ':!scenarios' ':!seeds' ':!docs' ':!README.md') examples=docs/manual/examples
-    local changes files
+    local all=(. ':!core' ':!sim' ':!scenarios' ':!seeds' ':!docs' ':!README.md')
+    local included=(docs/manual/examples sim/judge) changes files
     [ -e .git ] || return 1
-    changes=$(git status --porcelain -- "${all[@]}" && git status --porcelain -- "$examples") || return 1
-    files=$(git ls-files --stage -- "${all[@]}" && git ls-files --stage -- "$examples") || return 1
+    changes=$(git status --porcelain -- "${all[@]}" && git status --porcelain -- "${included[@]}") || return 1
+    files=$(git ls-files --stage -- "${all[@]}" && git ls-files --stage -- "${included[@]}") || return 1
     [ -z "$changes" ] && [ -n "$files" ] && sha256sum <<<"$files"
 }
 

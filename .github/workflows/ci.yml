@@ -16,7 +16,8 @@ jobs:
   checks:
     name: ${{ matrix.name }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    # The cache is saved only on success, so a slow first run must be able to finish.
+    timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
@@ -40,7 +41,7 @@ jobs:
             ~/.cargo/registry/cache
             ~/.cargo/registry/index
           # A saved entry never changes, so the key covers the inputs of the stages that can be skipped.
-          key: ci-${{ matrix.name }}-${{ hashFiles('Cargo.*', '.ci/**', 'kits/**', 'net-tokio/**', 'docs/manual/examples/**') }}
+          key: ci-${{ matrix.name }}-${{ hashFiles('Cargo.*', '.ci/**', 'kits/**', 'net-tokio/**', 'sim/judge/**', 'docs/manual/examples/**') }}
           restore-keys: ci-${{ matrix.name }}-
       # The package stage installs a Debian package.
       - name: Run the stages as root
@@ -73,6 +74,8 @@ jobs:
         uses: Swatinem/rust-cache@v2
       - name: Run the tests
         run: cargo test --workspace --features interop --locked --no-fail-fast
+      - name: Replay the scenarios and saved seeds
+        run: cargo run --locked --package verdict-sim -- replay --as-server scenarios/*.toml seeds/*.toml
 
   book:
     name: manual

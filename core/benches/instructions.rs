@@ -226,9 +226,9 @@ fn produce_again(node: Fixture) -> Fixture {
 }
 
 #[library_benchmark]
-#[bench::one(args = (1), setup = transacts, config = at_most(120_000))]
-#[bench::twenty(args = (20), setup = transacts, config = at_most(555_000))]
-#[bench::one_beside_ten_thousand(args = (10_000), setup = transacts_beside, config = at_most(156_000))]
+#[bench::one(args = (1), setup = transacts, config = at_most(98_000))]
+#[bench::twenty(args = (20), setup = transacts, config = at_most(465_000))]
+#[bench::one_beside_ten_thousand(args = (10_000), setup = transacts_beside, config = at_most(121_000))]
 fn transaction_over(node: Fixture) -> Fixture {
     counted(node, Fixture::transact)
 }

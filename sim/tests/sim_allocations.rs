@@ -37,10 +37,7 @@ fn allocations_per_input_are_bounded_and_nothing_leaks() {
     let mut inputs = run_all();
     let info = measure(|| inputs = run_all());
     let per_input = info.count_total / inputs;
-    assert!(
-        per_input <= ALLOCATIONS_PER_INPUT_MAX,
-        "{} allocations for {inputs} inputs: {per_input} per input",
-        info.count_total
-    );
+    println!("{} allocations for {inputs} inputs: {per_input} per input", info.count_total);
+    assert!(per_input <= ALLOCATIONS_PER_INPUT_MAX);
     assert_eq!(info.count_current, 0, "leaked allocations");
 }

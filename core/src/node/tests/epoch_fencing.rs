@@ -339,7 +339,8 @@ fn end_txn_racing_with_init_producer_id_has_one_outcome() {
             }
             let committed = ended(node.await_response(ids[0])).is_ok();
             let fence = inited(node.await_response(ids[1]));
-            assert_eq!(fence.err(), (!holds).then_some(CONCURRENT_TRANSACTIONS));
+            // A request that aborts the open transaction is never held.
+            assert_eq!(fence.err(), (init_first || !holds).then_some(CONCURRENT_TRANSACTIONS));
             assert_eq!(committed, !init_first, "{flavour:?}");
             node.init_with_retries("a");
             assert_eq!(node.visible("t-0").len(), usize::from(committed));

@@ -50,10 +50,13 @@ fn shortfalls(all: &[Results]) -> Vec<String> {
     let mut total = Account::default();
     for Results { account, .. } in all.iter().filter(|results| results.command != "replay") {
         require("commit under faults", account.percent(account.commits.runs), 85);
-        require("recover from PrepareCommit", account.percent(account.recoveries.runs), 30);
+        // With a bucket, a decision usually shares a PUT with its completion, so the range of those
+        // worlds has fewer recoveries than the others.
+        require("recover from PrepareCommit", account.percent(account.recoveries.runs), 25);
         require("fence a zombie member", account.percent(account.fenced_members.runs), 15);
         total.add(account);
     }
+    require("recover from PrepareCommit", total.percent(total.recoveries.runs), 30);
     for (index, least) in CHECKED_PERCENT_MIN.into_iter().enumerate() {
         let runs = total.checked.get(index).copied().unwrap_or(0);
         require(&format!("are checked by O{}", index + 1), total.percent(runs), least);

@@ -98,6 +98,20 @@ impl Broker {
         self.crash(env, us);
     }
 
+    /// Often schedules a crash after an EndTxn response of a broker with a bucket. Only then is the
+    /// decision in the bucket, whereas the coordinator reaches its mark before the PUT.
+    pub(super) fn maybe_crash_after_decision(&mut self, env: &mut Env) {
+        if !env.has_bucket() || self.inputs_until_crash.is_some() {
+            return;
+        }
+        let rate = &mut env.profile.pacing.transaction_crashes;
+        let choices = &mut env.choices.of(1);
+        if choices.chance(Label::CrashAtMark, *rate) {
+            *rate -= *rate / 4;
+            self.inputs_until_crash = Some(choices.between(Label::CrashInputs, 1, 3));
+        }
+    }
+
     /// May schedule another crash shortly after a restart.
     pub(super) fn schedule_repeat_crash(&mut self, env: &mut Env) {
         self.inputs_until_crash = None;

@@ -192,6 +192,9 @@ impl Broker {
                 env.note(0, Event::Misanswered { what: format!("read: {what}") });
             }
         }
+        if matches!(response, Response::EndTxn(_)) && code == 0 {
+            self.maybe_crash_after_decision(env);
+        }
         env.respond(conn, corr, api, response);
     }
 }

@@ -20,7 +20,8 @@ pub(super) fn draw(
         }
     };
     // The server copies a small response instead of sending it from the file.
-    draw("verdict.sendfile.min.bytes", 4, &["65536", "300"]);
+    // With its default, a world sends nothing from a file, so that value must be rare.
+    draw("verdict.sendfile.min.bytes", 32, &["65536", "300", "300", "300", "300", "300", "300"]);
     // With a journal of this size, a checkpoint captures its logs concurrently and syncs once.
     draw("sim.journal.bytes", 16, &["1048576"]);
     draw("verdict.recovery.logs.per.turn", 8, &["1"]);
@@ -30,7 +31,7 @@ pub(super) fn draw(
     }
     if has_bucket {
         // The server never syncs its cache. The library lets a driver do so.
-        draw("verdict.durability", 8, &["os"; 7]);
+        draw("verdict.durability", 4, &["os"; 3]);
         draw("verdict.scrub.interval.ms", 4, &["500"]);
     }
 }

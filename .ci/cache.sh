@@ -28,7 +28,7 @@ save_crates() {
     (
         cd target
         shopt -s nullglob
-        printf '%s\n' {debug,sim,madsim/debug}/{.fingerprint/*,build/*,deps/lib*.{rlib,rmeta,so},deps/*.d} |
+        printf '%s\n' {debug,sim,madsim/debug}/{.fingerprint/*,build/*,deps/lib*.{rlib,rmeta,so,a},deps/*.d} |
             grep -v verdict | tar -cf "$archive.part" -T -
     )
     rm -f "${archive%.*.tar}".*.tar

@@ -5,6 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use alloc::{format, vec};
+use core::ops::Bound;
 
 use bytes::Bytes;
 
@@ -189,7 +190,8 @@ impl InMemoryDisk {
 
     fn list(&self, dir: &str) -> Vec<String> {
         let mut names = BTreeSet::new();
-        for path in self.files.keys().chain(&self.dirs) {
+        let files = self.files.range(below(dir)).map(|(path, _)| path);
+        for path in files.chain(self.dirs.range(below(dir))) {
             if !path.is_empty() && parent(path) == dir {
                 names.insert(path[dir.len()..].trim_start_matches('/'));
             }
@@ -241,7 +243,7 @@ impl InMemoryDisk {
     }
 
     fn sync_dir(&mut self, dir: &str) {
-        for (path, file) in &mut self.files {
+        for (path, file) in self.files.range_mut(below(dir)) {
             if parent(path) == dir {
                 file.entry = DirEntry::Durable;
             }
@@ -252,8 +254,9 @@ impl InMemoryDisk {
             file.entry != DirEntry::InRemovedDir || parent(parent(path)) != dir
         });
         self.renamed_dirs.retain(|(source, _)| parent(source) != dir);
-        self.durable_dirs.retain(|path| parent(path) != dir);
-        self.durable_dirs.extend(self.dirs.iter().filter(|path| parent(path) == dir).cloned());
+        self.durable_dirs.extract_if(below(dir), |path| parent(path) == dir).for_each(drop);
+        let children = self.dirs.range(below(dir)).filter(|path| parent(path) == dir);
+        self.durable_dirs.extend(children.cloned());
     }
 }
 
@@ -293,6 +296,14 @@ fn to_index(position: u64) -> Result<usize, FileError> {
 
 fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(dir, _)| dir)
+}
+
+/// Returns the range of all paths below a directory. `0` is the character after `/`.
+fn below(dir: &str) -> (Bound<String>, Bound<String>) {
+    if dir.is_empty() {
+        return (Bound::Unbounded, Bound::Unbounded);
+    }
+    (Bound::Included(format!("{dir}/")), Bound::Excluded(format!("{dir}0")))
 }
 
 fn is_below(path: &str, dir: &str) -> bool {

@@ -23,7 +23,10 @@ const HEAD: &[u8] = b"what goes before";
 const TAIL: &[u8] = b"what is not written yet";
 
 fn records() -> Vec<u8> {
-    (0..REGION_BYTES).map(|at| (at / 7 % 251) as u8).collect()
+    let period: Vec<u8> = (0..251).flat_map(|byte| [byte; 7]).collect();
+    let mut records = period.repeat(REGION_BYTES.div_ceil(period.len()));
+    records.truncate(REGION_BYTES);
+    records
 }
 
 /// Returns a data directory with a segment that contains `contents` at [`POSITION`].

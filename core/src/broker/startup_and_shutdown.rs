@@ -194,6 +194,11 @@ impl<L: EventSink> Broker<L> {
         }
         self.boot.step = BootStep::Booted;
         self.phase = BrokerPhase::Serving;
+        // Level 0 has no record in a new cluster or in a snapshot, so replay may not have set it.
+        if self.mode.is_in_bucket() {
+            let level = self.meta.feature_level(crate::metadata::TRANSACTION_VERSION);
+            self.txn.set_transaction_version(level);
+        }
         let epoch = self.meta.leader_epoch();
         if let Some(metadata) = self.partitions.get_mut(&PartitionId::METADATA) {
             metadata.lead(epoch);

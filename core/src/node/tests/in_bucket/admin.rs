@@ -15,7 +15,7 @@ use kacrab_protocol::generated::{
 use super::test_cluster::TestCluster;
 use crate::error::ErrorCode;
 use crate::node::tests::requests::{
-    COMMIT, delete_topics, end, find_coordinator, text, txn_offset, txn_offsets,
+    ABORT, COMMIT, delete_topics, end, ended, find_coordinator, text, txn_offset, txn_offsets,
 };
 use crate::types::CONSUMER_OFFSETS_TOPIC;
 use crate::wire::{Request, Response};
@@ -156,4 +156,14 @@ fn two_busy_partitions_are_moved_to_separate_brokers_once() {
     }
     leaders.dedup();
     assert_eq!(leaders, [[1, 1], [1, 2]]);
+}
+
+#[test]
+fn restarted_broker_follows_the_clusters_transaction_version_0() {
+    let mut cluster = TestCluster::with(&[1], |config| config.transaction_version = 0);
+    cluster.configure = |config| config.transaction_version = 2;
+    cluster.restart(1);
+    let producer = cluster.init("a");
+    let response = ended(cluster.call(1, 5, end("a", producer, ABORT)));
+    assert_eq!(response.map_err(ErrorCode::from), Err(ErrorCode::UnsupportedVersion));
 }

@@ -59,8 +59,8 @@ pub(super) fn on_loaded(broker: &mut ApiBroker, id: RequestId, result: CallResul
     let key = state.key.clone();
     let Some(log) = broker.partitions.get(&key.partition) else { return };
     match broker.share_config(&key.group).reset {
-        // Loading it again has the same result, so this offset need not be stored.
-        OffsetReset::Earliest => on_start_stored(broker, id, Ok(log.deleted_to())),
+        // The setting may change before the next load, so even this offset is stored.
+        OffsetReset::Earliest => store_start(broker, id, log.deleted_to()),
         OffsetReset::Latest => store_start(broker, id, log.high_watermark()),
         OffsetReset::ByDurationMs(age) => {
             let since = broker.now.wall_ms.saturating_sub(age).max(0);

@@ -20,11 +20,20 @@ type Delivered = Vec<(i64, i64, i16)>;
 
 /// Starts a node whose topic `t` has three records and has been assigned to a member of group `g`.
 fn start(configs: &[(&str, &str)]) -> TestNode {
-    use kafka::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
     let mut node =
         TestNode::open_with(|config| config.share_coordinator_state_topic_num_partitions = 1);
     node.topic("t", 1);
     node.plain("t-0", 3);
+    configure_group(&mut node, configs);
+    node.succeed(4, find_coordinator("g", 0));
+    node.share_heartbeat(0);
+    node.pass_ms(1_000);
+    assert!(node.share_heartbeat(0).assignment.is_some_and(|it| it.topic_partitions.len() == 1));
+    node
+}
+
+fn configure_group(node: &mut TestNode, configs: &[(&str, &str)]) {
+    use kafka::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
     let configs = configs.iter().map(|(name, value)| {
         AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)))
     });
@@ -38,11 +47,6 @@ fn start(configs: &[(&str, &str)]) -> TestNode {
             kafka::IncrementalAlterConfigsRequestData::default().with_resources(vec![group]),
         ),
     );
-    node.succeed(4, find_coordinator("g", 0));
-    node.share_heartbeat(0);
-    node.pass_ms(1_000);
-    assert!(node.share_heartbeat(0).assignment.is_some_and(|it| it.topic_partitions.len() == 1));
-    node
 }
 
 const EARLIEST: (&str, &str) = ("share.auto.offset.reset", "earliest");
@@ -351,4 +355,12 @@ fn share_fetch_acquires_only_what_the_quota_allows() {
     node.succeed(1, Request::AlterClientQuotas(quota));
     let delivered = node.share_fetch(2);
     assert!(matches!(delivered[..], [(0, ..30, 1)]), "{delivered:?}");
+}
+
+#[test]
+fn unacknowledged_records_survive_a_change_to_latest_and_a_crash() {
+    let mut node = start(&[EARLIEST]);
+    assert_eq!(node.share_fetch(1), [(0, 2, 1)]);
+    configure_group(&mut node, &[("share.auto.offset.reset", "latest")]);
+    assert_eq!(node.crash().share_fetch(2), [(0, 2, 1)]);
 }

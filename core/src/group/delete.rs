@@ -17,8 +17,8 @@ use crate::types::TopicPartition;
 
 impl GroupCoordinator {
     /// Deletes a group and its offsets. The group is Dead while the deletion is in flight. Responds
-    /// with [`GroupReply::Deleted`]. Fails with NON_EMPTY_GROUP if the group has members, pending
-    /// transactional offsets or an append in flight.
+    /// with [`GroupReply::Deleted`]. Fails with NON_EMPTY_GROUP if the group has members or pending
+    /// transactional offsets, and with COORDINATOR_LOAD_IN_PROGRESS while it has an append in flight.
     pub fn delete_group(&mut self, now: Now, to: RequestId, group: &GroupId) {
         match self.check_delete(group) {
             Ok((partition, entries)) => {
@@ -33,12 +33,12 @@ impl GroupCoordinator {
         let (partition, found) = self.live_group(group)?;
         let is_idle = found.classic.state == GroupState::Empty;
         let has_no_consumers = found.consumer.as_ref().is_none_or(|one| one.members.is_empty());
-        if !is_idle
-            || !has_no_consumers
-            || !found.pending_producers.is_empty()
-            || self.has_append_in_flight(group)
-        {
+        if !is_idle || !has_no_consumers || !found.pending_producers.is_empty() {
             return Err(GroupError::NonEmptyGroup);
+        }
+        // The tombstones would miss the offsets in that append. Clients retry after this error.
+        if self.has_append_in_flight(group) {
+            return Err(GroupError::Loading);
         }
         let offsets = found.committed.keys().map(|tp| GroupRecord {
             key: GroupKey::Offset { group: group.clone(), tp: tp.clone() },

@@ -486,6 +486,19 @@ fn group_is_dead_during_deletion_and_unknown_afterwards() {
 }
 
 #[test]
+fn deletion_of_an_empty_group_during_an_append_can_be_retried() {
+    let mut groups = coordinator();
+    let group: GroupId = Arc::from("g");
+    groups.commit(NOW, TO, &commit_of("g", 4));
+    persist(&mut groups, 0);
+    groups.commit(NOW, TO, &commit_of("g", 9));
+    take_append(&mut groups);
+    groups.delete_group(NOW, TO, &group);
+    let reply = GroupReply::Deleted(group, Err(GroupError::Loading));
+    assert_eq!(groups.poll_effect(), Some(GroupEffect::Reply { to: TO, reply }));
+}
+
+#[test]
 fn undecodable_record_prevents_partition_from_being_served() {
     let mut groups = GroupCoordinator::new(GroupConfig { partitions: 1, ..Default::default() });
     groups.load(0);

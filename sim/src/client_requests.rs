@@ -22,6 +22,9 @@ pub(crate) const SIDE_PARTS: i32 = 3;
 /// The user that the client with changing ACLs authenticates as.
 pub(crate) const RESTRICTED_USER: &str = "guest";
 
+/// The groups of the client that checks each element of its requests.
+pub(crate) const MODEL_GROUPS: [&str; 3] = ["model-0", "model-1", "model-2"];
+
 type Text = kacrab_protocol::KafkaString;
 
 /// A producer ID with one of its epochs.
@@ -68,17 +71,30 @@ pub(crate) const fn topic_name() -> Text {
     Text::from_static(TOPIC)
 }
 
-/// Builds a CreateTopics request for the main topic and, if `has_side` is set, the side topic.
-pub(crate) fn create_topic(partitions: i32, replication_factor: i16, has_side: bool) -> Request {
-    let topic = |(name, num_partitions)| k::create_topics_request::CreatableTopic {
-        name,
+/// Builds one topic of a CreateTopics request.
+pub(crate) fn creatable_topic(
+    name: &str,
+    num_partitions: i32,
+    configs: &[(&str, &str)],
+) -> k::create_topics_request::CreatableTopic {
+    let configs =
+        configs.iter().map(|(name, value)| k::create_topics_request::CreatableTopicConfig {
+            name: text(name),
+            value: Some(text(value)),
+            ..Default::default()
+        });
+    k::create_topics_request::CreatableTopic {
+        name: text(name),
         num_partitions,
-        replication_factor,
+        replication_factor: 1,
+        configs: configs.collect(),
         ..Default::default()
-    };
-    let side = has_side.then(|| (text(SIDE_TOPIC), SIDE_PARTS));
+    }
+}
+
+pub(crate) fn create_topics(topics: Vec<k::create_topics_request::CreatableTopic>) -> Request {
     Request::CreateTopics(k::CreateTopicsRequestData {
-        topics: [(topic_name(), partitions)].into_iter().chain(side).map(topic).collect(),
+        topics,
         timeout_ms: 5_000,
         ..Default::default()
     })
@@ -191,7 +207,7 @@ pub(crate) fn txn_offset_commit(
     offset: i64,
 ) -> Request {
     let ProducerIdAndEpoch { pid, epoch } = identity;
-    Request::TxnOffsetCommit(TxnOffsetCommitRequest {
+    let mut request = Request::TxnOffsetCommit(TxnOffsetCommitRequest {
         transactional_id: text(id),
         group_id: text(group),
         producer_id: pid,
@@ -202,14 +218,24 @@ pub(crate) fn txn_offset_commit(
         topics: vec![TxnOffsetCommitTopic {
             name: TOPIC.into(),
             topic_id: TopicId(0),
-            partitions: vec![TxnOffsetCommitPartition {
-                partition: i32::from(part),
-                committed_offset: offset,
-                committed_leader_epoch: -1,
-                committed_metadata: None,
-            }],
+            partitions: Vec::new(),
         }],
-    })
+    });
+    add_txn_offsets(&mut request, &[(part, offset)]);
+    request
+}
+
+/// Adds offsets of the main topic to a TxnOffsetCommit request.
+pub(crate) fn add_txn_offsets(request: &mut Request, offsets: &[(PartitionNumber, i64)]) {
+    let Request::TxnOffsetCommit(commit) = request else { unreachable!("it commits offsets") };
+    commit.topics[0].partitions.extend(offsets.iter().map(|&(part, offset)| {
+        TxnOffsetCommitPartition {
+            partition: i32::from(part),
+            committed_offset: offset,
+            committed_leader_epoch: -1,
+            committed_metadata: None,
+        }
+    }));
 }
 
 pub(crate) fn end_txn(id: &str, identity: ProducerIdAndEpoch, commit: bool) -> Request {
@@ -358,7 +384,9 @@ pub(crate) fn is_safe_when_late(request: &Request, version: i16) -> bool {
         // Version 4 and later is sent by brokers, which add with the transaction's epoch or only
         // verify.
         Request::AddPartitionsToTxn(_) => version >= 4,
-        Request::AddOffsetsToTxn(_) | Request::OffsetCommit(_) => false,
+        Request::AddOffsetsToTxn(_) => false,
+        // The model of these groups allows for the older offset.
+        Request::OffsetCommit(commit) => MODEL_GROUPS.contains(&commit.group_id.as_str()),
         // The leader can validate the epoch strictly only if the marker carries transaction version
         // 2 or later.
         Request::WriteTxnMarkers(request) => {
@@ -370,4 +398,24 @@ pub(crate) fn is_safe_when_late(request: &Request, version: i16) -> bool {
         Request::CreateAcls(_) | Request::DeleteAcls(_) => false,
         _ => true,
     }
+}
+
+/// Kafka's UpdateFeatures upgrade types: upgrade and unsafe downgrade.
+pub(crate) const UPGRADE: i8 = 1;
+pub(crate) const DOWNGRADE: i8 = 3;
+
+/// Builds a request that sets `transaction.version`. The broker rejects it if `upgrade_type` does
+/// not match the direction of the change.
+pub(crate) fn update_level(level: i16, upgrade_type: i8) -> Request {
+    let update = k::update_features_request::FeatureUpdateKey {
+        feature: text("transaction.version"),
+        max_version_level: level,
+        upgrade_type,
+        ..Default::default()
+    };
+    Request::UpdateFeatures(k::UpdateFeaturesRequestData {
+        timeout_ms: 5_000,
+        feature_updates: vec![update],
+        ..Default::default()
+    })
 }

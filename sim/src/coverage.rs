@@ -27,6 +27,9 @@ pub const fn reached_by(mark: Mark) -> ReachedBy {
         Mark::FetchDiverges => ReachedBy::NoWorld(
             "random worlds hit it only about three times in 100,000 seeds, and no scenario does; `diverging_epoch_is_returned_immediately` tests it",
         ),
+        Mark::LeadershipMovedAway | Mark::LeadOutdated | Mark::MarkersFellBack => {
+            ReachedBy::Scenario("it needs a cluster without a bucket")
+        }
         Mark::BucketPiecesMerged => {
             ReachedBy::Scenario("most worlds end before a partition has enough remote segments")
         }

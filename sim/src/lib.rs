@@ -31,7 +31,9 @@ pub mod clients;
 mod compat;
 pub mod coverage;
 pub mod disk;
-mod emit;
+// Public only for its tests, which need the optimized build.
+#[doc(hidden)]
+pub mod emit;
 pub mod env;
 pub mod exhaust;
 pub mod exit_codes;

@@ -3,7 +3,6 @@
 
 use allocation_counter::measure;
 use verdict_sim::choices::ChoiceSource;
-use verdict_sim::clients::Client;
 use verdict_sim::env::scripted_faults::ScriptedFaults;
 use verdict_sim::explore::run_world;
 use verdict_sim::trace::Trace;
@@ -23,7 +22,7 @@ fn inputs_of(seed: u64) -> u64 {
     let run = run_world(|| {
         let mut choices = ChoiceSource::seeded(seed);
         let mut plan = Plan::draw(&mut choices, WorldOverrides::default());
-        plan.clients.pop_if(|client| matches!(client, Client::Examiner(_)));
+        plan.remove_checks();
         World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())
     });
     run.inputs

@@ -31,7 +31,7 @@ use crate::cluster::{BrokerRegistration, BucketLag};
 use crate::config::{BrokerConfig, LogLevels};
 use crate::damage::DamageLog;
 use crate::io::{ConnId, Input, Output, RequestId, Ticket};
-use crate::metadata::DescribedConfig;
+use crate::metadata::{DescribedConfig, MetadataImage};
 pub use crate::outstanding::OutstandingWork;
 use crate::partition::Partition;
 use crate::quota::ClientQuotas;
@@ -261,6 +261,13 @@ impl<'a> NodeView<'a> {
     #[must_use]
     pub const fn metadata_end(&self) -> Offset {
         self.broker.metadata_end()
+    }
+
+    /// Returns the topics, configs and feature levels that this node knows.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn metadata(&self) -> &'a MetadataImage {
+        &self.broker.meta
     }
 
     /// Returns the dynamic broker configs, lowest precedence first. The node applies most of them.

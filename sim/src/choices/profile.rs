@@ -48,7 +48,8 @@ faults! {
     CrashAgain = "crash in recovery", most 5_000;
     /// A node is shut down cleanly and restarted. The rate is per input.
     Stopped = "node stopped", most 8;
-    /// A node restarts with the highest level of transaction.version. The rate is per restart.
+    /// A node restarts with a static transaction.version of 2, which only a new cluster may adopt.
+    /// The rate is per restart.
     Upgraded = "upgraded", most 8_000;
     /// A node is paused and later resumes.
     NodePaused = "node paused", most 20;

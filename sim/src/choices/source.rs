@@ -174,6 +174,14 @@ impl ChoiceSource {
         self.record_pick((label, 0), n, picked)
     }
 
+    /// Replays a choice of the world that seeds leave at its default.
+    pub(crate) fn only_recorded(&mut self, label: Label, n: u32) -> u32 {
+        match self.engine {
+            ChoiceEngine::Seeded(_) => self.decide(label, n, 0),
+            _ => self.below(label, n),
+        }
+    }
+
     fn record_pick(&mut self, stream: ChoiceStream, n: u32, picked: u32) -> u32 {
         if let Some(recording) = &mut self.recording {
             recording.push(stream, Choice { n, picked });

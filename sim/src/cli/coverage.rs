@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use verdict_core::marks::Mark;
 use verdict_sim::coverage::{ReachedBy, reached_by};
 use verdict_sim::history::Exemption;
-use verdict_sim::oracles::Account;
+use verdict_sim::oracles::{Account, Subject};
 use verdict_sim::{say, stdout};
 
 use super::results::{Results, Status};
@@ -35,6 +35,18 @@ fn read(path: &Path) -> Result<Results, ReadError> {
 const CHECKED_PERCENT_MIN: [u64; 29] = [
     95, 95, 95, 95, 55, 95, 75, 95, 95, 15, 50, 30, 95, 95, 12, 90, 40, 95, 3, 30, 7, 0, 40, 6, 15,
     10, 7, 10, 90,
+];
+/// The least share of the records and requests, in percent, that the oracles must judge. Retention,
+/// deletion and compaction remove many records, and with them the evidence for some fetches.
+const JUDGED_PERCENT_MIN: [(Subject, u64); 8] = [
+    (Subject::Records, 70),
+    (Subject::CompactedKeys, 95),
+    (Subject::Fetches, 90),
+    (Subject::Transactions, 95),
+    (Subject::OffsetReads, 95),
+    (Subject::CoordinatorResponses, 95),
+    (Subject::RestrictedRequests, 90),
+    (Subject::ShareRecords, 95),
 ];
 /// The largest share of the explored worlds, in percent, whose final logs may go unchecked.
 const DESTROYED_PERCENT_MAX: u64 = 1;
@@ -67,6 +79,15 @@ fn shortfalls(all: &[Results]) -> Vec<String> {
         total.percent(total.runs.saturating_sub(destroyed)),
         100 - DESTROYED_PERCENT_MAX,
     );
+    for (subject, least) in JUDGED_PERCENT_MIN {
+        let percent = total.judged.get(&subject).map_or(0, |tally| tally.percent());
+        if percent < least {
+            let subject = subject.description();
+            problems.push(format!(
+                "{percent}% of the {subject} are judged, expected at least {least}%"
+            ));
+        }
+    }
     problems
 }
 

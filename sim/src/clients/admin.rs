@@ -5,7 +5,8 @@
 //! transactions also write to. It looks up offsets by timestamp, deletes records if the world
 //! enables that, and sends requests that must be rejected. In some worlds it also changes
 //! `transaction.version` and restores it once fault injection has ended. Its responses are not
-//! checked; the point is that the other clients are unaffected.
+//! checked; the point is that the other clients are unaffected. It can instead run a script or a
+//! [modelled workload](super::modelled).
 
 use std::collections::VecDeque;
 
@@ -15,13 +16,15 @@ use verdict_core::types::TopicId;
 use verdict_core::wire::{ProduceRequest, ProduceTopic, Request, Response};
 
 use super::admin_script::AdminOp;
-use super::connections::ClientSession;
+use super::connections::{ClientCall, ClientSession};
+use super::error_codes::{NOT_COORDINATOR, NOT_LEADER_OR_FOLLOWER};
+use super::modelled::reconfiguration::Reconfiguration;
+use super::modelled::{Exchange, ModelledWorkload};
 use super::records::{BatchProducer, batch, padded, validated};
 use super::{SIDE_TOPIC, TOPIC};
 use crate::choices::{Choices, Label};
 use crate::client_requests as ask;
-use crate::client_requests::SIDE_PARTS;
-use crate::client_requests::text;
+use crate::client_requests::{DOWNGRADE, SIDE_PARTS, UPGRADE, text, update_level};
 use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
 
@@ -57,6 +60,7 @@ pub struct AdminClient {
     session: ClientSession<AdminCall>,
     /// The remaining operations, if a scenario specifies them.
     script: Option<VecDeque<AdminOp>>,
+    modelled: Option<Box<ModelledWorkload>>,
     next_us: u64,
     done: bool,
 }
@@ -65,9 +69,6 @@ pub struct AdminClient {
 const PID: i64 = 1 << 40;
 /// The length of a long group name. The offsets of a few such groups exceed a small batch.
 const LONG_NAME_BYTES: usize = 9_000;
-/// Kafka's UpdateFeatures upgrade types: upgrade and unsafe downgrade.
-const UPGRADE: i8 = 1;
-const DOWNGRADE: i8 = 3;
 /// The number of events in which the client looks for an aborted transaction.
 const RECENT_EVENTS: usize = 200;
 /// One day in milliseconds, used to build timestamps that are too far in the future.
@@ -89,6 +90,7 @@ impl AdminClient {
             upgrade_type: UPGRADE,
             session,
             script: None,
+            modelled: None,
             next_us: 0,
             done: false,
         }
@@ -97,6 +99,76 @@ impl AdminClient {
     /// Makes the client run these operations instead of random ones.
     pub(crate) fn with_script(self, ops: Vec<AdminOp>) -> Self {
         Self { script: Some(ops.into()), ..self }
+    }
+
+    pub(crate) fn modelled(client: ClientId, workload: ModelledWorkload) -> Self {
+        let mut admin = Self::new(client, 0, false);
+        admin.session.set_request_timeout(5_000_000);
+        admin.modelled = Some(Box::new(workload));
+        admin
+    }
+
+    pub(crate) fn workload(&self) -> Option<&ModelledWorkload> {
+        self.modelled.as_deref()
+    }
+
+    pub(crate) fn reconfiguration(&mut self) -> Option<&mut Reconfiguration> {
+        match self.modelled.as_deref_mut()? {
+            ModelledWorkload::Settings(workload) => Some(workload),
+            ModelledWorkload::Topics(_) => None,
+        }
+    }
+
+    /// Makes the client of the model topics send this many more requests.
+    pub(crate) fn send_last_requests(&mut self, env: &mut Env, count: u32) {
+        if let Some(ModelledWorkload::Topics(workload)) = self.modelled.as_deref_mut() {
+            workload.last_requests = count;
+            self.session.abandon(env);
+            env.wake(self.client, self.next_us);
+        }
+    }
+
+    fn wake_modelled(&mut self, env: &mut Env) {
+        if let Some(call) = self.session.wake(env) {
+            self.end_modelled(env, &call, None);
+        }
+        let may_send =
+            env.topic_created || self.reconfiguration().is_some_and(|it| it.has_required_change());
+        if may_send
+            && !self.is_done()
+            && self.session.is_idle()
+            && env.now_us >= self.next_us
+            && let Some(workload) = &mut self.modelled
+        {
+            let (version, request) = workload.next(env, self.client);
+            self.session.call_within(env, AdminCall::Other, version, request, 0);
+        }
+    }
+
+    fn end_modelled(
+        &mut self,
+        env: &mut Env,
+        call: &ClientCall<AdminCall>,
+        response: Option<&Response>,
+    ) {
+        let workload = self.modelled.as_mut().expect("the workload is modelled");
+        let exchange = Exchange { request: &call.request, response, asked_us: call.asked_us };
+        let pause_ms = workload.on_end(env, self.client, exchange);
+        if response.is_some_and(|it| {
+            [NOT_LEADER_OR_FOLLOWER, NOT_COORDINATOR].contains(&super::code_of(it))
+        }) {
+            self.session.invalidate_route(env, call);
+        }
+        if !env.topic_created && self.reconfiguration().is_some_and(|it| !it.has_required_change())
+        {
+            // Every broker that knows the topic will then know these settings too.
+            env.wake(0, env.now_us);
+        }
+        // Long runs would otherwise consist mostly of these requests.
+        let pause_ms = pause_ms * if self.done { 1 } else { (1 + env.now_us / 3_000_000).min(10) };
+        self.next_us =
+            env.now_us + env.choices.of(self.client).between(Label::Think, 5, pause_ms) * 1_000;
+        env.wake(self.client, self.next_us);
     }
 
     /// Returns whether scripted operations remain or are in progress.
@@ -125,14 +197,13 @@ impl AdminClient {
         self.initial_level.is_some()
     }
 
-    pub(super) const fn is_done(&self) -> bool {
+    pub(super) fn is_done(&self) -> bool {
         self.done
+            && self.workload().is_none_or(|it| !it.has_required_work() && self.session.is_idle())
     }
 
     pub(super) fn waits_for(&self) -> String {
-        self.session
-            .waits_for()
-            .unwrap_or_else(|| "has not restored transaction.version".to_owned())
+        self.session.waits_for().unwrap_or_else(|| "has not completed its last change".to_owned())
     }
 
     pub(super) fn heal(&mut self, env: &mut Env) {
@@ -164,6 +235,9 @@ impl AdminClient {
     }
 
     pub(super) fn wake(&mut self, env: &mut Env) {
+        if self.modelled.is_some() {
+            return self.wake_modelled(env);
+        }
         match self.session.wake(env).map(|call| call.kind) {
             Some(AdminCall::InvalidRecord(app)) => self.record_rejected(env, app),
             Some(AdminCall::RestoreLevel) => self.restore_level(env),
@@ -207,6 +281,9 @@ impl AdminClient {
         response: Response,
     ) {
         let Some((_, call)) = self.session.take(conn, corr) else { return };
+        if self.modelled.is_some() {
+            return self.end_modelled(env, &call, Some(&response));
+        }
         if call.kind == AdminCall::RestoreLevel {
             self.done = super::code_of(&response) == super::error_codes::NONE;
             self.upgrade_type = if self.upgrade_type == UPGRADE { DOWNGRADE } else { UPGRADE };
@@ -358,41 +435,13 @@ impl AdminClient {
     }
 }
 
-/// Builds a request that sets `transaction.version`. The broker rejects it if `upgrade_type` does
-/// not match the direction of the change.
-fn update_level(level: i16, upgrade_type: i8) -> Request {
-    let update = k::update_features_request::FeatureUpdateKey {
-        feature: text("transaction.version"),
-        max_version_level: level,
-        upgrade_type,
-        ..Default::default()
-    };
-    Request::UpdateFeatures(k::UpdateFeaturesRequestData {
-        timeout_ms: 5_000,
-        feature_updates: vec![update],
-        ..Default::default()
-    })
-}
-
 fn create_side_topic() -> Request {
     // Makes the broker recompress the batches that it receives.
-    let codec = k::create_topics_request::CreatableTopicConfig {
-        name: text("compression.type"),
-        value: Some(text("lz4")),
-        ..Default::default()
-    };
-    let topic = k::create_topics_request::CreatableTopic {
-        name: text(SIDE_TOPIC),
-        num_partitions: SIDE_PARTS,
-        replication_factor: 1,
-        configs: vec![codec],
-        ..Default::default()
-    };
-    Request::CreateTopics(k::CreateTopicsRequestData {
-        topics: vec![topic],
-        timeout_ms: 5_000,
-        ..Default::default()
-    })
+    ask::create_topics(vec![ask::creatable_topic(
+        SIDE_TOPIC,
+        SIDE_PARTS,
+        &[("compression.type", "lz4")],
+    )])
 }
 
 fn delete_side_topic() -> Request {

@@ -14,13 +14,14 @@ use super::error_codes::{NONE, NOT_CONTROLLER, OFFSET_OUT_OF_RANGE, TOPIC_ALREAD
 use super::fetching::{fetch, read_fetch};
 use super::leader_epochs::{epoch_end_events, epoch_ends};
 use super::{TOPIC, code_of};
-use crate::client_requests::create_topic;
 use crate::client_requests::fetched_offset;
 use crate::client_requests::find_coordinator;
 use crate::client_requests::listed_offset;
 use crate::client_requests::offset_commit;
 use crate::client_requests::offset_fetch;
+use crate::client_requests::{SIDE_PARTS, SIDE_TOPIC, creatable_topic, create_topics};
 use crate::env::Env;
+use crate::env::configs::catalog::KEEPS_FORMAT;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -179,9 +180,15 @@ impl Auditor {
         let stage = self.stage;
         match stage {
             AuditStage::Create => {
-                let request =
-                    create_topic(i32::from(self.parts), env.replication_factor(), env.has_bucket());
-                self.session.call(env, stage, 7, request);
+                let mut topics = vec![match &env.configs {
+                    Some(model) => creatable_topic(TOPIC, model.first_parts.into(), &KEEPS_FORMAT),
+                    None => creatable_topic(TOPIC, self.parts.into(), &[]),
+                }];
+                if env.has_bucket() {
+                    topics.push(creatable_topic(SIDE_TOPIC, SIDE_PARTS, &[]));
+                }
+                topics.iter_mut().for_each(|it| it.replication_factor = env.replication_factor());
+                self.session.call(env, stage, 7, create_topics(topics));
             }
             AuditStage::Find { group } => {
                 self.session.call(env, stage, 4, find_coordinator(&format!("g{group}"), 0));

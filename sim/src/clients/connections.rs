@@ -24,7 +24,7 @@ enum CallState {
 pub(super) struct ClientCall<K> {
     pub(super) kind: K,
     version: i16,
-    request: Request,
+    pub(super) request: Request,
     state: CallState,
     pub(super) asked_us: u64,
     deadline_us: u64,
@@ -43,6 +43,11 @@ pub(super) struct ClientTimeouts {
     pub(super) request_us: u64,
     pub(super) delivery_us: u64,
     pub(super) backoff_us: u64,
+}
+
+impl ClientTimeouts {
+    pub(super) const JAVA: Self =
+        Self { request_us: 30_000_000, delivery_us: 120_000_000, backoff_us: 100_000 };
 }
 
 impl Default for ClientTimeouts {
@@ -101,6 +106,11 @@ impl<K> ClientSession<K> {
     pub(super) fn with_back_off(mut self, us: u64) -> Self {
         self.timeouts.backoff_us = us;
         self
+    }
+
+    /// Uses the default timeouts and backoff of the Java client.
+    pub(super) const fn use_defaults(&mut self) {
+        self.timeouts = ClientTimeouts::JAVA;
     }
 
     /// Changes the request timeout, in microseconds.

@@ -31,6 +31,8 @@ pub(crate) const COORDINATOR_LOAD_IN_PROGRESS: i16 = 14;
 pub(crate) const COORDINATOR_NOT_AVAILABLE: i16 = 15;
 /// `ErrorCode::NotCoordinator`.
 pub(crate) const NOT_COORDINATOR: i16 = 16;
+/// `ErrorCode::InvalidTopicException`.
+pub(crate) const INVALID_TOPIC_EXCEPTION: i16 = 17;
 /// `ErrorCode::NotEnoughReplicas`.
 pub(crate) const NOT_ENOUGH_REPLICAS: i16 = 19;
 /// `ErrorCode::NotEnoughReplicasAfterAppend`.
@@ -55,6 +57,10 @@ pub(crate) const INVALID_TIMESTAMP: i16 = 32;
 pub(crate) const UNSUPPORTED_VERSION: i16 = 35;
 /// `ErrorCode::TopicAlreadyExists`.
 pub(crate) const TOPIC_ALREADY_EXISTS: i16 = 36;
+/// `ErrorCode::InvalidPartitions`.
+pub(crate) const INVALID_PARTITIONS: i16 = 37;
+/// `ErrorCode::InvalidConfig`.
+pub(crate) const INVALID_CONFIG: i16 = 40;
 /// `ErrorCode::NotController`.
 pub(crate) const NOT_CONTROLLER: i16 = 41;
 /// `ErrorCode::InvalidRequest`.

@@ -299,11 +299,7 @@ impl FetchSessionConsumer {
                         env.note(self.client, Event::Fetched(Box::new(fetched)));
                     }
                 }
-                (NONE, None) => {
-                    let reason =
-                        format!("Fetch response for partition {part} contains malformed batches");
-                    env.note(self.client, Event::Stuck { reason });
-                }
+                (NONE, None) => env.note(self.client, super::fetching::malformed_batches(part)),
                 (code, _) => partition.out_of_range |= code == OFFSET_OUT_OF_RANGE,
             }
         }

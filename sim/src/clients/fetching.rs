@@ -5,7 +5,7 @@ use kacrab_protocol::generated as k;
 use verdict_core::wire::{Request, Response};
 
 use crate::client_requests::topic_name;
-use crate::history::{ObservedFetch, PartitionNumber, parse_batches};
+use crate::history::{Event, ObservedFetch, PartitionNumber, parse_batches};
 
 /// Builds a Fetch request for one partition, without a session.
 pub(crate) fn fetch(
@@ -110,6 +110,13 @@ pub(super) fn read_fetches(
         }
     }
     all
+}
+
+/// Returns the violation for a response that a consumer cannot parse. No corruption excuses it.
+pub(super) fn malformed_batches(part: PartitionNumber) -> Event {
+    Event::Misanswered {
+        what: format!("read: a Fetch returned malformed batches of partition {part}"),
+    }
 }
 
 /// Converts a single-partition Fetch response to its form in the history. Returns `Err` if the

@@ -12,6 +12,7 @@ mod fetch_session_consumer;
 mod fetching;
 mod leader_epochs;
 mod member;
+pub(crate) mod modelled;
 mod offsets;
 mod op_sequences;
 mod producer;
@@ -20,6 +21,7 @@ mod reader;
 pub(crate) mod records;
 mod restricted_client;
 pub(crate) mod share_consumer;
+mod share_requests;
 pub(crate) mod share_script;
 pub(crate) mod streams_member;
 #[cfg(test)]
@@ -218,12 +220,20 @@ impl Client {
         Ok(())
     }
 
+    /// Returns the workload of the client that changes the settings.
+    pub(crate) fn reconfiguration(
+        &mut self,
+    ) -> Option<&mut modelled::reconfiguration::Reconfiguration> {
+        if let Self::Admin(admin) = self { admin.reconfiguration() } else { None }
+    }
+
     /// Returns the client's transactional ID and the ID's number in the history.
     #[must_use]
     pub fn transactional_id(&self) -> Option<(String, u32)> {
         match self {
             Self::Producer(client) => client.transactional_id(),
             Self::Member(client) => Some(client.transactional_id()),
+            Self::TwoPhase(client) => Some(client.transactional_id()),
             _ => None,
         }
     }
@@ -260,7 +270,7 @@ impl Client {
             Self::Offsets(_) => "is waiting for its last offset request".to_owned(),
             Self::Guest(_) | Self::Guard(_) => "is waiting for its last request".to_owned(),
             Self::Streams(_) => "is waiting for its streams group to have all its tasks".to_owned(),
-            Self::Share(_) => "is waiting for the lag of its share group to reach 0".to_owned(),
+            Self::Share(client) => client.waits_for(),
             Self::Admin(client) => client.waits_for(),
             Self::Auditor(client) => client.waits_for(),
             Self::Member(client) => client.waits_for(),

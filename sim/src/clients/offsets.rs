@@ -1,25 +1,34 @@
 //! A client that commits a group's offsets outside transactions, and fetches them.
 
+use kacrab_protocol::generated as k;
 use verdict_core::io::ConnId;
-use verdict_core::wire::Response;
+use verdict_core::wire::{Request, Response};
 
 use super::code_of;
 use super::connections::ClientCall;
 use super::connections::ClientSession;
 use super::error_codes::{NONE, is_outcome_unknown};
 use crate::choices::{Choices, Label};
-use crate::client_requests::fetched_offset;
 use crate::client_requests::find_coordinator;
 use crate::client_requests::offset_commit;
-use crate::client_requests::offset_fetch;
+use crate::client_requests::{offset_fetch, topic_name};
 use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
 
 #[derive(Clone, Copy, Debug)]
 enum OffsetCall {
     Find,
-    Commit { part: PartitionNumber, offset: i64 },
-    Fetch { part: PartitionNumber, stable: bool },
+    Commit {
+        part: PartitionNumber,
+        offset: i64,
+    },
+    Fetch {
+        stable: bool,
+    },
+    /// Fetches all partitions, for several groups.
+    FetchAll {
+        stable: bool,
+    },
 }
 
 /// A client that commits and fetches one group's offsets.
@@ -95,8 +104,64 @@ impl OffsetClient {
             self.session.call(env, OffsetCall::Commit { part, offset }, 8, request);
         } else {
             let stable = env.choices.of(self.client).below(Label::Operation, 2) == 0;
+            if env.draws_batch(self.client) {
+                let request = self.fetch_all(env, stable);
+                return self.session.call(env, OffsetCall::FetchAll { stable }, 8, request);
+            }
             let request = offset_fetch(&group, part, stable);
-            self.session.call(env, OffsetCall::Fetch { part, stable }, 8, request);
+            self.session.call(env, OffsetCall::Fetch { stable }, 8, request);
+        }
+    }
+
+    /// Asks for the next group too, which may have members or may not exist.
+    fn fetch_all(&self, env: &mut Env, require_stable: bool) -> Request {
+        use k::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+        let choices = &mut env.choices.of(self.client);
+        let mut groups = [self.group, self.group + 1].map(|group| {
+            let partition_indexes = (0..self.parts.into()).collect();
+            let topic = OffsetFetchRequestTopics {
+                name: topic_name(),
+                partition_indexes,
+                ..Default::default()
+            };
+            OffsetFetchRequestGroup {
+                group_id: format!("g{group}").into(),
+                member_epoch: -1,
+                topics: (choices.below(Label::Target, 3) < 2).then(|| vec![topic]),
+                ..Default::default()
+            }
+        });
+        groups.rotate_left(choices.below(Label::Target, 2) as usize);
+        Request::OffsetFetch(k::OffsetFetchRequestData {
+            groups: groups.into(),
+            require_stable,
+            ..Default::default()
+        })
+    }
+
+    /// Records every offset of a response that has no error.
+    fn record_offsets(&self, env: &mut Env, response: &Response, stable: bool, asked_us: u64) {
+        let Response::OffsetFetch(data) = response else { return };
+        for result in data.groups.iter().filter(|it| it.error_code == NONE) {
+            let group = result.group_id.as_str()[1..]
+                .parse()
+                .expect("a response names the requested groups");
+            for found in result
+                .topics
+                .iter()
+                .flat_map(|it| &it.partitions)
+                .filter(|it| it.error_code == NONE)
+            {
+                let part = found.partition_index as PartitionNumber;
+                let offset = found.committed_offset;
+                env.note(
+                    self.client,
+                    Event::OffsetSeen { group, part, offset, asked_us, is_final: false },
+                );
+                if stable {
+                    env.note(self.client, Event::StableRead);
+                }
+            }
         }
     }
 
@@ -126,23 +191,14 @@ impl OffsetClient {
     ) {
         let Some((index, mut call)) = self.session.take(conn, corr) else { return };
         call.maybe_applied |= is_outcome_unknown(env, code_of(&response));
-        if code_of(&response) != NONE {
+        if code_of(&response) != NONE && !matches!(call.kind, OffsetCall::FetchAll { .. }) {
             return self.session.retry(env, index, call);
         }
         match call.kind {
             OffsetCall::Find => self.coordinator_found = Some(true),
             OffsetCall::Commit { .. } => self.record_outcome(env, &call, OpOutcome::Ok),
-            OffsetCall::Fetch { part, stable } => {
-                let group = self.group;
-                let offset = fetched_offset(&response).unwrap_or(-1);
-                let asked_us = call.asked_us;
-                env.note(
-                    self.client,
-                    Event::OffsetSeen { group, part, offset, asked_us, is_final: false },
-                );
-                if stable {
-                    env.note(self.client, Event::StableRead);
-                }
+            OffsetCall::Fetch { stable } | OffsetCall::FetchAll { stable } => {
+                self.record_offsets(env, &response, stable, call.asked_us);
             }
         }
         let think_us = env.choices.of(self.client).between(Label::Think, 20, 400) * 1_000;

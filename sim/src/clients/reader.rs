@@ -7,7 +7,7 @@ use verdict_core::wire::{Request, Response};
 use super::admin::{list_end, list_offsets};
 use super::connections::ClientSession;
 use super::error_codes::{NONE, OFFSET_OUT_OF_RANGE};
-use super::fetching::{fetch, preferred_read_replica, read_fetch};
+use super::fetching::{fetch, preferred_read_replica, read_fetches};
 use super::{TOPIC, code_of};
 use crate::choices::{Choices, Label};
 use crate::client_requests::listed_offset;
@@ -25,7 +25,7 @@ enum ReaderCall {
     Seek(PartitionNumber),
 }
 
-/// A consumer that fetches one partition per request.
+/// A consumer that fetches one partition per request, or sometimes all.
 #[derive(Clone, Debug)]
 pub struct SimpleConsumer {
     client: ClientId,
@@ -37,6 +37,7 @@ pub struct SimpleConsumer {
     is_dedicated: bool,
     next_us: u64,
     pace_ms: u64,
+    uses_defaults: bool,
     /// The number of consecutive empty fetches.
     empty_fetches: u32,
     done: bool,
@@ -55,6 +56,7 @@ impl SimpleConsumer {
             is_dedicated: false,
             next_us: 0,
             pace_ms,
+            uses_defaults: false,
             empty_fetches: 0,
             done: false,
         }
@@ -63,6 +65,35 @@ impl SimpleConsumer {
     /// Makes it wait for one partition, so that it reads each record as soon as it can.
     pub(crate) fn dedicated_to(self, part: PartitionNumber) -> Self {
         Self { part: part.into(), is_dedicated: true, ..self }
+    }
+
+    /// Uses the default timeouts and sizes of the Java client.
+    pub(crate) const fn use_defaults(&mut self) {
+        self.session.use_defaults();
+        self.uses_defaults = true;
+    }
+
+    /// May add the other partitions to a request, although the broker may not lead them.
+    fn add_partitions(&self, env: &mut Env, request: &mut Request) {
+        // A response can name a different read replica for each partition.
+        if env.rack_of(self.client).is_some() || !env.draws_batch(self.client) {
+            return;
+        }
+        for other in (self.part + 1..self.positions.len()).chain(0..self.part) {
+            match request {
+                Request::Fetch(fetch) => {
+                    let partitions = &mut fetch.topics[0].partitions;
+                    let added = partitions.push_mut(partitions[0].clone());
+                    added.partition = other as i32;
+                    added.fetch_offset = self.positions[other];
+                }
+                Request::ListOffsets(list) => {
+                    let partitions = &mut list.topics[0].partitions;
+                    partitions.push_mut(partitions[0].clone()).partition_index = other as i32;
+                }
+                _ => unreachable!("a reader sends only these requests"),
+            }
+        }
     }
 
     pub(super) const fn reads_committed(&self) -> bool {
@@ -95,13 +126,15 @@ impl SimpleConsumer {
         }
         let part = self.part as PartitionNumber;
         if env.choices.of(self.client).below(Label::Operation, 6) == 5 {
-            let request = list_end(TOPIC, part, self.committed);
+            let mut request = list_end(TOPIC, part, self.committed);
+            self.add_partitions(env, &mut request);
             return self.session.call(env, ReaderCall::Latest(part), 7, request);
         }
         // The readers of a scenario only read forward.
         let varies = env.profile.pacing.is_enabled();
         if varies && env.choices.of(self.client).below(Label::Read, 6) == 5 {
-            let request = super::list(TOPIC, part, self.draw_timestamp(env), self.committed);
+            let mut request = super::list(TOPIC, part, self.draw_timestamp(env), self.committed);
+            self.add_partitions(env, &mut request);
             return self.session.call(env, ReaderCall::Seek(part), 7, request);
         }
         let max = 200 + env.choices.of(self.client).below(Label::Count, 4_000) as i32;
@@ -109,7 +142,13 @@ impl SimpleConsumer {
         if let (Request::Fetch(fetch), Some(rack)) = (&mut request, env.rack_of(self.client)) {
             fetch.rack_id = rack.into();
         }
-        if varies && let Request::Fetch(fetch) = &mut request {
+        if self.uses_defaults
+            && let Request::Fetch(fetch) = &mut request
+        {
+            fetch.max_wait_ms = 500;
+            fetch.max_bytes = 50 << 20;
+            fetch.topics[0].partitions[0].partition_max_bytes = 1 << 20;
+        } else if varies && let Request::Fetch(fetch) = &mut request {
             match env.choices.of(self.client).below(Label::Read, 10) {
                 7 => fetch.min_bytes = 150,
                 8 => fetch.max_bytes = 50,
@@ -117,6 +156,7 @@ impl SimpleConsumer {
                 _ => {}
             }
         }
+        self.add_partitions(env, &mut request);
         self.session.call(env, ReaderCall::Fetch(part), 12, request);
     }
 
@@ -148,7 +188,7 @@ impl SimpleConsumer {
         | ReaderCall::Latest(part)
         | ReaderCall::Seek(part)) = call.kind;
         let at = usize::from(part);
-        match code_of(&response) {
+        match first_code(&response, part) {
             NONE => {}
             OFFSET_OUT_OF_RANGE => {
                 let request = list_offsets(TOPIC, part, -2);
@@ -164,8 +204,12 @@ impl SimpleConsumer {
             self.positions[at] = listed_offset(&response).unwrap_or(0).max(0);
             return self.schedule_next(env);
         }
-        if let ReaderCall::Latest(_) = call.kind {
-            if let Some(offset) = listed_offset(&response) {
+        if let Response::ListOffsets(data) = &response {
+            for found in
+                data.topics.iter().flat_map(|it| &it.partitions).filter(|it| it.error_code == NONE)
+            {
+                let part = found.partition_index as PartitionNumber;
+                let offset = found.offset;
                 let committed = self.committed;
                 let asked_us = call.asked_us;
                 env.note(self.client, Event::Listed { part, committed, offset, asked_us });
@@ -178,24 +222,19 @@ impl SimpleConsumer {
             }
             return self.schedule_next(env);
         }
-        let from = self.positions[at];
-        let committed = self.committed;
-        match read_fetch(&response, from, committed, call.asked_us) {
-            Ok(Some(fetched)) => {
-                self.empty_fetches += 1;
-                if let Some(last) = fetched.batches.last() {
-                    self.positions[at] = last.last + 1;
-                    self.empty_fetches = 0;
-                }
-                env.note(self.client, Event::Fetched(Box::new(fetched)));
+        self.empty_fetches += 1;
+        let from = |part| self.positions[usize::from(part)];
+        let results = read_fetches(&response, from, self.committed, call.asked_us);
+        for (part, _, fetched) in results.into_iter().filter(|(_, code, _)| *code == NONE) {
+            let Some(fetched) = fetched else {
+                env.note(self.client, super::fetching::malformed_batches(part));
+                continue;
+            };
+            if let Some(last) = fetched.batches.last() {
+                self.positions[usize::from(part)] = last.last + 1;
+                self.empty_fetches = 0;
             }
-            Ok(None) => {}
-            Err(()) => env.note(
-                self.client,
-                Event::Stuck {
-                    reason: format!("Fetch response for partition {at} contains malformed batches"),
-                },
-            ),
+            env.note(self.client, Event::Fetched(Box::new(fetched)));
         }
         self.schedule_next(env);
     }
@@ -205,4 +244,19 @@ impl SimpleConsumer {
         self.next_us = env.now_us + env.retry_backoff(pace * 1_000, self.empty_fetches);
         env.wake(self.client, self.next_us);
     }
+}
+
+/// Returns the code for the first partition of a request, whose leader received it.
+fn first_code(response: &Response, part: PartitionNumber) -> i16 {
+    let code = match response {
+        Response::Fetch(fetch) => {
+            let mut all = fetch.data.responses.iter().flat_map(|it| &it.partitions);
+            all.find(|it| it.partition_index == i32::from(part)).map(|it| it.error_code)
+        }
+        Response::ListOffsets(list) => {
+            list.topics.iter().flat_map(|it| &it.partitions).next().map(|it| it.error_code)
+        }
+        _ => None,
+    };
+    code.unwrap_or_else(|| code_of(response))
 }

@@ -1,11 +1,7 @@
 //! The operations of a share consumer in a scenario.
 
+use crate::env::share_model::{ACCEPT, REJECT, RELEASE, RENEW};
 use crate::history::PartitionNumber;
-
-pub(super) const ACCEPT: i8 = 1;
-pub(super) const RELEASE: i8 = 2;
-pub(super) const REJECT: i8 = 3;
-pub(super) const RENEW: i8 = 4;
 
 /// An operation of a scripted share consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -201,11 +201,12 @@ impl StreamsMember {
                 self.restart();
             }
             (StreamsCall::Describe, Response::StreamsGroupDescribe(data)) => {
-                self.next = if data.groups.iter().all(is_complete) {
-                    StreamsCall::Leave
-                } else {
-                    StreamsCall::Heartbeat
-                };
+                self.next =
+                    if data.groups.iter().all(|it| is_complete(it, env.settings.parts.into())) {
+                        StreamsCall::Leave
+                    } else {
+                        StreamsCall::Heartbeat
+                    };
             }
             _ => {}
         }
@@ -253,14 +254,16 @@ impl StreamsMember {
     }
 }
 
-/// Returns whether the group is stable, and every stateful task is active and has its standby.
-fn is_complete(group: &DescribedGroup) -> bool {
-    let stateful = |list: &[TaskIds]| -> usize {
-        list.iter().filter(|ids| &*ids.subtopology_id == "1").map(|ids| ids.partitions.len()).sum()
+/// Returns whether the group is stable, every task is active, and every stateful one has its standby.
+fn is_complete(group: &DescribedGroup, partitions: usize) -> bool {
+    let count = |list: &[TaskIds], id: &str| -> usize {
+        list.iter().filter(|ids| &*ids.subtopology_id == id).map(|ids| ids.partitions.len()).sum()
     };
+    let stateful = |list| count(list, "1");
     let members = || group.members.iter();
     let has_two_processes = members().any(|it| it.process_id != group.members[0].process_id);
     &*group.group_state == "Stable"
+        && members().map(|it| count(&it.assignment.active_tasks, "0")).sum::<usize>() == partitions
         && members().map(|it| stateful(&it.assignment.active_tasks)).sum::<usize>() == REPARTITIONED
         && members().map(|it| stateful(&it.assignment.standby_tasks)).sum::<usize>()
             == REPARTITIONED * usize::from(has_two_processes)

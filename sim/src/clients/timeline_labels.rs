@@ -44,10 +44,7 @@ impl Client {
             }
             Self::Gone => ("removed", "a client that shrinking removed"),
         };
-        let id = match self {
-            Self::TwoPhase(client) => Some(client.transactional_id()),
-            _ => self.transactional_id(),
-        };
+        let id = self.transactional_id();
         let name = id.as_ref().map_or_else(|| name.to_owned(), |(id, _)| id.clone());
         ClientRole { name, description, id }
     }

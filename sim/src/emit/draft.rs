@@ -75,6 +75,7 @@ impl Draft {
             (plan.lying_disk, "a disk that ignores syncs"),
             (plan.loses_power, "power loss with durability=os"),
             (plan.compacts.is_some(), "a compacted topic"),
+            (plan.model_client().is_some(), "settings that change under load"),
             (plan.forgets_producers, "producer expiry"),
             (plan.ages_epochs, "epoch exhaustion"),
             (others.iter().any(|it| it.0.starts_with("later.")), "a configuration change"),

@@ -8,8 +8,6 @@
 
 mod draft;
 mod placement;
-#[cfg(test)]
-mod tests;
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
@@ -40,7 +38,8 @@ const TIME_LIMIT_COMMENT: &str =
 
 /// The result that the scenario must reproduce.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Goal<'a> {
+#[non_exhaustive]
+pub enum Goal<'a> {
     /// The run has this kind of failure.
     Failure(&'a RunFailure),
     /// The run passes and hits these marks.
@@ -50,7 +49,8 @@ pub(crate) enum Goal<'a> {
 /// No scenario reproduces the result of a recorded run.
 #[derive(Debug, thiserror::Error)]
 #[error("{}{}", attempts_text(*attempts), omitted_text(omitted))]
-pub(crate) struct NotExpressible {
+#[non_exhaustive]
+pub struct NotExpressible {
     attempts: u32,
     /// The parts of the run that the scenarios lack.
     omitted: Vec<String>,
@@ -71,7 +71,7 @@ fn omitted_text(omitted: &[String]) -> String {
 }
 
 /// Returns the text of a scenario that has been run and has reproduced `goal`.
-pub(crate) fn scenario_text(
+pub fn scenario_text(
     recorded: &RecordedRun,
     goal: Goal<'_>,
     title: &str,

@@ -88,6 +88,10 @@ impl ClientNetwork {
         self.links.get(&conn).is_some_and(|link| link.client_open)
     }
 
+    pub(crate) fn has_requests_in_flight(&self, conn: ConnId, now_us: u64) -> bool {
+        self.links.get(&conn).is_some_and(|link| link.client_open && link.to_broker_us > now_us)
+    }
+
     pub(super) fn was_reset(&self, conn: ConnId) -> bool {
         // An unknown connection is already closed. Its request was deferred by a pause.
         self.links.get(&conn).is_none_or(|link| link.reset)

@@ -2,15 +2,19 @@
 
 mod client_network;
 pub(crate) mod cluster;
+pub(crate) mod configs;
 pub(crate) mod event_queue;
 pub(crate) mod external_database;
+pub(crate) mod final_read;
 mod held_requests;
 pub(crate) mod long_outage;
 pub(crate) mod observations;
 pub(crate) mod reads;
+pub(crate) mod register;
 mod scheduler;
 pub mod scripted_faults;
 pub(crate) mod settings;
+pub(crate) mod share_model;
 pub(crate) mod snapshot;
 pub(crate) mod txn_requests;
 mod workload;
@@ -92,6 +96,10 @@ pub struct Env {
     pub(crate) clocks_differ: bool,
     pub(crate) long_outage: LongOutage,
     pub(crate) reads: reads::ReadModel,
+    pub(crate) configs: Option<configs::ConfigModel>,
+    pub(crate) shares: share_model::ShareModel,
+    /// Whether clients put several partitions into one request.
+    pub(crate) batches_requests: bool,
     /// Whether requests and responses pass through the wire format.
     pub(crate) encodes_messages: bool,
     /// The checks and exemptions that the history already has.
@@ -150,6 +158,9 @@ impl Env {
             long_outage: LongOutage::default(),
             skipped_ms: 0,
             reads: reads::ReadModel::default(),
+            configs: None,
+            shares: share_model::ShareModel::default(),
+            batches_requests: false,
             encodes_messages: false,
             noted_once: Vec::new(),
             paused: ChunkMap::new(),
@@ -365,6 +376,7 @@ impl Env {
         match request {
             // Without a producer id, a duplicate would be appended again.
             Request::Produce(_) if self.settings.restricted_client == Some(client) => false,
+            Request::Produce(_) if self.settings.model_client == Some(client) => false,
             Request::Produce(produce) => {
                 !self.settings.forgets_producers
                     && !self.private_partitions.is_target_of(produce)

@@ -6,6 +6,7 @@ use verdict_core::types::TopicPartition;
 
 use super::Env;
 use super::reads::ReadModel;
+use crate::choices::{Choices, Label};
 use crate::client_requests::TOPIC;
 use crate::history::{ClientId, Event, Exemption, History, PartitionNumber};
 
@@ -34,6 +35,24 @@ pub(crate) struct WorldSettings {
     pub(crate) idle_factor: u64,
     /// The only client that authenticates.
     pub(crate) restricted_client: Option<ClientId>,
+    /// The client of the model topics.
+    pub(crate) model_client: Option<ClientId>,
+}
+
+/// The fields of [`Event::Retention`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct RetentionLimits {
+    ms: Option<u64>,
+    min_offsets: Option<i64>,
+}
+
+impl RetentionLimits {
+    pub(super) fn new(ms: i64, bytes: i64, ahead_ms: u64) -> Self {
+        Self {
+            ms: u64::try_from(ms).ok().map(|ms| ms.saturating_sub(ahead_ms)),
+            min_offsets: (bytes >= 0).then_some(bytes / BYTES_PER_OFFSET_MAX),
+        }
+    }
 }
 
 /// Returns the epoch that a new transactional id gets.
@@ -61,6 +80,17 @@ pub(crate) fn has_lasting_damage(history: &History) -> bool {
         }
     }
     is_corrupt
+}
+
+/// Returns the partition of the main topic that is corrupt, if no other log is.
+pub(crate) fn only_corrupt_partition(history: &History) -> Option<PartitionNumber> {
+    let recent = history.entries.iter().rev().take_while(|it| it.event != Event::Restored);
+    let mut corrupt = recent.filter_map(|entry| match entry.event {
+        Event::Corrupted { part } => Some(part),
+        _ => None,
+    });
+    let first = corrupt.next()?;
+    if corrupt.all(|other| other == first) { first } else { None }
 }
 
 /// Returns whether this epoch of a producer wrote to a partition that was then corrupt during a
@@ -92,7 +122,11 @@ impl Env {
     /// Derives the settings of the oracles from those of the brokers.
     pub(crate) fn set_up_oracles(&mut self, config: &BrokerConfig) {
         let settings = Event::ProducerSettings {
-            producer_expiration_ms: config.producer_id_expiration_ms as u64,
+            // The static value is overridden before the first producer starts.
+            producer_expiration_ms: match self.configs {
+                Some(_) => DAY_MS as u64,
+                None => config.producer_id_expiration_ms as u64,
+            },
             id_expiration_ms: config.transactional_id_expiration_ms as u64,
             first_epoch: config.first_producer_epoch,
         };
@@ -102,9 +136,10 @@ impl Env {
         if self.is_cluster() {
             self.history.push(0, 0, Event::Members);
         }
-        let is_compacted = config.log_cleanup_policy.compact;
+        let may_change = self.configs.as_ref().is_some_and(|model| model.may_compact);
+        let is_compacted = may_change || config.log_cleanup_policy.compact;
         if is_compacted {
-            let tombstones_expire = config.log_cleaner_delete_retention_ms < DAY_MS;
+            let tombstones_expire = may_change || config.log_cleaner_delete_retention_ms < DAY_MS;
             self.history.push(0, 0, Event::Compacts { tombstones_expire });
         }
         // Without a bucket, a replaced leader serves its old log.
@@ -115,13 +150,35 @@ impl Env {
 
     /// Records the retention settings of a broker whose wall clock is `ahead_ms` fast.
     pub(crate) fn note_retention(&mut self, config: &BrokerConfig, ahead_ms: u64) {
-        let retention_ms = u64::try_from(config.effective_log_retention_ms()).ok();
-        let ms = retention_ms.map(|ms| ms.saturating_sub(ahead_ms));
-        let bytes = config.log_retention_bytes;
-        let min_offsets = (bytes >= 0).then_some(bytes / BYTES_PER_OFFSET_MAX);
+        if let Some(model) = &mut self.configs {
+            model.ahead_ms = model.ahead_ms.max(ahead_ms);
+            return self.follow_retention();
+        }
+        let ms = config.effective_log_retention_ms();
+        self.push_retention(RetentionLimits::new(ms, config.log_retention_bytes, ahead_ms));
+    }
+
+    pub(super) fn push_retention(&mut self, limits: RetentionLimits) {
+        let RetentionLimits { ms, min_offsets } = limits;
         for part in 0..self.settings.parts {
             self.history.push(self.now_us, 0, Event::Retention { part, ms, min_offsets });
         }
+    }
+
+    /// Records the result of a model's check. The first word of `check` selects the oracle.
+    pub(crate) fn judge(&mut self, client: ClientId, check: &str, result: Result<(), String>) {
+        self.note_checked(crate::oracles::oracle_of_check(check));
+        let Err(what) = result else { return };
+        let is_destroyed =
+            self.history.entries.iter().any(|it| it.event == Event::Damaged { records: true });
+        if !self.exempts(Exemption::DataDestroyed, is_destroyed) {
+            self.note(client, Event::Misanswered { what: format!("{check}: {what}") });
+        }
+    }
+
+    /// Returns whether a client's next request has several elements.
+    pub(crate) fn draws_batch(&mut self, client: ClientId) -> bool {
+        self.batches_requests && self.choices.of(client).below(Label::Encoding, 2) == 1
     }
 
     /// Records that the simulator has evaluated an oracle in this run.

@@ -40,7 +40,9 @@ const fn attempt_number(conn: ConnId, corr: u32) -> u64 {
 fn txn_fields(request: &Request, version: i16) -> Option<(&str, i64, i16, TxnRequestKind)> {
     Some(match request {
         Request::InitProducerId(init) => {
-            let ask = TxnRequestKind::Init { timeout_ms: init.transaction_timeout_ms };
+            let is_two_phase = init.enable2_pc && init.keep_prepared_txn;
+            let timeout_ms = if is_two_phase { -1 } else { init.transaction_timeout_ms };
+            let ask = TxnRequestKind::Init { timeout_ms };
             let id = init.transactional_id.as_ref()?.as_str();
             (id, init.producer_id, init.producer_epoch, ask)
         }

@@ -8,7 +8,6 @@ use verdict_page::Timeline;
 
 use super::panic_site;
 use crate::choices::{ChoiceLog, ChoiceSource};
-use crate::clients::Client;
 use crate::env::scripted_faults::ScriptedFaults;
 use crate::exit_codes;
 use crate::history::History;
@@ -153,7 +152,7 @@ pub(super) fn run_without_checks(seed: Seed) -> RunResult {
     run_world(|| {
         let mut choices = ChoiceSource::seeded(seed.number);
         let mut plan = Plan::draw(&mut choices, seed.given);
-        plan.clients.pop_if(|client| matches!(client, Client::Examiner(_)));
+        plan.remove_checks();
         World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())
     })
 }

@@ -104,17 +104,6 @@ fn copied_world_runs_like_the_scenario_of_its_schedule() {
 }
 
 #[test]
-#[ignore = "long"]
-fn events_that_are_not_points_add_no_outcome() {
-    let mut search = search("v2", "begin, send p0, send p1, commit", "[cluster]\ntimeout_ms = 400");
-    let reduced = exhaust(&search, 1).coverage;
-    search.is_unreduced = true;
-    let unreduced = exhaust(&search, 1).coverage;
-    assert!(unreduced.account.runs > reduced.account.runs);
-    assert_eq!(reduced.outcomes, unreduced.outcomes);
-}
-
-#[test]
 #[ignore = "a long simulated run; `.ci/run test` runs it"]
 fn healthy_producer_is_never_told_to_retry() {
     let ops = "begin, send p0, send p1, offsets g0 p0, commit, begin, offsets g0 p1, send p0, abort, begin, send p1, commit, init, begin, send p0, commit";

@@ -46,6 +46,12 @@ pub(crate) fn api_name(request: &Request) -> &'static str {
         Request::ShareFetch(_) => "ShareFetch",
         Request::ShareAcknowledge(_) => "ShareAcknowledge",
         Request::DescribeShareGroupOffsets(_) => "DescribeShareGroupOffsets",
+        Request::AlterConfigs(_) => "AlterConfigs",
+        Request::IncrementalAlterConfigs(_) => "IncrementalAlterConfigs",
+        Request::DescribeConfigs(_) => "DescribeConfigs",
+        Request::CreatePartitions(_) => "CreatePartitions",
+        Request::DeleteGroups(_) => "DeleteGroups",
+        Request::OffsetDelete(_) => "OffsetDelete",
         _ => "?",
     }
 }

@@ -32,6 +32,10 @@ const BACKUPS_MAX: u32 = 3;
 const ATTEMPTS_MAX: u64 = 100;
 /// The maximum number of events before each backup.
 const EVENTS_BEFORE_MAX: u32 = 1_500;
+/// The number of events in which the markers of a transaction are usually written.
+const MARKER_EVENTS: u32 = 30;
+/// A stall is aimed at one of the first operations, which decide what the backup contains.
+const STALL_POSITIONS: u32 = 48;
 /// The average time per operation above which a backup is slow. In an idle world, the few events
 /// before each operation take that long, and a round of probes then always meets a heartbeat.
 const SLOW_OP_US: u64 = 50_000;
@@ -87,6 +91,8 @@ impl Circumstances {
 struct LiveWorld<'a, 'w> {
     world: &'a RefCell<&'w mut World>,
     events_per_op_max: u32,
+    /// The number of operations until the one that waits for a whole transaction, or 0 if none does.
+    ops_until_stall: &'a Cell<u32>,
 }
 
 impl LiveWorld<'_, '_> {
@@ -94,6 +100,9 @@ impl LiveWorld<'_, '_> {
         let mut world = self.world.borrow_mut();
         let events = world.env.choices.below(Label::Backup, self.events_per_op_max + 1);
         world.run_events(events);
+        if self.ops_until_stall.replace(self.ops_until_stall.get().saturating_sub(1)) == 1 {
+            world.run_until_new_commit();
+        }
     }
 
     fn file_op(self, op: &FileOp) -> FileResult {
@@ -150,6 +159,27 @@ impl World {
     fn run_events(&mut self, events: u32) {
         for _ in 0..events {
             self.step();
+        }
+    }
+
+    /// Runs until a transaction has begun, committed and probably written its markers.
+    fn run_until_new_commit(&mut self) {
+        let mut seen = self.env.history.entries.len();
+        let mut begun = ChunkSet::new();
+        for _ in 0..EVENTS_BEFORE_MAX {
+            self.step();
+            for entry in &self.env.history.entries[seen..] {
+                match entry.event {
+                    Event::Begun { txn, .. } => _ = begun.insert(txn),
+                    Event::Ended { txn, commit: true, outcome: OpOutcome::Ok }
+                        if begun.contains(&txn) =>
+                    {
+                        return self.run_events(MARKER_EVENTS);
+                    }
+                    _ => {}
+                }
+            }
+            seen = self.env.history.entries.len();
         }
     }
 
@@ -225,8 +255,10 @@ impl World {
         options.piece_bytes = 128 << self.env.choices.below(Label::Backup, 8);
         let events_per_op_max = 1 << self.env.choices.below(Label::Backup, 6);
         let has_bucket = self.env.has_bucket();
+        let ops_until_stall =
+            &Cell::new(self.env.choices.of(1).below(Label::Backup, STALL_POSITIONS));
         let world = RefCell::new(self);
-        let live = LiveWorld { world: &world, events_per_op_max };
+        let live = LiveWorld { world: &world, events_per_op_max, ops_until_stall };
         let mut files = |op| live.file_op(&op);
         let mut bucket = |ops: Vec<BucketOp>| {
             op_count.set(op_count.get() + ops.len() as u64);
@@ -251,7 +283,8 @@ impl World {
         let has_bucket = self.env.has_bucket();
         let world = RefCell::new(self);
         let backups = &mut bucket_io(target);
-        let observer = &mut LiveWorld { world: &world, events_per_op_max: 0 };
+        let observer =
+            &mut LiveWorld { world: &world, events_per_op_max: 0, ops_until_stall: &Cell::new(0) };
         if has_bucket {
             let mut bucket = InMemoryBucket::default();
             backup::restore(

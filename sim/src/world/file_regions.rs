@@ -10,7 +10,6 @@ use verdict_core::io::FileRegion;
 use verdict_core::wire::Response;
 
 use crate::disk::SimDisk;
-use crate::history::parse_batches;
 
 /// Replaces the file regions of a response with their contents. Returns an error if a region is
 /// invalid.
@@ -32,11 +31,15 @@ pub(super) fn read_regions(response: &mut Response, disk: &SimDisk) -> Result<()
 /// Returns whether the bytes have the length of the region and consist of complete batches with
 /// valid CRCs.
 fn is_valid_region(region: &FileRegion, contents: &Bytes) -> bool {
-    let sizes = headers(core::slice::from_ref(contents)).map(|header| header.size() as u64);
-    !contents.is_empty()
-        && contents.len() as u64 == region.length
-        && sizes.sum::<u64>() == region.length
-        && parse_batches(contents.clone()).is_some()
+    let mut rest = &contents[..];
+    for header in headers(core::slice::from_ref(contents)) {
+        match rest.split_off(..header.size()) {
+            // The CRC covers the batch from its attributes on.
+            Some(batch) if crc32c::crc32c(&batch[21..]).to_be_bytes() == batch[17..21] => {}
+            _ => return false,
+        }
+    }
+    !contents.is_empty() && contents.len() as u64 == region.length && rest.is_empty()
 }
 
 #[cfg(test)]

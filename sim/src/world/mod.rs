@@ -30,10 +30,11 @@ mod steady_state;
 mod stepper;
 
 use verdict_core::marks::Mark;
+use verdict_core::metadata::TRANSACTION_VERSION;
 use verdict_core::wire::Response;
 
 use self::broker::{Broker, BrokerMode};
-pub use self::conformance::{FAULT_FREE_CHECKS, STATE_SURVIVES_CHECK};
+pub use self::conformance::{FAULT_FREE_CHECKS, STATE_SURVIVES_CHECK, all_checks};
 pub use self::plan::removals::PlanRemovals;
 use self::plan::restart_config::{of_broker, restart_overrides};
 pub use self::plan::size::{Seed, WorldOverrides, WorldSize};
@@ -157,41 +158,24 @@ impl World {
     ///
     /// Returns an error if the core rejects one of the plan's properties.
     pub fn new(
-        plan: Plan,
+        mut plan: Plan,
         choices: ChoiceSource,
         trace: Trace,
         scripted_faults: ScriptedFaults,
     ) -> Result<Self, String> {
+        let configs = plan.prepare_reconfiguration();
+        let model_client = plan.model_client();
         let config = broker_config(&plan.properties)?;
         let forgets_ids = config.transactional_id_expiration_ms < 60_000;
         let auditor = Auditor::new(0, plan.parts, plan.groups)
             .with_pipeline(plan.pipeline)
             .with_late_groups(plan.late_groups);
-        let (count, later) = (plan.brokers.count.max(1), plan.later_group_size);
-        let properties = restart_overrides(&plan.properties);
-        let role = match (plan.brokers.bucket, count) {
-            (true, _) => BrokerMode::InBucket,
-            (false, 1) => BrokerMode::Standalone,
-            (false, _) => BrokerMode::Clustered,
-        };
-        let mut brokers = Vec::new();
-        for at in 0..count {
-            let overrides = of_broker(&properties, at);
-            broker_config(&overrides)?;
-            let broker = Broker::new(at, broker_config(&of_broker(&plan.properties, at))?, role);
-            brokers.push(broker.with_restart_group_size(later).with_restart_overrides(overrides));
-        }
+        let brokers = Self::brokers_of(&plan)?;
         let cluster = plan.cluster(&config);
         let replacement = Replacement::of(&plan)?;
         let steady_state = SteadyStateChecks::of(&plan.profile);
         let mut clients = vec![Client::Auditor(auditor)];
         clients.extend(plan.clients);
-        if plan.has_bystander {
-            brokers.iter_mut().for_each(|broker| broker.disk = SimDisk::with_unknown_dir());
-        }
-        if plan.lying_disk {
-            brokers[0].disk.lie();
-        }
         let restricted_client =
             clients.iter().position(|client| matches!(client, Client::Guest(_)));
         let settings = WorldSettings {
@@ -202,11 +186,13 @@ impl World {
             loses_power: plan.loses_power,
             idle_factor: plan.leisure,
             restricted_client: restricted_client.map(|at| at as ClientId),
+            model_client,
         };
         let mut env = Env::new(settings, cluster, choices, plan.profile, trace, scripted_faults);
         env.txn_requests.set_ids(clients.iter().filter_map(Client::transactional_id));
         env.epochs_to_age = plan.ages_epochs;
         env.checkpoint_loss_rate_with_hole = plan.holes_rot;
+        env.configs = configs;
         env.set_up_oracles(&config);
         Ok(Self {
             env,
@@ -231,6 +217,34 @@ impl World {
         })
     }
 
+    fn brokers_of(plan: &Plan) -> Result<Vec<Broker>, String> {
+        let count = plan.brokers.count.max(1);
+        let properties = restart_overrides(&plan.properties);
+        let role = match (plan.brokers.bucket, count) {
+            (true, _) => BrokerMode::InBucket,
+            (false, 1) => BrokerMode::Standalone,
+            (false, _) => BrokerMode::Clustered,
+        };
+        let mut brokers = Vec::new();
+        for at in 0..count {
+            let overrides = of_broker(&properties, at);
+            broker_config(&overrides)?;
+            let broker = Broker::new(at, broker_config(&of_broker(&plan.properties, at))?, role);
+            brokers.push(
+                broker
+                    .with_restart_group_size(plan.later_group_size)
+                    .with_restart_overrides(overrides),
+            );
+        }
+        if plan.has_bystander {
+            brokers.iter_mut().for_each(|broker| broker.disk = SimDisk::with_unknown_dir());
+        }
+        if plan.lying_disk {
+            brokers[0].disk.lie();
+        }
+        Ok(brokers)
+    }
+
     /// Runs the world to completion.
     pub fn run(&mut self) {
         self.start();
@@ -244,6 +258,7 @@ impl World {
     pub(crate) fn run_to_end(&mut self) {
         while self.step() {}
         self.env.encodes_messages = false;
+        self.env.batches_requests = false;
         match core::mem::take(&mut self.env.reads).finish(&self.env.history) {
             Ok(has_skipped) => {
                 _ = self.env.exempts(Exemption::Deleted, has_skipped);
@@ -260,6 +275,8 @@ impl World {
         marks::install();
         self.env.encodes_messages = self.env.profile.pacing.is_enabled()
             && self.env.choices.below(Label::Encoding, WORLDS_PER_ENCODED) == 1;
+        self.env.batches_requests =
+            self.env.profile.pacing.is_enabled() && self.env.choices.below(Label::Encoding, 2) == 1;
         self.pace_faults();
         self.env.trace.update_timeline(|timeline| {
             let roles: Vec<_> = self.clients.iter().map(Client::role).collect();
@@ -271,7 +288,13 @@ impl World {
         for at_us in self.env.scripted_faults.times().collect::<Vec<_>>() {
             self.env.queue.push(at_us, ScheduledEvent::ScriptedFault);
         }
-        self.clients[0].start(&mut self.env);
+        // That client wakes the auditor after its first change.
+        let first = self.reconfiguring_client().unwrap_or(0);
+        self.clients[first].start(&mut self.env);
+    }
+
+    fn reconfiguring_client(&mut self) -> Option<usize> {
+        self.clients.iter_mut().position(|client| client.reconfiguration().is_some())
     }
 
     /// Processes the next event. Returns `false` when the run is over.
@@ -611,7 +634,8 @@ impl World {
             Client::Producer(_) | Client::TwoPhase(_) => true,
             Client::Admin(admin) => {
                 admin.has_scripted_work()
-                    || (self.phase > RunPhase::Work && admin.changes_txn_version())
+                    || (self.phase > RunPhase::Work
+                        && (admin.changes_txn_version() || admin.workload().is_some()))
             }
             Client::Share(consumer) => consumer.has_scripted_work(),
             _ => false,
@@ -642,10 +666,17 @@ impl World {
 
     fn prove_next(&mut self) {
         self.phase_began_us = self.env.now_us;
+        let levels = self
+            .working_nodes()
+            .map(|(_, node)| node.metadata().feature_level(TRANSACTION_VERSION));
+        let supports_all = levels.min() == Some(2);
         while self.proving + 1 < self.clients.len() {
             self.proving += 1;
             match &mut self.clients[self.proving] {
-                Client::Producer(producer) => return producer.start_liveness_check(&mut self.env),
+                Client::Producer(producer) => {
+                    producer.unsupported_version &= !supports_all;
+                    return producer.start_liveness_check(&mut self.env);
+                }
                 Client::TwoPhase(client) => return client.start_liveness_check(&mut self.env),
                 Client::Member(member) if member.survives() => {
                     return member.start_liveness_check(&mut self.env);

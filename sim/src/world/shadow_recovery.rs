@@ -69,7 +69,11 @@ pub(super) fn recover(
     // The shadow checks what is durable, not whether there is space. Its clock also starts at 0,
     // which would make a disk that was full at any earlier time full again.
     shadow.disk.fill_until(0);
-    shadow.start();
+    if disk.is_corrupt() {
+        shadow.start_despite_errors();
+    } else {
+        shadow.start();
+    }
     shadow.read_all(parts)
 }
 
@@ -90,13 +94,7 @@ pub(super) fn start_and_stop(
     wall_ms: i64,
 ) -> (SimDisk, bool) {
     let mut shadow = ShadowNode::new(Node::new(config.clone()), disk, wall_ms);
-    shadow.handle(Input::Start);
-    // A node reports an offline log as a fatal error, and still serves the others.
-    while !shadow.ready && !shadow.in_flight.is_empty() {
-        shadow.fatal_error = None;
-        shadow.run_until(|shadow| shadow.ready || shadow.in_flight.is_empty());
-    }
-    shadow.fatal_error = None;
+    shadow.start_despite_errors();
     shadow.handle(Input::Stop);
     shadow.run_until(|shadow| shadow.in_flight.is_empty());
     shadow.disk.kill(&mut shadow.choices);
@@ -217,6 +215,16 @@ impl ShadowNode {
     fn start(&mut self) {
         self.handle(Input::Start);
         self.run_until(|shadow| shadow.ready);
+    }
+
+    /// A node reports an offline log as a fatal error, and still serves the others.
+    fn start_despite_errors(&mut self) {
+        self.handle(Input::Start);
+        while !self.ready && !self.in_flight.is_empty() {
+            self.fatal_error = None;
+            self.run_until(|shadow| shadow.ready || shadow.in_flight.is_empty());
+        }
+        self.fatal_error = None;
     }
 
     /// Reads every partition to its end.

@@ -6,7 +6,9 @@ use verdict_sim::clients::{Producer, ProducerKind};
 use verdict_sim::env::scripted_faults::ScriptedFaults;
 use verdict_sim::explore::run_world;
 use verdict_sim::trace::Trace;
-use verdict_sim::world::{FAULT_FREE_CHECKS, Plan, STATE_SURVIVES_CHECK, World, base_properties};
+use verdict_sim::world::{
+    FAULT_FREE_CHECKS, Plan, STATE_SURVIVES_CHECK, World, all_checks, base_properties,
+};
 
 /// For the checks that hundreds of random worlds also run in `.ci/run sim`.
 const SEEDS_WITHOUT_OPTIMIZATION: u64 = 5;
@@ -22,6 +24,18 @@ fn assert_passes(check: u32, seeds: u64) {
             panic!("seed {seed}: {failure}");
         }
     }
+}
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn all_checks_pass_in_a_world_without_faults() {
+    all_checks().for_each(|(check, _)| assert_passes(check, 6));
+}
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn recovery_rules_hold_for_damage_in_a_bucket() {
+    assert_passes(all_checks().find(|(_, name)| *name == "damage in a bucket").unwrap().0, 40);
 }
 
 #[test]

@@ -28,3 +28,17 @@ fn lying_disk_is_detected_and_its_schedule_reproduces_it() {
     );
     assert_eq!(run_schedule(TxnIdSharing::Own, &again, false, Trace::quiet()).failure, None);
 }
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn events_that_are_not_points_add_no_outcome() {
+    use verdict_sim::search::{Bounds, Search};
+    let text = "title = 't'\n[cluster]\ntimeout_ms = 400\n[[client]]\nkind = 'v2'\nid = 't1'\n\
+                ops = ['begin', 'send p0', 'send p1', 'commit']";
+    let mut search = Search::new(text, Bounds::default()).unwrap();
+    let reduced = search.exhaust(1, &|_| true).unwrap().coverage;
+    search.is_unreduced = true;
+    let unreduced = search.exhaust(1, &|_| true).unwrap().coverage;
+    assert!(unreduced.account.runs > reduced.account.runs);
+    assert_eq!(reduced.outcomes, unreduced.outcomes);
+}

@@ -2,7 +2,6 @@
 //! can fail.
 
 use verdict_sim::choices::{ChoiceSource, Fault, FaultProfile};
-use verdict_sim::clients::Client;
 use verdict_sim::env::scripted_faults::ScriptedFaults;
 use verdict_sim::explore::{RunResult, run_world};
 use verdict_sim::trace::Trace;
@@ -22,7 +21,7 @@ fn run_first(
             (!plan.forgets_producers && select(&mut plan)).then_some((plan, choices))
         })
         .expect("some world is selected");
-    plan.clients.pop_if(|client| matches!(client, Client::Examiner(_)));
+    plan.remove_checks();
     plan.profile = FaultProfile::no_faults();
     faults.iter().for_each(|&(fault, rate)| plan.profile.set(fault, rate));
     run_world(|| World::new(plan, choices, Trace::kept(), ScriptedFaults::default()))

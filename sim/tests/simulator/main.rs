@@ -6,6 +6,7 @@
 mod catalogue;
 mod conformance;
 mod determinism;
+mod emit;
 mod exhaust;
 mod histories;
 mod lasting_faults;

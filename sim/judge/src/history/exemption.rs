@@ -43,11 +43,13 @@ exemptions! {
         reason: "A client asked for it."
     }
     Retention = "retention" {
-        scope: "The oldest records are missing, and exceed a recorded retention setting.",
+        scope: "The oldest records are missing, and exceeded a retention setting while it \
+                applied.",
         reason: "The topic's configuration asks for it."
     }
     Compacted = "compacted" {
-        scope: "A compacted log lacks a superseded record, an expired tombstone, or a record of a \
+        scope: "A compacted log lacks a record that a possibly committed one supersedes, an \
+                expired tombstone together with the earlier values of its key, or a record of a \
                 transaction that is not known to have committed. Sequences and epochs have gaps.",
         reason: "Compaction keeps only the latest committed record of a key."
     }
@@ -56,12 +58,14 @@ exemptions! {
         reason: "`durability=os` guarantees only a prefix of the turns."
     }
     CorruptLog = "corrupt-log" {
-        scope: "While a log is corrupt, it has no final read, and clients and recovery may fail.",
+        scope: "While a log is corrupt, it has no final read, and its recovery and the clients \
+                that use it may fail. Any client may use the log of another topic.",
         reason: "The only copy is unreadable, and transactions wait for their markers in it."
     }
     DataDestroyed = "data-destroyed" {
-        scope: "After data of unknown extent is destroyed, only received records are checked. In \
-                the corrupt partition, an earlier transaction may hang, or commit with its producer's next one.",
+        scope: "After data is destroyed, only received records and the final logs of intact \
+                partitions are checked. In the corrupt partition, an earlier transaction may \
+                hang, or commit with its producer's next one.",
         reason: "Without a checkpoint, recovery cannot tell corruption from a torn write, and may \
                  fail on direct writes or an interrupted compaction."
     }
@@ -71,9 +75,8 @@ exemptions! {
         reason: "The partition no longer has the producer's state (KAFKA-7190)."
     }
     TransactionalIdExpired = "transactional-id-expired" {
-        scope: "From `transactional.id.expiration.ms` after an InitProducerId until the next one \
-                that overlaps no other request, \
-                the coordinator's responses for that id are not checked.",
+        scope: "An id without a transaction may be unknown if it has not changed for \
+                `transactional.id.expiration.ms`, or for an hour less after a clock jump.",
         reason: "A client cannot observe when the id expires."
     }
     EpochExhausted = "epoch-exhausted" {
@@ -82,12 +85,14 @@ exemptions! {
         reason: "An abort then assigns a new producer id."
     }
     SharedTransactionalId = "shared-transactional-id" {
-        scope: "The same error reaches a producer whose transactional id another client uses.",
-        reason: "The other client may have received a new producer id."
+        scope: "The same error reaches a producer if another client has received a different \
+                producer id for its transactional id.",
+        reason: "The transactional id then maps to that one."
     }
     LateClassicRetry = "late-classic-retry" {
-        scope: "The first batch of a transaction in a partition gets OUT_OF_ORDER_SEQUENCE_NUMBER, \
-                and an earlier transaction wrote there with the same epoch.",
+        scope: "The first batch of a transaction in a partition gets \
+                OUT_OF_ORDER_SEQUENCE_NUMBER, and a batch with the same epoch was in flight \
+                there when an earlier transaction ended.",
         reason: "A late retry of the earlier batch takes its place in the verification, as in \
                  Apache Kafka."
     }
@@ -105,8 +110,8 @@ exemptions! {
         reason: "After a restart, its age is derived from the wall clock."
     }
     OperatorMarker = "operator-marker" {
-        scope: "A classic batch gets INVALID_TXN_STATE after an operator's marker for its producer \
-                and partition.",
+        scope: "The classic batches in flight get INVALID_TXN_STATE, once for each marker that \
+                an operator sent for their producer and partition.",
         reason: "A marker ends the verification of a batch."
     }
     StaleLeader = "stale-leader" {
@@ -118,7 +123,7 @@ exemptions! {
         reason: "Apache Kafka reads the offsets before the records."
     }
     MixedProtocols = "mixed-protocols" {
-        scope: "Generations are not compared in a group that also uses the consumer protocol. \
+        scope: "Generations are not compared once a group has used the consumer protocol. \
                 Ownership is still checked.",
         reason: "Generations restart when an empty group changes its protocol."
     }
@@ -131,17 +136,19 @@ exemptions! {
         reason: "Either order is correct."
     }
     LostShareFetch = "lost-share-fetch" {
-        scope: "Each ShareFetch without a response counts as a delivery of its partition's records.",
+        scope: "A ShareFetch without a response counts as a delivery of the records that were \
+                available in its partitions, until their next known delivery.",
         reason: "It may have acquired them."
     }
     UnsupportedVersion = "unsupported-version" {
-        scope: "A producer that needs a higher `transaction.version` makes no progress.",
+        scope: "A producer that needs a higher `transaction.version` than the final one makes no \
+                progress.",
         reason: "The broker must reject it."
     }
     UncheckedLease = "unchecked-lease" {
-        scope: "A broker serves a Heartbeat, or the topic that the workload recreates, although \
-                another broker is the leader.",
-        reason: "A loading coordinator accepts heartbeats, and a name may refer to a deleted topic."
+        scope: "A broker serves a Heartbeat, or with a valid lease the topic that the workload \
+                recreates, although another broker is the leader.",
+        reason: "A starting or loading coordinator accepts heartbeats, and a name may refer to a deleted topic."
     }
     BackupOfDamagedSource = "backup-of-damaged-source" {
         scope: "A backup reports damage in a directory whose broker crashed or failed meanwhile.",
@@ -172,7 +179,7 @@ exemptions! {
         reason: "The broker has no record of them."
     }
     FollowerLag = "follower-lag" {
-        scope: "A broker in the rack of a Fetch returns offsets behind those of the leader.",
+        scope: "A follower in the rack of a Fetch returns offsets behind those of the leader.",
         reason: "A follower may serve it (KIP-392)."
     }
     DeletedLog = "deleted-log" {

@@ -93,7 +93,8 @@ pub struct HistoryEntry {
 pub enum TxnRequestKind {
     /// InitProducerId.
     Init {
-        /// The transaction timeout, in milliseconds.
+        /// The transaction timeout, in milliseconds. -1 stands for two-phase commit with
+        /// `keepPreparedTxn`, which has none.
         timeout_ms: i32,
     },
     /// AddPartitionsToTxn up to v3, for partitions of the workload topic.
@@ -484,7 +485,7 @@ pub enum Event {
         /// True if records were damaged, false if both checkpoint files were.
         records: bool,
     },
-    /// The workload topic is compacted.
+    /// The workload topic is compacted, at least for part of the run.
     Compacts {
         /// Whether tombstones may expire before the run ends.
         tombstones_expire: bool,
@@ -503,7 +504,8 @@ pub enum Event {
         /// A description of the request, the actual response and the expected response.
         what: String,
     },
-    /// An operation did not complete after fault injection stopped.
+    /// An operation did not complete after fault injection stopped. The entry's client is the one
+    /// that waited, or the harness.
     Stuck {
         /// A description of the operation.
         reason: String,
@@ -516,7 +518,8 @@ pub enum Event {
         /// been sent so far, so a client records the request again when it ends.
         offset: i64,
     },
-    /// Retention may delete the oldest records of a partition from now on.
+    /// Retention may delete the oldest records of a partition from now on. An event without either
+    /// limit ends the earlier ones.
     Retention {
         /// The partition.
         part: PartitionNumber,

@@ -21,7 +21,7 @@ pub enum ShareEvent {
         /// The time at which the request was sent.
         asked_us: u64,
     },
-    /// A ShareFetch request got no response, and may have acquired records.
+    /// A ShareFetch request got no response, and may have acquired records that were available by now.
     FetchLost {
         /// The partition.
         part: PartitionNumber,

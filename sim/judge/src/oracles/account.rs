@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::HistoryIndex;
 use super::catalog::ORACLES;
-use crate::history::{Event, Exemption, OpOutcome};
+use super::tally::{self, Subject, Tally};
+use crate::history::{Event, Exemption, History, OpOutcome};
 
 /// How often something happened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,11 +53,13 @@ pub struct Account {
     pub checked: Vec<u64>,
     /// The runs in which each exemption was applied.
     pub exemptions: BTreeMap<Exemption, u64>,
+    /// The records and requests that the oracles judged.
+    pub judged: BTreeMap<Subject, Tally>,
 }
 
 impl Account {
-    /// Counts one history, after the oracles have run.
-    pub(super) fn of(index: &HistoryIndex<'_>) -> Self {
+    /// Counts one history, after the oracles have run. `whole` includes what power losses undid.
+    pub(super) fn of(index: &HistoryIndex<'_>, whole: &History) -> Self {
         let mut account = Self { runs: 1, checked: vec![0; ORACLES.len()], ..Self::default() };
         account.count_work(index);
         for entry in index.intact {
@@ -65,6 +68,10 @@ impl Account {
         account.count_final_logs(index);
         let applied = Exemption::ALL.iter().filter(|&&exemption| index.has_applied(exemption));
         account.exemptions.extend(applied.map(|&exemption| (exemption, 1)));
+        account.judged = index.tallies.take();
+        for (subject, count) in tally::items(whole) {
+            account.judged.entry(subject).or_default().total += count as u64;
+        }
         account
     }
 
@@ -133,6 +140,11 @@ impl Account {
         self.checked.iter_mut().zip(&other.checked).for_each(|(sum, runs)| *sum += runs);
         for (&exemption, runs) in &other.exemptions {
             *self.exemptions.entry(exemption).or_default() += runs;
+        }
+        for (&subject, tally) in &other.judged {
+            let sum = self.judged.entry(subject).or_default();
+            sum.judged = sum.judged.saturating_add(tally.judged);
+            sum.total = sum.total.saturating_add(tally.total);
         }
     }
 
@@ -210,6 +222,13 @@ impl fmt::Display for Account {
         }
         write_list(f, if is_single { "checked" } else { "runs checked/skipped" }, &checked)?;
         write_list(f, "nothing to check", &skipped)?;
+        for (subject, tally) in self.judged.iter().filter(|(_, tally)| tally.total > 0) {
+            // The report of a single run stays short.
+            if !is_single || tally.judged < tally.total {
+                let subject = subject.description();
+                write!(f, "\njudged {}% of {} {subject}", tally.percent(), tally.total)?;
+            }
+        }
         let applied = self.exemptions.iter().map(|(it, runs)| format!("{} {runs}", it.name()));
         write_list(f, "runs with exemptions", &applied.collect::<Vec<_>>())
     }

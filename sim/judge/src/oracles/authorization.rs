@@ -5,7 +5,7 @@
 
 use verdict_collections::ChunkMap;
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Report, Subject, Violations};
 use crate::history::{Event, Exemption, OpOutcome};
 
 const ACLS_DECIDE: Invariant =
@@ -31,6 +31,9 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for entry in &index.history.entries {
         match entry.event {
             Event::Sent { app, .. } => drop(sent.insert(app, entry.at_us)),
+            // A request for the permission that the client already has changes nothing.
+            Event::RightAsked { write, granted } | Event::RightEnded { write, granted, .. }
+                if permissions[usize::from(write)].is_granted == Some(granted) => {}
             Event::RightAsked { write, .. } => permissions[usize::from(write)].is_granted = None,
             Event::RightEnded { write, granted, outcome } => {
                 let is_granted = (outcome == OpOutcome::Ok).then_some(granted);
@@ -42,6 +45,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 let permission = permissions[usize::from(write)];
                 let verb = if write { "write" } else { "read" };
                 let is_changing = permission.since_us > asked_us || permission.is_granted.is_none();
+                index.count_judged(Subject::RestrictedRequests, usize::from(!is_changing));
                 if !index.exempts(Exemption::AclChangeInFlight, is_changing)
                     && permission.is_granted == Some(refused)
                 {

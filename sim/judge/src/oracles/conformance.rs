@@ -50,6 +50,13 @@ const STATE_SURVIVES: Invariant = Invariant::new(
 const READS_AGREE: Invariant =
     Invariant::new(29, "Every read agrees with a model of the log, and no waiting reader starves.");
 
+const SETTINGS_DECIDE: Invariant =
+    Invariant::new(28, "A broker keeps and removes data according to its current settings.");
+const DELIVERY_AGREES: Invariant = Invariant::new(
+    26,
+    "A share group follows its settings, and writes dead letters for exactly its failed records.",
+);
+
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for entry in &index.history.entries {
         if let Event::Misanswered { what } = &entry.event {
@@ -72,6 +79,8 @@ fn invariant_of(description: &str) -> Invariant {
         Some("expiration") => IDLE_STATE_EXPIRES,
         Some("lease") => LEASE_HOLDS,
         Some("state") => STATE_SURVIVES,
+        Some("reconfiguration") => SETTINGS_DECIDE,
+        Some("delivery") => DELIVERY_AGREES,
         Some("read") => READS_AGREE,
         Some("damage" | "backup") => DAMAGE_IS_HANDLED,
         _ => RESPONSES_CONFORM,

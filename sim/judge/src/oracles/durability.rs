@@ -5,7 +5,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use super::compaction::match_after_compaction;
 use super::explanation::batch_text;
 use super::history_index::FinalLog;
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Report, Subject, Violations};
 use crate::history::{DeliveredRecord as Seen, Event, ObservedFetch, OpOutcome, deliver};
 
 const ACKNOWLEDGED_IS_STORED: Invariant = Invariant::new(
@@ -53,6 +53,12 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for (&app, known) in &index.apps {
         let location = locations.get(&app);
         let start = index.readable_from(known.part);
+        if known.outcome == OpOutcome::Ok
+            && known.offset.map_or(start == 0, |offset| offset >= start)
+            && !index.is_removable(app, known.offset, &index.latest_offsets)
+        {
+            index.count_judged(Subject::Records, 1);
+        }
         match (known.outcome, location, known.offset) {
             (OpOutcome::Ok, None, at) if index.may_be_compacted(app, at, &index.latest_offsets) => {
             }

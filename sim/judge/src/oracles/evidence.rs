@@ -1,8 +1,7 @@
 //! Decides whether a history has enough evidence for the absence of violations to mean anything.
 
-use verdict_collections::ChunkSet;
-
 use super::HistoryIndex;
+use super::history_index::FinalLog;
 use crate::history::{OpOutcome, PartitionNumber};
 
 /// The reason why a history cannot show that a broker is correct.
@@ -24,14 +23,7 @@ pub(super) fn missing(index: &HistoryIndex<'_>) -> Option<Incomplete> {
     if index.apps.values().all(|record| record.outcome != OpOutcome::Ok) {
         return Some(Incomplete::NoRecords);
     }
-    let mut complete = ChunkSet::new();
-    for (_, fetch) in index.fetches().filter(|(_, fetch)| fetch.is_final) {
-        let next = fetch.batches.last().map_or(fetch.from, |batch| batch.last.saturating_add(1));
-        if next >= fetch.high_watermark && index.logs.contains_key(&fetch.part) {
-            complete.insert((fetch.part, fetch.committed));
-        }
-    }
-    let is_read = |part| complete.contains(&(part, true)) && complete.contains(&(part, false));
+    let is_read = |part| index.logs.get(&part).is_some_and(FinalLog::is_fully_read);
     if let Some(record) = index.apps.values().find(|record| !is_read(record.part)) {
         return Some(Incomplete::NoFinalRead(record.part));
     }

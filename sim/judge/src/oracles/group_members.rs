@@ -33,16 +33,16 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     check_exactly_once(index, violations);
 }
 
-/// Checks groups that use only the classic protocol: a partition has one owner per generation, and
+/// Checks groups that have used only the classic protocol: a partition has one owner per generation, and
 /// generations never decrease. A group that changes protocol restarts its generations, so
 /// [`super::group_partition_ownership`] checks it instead. Returns all groups that have members.
 fn check_owners(index: &HistoryIndex<'_>, violations: &mut Violations) -> ChunkSet<u16> {
     let entries = index.intact;
-    let consumers: ChunkSet<u16> =
-        entries.iter().filter_map(|entry| consumer_protocol_group(&entry.event)).collect();
+    let mut consumers = ChunkSet::new();
     let mut owned: ChunkMap<(u16, i32, PartitionNumber), u32> = ChunkMap::new();
     let mut seen: ChunkMap<u16, Vec<(u64, i32)>> = ChunkMap::new();
     for entry in entries {
+        consumers.extend(consumer_protocol_group(&entry.event));
         let Event::Assigned { group, generation, owner, parts, asked_us } = &entry.event else {
             continue;
         };
@@ -128,7 +128,8 @@ fn check_offsets_monotonic(
 /// Checks the final state: a record below the group's offset has exactly one visible output record.
 /// A record at or above that offset, or one that is not visible itself, has none.
 fn check_exactly_once(index: &HistoryIndex<'_>, violations: &mut Violations) {
-    if !index.has_logs() {
+    // An input and its output are in different logs, so this needs all of them.
+    if !index.has_logs() || index.has_destroyed_data() {
         return;
     }
     let visible: ChunkMap<u64, (PartitionNumber, i64)> = index
@@ -145,7 +146,9 @@ fn check_exactly_once(index: &HistoryIndex<'_>, violations: &mut Violations) {
             Event::Derived { app, group, from } => {
                 let of = outputs.entry(group).or_default().entry(from).or_default();
                 of.extend(visible.contains_key(&app).then_some(app));
-                if index.may_be_compacted(app, None, &index.latest_offsets) {
+                if index.may_be_committed(app)
+                    && index.may_be_compacted(app, None, &index.latest_offsets)
+                {
                     cleaned.insert((group, from));
                 }
             }
@@ -219,7 +222,9 @@ fn check_outputs(
         }
         let Some(part) = index.apps.get(from).map(|known| known.part) else { continue };
         let Some(log) = index.logs.get(&part) else { continue };
-        let gone = log.start > 0 || index.may_be_compacted(*from, None, &index.latest_offsets);
+        let is_deleted = index.apps[from].fetched_offset.unwrap_or(0) < log.start;
+        let gone = index.may_be_committed(*from)
+            && (is_deleted || index.may_be_compacted(*from, None, &index.latest_offsets));
         if !gone && !apps.is_empty() && !visible.contains_key(from) {
             violations.add(INPUT_WAS_COMMITTED, || {
                 Report::new(format!(

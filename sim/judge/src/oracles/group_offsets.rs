@@ -2,7 +2,7 @@
 
 use verdict_collections::ChunkMap;
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Report, Subject, Violations};
 use crate::history::{ClientId, Event, HistoryEntry, OpOutcome, PartitionNumber, TxnNumber};
 
 const OFFSET_WAS_COMMITTED: Invariant =
@@ -95,6 +95,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 };
                 check_fetched_offset(index, of, &read, violations);
                 if index.is_intact_at(entry.at_us) {
+                    index.count_judged(Subject::OffsetReads, 1);
                     check_latest_offset(index, of, &txn_ends, &read, violations);
                     if is_stable {
                         check_nothing_pending(index, of, &read, violations);
@@ -190,13 +191,14 @@ fn check_latest_offset(
     let candidates = candidates.filter(|commit| may_be_visible(index, commit, u64::MAX));
     let seen_ended = candidates.map(end_of).max().unwrap_or(0);
     for commit in commits.iter().filter(|commit| commit.offset != offset) {
+        // An accepted offset is pending until its transaction ends, so a stable read cannot miss it,
+        // even before the producer knows of the commit.
         let committed = commit.txn.is_none_or(|txn| {
-            read.is_stable
-                && index.txns.get(&txn).and_then(|known| known.ended) == Some((true, OpOutcome::Ok))
+            read.is_stable && index.txns.get(&txn).is_some_and(|known| known.is_committed)
         });
         // The commit of the fetched offset must have ended before this one started. Otherwise they
         // were concurrent.
-        let is_newer = end_of(commit) < asked_us && seen_ended < commit.requested_us;
+        let is_newer = commit.ended_us < asked_us && seen_ended < commit.requested_us;
         if commit.outcome == OpOutcome::Ok && committed && is_newer {
             return violations.add(LATEST_OFFSET_IS_KEPT, || {
                 let last = commit.offset;

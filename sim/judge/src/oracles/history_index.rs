@@ -1,10 +1,11 @@
 //! An index over a history, built once and shared by all oracles.
 
-use core::cell::Cell;
+use core::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 
 use verdict_collections::ChunkMap;
 
-use super::compaction::LatestOffsets;
+use super::{Subject, Tally};
 use crate::history::{
     BatchKind, Event, Exemption, History, HistoryEntry, ObservedBatch, ObservedFetch, OpOutcome,
     PartitionNumber, TxnNumber, deliver, is_tombstone, key_of,
@@ -60,9 +61,15 @@ pub(super) struct FinalLog {
     pub(super) spans: Vec<TxnSpan>,
     /// The offset and application id of every record that is visible with read_committed.
     pub(super) visible: Vec<(i64, u64)>,
+    /// Whether the final read reached the end, with read_uncommitted and with read_committed.
+    reached_end: [bool; 2],
 }
 
 impl FinalLog {
+    pub(super) fn is_fully_read(&self) -> bool {
+        self.reached_end == [true; 2]
+    }
+
     /// Returns the batch with the given base offset.
     pub(super) fn batch_at(&self, base: i64) -> Option<&ObservedBatch> {
         let found = self.batches.binary_search_by_key(&base, |known| known.base);
@@ -96,6 +103,7 @@ pub struct HistoryIndex<'h> {
     corruptions: Vec<Corruption>,
     /// One bit for each exemption that an oracle has applied.
     applied: Cell<u64>,
+    pub(super) tallies: RefCell<BTreeMap<Subject, Tally>>,
     /// Whether O10 found a record that a producer sent after it had been fenced.
     pub(super) has_zombie_writes: Cell<bool>,
     pub(super) producer_expiration_us: u64,
@@ -132,6 +140,7 @@ impl<'h> HistoryIndex<'h> {
             deletions: Vec::new(),
             corruptions: Vec::new(),
             applied: Cell::new(0),
+            tallies: RefCell::default(),
             has_zombie_writes: Cell::new(false),
             producer_expiration_us: u64::MAX,
             id_expiration_us: u64::MAX,
@@ -150,13 +159,13 @@ impl<'h> HistoryIndex<'h> {
             index.add_event(entry.at_us, &entry.event);
             index.add_harness_event(entry);
         }
-        // The final read may have stopped at the damage, so it proves nothing.
-        if index.exempts(Exemption::DataDestroyed, index.destroyed_us < u64::MAX) {
+        let mut logs = core::mem::take(&mut index.logs);
+        if index.exempts(Exemption::DataDestroyed, index.has_destroyed_data()) {
             let count = history.entries.partition_point(|entry| entry.at_us < index.destroyed_us);
             index.intact = &history.entries[..count];
-            index.logs.clear();
+            // The final read may have stopped at the damage.
+            logs.retain(|&part, log| log.is_fully_read() && !index.may_be_destroyed(part));
         }
-        let mut logs = core::mem::take(&mut index.logs);
         logs.retain(|part, _| !index.stays_corrupt(*part));
         index.logs = logs;
         for (&part, log) in &mut index.logs {
@@ -174,6 +183,39 @@ impl<'h> HistoryIndex<'h> {
         applies
     }
 
+    /// Counts items that an oracle has judged.
+    pub(super) fn count_judged(&self, subject: Subject, count: usize) {
+        self.tallies.borrow_mut().entry(subject).or_default().judged += count as u64;
+    }
+
+    pub(super) const fn has_destroyed_data(&self) -> bool {
+        self.destroyed_us < u64::MAX
+    }
+
+    /// Recovery truncates only a corrupt log. Any partition can be affected if that is the log of a
+    /// coordinator, or if the history names none.
+    fn may_be_destroyed(&self, part: PartitionNumber) -> bool {
+        self.corrupt_logs(self.destroyed_us).next().is_none()
+            || self.corruptions.iter().any(|it| it.part.is_none_or(|corrupt| corrupt == part))
+    }
+
+    /// Returns the logs that had an unreadable batch at this time. `None` is that of another topic.
+    pub(super) fn corrupt_logs(&self, at_us: u64) -> impl Iterator<Item = Option<PartitionNumber>> {
+        let is_active = move |it: &&Corruption| (it.from_us..=it.until_us).contains(&at_us);
+        self.corruptions.iter().filter(is_active).map(|it| it.part)
+    }
+
+    /// Returns whether a record may be in the log as a committed record.
+    pub(super) fn may_be_committed(&self, app: u64) -> bool {
+        let Some(record) = self.apps.get(&app) else { return false };
+        let may_commit = |txn: &TxnInfo| {
+            let is_aborted = txn.ended == Some((false, OpOutcome::Ok));
+            txn.is_committed || (txn.commit_asked_us.is_some() && !is_aborted)
+        };
+        record.outcome != OpOutcome::Failed
+            && record.txn.and_then(|txn| self.txns.get(&txn)).is_none_or(may_commit)
+    }
+
     pub(super) fn has_applied(&self, exemption: Exemption) -> bool {
         self.applied.get() & 1 << exemption as u32 != 0
     }
@@ -185,8 +227,7 @@ impl<'h> HistoryIndex<'h> {
 
     /// Returns whether some log had an unreadable batch at this time.
     pub(super) fn is_corrupt_at(&self, at_us: u64) -> bool {
-        let is_active = |it: &Corruption| (it.from_us..it.until_us).contains(&at_us);
-        self.exempts(Exemption::CorruptLog, self.corruptions.iter().any(is_active))
+        self.exempts(Exemption::CorruptLog, self.corrupt_logs(at_us).next().is_some())
     }
 
     pub(super) fn was_corrupted(&self, part: PartitionNumber) -> bool {
@@ -203,7 +244,7 @@ impl<'h> HistoryIndex<'h> {
         match self.logs.get(&part) {
             Some(log) => log.start,
             // The final read does not get past a corrupt log.
-            None if self.is_corrupt_at(u64::MAX - 1) => i64::MAX,
+            None if self.has_destroyed_data() || self.is_corrupt_at(u64::MAX - 1) => i64::MAX,
             None => 0,
         }
     }
@@ -255,8 +296,8 @@ impl<'h> HistoryIndex<'h> {
     /// Returns whether recovery may have truncated a log. Without a checkpoint or a snapshot that
     /// proves otherwise, corruption in the last segment is indistinguishable from a torn write
     /// (`docs/manual/backup-and-recovery.md`).
-    pub(super) const fn may_be_truncated(&self, at_us: u64) -> bool {
-        !self.is_intact_at(at_us) && self.checkpoints_lost
+    pub(super) fn may_be_truncated(&self, part: PartitionNumber, at_us: u64) -> bool {
+        !self.is_intact_at(at_us) && self.checkpoints_lost && self.may_be_destroyed(part)
     }
 
     /// Returns whether the final logs are available.
@@ -311,7 +352,8 @@ impl<'h> HistoryIndex<'h> {
             }
             Event::BoundsFirst => self.bounds_first = true,
             &Event::Compacts { tombstones_expire } => {
-                (self.compacted, self.tombstones_expire) = (true, tombstones_expire);
+                self.compacted = true;
+                self.tombstones_expire |= tombstones_expire;
             }
             Event::Fetched(fetch) => {
                 self.add_fetched_records(fetch);
@@ -362,6 +404,8 @@ impl<'h> HistoryIndex<'h> {
     fn add_final_fetch(&mut self, at_us: u64, fetch: &ObservedFetch) {
         let log = self.logs.entry(fetch.part).or_default();
         log.read_us = log.read_us.max(at_us);
+        let next = fetch.batches.last().map_or(fetch.from, |batch| batch.last.saturating_add(1));
+        log.reached_end[usize::from(fetch.committed)] |= next >= fetch.high_watermark;
         if fetch.committed {
             log.visible.extend(deliver(fetch).iter().map(|seen| (seen.offset, seen.app)));
         } else {
@@ -406,4 +450,31 @@ fn spans(batches: &[ObservedBatch]) -> Vec<TxnSpan> {
         }
     }
     spans
+}
+
+/// The offset of the latest existing record for each partition and key.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LatestOffsets(pub(super) ChunkMap<(PartitionNumber, u64), i64>);
+
+impl LatestOffsets {
+    /// Adds an existing record.
+    pub(super) fn add(&mut self, part: PartitionNumber, offset: i64, app: u64) {
+        let newest = self.0.entry((part, key_of(app))).or_insert(offset);
+        *newest = (*newest).max(offset);
+    }
+
+    /// Builds the map from the batches of one partition.
+    pub(super) fn of(
+        index: &HistoryIndex<'_>,
+        part: PartitionNumber,
+        batches: &[ObservedBatch],
+    ) -> Self {
+        let mut newest = Self::default();
+        for (offset, app) in batches.iter().flat_map(ObservedBatch::records) {
+            if index.may_be_committed(app) {
+                newest.add(part, offset, app);
+            }
+        }
+        newest
+    }
 }

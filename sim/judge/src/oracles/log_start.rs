@@ -15,25 +15,35 @@ const ONLY_REQUESTED_DELETIONS: Invariant = Invariant::new(
 /// Record timestamps and the broker's clock are each rounded to a millisecond.
 const ROUNDING_US: u64 = 2_000;
 
-/// The shortest retention that a partition has had until some time.
-#[derive(Default)]
+/// A retention setting that a partition has had.
 struct Retention {
     ms: Option<u64>,
     min_offsets: Option<i64>,
+    until_us: u64,
 }
 
 impl Retention {
-    fn at(index: &HistoryIndex<'_>, partition: PartitionNumber, now_us: u64) -> Self {
-        let mut shortest = Self::default();
+    fn all(index: &HistoryIndex<'_>, partition: PartitionNumber, now_us: u64) -> Vec<Self> {
+        let mut all = Vec::<Self>::new();
         for entry in index.deletions.iter().filter(|entry| entry.at_us <= now_us) {
-            if let Event::Retention { part, ms, min_offsets } = entry.event
-                && part == partition
-            {
-                shortest.ms = shortest.ms.into_iter().chain(ms).min();
-                shortest.min_offsets = shortest.min_offsets.into_iter().chain(min_offsets).min();
+            match entry.event {
+                Event::Retention { part, ms: None, min_offsets: None } if part == partition => {
+                    all.iter_mut().for_each(|it| it.until_us = it.until_us.min(entry.at_us));
+                }
+                Event::Retention { part, ms, min_offsets } if part == partition => {
+                    all.push(Self { ms, min_offsets, until_us: now_us });
+                }
+                _ => {}
             }
         }
-        shortest
+        all
+    }
+
+    /// Returns whether it may have deleted a record that is `distance` offsets from the log's end.
+    fn covers(&self, sent_us: u64, distance: i64) -> bool {
+        let Some(age_us) = self.until_us.checked_sub(sent_us) else { return false };
+        self.ms.is_some_and(|ms| age_us.saturating_add(ROUNDING_US) / 1_000 >= ms)
+            || self.min_offsets.is_some_and(|kept| distance > kept)
     }
 }
 
@@ -96,7 +106,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
 
 fn check_start(index: &HistoryIndex<'_>, start: &ReportedStart<'_>, violations: &mut Violations) {
     let part = start.part;
-    let retention = Retention::at(index, part, start.by_us);
+    let retention = Retention::all(index, part, start.by_us);
     // Retention also counts the records above the high watermark.
     let end = index.logs.get(&part).map_or(i64::MAX, |log| log.end).max(start.end);
     for (&app, record) in index.apps.iter().filter(|(_, record)| record.part == part) {
@@ -108,9 +118,8 @@ fn check_start(index: &HistoryIndex<'_>, start: &ReportedStart<'_>, violations: 
         };
         let mut earlier = index.deletions.iter().filter(|entry| entry.at_us <= start.by_us);
         let is_deleted = earlier.any(|entry| entry.deletes(part, offset, record.sent_us));
-        let age_ms = start.by_us.saturating_sub(record.sent_us).saturating_add(ROUNDING_US) / 1_000;
-        let is_expired = retention.ms.is_some_and(|ms| age_ms >= ms)
-            || retention.min_offsets.is_some_and(|kept| end.saturating_sub(offset) > kept);
+        let is_expired =
+            retention.iter().any(|it| it.covers(record.sent_us, end.saturating_sub(offset)));
         if index.exempts(Exemption::Deleted, is_deleted)
             || index.exempts(Exemption::Retention, is_expired)
             || index.may_be_compacted(app, Some(offset), &index.latest_offsets)

@@ -3,7 +3,7 @@
 use verdict_collections::ChunkMap;
 
 use super::history_index::FinalLog;
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Report, Subject, Violations};
 use crate::history::{Event, Exemption, HistoryEntry, ObservedFetch, PartitionNumber};
 
 const LSO_NEVER_DECREASES: Invariant = Invariant::new(
@@ -46,7 +46,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
         // Responses that arrived before this request was sent are a lower bound.
         let known = before.partition_point(|&(at, _, _)| at <= fetch.asked_us);
         let (_, stable, watermark) = known.checked_sub(1).map_or((0, -1, -1), |i| before[i]);
-        let is_intact = !index.may_be_truncated(at_us);
+        let is_intact = !index.may_be_truncated(fetch.part, at_us);
         if is_intact && fetch.last_stable < stable {
             violations.add(LSO_NEVER_DECREASES, || {
                 Report::new(format!(
@@ -79,6 +79,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
         let (_, stable, watermark) = before.last().copied().unwrap_or((0, -1, -1));
         before.push((at_us, stable.max(fetch.last_stable), watermark.max(fetch.high_watermark)));
         if let Some(log) = index.logs.get(&fetch.part) {
+            index.count_judged(Subject::Fetches, usize::from(fetch.high_watermark >= log.start));
             check_against_log(index, log, at_us, fetch, violations);
         }
     }

@@ -37,6 +37,7 @@ mod shadow_recovery;
 mod share;
 mod spurious_errors;
 mod streams;
+mod tally;
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::oracles::*;
@@ -53,6 +54,7 @@ pub use self::conformance::oracle_of_check;
 pub use self::evidence::Incomplete;
 use self::explanation::{INVARIANT_LABEL, Invariant, OBSERVED_LABEL, Report};
 pub use self::history_index::HistoryIndex;
+pub use self::tally::{Subject, Tally};
 use crate::history::{Exemption, History};
 
 /// A violated guarantee.
@@ -162,6 +164,7 @@ fn run_oracles(
     let mut violations = Violations::default();
     index.exempts(Exemption::PowerLoss, without_losses.is_some());
     durability::check(&index, &mut violations);
+    compaction::check(&index, &mut violations);
     log_start::check(&index, &mut violations);
     duplicates::check(&index, &mut violations);
     order::check(&index, &mut violations);
@@ -193,6 +196,6 @@ fn run_oracles(
     Assessment {
         violations: violations.0.into_iter().map(to_violation).collect(),
         incomplete: evidence::missing(&index),
-        account: Account::of(&index),
+        account: Account::of(&index, history),
     }
 }

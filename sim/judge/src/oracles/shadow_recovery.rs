@@ -3,8 +3,9 @@
 
 use verdict_collections::ChunkMap;
 
-use super::compaction::{LatestOffsets, match_after_compaction};
+use super::compaction::match_after_compaction;
 use super::explanation::batch_text;
+use super::history_index::LatestOffsets;
 use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{Event, HistoryEntry, ObservedBatch, OpOutcome, PartitionNumber};
 
@@ -30,7 +31,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 }
             }
             Event::Recovered { part, log_start, batches } => {
-                let newest = LatestOffsets::of(*part, batches);
+                let newest = LatestOffsets::of(index, *part, batches);
                 let recovered: ChunkMap<i64, &ObservedBatch> =
                     batches.iter().map(|batch| (batch.base, batch)).collect();
                 let fetched = seen.entry(*part).or_default().range(log_start..);

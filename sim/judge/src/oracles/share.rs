@@ -2,7 +2,7 @@
 
 use verdict_collections::ChunkMap;
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Report, Subject, Violations};
 use crate::history::{ClientId, Event, Exemption, HistoryEntry, PartitionNumber, ShareEvent};
 
 const FINISHED_STAYS_FINISHED: Invariant =
@@ -31,17 +31,19 @@ struct Fate<'h> {
     /// The members that have asked to accept or reject it.
     finishing: Vec<ClientId>,
     finished: Option<&'h HistoryEntry>,
+    /// Whether lost fetches have excused it from a rule.
+    is_exempt: bool,
 }
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     let mut fates = ChunkMap::<(PartitionNumber, i64), Fate<'_>>::new();
-    let mut lost = ChunkMap::<PartitionNumber, usize>::new();
+    let mut lost = ChunkMap::<PartitionNumber, Vec<u64>>::new();
     let mut has_group = false;
     for entry in index.intact {
         let Event::Share(event) = &entry.event else { continue };
         has_group = true;
         match event {
-            ShareEvent::FetchLost { part } => *lost.entry(*part).or_default() += 1,
+            ShareEvent::FetchLost { part } => lost.entry(*part).or_default().push(entry.at_us),
             ShareEvent::Finishing { part, offsets } => {
                 for offset in offsets {
                     fates.entry((*part, *offset)).or_default().finishing.push(entry.client);
@@ -59,10 +61,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 for offset in held {
                     let fate = fates.entry((part, *offset)).or_default();
                     // An acknowledgement below the start offset succeeds although it has no effect.
-                    if fate.may_be_exhausted(index, lost.get(&part)) {
-                        continue;
-                    }
-                    if let Some(other) = fate.other_holder(entry.client, asked_us)
+                    if !fate.may_be_exhausted(index, lost.get(&part), 0)
+                        && let Some(other) = fate.other_holder(entry.client, asked_us)
                         && !may_be_deleted(index, (part, *offset), entry.at_us)
                     {
                         let summary = format!(
@@ -78,12 +78,25 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
         }
     }
     let is_stuck = index.history.entries.iter().any(|it| matches!(it.event, Event::Stuck { .. }));
-    for (part, log) in index.logs.iter().filter(|_| has_group && !is_stuck) {
+    if has_group && !is_stuck && !index.has_destroyed_data() {
+        check_nothing_skipped(index, &mut fates, &lost, violations);
+        let judged = fates.values().filter(|fate| !fate.is_exempt);
+        index.count_judged(Subject::ShareRecords, judged.map(|it| it.deliveries.len()).sum());
+    }
+}
+
+fn check_nothing_skipped(
+    index: &HistoryIndex<'_>,
+    fates: &mut ChunkMap<(PartitionNumber, i64), Fate<'_>>,
+    lost: &ChunkMap<PartitionNumber, Vec<u64>>,
+    violations: &mut Violations,
+) {
+    for (part, log) in &index.logs {
         let is_skipped = |&&(offset, app): &&(i64, u64)| {
             let fate = fates.entry((*part, offset)).or_default();
             // Compaction continues between the final read and the group's last fetch.
             fate.finishing.is_empty()
-                && !fate.may_be_exhausted(index, lost.get(part))
+                && !fate.may_be_exhausted(index, lost.get(part), available_us(index, app))
                 && !index.may_be_compacted(app, Some(offset), &index.latest_offsets)
         };
         if let Some((offset, _)) = log.visible.iter().find(is_skipped) {
@@ -93,6 +106,12 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             violations.add(NOTHING_IS_SKIPPED, || Report::new(summary).offset(*part, *offset));
         }
     }
+}
+
+/// Returns the earliest time at which a fetch can have acquired a record.
+fn available_us(index: &HistoryIndex<'_>, app: u64) -> u64 {
+    let Some(record) = index.apps.get(&app) else { return 0 };
+    record.txn.and_then(|txn| index.txns[&txn].commit_asked_us).unwrap_or(record.sent_us)
 }
 
 /// Returns whether the log may have started after an offset at the given time. The first fetch that
@@ -149,12 +168,23 @@ fn check_delivery(
 }
 
 impl<'h> Fate<'h> {
-    /// Returns whether the record may have reached its delivery limit, given the lost fetches.
-    fn may_be_exhausted(&self, index: &HistoryIndex<'_>, lost: Option<&usize>) -> bool {
+    /// Returns whether the record may have reached its delivery limit, given the times of the lost
+    /// fetches. The count of a delivery includes those before it.
+    fn may_be_exhausted(
+        &mut self,
+        index: &HistoryIndex<'_>,
+        lost: Option<&Vec<u64>>,
+        available_us: u64,
+    ) -> bool {
         let most = self.deliveries.iter().map(|it| it.count).max().unwrap_or(0);
-        let with_lost = usize::from(most.unsigned_abs()) + lost.copied().unwrap_or(0);
-        most >= DELIVERY_LIMIT
-            || index.exempts(Exemption::LostShareFetch, with_lost >= DELIVERY_LIMIT as usize)
+        if most >= DELIVERY_LIMIT {
+            return true;
+        }
+        let since_us = self.deliveries.iter().map(|it| it.asked_us).max().unwrap_or(available_us);
+        let unseen = lost.map_or(0, |all| all.len() - all.partition_point(|&us| us < since_us));
+        let is_exempt = usize::from(most.unsigned_abs()) + unseen >= DELIVERY_LIMIT as usize;
+        self.is_exempt |= is_exempt;
+        index.exempts(Exemption::LostShareFetch, is_exempt)
     }
 
     /// Returns a delivery to another member between the last delivery to `member` and its successful

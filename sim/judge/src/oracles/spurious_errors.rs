@@ -14,8 +14,9 @@
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::explanation::error_name;
+use super::history_index::RecordInfo;
 use super::{HistoryIndex, Invariant, Report, Violations};
-use crate::history::{ClientId, Event, Exemption, OpOutcome, PartitionNumber};
+use crate::history::{ClientId, Event, Exemption, OpOutcome, PartitionNumber, TxnRequestKind};
 
 const ID_MAPS_TO_ITS_PRODUCER: Invariant = Invariant::new(
     13,
@@ -34,19 +35,55 @@ const INVALID_PRODUCER_ID_MAPPING: i16 = 49;
 struct ProducerTracker {
     /// Unacknowledged records, by producer id, epoch and partition.
     unacknowledged: ChunkMap<(i64, i16, PartitionNumber), ChunkSet<u64>>,
-    /// The clients that use each transactional id.
-    users: ChunkMap<u32, ChunkSet<ClientId>>,
+    /// The clients that use each transactional id, with the producer ids that they received.
+    users: ChunkMap<u32, ChunkSet<(ClientId, i64)>>,
+    /// When each producer id requested its last successful commit.
+    changed_us: ChunkMap<i64, u64>,
     /// The transactional ids and producer ids whose epoch was moved close to exhaustion.
     near_exhaustion: ChunkSet<(u32, i64)>,
 }
 
 impl ProducerTracker {
+    fn observe(&mut self, index: &HistoryIndex<'_>, event: &Event) {
+        match *event {
+            Event::Sent { app, part, pid, epoch, .. } => {
+                self.unacknowledged.entry((pid, epoch, part)).or_default().insert(app);
+            }
+            Event::SendEnded { app, outcome: OpOutcome::Ok, .. } => {
+                if let Some(known) = index.apps.get(&app) {
+                    let key = (known.pid, known.epoch, known.part);
+                    self.unacknowledged.entry(key).or_default().remove(&app);
+                }
+            }
+            // The client is not notified of the change and may still be at epoch 0.
+            Event::EpochMoved { id, pid, .. } => {
+                self.near_exhaustion.insert((id, pid));
+            }
+            Event::Ended { txn, commit: true, outcome: OpOutcome::Ok } => {
+                let txn = &index.txns[&txn];
+                if let Some(first) = txn.apps.first() {
+                    let pid = index.apps[first].pid;
+                    self.changed_us.extend(txn.commit_asked_us.map(|us| (pid, us)));
+                }
+            }
+            _ => {}
+        }
+    }
+
     /// Returns whether a transactional id may no longer map to this producer.
-    fn may_be_remapped(&self, index: &HistoryIndex<'_>, id: u32, pid: i64, epoch: i16) -> bool {
+    fn may_be_remapped(
+        &self,
+        index: &HistoryIndex<'_>,
+        client: ClientId,
+        id: u32,
+        pid: i64,
+        epoch: i16,
+    ) -> bool {
         let is_exhausted = epoch >= i16::MAX - 2
-            || index.first_epoch > 0
+            || (1..=epoch).contains(&index.first_epoch)
             || self.near_exhaustion.contains(&(id, pid));
-        let is_shared = self.users.get(&id).is_some_and(|users| users.len() > 1);
+        let mut users = self.users.get(&id).into_iter().flatten();
+        let is_shared = users.any(|&(other, received)| other != client && received != pid);
         index.exempts(Exemption::EpochExhausted, is_exhausted)
             || index.exempts(Exemption::SharedTransactionalId, is_shared)
     }
@@ -62,38 +99,65 @@ fn may_reject_sequence(index: &HistoryIndex<'_>, app: u64, code: i16, now_us: u6
         .filter(|it| it.pid == record.pid && it.part == record.part)
         .max_by_key(|it| it.epoch);
     let idle_us = now_us.saturating_sub(previous.unwrap_or(record).sent_us);
-    let reuses_epoch = previous.is_some_and(|it| it.epoch == record.epoch && it.txn != record.txn);
+    let previous =
+        previous.filter(|it| code == 45 && it.epoch == record.epoch && it.txn != record.txn);
     index.exempts(Exemption::ProducerExpired, idle_us >= index.producer_expiration_us)
-        || index.exempts(Exemption::LateClassicRetry, code == 45 && reuses_epoch)
+        || index.exempts(
+            Exemption::LateClassicRetry,
+            previous.is_some_and(|it| may_have_late_retry(index, it, now_us)),
+        )
+}
+
+/// Returns whether a batch was still in flight to a record's partition when its transaction ended.
+fn may_have_late_retry(index: &HistoryIndex<'_>, record: &RecordInfo, now_us: u64) -> bool {
+    let mut unanswered = ChunkSet::new();
+    let mut has_ended = false;
+    for entry in index.intact.iter().take_while(|entry| entry.at_us <= now_us) {
+        match entry.event {
+            Event::EndAsked { txn, .. } if record.txn == Some(txn) => has_ended = true,
+            // A request that the network held is recorded when it arrives, with connection 0.
+            Event::TxnAsked {
+                request,
+                conn,
+                pid,
+                epoch,
+                ask: TxnRequestKind::Produce { part, .. },
+                ..
+            } if (pid, epoch, part) == (record.pid, record.epoch, Some(record.part))
+                && (!has_ended || conn == 0) =>
+            {
+                unanswered.insert(request);
+            }
+            Event::TxnAnswered { request, .. } | Event::TxnSettled { request, .. }
+                if !has_ended =>
+            {
+                unanswered.remove(&request);
+            }
+            _ => {}
+        }
+    }
+    // A harness that records no attempts may have retried any batch.
+    !unanswered.is_empty()
+        || !index.intact.iter().any(|it| matches!(it.event, Event::TxnAsked { .. }))
 }
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     let mut tracker = ProducerTracker::default();
     for entry in index.intact {
-        if let Event::Begun { id, .. } | Event::Initialized { id, .. } = &entry.event {
-            tracker.users.entry(*id).or_default().insert(entry.client);
+        if let Event::Initialized { id, pid, .. } = entry.event {
+            tracker.users.entry(id).or_default().insert((entry.client, pid));
         }
     }
     for entry in index.intact {
+        tracker.observe(index, &entry.event);
         match entry.event {
-            Event::Sent { app, part, pid, epoch, .. } => {
-                tracker.unacknowledged.entry((pid, epoch, part)).or_default().insert(app);
-            }
-            Event::SendEnded { app, outcome: OpOutcome::Ok, .. } => {
-                if let Some(known) = index.apps.get(&app) {
-                    let key = (known.pid, known.epoch, known.part);
-                    tracker.unacknowledged.entry(key).or_default().remove(&app);
-                }
-            }
-            // The client is not notified of the change and may still be at epoch 0.
-            Event::EpochMoved { id, pid, .. } => {
-                tracker.near_exhaustion.insert((id, pid));
-            }
             // Near epoch exhaustion, aborting a transaction changes the producer id.
             Event::Refused {
                 code: INVALID_PRODUCER_ID_MAPPING, id: Some(id), pid, epoch, ..
-            } if !index.id_may_have_expired(0, entry.at_us)
-                && !tracker.may_be_remapped(index, id, pid, epoch) =>
+            } if !index.id_may_have_expired(
+                tracker.changed_us.get(&pid).copied().unwrap_or(0),
+                entry.at_us,
+            ) && !tracker.may_be_remapped(index, entry.client, id, pid, epoch) =>
             {
                 violations.add(ID_MAPS_TO_ITS_PRODUCER, || {
                     Report::new(format!(

@@ -53,7 +53,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             _ => {}
         }
     }
-    if index.has_logs() {
+    if index.has_logs() && !index.has_destroyed_data() {
         check_final_logs(index, &decided, &ids, violations);
     }
 }

@@ -4,7 +4,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::explanation::batch_text;
 use super::history_index::{FinalLog, RecordInfo, TxnSpan};
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Report, Subject, Violations};
 use crate::history::{
     BatchKind, Event, ObservedBatch, ObservedFetch, OpOutcome, TxnNumber, deliver,
 };
@@ -102,7 +102,7 @@ fn may_have_lost_marker(index: &HistoryIndex<'_>, record: &RecordInfo, at_us: u6
         other.pid == record.pid
             && requested_us.is_some_and(|us| (record.sent_us..=at_us).contains(&us))
     };
-    index.may_be_truncated(at_us)
+    index.may_be_truncated(record.part, at_us)
         && index.is_intact_at(record.sent_us)
         && index.was_corrupted(record.part)
         && index.apps.values().any(is_later_commit)
@@ -238,6 +238,9 @@ fn check_atomicity(facts: &HistoryIndex<'_>, violations: &mut Violations) {
     let visible: ChunkSet<u64> =
         facts.logs.values().flat_map(|log| log.visible.iter().map(|&(_, app)| app)).collect();
     for (txn, known) in &facts.txns {
+        let is_read = known.apps.iter().all(|app| facts.logs.contains_key(&facts.apps[app].part));
+        let has_ended = matches!(known.ended, Some((_, OpOutcome::Ok)));
+        facts.count_judged(Subject::Transactions, usize::from(is_read && has_ended));
         let present = known.apps.iter().find(|app| visible.contains(app));
         let missing = known.apps.iter().find(|app| {
             !visible.contains(app)

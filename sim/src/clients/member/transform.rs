@@ -9,6 +9,7 @@ use crate::choices::{Choices, Label};
 use crate::client_requests::ProducerIdAndEpoch;
 use crate::client_requests::add_offsets;
 use crate::client_requests::add_partition;
+use crate::client_requests::add_txn_offsets;
 use crate::client_requests::base_offset;
 use crate::client_requests::end_txn;
 use crate::client_requests::fetched_offset;
@@ -67,7 +68,15 @@ pub(super) struct TransformTxn {
     apps: Vec<(u64, u64)>,
     /// The offset to commit, from which reading continues.
     next: i64,
+    /// The positions in other partitions at the time of the fetch, which are committed too.
+    others: Vec<(PartitionNumber, i64)>,
     step: TxnStep,
+}
+
+impl TransformTxn {
+    fn offsets(&self) -> impl Iterator<Item = (PartitionNumber, i64)> {
+        [(self.part, self.next)].into_iter().chain(self.others.iter().copied())
+    }
 }
 
 impl Member {
@@ -159,14 +168,16 @@ impl Member {
                 let txn = Some(transform.txn);
                 let group = self.plan.group;
                 let owner = self.sends_group_metadata.then_some(transform.owner);
-                let event = Event::OffsetAsked { group, part, offset, txn, owner };
-                env.note(self.client, event);
+                for (part, offset) in transform.offsets() {
+                    env.note(self.client, Event::OffsetAsked { group, part, offset, txn, owner });
+                }
                 let of = &transform.membership;
-                let request = if self.sends_group_metadata {
+                let mut request = if self.sends_group_metadata {
                     ask::txn_offset_commit(id, identity, of, part, offset)
                 } else {
                     crate::client_requests::txn_offset_commit(id, identity, &of.group, part, offset)
                 };
+                add_txn_offsets(&mut request, &transform.others);
                 (if v2 { 5 } else { 3 }, request)
             }
             TxnStep::End(commit) => {
@@ -324,7 +335,12 @@ impl Member {
         let txn = env.next_txn();
         env.note(self.client, Event::Begun { txn, id: self.plan.id.1 });
         let v2 = self.plan.kind == ProducerKind::V2;
+        let commits_all = env.draws_batch(self.client);
+        let others = self.positions.iter().map(|(other, position)| (*other, *position));
+        let others = others
+            .filter(|(other, _)| commits_all && *other != part && self.parts.contains_key(other));
         self.transform_txn = Some(TransformTxn {
+            others: others.collect(),
             txn,
             part,
             output: first
@@ -463,9 +479,9 @@ impl Member {
             }
             TxnStep::Offsets => {
                 let group = self.plan.group;
-                let part = transform.part;
-                let offset = transform.next;
-                env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
+                for (part, offset) in transform.offsets() {
+                    env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
+                }
             }
             TxnStep::End(commit) => {
                 env.note(self.client, Event::Ended { txn: transform.txn, commit, outcome });

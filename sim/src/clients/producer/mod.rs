@@ -19,10 +19,10 @@ use verdict_core::wire::Response;
 pub(crate) use self::manual::ProducerView;
 use super::code_of;
 use super::connections::ClientCall;
-use super::connections::ClientSession;
+use super::connections::{ClientSession, ClientTimeouts};
 use super::error_codes::{
     DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, NONE, OUT_OF_ORDER_SEQUENCE_NUMBER, ProducerApi,
-    is_outcome_unknown, last_response, react,
+    UNKNOWN_TOPIC_OR_PARTITION, is_outcome_unknown, last_response, react,
 };
 use super::producer_ops::ClientOp;
 use crate::choices::{Choices, Label};
@@ -54,7 +54,7 @@ enum ProducerCall {
     /// FindCoordinator for a group.
     FindGroup(u16),
     Init,
-    Add(PartitionNumber),
+    Add(Vec<PartitionNumber>),
     Produce {
         part: PartitionNumber,
         apps: Vec<u64>,
@@ -62,8 +62,7 @@ enum ProducerCall {
     AddOffsets(u16),
     Offsets {
         group: u16,
-        part: PartitionNumber,
-        offset: i64,
+        offsets: Vec<(PartitionNumber, i64)>,
     },
     End {
         txn: TxnNumber,
@@ -152,7 +151,7 @@ pub struct Producer {
     produce_timeout_ms: i32,
     /// Whether it uses a transaction version that the cluster does not support, so that it is
     /// always rejected.
-    unsupported_version: bool,
+    pub(crate) unsupported_version: bool,
     /// A partition that only this client writes to.
     own_partition: Option<PartitionNumber>,
     /// Whether its second producer ID starts near the maximum sequence number, in logs that accept
@@ -190,6 +189,8 @@ const WIND_DOWN_SLEEP_US: u64 = 20_000_000;
 impl Producer {
     /// The maximum number of restarts of a producer.
     const MAX_RESTARTS: u32 = 6;
+    /// The default `transaction.timeout.ms` of the Java client and librdkafka.
+    pub(crate) const DEFAULT_TIMEOUT_MS: i32 = 60_000;
 
     /// Creates a producer that runs the given operations.
     #[must_use]
@@ -309,6 +310,14 @@ impl Producer {
         self
     }
 
+    /// Uses the default timeouts of the Java client.
+    pub(crate) const fn use_defaults(&mut self) {
+        self.session.use_defaults();
+        self.delivery_us = ClientTimeouts::JAVA.delivery_us;
+        self.produce_timeout_ms = (ClientTimeouts::JAVA.request_us / 1_000) as i32;
+        self.timeout_ms = Self::DEFAULT_TIMEOUT_MS;
+    }
+
     pub(crate) const fn kind(&self) -> ProducerKind {
         self.kind
     }
@@ -389,6 +398,19 @@ impl Producer {
         let Some((index, mut call)) = self.session.take(conn, corr) else { return };
         let code = code_of(&response);
         self.last_code = code;
+        if let Response::AddPartitionsToTxn(data) = &response
+            && code != NONE
+        {
+            let mut results =
+                data.results_by_topic_v3_and_below.iter().flat_map(|it| &it.results_by_partition);
+            if results.any(|it| it.partition_error_code == NONE) {
+                env.judge(
+                    self.client,
+                    "model of requests",
+                    Err("AddPartitionsToTxn succeeded for only some partitions".to_owned()),
+                );
+            }
+        }
         if let (&ProducerCall::Contradict { txn }, NONE) = (&call.kind, code) {
             let commit = true;
             let outcome = OpOutcome::Ok;
@@ -401,6 +423,9 @@ impl Producer {
             return self.step(env);
         }
         call.maybe_applied |= is_outcome_unknown(env, code);
+        // The offsets of the partitions that exist have been accepted.
+        call.maybe_applied |= code == UNKNOWN_TOPIC_OR_PARTITION
+            && matches!(&call.kind, ProducerCall::Offsets { offsets, .. } if offsets.len() > 1);
         let mut reaction = react(call.kind.api(), code);
         if code == OUT_OF_ORDER_SEQUENCE_NUMBER && index > 0 {
             reaction = ErrorReaction::Retry;
@@ -509,8 +534,10 @@ impl Producer {
             &ProducerCall::Plain { app } => {
                 env.note(self.client, Event::SendEnded { app, outcome, offset: None });
             }
-            &ProducerCall::Offsets { group, part, offset } => {
-                env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
+            &ProducerCall::Offsets { group, ref offsets } => {
+                for &(part, offset) in offsets {
+                    env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
+                }
             }
             &ProducerCall::End { txn, commit } => {
                 // The instance that saved the transaction may have ended it.

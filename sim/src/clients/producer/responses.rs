@@ -28,9 +28,9 @@ impl Producer {
                 self.groups_found.insert(group);
             }
             ProducerCall::Init => self.initialized(env, response),
-            ProducerCall::Add(part) => {
+            ProducerCall::Add(parts) => {
                 if let Some(open) = &mut self.open {
-                    open.parts.insert(part);
+                    open.parts.extend(parts);
                 }
             }
             ProducerCall::AddOffsets(group) => {

@@ -257,8 +257,16 @@ impl Producer {
         if let (Some(open), Some(id)) = (&mut self.open, id) {
             open.touched = true;
             if self.kind == ProducerKind::Classic && !open.parts.contains(&part) {
-                let request = ask::add_partition(id, ProducerIdAndEpoch::new(pid, epoch), part);
-                self.session.call(env, ProducerCall::Add(part), 3, request);
+                let mut parts = vec![part];
+                // A real producer adds the partitions of all records that it has queued.
+                for op in self.ops.iter().filter(|_| env.batches_requests) {
+                    let &ClientOp::Send { part, .. } = op else { break };
+                    if !parts.contains(&part) {
+                        parts.push(part);
+                    }
+                }
+                let request = ask::add_partitions(id, ProducerIdAndEpoch::new(pid, epoch), &parts);
+                self.session.call(env, ProducerCall::Add(parts), 3, request);
                 return OpProgress::Wait;
             }
         }
@@ -314,7 +322,7 @@ impl Producer {
         open.touched = true;
         if !open.parts.contains(&part) {
             let request = ask::add_partition(id, ProducerIdAndEpoch::new(pid, epoch), part);
-            self.session.call(env, ProducerCall::Add(part), 3, request);
+            self.session.call(env, ProducerCall::Add(vec![part]), 3, request);
             return OpProgress::Wait;
         }
         open.failed = true;
@@ -476,10 +484,17 @@ impl Producer {
         let chosen = self.script.values.get(&self.ops.len());
         let offset = chosen.map_or_else(|| env.next_offset(), |offset| (*offset).into());
         let txn = Some(open.txn);
-        env.note(self.client, Event::OffsetAsked { group, part, offset, txn, owner: None });
-        let request = ask::txn_offset_commit(id, identity, &name, part, offset);
+        let mut offsets = vec![(part, offset)];
+        if env.draws_batch(self.client) {
+            offsets.extend((0..part).map(|other| (other, env.next_offset())));
+        }
+        for &(part, offset) in &offsets {
+            env.note(self.client, Event::OffsetAsked { group, part, offset, txn, owner: None });
+        }
+        let mut request = ask::txn_offset_commit(id, identity, &name, part, offset);
+        ask::add_txn_offsets(&mut request, &offsets[1..]);
         let version = if self.kind == ProducerKind::V2 { 5 } else { 3 };
-        let call = ProducerCall::Offsets { group, part, offset };
+        let call = ProducerCall::Offsets { group, offsets };
         match self.script.give_up_us {
             Some(us) => self.session.call_within(env, call, version, request, us),
             None => self.session.call(env, call, version, request),

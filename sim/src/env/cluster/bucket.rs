@@ -31,6 +31,10 @@ pub(crate) const TIMEOUT_US: u64 = 1_000_000;
 /// The maximum delay after which such an operation can still take effect, in microseconds.
 const MAX_LATE_APPLY_US: u64 = 40_000_000;
 
+/// The longest time between two pieces of a response. A slow download makes steady progress, so it
+/// must not reach the broker's idle timeout.
+const PIECE_US_MAX: u64 = 400_000;
+
 /// The usual latency in each direction, in microseconds.
 const LATENCY_US_MIN: u64 = 200;
 const LATENCY_US_MAX: u64 = 5_000;
@@ -257,9 +261,9 @@ impl SimBucket {
         drawn_us + self.extra_latency_us * factor
     }
 
-    /// Schedules the first half of the data of a read. Returns the other half, and the time that
+    /// Schedules all but the last piece of the data of a read. Returns that piece, and the time that
     /// the whole transfer takes.
-    fn send_first_half(
+    fn send_first_pieces(
         &mut self,
         scheduler: &mut Scheduler<'_>,
         receiver: BrokerIncarnation,
@@ -277,9 +281,13 @@ impl SimBucket {
         let version = ObjectVersion::new(object.len() as u64, object);
         let link = (broker, Direction::FromBucket);
         let transfer_us = self.transfer_us(now_us, link, data.len() as u64);
-        let bytes = data.split_to(data.len() / 2);
-        let event = ScheduledEvent::BucketData { broker, incarnation, request, version, bytes };
-        scheduler.queue.push(now_us + latency_us + transfer_us / 2, event);
+        let pieces = transfer_us.div_ceil(PIECE_US_MAX).max(2);
+        let piece_bytes = data.len() / pieces as usize;
+        for piece in 1..pieces {
+            let bytes = data.split_to(piece_bytes);
+            let event = ScheduledEvent::BucketData { broker, incarnation, request, version, bytes };
+            scheduler.queue.push(now_us + latency_us + transfer_us * piece / pieces, event);
+        }
         (data, transfer_us)
     }
 
@@ -357,7 +365,7 @@ impl SimBucket {
         {
             let transfer_us;
             (*data, transfer_us) =
-                self.send_first_half(scheduler, sender, ticket, key, data.clone(), delay_us);
+                self.send_first_pieces(scheduler, sender, ticket, key, data.clone(), delay_us);
             delay_us += transfer_us;
         }
         let arrives_us = has_response.then_some(scheduler.now_us + delay_us);

@@ -125,7 +125,7 @@ impl SimCluster {
         self.leases.requests.insert((key.conn, key.corr), request);
     }
 
-    fn needs_no_lease(&self, request: LedRequest) -> bool {
+    fn needs_no_leadership(&self, request: LedRequest) -> bool {
         // A broker may not know yet that the side topic has been deleted or recreated.
         request.is_heartbeat || [SIDE_TOPIC, ""].contains(&self.topic_of(request.partition))
     }
@@ -167,7 +167,8 @@ impl Env {
             return;
         }
         let violation = cluster.lease_violation(request);
-        let is_exempt = cluster.needs_no_lease(request);
+        let has_lease = cluster.lease_violation(LedRequest { leader: None, ..request }).is_none();
+        let is_exempt = (has_lease || request.is_heartbeat) && cluster.needs_no_leadership(request);
         self.note_checked(25);
         if let Some(reason) = violation
             && !self.exempts(Exemption::UncheckedLease, is_exempt)
@@ -207,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_heartbeat_needs_no_lease_for_a_permanent_topic() {
+    fn only_a_heartbeat_needs_no_leadership_for_a_permanent_topic() {
         let cluster = SimCluster::new(2, Vec::new(), 1, (1, 1), 0);
         let partition = cluster.partition_named(TOPIC, 0).unwrap();
         for is_heartbeat in [false, true] {
@@ -218,7 +219,7 @@ mod tests {
                 leader: None,
                 arrived_us: 0,
             };
-            assert_eq!(cluster.needs_no_lease(request), is_heartbeat);
+            assert_eq!(cluster.needs_no_leadership(request), is_heartbeat);
         }
     }
 

@@ -169,7 +169,7 @@ impl SimCluster {
     }
 
     /// Returns the broker that a client uses for requests that any broker can handle.
-    fn any_broker(&self, client: ClientId) -> usize {
+    pub(crate) fn any_broker(&self, client: ClientId) -> usize {
         let usual = usize::from(client) % self.size;
         if self.failed_broker == Some(usual) { (usual + 1) % self.size } else { usual }
     }

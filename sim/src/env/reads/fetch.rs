@@ -195,19 +195,30 @@ fn check_empty_batches(served: &Served<'_>, isolation_level: i8) -> ReadResult {
     ))
 }
 
-/// Checks that a tombstone does not begin to expire while a value that it deletes is still there.
+/// Checks that a tombstone does not begin to expire while a value that it deletes is still there,
+/// nor before an earlier tombstone does.
 fn check_delete_horizons(served: &Served<'_>) -> ReadResult {
     if headers(served.records).all(|it| it.is_control() || it.delete_horizon_ms().is_none()) {
         return Ok(());
     }
     let mut keys_with_values = ChunkSet::new();
+    let mut passed_over = None;
     let batches = batch::batches(batch::join(served.records)).flatten();
     for batch in batches.filter(|it| !it.header().is_control()) {
         let expires = batch.header().delete_horizon_ms().is_some();
+        if let Some(offset) = passed_over.filter(|_| expires) {
+            return Err(format!(
+                "compaction has passed the tombstone in the batch at offset {offset} of partition {}, \
+                 but has set no delete horizon",
+                served.data.partition_index
+            ));
+        }
         for record in batch::records(&batch).flatten() {
             if record.value.is_some() {
                 keys_with_values.insert(record.key);
-            } else if expires && keys_with_values.contains(&record.key) {
+            } else if !expires {
+                passed_over = Some(batch.header().base_offset);
+            } else if keys_with_values.contains(&record.key) {
                 return Err(format!(
                     "the tombstone in the batch at offset {} of partition {} has a delete horizon, \
                      but an earlier value of its key remains",

@@ -2,6 +2,7 @@
 
 use verdict_core::config::Durability;
 use verdict_core::marks::Mark;
+use verdict_core::wire::Response;
 use verdict_page::StepKind;
 
 use super::Broker;
@@ -109,6 +110,24 @@ impl Broker {
         if choices.chance(Label::CrashAtMark, *rate) {
             *rate -= *rate / 4;
             self.inputs_until_crash = Some(choices.between(Label::CrashInputs, 1, 3));
+        }
+    }
+
+    /// May schedule a crash after a response that leaves work to do: dead letters, new logs, or what a
+    /// new setting calls for.
+    pub(super) fn maybe_crash_with_pending_work(&mut self, env: &mut Env, response: &Response) {
+        let leaves_work = matches!(
+            response,
+            Response::ShareAcknowledge(_)
+                | Response::CreatePartitions(_)
+                | Response::IncrementalAlterConfigs(_)
+        );
+        if !leaves_work || env.profile.suspends_outages || self.inputs_until_crash.is_some() {
+            return;
+        }
+        let choices = &mut env.choices.of(2);
+        if choices.chance(Label::CrashAtMark, env.profile.pacing.transaction_crashes / 8) {
+            self.inputs_until_crash = Some(choices.between(Label::CrashInputs, 1, 6));
         }
     }
 

@@ -7,7 +7,7 @@ use super::{Broker, ShutdownState};
 use crate::choices::{Choices, Fault, Label};
 use crate::clients::TOPIC;
 use crate::env::Env;
-use crate::env::settings::{has_lasting_damage, has_lost_checkpoints};
+use crate::env::settings::{has_lasting_damage, has_lost_checkpoints, only_corrupt_partition};
 
 use crate::env::scripted_faults::{DiskDamage, FaultAction};
 use crate::history::Event;
@@ -17,6 +17,23 @@ use crate::world::shadow_damage;
 
 /// The maximum number of shadow damage checks per broker.
 const SHADOW_DAMAGES_MAX: u32 = 3;
+
+/// Checks that a corrupt partition has not kept a shadow node from serving the others. `events` has
+/// the result for each partition, which O12 cannot tell apart.
+pub(super) fn check_intact_partitions(env: &mut Env, events: &[Event]) {
+    let Some(corrupt) = only_corrupt_partition(&env.history) else { return };
+    for (part, event) in (0..).zip(events) {
+        if let Event::Unrecovered { reason } = event
+            && part != corrupt
+        {
+            env.judge(
+                0,
+                "damage",
+                Err(format!("only partition {corrupt} is corrupt, but {reason}")),
+            );
+        }
+    }
+}
 
 impl Broker {
     /// Applies scripted and random changes to the disk after the node has stopped.

@@ -2,6 +2,7 @@
 
 mod clock;
 mod cluster_io;
+mod combined_requests;
 mod crashes;
 mod disk_damage;
 mod encoding;
@@ -36,6 +37,7 @@ use crate::disk::{SimDisk, op_name, op_path};
 use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::cluster::racks::rack_name;
+use crate::env::configs::ObservedNode;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::scripted_faults::{FaultAction, FiredFault};
 use crate::env::settings::may_have_lost_marker;
@@ -377,7 +379,7 @@ impl Broker {
         // Without verification the protocol allows one, which the oracles report.
         if !self.ready
             || self.is_clustered()
-            || !self.config.transaction_partition_verification_enable
+            || !node.view().config().transaction_partition_verification_enable
         {
             return;
         }
@@ -403,6 +405,8 @@ impl Broker {
     pub(super) fn crash(&mut self, env: &mut Env, restart_after_us: u64) {
         self.track_turns(env);
         self.assert_no_hanging_transaction(env);
+        self.observe_settings(env);
+        env.end_settings(self.process());
         if self.node.take().is_none() {
             return;
         }
@@ -561,10 +565,26 @@ impl Broker {
         self.after_input(env, stops);
     }
 
+    fn observe_settings(&self, env: &mut Env) {
+        if let Some(view) = self.node.as_ref().map(Node::view) {
+            let process = self.process();
+            env.observe_settings(ObservedNode {
+                process,
+                view,
+                initial: &self.config,
+                is_ready: self.ready,
+            });
+        }
+    }
+
     /// Schedules what follows an input that the node has survived.
     fn after_input(&mut self, env: &mut Env, stops: bool) {
-        if self.inputs.is_multiple_of(16) {
-            self.node.iter().for_each(|node| node.view().check_invariants());
+        self.observe_settings(env);
+        if self.inputs.is_multiple_of(16)
+            && let Some(node) = &self.node
+        {
+            node.view().check_invariants();
+            env.check_partition_settings(self.process(), node.view());
         }
         self.track_turns(env);
         self.due = self.node.as_ref().and_then(Node::next_timeout);
@@ -607,6 +627,9 @@ impl Broker {
         let is_expected = has_failed && !self.is_clustered() && self.may_fail_to_recover(env);
         if env.exempts(Exemption::DataDestroyed, is_expected) {
             return;
+        }
+        if has_failed {
+            disk_damage::check_intact_partitions(env, &events);
         }
         for event in events {
             env.history.push(env.now_us, 0, event);

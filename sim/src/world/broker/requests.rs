@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use verdict_core::io::{ConnId, Input, RequestId};
+use verdict_core::types::TopicPartition;
 use verdict_core::wire::{Request, Response};
 
+use super::combined_requests::{Layout, may_combine, single_batch};
 use super::{Broker, encoding};
 use crate::client_requests::{RequestKey, TOPIC, is_safe_when_late};
 use crate::env::Env;
@@ -24,6 +26,9 @@ pub(super) struct ActiveRequest {
     api_key: i16,
     version: i16,
     read: Option<PendingRead>,
+    /// The later requests that the node received as a part of this one.
+    combined: Vec<Self>,
+    layout: Option<Layout>,
 }
 
 /// Records a DeleteRecords request when the node receives it, which is when it takes its offset.
@@ -66,12 +71,101 @@ impl Broker {
         });
         env.records_deleted |= matches!(&*request, Request::DeleteRecords(_));
         let connection = self.conns.entry(conn).or_default();
-        if connection.in_flight.is_some() {
+        // Like a producer's linger time, this lets the first batches of a transaction share a request.
+        let lingers = env.batches_requests
+            && single_batch(&request).is_some()
+            && env.network.has_requests_in_flight(conn, env.now_us);
+        let has_lingered =
+            env.batches_requests && connection.in_flight.is_none() && !connection.queued.is_empty();
+        if connection.in_flight.is_some() || lingers || has_lingered {
             connection.queued.push_back((corr, version, request));
             self.queued_requests += 1;
+            if has_lingered && !lingers {
+                self.next_requests(env);
+            }
         } else {
             self.dispatch_request(env, conn, corr, version, request);
         }
+    }
+
+    /// Records in the models that the node is about to receive a request.
+    fn begin_request(
+        &mut self,
+        env: &mut Env,
+        key: RequestKey,
+        version: i16,
+        request: &Request,
+    ) -> ActiveRequest {
+        let RequestKey { conn, corr } = key;
+        env.note_begun(self.process(), key, request);
+        note_deletion(env, request);
+        self.has_new_decision |= matches!(request, Request::EndTxn(_));
+        // The fetches of a follower are not those of a consumer.
+        let mut read = match env.peer(conn) {
+            None => env.reads.on_request(request, env.now_us),
+            Some(_) => None,
+        };
+        if let Some(read) = &mut read {
+            let may_follow =
+                env.cluster.as_ref().is_some_and(|it| it.may_follow(self.index, request));
+            read.may_lag = env.exempts(Exemption::FollowerLag, may_follow && !self.leads(request));
+        }
+        let api = api_name(request);
+        ActiveRequest {
+            conn,
+            corr,
+            api,
+            api_key: request.key(),
+            version,
+            read,
+            combined: Vec::new(),
+            layout: None,
+        }
+    }
+
+    /// Returns whether the node has opened all partitions of a Fetch as their leader.
+    fn leads(&self, request: &Request) -> bool {
+        let (Some(node), Request::Fetch(fetch)) = (&self.node, request) else { return false };
+        fetch.topics.iter().flat_map(|topic| &topic.partitions).all(|wanted| {
+            let wanted = TopicPartition::new(TOPIC, wanted.partition);
+            node.view().leader_of(&wanted) == Some(self.config.node_id)
+                && node.view().partitions().any(|it| *it.topic() == wanted)
+        })
+    }
+
+    /// Adds the queued batches of a connection to a request, or invalid elements.
+    fn combine(&mut self, env: &mut Env, active: &mut ActiveRequest, request: &mut Request) {
+        let conn = active.conn;
+        let Some(client) = env.network.client_of(conn) else { return };
+        let mut later: Vec<Request> = Vec::new();
+        while let Some((corr, version, next)) =
+            self.conns.entry(conn).or_default().queued.pop_front_if(|(_, version, next)| {
+                *version == active.version
+                    && later.iter().chain([&*request]).all(|it| may_combine(it, next))
+            })
+        {
+            self.queued_requests -= 1;
+            active.combined.push(self.begin_request(
+                env,
+                RequestKey { conn, corr },
+                version,
+                &next,
+            ));
+            later.push(*next);
+        }
+        let is_single_batch = single_batch(request).is_some();
+        active.layout = match request {
+            Request::Produce(produce) if is_single_batch => Some(Layout::of_produce(
+                produce,
+                active.version,
+                later,
+                &mut env.choices.of(client),
+            )),
+            Request::TxnOffsetCommit(commit) if env.draws_batch(client) => {
+                Some(Layout::of_offsets(commit, &mut env.choices.of(client)))
+            }
+            _ => None,
+        };
     }
 
     fn dispatch_request(
@@ -84,30 +178,20 @@ impl Broker {
     ) {
         let id = RequestId(self.next_request);
         self.next_request += 1;
-        let api = api_name(&request);
-        env.note_begun(self.process(), RequestKey { conn, corr }, &request);
-        note_deletion(env, &request);
-        self.has_new_decision |= matches!(*request, Request::EndTxn(_));
-        // The fetches of a follower are not those of a consumer.
-        let mut read = match env.peer(conn) {
-            None => env.reads.on_request(&request, env.now_us),
-            Some(_) => None,
-        };
-        if let Some(read) = &mut read {
-            let may_follow =
-                env.cluster.as_ref().is_some_and(|it| it.may_follow(self.index, &request));
-            read.may_lag = env.exempts(Exemption::FollowerLag, may_follow);
+        let mut active = self.begin_request(env, RequestKey { conn, corr }, version, &request);
+        let api = active.api;
+        if env.batches_requests {
+            self.combine(env, &mut active, &mut request);
         }
         if env.encodes_messages
             && let Some(node) = &self.node
         {
-            if read.is_some() {
+            if active.read.is_some() {
                 version = encoding::use_topic_id(&mut request, version, node.view());
             }
             *request = encoding::transmit_request(&request, version);
         }
-        self.requests
-            .insert(id, ActiveRequest { conn, corr, api, api_key: request.key(), version, read });
+        self.requests.insert(id, ActiveRequest { version, ..active });
         self.conns.entry(conn).or_default().in_flight = Some(id);
         self.trace_line(env, || {
             let details = crate::timeline::display::request_text(&request);
@@ -176,8 +260,8 @@ impl Broker {
         if let Err(what) = file_regions::read_regions(&mut response, &self.disk) {
             env.history.push(env.now_us, 0, Event::Misnamed { what });
         }
-        let Some(request) = self.finish(id) else { return };
-        let ActiveRequest { conn, corr, api, .. } = request;
+        let Some(mut request) = self.finish(id) else { return };
+        let ActiveRequest { conn, api, .. } = request;
         if env.encodes_messages && response.files().is_empty() {
             response = encoding::transmit_response(&response, request.api_key, request.version);
         }
@@ -185,6 +269,25 @@ impl Broker {
             let details = crate::timeline::display::response_text(&response);
             format!("> {api} code {code} to connection {}{details}", conn.0)
         });
+        if matches!(response, Response::EndTxn(_)) && code == 0 {
+            self.maybe_crash_after_decision(env);
+        }
+        self.maybe_crash_with_pending_work(env, &response);
+        let Some(layout) = &request.layout else {
+            return self.send_response(env, &request, response);
+        };
+        match layout.split(response) {
+            Ok(responses) => {
+                let later = core::mem::take(&mut request.combined);
+                for (request, response) in [request].iter().chain(&later).zip(responses) {
+                    self.send_response(env, request, response);
+                }
+            }
+            Err(what) => env.judge(0, "model of requests", Err(format!("{api}: {what}"))),
+        }
+    }
+
+    fn send_response(&self, env: &mut Env, request: &ActiveRequest, response: Response) {
         if let Some(read) = &request.read {
             env.note_checked(29);
             let context = ResponseContext { now_us: env.now_us, is_timeout: self.handles_tick };
@@ -192,9 +295,6 @@ impl Broker {
                 env.note(0, Event::Misanswered { what: format!("read: {what}") });
             }
         }
-        if matches!(response, Response::EndTxn(_)) && code == 0 {
-            self.maybe_crash_after_decision(env);
-        }
-        env.respond(conn, corr, api, response);
+        env.respond(request.conn, request.corr, request.api, response);
     }
 }

@@ -583,6 +583,8 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
     // Adding partitions to a topic triggers a new assignment.
     increase_partitions(harness, &mut topics[0], 4)?;
     stabilize_with_regex(harness, &mut clients, &topics, &[0, 1, 2])?;
+    let delete = super::offsets::offset_delete_request(&clients[0].group, &topics[2].0, 0);
+    harness.expect_code(0, delete, crate::clients::error_codes::GROUP_SUBSCRIBED_TO_TOPIC)?;
     // The member switches from a regex to topic names.
     (clients[0].pattern, clients[0].topics) = (None, vec![1]);
     let named = k::ConsumerGroupHeartbeatRequestData {

@@ -63,7 +63,7 @@ const BROKER_CHECKS: [(&str, BrokerCheck); 22] = [
     ("Fetch and ListOffsets", logs::fetch_and_list_offsets),
     ("DeleteRecords and retention", logs::deletion_and_retention),
     ("group protocol migration", group_migration::upgrade_and_downgrade),
-    ("dynamic topic and group configuration", dynamic_config::topic_and_group_config),
+    ("dynamic group configuration", dynamic_config::group_config),
     ("consumer group offset commits", offsets::consumer_group_offsets),
     ("producer sequences in a recreated topic", logs::recreated_topic),
     ("consumer group membership churn", consumer_churn::random_changes),
@@ -109,6 +109,13 @@ const COMPONENT_CHECKS: [(&str, ComponentCheck, usize); 8] = [
     ("state survives", state_survives::random_sequence, 4),
     ("model of one feature", state_survives::feature_model, 3),
 ];
+
+/// Returns the number and the name of every check.
+#[doc(hidden)]
+pub fn all_checks() -> impl Iterator<Item = (u32, &'static str)> {
+    let components = (FIRST_COMPONENT_CHECK..).zip(COMPONENT_CHECKS.map(|(name, ..)| name));
+    (0..).zip(BROKER_CHECKS.map(|(name, _)| name)).chain(components)
+}
 
 /// The broker's configuration during checks: low limits, and expiration times of up to a day.
 pub(super) const CHECK_CONFIG: [(&str, &str); 23] = [
@@ -209,6 +216,11 @@ impl World {
     }
 }
 
+/// Returns whether some of a client's checks run against the world's broker.
+pub(super) fn uses_broker(client: &ConformanceClient) -> bool {
+    client.checks().iter().any(|check| *check < FIRST_COMPONENT_CHECK)
+}
+
 /// The weight of running no component check, next to the weights in [`COMPONENT_CHECKS`].
 const NO_CHECK_WEIGHT: u32 = 10;
 
@@ -232,42 +244,4 @@ pub(super) fn draw(
     let weights: Vec<u32> = weights.collect();
     let drawn = choices.below(Label::Exam, NO_CHECK_WEIGHT + weights.len() as u32);
     Some(ConformanceClient::new(vec![weights[drawn.checked_sub(NO_CHECK_WEIGHT)? as usize]]))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::choices::{ChoiceSource, FaultProfile};
-    use crate::env::scripted_faults::ScriptedFaults;
-    use crate::explore::run_world;
-    use crate::trace::Trace;
-    use crate::world::{Plan, base_properties};
-
-    #[test]
-    fn all_checks_pass_in_a_world_without_faults() {
-        let mut failures = Vec::new();
-        for check in (0..BROKER_CHECKS.len() as u32)
-            .chain((FIRST_COMPONENT_CHECK..).take(COMPONENT_CHECKS.len()))
-            .filter(|check| !FAULT_FREE_CHECKS.contains(check))
-        {
-            for seed in 0..6 {
-                let run = run_world(|| {
-                    let plan = Plan {
-                        properties: base_properties(),
-                        clients: vec![Client::Examiner(ConformanceClient::new(vec![check]))],
-                        profile: FaultProfile::no_faults(),
-                        ..Plan::dull()
-                    };
-                    World::new(
-                        plan,
-                        ChoiceSource::seeded(seed),
-                        Trace::quiet(),
-                        ScriptedFaults::default(),
-                    )
-                });
-                failures.extend(run.failure.map(|failure| format!("seed {seed}: {failure}")));
-            }
-        }
-        assert!(failures.is_empty(), "{}", failures.join("\n"));
-    }
 }

@@ -230,42 +230,12 @@ fn check_pending_offset(
     before: CommittedOffset,
     others: &[&CommittedOffset],
 ) -> CheckResult<CommittedOffset> {
-    let id = harness.name("offsets-owner");
-    let producer = TxnProducer::new(harness, &id, 60_000)?;
     let after = CommittedOffset {
         offset: before.offset + 1,
         metadata: "staged".to_owned(),
         ..before.clone()
     };
-    let add = k::AddOffsetsToTxnRequestData {
-        transactional_id: text(&id),
-        producer_id: producer.pid,
-        producer_epoch: producer.epoch,
-        group_id: text(group),
-        ..Default::default()
-    };
-    harness.expect_code(3, Request::AddOffsetsToTxn(add), NONE)?;
-    let partition = TxnOffsetCommitPartition {
-        partition: after.partition,
-        committed_offset: after.offset,
-        committed_leader_epoch: after.leader_epoch,
-        committed_metadata: Some(text(&after.metadata)),
-    };
-    let request = TxnOffsetCommitRequest {
-        transactional_id: text(&id),
-        group_id: text(group),
-        producer_id: producer.pid,
-        producer_epoch: producer.epoch,
-        generation_id: -1,
-        member_id: text(""),
-        group_instance_id: None,
-        topics: vec![TxnOffsetCommitTopic {
-            name: after.topic.as_str().into(),
-            topic_id: TopicId(0),
-            partitions: vec![partition],
-        }],
-    };
-    harness.expect_code(3, Request::TxnOffsetCommit(request), NONE)?;
+    let producer = begin_pending(harness, group, &after)?;
     harness.maybe_restart_or_migrate()?;
     check_eq(
         "OffsetFetch with require_stable while an offset is pending",
@@ -384,6 +354,8 @@ pub(super) fn consumer_group_offsets(harness: &mut BrokerHarness<'_>) -> CheckRe
                 ))
             })?;
     }
+    let mixed = commit_as_member(&group, "m1", first, &[&old, &new], -1);
+    harness.expect_code(9, mixed, STALE_MEMBER_EPOCH)?;
     let mut all = [old, new, unsubscribed.clone()];
     all.order_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     for (member, epoch, expected) in [
@@ -398,9 +370,7 @@ pub(super) fn consumer_group_offsets(harness: &mut BrokerHarness<'_>) -> CheckRe
             expected,
         )?;
     }
-    let delete = offset_delete_request(&group, &read, all[0].partition);
-    harness.expect_code(0, delete, GROUP_SUBSCRIBED_TO_TOPIC)?;
-    harness.expect_code(0, offset_delete_request(&group, &other, 0), NONE)?;
+    check_partial_deletion(harness, &group, &all)?;
     // Offsets of subscribed topics never expire. Other offsets do.
     harness.expect_code(9, commit_as_member(&group, "m2", second, &[&unsubscribed], -1), NONE)?;
     harness.advance_clock(25 * HOUR_MS);
@@ -411,21 +381,47 @@ pub(super) fn consumer_group_offsets(harness: &mut BrokerHarness<'_>) -> CheckRe
     expect_offsets(harness, &group, &[&all[0], &all[1]])?;
     let all = all.map(|one| CommittedOffset { offset: one.offset + 1, ..one });
     clients.iter().try_for_each(|client| client.leave(harness, -1))?;
-    // The group is empty, so a commit without an epoch is accepted.
     let former_member = commit_as_member(&group, "m1", second, &[&all[0]], -1);
     harness.expect_code(9, former_member, UNKNOWN_MEMBER_ID)?;
-    harness.expect_code(9, commit(&group, &[&all[0], &all[1]], -1), NONE)?;
-    expect_offsets(harness, &group, &[&all[0], &all[1]])?;
-    harness.restart(22 * HOUR_MS)?;
-    harness.sleep(1_500)?;
-    expect_offsets(harness, &group, &[&all[0], &all[1]])?;
-    harness.restart(3 * HOUR_MS)?;
-    harness.sleep(1_500)?;
-    expect_offsets(harness, &group, &[])?;
-    check_eq("ListGroups after all offsets expired", list_group(harness, &group, "", "")?, None)
+    check_empty_group(harness, &group, &[&all[0], &all[1]])
 }
 
-/// Checks that an offset does not expire while the commit that renews it is being written.
+/// Deletes the first and the last offset in one request. Only the first has a subscribed topic.
+fn check_partial_deletion(
+    harness: &mut BrokerHarness<'_>,
+    group: &str,
+    all: &[CommittedOffset; 3],
+) -> CheckResult {
+    let mut delete = offset_delete_request(group, &all[0].topic, all[0].partition);
+    if let Request::OffsetDelete(data) = &mut delete {
+        let mut other = data.topics[0].clone();
+        other.name = text(&all[2].topic);
+        other.partitions[0].partition_index = all[2].partition;
+        data.topics.insert(harness.pick(2) as usize, other);
+    }
+    harness.expect_code(0, delete, GROUP_SUBSCRIBED_TO_TOPIC)?;
+    expect_offsets(harness, group, &[&all[0], &all[1]])
+}
+
+/// Checks that an empty group accepts a commit without an epoch, and that it then expires.
+fn check_empty_group(
+    harness: &mut BrokerHarness<'_>,
+    group: &str,
+    offsets: &[&CommittedOffset],
+) -> CheckResult {
+    harness.expect_code(9, commit(group, offsets, -1), NONE)?;
+    expect_offsets(harness, group, offsets)?;
+    harness.restart(22 * HOUR_MS)?;
+    harness.sleep(1_500)?;
+    expect_offsets(harness, group, offsets)?;
+    harness.restart(3 * HOUR_MS)?;
+    harness.sleep(1_500)?;
+    expect_offsets(harness, group, &[])?;
+    check_eq("ListGroups after all offsets expired", list_group(harness, group, "", "")?, None)
+}
+
+/// Checks that an offset does not expire while the commit that renews it is being written, or is
+/// pending in a transaction.
 pub(super) fn expiration_during_write(harness: &mut BrokerHarness<'_>) -> CheckResult {
     let group = harness.name("renewed");
     let topic = harness.name("a");
@@ -444,5 +440,53 @@ pub(super) fn expiration_during_write(harness: &mut BrokerHarness<'_>) -> CheckR
             expect_offsets(harness, &group, &[&offset])?;
         }
     }
-    Ok(())
+    // The pending offset is 13 hours old when the one before it is due to expire.
+    harness.expect_code(8, commit(&group, &[&committed_offset(&topic, 0, 6, "")], -1), NONE)?;
+    harness.advance_clock(13 * HOUR_MS);
+    let pending = committed_offset(&topic, 0, 7, "");
+    let producer = begin_pending(harness, &group, &pending)?;
+    harness.advance_clock(13 * HOUR_MS);
+    harness.sleep(5)?;
+    producer.end(harness, TxnEnd::Commit)?;
+    check_stable_offsets(harness, &group, vec![pending])
+}
+
+/// Commits an offset in a transaction that stays open.
+fn begin_pending(
+    harness: &mut BrokerHarness<'_>,
+    group: &str,
+    after: &CommittedOffset,
+) -> CheckResult<TxnProducer> {
+    let id = harness.name("offsets-owner");
+    let producer = TxnProducer::new(harness, &id, 60_000)?;
+    let add = k::AddOffsetsToTxnRequestData {
+        transactional_id: text(&id),
+        producer_id: producer.pid,
+        producer_epoch: producer.epoch,
+        group_id: text(group),
+        ..Default::default()
+    };
+    harness.expect_code(3, Request::AddOffsetsToTxn(add), NONE)?;
+    let partition = TxnOffsetCommitPartition {
+        partition: after.partition,
+        committed_offset: after.offset,
+        committed_leader_epoch: after.leader_epoch,
+        committed_metadata: Some(text(&after.metadata)),
+    };
+    let request = TxnOffsetCommitRequest {
+        transactional_id: text(&id),
+        group_id: text(group),
+        producer_id: producer.pid,
+        producer_epoch: producer.epoch,
+        generation_id: -1,
+        member_id: text(""),
+        group_instance_id: None,
+        topics: vec![TxnOffsetCommitTopic {
+            name: after.topic.as_str().into(),
+            topic_id: TopicId(0),
+            partitions: vec![partition],
+        }],
+    };
+    harness.expect_code(3, Request::TxnOffsetCommit(request), NONE)?;
+    Ok(producer)
 }

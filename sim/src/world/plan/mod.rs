@@ -3,6 +3,7 @@
 mod clients;
 mod group;
 mod os_durability;
+mod real_clients;
 pub(crate) mod removals;
 pub(crate) mod restart_config;
 mod server_paths;
@@ -120,10 +121,11 @@ pub struct BrokerPlan {
 }
 
 impl BrokerPlan {
-    /// Chooses a single broker, or rarely a cluster without a bucket, which the server does not have.
+    /// Returns a single broker, or the cluster without a bucket of a recorded run. Seeds do not
+    /// generate that mode, because the server does not have it.
     fn draw(choices: &mut ChoiceSource, profile: &mut FaultProfile) -> Self {
         let count = match choices
-            .below(Label::Brokers, if profile.pacing.is_enabled() { 80 } else { 16 })
+            .only_recorded(Label::Brokers, if profile.pacing.is_enabled() { 80 } else { 16 })
         {
             14 => 2,
             15 => 3,
@@ -302,8 +304,7 @@ impl Plan {
         // AddOffsetsToTxn can precede the offsets topic, and then relies on its configured size.
         properties.retain(|(key, _)| !late_groups || key != "later.offsets.topic.num.partitions");
         // With `durability=os`, a power loss almost always leaves holes.
-        let holes_rot =
-            if standalone && size != WorldSize::Large && !loses_power { 8_000 } else { 0 };
+        let has_corrupt_holes = standalone && size != WorldSize::Large && !loses_power;
         Self {
             properties,
             parts,
@@ -316,7 +317,7 @@ impl Plan {
             forgets_producers: txn.forgets_producers,
             // A power loss could roll back the edited epochs.
             ages_epochs: txn.ages_epochs && !loses_power,
-            holes_rot,
+            holes_rot: if has_corrupt_holes { 8_000 } else { 0 },
             compacts,
             pipeline,
             late_groups,
@@ -327,6 +328,7 @@ impl Plan {
             has_bystander: choices.below(Label::Bystander, 4) > 0,
             lying_disk: false,
         }
+        .with_real_clients(choices, txn.version)
     }
 
     /// Returns the cluster environment, or `None` for a standalone broker.

@@ -95,6 +95,13 @@ impl Plan {
         self
     }
 
+    /// Removes the scripted checks at the end of the world.
+    #[doc(hidden)]
+    pub fn remove_checks(&mut self) {
+        let checks = self.clients.iter_mut().filter(|client| matches!(client, Client::Examiner(_)));
+        checks.for_each(|client| *client = Client::Gone);
+    }
+
     /// Returns the steps of each producer.
     pub fn steps(&self) -> impl Iterator<Item = (ClientId, Vec<&ClientOp>)> {
         (1..).zip(&self.clients).filter_map(|(client, at)| match at {

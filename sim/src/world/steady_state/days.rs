@@ -10,11 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use verdict_core::node::NodeView;
 use verdict_core::txn::TxnError;
 use verdict_core::types::{ProducerId, TopicPartition};
+use verdict_core::wire::Request;
 
 use super::CheckResult;
 use crate::choices::{Choices, Label};
 use crate::client_requests::TOPIC;
 use crate::clients::Client;
+use crate::env::event_queue::ScheduledEvent;
 use crate::env::settings::first_epoch;
 use crate::history::{Event, OpOutcome, PartitionNumber};
 use crate::trace::TraceEventKind;
@@ -30,9 +32,9 @@ type OffsetKey = (u16, PartitionNumber);
 
 /// The state that must survive a step.
 #[derive(Debug, Default)]
-struct LiveState {
+pub(super) struct LiveState {
     transactional_ids: BTreeSet<String>,
-    producers: BTreeSet<(PartitionNumber, ProducerId)>,
+    pub(super) producers: BTreeSet<(PartitionNumber, ProducerId)>,
 }
 
 impl World {
@@ -80,6 +82,21 @@ impl World {
     }
 
     fn check_transactions_ended(&self, ids: &BTreeSet<String>) -> CheckResult {
+        // A delayed request of a stopped client or a crashed broker can still open a transaction.
+        for (_, _, event) in self.env.queue.pending() {
+            if let ScheduledEvent::RequestArrives { request, .. } = event
+                && matches!(
+                    **request,
+                    Request::AddPartitionsToTxn(_)
+                        | Request::Produce(_)
+                        | Request::TxnOffsetCommit(_)
+                        | Request::InitProducerId(_)
+                        | Request::EndTxn(_)
+                )
+            {
+                return Err("a producer's request is still in flight".to_owned());
+            }
+        }
         // While a coordinator moves, no broker reports its transactions.
         let has_coordinators =
             self.env.history.entries.iter().any(|it| matches!(it.event, Event::Begun { .. }));
@@ -140,7 +157,7 @@ impl World {
         Ok(true)
     }
 
-    fn await_client(&mut self, index: usize) -> CheckResult {
+    pub(super) fn await_client(&mut self, index: usize) -> CheckResult {
         self.eventually(|world| match &world.clients[index] {
             client if client.is_done() => Ok(()),
             client => Err(format!("c{index} {}", client.waits_for())),
@@ -221,7 +238,7 @@ impl World {
             .any(|(_, node)| node.txn().describe(id).is_ok_and(|it| it.producer_epoch != unwritten))
     }
 
-    fn check_kept(&self, live: &LiveState) -> CheckResult {
+    pub(super) fn check_kept(&self, live: &LiveState) -> CheckResult {
         const REASON: &str = "although it was used less than the expiration time ago";
         if let Some(id) = live.transactional_ids.iter().find(|id| !self.knows_id(id)) {
             return Err(format!("transactional id {id} is gone, {REASON}"));

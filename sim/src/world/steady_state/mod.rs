@@ -1,8 +1,10 @@
 //! Checks what the brokers keep after the final read, without a restart or a takeover that would
-//! clean up first: state expires when [`days`] pass, and an idle broker has no [`leaks`].
+//! clean up first: state expires when [`days`] pass, changed [`settings`] take effect, and an idle
+//! broker has no [`leaks`].
 
 mod days;
 mod leaks;
+mod settings;
 
 use verdict_core::node::{Node, NodeView};
 
@@ -39,7 +41,11 @@ impl World {
     /// Runs this world's checks, unless the run is stuck or durable data was destroyed.
     pub(super) fn check_steady_state(&mut self) {
         let SteadyStateChecks { days, leaks } = self.steady_state;
-        if !(days || leaks) || self.is_stuck || has_lasting_damage(&self.env.history) {
+        let operator = self.reconfiguring_client();
+        if !(days || leaks || operator.is_some())
+            || self.is_stuck
+            || has_lasting_damage(&self.env.history)
+        {
             return;
         }
         self.enter(RunPhase::SteadyState);
@@ -50,6 +56,12 @@ impl World {
         if days {
             self.env.note_checked(24);
             result = self.let_days_pass().map_err(|what| format!("expiration: {what}"));
+        }
+        if let Some(operator) = operator
+            && result.is_ok()
+        {
+            result =
+                self.check_settings(operator).map_err(|what| format!("reconfiguration: {what}"));
         }
         self.stop_clients(|_| false);
         if leaks && result.is_ok() {
@@ -86,7 +98,7 @@ impl World {
     }
 
     /// Returns the nodes that are running and have no permanent fault, with their indexes.
-    fn working_nodes(&self) -> impl Iterator<Item = (usize, NodeView<'_>)> {
+    pub(super) fn working_nodes(&self) -> impl Iterator<Item = (usize, NodeView<'_>)> {
         let failed = self.env.cluster.as_ref().and_then(|cluster| cluster.failed_broker);
         let brokers = self.brokers.iter().filter(move |broker| Some(broker.index) != failed);
         brokers.filter_map(|broker| Some((broker.index, broker.node.as_ref().map(Node::view)?)))

@@ -7,20 +7,18 @@ use super::report::UnexplainedResponse;
 use super::request::{RequestEffect, TrackedRequest};
 use super::state::{CoordinatorState, TxnPhase, TxnReply, TxnVersionLevels};
 use crate::history::{Exemption, TxnRequestKind};
-use crate::oracles::{HistoryIndex, Report};
+use crate::oracles::{HistoryIndex, Report, Subject};
 
 /// The maximum number of possible states to track.
 const MAX_STATES: usize = 300;
 
-/// The possible states of an id, each with the earliest possible start time of its transaction.
-/// `None` while the states are unknown.
+/// The possible states of an id, each with the earliest possible start time of its transaction,
+/// or of its last change if none is open. `None` while the states are unknown.
 type PossibleStates = Option<ChunkMap<CoordinatorState, u64>>;
 
 /// The linearizability checker for one transactional id.
 pub(super) struct LinearizabilityChecker<'c> {
     index: &'c HistoryIndex<'c>,
-    /// When the last request was sent that is known to have written a record for this id.
-    written_us: u64,
     levels: TxnVersionLevels,
     /// Whether the coordinator runs in a cluster.
     is_clustered: bool,
@@ -52,12 +50,10 @@ impl<'c> LinearizabilityChecker<'c> {
             TxnRequestKind::Init { timeout_ms } => u64::try_from(timeout_ms).ok(),
             _ => None,
         };
-        let timeout_ms = history.requests.iter().filter_map(timeout).min().unwrap_or(0);
-        let mut unused = CoordinatorState::unknown();
-        unused.epoch = index.first_epoch - 1;
+        let timeout_ms = history.requests.iter().filter_map(timeout).min();
+        let unused = CoordinatorState::unknown().expired(index.first_epoch);
         Self {
             index,
-            written_us: history.requests.first().map_or(0, |request| request.sent_us),
             levels,
             is_clustered,
             history,
@@ -69,7 +65,7 @@ impl<'c> LinearizabilityChecker<'c> {
             newest: 0,
             unknown_since_us: 0,
             // The broker's clock has millisecond resolution.
-            timeout_us: (timeout_ms * 1_000).saturating_sub(1_000),
+            timeout_us: timeout_ms.map_or(u64::MAX, |ms| (ms * 1_000).saturating_sub(1_000)),
         }
     }
 
@@ -114,10 +110,8 @@ impl<'c> LinearizabilityChecker<'c> {
         let (_, reply) = request.response?;
         self.expand_states(at_us);
         let succeeded = reply.code == 0;
-        if succeeded && request.is_bare_init() {
-            self.written_us = request.sent_us;
-        }
         if let Some(known) = core::mem::take(&mut self.states) {
+            self.index.count_judged(Subject::CoordinatorResponses, usize::from(!request.is_exempt));
             let before: Vec<CoordinatorState> = known.keys().take(3).cloned().collect();
             let fits = |(mut state, since): (CoordinatorState, u64)| match request.effect() {
                 RequestEffect::Decided => state.applied.remove(&position).then_some((state, since)),
@@ -153,7 +147,9 @@ impl<'c> LinearizabilityChecker<'c> {
 
     /// Resumes tracking from a successful InitProducerId while the states are unknown.
     fn resume_tracking(&mut self, position: usize, reply: TxnReply) {
+        // The response does not say whether a transaction was kept.
         if position != self.newest
+            || self.history.requests[position].params.keeps_transaction()
             || self.history.requests[position].sent_us < self.unknown_since_us
         {
             return;
@@ -173,17 +169,14 @@ impl<'c> LinearizabilityChecker<'c> {
         }
         let params = &self.history.requests[position].params;
         let state = CoordinatorState::initialized(reply.pid, reply.epoch, params.pid, params.epoch);
-        self.states = Some(ChunkMap::from([(state, 0)]));
+        self.states = Some(ChunkMap::from([(state, sent_us)]));
     }
 
     /// Extends the states with every transition that may have happened by `at_us`.
     fn expand_states(&mut self, at_us: u64) {
         if let Some(known) = core::mem::take(&mut self.states) {
-            if !self.index.id_may_have_expired(self.written_us, at_us) {
-                self.states = self.reachable_states(at_us, known);
-                self.index.exempts(Exemption::TooManyStates, self.states.is_none());
-            }
-            if self.states.is_none() {
+            self.states = self.reachable_states(at_us, known);
+            if self.index.exempts(Exemption::TooManyStates, self.states.is_none()) {
                 self.unknown_since_us = at_us;
             }
         }
@@ -312,11 +305,16 @@ impl<'c> LinearizabilityChecker<'c> {
         if overdue {
             next.extend(state.fenced(self.levels).into_iter().map(|state| (state, since)));
         }
+        let is_idle = matches!(state.phase, TxnPhase::Empty | TxnPhase::Complete(_));
+        let may_expire = is_idle && self.index.id_may_have_expired(since, now_us);
+        if may_expire {
+            next.push((state.expired(self.index.first_epoch), since));
+        }
         for &position in &self.live {
             let request = &self.history.requests[position];
             let began = |after: &CoordinatorState| {
-                let opens = after.phase == TxnPhase::Ongoing && state.phase != TxnPhase::Ongoing;
-                if opens { request.sent_us } else { since }
+                let is_changed = after.phase != state.phase || after.epoch != state.epoch;
+                if is_changed { request.sent_us } else { since }
             };
             if request.adds_implicitly() {
                 next.extend(state.opened_for(&request.params).map(|after| {
@@ -325,7 +323,7 @@ impl<'c> LinearizabilityChecker<'c> {
                 }));
             }
             let after = match request.effect() {
-                RequestEffect::Decided => self.decided(state, position, overdue),
+                RequestEffect::Decided => self.decided(state, position, overdue || may_expire),
                 RequestEffect::Unknown if !request.is_data() => self.maybe_applied(state, position),
                 _ => Vec::new(),
             };
@@ -338,6 +336,9 @@ impl<'c> LinearizabilityChecker<'c> {
     }
 
     fn is_due(&self, now_us: u64, since: u64) -> bool {
+        if self.timeout_us == u64::MAX {
+            return false;
+        }
         now_us >= since + self.timeout_us
             || self.index.exempts(Exemption::ClockJump, self.effective_jump_us >= Some(since))
     }

@@ -1,6 +1,6 @@
 //! Splits the history by transactional id.
 
-use verdict_collections::{ChunkMap, ChunkSet};
+use verdict_collections::ChunkMap;
 
 use super::HistoryIndex;
 use super::request::TrackedRequest;
@@ -30,12 +30,20 @@ pub(super) struct IdHistory {
     pub(super) steps: Vec<(u64, IdEvent)>,
 }
 
+/// An operator's markers for one producer and partition. Each affects only the batches that are in
+/// flight when it arrives.
+#[derive(Default)]
+struct OperatorMarkers {
+    unused: usize,
+    /// The time of the first rejection that the last used marker explains.
+    used_us: u64,
+}
+
 /// Returns the history of each transactional id.
 pub(super) fn split_by_id(index: &HistoryIndex<'_>) -> ChunkMap<u32, IdHistory> {
     let mut histories: ChunkMap<u32, IdHistory> = ChunkMap::new();
     let mut positions: ChunkMap<u64, (u32, usize)> = ChunkMap::new();
-    // The producer ids and partitions for which an operator sent markers.
-    let mut marked: ChunkSet<(i64, PartitionNumber)> = ChunkSet::new();
+    let mut marked = ChunkMap::<(i64, PartitionNumber), OperatorMarkers>::new();
     // The requests that each client sent on its current connection.
     let mut sent: ChunkMap<ClientId, (u64, Vec<(u32, usize)>)> = ChunkMap::new();
     for entry in index.intact {
@@ -67,6 +75,7 @@ pub(super) fn split_by_id(index: &HistoryIndex<'_>) -> ChunkMap<u32, IdHistory> 
                     stale_reply: None,
                     abandoned_us: given_up_us,
                     lost: false,
+                    is_exempt: false,
                 });
                 id_history.steps.push((at_us, IdEvent::RequestSent(position)));
             }
@@ -77,8 +86,9 @@ pub(super) fn split_by_id(index: &HistoryIndex<'_>) -> ChunkMap<u32, IdHistory> 
                 let reply = TxnReply { code, pid, epoch };
                 let is_stale = index
                     .exempts(Exemption::StaleLeader, of_old && !was_written(&request.params, code));
-                let is_marked = may_be_invalidated_by_marker(&request.params, code, &marked);
+                let is_marked = may_be_invalidated_by_marker(request, code, at_us, &mut marked);
                 let is_definite = !is_stale && !index.exempts(Exemption::OperatorMarker, is_marked);
+                request.is_exempt = !is_definite;
                 request.stale_reply = (is_stale && code == 0).then_some(reply);
                 request.response = Some((at_us, if is_definite { reply } else { UNKNOWN_OUTCOME }));
                 id_history.steps.push((at_us, IdEvent::ResponseReceived(position)));
@@ -89,9 +99,7 @@ pub(super) fn split_by_id(index: &HistoryIndex<'_>) -> ChunkMap<u32, IdHistory> 
                 id_history.requests[position].lost = !arrived;
                 id_history.steps.push((at_us, IdEvent::Settled(position)));
             }
-            &Event::MarkerAsked { part, pid } => {
-                marked.insert((pid, part));
-            }
+            &Event::MarkerAsked { part, pid } => marked.entry((pid, part)).or_default().unused += 1,
             Event::Crashed => push_to_all(&mut histories, at_us, IdEvent::Crashed),
             Event::Served => push_to_all(&mut histories, at_us, IdEvent::Served),
             Event::ClockJumped => push_to_all(&mut histories, at_us, IdEvent::ClockJumped),
@@ -119,12 +127,22 @@ const fn was_written(params: &RequestParams, code: i16) -> bool {
 /// Returns whether a batch may have been rejected because a marker arrived while it awaited
 /// verification.
 fn may_be_invalidated_by_marker(
-    params: &RequestParams,
+    request: &TrackedRequest,
     code: i16,
-    marked: &ChunkSet<(i64, PartitionNumber)>,
+    at_us: u64,
+    marked: &mut ChunkMap<(i64, PartitionNumber), OperatorMarkers>,
 ) -> bool {
+    let params = &request.params;
     let TxnRequestKind::Produce { part: Some(part), adds: false } = params.kind else {
         return false;
     };
-    code == INVALID_TXN_STATE && marked.contains(&(params.pid, part))
+    let Some(markers) = marked.get_mut(&(params.pid, part)) else { return false };
+    if code != INVALID_TXN_STATE {
+        return false;
+    }
+    if request.sent_us >= markers.used_us && markers.unused > 0 {
+        markers.unused -= 1;
+        markers.used_us = at_us;
+    }
+    request.sent_us < markers.used_us
 }

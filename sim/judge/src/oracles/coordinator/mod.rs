@@ -20,6 +20,7 @@
 //!   (`docs/protocol.md` §7.6).
 //! * A response from a coordinator that was replaced and does not know it yet is treated as an
 //!   unknown outcome. It reflects either stale state or a change that was applied earlier.
+//! * An id without a transaction may expire once it has not changed for the expiration time.
 //! * If there are too many possible states, the id is not checked until its next successful
 //!   InitProducerId.
 

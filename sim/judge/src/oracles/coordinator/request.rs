@@ -19,6 +19,8 @@ pub(super) struct TrackedRequest {
     pub(super) abandoned_us: u64,
     /// Whether the request never reached the broker.
     pub(super) lost: bool,
+    /// Whether an exemption has replaced the response with an unknown outcome.
+    pub(super) is_exempt: bool,
 }
 
 /// The effect of a request, as implied by its response.

@@ -60,6 +60,8 @@ pub(super) struct CoordinatorState {
     previous_pid: i64,
     /// The producer id that takes effect when the transaction completes.
     next_pid: i64,
+    /// The producer id of a kept transaction's records (KIP-939). `pid` is that of its owner.
+    kept_pid: Option<i64>,
     ended_by: EndedBy,
     pub(super) added: SmallSet<TxnParticipant>,
     /// Requests that have been applied but whose response has not arrived yet.
@@ -105,6 +107,12 @@ pub(super) struct RequestParams {
     pub(super) epoch: i16,
 }
 
+impl RequestParams {
+    pub(super) const fn keeps_transaction(&self) -> bool {
+        matches!(self.kind, TxnRequestKind::Init { timeout_ms: -1 })
+    }
+}
+
 /// The possible results of a request. Each has the next state, if it changed, and the response.
 pub(super) type Transitions = Vec<(Option<CoordinatorState>, TxnReply)>;
 
@@ -136,6 +144,7 @@ impl CoordinatorState {
             last_epoch: -1,
             previous_pid: NO_PID,
             next_pid: NO_PID,
+            kept_pid: None,
             ended_by: EndedBy::Classic,
             added: SmallSet::new(),
             applied: SmallSet::new(),
@@ -147,6 +156,31 @@ impl CoordinatorState {
     /// and epoch.
     pub(super) fn initialized(pid: i64, epoch: i16, previous_pid: i64, last_epoch: i16) -> Self {
         Self { phase: TxnPhase::Empty, pid, epoch, last_epoch, previous_pid, ..Self::unknown() }
+    }
+
+    /// Returns the state after the id has expired.
+    pub(super) fn expired(&self, first_epoch: i16) -> Self {
+        let applied = self.applied.clone();
+        Self {
+            epoch: first_epoch - 1,
+            applied,
+            inits_applied: self.inits_applied,
+            ..Self::unknown()
+        }
+    }
+
+    /// Handles an InitProducerId that keeps the open transaction, and becomes its owner.
+    fn keep(&self) -> Transitions {
+        let mut next = self.clone();
+        next.kept_pid.get_or_insert(self.pid);
+        if self.epoch >= EXHAUSTED_EPOCH {
+            next.pid = UNREVEALED_PID;
+            next.epoch = 0;
+        } else {
+            next.epoch += 1;
+        }
+        let reply = TxnReply { code: OK, pid: next.pid, epoch: next.epoch };
+        vec![(Some(next), reply)]
     }
 
     /// Returns whether a request carries the current producer id and epoch.
@@ -166,6 +200,7 @@ impl CoordinatorState {
             (next.pid, next.epoch) = (self.next_pid, 0);
         }
         next.next_pid = NO_PID;
+        next.kept_pid = None;
         next.added.clear();
         Some(next)
     }
@@ -252,6 +287,7 @@ impl CoordinatorState {
         }
         match self.phase {
             TxnPhase::Prepared(_) => unchanged(CONCURRENT_TRANSACTIONS),
+            TxnPhase::Ongoing if request.keeps_transaction() => self.keep(),
             TxnPhase::Ongoing => {
                 let fenced = self.fenced(levels).into_iter();
                 fenced.map(|next| (Some(next), reply_with_code(CONCURRENT_TRANSACTIONS))).collect()
@@ -347,8 +383,13 @@ impl CoordinatorState {
         commit: bool,
         levels: TxnVersionLevels,
     ) -> Transitions {
-        let overflowed =
-            self.previous_pid == request.pid && request.epoch == EXHAUSTED_EPOCH && self.epoch == 0;
+        if self.kept_pid == Some(request.pid) && self.pid != request.pid {
+            return unchanged(PRODUCER_FENCED);
+        }
+        let overflowed = self.kept_pid.is_none()
+            && self.previous_pid == request.pid
+            && request.epoch == EXHAUSTED_EPOCH
+            && self.epoch == 0;
         if self.phase == TxnPhase::Unknown || (self.pid != request.pid && !overflowed) {
             return unchanged(INVALID_PRODUCER_ID_MAPPING);
         }

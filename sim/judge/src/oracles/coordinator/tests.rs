@@ -474,3 +474,49 @@ fn tracking_does_not_resume_from_an_init_whose_response_was_overtaken() {
     }
     assert!(check_history(&history).is_empty());
 }
+
+fn is_linearizable_after(event: Event, steps: &[TestStep]) -> bool {
+    let mut history = history(steps);
+    history.entries.insert(0, crate::history::HistoryEntry { at_us: 0, client: 0, event });
+    check_history(&history).is_empty()
+}
+
+#[test]
+fn id_expires_only_after_its_last_use() {
+    let is_gone_after = |ms| {
+        let settings = Event::ProducerSettings {
+            producer_expiration_ms: 1 << 40,
+            id_expiration_ms: 1_000,
+            first_epoch: 0,
+        };
+        let steps = [Wait(2_000), request(COMMIT, A0, 0), Wait(ms), request(add(), A0, 49)];
+        is_linearizable_after(settings, &after(begun(), steps))
+    };
+    assert!(is_gone_after(1_000));
+    assert!(!is_gone_after(900));
+}
+
+#[test]
+fn operator_marker_excuses_one_rejection() {
+    let rejected = |times| {
+        let batch = request(TxnRequestKind::Produce { part: Some(0), adds: false }, A0, 48);
+        is_linearizable_after(
+            Event::MarkerAsked { part: 0, pid: 7 },
+            &after(begun(), vec![batch; times]),
+        )
+    };
+    assert!(rejected(1));
+    assert!(!rejected(2));
+}
+
+#[test]
+fn only_the_new_owner_can_end_a_kept_transaction() {
+    let keep = |producer| Ask(TxnRequestKind::Init { timeout_ms: -1 }, NO_PRODUCER, 0, producer);
+    let kept = || vec![keep(A0), request(PRODUCE, A0, 0), keep(A1), Wait(1_000_000)];
+    assert!(is_linearizable(&after(
+        kept(),
+        [request(COMMIT_V5, A0, 90), Ask(COMMIT_V5, A1, 0, A2)]
+    )));
+    assert!(!is_linearizable(&after(kept(), [Ask(COMMIT_V5, A0, 0, A1)])));
+    assert!(!is_linearizable(&after(kept(), [request(COMMIT_V5, A1, 90)])));
+}

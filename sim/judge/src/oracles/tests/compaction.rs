@@ -123,3 +123,34 @@ fn o12_reports_retained_record_missing_after_recovery() {
     fetched().then(recovered(vec![compacted_batch(2, &[(0, 1), (1, 2)])])).assert_violates(12);
     fetched().then(recovered(Vec::new())).assert_violates(12);
 }
+
+#[test]
+fn deleted_key_must_not_return_when_its_tombstone_expires() {
+    let remains = compacted_batch(2, &[(0, 26), (2, 2)]);
+    written(compacted(true), &[26, 5, 2]).final_read(0, &[remains], &[]).assert_violates(1);
+}
+
+#[test]
+fn aborted_tombstone_does_not_excuse_the_loss_of_a_value() {
+    let sent = || written(compacted(true), &[26]).sent(5, 0, Some(1), 9, 0).acked(5, 1);
+    sent().committed(1).final_read(0, &[], &[]).assert_passes();
+    sent().aborted(1).final_read(0, &[], &[]).assert_violates(1);
+}
+
+#[test]
+fn aborted_record_supersedes_nothing_in_a_recovered_log() {
+    let batches = vec![data(1, 9, 0, 0, &[8]), marker(2, 9, 1, false)];
+    let aborted = written(compacted(false), &[1]).sent(8, 0, Some(1), 9, 0).acked(8, 1).aborted(1);
+    aborted.then(Event::Recovered { part: 0, log_start: 0, batches }).assert_violates(12);
+}
+
+#[test]
+fn aborted_output_does_not_count_as_a_compacted_one() {
+    let mut builder = pipeline(1).then(Event::Compacts { tombstones_expire: false });
+    builder.history.entries.iter_mut().for_each(|entry| {
+        if let Event::Sent { app: 2, txn, .. } = &mut entry.event {
+            *txn = Some(99);
+        }
+    });
+    builder.aborted(99).final_read(1, &[], &[]).assert_violates(11);
+}

@@ -201,3 +201,119 @@ fn power_loss_excuses_only_what_was_acknowledged_after_the_last_surviving_turn()
     assert_exempt(&lost(2_000), Exemption::PowerLoss);
     lost(2_001).assert_violates(1);
 }
+
+#[test]
+fn retention_excuses_nothing_after_it_has_ended() {
+    let mut builder = emptied_after(Event::Healed);
+    let mut setting = builder.history.entries[0].clone();
+    setting.event = Event::Retention { part: 0, ms: Some(3), min_offsets: None };
+    builder.history.entries.insert(0, setting.clone());
+    assert_exempt(&builder, Exemption::Retention);
+    setting.event = Event::Retention { part: 0, ms: None, min_offsets: None };
+    builder.history.entries.insert(1, setting);
+    builder.assert_violates(1);
+}
+
+#[test]
+fn corrupt_partition_excuses_no_hang_on_another() {
+    // Client 0 is the harness.
+    for reporter in [0, 1] {
+        let stuck = |part| {
+            let waiting =
+                HistoryBuilder::new().then(Event::Corrupted { part }).sent(1, 0, None, 7, 0);
+            waiting.by(reporter, Event::Stuck { reason: "no response".to_owned() })
+        };
+        assert_exempt(&stuck(Some(0)), Exemption::CorruptLog);
+        assert_exempt(&stuck(None), Exemption::CorruptLog);
+        stuck(Some(1)).assert_violates(14);
+    }
+}
+
+#[test]
+fn destroyed_partition_excuses_no_loss_in_another() {
+    let lost = |part| {
+        let corrupted = HistoryBuilder::new()
+            .sent(1, 0, None, 7, 0)
+            .acked(1, 0)
+            .then(Event::Corrupted { part: Some(part) });
+        corrupted.then(Event::Damaged { records: true }).final_read(0, &[], &[])
+    };
+    assert_exempt(&lost(0), Exemption::DataDestroyed);
+    lost(1).assert_violates(1);
+}
+
+#[test]
+fn late_retry_excuses_nothing_unless_one_was_in_flight() {
+    let mut builder = second_batch_rejected(100, 2);
+    let mut attempt = builder.history.entries[1].clone();
+    let ask = crate::history::TxnRequestKind::Produce { part: Some(0), adds: false };
+    attempt.event = Event::TxnAsked { request: 1, conn: 1, id: 1, pid: 7, epoch: 0, ask };
+    builder.history.entries.insert(2, attempt.clone());
+    assert_exempt(&builder, Exemption::LateClassicRetry);
+    attempt.event = Event::TxnAnswered { request: 1, code: 0, pid: -1, epoch: -1, of_old: false };
+    builder.history.entries.insert(3, attempt);
+    builder.assert_violates(13);
+}
+
+#[test]
+fn stable_read_during_a_commit_must_not_return_the_older_offset() {
+    let read = |offset| {
+        HistoryBuilder::new()
+            .then(Event::OffsetAsked { group: 0, part: 0, offset: 5, txn: Some(1), owner: None })
+            .then(Event::OffsetEnded { group: 0, part: 0, offset: 5, outcome: OpOutcome::Ok })
+            .then(Event::EndAsked { txn: 1, commit: true })
+            .then(Event::OffsetSeen { group: 0, part: 0, offset, asked_us: 3_500, is_final: false })
+            .then(Event::StableRead)
+            .committed(1)
+    };
+    read(5).assert_passes();
+    read(-1).assert_violates(11);
+}
+
+#[test]
+fn shared_id_excuses_only_a_producer_whose_id_was_replaced() {
+    let rejected = |pid| {
+        HistoryBuilder::new()
+            .then(Event::Initialized { id: 1, pid: 7, epoch: 0 })
+            .by(2, Event::Initialized { id: 1, pid, epoch: 1 })
+            .then(Event::Refused { code: 49, id: Some(1), pid: 7, epoch: 0, batch: None })
+    };
+    assert_exempt(&rejected(8), Exemption::SharedTransactionalId);
+    rejected(7).assert_violates(13);
+}
+
+#[test]
+fn high_first_epoch_excuses_no_later_producer_id() {
+    let rejected = |epoch| {
+        HistoryBuilder::new()
+            .then(Event::ProducerSettings {
+                producer_expiration_ms: 1 << 40,
+                id_expiration_ms: 1 << 40,
+                first_epoch: 32_760,
+            })
+            .then(Event::Refused { code: 49, id: Some(1), pid: 7, epoch, batch: None })
+    };
+    assert_exempt(&rejected(32_760), Exemption::EpochExhausted);
+    rejected(0).assert_violates(13);
+}
+
+#[test]
+fn request_that_changes_no_permission_excuses_nothing() {
+    let served =
+        |granted| {
+            HistoryBuilder::new()
+                .then(Event::RightAsked { write: true, granted })
+                .then(Event::Tried { write: true, refused: false, asked_us: 1_500 })
+        };
+    assert_exempt(&served(true), Exemption::AclChangeInFlight);
+    served(false).assert_violates(19);
+}
+
+#[test]
+fn later_change_of_protocol_excuses_no_earlier_generation() {
+    HistoryBuilder::new()
+        .then(assigned(2, 1, &[0]))
+        .then(Event::Assigned { group: 0, generation: 1, owner: 2, parts: vec![], asked_us: 1_500 })
+        .then(Event::LetGo { group: 0, owner: 1, kept: vec![], protocol: GroupProtocol::Consumer })
+        .assert_violates(11);
+}

@@ -162,3 +162,39 @@ fn o26_reports_delivery_of_an_aborted_record() {
     let history = aborted.delivered_in(FIRST, 1, &log[..1], 0).final_read(0, &log, &[(7, 0)]);
     history.assert_o26_reports("its transaction was aborted");
 }
+
+fn after_lost_fetches(history: HistoryBuilder) -> HistoryBuilder {
+    (0..5).fold(history, |history, _| {
+        history.by(FIRST, Event::Share(ShareEvent::FetchLost { part: 0 }))
+    })
+}
+
+#[test]
+fn lost_fetches_excuse_no_record_that_was_sent_later() {
+    after_lost_fetches(written()).ended().assert_passes();
+    let later = after_lost_fetches(HistoryBuilder::new()).sent(1, 0, None, 7, 0).acked(1, 0);
+    later.ended().assert_o26_reports("never finished");
+}
+
+#[test]
+fn lost_fetches_before_a_delivery_do_not_add_to_its_count() {
+    after_lost_fetches(written()).delivered(FIRST, 1).ended().assert_o26_reports("never finished");
+}
+
+#[test]
+fn accepted_record_stays_finished_after_lost_fetches() {
+    let accepted = after_lost_fetches(written().delivered(FIRST, 1)).accepted(FIRST);
+    accepted.delivered(SECOND, 2).ended().assert_o26_reports("after it was finished");
+}
+
+#[test]
+fn delivery_that_lost_fetches_excuse_is_not_counted_as_judged() {
+    let tally = |history: HistoryBuilder| {
+        assess_history(&history.ended().history).account.judged[&Subject::ShareRecords]
+    };
+    assert_eq!(tally(written().delivered(FIRST, 1).accepted(FIRST)), Tally { judged: 1, total: 1 });
+    assert_eq!(
+        tally(after_lost_fetches(written().delivered(FIRST, 1))),
+        Tally { judged: 0, total: 1 }
+    );
+}

@@ -12,6 +12,7 @@ const MEMBERS: [&str; 2] = ["one", "two"];
 const LOCK_MS: i32 = 2_000;
 const DELIVERIES_MAX: i64 = 3;
 const RELEASE: i64 = 2;
+const RENEW: i64 = 4;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 enum State {
@@ -25,6 +26,8 @@ enum State {
 struct Record {
     state: State,
     deliveries: i64,
+    /// Whether more than half of the time of its lock has passed.
+    is_expiring: bool,
 }
 
 impl Record {
@@ -46,7 +49,7 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     let mut model = set_up(run)?;
     for _ in 0..40 {
         let member = run.pick(&[0, 1]);
-        match run.below(12) {
+        match run.below(14) {
             _ if model.epochs[member] == 0 => model.fetch(run, member)?,
             0..4 => model.fetch(run, member)?,
             4..10 => model.acknowledge(run, member)?,
@@ -56,9 +59,13 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
                 model.release_all(member);
             }
             _ => {
-                run.broker.pass_ms(LOCK_MS as u64 + 200)?;
-                model.release_all(0);
-                model.release_all(1);
+                run.broker.pass_ms(LOCK_MS as u64 / 2 + 100)?;
+                for record in &mut model.records {
+                    if record.is_expiring && matches!(record.state, State::HeldBy(_)) {
+                        record.release();
+                    }
+                    record.is_expiring = true;
+                }
             }
         }
         run.broker.pass_ms(2)?;
@@ -127,8 +134,11 @@ impl Model {
             for offset in int(&range[0]) as usize..=int(&range[1]) as usize {
                 let record = &mut self.records[offset];
                 check_eq("state of an acquired record", record.state, State::Available)?;
-                *record =
-                    Record { state: State::HeldBy(member), deliveries: record.deliveries + 1 };
+                *record = Record {
+                    state: State::HeldBy(member),
+                    deliveries: record.deliveries + 1,
+                    is_expiring: false,
+                };
                 check_eq("delivery count", int(&range[2]), record.deliveries)?;
                 acquired.push(offset);
             }
@@ -146,22 +156,24 @@ impl Model {
         }
         let first = run.pick(&offsets);
         let last = (first + run.pick(&[0, 0, 1, 2])).min(offsets[offsets.len() - 1]);
-        let kind = run.pick(&[1, RELEASE, RELEASE, 3]);
+        let kinds: Vec<_> =
+            (first..=last).map(|_| run.pick(&[1, RELEASE, RELEASE, 3, RENEW, RENEW])).collect();
         let mut request = self.request(member);
+        request["is_renew_ack"] = true.into();
         request["topics"] = json!({"topic_id": self.at.id, "partitions": {"acknowledgement_batches": {
-            "first_offset": first, "last_offset": last, "acknowledge_types": kind}}});
-        let is_accepted = error_code(&run.send("ShareAcknowledge", 0, &request)?) == 0;
+            "first_offset": first, "last_offset": last, "acknowledge_types": kinds}}});
+        let is_accepted = error_code(&run.send("ShareAcknowledge", LATEST, &request)?) == 0;
         let records = &mut self.records[first..=last];
         let holds_all = records.iter().all(|record| record.state == State::HeldBy(member));
         check_eq("success of an acknowledgement", is_accepted, holds_all)?;
         if !is_accepted {
             return Ok(());
         }
-        for record in records {
-            if kind == RELEASE {
-                record.release();
-            } else {
-                record.state = State::Finished;
+        for (record, kind) in records.iter_mut().zip(kinds) {
+            match kind {
+                RELEASE => record.release(),
+                RENEW => record.is_expiring = false,
+                _ => record.state = State::Finished,
             }
         }
         Ok(())

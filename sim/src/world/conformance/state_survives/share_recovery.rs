@@ -127,8 +127,9 @@ pub(super) fn check_redelivery(run: &mut Run<'_>) -> CheckResult {
         epoch = 0;
     } else {
         heartbeat(run, -1)?;
-        let topic = json!({"topic_name": at.topic, "partitions": {"start_offset": start}});
-        run.call("AlterShareGroupOffsets", 0, &json!({"group_id": GROUP, "topics": topic}))?;
+        let partitions = json!([{"partition_index": 99}, {"start_offset": start}]);
+        let topic = json!({"topic_name": at.topic, "partitions": partitions});
+        run.send("AlterShareGroupOffsets", 0, &json!({"group_id": GROUP, "topics": topic}))?;
     }
     heartbeat(run, 0)?;
     check_eq("first offset that is delivered again", fetch(run, &at, epoch)?.first(), Some(&start))

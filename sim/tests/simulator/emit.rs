@@ -1,6 +1,13 @@
-use super::*;
-use crate::choices::{Choice, Label};
-use crate::world::{Seed, WorldSize};
+//! Tests the conversion of recorded runs to scenarios.
+
+use verdict_core::marks::Mark;
+use verdict_sim::choices::{Choice, Label};
+use verdict_sim::emit::{Goal, scenario_text};
+use verdict_sim::explore::{RunFailure, RunResult};
+use verdict_sim::scenario::Scenario;
+use verdict_sim::scenario::recorded_run::RecordedRun;
+use verdict_sim::trace::Trace;
+use verdict_sim::world::{Seed, WorldOverrides, WorldSize};
 
 /// Returns a small recorded run in which only faults with this label fire, and that hits `mark`.
 fn run_with_fault(label: Label, mark: Mark) -> RecordedRun {
@@ -33,7 +40,7 @@ fn mark(name: &str) -> Mark {
 }
 
 #[test]
-#[ignore = "a long simulated run; `.ci/run test` runs it"]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn random_crash_becomes_one_crash_at_a_named_event() {
     let mark = mark("txn.recovery.prepare_commit");
     let text = convert(&run_with_fault(Label::Crash, mark), mark);
@@ -41,7 +48,7 @@ fn random_crash_becomes_one_crash_at_a_named_event() {
 }
 
 #[test]
-#[ignore = "a long simulated run; `.ci/run test` runs it"]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn lost_response_becomes_a_drop_of_that_response() {
     let mark = mark("partition.dedup.hit");
     let text = convert(&run_with_fault(Label::ResponseLost, mark), mark);
@@ -49,7 +56,7 @@ fn lost_response_becomes_a_drop_of_that_response() {
 }
 
 #[test]
-#[ignore = "slow without optimization; `.ci/run test` runs it"]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn scenario_reports_that_the_time_limit_ended_its_simplification() {
     let mark = mark("partition.dedup.hit");
     let recorded = run_with_fault(Label::ResponseLost, mark);
@@ -63,7 +70,7 @@ fn scenario_reports_that_the_time_limit_ended_its_simplification() {
 }
 
 #[test]
-#[ignore = "slow without optimization; `.ci/run test` runs it"]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn failure_that_no_scenario_has_is_reported_with_the_omitted_parts() {
     let (mut recorded, _) = RecordedRun::of_seed(1);
     recorded.cuts.lying_disk = true;

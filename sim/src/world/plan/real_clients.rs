@@ -1,0 +1,125 @@
+//! Makes the clients of a world behave like real ones: they use default settings, and an operator
+//! changes the configuration while they run. The choice 0 leaves a plan unchanged.
+
+use super::Plan;
+use crate::choices::{ChoiceSource, Choices, Fault, Label};
+use crate::clients::modelled::ModelledWorkload;
+use crate::clients::modelled::reconfiguration::{AllowedChanges, OVERRIDDEN, Reconfiguration};
+use crate::clients::modelled::topics::TopicWorkload;
+use crate::clients::{AdminClient, Client, Producer, ProducerKind, ShareConsumer, share_consumer};
+use crate::env::configs::ConfigModel;
+use crate::env::configs::catalog::Effect;
+use crate::history::{ClientId, PartitionNumber};
+use crate::world::conformance::uses_broker;
+
+impl Plan {
+    /// `version` is the initial level of `transaction.version`.
+    pub(super) fn with_real_clients(mut self, choices: &mut ChoiceSource, version: i16) -> Self {
+        let choices = &mut choices.of(2);
+        let checks_dead_letters = choices.below(Label::Later, 8) > 0;
+        // Retries for two minutes would outlast the state of their producer.
+        let uses_defaults = choices.below(Label::Later, 8) == 7 && !self.forgets_producers;
+        for client in &mut self.clients {
+            match client {
+                Client::Share(consumer) => consumer.is_modelled = checks_dead_letters,
+                Client::Producer(producer) if uses_defaults => {
+                    producer.use_defaults();
+                    self.timeout_ms = Producer::DEFAULT_TIMEOUT_MS;
+                }
+                Client::Reader(reader) if uses_defaults => reader.use_defaults(),
+                _ => {}
+            }
+        }
+        if self.may_reconfigure() && choices.below(Label::Later, 2) == 1 {
+            self.add_reconfiguration(choices, version);
+        }
+        self
+    }
+
+    /// The other checks rely on the static settings, and a power loss would undo a confirmed change.
+    fn may_reconfigure(&self) -> bool {
+        let has_checks =
+            self.clients.iter().any(|it| matches!(it, Client::Examiner(it) if uses_broker(it)));
+        !has_checks
+            && !self.loses_power
+            && !self.forgets_producers
+            && self.profile.rate(Fault::DaysPass) == 0
+    }
+
+    fn add_reconfiguration(&mut self, choices: &mut impl Choices, version: i16) {
+        let mut effects = vec![Effect::Segments, Effect::Batches, Effect::Broker];
+        // The output of group members is compared with their input at the end.
+        if !self.pipeline {
+            effects.push(Effect::Retention);
+        }
+        if self.compacts.is_some() || choices.below(Label::Later, 2) == 1 {
+            effects.push(Effect::Compaction);
+            self.set(&[
+                ("log.cleaner.backoff.ms", "150"),
+                ("log.cleaner.min.cleanable.ratio", "0"),
+                ("sim.segment.bytes.max", "1500"),
+            ]);
+        }
+        // Without verification, a late classic batch starts a hanging transaction.
+        let is_classic =
+            |it: &Client| matches!(it, Client::Producer(it) if it.kind() == ProducerKind::Classic);
+        if !self.pipeline && !self.clients.iter().any(is_classic) {
+            effects.push(Effect::Verification);
+        }
+        if choices.below(Label::Later, 3) == 2 {
+            effects.push(Effect::Delivery);
+            self.set(&share_consumer::PROPERTIES);
+            let consumer = ShareConsumer::with_changing_settings(self.next_client(), self.parts);
+            self.clients.push(Client::Share(consumer.into()));
+        }
+        let mut first_parts = self.parts;
+        if choices.below(Label::Later, 2) == 1 {
+            first_parts -= choices.below(Label::Later, self.parts.into()) as PartitionNumber;
+        }
+        // Below level 2, the clients that must make progress work at every level.
+        let allowed = AllowedChanges {
+            effects,
+            changes_level: version < 2,
+            first_parts,
+            last_parts: self.parts,
+        };
+        let settings = ModelledWorkload::Settings(Reconfiguration::new(allowed));
+        for workload in [settings, ModelledWorkload::Topics(TopicWorkload::default())] {
+            self.clients.push(Client::Admin(AdminClient::modelled(self.next_client(), workload)));
+        }
+    }
+
+    fn next_client(&self) -> ClientId {
+        self.clients.len() as ClientId + 1
+    }
+
+    fn set(&mut self, properties: &[(&str, &str)]) {
+        self.properties
+            .extend(properties.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())));
+    }
+
+    /// Returns the client of the model topics.
+    pub(crate) fn model_client(&self) -> Option<ClientId> {
+        let is_model = |it: &Client| matches!(it, Client::Admin(it) if matches!(it.workload(), Some(ModelledWorkload::Topics(_))));
+        self.clients.iter().position(is_model).map(|at| at as ClientId + 1)
+    }
+
+    /// Returns the model of the settings if a client needs it, and adds the static values that the
+    /// operator overrides. Shrinking may have removed any of these clients.
+    pub(in crate::world) fn prepare_reconfiguration(&mut self) -> Option<ConfigModel> {
+        let Some(workload) = self.clients.iter_mut().find_map(Client::reconfiguration) else {
+            let has_group = self
+                .clients
+                .iter()
+                .any(|it| matches!(it, Client::Share(it) if !it.is_in_history()));
+            return (has_group || self.model_client().is_some())
+                .then(|| ConfigModel::new(self.parts, false));
+        };
+        let allowed = &workload.allowed;
+        let model =
+            ConfigModel::new(allowed.first_parts, allowed.effects.contains(&Effect::Compaction));
+        self.set(&OVERRIDDEN.map(|it| (it.name, it.initial)));
+        self.set(&[("producer.id.expiration.check.interval.ms", "900")]);
+        Some(model)
+    }
+}

@@ -64,7 +64,6 @@ use crate::id_generator::IdGenerator;
 use crate::io::Output;
 use crate::metadata::MetadataImage;
 use crate::outstanding::OutstandingWork;
-use crate::partition::Partition;
 use crate::share::ShareCoordinator;
 use crate::store::Store;
 use crate::time::{Now, Timestamp};
@@ -262,7 +261,11 @@ impl<L: EventSink> Broker<L> {
 
     pub(crate) fn check_invariants(&self) {
         self.turns.check_invariants();
-        self.partitions.values().for_each(Partition::check_invariants);
+        self.partitions.check_invariants();
+        // In a cluster, a new log gets its limits only after its creation has reached the bucket.
+        if self.mode.is_standalone() {
+            self.partitions.check_segment_limits(&self.config, &self.store);
+        }
         self.txn.check_invariants();
         self.group.check_invariants();
         self.store.check_invariants();

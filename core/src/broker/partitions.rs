@@ -120,6 +120,23 @@ impl OpenPartitions {
             store.set_segment_limits(id, segment_bytes(log, config), log.segment_ms);
         }
     }
+
+    pub(super) fn check_invariants(&self) {
+        for (id, partition) in self.all.iter() {
+            partition.check_invariants();
+            let log = partition.config();
+            assert_eq!(self.compacted.contains(id), log.compacted, "cleanup.policy of {id:?}");
+            assert!(self.may_recompress || log.compression.is_none(), "compression.type of {id:?}");
+        }
+    }
+
+    pub(super) fn check_segment_limits(&self, config: &BrokerConfig, store: &Store) {
+        // The metadata log rolls only for a snapshot.
+        for (id, partition) in self.all.iter().filter(|(id, _)| **id != PartitionId::METADATA) {
+            let log = partition.config();
+            store.check_segment_limits(*id, segment_bytes(log, config), log.segment_ms);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -46,6 +46,14 @@ impl Store {
         }
     }
 
+    /// Asserts that a log, if it exists, rolls at this size and time span.
+    pub(crate) fn check_segment_limits(&self, id: PartitionId, bytes: u32, ms: i64) {
+        if let Some(log) = self.logs.by_id.get(&id) {
+            assert_eq!(log.limits.segment_bytes, bytes, "segment.bytes of {id:?}");
+            assert_eq!(log.limits.segment_ms, ms, "segment.ms of {id:?}");
+        }
+    }
+
     /// Starts a new segment with the next batch that is persisted.
     pub(crate) fn roll_at_next_append(&mut self, id: PartitionId) {
         if let Some(log) = self.logs.by_id.get_mut(&id) {

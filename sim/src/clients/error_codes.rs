@@ -109,6 +109,8 @@ pub(crate) const PRODUCER_FENCED: i16 = 90;
 pub(crate) const UNKNOWN_TOPIC_ID: i16 = 100;
 /// `ErrorCode::TransactionalIdNotFound`.
 pub(crate) const TRANSACTIONAL_ID_NOT_FOUND: i16 = 105;
+/// `ErrorCode::FetchSessionTopicIdError`.
+pub(crate) const FETCH_SESSION_TOPIC_ID_ERROR: i16 = 106;
 /// `ErrorCode::FencedMemberEpoch`.
 pub(crate) const FENCED_MEMBER_EPOCH: i16 = 110;
 /// `ErrorCode::UnreleasedInstanceId`.

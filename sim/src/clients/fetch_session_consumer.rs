@@ -15,7 +15,8 @@ use verdict_core::wire::Response;
 use super::admin::list_offsets;
 use super::connections::ClientSession;
 use super::error_codes::{
-    FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, NONE, OFFSET_OUT_OF_RANGE,
+    FETCH_SESSION_ID_NOT_FOUND, FETCH_SESSION_TOPIC_ID_ERROR, INVALID_FETCH_SESSION_EPOCH, NONE,
+    OFFSET_OUT_OF_RANGE,
 };
 use super::fetching::{fetch_in_session, read_fetches};
 use super::{TOPIC, code_of};
@@ -160,6 +161,7 @@ impl FetchSessionConsumer {
     /// Sends an incremental fetch, or a full fetch if a session has to be created.
     fn fetch(&mut self, env: &mut Env) {
         self.update_paused(env);
+        self.maybe_seek(env);
         let is_full = self.epoch == 0;
         let mut wanted = Vec::new();
         let mut forgotten = Vec::new();
@@ -212,6 +214,19 @@ impl FetchSessionConsumer {
         }
     }
 
+    /// Occasionally reads a partition again from an earlier offset, as an application does after an
+    /// abort. The older records are often in files, so the other partitions change during the read.
+    fn maybe_seek(&mut self, env: &mut Env) {
+        let choices = &mut env.choices.of(self.client);
+        if self.ends.is_some() || choices.below(Label::Later, 6) < 5 {
+            return;
+        }
+        let part = choices.below(Label::Later, self.partitions.len() as u32);
+        let partition = &mut self.partitions[part as usize];
+        partition.next = choices.below(Label::Later, partition.next as u32 + 1).into();
+        partition.epoch = None;
+    }
+
     pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
         self.session.on_disconnect(env, conn);
     }
@@ -239,7 +254,8 @@ impl FetchSessionConsumer {
         match fetch_response.data.error_code {
             NONE => self.advance_session(fetch_response.data.session_id),
             FETCH_SESSION_ID_NOT_FOUND => (self.id, self.epoch) = (0, 0),
-            INVALID_FETCH_SESSION_EPOCH => self.epoch = 0,
+            // The session uses topic names if it was created before the topic's id was known.
+            INVALID_FETCH_SESSION_EPOCH | FETCH_SESSION_TOPIC_ID_ERROR => self.epoch = 0,
             _ => return self.session.retry(env, index, call),
         }
         self.empty_fetches += 1;

@@ -38,6 +38,7 @@ pub(super) struct PartitionRead {
 }
 
 /// A broker process and its bucket.
+#[derive(Clone)]
 pub(super) struct SingleBroker {
     pub(super) bucket: InMemoryBucket,
     /// A key whose DELETE always fails.

@@ -5,6 +5,7 @@ use verdict_collections::ChunkMap;
 use verdict_core::batch::{self, BatchBuilder};
 
 use super::json::{field, int};
+use super::reconfigured::{self, Setting};
 use super::topics::{Partition, create_with, list_offsets, send_batch};
 use super::{CheckResult, Run, check_code, check_eq, check_that, describe, failure, transitions};
 
@@ -30,18 +31,19 @@ type Records = ChunkMap<i64, Record>;
 pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     run.config.log_cleaner_dedupe_buffer_size = run.pick(&[1 << 20, 150, 300]);
     transitions::crash(run)?;
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("min.cleanable.dirty.ratio", "0"),
-        ("min.compaction.lag.ms", &LAG_MS.to_string()),
-        ("delete.retention.ms", &TOMBSTONE_MS.to_string()),
-        ("segment.ms", &SEGMENT_MS.to_string()),
-        ("message.timestamp.before.max.ms", &SKEW_MS.to_string()),
-        ("message.timestamp.after.max.ms", &SKEW_MS.to_string()),
-        ("index.interval.bytes", run.pick(&["4096", "0", "200"])),
-        ("compression.type", run.pick(&["producer", "lz4"])),
+    let at =
+        create_with(run, "table", &[("index.interval.bytes", run.pick(&["4096", "0", "200"]))])?;
+    let settings = [
+        Setting::new("cleanup.policy", &"compact", &["delete", "compact,delete"]),
+        Setting::new("min.cleanable.dirty.ratio", &0, &["1"]),
+        Setting::new("min.compaction.lag.ms", &LAG_MS, &["0", "9000000"]),
+        Setting::new("delete.retention.ms", &TOMBSTONE_MS, &["0", "9000000"]),
+        Setting::new("segment.ms", &SEGMENT_MS, &["9000000"]),
+        Setting::new("message.timestamp.before.max.ms", &SKEW_MS, &["1", "9000000"]),
+        Setting::new("message.timestamp.after.max.ms", &SKEW_MS, &["1", "9000000"]),
+        Setting::new("compression.type", &run.pick(&["producer", "lz4"]), &["snappy"]),
     ];
-    let at = create_with(run, "table", &configs)?;
+    reconfigured::topic(run, at.topic, &settings)?;
     let mut written = Records::new();
     for _ in 0..20 + run.below(30) {
         append(run, &at, &mut written)?;

@@ -6,9 +6,9 @@ use super::json::{Table, field, int, items, text};
 use super::{CLIENT_IDS, CheckResult, Run, USERS, check_eq, check_that, groups};
 
 pub(super) const TOPIC: i64 = 2;
-const BROKER: i64 = 4;
+pub(super) const BROKER: i64 = 4;
 pub(super) const CLIENT_METRICS: i64 = 16;
-const GROUP: i64 = 32;
+pub(super) const GROUP: i64 = 32;
 
 const SET: i64 = 0;
 const DELETE: i64 = 1;
@@ -38,8 +38,13 @@ const GROUP_CONFIGS: Configs = &[
     ("consumer.heartbeat.interval.ms", ["6000", "7000"]),
     ("share.heartbeat.interval.ms", ["8000", "9000"]),
     ("streams.heartbeat.interval.ms", ["10000", "11000"]),
+    ("consumer.session.timeout.ms", ["50000", "58000"]),
+    ("share.session.timeout.ms", ["50000", "58000"]),
+    ("streams.session.timeout.ms", ["50000", "58000"]),
     ("share.auto.offset.reset", ["earliest", "by_duration:PT1H"]),
-    ("streams.num.standby.replicas", ["1", "2"]),
+    ("streams.num.standby.replicas", ["1", "0"]),
+    ("streams.task.offset.interval.ms", ["20000", "30000"]),
+    ("streams.acceptable.recovery.lag", ["5", "50"]),
 ];
 const LISTS: [&str; 1] = ["leader.replication.throttled.replicas"];
 
@@ -75,13 +80,17 @@ pub(super) fn alter_configs(run: &mut Run<'_>) -> CheckResult {
         alter_config(run, &resource)?;
         if [BROKER, TOPIC].contains(&resource.kind) {
             super::topics::produce(run)?;
+        } else if resource.kind == GROUP && run.one_in(2) {
+            super::memberships::check_assignment_of(run, resource.name)?;
         }
     }
     Ok(())
 }
 
 fn alter_config(run: &mut Run<'_>, resource: &Resource) -> CheckResult {
-    let (name, values) = run.pick(resource.configs);
+    let is_relevant = |it: &&(&str, _)| resource.kind != GROUP || it.0.starts_with(resource.name);
+    let &(name, values) =
+        run.pick(&resource.configs.iter().filter(is_relevant).collect::<Vec<_>>());
     let value = run.pick(&values);
     let validate_only = run.one_in(6);
     let mut request = json!({"validate_only": validate_only, "resources": {
@@ -119,10 +128,10 @@ fn alter_config(run: &mut Run<'_>, resource: &Resource) -> CheckResult {
     Ok(())
 }
 
-pub(super) fn heartbeat_interval_ms(run: &Run<'_>, group: &str) -> i64 {
-    let row =
-        run.model.configs.get(&json!([GROUP, group, format!("{group}.heartbeat.interval.ms")]));
-    row.and_then(|row| text(&row[3]).parse().ok()).unwrap_or(5_000)
+/// Returns a group's override of a number. `name` lacks the prefix for the type of the group.
+pub(super) fn of_group(run: &Run<'_>, group: &str, name: &str) -> Option<i64> {
+    let row = run.model.configs.get(&json!([GROUP, group, format!("{group}.{name}")]))?;
+    text(&row[3]).parse().ok()
 }
 
 /// Returns the entities that apply to a client, the most specific first.

@@ -4,7 +4,8 @@ use serde_json::json;
 use verdict_core::batch::BatchBuilder;
 use verdict_core::config::BrokerConfig;
 
-use super::json::{field, from_bytes, int, text};
+use super::json::{field, from_bytes, text};
+use super::reconfigured::{self, Setting};
 use super::topics::{create_with, send_batch};
 use super::{CheckResult, Run, TOPICS, USERS, check_eq, check_that, failure, transitions};
 
@@ -63,35 +64,30 @@ pub(super) fn check_rebalance_timeout(run: &mut Run<'_>) -> CheckResult {
 pub(super) fn check_retention(run: &mut Run<'_>) -> CheckResult {
     const BATCHES: i64 = 6;
     const STEP_MS: i64 = 100_000;
-    run.config.apply_properties("log.initial.task.delay.ms=1000").map_err(failure)?;
+    let properties = "log.initial.task.delay.ms=1000\nlog.retention.check.interval.ms=1000";
+    run.config.apply_properties(properties).map_err(failure)?;
     transitions::crash(run)?;
     let now_ms = run.broker.now.wall_ms;
     let batch =
         |age: i64| BatchBuilder::new(now_ms - age * STEP_MS).record(None, None, &[]).build();
     let kept_by_age = run.below(BATCHES + 1);
     let kept_by_size = 1 + run.below(BATCHES);
-    let configs = [
-        ("retention.ms", (kept_by_age * STEP_MS + STEP_MS / 2).to_string()),
-        ("retention.bytes", (kept_by_size * batch(0).size() as i64).to_string()),
-        ("segment.ms", "50000".into()),
-        ("message.timestamp.type", "CreateTime".into()),
-        ("compression.type", "producer".into()),
+    let at = create_with(run, "aged", &[])?;
+    let settings = [
+        Setting::new("retention.ms", &(kept_by_age * STEP_MS + STEP_MS / 2), &["-1", "40000"]),
+        Setting::new("retention.bytes", &(kept_by_size * batch(0).size() as i64), &["-1", "99"]),
+        Setting::new("segment.ms", &50_000, &["9000000"]),
+        Setting::new("message.timestamp.type", &"CreateTime", &["LogAppendTime"]),
+        Setting::new("compression.type", &"producer", &["lz4"]),
     ];
-    let configs = configs.map(|(name, value)| json!({"name": name, "value": value}));
-    let topic =
-        json!({"name": "aged", "num_partitions": 1, "replication_factor": 1, "configs": configs});
-    run.call("CreateTopics", 0, &json!({"topics": topic, "timeout_ms": 5_000}))?;
+    reconfigured::topic(run, at.topic, &settings)?;
     for age in (1..=BATCHES).rev() {
         let data =
             json!({"name": "aged", "partition_data": {"records": from_bytes(batch(age).bytes())}});
         run.send_at("Produce", 9, &json!({"acks": -1, "timeout_ms": 5_000, "topic_data": data}))?;
     }
     run.broker.pass_ms(1_500)?;
-    let at = super::topics::Partition { topic: "aged", id: json!(null), index: 0 };
-    let start = int(field(
-        &run.call("ListOffsets", 0, &super::topics::list_offsets(&at, -2, false))?,
-        "offset",
-    ));
+    let start = super::describe::log_start(run, &at)?;
     let expected = BATCHES - kept_by_age.min(kept_by_size);
     // A bucket's segments can have several of the batches.
     if run.broker.node.view().is_in_bucket() {

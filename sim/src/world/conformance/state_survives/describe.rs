@@ -89,6 +89,8 @@ fn partition(run: &mut Run<'_>, at: &Partition, timestamp: i64) -> CheckResult<V
             state[group][api] = run.send(api, LATEST, &request)?;
         }
     }
+    let start = log_start(run, at)?;
+    state["log start"] = start.into();
     let batches = read(run, at, false)?;
     // The header has the checksum of the records.
     state["batches"] = batches.iter().map(|it| format!("{:?}", it.header())).collect();
@@ -99,10 +101,14 @@ fn partition(run: &mut Run<'_>, at: &Partition, timestamp: i64) -> CheckResult<V
         let epoch = batch.header().partition_leader_epoch;
         state["OffsetForLeaderEpoch"] = epoch_end(run, at, epoch)?;
         let end = int(field(&epoch_end(run, at, epoch - 1)?, "end_offset"));
-        let first = batch.header().base_offset.max(run.log(at).start);
+        let first = batch.header().base_offset.max(start);
         check_that("an earlier leader epoch ends before the first record", end <= first)?;
     }
     Ok(state)
+}
+
+pub(super) fn log_start(run: &mut Run<'_>, at: &Partition) -> CheckResult<i64> {
+    Ok(int(field(&run.call("ListOffsets", 0, &list_offsets(at, -2, false))?, "offset")))
 }
 
 fn epoch_end(run: &mut Run<'_>, at: &Partition, epoch: i32) -> CheckResult<Value> {
@@ -117,7 +123,7 @@ pub(super) fn read(
     at: &Partition,
     is_committed: bool,
 ) -> CheckResult<Vec<CheckedBatch>> {
-    let mut next = int(field(&run.call("ListOffsets", 0, &list_offsets(at, -2, false))?, "offset"));
+    let mut next = log_start(run, at)?;
     let mut batches = Vec::new();
     loop {
         let request = json!({"replica_id": -1, "max_bytes": 1 << 20, "session_epoch": -1,

@@ -3,7 +3,9 @@
 use serde_json::{Value, json};
 
 use super::json::{Table, error_code, field, int, items, text};
-use super::{CheckResult, LATEST, Model, Run, TOPICS, check_code, check_eq, check_that, configs};
+use super::{
+    CheckResult, LATEST, Model, Run, TOPICS, check_code, check_eq, check_that, configs, memberships,
+};
 
 /// A group that only has offsets.
 pub(super) const SIMPLE: &str = "simple";
@@ -12,6 +14,7 @@ pub(super) const CONSUMER: &str = "consumer";
 pub(super) const SHARE: &str = "share";
 pub(super) const STREAMS: &str = "streams";
 const WITH_OFFSETS: [&str; 4] = [SIMPLE, CLASSIC, CONSUMER, STREAMS];
+pub(super) const WITH_MEMBERS: [&str; 4] = [CLASSIC, CONSUMER, SHARE, STREAMS];
 
 const SHUTDOWN_APPLICATION: i64 = 4;
 const NON_EMPTY_GROUP: i64 = 68;
@@ -21,12 +24,14 @@ const MEMBER_ID_REQUIRED: i64 = 79;
 #[derive(Clone)]
 pub(super) struct Member {
     pub(super) group: &'static str,
-    id: Value,
-    epoch: i64,
+    pub(super) id: Value,
+    pub(super) epoch: i64,
+    /// The session timeout that applied to its last heartbeat.
+    pub(super) session_ms: i64,
     /// The epoch of the next heartbeat, if the response with the current one counts as lost.
     old_epoch: Option<i64>,
     /// The fields that the description of the member must have.
-    attributes: Value,
+    pub(super) attributes: Value,
     /// The fields with which a heartbeat acknowledges the assignment.
     owned: Value,
 }
@@ -145,8 +150,9 @@ pub(super) fn change_classic_member(run: &mut Run<'_>) -> CheckResult {
     let topic = run.pick(&TOPICS);
     let metadata = if protocol_type == "consumer" { subscription(topic) } else { topic.to_owned() };
     let assignment = run.pick(&["assignment", "other assignment"]);
+    let session_ms = run.pick(&[50_000, 90_000]);
     let mut request = json!({"group_id": CLASSIC, "group_instance_id": instance,
-        "session_timeout_ms": run.pick(&[50_000, 90_000]), "rebalance_timeout_ms": 70_000,
+        "session_timeout_ms": session_ms, "rebalance_timeout_ms": 70_000,
         "protocol_type": protocol_type,
         "protocols": {"name": run.pick(&["eager", "sticky"]), "metadata": metadata}});
     let mut joined = run.send("JoinGroup", if instance.is_some() { 5 } else { 0 }, &request)?;
@@ -159,17 +165,20 @@ pub(super) fn change_classic_member(run: &mut Run<'_>) -> CheckResult {
     let request = json!({"group_id": CLASSIC, "generation_id": epoch, "member_id": id,
         "protocol_type": request["protocol_type"], "protocol_name": joined["protocol_name"],
         "assignments": {"member_id": id, "assignment": assignment}});
-    run.call("SyncGroup", 0, &request)?;
     let attributes = json!({"group_instance_id": instance, "client_id": run.client_id,
         "member_metadata": metadata, "member_assignment": assignment});
-    run.model.members.push(Member {
+    let member = Member {
         group: CLASSIC,
         id,
         epoch,
+        session_ms,
         old_epoch: None,
         attributes,
         owned: Value::Null,
-    });
+    };
+    memberships::check_zombie_of(run, &member)?;
+    run.call("SyncGroup", 0, &request)?;
+    run.model.members.push(member);
     Ok(())
 }
 
@@ -189,7 +198,7 @@ pub(super) fn change_member(run: &mut Run<'_>) -> CheckResult {
     heartbeat(run, member, json!({}))
 }
 
-fn merge(target: &mut Value, fields: &Value) {
+pub(super) fn merge(target: &mut Value, fields: &Value) {
     for (name, value) in fields.as_object().into_iter().flatten().filter(|it| !it.1.is_null()) {
         target[name] = value.clone();
     }
@@ -227,7 +236,11 @@ pub(super) fn join(run: &mut Run<'_>, group: &'static str, id: Value) -> CheckRe
         run.model.may_shut_down &= run.model.member_of(STREAMS).is_some();
         owned = json!({"active_tasks": [], "standby_tasks": [], "warmup_tasks": []});
     }
-    heartbeat(run, Member { group, id, epoch: 0, old_epoch: None, attributes, owned }, request)
+    heartbeat(
+        run,
+        Member { group, id, epoch: 0, session_ms: 0, old_epoch: None, attributes, owned },
+        request,
+    )
 }
 
 /// Sends a heartbeat, and adds the member to the model unless it has left.
@@ -271,12 +284,37 @@ fn heartbeat(run: &mut Run<'_>, mut member: Member, mut request: Value) -> Check
             *owned = assigned.clone();
         }
     }
-    let expected = configs::heartbeat_interval_ms(run, member.group);
+    let config = |name, default| configs::of_group(run, member.group, name).unwrap_or(default);
+    member.session_ms = config("session.timeout.ms", 45_000);
+    if member.group == STREAMS {
+        let interval = int(&response["task_offset_interval_ms"]);
+        check_eq("task offset interval", interval, config("task.offset.interval.ms", 60_000))?;
+        let lag = config("acceptable.recovery.lag", 10_000);
+        // Only version 1 has the field.
+        check_eq("recovery lag", response["acceptable_recovery_lag"].as_i64().unwrap_or(lag), lag)?;
+    }
+    let expected = config("heartbeat.interval.ms", 5_000);
     let interval = int(&response["heartbeat_interval_ms"]);
     // A share member polls faster while its partitions are initialized.
     let is_polling = member.group == SHARE && interval < 5_000;
     run.model.members.push(member);
     if is_polling { Ok(()) } else { check_eq("heartbeat interval", interval, expected) }
+}
+
+/// Sends a heartbeat of each member of a group.
+pub(super) fn heartbeat_all(run: &mut Run<'_>, group: &str) -> CheckResult {
+    let members: Vec<_> = run.model.members.extract_if(.., |it| it.group == group).collect();
+    for member in members {
+        if group == CLASSIC {
+            let request =
+                json!({"group_id": CLASSIC, "member_id": member.id, "generation_id": member.epoch});
+            run.call("Heartbeat", 0, &request)?;
+            run.model.members.push(member);
+        } else {
+            heartbeat(run, member, json!({}))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns each group with the API and the request that describe it.
@@ -319,28 +357,19 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     let expected = all
         .filter(&|row| state.is_none_or(|it| row[1] == it) && kind.is_none_or(|it| row[2] == it));
     Table::of(&response, columns).check("filtered groups", &expected)?;
-    for member in std::mem::take(&mut run.model.members) {
-        let listed = all.get(&member.group.into()).map(|row| text(&row[2]));
-        check_eq("type of a listed group", listed, Some(member.group))?;
-        if member.group == CLASSIC {
-            let request = json!({"group_id": CLASSIC, "member_id": member.id,
-                "generation_id": member.epoch});
-            run.call("Heartbeat", 0, &request)?;
-            let topic = run.partition().topic;
-            let request = json!({"group_id": CLASSIC, "topics": {"name": topic, "partitions": {}}});
-            let is_deleted = error_code(&run.send("OffsetDelete", 0, &request)?) == 0;
-            check_eq(
-                "whether a loaded member allows OffsetDelete",
-                is_deleted,
-                member.ignores(topic),
-            )?;
-            if is_deleted {
-                run.model.offsets.remove(&json!([CLASSIC, topic, 0]));
-            }
-            run.model.members.push(member);
-        } else {
-            heartbeat(run, member, json!({}))?;
+    for group in WITH_MEMBERS {
+        if run.model.member_of(group).is_some() {
+            let listed = all.get(&group.into()).map(|row| text(&row[2]));
+            check_eq("type of a listed group", listed, Some(group))?;
         }
+        heartbeat_all(run, group)?;
     }
-    Ok(())
+    let Some(member) = run.model.member_of(CLASSIC) else { return Ok(()) };
+    let topic = run.partition().topic;
+    let request = json!({"group_id": CLASSIC, "topics": {"name": topic, "partitions": {}}});
+    let is_deleted = error_code(&run.send("OffsetDelete", 0, &request)?) == 0;
+    if is_deleted {
+        run.model.offsets.remove(&json!([CLASSIC, topic, 0]));
+    }
+    check_eq("whether a loaded member allows OffsetDelete", is_deleted, member.ignores(topic))
 }

@@ -2,7 +2,8 @@
 //! a crash, a restore or a conversion to a cluster. Checks that:
 //!
 //! * everything that the broker describes is the same before and after a transition ([`describe`]);
-//! * the descriptions, their filters and the broker's decisions agree with a model.
+//! * the descriptions, their filters and the broker's decisions agree with a model;
+//! * the [`elements`] of a request do not affect each other.
 //!
 //! A run is shorter than every session, lock and retention time, so nothing expires.
 
@@ -11,8 +12,12 @@ mod compaction;
 mod configs;
 mod deadlines;
 mod describe;
+mod elements;
+mod fetch_sessions;
 mod groups;
 mod json;
+mod memberships;
+mod reconfigured;
 mod record_types;
 mod share;
 mod share_locks;
@@ -70,7 +75,7 @@ const PROPERTIES: &str = "
 type Step = fn(&mut Run<'_>) -> CheckResult;
 
 /// The steps between transitions, with their weights.
-const STEPS: [(Step, usize); 19] = [
+const STEPS: [(Step, usize); 21] = [
     (topics::change_topic, 2),
     (topics::produce, 4),
     (topics::delete_records, 1),
@@ -89,11 +94,15 @@ const STEPS: [(Step, usize); 19] = [
     (share::consume, 2),
     (share::alter_offsets, 1),
     (share::write_state, 1),
-    (topics::check_fetch_session, 1),
+    (fetch_sessions::check, 1),
+    (memberships::check_assignment, 2),
+    (memberships::check_zombie, 1),
 ];
 
 /// The steps after which the model no longer holds. One of them ends the run.
-const LAST_STEPS: [Step; 7] = [
+const LAST_STEPS: [Step; 9] = [
+    memberships::check_session_timeouts,
+    memberships::check_assignment_interval,
     deadlines::check_rebalance_timeout,
     deadlines::check_transaction_timeout,
     share_recovery::check_dead_letters,
@@ -198,6 +207,7 @@ pub(super) fn random_sequence(env: &mut Env) -> CheckResult {
             run.client_id = run.pick(&CLIENT_IDS);
             run.pick(&steps)(&mut run)?;
             run.broker.pass_ms(run.pick(&[1, 1, 2, 40]))?;
+            run.broker.node.view().check_invariants();
         }
         transitions::check_survival(&mut run)?;
         let checks: [Step; 5] =
@@ -205,6 +215,7 @@ pub(super) fn random_sequence(env: &mut Env) -> CheckResult {
         checks.iter().try_for_each(|check| check(&mut run))?;
     }
     record_types::check(&mut run)?;
+    elements::check(&mut run)?;
     run.pick(&LAST_STEPS)(&mut run)
 }
 
@@ -232,6 +243,22 @@ impl Run<'_> {
     /// Returns one of the values, or `None` in half of the cases.
     fn maybe<T: Clone>(&self, values: &[T]) -> Option<T> {
         if values.is_empty() || self.one_in(2) { None } else { Some(self.pick(values)) }
+    }
+
+    /// Returns at least one of the values, in any order.
+    fn some<T>(&self, mut values: Vec<T>) -> Vec<T> {
+        let count = 1 + self.below(values.len() as i64);
+        (0..count).map(|_| values.remove(self.below(values.len() as i64) as usize)).collect()
+    }
+
+    /// Runs `work` on a copy of the broker, so that the model need not follow its changes.
+    fn on_copy<T>(&mut self, work: &mut dyn FnMut(&mut Self) -> CheckResult<T>) -> CheckResult<T> {
+        let original = self.broker.clone();
+        let has_produced = self.model.has_produced;
+        let result = work(self);
+        self.broker = original;
+        self.model.has_produced = has_produced;
+        result
     }
 
     fn version(&self, least: i16, most: i16) -> i16 {

@@ -4,13 +4,15 @@ use serde_json::{Value, json};
 use verdict_core::batch::BatchBuilder;
 
 use super::json::{Table, error_code, int};
+use super::reconfigured::{self, Setting};
 use super::topics::{Partition, create_with, send_batch};
 use super::{CheckResult, LATEST, Run, check_eq, check_that, transitions};
 
 const GROUP: &str = "pair";
 const MEMBERS: [&str; 2] = ["one", "two"];
 const LOCK_MS: i32 = 2_000;
-const DELIVERIES_MAX: i64 = 3;
+const LIMIT: &str = "share.delivery.count.limit";
+const LOCKS_MAX: &str = "share.partition.max.record.locks";
 const RELEASE: i64 = 2;
 const RENEW: i64 = 4;
 
@@ -31,9 +33,8 @@ struct Record {
 }
 
 impl Record {
-    const fn release(&mut self) {
-        self.state =
-            if self.deliveries < DELIVERIES_MAX { State::Available } else { State::Finished };
+    const fn release(&mut self, limit: i64) {
+        self.state = if self.deliveries < limit { State::Available } else { State::Finished };
     }
 }
 
@@ -42,6 +43,8 @@ struct Model {
     records: Vec<Record>,
     /// The next epoch of each member's session, which is 0 if it has none.
     epochs: [i64; 2],
+    delivery_limit: i64,
+    locks_max: usize,
 }
 
 /// Checks that only its holder settles a record, and that exactly the unlocked ones are delivered.
@@ -49,7 +52,7 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     let mut model = set_up(run)?;
     for _ in 0..40 {
         let member = run.pick(&[0, 1]);
-        match run.below(14) {
+        match run.below(16) {
             _ if model.epochs[member] == 0 => model.fetch(run, member)?,
             0..4 => model.fetch(run, member)?,
             4..10 => model.acknowledge(run, member)?,
@@ -58,11 +61,19 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
                 run.call("ShareAcknowledge", 0, &model.request(member))?;
                 model.release_all(member);
             }
+            11 => {
+                model.delivery_limit = 2 + run.below(3);
+                reconfigured::set_for_group(run, GROUP, LIMIT, &model.delivery_limit)?;
+            }
+            12 => {
+                model.locks_max = run.pick(&[3, 6, 100]);
+                reconfigured::set_for_group(run, GROUP, LOCKS_MAX, &model.locks_max)?;
+            }
             _ => {
                 run.broker.pass_ms(LOCK_MS as u64 / 2 + 100)?;
                 for record in &mut model.records {
                     if record.is_expiring && matches!(record.state, State::HeldBy(_)) {
-                        record.release();
+                        record.release(model.delivery_limit);
                     }
                     record.is_expiring = true;
                 }
@@ -75,8 +86,7 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
 
 fn set_up(run: &mut Run<'_>) -> CheckResult<Model> {
     run.config.group_share_min_record_lock_duration_ms = LOCK_MS;
-    run.config.group_share_record_lock_duration_ms = LOCK_MS;
-    run.config.group_share_delivery_count_limit = DELIVERIES_MAX as i32;
+    run.config.group_share_min_partition_max_record_locks = 1;
     transitions::crash(run)?;
     let at = create_with(run, "tasks", &[])?;
     let mut records = Vec::new();
@@ -88,16 +98,20 @@ fn set_up(run: &mut Run<'_>) -> CheckResult<Model> {
         }
         send_batch(run, &at, &batch.build())?;
     }
-    let config = json!({"name": "share.auto.offset.reset", "value": "earliest"});
-    let group = json!({"resource_type": 32, "resource_name": GROUP, "configs": config});
-    run.call("IncrementalAlterConfigs", 0, &json!({"resources": group}))?;
     for member in MEMBERS {
         let request =
             json!({"group_id": GROUP, "member_id": member, "subscribed_topic_names": at.topic});
         run.call("ShareGroupHeartbeat", 0, &request)?;
     }
     run.broker.pass_ms(300)?;
-    Ok(Model { at, records, epochs: [0; 2] })
+    let delivery_limit = 3;
+    let settings = [
+        Setting::new("share.auto.offset.reset", &"earliest", &["latest"]),
+        Setting::new("share.record.lock.duration.ms", &LOCK_MS, &["9000"]),
+        Setting::new(LIMIT, &delivery_limit, &["2", "9"]),
+    ];
+    reconfigured::group(run, GROUP, &settings)?;
+    Ok(Model { at, records, epochs: [0; 2], delivery_limit, locks_max: 2_000 })
 }
 
 impl Model {
@@ -109,7 +123,7 @@ impl Model {
 
     fn release_all(&mut self, member: usize) {
         let held = self.records.iter_mut().filter(|record| record.state == State::HeldBy(member));
-        held.for_each(Record::release);
+        held.for_each(|record| record.release(self.delivery_limit));
     }
 
     fn fetch(&mut self, run: &mut Run<'_>, member: usize) -> CheckResult {
@@ -127,7 +141,11 @@ impl Model {
         ] {
             request[name] = value.into();
         }
-        let first = self.records.iter().position(|record| record.state == State::Available);
+        // The limit on locks counts from the first unfinished record, and applies only to new ones.
+        let start = self.records.iter().take_while(|it| it.state == State::Finished).count();
+        let delivered = self.records.iter().take_while(|it| it.deliveries > 0).count();
+        let end = delivered.max(start + self.locks_max);
+        let first = self.records.iter().take(end).position(|it| it.state == State::Available);
         let response = run.call("ShareFetch", LATEST, &request)?;
         let mut acquired = Vec::new();
         for range in Table::of(&response, "first_offset last_offset delivery_count").0 {
@@ -144,6 +162,11 @@ impl Model {
             }
         }
         check_that("a strict limit holds", !is_strict || acquired.len() as i64 <= limit)?;
+        let is_within_limit = acquired.iter().all(|offset| *offset < end);
+        check_that(
+            "a strict fetch stays within the limit on locks",
+            !is_strict || is_within_limit,
+        )?;
         check_eq("first acquired offset", acquired.first().copied(), first)
     }
 
@@ -160,8 +183,12 @@ impl Model {
             (first..=last).map(|_| run.pick(&[1, RELEASE, RELEASE, 3, RENEW, RENEW])).collect();
         let mut request = self.request(member);
         request["is_renew_ack"] = true.into();
-        request["topics"] = json!({"topic_id": self.at.id, "partitions": {"acknowledgement_batches": {
-            "first_offset": first, "last_offset": last, "acknowledge_types": kinds}}});
+        let size = run.pick(&[3, 2, 1]);
+        let batches = (first..).step_by(size).zip(kinds.chunks(size)).map(|(first, kinds)| {
+            json!({"first_offset": first, "last_offset": first + kinds.len() - 1, "acknowledge_types": kinds})
+        });
+        let partition = json!({"acknowledgement_batches": batches.collect::<Value>()});
+        request["topics"] = json!({"topic_id": self.at.id, "partitions": partition});
         let is_accepted = error_code(&run.send("ShareAcknowledge", LATEST, &request)?) == 0;
         let records = &mut self.records[first..=last];
         let holds_all = records.iter().all(|record| record.state == State::HeldBy(member));
@@ -171,7 +198,7 @@ impl Model {
         }
         for (record, kind) in records.iter_mut().zip(kinds) {
             match kind {
-                RELEASE => record.release(),
+                RELEASE => record.release(self.delivery_limit),
                 RENEW => record.is_expiring = false,
                 _ => record.state = State::Finished,
             }

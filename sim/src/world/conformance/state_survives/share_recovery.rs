@@ -6,10 +6,13 @@ use verdict_collections::ChunkMap;
 use verdict_core::batch::{self, BatchBuilder, RecordHeader};
 
 use super::json::{Table, int};
-use super::topics::{Partition, create_with, send_batch, to_configs};
+use super::reconfigured::set_for_group;
+use super::topics::{Partition, create_with, send_batch};
 use super::{CheckResult, Run, check_eq, check_that, describe, share, transitions};
 
 const GROUP: &str = "workers";
+const QUEUE: &str = "errors.deadletterqueue.topic.name";
+const COPIES: &str = "errors.deadletterqueue.copy.record.enable";
 const OFFSET_HEADER: &[u8] = b"__dlq.errors.offset";
 const RECORDS: i64 = 6;
 const ACCEPT: i64 = 1;
@@ -37,13 +40,9 @@ fn set_up(run: &mut Run<'_>) -> CheckResult<(Partition, Vec<usize>)> {
         );
         super::check_code("Produce", &send_batch(run, &at, &batch.build())?, 0)?;
     }
-    let configs = to_configs(&[
-        ("share.auto.offset.reset", "earliest"),
-        ("errors.deadletterqueue.topic.name", "dlq.jobs"),
-        ("errors.deadletterqueue.copy.record.enable", "true"),
-    ]);
-    let group = json!({"resource_type": 32, "resource_name": GROUP, "configs": configs});
-    run.call("IncrementalAlterConfigs", 0, &json!({"resources": group}))?;
+    set_for_group(run, GROUP, "share.auto.offset.reset", &"earliest")?;
+    set_for_group(run, GROUP, QUEUE, &run.pick(&["dlq.jobs", "dlq.other", ""]))?;
+    set_for_group(run, GROUP, COPIES, &run.one_in(2))?;
     heartbeat(run, 0)?;
     Ok((at, sizes))
 }
@@ -58,11 +57,14 @@ fn fetch(run: &mut Run<'_>, at: &Partition, epoch: i64) -> CheckResult<Vec<i64>>
 }
 
 /// Acquires and acknowledges all records. Returns the next epoch of the session.
-fn consume(run: &mut Run<'_>, at: &Partition, types: &[i64]) -> CheckResult<i64> {
+fn consume(run: &mut Run<'_>, at: &Partition, types: &[i64], copies: bool) -> CheckResult<i64> {
     let mut epoch = 0;
     while !fetch(run, at, epoch)?.is_empty() {
         epoch += 1;
     }
+    // The settings at the time of the acknowledgement apply.
+    set_for_group(run, GROUP, QUEUE, &"dlq.jobs")?;
+    set_for_group(run, GROUP, COPIES, &copies)?;
     let request = json!({"group_id": GROUP, "member_id": "only", "share_session_epoch": epoch + 1,
         "topics": {"topic_id": at.id, "partitions": {"acknowledgement_batches": {
             "last_offset": RECORDS - 1, "acknowledge_types": types}}}});
@@ -89,7 +91,8 @@ pub(super) fn check_dead_letters(run: &mut Run<'_>) -> CheckResult {
     if has_outage {
         run.broker.unwritable = Some(b"__dlq.errors.group");
     }
-    consume(run, &at, &types)?;
+    let copies = !run.one_in(4);
+    consume(run, &at, &types, copies)?;
     if has_outage {
         run.broker.pass_ms(6_000)?;
         run.broker.unwritable = None;
@@ -111,7 +114,7 @@ pub(super) fn check_dead_letters(run: &mut Run<'_>) -> CheckResult {
     }
     let rejected = (0..sizes.len()).filter(|offset| types[*offset] == REJECT);
     let expected = rejected.map(|offset| {
-        (offset.to_string().into(), Some(sizes[offset]).filter(|it| *it < bytes_max))
+        (offset.to_string().into(), Some(sizes[offset]).filter(|it| copies && *it < bytes_max))
     });
     check_eq("sizes of the dead letters by offset", letters, expected.collect())
 }
@@ -119,7 +122,7 @@ pub(super) fn check_dead_letters(run: &mut Run<'_>) -> CheckResult {
 /// Checks that accepted records are delivered again after an offset reset or the loss of the state.
 pub(super) fn check_redelivery(run: &mut Run<'_>) -> CheckResult {
     let (at, _) = set_up(run)?;
-    let mut epoch = consume(run, &at, &[ACCEPT])?;
+    let mut epoch = consume(run, &at, &[ACCEPT], false)?;
     let start = run.below(3);
     if start == 0 {
         run.call("DeleteShareGroupState", 0, &share::state_request(GROUP, &at, Value::Null))?;

@@ -26,7 +26,7 @@ pub(super) struct Log {
 }
 
 impl Log {
-    fn last_stable_offset(&self) -> i64 {
+    pub(super) fn last_stable_offset(&self) -> i64 {
         self.open.values().copied().min().unwrap_or(self.end)
     }
 }
@@ -112,7 +112,7 @@ pub(super) fn create_with(
     Ok(Partition { topic, id, index: 0 })
 }
 
-pub(super) fn to_configs(configs: &[(&str, &str)]) -> Value {
+fn to_configs(configs: &[(&str, &str)]) -> Value {
     configs.iter().map(|(name, value)| json!({"name": name, "value": value})).collect()
 }
 
@@ -133,7 +133,10 @@ pub(super) fn produce(run: &mut Run<'_>) -> CheckResult {
         run.model.idempotent = Some(transactions::new_producer(run, &response)?);
     }
     let producer = if run.one_in(3) { None } else { run.model.idempotent };
-    append(run, &run.partition(), producer, None, run.version(3, 13))
+    let at = run.partition();
+    // A producer can have five batches in flight.
+    let batches = run.pick(&[1, 1, 1, 1, 5]);
+    (0..batches).try_for_each(|_| append(run, &at, producer, None, run.version(3, 13)))
 }
 
 pub(super) fn append(
@@ -185,51 +188,6 @@ pub(super) fn delete_records(run: &mut Run<'_>) -> CheckResult {
     check_eq("low watermark", int(field(&response, "low_watermark")), run.log(&at).start)
 }
 
-/// Checks that incremental responses keep a consumer at the end of the logs up to date.
-pub(super) fn check_fetch_session(run: &mut Run<'_>) -> CheckResult {
-    const UNKNOWN_LEADER_EPOCH: i64 = 75;
-    let mut topics = Vec::new();
-    for at in run.partitions() {
-        topics.push(json!({"topic": at.topic, "partitions": {"partition": at.index,
-            "fetch_offset": run.log(&at).end, "log_start_offset": -1, "current_leader_epoch": -1,
-            "last_fetched_epoch": -1, "partition_max_bytes": 1 << 20}}));
-    }
-    let version = run.version(7, 12);
-    let mut request = json!({"replica_id": -1, "max_bytes": 1 << 20, "topics": topics});
-    let mut known = Table::default();
-    for epoch in 1..4 {
-        let response = run.send_at("Fetch", version, &request)?;
-        check_code("Fetch", &response, 0)?;
-        for row in Table::of(&response, "topic partition_index log_start_offset high_watermark").0 {
-            known.put(2, row);
-        }
-        let row = |at: Partition| {
-            let log = &run.model.topics[at.topic].logs[at.index];
-            json!([at.topic, at.index, log.start, log.end])
-        };
-        known.check(
-            "offsets in a fetch session",
-            &Table(run.partitions().into_iter().map(row).collect()),
-        )?;
-        request["topics"] = json!([]);
-        request["session_id"] = response["session_id"].clone();
-        request["session_epoch"] = epoch.into();
-        // A deletion after the append could pass the fetch offsets.
-        if epoch == 1 {
-            delete_records(run)?;
-        } else if epoch == 2 {
-            produce(run)?;
-        }
-    }
-    request["topics"] = run.pick(&topics);
-    request["topics"]["partitions"]["current_leader_epoch"] = i32::MAX.into();
-    check_code(
-        "Fetch",
-        &run.send_at("Fetch", version, &request)?,
-        if version < 9 { 0 } else { UNKNOWN_LEADER_EPOCH },
-    )
-}
-
 pub(super) fn list_offsets(at: &Partition, timestamp: i64, is_committed: bool) -> Value {
     json!({"replica_id": -1, "isolation_level": is_committed, "timeout_ms": 5_000,
         "topics": {"name": at.topic, "partitions": {"partition_index": at.index,
@@ -249,13 +207,16 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
             append(run, &at, Some(producer), None, run.version(3, 13))?;
         }
     }
-    produce(run)?;
+    if run.one_in(2) {
+        produce(run)?;
+    }
     let mut expected = Table::default();
     for at in run.partitions() {
         expected.0.push(json!([at.topic, at.id, at.index]));
         let log = run.log(&at).clone();
         // A partition remembers five batches of each producer.
         for (request, offset) in log.requests.iter().rev().take(5) {
+            run.model.has_produced = true;
             let response = run.call("Produce", 0, request)?;
             check_eq("base offset of a retry", int(field(&response, "base_offset")), *offset)?;
         }

@@ -22,7 +22,7 @@ impl Producer {
 
 #[derive(Default)]
 pub(super) struct Transaction {
-    producer: Producer,
+    pub(super) producer: Producer,
     state: &'static str,
     timeout_ms: i64,
     /// Whether the producer uses the protocol of KIP-890.
@@ -46,7 +46,8 @@ pub(super) fn continue_transaction(run: &mut Run<'_>) -> CheckResult {
     let id = run.pick(&IDS);
     let mut txn = run.model.transactions.remove(id).unwrap_or_default();
     let is_open = txn.state == "Ongoing";
-    let is_outdated = txn.is_v2 && run.model.transaction_version < 2;
+    // A transaction that was open during a downgrade can still add partitions, and end.
+    let is_outdated = txn.is_v2 && !is_open && run.model.transaction_version < 2;
     match run.below(10) {
         _ if txn.successor.is_some() => end(run, id, &mut txn)?,
         step if step == 9 || txn.state.is_empty() || is_outdated => init(run, id, &mut txn)?,
@@ -86,7 +87,8 @@ fn check_zombie(run: &mut Run<'_>, id: &str, txn: &Transaction) -> CheckResult {
 }
 
 fn init(run: &mut Run<'_>, id: &str, txn: &mut Transaction) -> CheckResult {
-    let keeps = txn.is_two_phase && txn.state == "Ongoing" && !run.one_in(4);
+    let may_keep = txn.is_two_phase && txn.state == "Ongoing" && run.model.transaction_version == 2;
+    let keeps = may_keep && !run.one_in(4);
     if !keeps {
         txn.is_v2 = run.model.transaction_version == 2 && !run.one_in(3);
         txn.is_two_phase = txn.is_v2 && run.one_in(2);
@@ -189,7 +191,8 @@ fn complete(run: &mut Run<'_>, txn: &mut Transaction, state: &'static str) {
 pub(super) fn update_features(run: &mut Run<'_>) -> CheckResult {
     let level = run.pick(&[2, 2, 1, 0]);
     let is_needed = run.model.transactions.values().any(|it| it.is_v2 && it.state == "Ongoing");
-    let validate_only = is_needed || run.one_in(4);
+    // Level 0 cannot store such a transaction.
+    let validate_only = (is_needed && level == 0) || run.one_in(4);
     let is_downgrade = level < run.model.transaction_version;
     let request = json!({"timeout_ms": 5_000, "validate_only": validate_only, "feature_updates": {
         "feature": "transaction.version", "max_version_level": level,

@@ -1,0 +1,176 @@
+//! What the members of every type of group are assigned, what they may commit, and when they expire.
+
+use serde_json::{Value, json};
+use verdict_collections::IndirectSort;
+
+use super::groups::{self, CLASSIC, CONSUMER, Member, SHARE, STREAMS, WITH_MEMBERS};
+use super::json::{Table, error_code, field, int, items, text};
+use super::reconfigured::{self, Setting};
+use super::{CheckResult, LATEST, Run, TOPICS, check_eq, check_that, configs, transitions};
+
+const WITH_ASSIGNORS: [&str; 3] = [CONSUMER, SHARE, STREAMS];
+/// Enough for a revocation and an assignment, even if every other response counts as lost.
+const HEARTBEATS_MAX: usize = 12;
+/// The subtopologies of the streams group. The second has a state store and two tasks.
+const STATELESS: &str = "a";
+const STATEFUL: &str = "b";
+
+fn describe(run: &mut Run<'_>, group: &str) -> CheckResult<Value> {
+    let mut requests = groups::describe_requests().into_iter();
+    let (_, api, request) = requests.find(|it| it.0 == group).expect("the group has members");
+    Ok(run.send(api, LATEST, &request)?["groups"][0].take())
+}
+
+pub(super) fn check_assignment(run: &mut Run<'_>) -> CheckResult {
+    check_assignment_of(run, run.pick(&WITH_ASSIGNORS))
+}
+
+/// Checks that heartbeats lead to the assignment that the current topics and settings call for.
+pub(super) fn check_assignment_of(run: &mut Run<'_>, group: &str) -> CheckResult {
+    if run.model.member_of(group).is_none() {
+        return Ok(());
+    }
+    let mut result = Ok(());
+    for _ in 0..HEARTBEATS_MAX {
+        groups::heartbeat_all(run, group)?;
+        let described = describe(run, group)?;
+        let members = items(&described["members"]);
+        result = if group == STREAMS {
+            check_tasks(run, members)
+        } else {
+            check_partitions(run, group, members)
+        };
+        if result.is_ok() {
+            break;
+        }
+        run.broker.pass_ms(20)?;
+    }
+    result
+}
+
+fn check_partitions(run: &Run<'_>, group: &str, members: &[Value]) -> CheckResult {
+    for at in run.partitions() {
+        let names_topic =
+            |it: &&Value| items(&it["subscribed_topic_names"]).contains(&at.topic.into());
+        let is_owner = |it: &&Value| {
+            let owned = Table::of(&it["assignment"], "topic_name partitions");
+            owned.get(&at.topic.into()).is_some_and(|row| items(&row[1]).contains(&at.index.into()))
+        };
+        let owners: Vec<_> = members.iter().filter(is_owner).collect();
+        let what = format!("{}-{} in the {group} group", at.topic, at.index);
+        // A pattern is evaluated only at intervals.
+        let may_own =
+            |it: &&Value| names_topic(it) || !text(&it["subscribed_topic_regex"]).is_empty();
+        check_that(&format!("only subscribers own {what}"), owners.iter().all(may_own))?;
+        check_that(&format!("{what} has at most one owner"), group == SHARE || owners.len() <= 1)?;
+        let is_subscribed = members.iter().any(|it| names_topic(&it));
+        check_that(&format!("{what} is assigned"), !is_subscribed || !owners.is_empty())?;
+    }
+    Ok(())
+}
+
+fn check_tasks(run: &Run<'_>, members: &[Value]) -> CheckResult {
+    let count = |role: &str, subtopology: &str| -> usize {
+        let tasks = members.iter().flat_map(|it| items(&it["assignment"][role]));
+        let tasks = tasks.filter(|it| it["subtopology_id"] == subtopology);
+        tasks.map(|it| items(&it["partitions"]).len()).sum()
+    };
+    let inputs = run.model.topics.get(TOPICS[0]).map_or(0, |topic| topic.logs.len());
+    let stateful = if inputs == 0 { 0 } else { 2 };
+    check_eq("stateless tasks", count("active_tasks", STATELESS), inputs)?;
+    check_eq("stateful tasks", count("active_tasks", STATEFUL), stateful)?;
+    let has_two_processes = members.iter().any(|it| it["process_id"] != members[0]["process_id"]);
+    let replicas = configs::of_group(run, STREAMS, "num.standby.replicas").unwrap_or(0);
+    let standbys = if has_two_processes && replicas > 0 { stateful } else { 0 };
+    check_eq("standby tasks", count("standby_tasks", STATEFUL), standbys)
+}
+
+pub(super) fn check_zombie(run: &mut Run<'_>) -> CheckResult {
+    match run.model.member_of(run.pick(&[CLASSIC, CONSUMER, STREAMS])) {
+        Some(member) => check_zombie_of(run, &member),
+        None => Ok(()),
+    }
+}
+
+/// Checks that a commit is rejected if any part of the member's identity is wrong.
+pub(super) fn check_zombie_of(run: &mut Run<'_>, member: &Member) -> CheckResult {
+    let (topics, _) = groups::random_offset(run, member.group);
+    let mut request = json!({"group_id": member.group, "member_id": member.id, "topics": topics,
+        "generation_id_or_member_epoch": member.epoch});
+    match run.below(3) {
+        0 => request["member_id"] = "unknown".into(),
+        // The other groups accept an older epoch for a partition that the member has kept.
+        1 if member.group == CLASSIC => {
+            request["generation_id_or_member_epoch"] = (member.epoch - 1).into()
+        }
+        _ => request["generation_id_or_member_epoch"] = (member.epoch + 1).into(),
+    }
+    run.on_copy(&mut |run| {
+        let mut request = request.clone();
+        let response = if run.one_in(3) {
+            run.send("OffsetCommit", 9, &request)?
+        } else {
+            let init = json!({"transactional_id": "zombie", "transaction_timeout_ms": 9_000,
+                "producer_id": -1, "producer_epoch": -1});
+            let producer = run.call("InitProducerId", 0, &init)?;
+            let add = json!({"transactional_id": "zombie", "group_id": member.group,
+                "producer_id": producer["producer_id"], "producer_epoch": producer["producer_epoch"]});
+            run.call("AddOffsetsToTxn", 0, &add)?;
+            groups::merge(&mut request, &add);
+            let newest = if run.model.transaction_version == 2 { 6 } else { 4 };
+            run.send_at("TxnOffsetCommit", run.version(3, newest), &request)?
+        };
+        check_that(&format!("the commit {request} is rejected"), error_code(&response) != 0)
+    })
+}
+
+/// Checks that each silent member is removed after its own session timeout.
+pub(super) fn check_session_timeouts(run: &mut Run<'_>) -> CheckResult {
+    const MARGIN_MS: i64 = 1_500;
+    for group in WITH_MEMBERS {
+        groups::heartbeat_all(run, group)?;
+    }
+    if run.one_in(2) {
+        transitions::crash(run)?;
+    }
+    let began_ms = run.broker.now.wall_ms;
+    let members = run.model.members.clone();
+    let mut times: Vec<_> = members
+        .iter()
+        .flat_map(|it| [it.session_ms - MARGIN_MS, it.session_ms + MARGIN_MS])
+        .collect();
+    times.order_by_key(|ms| *ms);
+    for ms in times {
+        run.broker.pass_ms((began_ms + ms - run.broker.now.wall_ms).max(0) as u64)?;
+        for Member { group, id, session_ms, .. } in &members {
+            let described = Table::of(&describe(run, group)?, "member_id");
+            let what = format!(
+                "whether a {group} member with a session of {session_ms} ms exists after {ms} ms"
+            );
+            check_eq(&what, described.get(id).is_some(), ms < *session_ms)?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a group computes its next assignment when its interval has passed, and not before.
+pub(super) fn check_assignment_interval(run: &mut Run<'_>) -> CheckResult {
+    const INTERVAL_MS: u64 = 3_000;
+    let group = run.pick(&[CONSUMER, SHARE]);
+    groups::join(run, group, "early".into())?;
+    check_assignment_of(run, group)?;
+    groups::join(run, group, "timely".into())?;
+    let setting =
+        Setting::new(&format!("{group}.assignment.interval.ms"), &INTERVAL_MS, &["0", "14000"]);
+    reconfigured::group(run, group, &[setting])?;
+    groups::join(run, group, "late".into())?;
+    for is_due in [false, true] {
+        groups::heartbeat_all(run, group)?;
+        let described = describe(run, group)?;
+        let is_current =
+            int(field(&described, "assignment_epoch")) == int(&described["group_epoch"]);
+        check_eq(&format!("whether the {group} group has a new assignment"), is_current, is_due)?;
+        run.broker.pass_ms(INTERVAL_MS)?;
+    }
+    Ok(())
+}

@@ -8,6 +8,7 @@ use core::fmt::Arguments;
 
 use verdict_collections::ChunkSet;
 
+use super::GroupKind;
 use super::record::{ConsumerKey, ConsumerRecord};
 use super::state::ConsumerGroup;
 use super::streams::AssignmentInputs;
@@ -125,7 +126,10 @@ impl ConsumerGroupUpdate<'_> {
         inputs: Option<AssignmentInputs>,
     ) {
         let hash = self.topics.hash(&self.group.subscribed());
-        self.topics_version = self.topics.version;
+        // A share group must also initialize new partitions, which only a heartbeat does.
+        if self.group.kind() != GroupKind::Share {
+            self.topics_version = self.topics.version;
+        }
         if reason.is_some() || hash != self.group.topics_hash {
             let epoch = self.group.epoch.saturating_add(1);
             let reason = reason.unwrap_or(format_args!("the subscribed topics changed"));

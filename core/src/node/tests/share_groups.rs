@@ -59,9 +59,17 @@ impl TestNode {
     }
 
     fn share_heartbeat(&mut self, epoch: i32) -> kafka::ShareGroupHeartbeatResponseData {
+        self.share_heartbeat_of("m", epoch)
+    }
+
+    fn share_heartbeat_of(
+        &mut self,
+        member: &str,
+        epoch: i32,
+    ) -> kafka::ShareGroupHeartbeatResponseData {
         let request = kafka::ShareGroupHeartbeatRequestData::default()
             .with_group_id(text("g"))
-            .with_member_id(text("m"));
+            .with_member_id(text(member));
         let request =
             request.with_member_epoch(epoch).with_subscribed_topic_names(Some(vec![text("t")]));
         let Response::ShareGroupHeartbeat(data) =
@@ -363,4 +371,19 @@ fn unacknowledged_records_survive_a_change_to_latest_and_a_crash() {
     assert_eq!(node.share_fetch(1), [(0, 2, 1)]);
     configure_group(&mut node, &[("share.auto.offset.reset", "latest")]);
     assert_eq!(node.crash().share_fetch(2), [(0, 2, 1)]);
+}
+
+#[test]
+fn added_partition_is_assigned_although_a_member_leaves_before_the_next_heartbeat() {
+    let mut node = start(&[]);
+    node.share_heartbeat_of("other", 0);
+    let topic = kafka::create_partitions_request::CreatePartitionsTopic::default();
+    let topic = topic.with_name(text("t")).with_count(2).with_assignments(None);
+    let request = kafka::CreatePartitionsRequestData::default().with_timeout_ms(5_000);
+    node.succeed(3, Request::CreatePartitions(request.with_topics(vec![topic])));
+    node.share_heartbeat_of("other", -1);
+    node.share_heartbeat(0);
+    node.pass_ms(1_000);
+    let assignment = node.share_heartbeat(0).assignment.unwrap();
+    assert_eq!(assignment.topic_partitions[0].partitions, [0, 1]);
 }

@@ -127,10 +127,8 @@ impl ConsumerGroupUpdate<'_> {
             client_host: request.client_host.clone(),
             ..ConsumerMemberMetadata::default()
         };
-        // `subscribe` brings the version up to date, so it must be compared first.
-        let topics_changed = self.topics_version < self.topics.version;
         let subscription_changed = self.subscribe(id, &before.metadata, metadata)?;
-        if topics_changed || subscription_changed {
+        if self.topics_version < self.topics.version || subscription_changed {
             self.add_share_partitions();
         }
         let partitions = self.share_partitions().clone();

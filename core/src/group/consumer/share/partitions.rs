@@ -109,6 +109,7 @@ impl ConsumerGroupUpdate<'_> {
 
     /// Lists the new partitions of the subscribed topics as initializing.
     pub(super) fn add_share_partitions(&mut self) {
+        self.topics_version = self.topics.version;
         let mut partitions = SharePartitions::clone(self.share_partitions());
         for name in self.group.subscribed() {
             let Some(topic_id) = self.topics.id(&name) else { continue };

@@ -100,6 +100,8 @@ pub struct Env {
     pub(crate) shares: share_model::ShareModel,
     /// Whether clients put several partitions into one request.
     pub(crate) batches_requests: bool,
+    /// Whether a connection passes consecutive Produce requests to the node at once, as the server's do.
+    pub(crate) pipelines_requests: bool,
     /// Whether requests and responses pass through the wire format.
     pub(crate) encodes_messages: bool,
     /// The checks and exemptions that the history already has.
@@ -161,6 +163,7 @@ impl Env {
             configs: None,
             shares: share_model::ShareModel::default(),
             batches_requests: false,
+            pipelines_requests: false,
             encodes_messages: false,
             noted_once: Vec::new(),
             paused: ChunkMap::new(),

@@ -277,6 +277,8 @@ impl World {
             && self.env.choices.below(Label::Encoding, WORLDS_PER_ENCODED) == 1;
         self.env.batches_requests =
             self.env.profile.pacing.is_enabled() && self.env.choices.below(Label::Encoding, 2) == 1;
+        self.env.pipelines_requests = self.env.profile.pacing.is_enabled()
+            && self.env.choices.below(Label::Pipelining, 4) > 0;
         self.pace_faults();
         self.env.trace.update_timeline(|timeline| {
             let roles: Vec<_> = self.clients.iter().map(Client::role).collect();

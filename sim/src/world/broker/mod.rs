@@ -11,7 +11,6 @@ mod log_reader;
 mod replacement;
 mod requests;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use verdict_collections::ChunkMap;
@@ -23,12 +22,11 @@ use verdict_core::node::Node;
 use verdict_core::partition::{RecompressionJob, RecompressionResult};
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::txn::OpenTransaction;
-use verdict_core::wire::Request;
 use verdict_page::StepKind;
 
 use self::clock::MonotonicClock;
 use self::crashes::{CrashWindow, MarkCounts};
-use self::requests::ActiveRequest;
+use self::requests::{ActiveRequest, BrokerConnection};
 use super::plan::set_property;
 use super::power_loss::TurnTracker;
 use super::shadow_recovery;
@@ -49,10 +47,6 @@ use crate::trace::TraceEventKind;
 /// The restart delay of a broker that stays down until it is restarted by hand.
 pub(super) const NO_RESTART: u64 = u64::MAX;
 
-/// A queued request (correlation id, version, body). A connection passes one request at a time to
-/// the node.
-type QueuedRequest = (u32, i16, Box<Request>);
-
 /// The progress of a clean shutdown.
 #[derive(Clone, Copy, Debug, Default)]
 enum ShutdownState {
@@ -60,12 +54,6 @@ enum ShutdownState {
     NotRequested,
     Requested,
     Done,
-}
-
-#[derive(Clone, Debug, Default)]
-struct BrokerConnection {
-    in_flight: Option<RequestId>,
-    queued: VecDeque<QueuedRequest>,
 }
 
 /// The deployment mode of a broker.
@@ -349,7 +337,10 @@ impl Broker {
             env.profile.set(Fault::Upgraded, 0);
             // 2 is the highest supported level, so this cannot fail.
             let _ = self.config.set("verdict.feature.transaction.version", "2");
-            env.note_level(2);
+            // A cluster keeps the level with which it was created, unless it has not stored one yet.
+            if !env.has_bucket() || !env.topic_created {
+                env.note_level(2);
+            }
         }
     }
 

@@ -1,5 +1,6 @@
 //! A broker's side of its connections: passes requests to the node, and responses to the network.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use verdict_core::io::{ConnId, Input, RequestId};
@@ -16,6 +17,26 @@ use crate::history::{Event, PartitionNumber};
 use crate::timeline::display::{api_name, response_hash_inputs};
 use crate::trace::{TraceEventKind, hash_bytes};
 use crate::world::file_regions;
+
+/// A queued request (correlation id, version, body).
+type QueuedRequest = (u32, i16, Box<Request>);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct BrokerConnection {
+    /// The requests that the node has received, each with a response that waits for an earlier one.
+    in_flight: VecDeque<(RequestId, Option<Box<Response>>)>,
+    /// Whether further Produce requests may join those in flight.
+    is_pipelining: bool,
+    queued: VecDeque<QueuedRequest>,
+}
+
+impl BrokerConnection {
+    /// Like the server, a connection passes one request at a time to the node, or consecutive Produce
+    /// requests (docs/decisions/0006-pipelined-produce-requests.md).
+    fn admits(&self, request: &Request) -> bool {
+        self.in_flight.is_empty() || (self.is_pipelining && matches!(request, Request::Produce(_)))
+    }
+}
 
 /// A request that the node is handling.
 #[derive(Clone, Debug)]
@@ -75,9 +96,10 @@ impl Broker {
         let lingers = env.batches_requests
             && single_batch(&request).is_some()
             && env.network.has_requests_in_flight(conn, env.now_us);
-        let has_lingered =
-            env.batches_requests && connection.in_flight.is_none() && !connection.queued.is_empty();
-        if connection.in_flight.is_some() || lingers || has_lingered {
+        let is_admitted = connection.admits(&request);
+        let keeps_order = env.batches_requests || env.pipelines_requests;
+        let has_lingered = keeps_order && is_admitted && !connection.queued.is_empty();
+        if !is_admitted || lingers || has_lingered {
             connection.queued.push_back((corr, version, request));
             self.queued_requests += 1;
             if has_lingered && !lingers {
@@ -192,7 +214,10 @@ impl Broker {
             *request = encoding::transmit_request(&request, version);
         }
         self.requests.insert(id, ActiveRequest { version, ..active });
-        self.conns.entry(conn).or_default().in_flight = Some(id);
+        let connection = self.conns.entry(conn).or_default();
+        connection.in_flight.push_back((id, None));
+        connection.is_pipelining =
+            env.pipelines_requests && matches!(*request, Request::Produce(_));
         self.trace_line(env, || {
             let details = crate::timeline::display::request_text(&request);
             format!("< {api} v{version} from connection {}{details}", conn.0)
@@ -223,7 +248,7 @@ impl Broker {
     pub(super) fn finish(&mut self, id: RequestId) -> Option<ActiveRequest> {
         let done = self.requests.remove(&id)?;
         if let Some(connection) = self.conns.get_mut(&done.conn) {
-            connection.in_flight = None;
+            connection.in_flight.retain(|(other, _)| *other != id);
         }
         Some(done)
     }
@@ -233,7 +258,7 @@ impl Broker {
             return;
         }
         let next = self.conns.iter_mut().find_map(|(&conn, connection)| {
-            if connection.in_flight.is_some() {
+            if !connection.admits(&connection.queued.front()?.2) {
                 return None;
             }
             connection.queued.pop_front().map(|waiting| (conn, waiting))
@@ -250,7 +275,27 @@ impl Broker {
         }
     }
 
-    pub(super) fn respond(&mut self, env: &mut Env, id: RequestId, mut response: Response) {
+    /// Sends a response after those to the earlier requests of its connection.
+    pub(super) fn respond(&mut self, env: &mut Env, id: RequestId, response: Response) {
+        let Some(conn) = self.requests.get(&id).map(|request| request.conn) else {
+            return self.respond_now(env, id, response);
+        };
+        let in_flight = self.conns.get_mut(&conn).into_iter().flat_map(|it| &mut it.in_flight);
+        if let Some((_, waiting)) = in_flight.skip(1).find(|(other, _)| *other == id) {
+            *waiting = Some(Box::new(response));
+            return;
+        }
+        self.respond_now(env, id, response);
+        while let Some((id, waiting)) =
+            self.conns.get_mut(&conn).and_then(|it| it.in_flight.front_mut())
+            && let Some(response) = waiting.take()
+        {
+            let id = *id;
+            self.respond_now(env, id, *response);
+        }
+    }
+
+    fn respond_now(&mut self, env: &mut Env, id: RequestId, mut response: Response) {
         let (code, number) = response_hash_inputs(&response);
         let numbers = [id.0, code.cast_unsigned().into(), number.cast_unsigned(), 1];
         env.trace.event(env.now_us, TraceEventKind::Output, numbers);

@@ -10,7 +10,7 @@ use super::configs::catalog::CHANGING_GROUP;
 use super::configs::described::DeliverySettings;
 use super::final_read::FinalRead;
 use crate::client_requests::TOPIC;
-use crate::history::{PartitionNumber, is_tombstone, key_of};
+use crate::history::{Exemption, PartitionNumber, is_tombstone, key_of};
 
 /// The acknowledgement types of the protocol.
 pub(crate) const ACCEPT: i8 = 1;
@@ -169,13 +169,14 @@ impl Env {
 
     /// Returns a record of the final read that was not accepted and has no dead letter yet.
     pub(crate) fn unfinished_record(
-        &self,
+        &mut self,
         group: &'static str,
         read: &FinalRead,
     ) -> Option<SharedOffset> {
         let first_fetch_us = self.shares.first_fetch_us.unwrap_or(0);
         let starts_earliest = self.has_always(group, first_fetch_us, |it| it.starts_earliest);
-        read.records.iter().find_map(|record| {
+        let mut is_excused = false;
+        let unfinished = read.records.iter().find_map(|record| {
             let at = SharedOffset { group, part: record.part, offset: record.offset };
             let start = self.shares.starts.get(&(group, at.part));
             let is_visible = read.visible.contains(&record.app);
@@ -187,8 +188,11 @@ impl Env {
                 && (is_visible || self.has_always(group, sent_us, |it| !it.reads_committed));
             let state = self.shares.offsets.get(&at);
             let is_finished = state.is_some_and(|it| it.may_be_accepted || it.letter.is_some());
+            is_excused |= is_due && is_removable && !is_finished;
             (is_due && !is_removable && !is_finished).then_some(at)
-        })
+        });
+        self.exempts(Exemption::Compacted, is_excused);
+        unfinished
     }
 
     /// Checks that each delivery and each dead letter had a cause.

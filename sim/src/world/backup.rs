@@ -11,7 +11,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::backup::{self, BackupError, BackupOptions, Observer, Storage};
 use verdict_core::cluster::{BucketOp, BucketOutcome};
 use verdict_core::damage::Progress;
-use verdict_core::in_memory::{InMemoryBucket, InMemoryFiles};
+use verdict_core::in_memory::InMemoryBucket;
 use verdict_core::io::{FileOp, FileResult};
 use verdict_core::marks::Mark;
 
@@ -300,18 +300,11 @@ impl World {
                 parts,
             ));
         }
-        let mut files = InMemoryFiles::default();
         let mut disk = SimDisk::default();
-        backup::restore(
-            backups,
-            number,
-            Storage::Directory(&mut |op| files.perform(op)),
-            observer,
-        )?;
-        files.change(|path, bytes| {
-            disk.replace(path, Some(std::mem::take(bytes).into()));
-            true
-        });
+        let files = Storage::Directory(&mut |op| disk.perform_now(op));
+        backup::restore(backups, number, files, observer)?;
+        // A restore is durable with every setting of the broker.
+        disk.crash(&mut world.borrow_mut().env.choices);
         Ok(shadow_recovery::recover(&config, &disk, wall_ms, parts))
     }
 }

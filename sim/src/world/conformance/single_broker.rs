@@ -37,6 +37,16 @@ pub(super) struct PartitionRead {
     pub(super) end: Option<Offset>,
 }
 
+/// What happens to the writes of the journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WriteFault {
+    None,
+    /// No write or PUT completes.
+    Stalls,
+    /// The writes of a standalone broker fail for lack of space.
+    Fails,
+}
+
 /// A broker process and its bucket.
 #[derive(Clone)]
 pub(super) struct SingleBroker {
@@ -45,13 +55,15 @@ pub(super) struct SingleBroker {
     pub(super) undeletable: Option<String>,
     /// Journal writes that contain these bytes fail for lack of space.
     pub(super) unwritable: Option<&'static [u8]>,
+    pub(super) write_fault: WriteFault,
+    pub(super) faulted_writes: usize,
     pub(super) node: Node,
     pub(super) files: InMemoryFiles,
     pub(super) now: Now,
     faults: Vec<String>,
     is_ready: bool,
     is_stopped: bool,
-    response: Option<Response>,
+    pub(super) response: Option<Response>,
     requests: u64,
 }
 
@@ -92,6 +104,8 @@ impl SingleBroker {
             faults: Vec::new(),
             undeletable: None,
             unwritable: None,
+            write_fault: WriteFault::None,
+            faulted_writes: 0,
             is_ready: false,
             is_stopped: false,
             response: None,
@@ -139,6 +153,19 @@ impl SingleBroker {
 
     fn perform(&mut self, output: Output) -> Option<Input> {
         match output {
+            Output::Cluster(ClusterOutput::Bucket { .. })
+                if self.write_fault == WriteFault::Stalls =>
+            {
+                self.faulted_writes += 1;
+            }
+            Output::File { ticket, op: FileOp::Write { lane: IoQueue::Journal, .. } }
+                if self.write_fault != WriteFault::None && !self.node.view().is_in_bucket() =>
+            {
+                self.faulted_writes += 1;
+                if self.write_fault == WriteFault::Fails {
+                    return Some(Input::FileDone { ticket, result: Err(FileError::NoSpace) });
+                }
+            }
             Output::File { ticket, op } => {
                 if let Some(part) = self.unwritable
                     && let FileOp::Write { data, lane: IoQueue::Journal, .. } = &op
@@ -191,6 +218,19 @@ impl SingleBroker {
         self.request_from(ConnId(1), "damage".into(), version, request)
     }
 
+    /// Passes a request to the node, without waiting for the response.
+    pub(super) fn submit(
+        &mut self,
+        conn: ConnId,
+        client_id: Arc<str>,
+        version: i16,
+        request: Request,
+    ) {
+        self.requests += 1;
+        let id = RequestId(self.requests);
+        self.input(Input::Request { id, conn, version, client_id, request });
+    }
+
     pub(super) fn request_from(
         &mut self,
         conn: ConnId,
@@ -198,9 +238,7 @@ impl SingleBroker {
         version: i16,
         request: Request,
     ) -> CheckResult<Response> {
-        self.requests += 1;
-        let id = RequestId(self.requests);
-        self.input(Input::Request { id, conn, version, client_id, request });
+        self.submit(conn, client_id, version, request);
         self.run_until(TIMEOUT_MS, |broker| broker.response.is_some())?;
         self.response.take().ok_or_else(|| CheckFailure("a request got no response".into()))
     }

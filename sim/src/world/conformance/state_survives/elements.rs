@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use verdict_collections::ChunkSet;
 use verdict_core::batch::BatchBuilder;
 
-use super::groups::CLASSIC;
+use super::groups::{self, CLASSIC, SIMPLE};
 use super::json::{difference, from_bytes, int, items, remove};
-use super::{CheckFailure, CheckResult, Run, check_eq, describe, transitions};
+use super::{CheckFailure, CheckResult, Run, check_eq, describe, transactions, transitions};
 
 const TOPICS: &str = "orders orders.eu payments unknown";
 const GROUPS: &str = "simple classic consumer share streams unknown";
@@ -98,13 +98,18 @@ const CASES: &[Case] = &[
             "producer_epoch": {"any": ["$producer_epoch", "$producer_epoch", 999]},
             "topics": [{"name": "orders", "partitions": 0}, {"name": "payments", "partitions": 0}]}}"#),
     case("WriteTxnMarkers", [1, 2], "markers topics partition_indexes", TOPICS,
-        r#"{"markers": {"producer_id": {"any": [777001, 777002]},
+        r#"{"markers": {"producer_id": {"any": [777001, 777002]}, "transaction_result": {"any": [0, 1]},
             "topics": {"name": "$name", "partition_indexes": "$partition"}}}"#),
     case("OffsetCommit", [2, 10], "topics partitions", TOPICS,
         r#"{"group_id": {"any": ["simple", "simple", "consumer"]}, "generation_id_or_member_epoch": -1,
             "retention_time_ms": -1, "topics": {"name": "$name", "topic_id": "$id", "partitions": {
             "partition_index": "$partition", "committed_offset": {"any": [1, 2, 3]},
             "committed_leader_epoch": {"any": [-1, 4]}, "committed_metadata": {"any": ["", "a", "b", "$large"]}}}}"#),
+    case("TxnOffsetCommit", [2, 6], "topics partitions", TOPICS,
+        r#"{"transactional_id": "billing", "group_id": "simple", "generation_id_or_member_epoch": -1,
+            "producer_id": "$producer_id", "producer_epoch": {"any": ["$producer_epoch", "$producer_epoch", 999]},
+            "topics": {"name": "$name", "topic_id": "$id", "partitions": {"partition_index": "$partition",
+            "committed_offset": {"any": [1, 2, 3]}, "committed_metadata": {"any": ["", "a", "b", "$large"]}}}}"#),
     case("OffsetFetch", [8, 9], "groups", GROUPS,
         r#"{"require_stable": {"any": [0, 1]}, "groups": {"group_id": "$name", "member_epoch": -1, "topics": {"any": [
             null, [{"name": "orders", "partition_indexes": [1, 0]}, {"name": "payments", "partition_indexes": 0}]]}}}"#),
@@ -120,6 +125,8 @@ const CASES: &[Case] = &[
         r#"{"group_ids": "$name"}"#),
     case("LeaveGroup", [3, 5], "members", "$member other third",
         r#"{"group_id": "classic", "members": {"member_id": "$name"}}"#),
+    case("LeaveGroup", [3, 5], "members", "first second unknown",
+        r#"{"group_id": "consumer", "members": {"member_id": "$name"}}"#),
     case("DescribeShareGroupOffsets", [0, 1], "groups", GROUPS,
         r#"{"groups": {"group_id": "$name", "topics": {"any": [null, {"topic_name": "unknown", "partitions": 0},
             [{"topic_name": "orders", "partitions": [1, 0]}, {"topic_name": "payments", "partitions": 0}]]}}}"#),
@@ -188,7 +195,7 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     })
 }
 
-/// Adds resources to delete, and lets the second user access all resources but one of each type.
+/// Adds pending offsets and resources to delete, and lets the second user access most resources.
 fn prepare(run: &mut Run<'_>) -> CheckResult {
     const ACLS: &str = r#"[
         [2, "*", "alice", 3], [3, "*", "alice", 3], [5, "*", "alice", 3],
@@ -203,6 +210,12 @@ fn prepare(run: &mut Run<'_>) -> CheckResult {
             "permission_type": acl[3]})
     });
     run.call("CreateAcls", 0, &json!({"creations": creations.collect::<Value>()}))?;
+    if run.one_in(2) {
+        let mut request = transactions::begin_with_group(run, SIMPLE)?;
+        request["generation_id_or_member_epoch"] = (-1).into();
+        request["topics"] = (0..2).map(|_| groups::random_offset(run, SIMPLE).0).collect();
+        run.send_at("TxnOffsetCommit", 4, &request)?;
+    }
     ["spare-1", "spare-2", "spare-3"]
         .into_iter()
         .try_for_each(|name| super::topics::create_with(run, name, &[]).map(drop))
@@ -245,8 +258,8 @@ fn expand(run: &Run<'_>, template: &Value, element: Element) -> Value {
         let value = format!("{}-{}", element.name, element.partition);
         from_bytes(BatchBuilder::new(ms).record(None, Some(value.into()), &[]).build().bytes())
     };
-    let producer =
-        || run.model.transactions.get(element.name).map(|it| it.producer).unwrap_or_default();
+    let id = if element.name == "shipping" { element.name } else { "billing" };
+    let producer = || run.model.transactions.get(id).map(|it| it.producer).unwrap_or_default();
     match template {
         Value::Array(all) => all.iter().map(|it| expand(run, it, element)).collect(),
         Value::Object(_) if template["any"].is_array() => {

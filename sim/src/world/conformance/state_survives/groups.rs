@@ -207,6 +207,9 @@ pub(super) fn merge(target: &mut Value, fields: &Value) {
 fn random_attributes(run: &Run<'_>, group: &str) -> Value {
     let topics = run.pick(&[&TOPICS[..], &TOPICS[..], &TOPICS[..1], &TOPICS[1..]]);
     let mut attributes = match group {
+        CONSUMER if run.one_in(3) => {
+            json!({"subscribed_topic_names": [], "subscribed_topic_regex": run.pick(&["orders.*", "pay.*"])})
+        }
         CONSUMER => json!({"subscribed_topic_names": topics,
             "subscribed_topic_regex": run.maybe(&["orders.*", "pay.*"])}),
         SHARE => json!({"subscribed_topic_names": topics}),
@@ -221,6 +224,15 @@ fn random_attributes(run: &Run<'_>, group: &str) -> Value {
 pub(super) fn join(run: &mut Run<'_>, group: &'static str, id: Value) -> CheckResult {
     let mut attributes = json!({});
     merge(&mut attributes, &random_attributes(run, group));
+    join_with(run, group, id, attributes)
+}
+
+pub(super) fn join_with(
+    run: &mut Run<'_>,
+    group: &'static str,
+    id: Value,
+    mut attributes: Value,
+) -> CheckResult {
     let mut request = json!({});
     let mut owned = json!({});
     if group == CONSUMER {

@@ -6,7 +6,9 @@ use verdict_collections::IndirectSort;
 use super::groups::{self, CLASSIC, CONSUMER, Member, SHARE, STREAMS, WITH_MEMBERS};
 use super::json::{Table, error_code, field, int, items, text};
 use super::reconfigured::{self, Setting};
-use super::{CheckResult, LATEST, Run, TOPICS, check_eq, check_that, configs, transitions};
+use super::{
+    CheckResult, LATEST, Run, TOPICS, check_eq, check_that, configs, transactions, transitions,
+};
 
 const WITH_ASSIGNORS: [&str; 3] = [CONSUMER, SHARE, STREAMS];
 /// Enough for a revocation and an assignment, even if every other response counts as lost.
@@ -63,7 +65,9 @@ fn check_partitions(run: &Run<'_>, group: &str, members: &[Value]) -> CheckResul
             |it: &&Value| names_topic(it) || !text(&it["subscribed_topic_regex"]).is_empty();
         check_that(&format!("only subscribers own {what}"), owners.iter().all(may_own))?;
         check_that(&format!("{what} has at most one owner"), group == SHARE || owners.len() <= 1)?;
-        let is_subscribed = members.iter().any(|it| names_topic(&it));
+        let has_part =
+            |it: &Value| Table::of(&it["assignment"], "topic_name").get(&at.topic.into()).is_some();
+        let is_subscribed = members.iter().any(|it| names_topic(&it) || has_part(it));
         check_that(&format!("{what} is assigned"), !is_subscribed || !owners.is_empty())?;
     }
     Ok(())
@@ -101,7 +105,7 @@ pub(super) fn check_zombie_of(run: &mut Run<'_>, member: &Member) -> CheckResult
         0 => request["member_id"] = "unknown".into(),
         // The other groups accept an older epoch for a partition that the member has kept.
         1 if member.group == CLASSIC => {
-            request["generation_id_or_member_epoch"] = (member.epoch - 1).into()
+            request["generation_id_or_member_epoch"] = (member.epoch - 1).into();
         }
         _ => request["generation_id_or_member_epoch"] = (member.epoch + 1).into(),
     }
@@ -110,13 +114,7 @@ pub(super) fn check_zombie_of(run: &mut Run<'_>, member: &Member) -> CheckResult
         let response = if run.one_in(3) {
             run.send("OffsetCommit", 9, &request)?
         } else {
-            let init = json!({"transactional_id": "zombie", "transaction_timeout_ms": 9_000,
-                "producer_id": -1, "producer_epoch": -1});
-            let producer = run.call("InitProducerId", 0, &init)?;
-            let add = json!({"transactional_id": "zombie", "group_id": member.group,
-                "producer_id": producer["producer_id"], "producer_epoch": producer["producer_epoch"]});
-            run.call("AddOffsetsToTxn", 0, &add)?;
-            groups::merge(&mut request, &add);
+            groups::merge(&mut request, &transactions::begin_with_group(run, member.group)?);
             let newest = if run.model.transaction_version == 2 { 6 } else { 4 };
             run.send_at("TxnOffsetCommit", run.version(3, newest), &request)?
         };
@@ -127,7 +125,13 @@ pub(super) fn check_zombie_of(run: &mut Run<'_>, member: &Member) -> CheckResult
 /// Checks that each silent member is removed after its own session timeout.
 pub(super) fn check_session_timeouts(run: &mut Run<'_>) -> CheckResult {
     const MARGIN_MS: i64 = 1_500;
-    for group in WITH_MEMBERS {
+    for group in WITH_MEMBERS.repeat(2) {
+        if group != CLASSIC && run.one_in(2) {
+            let name = format!("{group}.session.timeout.ms");
+            let value = run.pick(&["46000", "60000"]);
+            reconfigured::set_for_group(run, group, &name, &value)?;
+            run.model.configs.put(3, json!([configs::GROUP, group, name, value]));
+        }
         groups::heartbeat_all(run, group)?;
     }
     if run.one_in(2) {
@@ -156,14 +160,16 @@ pub(super) fn check_session_timeouts(run: &mut Run<'_>) -> CheckResult {
 /// Checks that a group computes its next assignment when its interval has passed, and not before.
 pub(super) fn check_assignment_interval(run: &mut Run<'_>) -> CheckResult {
     const INTERVAL_MS: u64 = 3_000;
-    let group = run.pick(&[CONSUMER, SHARE]);
-    groups::join(run, group, "early".into())?;
-    check_assignment_of(run, group)?;
-    groups::join(run, group, "timely".into())?;
+    let group = run.pick(&WITH_ASSIGNORS);
+    let attributes = match group {
+        STREAMS => json!({"process_id": "process"}),
+        _ => json!({"subscribed_topic_names": TOPICS}),
+    };
+    groups::join_with(run, group, "early".into(), attributes.clone())?;
     let setting =
         Setting::new(&format!("{group}.assignment.interval.ms"), &INTERVAL_MS, &["0", "14000"]);
     reconfigured::group(run, group, &[setting])?;
-    groups::join(run, group, "late".into())?;
+    groups::join_with(run, group, "late".into(), attributes)?;
     for is_due in [false, true] {
         groups::heartbeat_all(run, group)?;
         let described = describe(run, group)?;

@@ -3,7 +3,8 @@
 //!
 //! * everything that the broker describes is the same before and after a transition ([`describe`]);
 //! * the descriptions, their filters and the broker's decisions agree with a model;
-//! * the [`elements`] of a request do not affect each other.
+//! * the [`elements`] of a request do not affect each other;
+//! * a request succeeds only with its write, and can be retried after [`write_faults`].
 //!
 //! A run is shorter than every session, lock and retention time, so nothing expires.
 
@@ -26,6 +27,7 @@ mod stale_brokers;
 mod topics;
 mod transactions;
 mod transitions;
+mod write_faults;
 
 use std::cell::RefCell;
 
@@ -38,6 +40,7 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::{self, APIS, ApiRange, DecodeLimits};
 
 use self::json::{Codec, Table, error_code};
+use self::write_faults::Attempt;
 use super::harness::{check_eq, check_that};
 use super::single_broker::{LEASE_MS, SingleBroker};
 use super::{CheckFailure, CheckResult};
@@ -100,9 +103,8 @@ const STEPS: [(Step, usize); 21] = [
 ];
 
 /// The steps after which the model no longer holds. One of them ends the run.
-const LAST_STEPS: [Step; 9] = [
+const LAST_STEPS: [Step; 8] = [
     memberships::check_session_timeouts,
-    memberships::check_assignment_interval,
     deadlines::check_rebalance_timeout,
     deadlines::check_transaction_timeout,
     share_recovery::check_dead_letters,
@@ -121,6 +123,8 @@ struct Run<'a> {
     /// The index of the user who sends the requests.
     user: usize,
     client_id: &'static str,
+    /// Whether each request is repeated with a write fault.
+    adds_write_faults: bool,
     used_apis: ChunkSet<&'static str>,
     model: Model,
 }
@@ -151,7 +155,8 @@ struct Model {
 /// Compares one feature of a new broker with a detailed model.
 pub(super) fn feature_model(env: &mut Env) -> CheckResult {
     let mut run = new_run(env)?;
-    let checks: [Step; 5] = [
+    let checks: [Step; 6] = [
+        memberships::check_assignment_interval,
         compaction::check,
         compaction::check,
         share_locks::check,
@@ -182,6 +187,7 @@ fn new_run(env: &mut Env) -> CheckResult<Run<'_>> {
         backups: InMemoryBucket::default(),
         user: 0,
         client_id: CLIENT_IDS[0],
+        adds_write_faults: false,
         used_apis: ChunkSet::new(),
         model: Model { transaction_version: 2, ..Model::default() },
     };
@@ -205,7 +211,9 @@ pub(super) fn random_sequence(env: &mut Env) -> CheckResult {
     for _ in 0..2 + run.below(3) {
         for _ in 0..5 + run.below(50) {
             run.client_id = run.pick(&CLIENT_IDS);
+            run.adds_write_faults = run.one_in(12);
             run.pick(&steps)(&mut run)?;
+            run.adds_write_faults = false;
             run.broker.pass_ms(run.pick(&[1, 1, 2, 40]))?;
             run.broker.node.view().check_invariants();
         }
@@ -294,6 +302,13 @@ impl Run<'_> {
             let request =
                 wire::decode_request(frame.clone().into(), &limits).map_err(failure)?.request;
             let conn = ConnId(self.user as u64);
+            let attempt = (self.adds_write_faults && self.user == 0).then(|| Attempt {
+                broker: self.broker.clone(),
+                api: name,
+                version,
+                client_id: self.client_id.into(),
+                request: request.clone(),
+            });
             let response =
                 self.broker.request_from(conn, self.client_id.into(), version, request)?;
             let mut out = BytesMut::new();
@@ -302,6 +317,11 @@ impl Run<'_> {
             let response =
                 codec.read(response_schema.fields, &mut out.freeze().slice(header_bytes..));
             self.env.get_mut().trace_line(0, || format!("{api} v{version} {body} -> {response}"));
+            match attempt.filter(|_| error_code(&response) == 0) {
+                Some(attempt) if self.one_in(2) => attempt.check_stalled_write()?,
+                Some(attempt) => attempt.check_failed_write()?,
+                None => {}
+            }
             if !RETRIABLE.contains(&error_code(&response)) {
                 return Ok(response);
             }

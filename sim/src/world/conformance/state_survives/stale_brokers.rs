@@ -21,6 +21,7 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     let topic = create_with(run, "shared", &[])?.topic;
     let mut other = transitions::start_second_broker(run)?;
     let mut partitions = 1;
+    let mut assigned = Vec::new();
     let mut list = Vec::new();
     let mut created = Vec::new();
     for step in 0..12 {
@@ -28,8 +29,17 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
         match run.below(4) {
             0 => {
                 let count = partitions + run.pick(&[1, 0, 2]);
-                let request =
+                let mut request =
                     json!({"topics": {"name": topic, "count": count}, "timeout_ms": 5_000});
+                if count > partitions && run.one_in(2) {
+                    // A broker rejects assignments that do not fit the metadata that it has read.
+                    run.broker.pass_ms(60_000)?;
+                    let added = (partitions..count).map(|index| json!([index, [1 + run.below(2)]]));
+                    let added: Vec<_> = added.collect();
+                    request["topics"]["assignments"] =
+                        added.iter().map(|row| json!({"broker_ids": row[1]})).collect();
+                    assigned.extend(added);
+                }
                 let code = if count > partitions { 0 } else { INVALID_PARTITIONS };
                 check_code("CreatePartitions", &run.send("CreatePartitions", 0, &request)?, code)?;
                 partitions = count;
@@ -60,6 +70,10 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
         run.broker.pass_ms(60_000)?;
         let metadata = run.call("Metadata", 1, &json!({"topics": {"name": topic}}))?;
         check_eq("partitions", Table::of(&metadata, "partition_index").0.len(), partitions)?;
+        let replicas = Table::of(&metadata, "partition_index replica_nodes");
+        for row in &assigned {
+            check_eq("replicas of an added partition", replicas.get(&row[0]), Some(row))?;
+        }
         let resource = json!({"resource_type": configs::TOPIC, "resource_name": topic, "configuration_keys": LIST});
         let described = run.call("DescribeConfigs", 0, &json!({"resources": resource}))?;
         check_eq("appended values", text(field(&described, "value")), &list.join(","))?;

@@ -119,6 +119,17 @@ fn init(run: &mut Run<'_>, id: &str, txn: &mut Transaction) -> CheckResult {
     Ok(())
 }
 
+/// Begins a transaction that the model does not follow, and adds a group to it. Returns the fields of
+/// a TxnOffsetCommit request that identify both.
+pub(super) fn begin_with_group(run: &mut Run<'_>, group: &str) -> CheckResult<Value> {
+    let init = json!({"transactional_id": "other", "transaction_timeout_ms": 9_000,
+        "producer_id": -1, "producer_epoch": -1});
+    let mut request = request_of("other", Producer::of(&run.call("InitProducerId", 0, &init)?));
+    request["group_id"] = group.into();
+    run.call("AddOffsetsToTxn", 0, &request)?;
+    Ok(request)
+}
+
 fn request_of(id: &str, producer: Producer) -> Value {
     json!({"transactional_id": id, "producer_id": producer.id, "producer_epoch": producer.epoch})
 }
@@ -197,16 +208,25 @@ pub(super) fn update_features(run: &mut Run<'_>) -> CheckResult {
     let request = json!({"timeout_ms": 5_000, "validate_only": validate_only, "feature_updates": {
         "feature": "transaction.version", "max_version_level": level,
         "allow_downgrade": is_downgrade, "upgrade_type": 1 + i64::from(is_downgrade)}});
-    if !validate_only {
-        run.model.transaction_version = level;
+    let old_epoch = int(&api_versions(run)?["finalized_features_epoch"]);
+    run.call("UpdateFeatures", validate_only.into(), &request)?;
+    if validate_only || level == run.model.transaction_version {
+        return Ok(());
     }
-    run.call("UpdateFeatures", validate_only.into(), &request).map(drop)
+    run.model.transaction_version = level;
+    // Clients ignore levels whose epoch is not higher than the one that they know.
+    let epoch = int(&api_versions(run)?["finalized_features_epoch"]);
+    check_that("a new level has a higher epoch", epoch > old_epoch)
+}
+
+fn api_versions(run: &mut Run<'_>) -> CheckResult<Value> {
+    let request = json!({"client_software_name": "sim", "client_software_version": "1",
+        "node_id": -1});
+    run.call("ApiVersions", 3, &request)
 }
 
 pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
-    let request = json!({"client_software_name": "sim", "client_software_version": "1",
-        "node_id": -1});
-    let features = Table::of(&run.call("ApiVersions", 3, &request)?, "name max_version_level");
+    let features = Table::of(&api_versions(run)?, "name max_version_level");
     let level = features.get(&json!("transaction.version")).map_or(0, |row| int(&row[1]));
     check_eq("transaction.version", level, run.model.transaction_version)?;
 

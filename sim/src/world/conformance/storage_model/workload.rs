@@ -112,7 +112,9 @@ impl StoreHarness<'_> {
                 }
                 29..35 if !log.is_compacted() => self.append(id, control_batch(&ABORT, at_ms))?,
                 drawn => {
-                    let batch = self.batch(UNIT * [1, 1, 2, 3][drawn as usize % 4], at_ms);
+                    // The largest batch exceeds the smallest segments.
+                    let batch =
+                        self.batch(UNIT * [1, 1, 2, 3, 1, 1, 2, 5][drawn as usize % 8], at_ms);
                     self.append(id, batch)?;
                 }
             }

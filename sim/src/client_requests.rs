@@ -326,6 +326,13 @@ pub(crate) fn offset_fetch_of(
     })
 }
 
+pub(crate) fn delete_groups(names: &[&str]) -> Request {
+    Request::DeleteGroups(k::DeleteGroupsRequestData {
+        groups_names: names.iter().map(|name| text(name)).collect(),
+        ..Default::default()
+    })
+}
+
 pub(crate) fn describe_producers(part: PartitionNumber) -> Request {
     let topic = k::describe_producers_request::TopicRequest {
         name: topic_name(),

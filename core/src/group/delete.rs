@@ -38,6 +38,7 @@ impl GroupCoordinator {
         }
         // The tombstones would miss the offsets in that append. Clients retry after this error.
         if self.has_append_in_flight(group) {
+            crate::mark!(GroupDeletionAwaitsAppend);
             return Err(GroupError::Loading);
         }
         let offsets = found.committed.keys().map(|tp| GroupRecord {

@@ -625,6 +625,8 @@ marks! {
     SealUnconfirmed = "cluster.seal.unconfirmed",
     /// A ShareFetch waited, because the deletion of its next records was not final.
     ShareDeletionAwaited = "share.records.deletion_awaited",
+    /// DeleteGroups had to be retried, because the group had an append in flight.
+    GroupDeletionAwaitsAppend = "group.delete.append_in_flight",
 }
 
 impl Mark {

@@ -17,11 +17,14 @@ use verdict_core::wire::{ProduceRequest, ProduceTopic, Request, Response};
 
 use super::admin_script::AdminOp;
 use super::connections::{ClientCall, ClientSession};
-use super::error_codes::{NOT_COORDINATOR, NOT_LEADER_OR_FOLLOWER};
+use super::error_codes::{
+    GROUP_ID_NOT_FOUND, INVALID_PARTITIONS, NONE, NOT_COORDINATOR, NOT_LEADER_OR_FOLLOWER,
+};
 use super::modelled::reconfiguration::Reconfiguration;
-use super::modelled::{Exchange, ModelledWorkload};
+use super::modelled::topics::create_partitions;
+use super::modelled::{Exchange, ModelledWorkload, outcome_of};
 use super::records::{BatchProducer, batch, padded, validated};
-use super::{SIDE_TOPIC, TOPIC};
+use super::{SIDE_TOPIC, TOPIC, share_consumer, share_requests};
 use crate::choices::{Choices, Label};
 use crate::client_requests as ask;
 use crate::client_requests::{DOWNGRADE, SIDE_PARTS, UPGRADE, text, update_level};
@@ -35,6 +38,8 @@ enum AdminCall {
     InvalidRecord(u64),
     /// Restores the original level of `transaction.version`.
     RestoreLevel,
+    /// A scripted request that is retried, and must succeed.
+    Required,
     Other,
 }
 
@@ -65,6 +70,8 @@ pub struct AdminClient {
     done: bool,
 }
 
+/// The group that commits offsets for the side topic.
+const SIDE_GROUP: &str = "gu";
 /// A producer ID that no simulated broker allocates.
 const PID: i64 = 1 << 40;
 /// The length of a long group name. The offsets of a few such groups exceed a small batch.
@@ -171,6 +178,12 @@ impl AdminClient {
         env.wake(self.client, self.next_us);
     }
 
+    /// Returns the number of partitions that the rest of the script adds to the main topic.
+    pub(crate) fn partitions_to_add(&self) -> PartitionNumber {
+        self.script.iter().flatten().filter(|op| **op == AdminOp::AddPartition).count()
+            as PartitionNumber
+    }
+
     /// Returns whether scripted operations remain or are in progress.
     pub(crate) fn has_scripted_work(&self) -> bool {
         self.script.is_some() && !self.done
@@ -228,7 +241,7 @@ impl AdminClient {
             match call.kind {
                 AdminCall::InvalidRecord(app) => self.record_rejected(env, app),
                 AdminCall::RestoreLevel => self.restore_level(env),
-                AdminCall::Other => {}
+                AdminCall::Required | AdminCall::Other => {}
             }
         }
         self.schedule_next(env);
@@ -241,6 +254,9 @@ impl AdminClient {
         match self.session.wake(env).map(|call| call.kind) {
             Some(AdminCall::InvalidRecord(app)) => self.record_rejected(env, app),
             Some(AdminCall::RestoreLevel) => self.restore_level(env),
+            Some(AdminCall::Required) => {
+                env.judge(self.client, "admin operation", Err("it timed out".to_owned()));
+            }
             Some(AdminCall::Other) | None => {}
         }
         if self.done || !self.session.is_idle() || env.now_us < self.next_us {
@@ -254,19 +270,34 @@ impl AdminClient {
     }
 
     fn run_scripted(&mut self, env: &mut Env, op: AdminOp) {
-        let (version, request) = match op {
-            AdminOp::CreateTopic => (7, create_side_topic()),
-            AdminOp::DeleteTopic => (5, delete_side_topic()),
-            AdminOp::Write => (9, self.side_produce_request(env, -1)),
+        use AdminCall::{Other, Required};
+        let (kind, version, request) = match op {
+            AdminOp::CreateTopic => (Other, 7, create_side_topic()),
+            AdminOp::DeleteTopic => (Other, 5, delete_side_topic()),
+            AdminOp::Write => (Other, 9, self.side_produce_request(env, -1)),
             AdminOp::DeleteRecords { part, offset } => {
-                (2, delete_records(TOPIC, part, offset.into()))
+                (Other, 2, delete_records(TOPIC, part, offset.into()))
+            }
+            AdminOp::AddPartition => {
+                let count = i32::from(self.parts - self.partitions_to_add());
+                (Required, 3, create_partitions([(TOPIC, count)].into_iter()))
+            }
+            AdminOp::CommitOffset => (Required, 8, offset_commit(SIDE_GROUP, 0, -1)),
+            AdminOp::DeleteGroup => (Required, 2, ask::delete_groups(&[SIDE_GROUP])),
+            AdminOp::SetLevel { level, upgrade_type } => {
+                env.note_level(level);
+                (Required, 2, update_level(level, upgrade_type))
+            }
+            AdminOp::ResetShareToLatest => {
+                let reset = [("share.auto.offset.reset", "latest")];
+                (Required, 1, share_requests::set_configs(share_consumer::GROUP, &reset))
             }
             AdminOp::Until(ms) => {
                 self.next_us = ms.saturating_mul(1_000).max(env.now_us);
                 return env.wake(self.client, self.next_us);
             }
         };
-        self.session.call(env, AdminCall::Other, version, request);
+        self.session.call(env, kind, version, request);
     }
 
     pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
@@ -280,12 +311,26 @@ impl AdminClient {
         corr: u32,
         response: Response,
     ) {
-        let Some((_, call)) = self.session.take(conn, corr) else { return };
+        let Some((index, call)) = self.session.take(conn, corr) else { return };
         if self.modelled.is_some() {
             return self.end_modelled(env, &call, Some(&response));
         }
+        if call.kind == AdminCall::Required {
+            let mut code = NONE;
+            response.for_each_error(|error| code = error);
+            // An earlier attempt may have deleted the group, or added the partition.
+            let allowed: &[i16] = if call.maybe_applied {
+                &[NONE, GROUP_ID_NOT_FOUND, INVALID_PARTITIONS]
+            } else {
+                &[NONE]
+            };
+            match outcome_of(&call.request.api_key(), Some(code), allowed) {
+                Ok(OpOutcome::Maybe) => return self.session.retry(env, index, call),
+                result => env.judge(self.client, "admin operation", result.map(drop)),
+            }
+        }
         if call.kind == AdminCall::RestoreLevel {
-            self.done = super::code_of(&response) == super::error_codes::NONE;
+            self.done = super::code_of(&response) == NONE;
             self.upgrade_type = if self.upgrade_type == UPGRADE { DOWNGRADE } else { UPGRADE };
             if !self.done {
                 self.restore_level(env);
@@ -293,7 +338,7 @@ impl AdminClient {
             return;
         }
         if let AdminCall::InvalidRecord(app) = call.kind {
-            if super::code_of(&response) == super::error_codes::NONE {
+            if super::code_of(&response) == NONE {
                 // The record is reported as failed anyway, so the oracles will flag it in the log.
                 env.trace_line(self.client, || {
                     "the broker accepted a record that it should have rejected".to_owned()
@@ -361,10 +406,10 @@ impl AdminClient {
                 (2, delete_records(TOPIC, part, offset))
             }
             9 => (2, delete_records(SIDE_TOPIC, part, -1)),
-            10 => (8, offset_commit("gu", 0, -1)),
-            11 => (8, ask::offset_fetch_of(SIDE_TOPIC, "gu", 0, false)),
+            10 => (8, offset_commit(SIDE_GROUP, 0, -1)),
+            11 => (8, ask::offset_fetch_of(SIDE_TOPIC, SIDE_GROUP, 0, false)),
             12 => (4, offset_commit("gx", 0, 500)),
-            _ => (8, offset_commit("gu", 1, -2)),
+            _ => (8, offset_commit(SIDE_GROUP, 1, -2)),
         };
         self.session.call(env, AdminCall::Other, version, request);
     }

@@ -45,6 +45,7 @@ pub(crate) const PROPERTIES: [(&str, &str); 10] = [
 enum ShareCall {
     Setup,
     Heartbeat,
+    Leave,
     Fetch { parts: Vec<PartitionNumber>, acknowledged: Vec<Acknowledgements> },
     Acknowledge(Vec<Acknowledgements>),
     Lag,
@@ -226,6 +227,15 @@ impl ShareConsumer {
             }
             match (script.pop_front()?, self.held.clone().into_iter().next()) {
                 (ShareOp::Crash, _) => self.crash(env),
+                (ShareOp::Heartbeat, _) => {
+                    return Some((ShareCall::Heartbeat, 1, self.heartbeat()));
+                }
+                (ShareOp::Leave, _) => {
+                    self.member_epoch = -1;
+                    let request = self.heartbeat();
+                    self.member_epoch = 0;
+                    return Some((ShareCall::Leave, 1, request));
+                }
                 (ShareOp::Acknowledge { kind, offset }, Some((part, held))) => {
                     self.current = part;
                     let offsets = offset.map_or(held, |offset| vec![offset]);

@@ -152,7 +152,6 @@ pub(super) fn setup_request(step: u8, group: &str, letters: DeadLetterTopic) -> 
 }
 
 fn configure(group: &str) -> Request {
-    use k::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
     let topic = ("errors.deadletterqueue.topic.name", DEAD_LETTERS);
     let fixed = [
         ("share.auto.offset.reset", "earliest"),
@@ -160,7 +159,11 @@ fn configure(group: &str) -> Request {
         topic,
         ("errors.deadletterqueue.copy.record.enable", "true"),
     ];
-    let configs: &[_] = if group == CHANGING_GROUP { &[topic] } else { &fixed };
+    if group == CHANGING_GROUP { set_configs(group, &[topic]) } else { set_configs(group, &fixed) }
+}
+
+pub(super) fn set_configs(group: &str, configs: &[(&str, &str)]) -> Request {
+    use k::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
     let configs = configs.iter().map(|(name, value)| AlterableConfig {
         name: text(name),
         value: Some(text(value)),

@@ -10,6 +10,10 @@ pub(crate) enum ShareOp {
     Fetch(PartitionNumber),
     /// Acknowledges one offset, or all that the last fetch acquired. The request is not retried.
     Acknowledge { kind: i8, offset: Option<i64> },
+    /// Sends one heartbeat. A scripted member sends no others once it has an assignment.
+    Heartbeat,
+    /// Leaves the group.
+    Leave,
     /// Closes the connections and forgets the acquired records.
     Crash,
     /// Waits until this time, in milliseconds.
@@ -17,12 +21,14 @@ pub(crate) enum ShareOp {
 }
 
 impl ShareOp {
-    pub(crate) const FORMS: [&str; 7] = [
+    pub(crate) const FORMS: [&str; 9] = [
         "fetch pN",
         "accept [OFFSET]",
         "release [OFFSET]",
         "reject [OFFSET]",
         "renew [OFFSET]",
+        "heartbeat",
+        "leave",
         "crash",
         "until MS",
     ];
@@ -32,6 +38,8 @@ impl ShareOp {
         let kind = match (word, argument) {
             ("fetch", Some(part)) => return part.strip_prefix('p')?.parse().ok().map(Self::Fetch),
             ("until", Some(ms)) => return ms.parse().ok().map(Self::Until),
+            ("heartbeat", None) => return Some(Self::Heartbeat),
+            ("leave", None) => return Some(Self::Leave),
             ("crash", None) => return Some(Self::Crash),
             ("accept", _) => ACCEPT,
             ("release", _) => RELEASE,

@@ -43,9 +43,6 @@ const OP_FORMS: [&str; 25] = [
     "side pN",
 ];
 
-const ADMIN_OP_FORMS: [&str; 5] =
-    ["create-topic", "delete-topic", "write", "delete-records pN OFFSET", "until MS"];
-
 /// The longest string of the Kafka protocol, in bytes.
 const ID_LENGTH_MAX: u16 = i16::MAX as u16;
 
@@ -386,9 +383,17 @@ fn checked_op(text: &str, cluster: ClusterSettings) -> Result<ClientOp, String> 
 
 fn admin(client: ClientId, entry: &ClientEntry, cluster: ClusterSettings) -> ParseResult<Client> {
     let partitions = cluster.all_partitions();
+    let mut first_partitions = partitions;
     let ops = entry.ops.iter().map(|text| {
-        let invalid = || invalid_form("operation", text.get_ref(), &ADMIN_OP_FORMS);
+        let invalid = || invalid_form("operation", text.get_ref(), &AdminOp::FORMS);
         let checked = match AdminOp::parse(text.get_ref()) {
+            Some(AdminOp::AddPartition) if first_partitions == 1 => {
+                Err("the topic must begin with a partition, so raise cluster.partitions".to_owned())
+            }
+            Some(op @ AdminOp::AddPartition) => {
+                first_partitions -= 1;
+                Ok(op)
+            }
             Some(AdminOp::Until(ms)) if ms > MS_MAX => {
                 Err(format!("the time must be at most {MS_MAX}"))
             }

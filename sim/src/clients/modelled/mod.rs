@@ -98,7 +98,7 @@ impl Draws<'_> {
 
 /// Returns the outcome of one element of a request. Its code must be among the `allowed` ones, unless
 /// a fault can have caused it.
-fn outcome_of(
+pub(super) fn outcome_of(
     element: &dyn core::fmt::Debug,
     actual: Option<i16>,
     allowed: &[i16],

@@ -7,7 +7,7 @@ use verdict_core::wire::{DeleteGroupsResponse, Request};
 
 use super::topics::{During, Target, draw_topics};
 use super::{Draws, ModelResult, code, outcome_of};
-use crate::client_requests::{MODEL_GROUPS as GROUPS, text};
+use crate::client_requests::{MODEL_GROUPS as GROUPS, delete_groups, text};
 use crate::env::register::Register;
 use crate::history::OpOutcome;
 
@@ -226,10 +226,7 @@ impl OffsetModel {
         for name in &names {
             self.group(name).unconfirmed_deletions += 1;
         }
-        Request::DeleteGroups(k::DeleteGroupsRequestData {
-            groups_names: names.into_iter().map(text).collect(),
-            ..Default::default()
-        })
+        delete_groups(&names)
     }
 
     pub(super) fn on_groups_deleted(

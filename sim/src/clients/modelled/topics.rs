@@ -197,7 +197,7 @@ impl TopicWorkload {
     }
 }
 
-pub(super) fn create_partitions(counts: impl Iterator<Item = (&'static str, i32)>) -> Request {
+pub(crate) fn create_partitions(counts: impl Iterator<Item = (&'static str, i32)>) -> Request {
     let topics = counts.map(|(name, count)| k::create_partitions_request::CreatePartitionsTopic {
         name: text(name),
         count,

@@ -112,8 +112,13 @@ impl Plan {
                 .clients
                 .iter()
                 .any(|it| matches!(it, Client::Share(it) if !it.is_in_history()));
-            return (has_group || self.model_client().is_some())
-                .then(|| ConfigModel::new(self.parts, false));
+            let added = self.clients.iter().map(|it| match it {
+                Client::Admin(admin) => admin.partitions_to_add(),
+                _ => 0,
+            });
+            let added = added.max().unwrap_or(0);
+            return (has_group || added > 0 || self.model_client().is_some())
+                .then(|| ConfigModel::new(self.parts - added, false));
         };
         let allowed = &workload.allowed;
         let model =

@@ -80,11 +80,14 @@ pub(super) fn alter_configs(run: &mut Run<'_>) -> CheckResult {
         alter_config(run, &resource)?;
         if [BROKER, TOPIC].contains(&resource.kind) {
             super::topics::produce(run)?;
-        } else if resource.kind == GROUP && run.one_in(2) {
-            super::memberships::check_assignment_of(run, resource.name)?;
         }
     }
     Ok(())
+}
+
+pub(super) fn alter_group_config(run: &mut Run<'_>, group: &str) -> CheckResult {
+    let resource = resources(run).into_iter().find(|it| it.kind == GROUP && it.name == group);
+    alter_config(run, &resource.expect("the group has configs"))
 }
 
 fn alter_config(run: &mut Run<'_>, resource: &Resource) -> CheckResult {

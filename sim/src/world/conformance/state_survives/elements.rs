@@ -8,7 +8,7 @@ use verdict_core::batch::BatchBuilder;
 
 use super::groups::{self, CLASSIC, SIMPLE};
 use super::json::{difference, from_bytes, int, items, remove};
-use super::{CheckFailure, CheckResult, Run, check_eq, describe, transactions, transitions};
+use super::{CheckFailure, CheckResult, Run, check_eq, describe, transitions};
 
 const TOPICS: &str = "orders orders.eu payments unknown";
 const GROUPS: &str = "simple classic consumer share streams unknown";
@@ -211,7 +211,7 @@ fn prepare(run: &mut Run<'_>) -> CheckResult {
     });
     run.call("CreateAcls", 0, &json!({"creations": creations.collect::<Value>()}))?;
     if run.one_in(2) {
-        let mut request = transactions::begin_with_group(run, SIMPLE)?;
+        let mut request = groups::begin_with_group(run, SIMPLE)?;
         request["generation_id_or_member_epoch"] = (-1).into();
         request["topics"] = (0..2).map(|_| groups::random_offset(run, SIMPLE).0).collect();
         run.send_at("TxnOffsetCommit", 4, &request)?;

@@ -3,9 +3,7 @@
 use serde_json::{Value, json};
 
 use super::json::{Table, error_code, field, int, items, text};
-use super::{
-    CheckResult, LATEST, Model, Run, TOPICS, check_code, check_eq, check_that, configs, memberships,
-};
+use super::{CheckResult, LATEST, Model, Run, TOPICS, check_code, check_eq, check_that, configs};
 
 /// A group that only has offsets.
 pub(super) const SIMPLE: &str = "simple";
@@ -25,13 +23,13 @@ const MEMBER_ID_REQUIRED: i64 = 79;
 pub(super) struct Member {
     pub(super) group: &'static str,
     pub(super) id: Value,
-    pub(super) epoch: i64,
+    epoch: i64,
     /// The session timeout that applied to its last heartbeat.
     pub(super) session_ms: i64,
     /// The epoch of the next heartbeat, if the response with the current one counts as lost.
     old_epoch: Option<i64>,
     /// The fields that the description of the member must have.
-    pub(super) attributes: Value,
+    attributes: Value,
     /// The fields with which a heartbeat acknowledges the assignment.
     owned: Value,
 }
@@ -90,6 +88,51 @@ pub(super) fn commit_offset(run: &mut Run<'_>) -> CheckResult {
     run.model.remove_offsets(&|it| items(it)[..3] == items(&row)[..3]);
     run.model.offsets.0.push(row);
     Ok(())
+}
+
+pub(super) fn check_zombie(run: &mut Run<'_>) -> CheckResult {
+    match run.model.member_of(run.pick(&[CLASSIC, CONSUMER, STREAMS])) {
+        Some(member) => check_zombie_of(run, &member),
+        None => Ok(()),
+    }
+}
+
+/// Checks that a commit is rejected if any part of the member's identity is wrong.
+fn check_zombie_of(run: &mut Run<'_>, member: &Member) -> CheckResult {
+    let (topics, _) = random_offset(run, member.group);
+    let mut request = json!({"group_id": member.group, "member_id": member.id, "topics": topics,
+        "generation_id_or_member_epoch": member.epoch});
+    match run.below(3) {
+        0 => request["member_id"] = "unknown".into(),
+        // The other groups accept an older epoch for a partition that the member has kept.
+        1 if member.group == CLASSIC => {
+            request["generation_id_or_member_epoch"] = (member.epoch - 1).into();
+        }
+        _ => request["generation_id_or_member_epoch"] = (member.epoch + 1).into(),
+    }
+    run.on_copy(&mut |run| {
+        let mut request = request.clone();
+        let response = if run.one_in(3) {
+            run.send("OffsetCommit", 9, &request)?
+        } else {
+            merge(&mut request, &begin_with_group(run, member.group)?);
+            let newest = if run.model.transaction_version == 2 { 6 } else { 4 };
+            run.send_at("TxnOffsetCommit", run.version(3, newest), &request)?
+        };
+        check_that(&format!("the commit {request} is rejected"), error_code(&response) != 0)
+    })
+}
+
+/// Begins a transaction that the model does not follow, and adds a group to it. Returns the fields of
+/// a TxnOffsetCommit request that identify both.
+pub(super) fn begin_with_group(run: &mut Run<'_>, group: &str) -> CheckResult<Value> {
+    let init = json!({"transactional_id": "other", "transaction_timeout_ms": 9_000,
+        "producer_id": -1, "producer_epoch": -1});
+    let producer = run.call("InitProducerId", 0, &init)?;
+    let request = json!({"transactional_id": "other", "group_id": group,
+        "producer_id": producer["producer_id"], "producer_epoch": producer["producer_epoch"]});
+    run.call("AddOffsetsToTxn", 0, &request)?;
+    Ok(request)
 }
 
 pub(super) fn delete_offset_or_group(run: &mut Run<'_>) -> CheckResult {
@@ -176,7 +219,7 @@ pub(super) fn change_classic_member(run: &mut Run<'_>) -> CheckResult {
         attributes,
         owned: Value::Null,
     };
-    memberships::check_zombie_of(run, &member)?;
+    check_zombie_of(run, &member)?;
     run.call("SyncGroup", 0, &request)?;
     run.model.members.push(member);
     Ok(())
@@ -198,7 +241,7 @@ pub(super) fn change_member(run: &mut Run<'_>) -> CheckResult {
     heartbeat(run, member, json!({}))
 }
 
-pub(super) fn merge(target: &mut Value, fields: &Value) {
+fn merge(target: &mut Value, fields: &Value) {
     for (name, value) in fields.as_object().into_iter().flatten().filter(|it| !it.1.is_null()) {
         target[name] = value.clone();
     }

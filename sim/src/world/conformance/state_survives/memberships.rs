@@ -1,14 +1,12 @@
-//! What the members of every type of group are assigned, what they may commit, and when they expire.
+//! What the members of every type of group are assigned, and when they expire.
 
 use serde_json::{Value, json};
 use verdict_collections::IndirectSort;
 
 use super::groups::{self, CLASSIC, CONSUMER, Member, SHARE, STREAMS, WITH_MEMBERS};
-use super::json::{Table, error_code, field, int, items, text};
+use super::json::{Table, field, int, items, text};
 use super::reconfigured::{self, Setting};
-use super::{
-    CheckResult, LATEST, Run, TOPICS, check_eq, check_that, configs, transactions, transitions,
-};
+use super::{CheckResult, LATEST, Run, TOPICS, check_eq, check_that, configs, transitions};
 
 const WITH_ASSIGNORS: [&str; 3] = [CONSUMER, SHARE, STREAMS];
 /// Enough for a revocation and an assignment, even if every other response counts as lost.
@@ -23,12 +21,12 @@ fn describe(run: &mut Run<'_>, group: &str) -> CheckResult<Value> {
     Ok(run.send(api, LATEST, &request)?["groups"][0].take())
 }
 
-pub(super) fn check_assignment(run: &mut Run<'_>) -> CheckResult {
-    check_assignment_of(run, run.pick(&WITH_ASSIGNORS))
-}
-
 /// Checks that heartbeats lead to the assignment that the current topics and settings call for.
-pub(super) fn check_assignment_of(run: &mut Run<'_>, group: &str) -> CheckResult {
+pub(super) fn check_assignment(run: &mut Run<'_>) -> CheckResult {
+    let group = run.pick(&WITH_ASSIGNORS);
+    if run.one_in(2) {
+        configs::alter_group_config(run, group)?;
+    }
     if run.model.member_of(group).is_none() {
         return Ok(());
     }
@@ -87,39 +85,6 @@ fn check_tasks(run: &Run<'_>, members: &[Value]) -> CheckResult {
     let replicas = configs::of_group(run, STREAMS, "num.standby.replicas").unwrap_or(0);
     let standbys = if has_two_processes && replicas > 0 { stateful } else { 0 };
     check_eq("standby tasks", count("standby_tasks", STATEFUL), standbys)
-}
-
-pub(super) fn check_zombie(run: &mut Run<'_>) -> CheckResult {
-    match run.model.member_of(run.pick(&[CLASSIC, CONSUMER, STREAMS])) {
-        Some(member) => check_zombie_of(run, &member),
-        None => Ok(()),
-    }
-}
-
-/// Checks that a commit is rejected if any part of the member's identity is wrong.
-pub(super) fn check_zombie_of(run: &mut Run<'_>, member: &Member) -> CheckResult {
-    let (topics, _) = groups::random_offset(run, member.group);
-    let mut request = json!({"group_id": member.group, "member_id": member.id, "topics": topics,
-        "generation_id_or_member_epoch": member.epoch});
-    match run.below(3) {
-        0 => request["member_id"] = "unknown".into(),
-        // The other groups accept an older epoch for a partition that the member has kept.
-        1 if member.group == CLASSIC => {
-            request["generation_id_or_member_epoch"] = (member.epoch - 1).into();
-        }
-        _ => request["generation_id_or_member_epoch"] = (member.epoch + 1).into(),
-    }
-    run.on_copy(&mut |run| {
-        let mut request = request.clone();
-        let response = if run.one_in(3) {
-            run.send("OffsetCommit", 9, &request)?
-        } else {
-            groups::merge(&mut request, &transactions::begin_with_group(run, member.group)?);
-            let newest = if run.model.transaction_version == 2 { 6 } else { 4 };
-            run.send_at("TxnOffsetCommit", run.version(3, newest), &request)?
-        };
-        check_that(&format!("the commit {request} is rejected"), error_code(&response) != 0)
-    })
 }
 
 /// Checks that each silent member is removed after its own session timeout.

@@ -98,8 +98,8 @@ const STEPS: [(Step, usize); 21] = [
     (share::alter_offsets, 1),
     (share::write_state, 1),
     (fetch_sessions::check, 1),
-    (memberships::check_assignment, 2),
-    (memberships::check_zombie, 1),
+    (memberships::check_assignment, 3),
+    (groups::check_zombie, 1),
 ];
 
 /// The steps after which the model no longer holds. One of them ends the run.

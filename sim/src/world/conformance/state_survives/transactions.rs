@@ -119,17 +119,6 @@ fn init(run: &mut Run<'_>, id: &str, txn: &mut Transaction) -> CheckResult {
     Ok(())
 }
 
-/// Begins a transaction that the model does not follow, and adds a group to it. Returns the fields of
-/// a TxnOffsetCommit request that identify both.
-pub(super) fn begin_with_group(run: &mut Run<'_>, group: &str) -> CheckResult<Value> {
-    let init = json!({"transactional_id": "other", "transaction_timeout_ms": 9_000,
-        "producer_id": -1, "producer_epoch": -1});
-    let mut request = request_of("other", Producer::of(&run.call("InitProducerId", 0, &init)?));
-    request["group_id"] = group.into();
-    run.call("AddOffsetsToTxn", 0, &request)?;
-    Ok(request)
-}
-
 fn request_of(id: &str, producer: Producer) -> Value {
     json!({"transactional_id": id, "producer_id": producer.id, "producer_epoch": producer.epoch})
 }

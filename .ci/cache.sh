@@ -11,11 +11,11 @@ crates_archive() {
 restore_crates() {
     local archive
     archive=$(crates_archive)
-    [ ! -d target/debug ] && [ ! -d target/sim ] || return 0
+    [ ! -d target/debug ] && [ ! -d target/clippy ] && [ ! -d target/sim ] || return 0
     for archive in "${archive%.*.tar}".*.tar; do
         [ -f "$archive" ] || continue
         echo "restoring third-party crates from $archive"
-        tar -xf "$archive" -C target || rm -rf target/{debug,sim,madsim}
+        tar -xf "$archive" -C target || rm -rf target/{debug,clippy,sim,madsim}
     done
 }
 
@@ -28,7 +28,7 @@ save_crates() {
     (
         cd target
         shopt -s nullglob
-        printf '%s\n' {debug,sim,madsim/debug}/{.fingerprint/*,build/*,deps/lib*.{rlib,rmeta,so,a},deps/*.d} |
+        printf '%s\n' {debug,clippy/debug,sim,madsim/debug}/{.fingerprint/*,build/*,deps/lib*.{rlib,rmeta,so,a},deps/*.d} |
             grep -v verdict | tar -cf "$archive.part" -T -
     )
     rm -f "${archive%.*.tar}".*.tar

@@ -56,24 +56,35 @@ end_job() {
 }
 
 run_job() (
-    step_name=''
+    step_name='' job_logs=()
     trap end_job EXIT
     "$1"
 )
 
-declare -A job_ids
-# Starts a job whose output finish_job prints. When it ends, the shell adds its CPU time to the
-# caller's current step, so the caller should run its own steps as a job too.
+declare -A job_logs
+# start_job FUNCTION NICENESS: starts a job whose output finish_jobs prints.
 start_job() {
-    run_job "$1" >"$work/$1.log" 2>&1 &
-    job_ids[$1]=$!
+    (
+        renice -n "$2" -p "$BASHPID" >/dev/null || true
+        run_job "$1"
+    ) >"$work/$1.log" 2>&1 &
+    job_logs[$!]=$work/$1.log
 }
 
-# Waits for a job, and fails if it has failed.
-finish_job() {
-    local code=0
-    end_step
-    wait "${job_ids[$1]}" || code=$?
-    cat "$work/$1.log"
-    return "$code"
+# finish_jobs PID: waits for that job and those of start_job, and fails as soon as one does. The shell
+# adds their CPU time to the caller's current step, so that must have ended.
+finish_jobs() {
+    local pending=("$@" "${!job_logs[@]}") at job code
+    while [ ${#pending[@]} -gt 0 ]; do
+        # `wait -n` can miss a job that has already ended.
+        sleep 1
+        for at in "${!pending[@]}"; do
+            job=${pending[at]} code=0
+            if kill -0 "$job" 2>/dev/null; then continue; fi
+            wait "$job" || code=$?
+            [ -z "${job_logs[$job]:-}" ] || cat "${job_logs[$job]}"
+            [ "$code" = 0 ] || return "$code"
+            unset 'pending[at]'
+        done
+    done
 }

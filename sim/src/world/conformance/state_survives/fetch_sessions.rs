@@ -29,7 +29,7 @@ struct Session {
     cached: Vec<Cached>,
 }
 
-/// Checks that each response tells the consumer what a full fetch would.
+/// Checks that each response gives the consumer the same state as a full fetch.
 pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     let request =
         json!({"replica_id": -1, "max_bytes": 50 << 20, "isolation_level": run.one_in(3)});

@@ -144,6 +144,8 @@ fn apply_to_partition(
     for acknowledgement in acknowledgements {
         share.counters.add(acknowledgement, start);
     }
+    // A renewal makes a deadline earlier if the lock duration has been reduced.
+    leader::set_timer(broker, id);
     Ok((id, changes))
 }
 

@@ -137,10 +137,9 @@ pub(super) fn on_timer(broker: &mut ApiBroker, id: RequestId) {
     settle(broker, id);
 }
 
-/// Starts the work that a change has made necessary, or drops a share partition that is no longer in use.
-pub(super) fn settle(broker: &mut ApiBroker, id: RequestId) {
-    dead_letters::start(broker, id);
-    let Some(state) = broker.api.share.partitions.get_mut(&id) else { return };
+/// Sets the timer for the next lock expiry or dead-letter retry. Returns whether there is one.
+pub(super) fn set_timer(broker: &mut ApiBroker, id: RequestId) -> bool {
+    let Some(state) = broker.api.share.partitions.get_mut(&id) else { return false };
     let lock_deadline = state.delivery.as_ref().and_then(SharePartition::next_deadline);
     let deadline = [lock_deadline, state.dead_letter_retry].into_iter().flatten().min();
     // A timer that is too early stays, because it sets the next one when it fires.
@@ -153,6 +152,14 @@ pub(super) fn settle(broker: &mut ApiBroker, id: RequestId) {
         state.timer = Some(at);
         broker.timers.set(at, BrokerTimer::Deadline(id));
     }
+    deadline.is_some()
+}
+
+/// Starts the work that a change has made necessary, or drops a share partition that is no longer in use.
+pub(super) fn settle(broker: &mut ApiBroker, id: RequestId) {
+    dead_letters::start(broker, id);
+    let has_deadline = set_timer(broker, id);
+    let Some(state) = broker.api.share.partitions.get(&id) else { return };
     if state.writes > 0 {
         // The result of each write calls this function again.
         return;
@@ -160,7 +167,7 @@ pub(super) fn settle(broker: &mut ApiBroker, id: RequestId) {
     if state.delivery.as_ref().is_some_and(SharePartition::is_dirty) {
         write(broker, id, Vec::new(), None);
     } else if state.members.is_empty()
-        && deadline.is_none()
+        && !has_deadline
         && !state.is_loading
         && !state.is_writing_dead_letters
     {

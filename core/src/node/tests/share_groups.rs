@@ -14,6 +14,7 @@ use crate::wire::{Request, Response};
 
 const ACCEPT: i8 = 1;
 const REJECT: i8 = 3;
+const RENEW: i8 = 4;
 
 /// The first offset, the last offset and the delivery count of acquired records.
 type Delivered = Vec<(i64, i64, i16)>;
@@ -128,6 +129,7 @@ impl TestNode {
             group_id: Some(text("g")),
             member_id: Some(text(&alloc::format!("{conn}"))),
             share_session_epoch: 1,
+            is_renew_ack: types.contains(&RENEW),
             topics: vec![
                 AcknowledgeTopic::default().with_topic_id(topic_id).with_partitions(partitions),
             ],
@@ -198,6 +200,16 @@ fn acknowledgement_that_cannot_be_stored_fails_and_its_records_return() {
     assert_ne!(node.share_acknowledge(1, 0, &[ACCEPT; 3]), 0);
     node.files.clear_fault();
     node.pass_ms(6_000);
+    assert_eq!(node.share_fetch(2), [(0, 2, 2)]);
+}
+
+#[test]
+fn lock_that_is_renewed_with_a_shorter_duration_expires_after_that_duration() {
+    let mut node = start(&[EARLIEST, ("share.record.lock.duration.ms", "60000")]);
+    node.share_fetch(1);
+    configure_group(&mut node, &[("share.record.lock.duration.ms", "15000")]);
+    assert_eq!(node.share_acknowledge(1, 0, &[RENEW; 3]), 0);
+    node.pass_ms(15_000);
     assert_eq!(node.share_fetch(2), [(0, 2, 2)]);
 }
 

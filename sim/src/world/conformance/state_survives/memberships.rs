@@ -66,7 +66,16 @@ fn check_partitions(run: &Run<'_>, group: &str, members: &[Value]) -> CheckResul
         let has_part =
             |it: &Value| Table::of(&it["assignment"], "topic_name").get(&at.topic.into()).is_some();
         let is_subscribed = members.iter().any(|it| names_topic(&it) || has_part(it));
-        check_that(&format!("{what} is assigned"), !is_subscribed || !owners.is_empty())?;
+        // As in Kafka, a member that changes its pattern releases its partitions at once, but keeps
+        // its target until the new pattern has been evaluated.
+        let has_outdated_target = |it: &Value| {
+            let target = Table::of(&it["target_assignment"], "topic_name partitions");
+            let row = target.get(&at.topic.into());
+            let is_target = row.is_some_and(|row| items(&row[1]).contains(&at.index.into()));
+            is_target && may_own(&it) && !names_topic(&it) && !has_part(it)
+        };
+        let is_assigned = !owners.is_empty() || members.iter().any(has_outdated_target);
+        check_that(&format!("{what} is assigned"), !is_subscribed || is_assigned)?;
     }
     Ok(())
 }

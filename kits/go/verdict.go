@@ -32,6 +32,8 @@ const (
 type Broker struct {
 	// BootstrapServers is the address that clients connect to.
 	BootstrapServers string
+	// StrictFaults makes a fault that never fired fail the test. Otherwise it causes a warning.
+	StrictFaults bool
 
 	t       testing.TB
 	control string
@@ -49,9 +51,10 @@ type RequestFilter struct {
 
 // Fault is an injected fault. It fires once, when its trigger matches.
 type Fault struct {
-	broker *Broker
-	number int
-	spec   map[string]any
+	broker   *Broker
+	number   int
+	spec     map[string]any
+	optional bool
 }
 
 // Event is a broker event: "at_us", "event" ("request", "response", "fault", "crashed", …) and event-specific
@@ -87,6 +90,7 @@ func StringRecord(key, value string) Record {
 func Start(t testing.TB, settings ...string) *Broker {
 	t.Helper()
 	broker := &Broker{t: t, control: os.Getenv("VERDICT_CONTROL")}
+	broker.StrictFaults = os.Getenv("VERDICT_STRICT_FAULTS") == "1"
 	if broker.control == "" {
 		broker.control = serve(t, settings)
 	}
@@ -240,7 +244,36 @@ func (b *Broker) Inject(action string, at map[string]any, nth int) *Fault {
 	var status struct{ Fault int }
 	b.request(http.MethodPost, "/faults", fault.spec, &status)
 	fault.number = status.Fault
+	b.t.Cleanup(fault.check)
 	return fault
+}
+
+// Optional allows the test to end although the fault has not fired. It returns the fault.
+func (f *Fault) Optional() *Fault {
+	f.optional = true
+	return f
+}
+
+// check reports the fault if the test has passed without it.
+func (f *Fault) check() {
+	b := f.broker
+	if f.optional || b.t.Failed() || b.t.Skipped() {
+		return
+	}
+	var status struct {
+		Fired bool `json:"struck"`
+	}
+	// The request fails if the fault was removed through the control API.
+	body, err := b.send(http.MethodGet, fmt.Sprintf("/faults/%d", f.number), nil, 0)
+	if err != nil || json.Unmarshal(body, &status) != nil || status.Fired {
+		return
+	}
+	message := fmt.Sprintf("fault %v never fired. Correct the trigger, or call Optional on the fault.", f.spec)
+	if b.StrictFaults {
+		b.t.Errorf("verdict: %s", message)
+	} else {
+		fmt.Fprintf(os.Stderr, "WARNING: %s: %s VERDICT_STRICT_FAULTS=1 makes this a failure.\n", b.t.Name(), message)
+	}
 }
 
 // Resume resumes everything that a hold has paused.

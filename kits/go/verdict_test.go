@@ -134,3 +134,32 @@ func connect(t *testing.T, broker *Broker, options ...kgo.Opt) *kgo.Client {
 	t.Cleanup(client.Close)
 	return client
 }
+
+// recordedTest keeps the errors of a test instead of failing it.
+type recordedTest struct {
+	testing.TB
+	errors int
+}
+
+func (r *recordedTest) Errorf(string, ...any) { r.errors++ }
+
+func TestFaultThatNeverFiredFailsOnlyAStrictTest(t *testing.T) {
+	for _, want := range []struct {
+		strict, optional bool
+		errors           int
+	}{{false, false, 0}, {true, false, 1}, {true, true, 0}} {
+		recorded := &recordedTest{}
+		t.Run("", func(t *testing.T) {
+			recorded.TB = t
+			broker := Start(recorded)
+			broker.StrictFaults = want.strict
+			fault := broker.LoseResponse(RequestFilter{API: "EndTxn", TransactionalID: "paymnets"})
+			if want.optional {
+				fault.Optional()
+			}
+		})
+		if recorded.errors != want.errors {
+			t.Errorf("got %d errors, want %+v", recorded.errors, want)
+		}
+	}
+}

@@ -23,6 +23,7 @@ const START_TIMEOUT_MS = 30_000;
  * @typedef {object} Fault
  * @property {() => Promise<boolean>} fired Reports whether the fault has fired.
  * @property {(ms?: number) => Promise<void>} wait Resolves when the fault fires, or rejects after `ms` (default 10 s).
+ * @property {() => Fault} optional Allows the test to end although the fault has not fired.
  * @property {() => Promise<boolean>} struck Deprecated: use `fired`.
  */
 
@@ -51,6 +52,10 @@ const START_TIMEOUT_MS = 30_000;
 export class VerdictBroker {
   #control;
   #process;
+  /** The faults that must fire before the test ends. */
+  #required = new Set();
+  /** Whether a fault that never fired fails the test. Otherwise it causes a warning. */
+  strictFaults = process.env.VERDICT_STRICT_FAULTS === "1";
 
   /**
    * Connects to a running broker.
@@ -91,6 +96,7 @@ export class VerdictBroker {
     const broker = await (controlUrl ? VerdictBroker.at(controlUrl) : VerdictBroker.start(settings));
     test.after(async () => {
       if (test.error) {
+        broker.#required.clear();
         for (const line of ["recent Verdict events:", ...formatEvents(await broker.events(40))]) test.diagnostic(line);
       }
       await broker.stop();
@@ -178,14 +184,34 @@ export class VerdictBroker {
     const { fault } = await this.#request("POST", "/faults", spec);
     // Released brokers send only `struck`. Newer ones send `fired` as well.
     const firedWithin = async (ms) => (await this.#request("GET", `/faults/${fault}?wait_ms=${ms}`)).struck;
-    return VerdictBroker.#withDeprecatedAliases({
-      fired: () => firedWithin(0),
+    const required = { spec, fired: () => firedWithin(0) };
+    this.#required.add(required);
+    const handle = VerdictBroker.#withDeprecatedAliases({
+      fired: required.fired,
+      optional: () => {
+        this.#required.delete(required);
+        return handle;
+      },
       wait: async (ms = 10_000) => {
         if (await firedWithin(ms)) return;
         const recent = formatEvents(await this.events(20)).join("\n");
         throw new Error(`fault did not fire: ${JSON.stringify(spec)}. Recent broker events:\n${recent}`);
       },
     });
+    return handle;
+  }
+
+  /** Reports the faults that are not optional and have not fired. `stop()` calls it. */
+  async checkFaults() {
+    const faults = [...this.#required];
+    this.#required.clear();
+    // The request fails if the fault was removed through the control API, or if the broker has stopped.
+    const fired = await Promise.all(faults.map((fault) => fault.fired().catch(() => true)));
+    const missing = faults.filter((_, i) => !fired[i]).map(({ spec }) => `fault ${JSON.stringify(spec)} never fired`);
+    if (missing.length === 0) return;
+    const message = `${missing.join("; ")}. Correct the trigger, or call optional() on the fault.`;
+    if (this.strictFaults) throw new Error(message);
+    process.emitWarning(`${message} VERDICT_STRICT_FAULTS=1 makes this a failure.`);
   }
 
   /** Resumes everything that a hold has paused. */
@@ -233,8 +259,16 @@ export class VerdictBroker {
     return this.#request("GET", `/verdict?${new URLSearchParams({ from: inputTopic, to: outputTopic })}`);
   }
 
-  /** Stops the broker if this object started it. */
+  /** Reports the faults that never fired, and stops the broker if this object started it. */
   async stop() {
+    try {
+      await this.checkFaults();
+    } finally {
+      await this.#stopProcess();
+    }
+  }
+
+  async #stopProcess() {
     const child = this.#process;
     if (!child || child.exitCode !== null || child.signalCode !== null) return;
     const exited = new Promise((resolve) => child.once("exit", resolve));

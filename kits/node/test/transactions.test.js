@@ -1,6 +1,7 @@
 // Injects faults into kafkajs transactions and checks the outcome.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import test from "node:test";
 import { VerdictBroker } from "verdict-broker";
 import { committed, connect, create, lastStableOffset } from "./clients.js";
@@ -14,6 +15,20 @@ test("commit takes effect when the response is lost, although kafkajs reports an
 
   await fault.wait();
   assert.deepEqual(await committed(verdict, "receipts", 1), ["order 1"]);
+});
+
+test("fault that never fired fails only a strict test", async (t) => {
+  const verdict = await VerdictBroker.for(t);
+  await verdict.loseResponse("EndTxn", { transactionalId: "paymnets" });
+  const warned = once(process, "warning");
+  await verdict.checkFaults();
+  assert.match((await warned)[0].message, /paymnets.* never fired/);
+
+  verdict.strictFaults = true;
+  (await verdict.loseResponse("EndTxn")).optional();
+  await verdict.checkFaults();
+  await verdict.loseResponse("EndTxn");
+  await assert.rejects(verdict.stop(), /never fired/);
 });
 
 test("producer is fenced after the transaction timeout", async (t) => {

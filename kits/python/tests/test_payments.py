@@ -16,12 +16,12 @@ PAYMENTS = Path(__file__).parents[1] / "examples" / "payments"
 def test_only_broken_service_charges_twice_when_commit_times_out(
     verdict: VerdictBroker, variant: str, duplicates: list[str]
 ) -> None:
-    fault = verdict.withhold_response("EndTxn", client="payments", nth=3)
+    verdict.strict_faults = True
+    verdict.withhold_response("EndTxn", client="payments", nth=3)
 
     environment = {**os.environ, "KAFKA_BOOTSTRAP_SERVERS": verdict.bootstrap_servers, "PAYMENTS": variant}
     subprocess.run([sys.executable, PAYMENTS], env=environment, check=True, timeout=60)
 
-    assert fault.fired
     result = verdict.check("orders", "receipts")
     assert len(result.violations) == len(duplicates), str(result)
     for key, violation in zip(duplicates, result.violations, strict=True):

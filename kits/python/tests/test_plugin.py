@@ -7,7 +7,7 @@ from verdict_broker import VerdictBroker, VerdictError
 
 
 def test_wait_times_out_when_fault_does_not_fire(verdict: VerdictBroker) -> None:
-    fault = verdict.lose_response("EndTxn", client="unused")
+    fault = verdict.lose_response("EndTxn", client="unused").optional()
     with pytest.raises(TimeoutError, match=r"`drop` at response=EndTxn client=unused \(nth=1\) did not fire"):
         fault.wait(0.1)
     assert not fault.fired
@@ -48,3 +48,31 @@ def test_failure_report_includes_recent_events(pytester: pytest.Pytester) -> Non
     result = pytester.runpytest()
     result.assert_outcomes(failed=1)
     result.stdout.re_match_lines([".* recent Verdict events .*", r".*request +test-admin +Metadata.*"])
+
+
+UNFIRED = """
+    def test_misspelled(verdict):
+        verdict.lose_response("EndTxn", transactional_id="paymnets")
+
+    def test_optional(verdict):
+        verdict.lose_response("EndTxn").optional()
+        verdict.lose_request("EndTxn").remove()
+        verdict.inject("jump 1")
+    """
+
+
+def test_fault_that_never_fired_causes_a_warning(pytester: pytest.Pytester) -> None:
+    pytester.makepyfile(UNFIRED)
+    result = pytester.runpytest()
+    result.assert_outcomes(passed=2, warnings=1)
+    result.stdout.re_match_lines([".*id=paymnets.* never fired.*"])
+
+
+def test_fault_that_never_fired_fails_a_strict_test(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("VERDICT_STRICT_FAULTS", "1")
+    pytester.makepyfile(UNFIRED)
+    pytester.runpytest().assert_outcomes(passed=1, failed=1)
+
+
+def test_check_without_any_record_does_not_hold(verdict: VerdictBroker) -> None:
+    assert not verdict.check()

@@ -224,6 +224,12 @@ fn records_are_read_back_as_they_were_produced() {
 }
 
 #[test]
+fn check_without_any_write_does_not_hold() {
+    let (status, body) = ControlledBroker::start().call("GET", "/verdict", "");
+    assert_eq!((status, &body["holds"]), (200, &json!(false)), "{body}");
+}
+
+#[test]
 fn check_of_unknown_topics_does_not_hold() {
     let (status, body) =
         ControlledBroker::start().call("GET", "/verdict?from=ordrs&to=reciepts", "");

@@ -32,7 +32,7 @@ fn write(producer: &BaseProducer, value: &str) {
 
 #[test]
 fn commit_takes_effect_once_when_its_response_is_lost() {
-    let broker = FaultyBroker::start();
+    let broker = FaultyBroker::start().with_strict_faults();
     let producer = producer_in_transaction(&broker, "a");
     let lost = broker.fault(&Fault::at_response("EndTxn", "drop").of_client("payments"));
     producer.commit_transaction(TIMEOUT).expect("the client retries");
@@ -177,4 +177,19 @@ fn test_fills_and_reads_a_topic_without_a_client() {
     broker.crash();
     let values: Vec<_> = broker.read("t").into_iter().map(|record| record.value).collect();
     assert_eq!(values, [Some("value".into())]);
+}
+
+#[test]
+#[should_panic(expected = "paymnets")]
+fn fault_that_never_fired_fails_a_strict_test() {
+    let broker = FaultyBroker::start().with_strict_faults();
+    broker.fault(&Fault::at_response("EndTxn", "drop").of_client("paymnets"));
+}
+
+#[test]
+fn optional_fault_need_not_fire() {
+    let broker = FaultyBroker::start().with_strict_faults();
+    let fault = broker.fault(&Fault::at_response("EndTxn", "drop"));
+    broker.make_optional(fault);
+    assert!(!broker.wait_for(fault, Duration::ZERO).struck);
 }

@@ -13,7 +13,8 @@ func TestOnlyBrokenServiceChargesTwiceWhenCommitTimesOut(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			broker := verdict.Start(t)
 			t.Setenv("KAFKA_BOOTSTRAP_SERVERS", broker.BootstrapServers)
-			fault := broker.WithholdResponse(verdict.RequestFilter{API: "EndTxn", Client: "payments", Nth: 3})
+			broker.StrictFaults = true
+			broker.WithholdResponse(verdict.RequestFilter{API: "EndTxn", Client: "payments", Nth: 3})
 
 			end, err := placeOrders(t.Context())
 			if err != nil {
@@ -23,9 +24,6 @@ func TestOnlyBrokenServiceChargesTwiceWhenCommitTimesOut(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			if !fault.Fired() {
-				t.Error("no commit response was withheld")
-			}
 			if violations := broker.Check("orders", "receipts"); !slices.EqualFunc(violations, duplicates, strings.Contains) {
 				t.Errorf("got violations %q, want one for each of %q", violations, duplicates)
 			}

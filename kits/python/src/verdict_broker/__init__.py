@@ -7,7 +7,7 @@ from .broker import VerdictBroker
 from .check_result import CheckResult, Violation
 from .control import VerdictError
 from .events import Event
-from .fault import Fault
+from .fault import Fault, UnfiredFaultWarning
 from .judgement import Judgement
 from .record import Record
 from .request_filter import RequestFilter
@@ -19,6 +19,7 @@ __all__ = [
     "Judgement",
     "Record",
     "RequestFilter",
+    "UnfiredFaultWarning",
     "VerdictBroker",
     "VerdictError",
     "Violation",

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import warnings
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
@@ -10,9 +12,9 @@ from urllib.parse import quote, urlencode
 from . import check_result, events
 from ._deprecated import BrokerAliases, Which
 from .check_result import CheckResult
-from .control import Control
+from .control import Control, VerdictError
 from .events import Event
-from .fault import Fault
+from .fault import Fault, UnfiredFaultWarning
 from .process import Process
 from .record import Record, from_json, to_json
 from .request_filter import RequestFilter
@@ -32,6 +34,9 @@ class VerdictBroker(BrokerAliases, AbstractContextManager["VerdictBroker"]):
         self._control = Control(control)
         self.bootstrap_servers: str = self._control.get("/broker")["bootstrap_servers"]
         """The value for the clients' `bootstrap.servers`."""
+        self.strict_faults: bool = os.environ.get("VERDICT_STRICT_FAULTS") == "1"
+        """Whether a fault that never fired fails the test. Otherwise it causes a warning."""
+        self._faults: list[Fault] = []
 
     @classmethod
     def start(cls, settings: Mapping[str, str] | None = None) -> VerdictBroker:
@@ -89,7 +94,23 @@ class VerdictBroker(BrokerAliases, AbstractContextManager["VerdictBroker"]):
         """Injects any fault that the control API supports, such as `inject("no-space", disk="WriteSync")`."""
         trigger = {name: value for name, value in {**at, "id": transactional_id}.items() if value is not None}
         spec = {"at": trigger, "nth": nth, "do": action}
-        return Fault(self._control, self._control.post("/faults", spec)["fault"], spec)
+        self._faults.append(Fault(self._control, self._control.post("/faults", spec)["fault"], spec))
+        return self._faults[-1]
+
+    def check_faults(self) -> None:
+        """Reports the faults that are not optional and have not fired. The fixture and `stop()` call it."""
+        faults, self._faults = self._faults, []
+        unfired = [f"{fault} never fired" for fault in faults if not fault.is_optional and _is_pending(fault)]
+        if not unfired:
+            return
+        message = f"{'; '.join(unfired)}. Correct the trigger, or call optional() on the fault."
+        if self.strict_faults:
+            raise AssertionError(message)
+        warnings.warn(f"{message} VERDICT_STRICT_FAULTS=1 makes this a failure.", UnfiredFaultWarning, stacklevel=2)
+
+    def ignore_faults(self) -> None:
+        """Makes all faults so far optional."""
+        self._faults.clear()
 
     def resume(self) -> None:
         """Resumes everything that a hold has paused."""
@@ -135,12 +156,25 @@ class VerdictBroker(BrokerAliases, AbstractContextManager["VerdictBroker"]):
         return self._process.log() if self._process else ""
 
     def stop(self) -> None:
-        """Stops the broker if this object started it."""
-        if self._process:
-            self._process.stop()
+        """Reports the faults that never fired, and stops the broker if this object started it."""
+        try:
+            self.check_faults()
+        finally:
+            if self._process:
+                self._process.stop()
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, error_type: object = None, *_: object) -> None:
+        if error_type is not None:
+            self.ignore_faults()
         self.stop()
+
+
+def _is_pending(fault: Fault) -> bool:
+    try:
+        return not fault.fired
+    except VerdictError:
+        # The fault was removed through the control API, or the broker has stopped.
+        return False
 
 
 def _ms(seconds: float) -> int:

@@ -8,6 +8,10 @@ from ._deprecated import FaultAliases
 from .control import Control
 
 
+class UnfiredFaultWarning(UserWarning):
+    """A test ended although one of its faults had not fired, so it did not test that fault."""
+
+
 class Fault(FaultAliases):
     """An injected fault. It fires once, when its trigger matches."""
 
@@ -15,6 +19,13 @@ class Fault(FaultAliases):
         self._control = control
         self._path = f"/faults/{number}"
         self._spec = ordered
+        self.is_optional = False
+        """Whether a test may end although the fault has not fired."""
+
+    def optional(self) -> "Fault":
+        """Allows the test to end although the fault has not fired. Returns the fault."""
+        self.is_optional = True
+        return self
 
     @property
     def fired(self) -> bool:
@@ -34,6 +45,7 @@ class Fault(FaultAliases):
     def remove(self) -> None:
         """Removes the fault so that it no longer fires."""
         self._control.delete(self._path)
+        self.is_optional = True
 
     def __str__(self) -> str:
         at = " ".join(f"{name}={value}" for name, value in self._spec["at"].items())

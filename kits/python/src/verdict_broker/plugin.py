@@ -29,6 +29,19 @@ def verdict(request: pytest.FixtureRequest, verdict_settings: dict[str, str]) ->
 
 
 @pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+    """Checks the faults of a test that has passed. In the fixture, a failure would count as a teardown error."""
+    broker = item.stash.get(_BROKER, None)
+    try:
+        yield
+        if broker is not None:
+            broker.check_faults()
+    finally:
+        if broker is not None:
+            broker.ignore_faults()
+
+
+@pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:

@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use verdict_client::ClientError;
 use verdict_client::history_recorder::summary;
+use verdict_judge::history::{Event, HistoryEntry};
 use verdict_judge::oracles;
 
 use super::ControlState;
@@ -59,6 +60,13 @@ pub(super) async fn verdict(
             what: violation.what,
         })
         .collect();
+    let is_write =
+        |entry: &HistoryEntry| matches!(entry.event, Event::Sent { .. } | Event::Begun { .. });
+    if query.from.is_none() && !history.entries.iter().any(is_write) {
+        let what =
+            "nothing was checked: no client wrote to a partition that still has all its records";
+        violations.push(ViolationBody { oracle: EXACTLY_ONCE.to_owned(), what: what.to_owned() });
+    }
     violations.extend(check_exactly_once(&state, query).await?);
     let (holds, summary) = (violations.is_empty(), summary(&history).to_string());
     Ok(json(StatusCode::OK, &CheckResponse { holds, summary, violations }))

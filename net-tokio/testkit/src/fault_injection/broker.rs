@@ -1,8 +1,10 @@
 //! An in-process broker with fault injection, for Rust tests.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -11,13 +13,13 @@ use crate::test_broker::{READY_TIMEOUT, settings, spawn_broker_thread};
 use crate::topics::{TestRecord, test_api};
 
 /// A broker on `127.0.0.1` into which a test can inject faults. It keeps its data in memory and
-/// stops when it is dropped.
+/// stops when it is dropped. It then reports the faults that never fired.
 ///
 /// ```no_run
 /// use std::time::Duration;
 /// use verdict_testkit::fault_injection::{Fault, FaultyBroker};
 ///
-/// let broker = FaultyBroker::start();
+/// let broker = FaultyBroker::start().with_strict_faults();
 /// let lost = broker.fault(&Fault::at_response("EndTxn", "drop"));
 /// // Run a program that commits a transaction on `broker.bootstrap()`.
 /// assert!(broker.wait_for(lost, Duration::from_secs(10)).struck);
@@ -27,6 +29,8 @@ pub struct FaultyBroker {
     injector: Arc<FaultInjector>,
     address: SocketAddr,
     thread: Option<JoinHandle<()>>,
+    has_strict_faults: bool,
+    optional_faults: Mutex<BTreeSet<u64>>,
 }
 
 impl FaultyBroker {
@@ -55,7 +59,29 @@ impl FaultyBroker {
         let thread = spawn_broker_thread(supervisor);
         let address =
             is_ready.recv_timeout(READY_TIMEOUT).expect("the broker did not become ready");
-        Self { injector, address, thread: Some(thread) }
+        let has_strict_faults =
+            std::env::var_os("VERDICT_STRICT_FAULTS").is_some_and(|it| it == "1");
+        let optional_faults = Mutex::default();
+        Self { injector, address, thread: Some(thread), has_strict_faults, optional_faults }
+    }
+
+    /// Makes the broker panic when it is dropped with a fault that never fired. Otherwise it prints
+    /// a warning.
+    #[must_use]
+    pub fn with_strict_faults(mut self) -> Self {
+        self.has_strict_faults = true;
+        self
+    }
+
+    /// Allows the test to end although this fault has not fired.
+    pub fn make_optional(&self, fault: u64) {
+        self.optional_faults.lock().unwrap_or_else(PoisonError::into_inner).insert(fault);
+    }
+
+    fn unfired_faults(&self) -> Vec<Fault> {
+        let optional = self.optional_faults.lock().unwrap_or_else(PoisonError::into_inner);
+        let faults = self.injector.faults().into_iter();
+        faults.filter(|it| !it.struck && !optional.contains(&it.fault)).map(|it| it.asked).collect()
     }
 
     /// Returns the address to use as `bootstrap.servers`.
@@ -103,7 +129,7 @@ impl FaultyBroker {
     /// # Panics
     /// Panics if the broker rejects the topic.
     pub fn create_topic(&self, topic: &str, partitions: i32) {
-        let configs = std::collections::BTreeMap::new();
+        let configs = BTreeMap::new();
         or_panic(block_on(test_api::create_topic(self.address, topic, partitions, &configs)));
     }
 
@@ -162,11 +188,25 @@ impl Deref for FaultyBroker {
 
 impl Drop for FaultyBroker {
     fn drop(&mut self) {
+        let unfired = self.unfired_faults();
         self.injector.stop();
         if let Some(thread) = self.thread.take() {
-            // A panic of the broker thread has already been printed, and `drop` must not panic.
+            // A panic of the broker thread has already been printed.
             let _ = thread.join();
         }
+        if unfired.is_empty() || std::thread::panicking() {
+            return;
+        }
+        let message = format!(
+            "these faults never fired: {}. Correct their triggers, or call make_optional.",
+            serde_json::to_string(&unfired).unwrap_or_default()
+        );
+        assert!(!self.has_strict_faults, "{message}");
+        // The test harness would hide the output of `eprintln!`.
+        let _ = writeln!(
+            std::io::stderr(),
+            "WARNING: {message} VERDICT_STRICT_FAULTS=1 makes this a failure."
+        );
     }
 }
 

@@ -10,6 +10,7 @@ public final class Fault extends DeprecatedAliases.FaultMethods {
     private final Control control;
     private final String path;
     private final Map<String, Object> spec;
+    private volatile boolean optional;
 
     Fault(Control control, Object number, Map<String, Object> spec) {
         this.control = control;
@@ -38,6 +39,22 @@ public final class Fault extends DeprecatedAliases.FaultMethods {
     /** Removes the fault so that it no longer fires. */
     public void remove() {
         control.request("DELETE", path, null, Duration.ZERO);
+        optional = true;
+    }
+
+    /** Allows the test to end although the fault has not fired. Returns the fault. */
+    public Fault optional() {
+        optional = true;
+        return this;
+    }
+
+    boolean isMissing() {
+        try {
+            return !optional && !fired();
+        } catch (VerdictException error) {
+            // The fault was removed through the control API, or the broker has stopped.
+            return false;
+        }
     }
 
     @Override

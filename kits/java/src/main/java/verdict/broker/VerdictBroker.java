@@ -3,6 +3,7 @@ package verdict.broker;
 import java.net.URLEncoder;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -15,6 +16,8 @@ public final class VerdictBroker extends DeprecatedAliases.BrokerMethods impleme
     private final String bootstrapServers;
     /** Null if this object did not start the broker. */
     private final BrokerProcess process;
+    private final List<Fault> faults = new ArrayList<>();
+    private volatile boolean strictFaults = "1".equals(System.getenv("VERDICT_STRICT_FAULTS"));
 
     private VerdictBroker(String control, BrokerProcess process) {
         this.control = new Control(control);
@@ -135,7 +138,38 @@ public final class VerdictBroker extends DeprecatedAliases.BrokerMethods impleme
         spec.put("at", at);
         spec.put("nth", nth);
         spec.put("do", action);
-        return new Fault(control, control.post("/faults", spec).get("fault"), spec);
+        Fault fault = new Fault(control, control.post("/faults", spec).get("fault"), spec);
+        synchronized (faults) {
+            faults.add(fault);
+        }
+        return fault;
+    }
+
+    /** Makes a fault that never fired fail the test, instead of causing a warning. Returns the broker. */
+    public VerdictBroker strictFaults() {
+        strictFaults = true;
+        return this;
+    }
+
+    /** Reports the faults that are not optional and have not fired. The extension and {@link #close} call it. */
+    public void checkFaults() {
+        List<String> missing = takeFaults().stream().filter(Fault::isMissing).map(it -> it + " never fired").toList();
+        if (missing.isEmpty()) {
+            return;
+        }
+        String message = String.join("; ", missing) + ". Correct the trigger, or call optional() on the fault.";
+        if (strictFaults) {
+            throw new AssertionError(message);
+        }
+        System.err.println("WARNING: " + message + " VERDICT_STRICT_FAULTS=1 makes this a failure.");
+    }
+
+    List<Fault> takeFaults() {
+        synchronized (faults) {
+            List<Fault> taken = List.copyOf(faults);
+            faults.clear();
+            return taken;
+        }
     }
 
     /** Resumes everything that a hold has paused. */
@@ -207,11 +241,15 @@ public final class VerdictBroker extends DeprecatedAliases.BrokerMethods impleme
         return process == null ? "" : process.log();
     }
 
-    /** Stops the broker if this object started it. */
+    /** Reports the faults that never fired, and stops the broker if this object started it. */
     @Override
     public void close() {
-        if (process != null) {
-            process.close();
+        try {
+            checkFaults();
+        } finally {
+            if (process != null) {
+                process.close();
+            }
         }
     }
 

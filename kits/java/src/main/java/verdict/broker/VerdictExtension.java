@@ -37,6 +37,8 @@ public final class VerdictExtension
     public void handleTestExecutionException(ExtensionContext context, Throwable failure) throws Throwable {
         VerdictBroker broker = store(context).get(VerdictBroker.class, VerdictBroker.class);
         if (broker != null) {
+            // The failure explains the faults that did not fire.
+            broker.takeFaults();
             failure.addSuppressed(new RecentEventsReport(recentEvents(broker)));
         }
         throw failure;

@@ -23,10 +23,31 @@ import org.junit.platform.testkit.engine.Event;
 class KitTest {
     @Test
     void awaitTimesOutWhenFaultDoesNotFire(VerdictBroker broker) {
-        Fault fault = broker.loseResponse(RequestFilter.of("EndTxn").client("unused \"client\""));
+        Fault fault = broker.loseResponse(RequestFilter.of("EndTxn").client("unused \"client\"")).optional();
         AssertionError error = assertThrows(AssertionError.class, () -> fault.await(Duration.ofMillis(100)));
         assertTrue(error.getMessage().contains("did not fire"), error.getMessage());
         assertFalse(fault.fired());
+    }
+
+    @Test
+    void faultThatNeverFiredFailsOnlyAStrictTest(VerdictBroker broker) {
+        broker.loseResponse("EndTxn");
+        assertDoesNotThrow(broker::checkFaults);
+        broker.strictFaults().loseResponse("EndTxn").optional();
+        assertDoesNotThrow(broker::checkFaults);
+        EngineTestKit.engine("junit-jupiter")
+                .selectors(selectClass(MisspelledExample.class))
+                .execute()
+                .testEvents()
+                .assertStatistics(statistics -> statistics.failed(1));
+    }
+
+    @ExtendWith(VerdictExtension.class)
+    static class MisspelledExample {
+        @Test
+        void passesWithoutItsFault(VerdictBroker broker) {
+            broker.strictFaults().loseResponse(RequestFilter.of("EndTxn").client("paymnets"));
+        }
     }
 
     @Test

@@ -8,7 +8,6 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.ExtendWith;
 import verdict.broker.CheckResult.Violation;
-import verdict.broker.Fault;
 import verdict.broker.RequestFilter;
 import verdict.broker.VerdictBroker;
 import verdict.broker.VerdictExtension;
@@ -29,10 +28,9 @@ class PaymentsTest {
     }
 
     private static List<String> runAndCheck(VerdictBroker broker, boolean broken) throws Exception {
-        Fault fault = broker.withholdResponse(RequestFilter.of("EndTxn").client("payments").nth(3));
+        broker.strictFaults().withholdResponse(RequestFilter.of("EndTxn").client("payments").nth(3));
         long end = Shop.placeOrders(broker.bootstrapServers());
         new Service(broker.bootstrapServers(), broken).run(end);
-        assertTrue(fault.fired());
         return broker.check("orders", "receipts").violations().stream().map(Violation::what).toList();
     }
 }

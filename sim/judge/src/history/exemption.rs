@@ -186,4 +186,9 @@ exemptions! {
         scope: "`check` reports no damage in the log of a deleted topic.",
         reason: "The next start removes that log."
     }
+    PendingEnd = "pending-end" {
+        scope: "A late batch gets INVALID_PRODUCER_EPOCH after its producer has sent a version 2 \
+                EndTxn for that epoch, although the EndTxn then fails.",
+        reason: "With shared syncs, the marker is appended before the decision is durable."
+    }
 }

@@ -48,6 +48,20 @@ impl HistoryIndex<'_> {
         (self.tombstones_expire && is_tombstone(app)) || self.may_expire_after(key, at)
     }
 
+    /// Returns whether a record that may have committed had replaced the value at an offset by this
+    /// time. The final log lacks that record if it was deleted in turn.
+    pub(super) fn may_be_replaced(&self, app: u64, at: i64, by_us: u64) -> bool {
+        let part = self.apps[&app].part;
+        let is_replaced = self.compacted
+            && self.apps.iter().any(|(&other, record)| {
+                (record.part, key_of(other)) == (part, key_of(app))
+                    && record.sent_us <= by_us
+                    && record.offset.or(record.fetched_offset).is_some_and(|offset| offset > at)
+                    && self.may_be_committed(other)
+            });
+        self.exempts(Exemption::Compacted, is_replaced)
+    }
+
     /// Returns whether a committed tombstone may have deleted the value at an offset, and expired.
     fn may_expire_after(&self, key: (PartitionNumber, u64), at: i64) -> bool {
         let is_later = |app: &u64| {

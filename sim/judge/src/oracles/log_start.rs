@@ -123,6 +123,7 @@ fn check_start(index: &HistoryIndex<'_>, start: &ReportedStart<'_>, violations: 
         if index.exempts(Exemption::Deleted, is_deleted)
             || index.exempts(Exemption::Retention, is_expired)
             || index.may_be_compacted(app, Some(offset), &index.latest_offsets)
+            || index.may_be_replaced(app, offset, start.by_us)
         {
             continue;
         }

@@ -3,8 +3,8 @@
 use verdict_collections::ChunkMap;
 
 use super::HistoryIndex;
-use super::request::TrackedRequest;
-use super::state::{INVALID_TXN_STATE, RequestParams, TxnReply};
+use super::request::{RequestEffect, TrackedRequest};
+use super::state::{INVALID_PRODUCER_EPOCH, INVALID_TXN_STATE, RequestParams, TxnReply};
 use crate::history::{ClientId, Event, Exemption, PartitionNumber, TxnRequestKind};
 
 /// The substitute for a response that proves nothing: NOT_COORDINATOR.
@@ -64,16 +64,14 @@ pub(super) fn split_by_id(index: &HistoryIndex<'_>) -> ChunkMap<u32, IdHistory> 
                 positions.insert(request, (id, position));
                 before.push((id, position));
                 let params = RequestParams { kind: ask.clone(), pid, epoch };
-                let (asked_us, given_up_us, answered) = (at_us, u64::MAX, None);
-                let client = entry.client;
                 id_history.requests.push(TrackedRequest {
                     number: request,
                     params,
-                    client,
-                    sent_us: asked_us,
-                    response: answered,
+                    client: entry.client,
+                    sent_us: at_us,
+                    response: None,
                     stale_reply: None,
-                    abandoned_us: given_up_us,
+                    abandoned_us: u64::MAX,
                     lost: false,
                     is_exempt: false,
                 });
@@ -110,7 +108,32 @@ pub(super) fn split_by_id(index: &HistoryIndex<'_>) -> ChunkMap<u32, IdHistory> 
             _ => {}
         }
     }
+    for history in histories.values_mut() {
+        exempt_batches_behind_failed_end(index, &mut history.requests);
+    }
     histories
+}
+
+/// Discards the rejections that the marker of an unsuccessful EndTxn may have caused.
+fn exempt_batches_behind_failed_end(index: &HistoryIndex<'_>, requests: &mut [TrackedRequest]) {
+    for position in 0..requests.len() {
+        let batch = &requests[position];
+        let Some((at_us, reply)) = batch.response else { continue };
+        if reply.code != INVALID_PRODUCER_EPOCH || !batch.is_data() {
+            continue;
+        }
+        let ends = requests.iter().filter(|end| {
+            matches!(end.params.kind, TxnRequestKind::End { bumps: true, .. })
+                && (end.params.pid, end.params.epoch) == (batch.params.pid, batch.params.epoch)
+                && (batch.sent_us..=at_us).contains(&end.sent_us)
+        });
+        let has_failed = |end: &TrackedRequest| end.effect() == RequestEffect::Unknown;
+        let is_exempt = ends.clone().next().is_some() && ends.into_iter().all(has_failed);
+        if index.exempts(Exemption::PendingEnd, is_exempt) {
+            requests[position].is_exempt = true;
+            requests[position].response = Some((at_us, UNKNOWN_OUTCOME));
+        }
+    }
 }
 
 /// Adds a broker-wide event to the history of every id.

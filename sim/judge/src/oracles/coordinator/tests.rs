@@ -520,3 +520,15 @@ fn only_the_new_owner_can_end_a_kept_transaction() {
     assert!(!is_linearizable(&after(kept(), [Ask(COMMIT_V5, A0, 0, A1)])));
     assert!(!is_linearizable(&after(kept(), [request(COMMIT_V5, A1, 90)])));
 }
+
+#[test]
+fn only_a_batch_that_is_overtaken_by_its_own_end_may_meet_a_marker_that_is_then_lost() {
+    let steps =
+        [request(PRODUCE, A0, 47), request(COMMIT_V5, A0, 16), Crash, request(PRODUCE, A0, 0)];
+    let mut history = history(&after(begun_v2(), steps));
+    assert!(!check_history(&history).is_empty());
+    // The response to the batch arrives after the EndTxn request was sent.
+    history.entries.swap(5, 6);
+    history.entries[5].at_us = history.entries[6].at_us;
+    assert_eq!(check_history(&history), []);
+}

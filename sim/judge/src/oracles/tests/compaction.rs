@@ -154,3 +154,18 @@ fn aborted_output_does_not_count_as_a_compacted_one() {
     });
     builder.aborted(99).final_read(1, &[], &[]).assert_violates(11);
 }
+
+#[test]
+fn log_may_start_after_a_record_whose_replacement_is_deleted_later() {
+    let starting_at = |start| ObservedFetch {
+        from: start,
+        log_start: start,
+        high_watermark: 2,
+        last_stable: 2,
+        ..earlier_fetch(false, Vec::new())
+    };
+    let history =
+        |apps| written(compacted(false), apps).then(Event::Fetched(Box::new(starting_at(1))));
+    history(&[1, 8]).assert_passes();
+    history(&[1, 2]).assert_violates(1);
+}

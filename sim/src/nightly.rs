@@ -15,8 +15,10 @@ use std::time::{Duration, Instant};
 pub use crate::compat::nightly::*;
 use crate::explore::{Exploration, ExplorationSummary, RunFailure, explore, explore_until};
 use crate::report::{SEEDS_TO_HIT, averages, marks_due, progress, speed};
-use crate::save::{commit, save_page, save_scenario, save_seed, save_shrunk, shrunk_name};
-use crate::scenario::recorded_run::RecordedRun;
+use crate::save::{
+    Conversion, commit, save_page, save_seed, save_shrunk, scenario_name, shrunk_name,
+};
+use crate::scenario::Scenario;
 pub use crate::stdout::worst;
 use crate::{canary, exit_codes, say, stdout};
 
@@ -98,9 +100,10 @@ impl NightlyConfig {
         });
         let took = began.elapsed();
         complaints.extend(incompleteness(summary.seeds, took, self.time));
-        self.shrink_all(&summary, &commit);
+        let saved = self.shrink_all(&summary, &commit);
         let codes = summary.failures.iter().map(|(_, failure)| failure.exit_code());
         let mut codes: Vec<u8> = codes.collect();
+        complaints.splice(..0, saved);
         complaints.extend(summary.failures.iter().map(|(seed, failure)| {
             let text = failure.to_string();
             let first = text.lines().next().unwrap_or_default();
@@ -122,35 +125,48 @@ impl NightlyConfig {
         NightlyResult { summary, complaints, exit_code: worst(codes.into_iter()) }
     }
 
-    /// Shrinks the first failure of each oracle and writes its timeline. Later ones usually have
-    /// the same cause.
-    fn shrink_all(&self, summary: &ExplorationSummary, commit: &str) {
+    /// Converts the first failure of each oracle to a scenario. Later ones usually have the same
+    /// cause. Returns a line about each, for the top of the report.
+    fn shrink_all(&self, summary: &ExplorationSummary, commit: &str) -> Vec<String> {
         let mut seen = Vec::new();
+        let mut lines = Vec::new();
         for (seed, failure) in &summary.failures {
             if seen.contains(&failure.found_by()) {
                 continue;
             }
             seen.push(failure.found_by());
-            let (recorded, _) = RecordedRun::of_seed(*seed);
-            let target = shrunk_name(&self.save.join(format!("seed-{seed}.toml")));
-            match save_shrunk(&target, &recorded, Some(*seed), commit, self.shrink) {
-                Ok(Some((shrunk, _))) => {
-                    let before = recorded.steps();
-                    let after = shrunk.run.steps();
-                    say!("seed {seed}: {before} steps, shrunk to {after}: {}", target.display());
-                    match save_scenario(&target, self.shrink) {
-                        Ok(scenario) => say!("seed {seed}: scenario: {}", scenario.display()),
-                        Err(reason) => say!("seed {seed}: no scenario was written: {reason}"),
-                    }
-                    match save_page(&target, commit) {
-                        Ok(page) => say!("seed {seed}: timeline: {}", page.display()),
-                        Err(error) => say!("seed {seed}: failed to write the timeline: {error}"),
-                    }
-                }
-                Ok(None) => say!("seed {seed}: the failure did not reproduce"),
-                Err(error) => say!("seed {seed}: failed to save the shrunk run: {error}"),
-            }
+            let result = self.shrink_seed(*seed, commit).unwrap_or_else(|error| error.to_string());
+            lines.push(format!("{} in seed {seed}: {result}", failure.source()));
         }
+        lines
+    }
+
+    /// Writes the shrunk run, the scenario and a timeline of a saved seed, and names the last two.
+    fn shrink_seed(&self, seed: u64, commit: &str) -> std::io::Result<String> {
+        let path = self.save.join(format!("seed-{seed}.toml"));
+        let original = Scenario::load(&path).map_err(std::io::Error::other)?;
+        let recorded =
+            original.recorded.as_ref().ok_or(std::io::Error::other("not a recorded run"))?;
+        let shrunk_path = shrunk_name(&path);
+        let shrunk = save_shrunk(&shrunk_path, recorded, Some(seed), commit, self.shrink)?;
+        let (shrunk, _) = shrunk.ok_or(std::io::Error::other("the failure did not reproduce"))?;
+        let shrunk_page = save_page(&shrunk_path, commit)?;
+        let target = scenario_name(&path);
+        let conversion = Conversion { target: &target, title: None, limit: self.shrink };
+        Ok(match conversion.of_runs(&original, &[&shrunk.run, recorded]) {
+            Ok(()) => {
+                format!(
+                    "scenario {}, timeline {}",
+                    target.display(),
+                    save_page(&target, commit)?.display()
+                )
+            }
+            Err(reason) => format!(
+                "recorded run {}, timeline {}; no scenario was written: {reason}",
+                shrunk_path.display(),
+                shrunk_page.display()
+            ),
+        })
     }
 
     /// Compares the hash of a sample of seeds with the hash from a second process. Fails if the
@@ -185,19 +201,19 @@ impl NightlyConfig {
         took: Duration,
     ) -> String {
         let sample = format!("; {} seeds have the same hash in a second process", self.sample);
-        let mut lines = vec![
-            "== nightly summary".to_owned(),
+        let mut lines = vec!["== nightly summary".to_owned()];
+        lines.extend(complaints.iter().take(12).map(|complaint| format!("FAILED {complaint}")));
+        if complaints.len() > 12 {
+            lines.push(format!("and {} more", complaints.len() - 12));
+        }
+        lines.extend([
             speed(summary, took, self.jobs),
             averages(summary),
             format!("seeds {} to {}", self.from, self.from.saturating_add(summary.seeds)),
             format!("hash {:016x}{}", summary.hash, if agrees { &*sample } else { "" }),
             format!("{} coverage marks never hit", marks_due(summary).len()),
             format!("{} failing seeds, saved in {}", summary.failures.len(), self.save.display()),
-        ];
-        lines.extend(complaints.iter().take(12).map(|complaint| format!("FAILED {complaint}")));
-        if complaints.len() > 12 {
-            lines.push(format!("and {} more", complaints.len() - 12));
-        }
+        ]);
         lines.push(if complaints.is_empty() { "no failures" } else { "FAILED" }.to_owned());
         lines.join("\n")
     }

@@ -5,13 +5,16 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use crate::branching::BranchedRun;
-use crate::emit::{Goal, scenario_text};
+use crate::emit::{Goal, find_failure, scenario_text, simplified_text};
 use crate::explore::{RunFailure, RunResult};
 use crate::scenario::Scenario;
 use crate::scenario::recorded_run::RecordedRun;
 use crate::shrink::{ShrinkResult, shrink, shrink_to_marks};
 use crate::trace::Trace;
 use crate::world::Seed;
+
+/// The length to which the first line of a failure is cut for a title.
+const TITLE_BYTES_MAX: usize = 160;
 
 static BUILD_COMMIT: OnceLock<&str> = OnceLock::new();
 
@@ -131,21 +134,108 @@ pub fn save_shrunk_to_marks(
 ///
 /// Fails if no scenario with the same result is found within `limit`, or if a file cannot be read
 /// or written.
-#[allow(clippy::disallowed_methods, reason = "the time limit bounds a search, not a run")]
 pub fn save_scenario(file: &Path, limit: Duration) -> std::io::Result<PathBuf> {
-    let began = std::time::Instant::now();
     let saved = Scenario::load(file).map_err(std::io::Error::other)?;
     let recorded = saved.recorded.as_ref().ok_or(std::io::Error::other("not a recorded run"))?;
-    let failure = recorded.run(Trace::quiet()).failure;
-    let goal = failure.as_ref().map_or(Goal::Marks(&saved.marks), Goal::Failure);
-    let text = scenario_text(recorded, goal, &saved.title, &|| began.elapsed() >= limit);
+    let path = scenario_name(file);
+    let conversion = Conversion { target: &path, title: None, limit };
+    conversion.of_runs(&saved, &[recorded])?;
+    Ok(path)
+}
+
+/// Returns `x.scenario.toml` for `x.toml`, `x.shrunk.toml` and `x.scenario.toml`.
+#[doc(hidden)]
+#[must_use]
+pub fn scenario_name(file: &Path) -> PathBuf {
     let mut path = file.with_extension("");
-    if path.extension().is_some_and(|extension| extension == "shrunk") {
+    if path.extension().is_some_and(|it| it == "shrunk" || it == "scenario") {
         path.set_extension("");
     }
     path.add_extension("scenario.toml");
-    std::fs::write(&path, text.map_err(std::io::Error::other)?)?;
-    Ok(path)
+    path
+}
+
+/// The parameters with which a failure is saved as a scenario.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Conversion<'a> {
+    /// The file to write.
+    pub target: &'a Path,
+    /// The default describes the failure, unless a person has given the original a title.
+    pub title: Option<&'a str>,
+    /// The time limit of the search. The last measurement follows it.
+    pub limit: Duration,
+}
+
+impl Conversion<'_> {
+    #[allow(clippy::disallowed_methods, reason = "the time limit bounds a search, not a run")]
+    fn timer(&self) -> impl Fn() -> bool {
+        let began = std::time::Instant::now();
+        move || began.elapsed() >= self.limit
+    }
+
+    fn title(&self, original: &Scenario, failure: Option<&RunFailure>) -> String {
+        let is_generated = original.found().is_some() && original.marks.is_empty();
+        match (self.title, failure) {
+            (Some(title), _) => title.to_owned(),
+            (None, Some(failure)) if is_generated => {
+                let text = failure.to_string();
+                let line = text.lines().next().unwrap_or_default();
+                let end = line.floor_char_boundary(TITLE_BYTES_MAX);
+                format!("{}{}", &line[..end], if end < line.len() { "…" } else { "" })
+            }
+            _ => original.title.clone(),
+        }
+    }
+
+    fn write(&self, text: Result<String, impl ToString>) -> std::io::Result<()> {
+        let text = text.map_err(|error| std::io::Error::other(error.to_string()))?;
+        self.target.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        std::fs::write(self.target, text)
+    }
+
+    /// Converts versions of the run in `original`, the smallest first.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no scenario has the result of the first, or if the file cannot be written.
+    pub fn of_runs(&self, original: &Scenario, runs: &[&RecordedRun]) -> std::io::Result<()> {
+        let failure = runs.first().and_then(|run| run.run(Trace::quiet()).failure);
+        if failure.is_none() && original.marks.is_empty() {
+            return Err(std::io::Error::other("the run does not fail, and requires no mark"));
+        }
+        let goal = failure.as_ref().map_or(Goal::Marks(&original.marks), Goal::Failure);
+        let title = self.title(original, failure.as_ref());
+        self.write(scenario_text(runs, goal, &title, &self.timer()))
+    }
+
+    /// Searches the world of a stale recorded run for a failure, and converts it. Returns `None` if
+    /// there is none within the time limit.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no scenario has that failure, or if the file cannot be written.
+    pub fn of_stale_run(
+        &self,
+        original: &Scenario,
+        recorded: &RecordedRun,
+    ) -> std::io::Result<Option<RunFailure>> {
+        let Some(failure) = find_failure(recorded, &self.timer()) else { return Ok(None) };
+        let title = self.title(original, Some(&failure));
+        self.write(scenario_text(&[recorded], Goal::Failure(&failure), &title, &self.timer()))?;
+        Ok(Some(failure))
+    }
+
+    /// Minimizes the scenario in `text`, which has this failure.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the failure needs the file's own seeds, or if the file cannot be written.
+    pub fn of_scenario(&self, text: &str, failure: &RunFailure) -> std::io::Result<()> {
+        let title = self.title(&Scenario::parse(text).map_err(std::io::Error::other)?, None);
+        let file = text.parse().map_err(std::io::Error::other)?;
+        self.write(simplified_text(file, Goal::Failure(failure), &title, &self.timer()))
+    }
 }
 
 /// Replays a saved run and writes its timeline next to it, as `x.html` for `x.toml`.

@@ -166,6 +166,9 @@ fn replay(files: Vec<PathBuf>, better: bool, config: &BrokerConfig) -> Result<us
     let mut differences = 0;
     for path in files_or_all(files)? {
         let recording = read(&path)?;
+        if !recording.lines.iter().any(|line| matches!(line, RecordingLine::Ask(_))) {
+            return Err(format!("{}: the recording has no request", path.display()).into());
+        }
         let mut written = recording.clone();
         let mut peer = NodePeer::start_from(config.clone(), recording.settings())?;
         for step_result in run(&recording, &mut peer, "")? {

@@ -114,6 +114,10 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
     match result {
         Ok(report) => {
             report_evidence(&recorder)?;
+            if kills == 0 {
+                let note = "no fault was injected, so this run says nothing about recovery";
+                let _ = writeln!(std::io::stderr(), "{note}");
+            }
             let mut stdout = std::io::stdout();
             // A closed stdout must not change the exit code.
             let _ = writeln!(stdout, "{report}");

@@ -26,6 +26,20 @@ fn three_brokers_survive_every_fault_that_needs_no_s3_bucket() {
 }
 
 #[test]
+fn torture_without_records_is_incomplete() {
+    let (code, _, log) = verdict("torture --producers 0 --rounds 0 --uptime-ms 20");
+    assert_eq!(code, Some(1));
+    assert!(log.contains("the test is incomplete"), "{log}");
+}
+
+#[test]
+fn torture_without_a_fault_says_so() {
+    let (code, _, log) = verdict("torture --rounds 0 --uptime-ms 200");
+    assert_eq!(code, Some(0), "{log}");
+    assert!(log.contains("no fault was injected") && !log.contains("under faults"), "{log}");
+}
+
+#[test]
 fn requested_fault_without_its_prerequisite_is_an_error() {
     let (code, _, log) = verdict("torture --members 2 --deaths cut-bucket");
     assert_eq!(code, Some(1));

@@ -173,7 +173,9 @@ pub async fn run_recorded(
     }
     workload::wait_for_broker(&target).await?;
     tokio::time::sleep(Duration::from_millis(torture.life_ms)).await;
-    recorder.wait_for_commit().await;
+    if torture.producers > 0 {
+        recorder.wait_for_commit().await;
+    }
     load.stop().await?;
     let summary = workload::judge(&target, recorder, torture.producers + workload::MEMBERS).await?;
     if let BrokerUnderTest::Managed(managed) = broker {

@@ -120,7 +120,7 @@ faults! {
 
 impl Fault {
     /// Returns whether the fault needs a cluster.
-    const fn is_between_brokers(self) -> bool {
+    pub(crate) const fn is_between_brokers(self) -> bool {
         matches!(
             self,
             Self::LeaderMoves
@@ -190,6 +190,11 @@ impl Fault {
                 | Self::DaysPass
                 | Self::LeakCheck
         )
+    }
+
+    /// Returns the highest rate that a generated world has.
+    pub(crate) const fn highest_rate(self) -> u32 {
+        if self.is_per_operation() { self.max_scaled_rate() } else { self.most() }
     }
 
     /// Returns N such that one seed in N enables the fault. Faults that destroy the only copy of

@@ -58,7 +58,11 @@ pub struct ChoiceSource {
     /// If set, the faults that have yet to fire. The engine then decides only the other choices.
     timed_faults: Option<Vec<TimedFault>>,
     branches: Vec<BranchPoint>,
+    /// One bit for each label whose fault has fired.
+    fired: u128,
 }
+
+const _: () = assert!(Label::ALL.len() <= u128::BITS as usize);
 
 fn index(label: Label, owner: u16) -> usize {
     label as usize * OWNERS + usize::from(owner) % OWNERS
@@ -98,6 +102,7 @@ impl ChoiceSource {
             now: DrawPoint::default(),
             timed_faults: None,
             branches: Vec::new(),
+            fired: 0,
         }
     }
 
@@ -211,7 +216,14 @@ impl ChoiceSource {
         } else {
             self.draw(stream, 2) == 1
         };
+        if fired {
+            self.fired |= 1 << stream.0 as u8;
+        }
         self.record_pick(stream, 2, fired.into()) == 1
+    }
+
+    pub(crate) const fn has_fired(&self, label: Label) -> bool {
+        self.fired & (1 << label as u8) != 0
     }
 }
 

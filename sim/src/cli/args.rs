@@ -50,6 +50,9 @@ fn exit_code_help() -> String {
 pub(super) struct Cli {
     #[command(subcommand)]
     pub(super) command: Command,
+    /// Also print the coverage marks and what each oracle checked.
+    #[arg(long, short, global = true)]
+    pub(super) verbose: bool,
 }
 
 #[derive(Subcommand)]
@@ -80,19 +83,10 @@ pub(super) enum Command {
         #[arg(long, value_name = "FILE")]
         page: Option<PathBuf>,
     },
-    /// Minimizes a recorded run while it still fails in the same way.
+    /// Minimizes a failing run, and writes it as a scenario that can serve as a regression test.
     ///
-    /// If a scenario can reproduce the result, it is also written, as `x.scenario.toml`.
-    Shrink {
-        /// Recorded run, as written by `explore --save`, or a saved seed.
-        file: PathBuf,
-        /// Stop shrinking after this many seconds. The search for a scenario has the same limit.
-        #[arg(long, default_value_t = 60)]
-        time_limit_s: u64,
-        /// Output file. The default for `x.toml` is `x.shrunk.toml`.
-        #[arg(long)]
-        to: Option<PathBuf>,
-    },
+    /// For `x.toml`, the scenario is `x.scenario.toml`, and its timeline is `x.scenario.html`.
+    Shrink(ShrinkArgs),
     /// Explores seeds for hours, checks the canary and determinism, and saves and shrinks failures.
     Nightly(NightlyArgs),
     /// Runs a world with a deliberate defect, and fails if the oracles do not detect it.
@@ -269,6 +263,40 @@ pub(super) struct ExploreArgs {
     pub(super) reaches: Option<Mark>,
     #[command(flatten)]
     pub(super) results: ResultFiles,
+}
+
+/// The flags of `shrink`.
+#[derive(clap::Args)]
+#[command(group = ArgGroup::new("generated").multiple(true).conflicts_with("file")
+    .args(["seed", "size", "os", "bucket"]))]
+pub(super) struct ShrinkArgs {
+    /// Recorded run, as written by `explore --save`, a saved seed, or a scenario that fails.
+    #[arg(required_unless_present = "seed")]
+    pub(super) file: Option<PathBuf>,
+    /// Failing seed. Its run is first saved as `found/seed-N.toml`.
+    #[arg(long)]
+    pub(super) seed: Option<u64>,
+    /// World size, if the seed was explored with `--size`.
+    #[arg(long, value_parser = parse_size)]
+    pub(super) size: Option<WorldSize>,
+    /// Use durability=os, if the seed was explored with `--os`.
+    #[arg(long)]
+    pub(super) os: bool,
+    /// Store logs in a bucket, if the seed was explored with `--bucket`.
+    #[arg(long)]
+    pub(super) bucket: bool,
+    /// Stop shrinking after this many seconds. The search for a scenario has the same limit.
+    #[arg(long, default_value_t = 60)]
+    pub(super) time_limit_s: u64,
+    /// File for the shrunk recorded run. The default for `x.toml` is `x.shrunk.toml`.
+    #[arg(long)]
+    pub(super) to: Option<PathBuf>,
+    /// File for the scenario, usually in `seeds/`.
+    #[arg(long, value_name = "FILE")]
+    pub(super) scenario: Option<PathBuf>,
+    /// Title of the scenario. The default is the first line of the failure.
+    #[arg(long)]
+    pub(super) title: Option<String>,
 }
 
 /// The flags of `branch`.

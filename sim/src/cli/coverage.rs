@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use verdict_core::marks::Mark;
 use verdict_sim::coverage::{ReachedBy, reached_by};
 use verdict_sim::history::Exemption;
-use verdict_sim::oracles::{Account, Subject};
+use verdict_sim::oracles::{Account, Subject, oracle_label};
 use verdict_sim::{say, stdout};
 
 use super::results::{Results, Status};
@@ -71,7 +71,11 @@ fn shortfalls(all: &[Results]) -> Vec<String> {
     require("recover from PrepareCommit", total.percent(total.recoveries.runs), 30);
     for (index, least) in CHECKED_PERCENT_MIN.into_iter().enumerate() {
         let runs = total.checked.get(index).copied().unwrap_or(0);
-        require(&format!("are checked by O{}", index + 1), total.percent(runs), least);
+        require(
+            &format!("are checked by {}", oracle_label(index as u8 + 1)),
+            total.percent(runs),
+            least,
+        );
     }
     let destroyed = total.exemptions.get(&Exemption::DataDestroyed).copied().unwrap_or(0);
     require(
@@ -129,7 +133,7 @@ pub(super) fn check_coverage(files: &[PathBuf], checks_minimums: bool) -> ExitCo
     }
     say!(
         "FAILED {missed} required marks were never hit. Write a scenario for each, or find a seed \
-         with `verdict-sim explore --reaches MARK` and save it in seeds/."
+         with `verdict-sim explore --reaches MARK` and shrink it to one."
     );
     ExitCode::FAILURE
 }

@@ -18,7 +18,7 @@ use verdict_sim::{say, stdout};
 use super::args::{BranchArgs, ExploreArgs, NightlyArgs};
 use super::results::{Problem, Results, TestCase, WriteError, shell_word};
 use super::search::{SearchCommand, Strategy};
-use super::{given, stop_flag, timed};
+use super::{given, is_verbose, print_account, stop_flag, timed};
 
 pub(super) fn explore_and_report(args: &ExploreArgs) -> Result<u8, WriteError> {
     if let Some(file) = &args.search.scenario {
@@ -50,7 +50,7 @@ pub(super) fn explore_and_report(args: &ExploreArgs) -> Result<u8, WriteError> {
         match saved {
             Some(Ok(path)) => say!("  verdict-sim shrink {}", shell_word(&path)),
             Some(Err(error)) => say!("  failed to save the seed: {error}"),
-            None => {}
+            None => say!("  verdict-sim shrink {seed}"),
         }
     };
     let reached = |_: &ExplorationSummary, number: u64, run: &RunResult| {
@@ -167,7 +167,7 @@ pub(super) fn run_nightly(args: &NightlyArgs) -> Result<u8, WriteError> {
         sample: 100,
     };
     let (night, took) = timed(|| nightly.run(&stop_flag()));
-    say!("{}", night.summary.account);
+    print_account(&night.summary.account);
     let problem = (night.exit_code != 0)
         .then(|| Problem::new("nightly", night.complaints.join("\n"), night.exit_code));
     let whole = TestCase::new(format!("nightly --from {}", args.from), took, problem);
@@ -176,20 +176,25 @@ pub(super) fn run_nightly(args: &NightlyArgs) -> Result<u8, WriteError> {
 }
 
 fn report(summary: &ExplorationSummary, took: Duration, jobs: usize) {
-    say!("marks:");
-    for (mark, count) in Mark::ALL.iter().zip(&summary.marks) {
-        say!("  {count:>12} {}", mark.name());
-    }
     let missed: Vec<&str> = summary.marks_missed().map(Mark::name).collect();
-    if !missed.is_empty() {
-        say!("NEVER HIT ({}): {}", missed.len(), missed.join(" "));
+    if is_verbose() {
+        say!("marks:");
+        for (mark, count) in Mark::ALL.iter().zip(&summary.marks) {
+            say!("  {count:>12} {}", mark.name());
+        }
+        if !missed.is_empty() {
+            say!("NEVER HIT ({}): {}", missed.len(), missed.join(" "));
+        }
+        say!("{}", averages(summary));
+        if let Some(mb) = resident_mb() {
+            say!("{mb} MB resident");
+        }
     }
     say!("{}", speed(summary, took, jobs));
-    say!("{}", averages(summary));
-    if let Some(mb) = resident_mb() {
-        say!("{mb} MB resident");
-    }
     say!("hash {:016x}", summary.hash);
-    say!("{}", summary.account);
+    print_account(&summary.account);
+    if !is_verbose() {
+        say!("{} reachable coverage marks were not hit; --verbose lists them", missed.len());
+    }
     say!("{} failing seeds", summary.failures.len());
 }

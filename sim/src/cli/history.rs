@@ -45,7 +45,7 @@ pub(super) fn check_history_file(file: &Path) -> ExitCode {
                 failure.as_ref().map_or_else(|| incomplete.is_some().into(), RunFailure::exit_code);
             stdout::found(code);
             failure.iter().for_each(|failure| say!("{failure}"));
-            say!("{account}");
+            super::print_account(&account);
             say!("{} events, {} violations", history.entries.len(), found.len());
             if let Some(reason) = incomplete {
                 say!("INCOMPLETE: {reason}");

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use verdict_sim::exhaust::TxnIdSharing;
 use verdict_sim::explore::Exploration;
+use verdict_sim::oracles::Account;
 use verdict_sim::world::{Seed, WorldOverrides, WorldSize};
 use verdict_sim::{exit_codes, say};
 
@@ -32,13 +33,17 @@ use self::history::{check_history_file, print_history};
 use self::results::WriteError;
 use self::run::{make_trace, replay, run_canary, run_one};
 use self::search::{SearchCommand, Strategy};
-use self::shrink::shrink_file;
+
+/// Whether `--verbose` was given.
+static VERBOSE: AtomicBool = AtomicBool::new(false);
 
 pub(crate) fn main() -> ExitCode {
     // Panics are caught per seed and reported with it.
     std::panic::set_hook(Box::new(|info| eprintln!("{info}")));
     verdict_sim::save::set_commit(args::COMMIT);
-    match Cli::parse().command {
+    let Cli { command, verbose } = Cli::parse();
+    VERBOSE.store(verbose, Ordering::Relaxed);
+    match command {
         Command::Explore(args) => exit_code(explore_and_report(&args)),
         Command::Branch(args) => branch_and_report(&args),
         Command::Run { seed, size, os, bucket, trace, page } => {
@@ -56,9 +61,7 @@ pub(crate) fn main() -> ExitCode {
             exit_code(replay(&files, as_server, trace, page.as_deref(), &results))
         }
         Command::Coverage { files, minimums } => check_coverage(&files, minimums),
-        Command::Shrink { file, time_limit_s, to } => {
-            shrink_file(&file, Duration::from_secs(time_limit_s), to)
-        }
+        Command::Shrink(args) => shrink::shrink(&args),
         Command::Nightly(args) => exit_code(run_nightly(&args)),
         Command::Exhaust {
             search: ref args @ SearchArgs { scenario: Some(ref file), .. },
@@ -94,9 +97,21 @@ pub(crate) fn main() -> ExitCode {
             let plan = Exploration { from, seeds, jobs, ..Exploration::default() };
             let summary = verdict_sim::explore::explore(plan, |_, _| {});
             say!("{:016x} over {} seeds from {from}", summary.hash, summary.seeds);
-            ExitCode::SUCCESS
+            if summary.seeds == 0 {
+                say!("INCOMPLETE: no seed ran");
+            }
+            ExitCode::from(u8::from(summary.seeds == 0))
         }
     }
+}
+
+fn is_verbose() -> bool {
+    VERBOSE.load(Ordering::Relaxed)
+}
+
+/// Prints what the runs exercised and checked, in the detail that was requested.
+fn print_account(account: &Account) {
+    say!("{}", if is_verbose() { account.to_string() } else { account.summary() });
 }
 
 fn exit_code(result: Result<u8, WriteError>) -> ExitCode {

@@ -13,7 +13,7 @@ use verdict_sim::{exit_codes, page, say, stdout};
 
 use super::args::TraceLevel;
 use super::results::{Problem, ResultFiles, Results, TestCase, WriteError, shell_word};
-use super::timed;
+use super::{is_verbose, timed};
 
 pub(super) fn make_trace(wanted: Option<TraceLevel>, page: Option<&Path>) -> Trace {
     let trace = match wanted {
@@ -74,7 +74,7 @@ pub(super) fn run_one(seed: Seed, trace: Option<TraceLevel>, page: Option<&Path>
         run.lives,
         run.simulated.as_secs_f64()
     );
-    let hit = Mark::ALL.iter().zip(&run.marks).filter(|&(_, &count)| count > 0);
+    let hit = Mark::ALL.iter().zip(&run.marks).filter(|&(_, &count)| count > 0 && is_verbose());
     for (mark, count) in hit {
         say!("  {count:>8} {}", mark.name());
     }
@@ -124,11 +124,14 @@ pub(super) fn replay(
                 results.add_runs(1, &run.marks);
                 results.account.add(&run.account);
                 let written = write_page(page, &scenario.title, command.clone(), &mut run);
-                for difference in scenario.differences(&results.commit, &run) {
-                    say!("  note: {difference}");
+                let problem = problem_of(&scenario, &run);
+                if problem.is_some() || is_verbose() {
+                    for difference in scenario.differences(&results.commit, &run) {
+                        say!("  note: {difference}");
+                    }
                 }
                 let unwritten = || Problem::new("page", "the timeline was not written", 1);
-                let problem = problem_of(&scenario, &run).or_else(|| (!written).then(unwritten))?;
+                let problem = problem.or_else(|| (!written).then(unwritten))?;
                 stdout::found(problem.exit_code);
                 say!("  FAILED {}", problem.message.replace('\n', "\n  "));
                 say!("  {command} --trace");
@@ -144,9 +147,11 @@ pub(super) fn replay(
         results.add_case(case.with_command(format!("{command} --trace")));
     }
     let code = result_files.finish(&results);
-    if results.runs > 0 {
+    if results.runs > 0 && is_verbose() {
         say!("{}", results.account);
     }
+    let passed = results.cases.iter().filter(|case| case.problem.is_none()).count();
+    say!("{passed} passed, {} failed", files.len() - passed);
     Ok(code)
 }
 

@@ -86,7 +86,7 @@ impl SearchCommand<'_> {
 
     /// Prints the result of a search, and returns it as a test case.
     fn conclude(&self, name: String, report: &SearchReport, took: Duration) -> TestCase {
-        let Coverage { account, events, outcomes, unfinished, .. } = &report.coverage;
+        let Coverage { account, events, outcomes, unfinished, with_records, .. } = &report.coverage;
         if let Some(found) = &report.counterexample {
             let case = TestCase::new(name, took, Some((&found.failure).into()));
             return match self.report_counterexample(found) {
@@ -94,13 +94,18 @@ impl SearchCommand<'_> {
                 None => case,
             };
         }
-        say!("{account}");
+        super::print_account(account);
         let schedules = counted(account.runs, "schedule");
         say!(
             "{schedules}, {events} events, {} distinct final logs, {:.1} s",
             outcomes.len(),
             took.as_secs_f64()
         );
+        if report.is_complete && account.runs > 0 && *with_records == 0 {
+            let reason = "no schedule wrote a record, so the search checked almost nothing";
+            say!("INCOMPLETE: {reason}");
+            return TestCase::incomplete(name, took, "empty", reason);
+        }
         if report.is_complete && account.runs > 0 {
             match self.strategy {
                 Strategy::Random { .. } => say!("no violation in these random schedules"),

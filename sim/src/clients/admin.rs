@@ -49,9 +49,9 @@ pub struct AdminClient {
     client: ClientId,
     parts: PartitionNumber,
     /// Whether it deletes records from the main topic.
-    trims: bool,
+    pub(crate) trims: bool,
     /// Whether it frequently deletes records up to the high watermark.
-    trims_often: bool,
+    pub(crate) trims_often: bool,
     /// The initial level of `transaction.version`, if this client changes it.
     initial_level: Option<i16>,
     /// Whether it commits offsets for many groups with long names.
@@ -291,6 +291,10 @@ impl AdminClient {
             AdminOp::ResetShareToLatest => {
                 let reset = [("share.auto.offset.reset", "latest")];
                 (Required, 1, share_requests::set_configs(share_consumer::GROUP, &reset))
+            }
+            AdminOp::SetShareLock { ms } => {
+                let duration = [("share.record.lock.duration.ms", &*ms.to_string())];
+                (Required, 1, share_requests::set_configs(share_consumer::GROUP, &duration))
             }
             AdminOp::Until(ms) => {
                 self.next_us = ms.saturating_mul(1_000).max(env.now_us);

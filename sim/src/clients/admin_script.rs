@@ -24,12 +24,14 @@ pub(crate) enum AdminOp {
     SetLevel { level: i16, upgrade_type: i8 },
     /// Sets `share.auto.offset.reset` of the share group to `latest`.
     ResetShareToLatest,
+    /// Sets `share.record.lock.duration.ms` of the share group.
+    SetShareLock { ms: u32 },
     /// Waits until this simulated time, in milliseconds.
     Until(u64),
 }
 
 impl AdminOp {
-    pub(crate) const FORMS: [&str; 10] = [
+    pub(crate) const FORMS: [&str; 11] = [
         "create-topic",
         "delete-topic",
         "write",
@@ -39,6 +41,7 @@ impl AdminOp {
         "delete-group",
         "upgrade|downgrade LEVEL",
         "share-from-latest",
+        "share-lock MS",
         "until MS",
     ];
 
@@ -59,6 +62,7 @@ impl AdminOp {
                 upgrade_type: if direction == "upgrade" { UPGRADE } else { DOWNGRADE },
             },
             ["share-from-latest"] => Self::ResetShareToLatest,
+            ["share-lock", ms] => Self::SetShareLock { ms: ms.parse().ok()? },
             ["until", ms] => Self::Until(ms.parse().ok()?),
             _ => return None,
         })

@@ -108,6 +108,10 @@ impl<K> ClientSession<K> {
         self
     }
 
+    pub(super) const fn backoff_us(&self) -> u64 {
+        self.timeouts.backoff_us
+    }
+
     /// Uses the default timeouts and backoff of the Java client.
     pub(super) const fn use_defaults(&mut self) {
         self.timeouts = ClientTimeouts::JAVA;
@@ -281,7 +285,7 @@ impl<K> ClientSession<K> {
     /// resent in their original order, and new calls wait until they complete. A broker remembers
     /// only the last five batches of a producer, so it might not recognize a retry that more
     /// batches have followed.
-    fn send_ready(&mut self, env: &mut Env) {
+    pub(super) fn send_ready(&mut self, env: &mut Env) {
         if env.now_us < self.backoff_until_us {
             return;
         }

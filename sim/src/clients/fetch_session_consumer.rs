@@ -52,13 +52,13 @@ struct SessionPartition {
 #[derive(Clone, Debug)]
 pub struct FetchSessionConsumer {
     client: ClientId,
-    committed: bool,
+    pub(crate) committed: bool,
     session: ClientSession<SessionConsumerCall>,
     partitions: Vec<SessionPartition>,
     id: i32,
     epoch: i32,
     next_us: u64,
-    pace_ms: u64,
+    pub(crate) pace_ms: u64,
     /// The number of consecutive empty fetches.
     empty_fetches: u32,
     /// Set while the auditor reads. The consumer then sends no requests and records no events.

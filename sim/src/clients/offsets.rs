@@ -35,9 +35,9 @@ enum OffsetCall {
 #[derive(Clone, Debug)]
 pub struct OffsetClient {
     client: ClientId,
-    group: u16,
+    pub(crate) group: u16,
     /// Whether it commits offsets or only fetches them.
-    commits: bool,
+    pub(crate) commits: bool,
     parts: PartitionNumber,
     session: ClientSession<OffsetCall>,
     /// Whether it has found the group's coordinator. `None` until the lookup has been scheduled.

@@ -163,12 +163,17 @@ pub fn parse_op(text: &str) -> Result<ClientOp, OpError> {
             ClientOp::Straggler { part: number(part, "p")?, us: us.parse().map_err(|_| error())? }
         }
         ["side", part] => ClientOp::Side { part: number(part, "p")? },
-        ["late-marker", part, ms] => ClientOp::LateMarker {
-            part: number(part, "p")?,
-            ms: ms.parse().map_err(|_| error())?,
-            epoch_delta: 0,
-            older: 0,
-        },
+        ["late-marker", part, ms, options @ ..] => {
+            let (epoch_delta, older) = match options {
+                [] => (0, 0),
+                ["older-epoch"] => (-1, 0),
+                ["older-coordinator"] => (0, 1),
+                ["older-epoch", "older-coordinator"] => (-1, 1),
+                _ => return Err(error()),
+            };
+            let ms = ms.parse().map_err(|_| error())?;
+            ClientOp::LateMarker { part: number(part, "p")?, ms, epoch_delta, older }
+        }
         ["marker", part, end, delta, version] => ClientOp::Marker {
             part: number(part, "p")?,
             commit: decision(end)?,

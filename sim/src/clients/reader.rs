@@ -29,15 +29,15 @@ enum ReaderCall {
 #[derive(Clone, Debug)]
 pub struct SimpleConsumer {
     client: ClientId,
-    committed: bool,
+    pub(crate) committed: bool,
     session: ClientSession<ReaderCall>,
     positions: Vec<i64>,
     part: usize,
     /// Whether it stays with one partition.
     is_dedicated: bool,
     next_us: u64,
-    pace_ms: u64,
-    uses_defaults: bool,
+    pub(crate) pace_ms: u64,
+    pub(crate) uses_defaults: bool,
     /// The number of consecutive empty fetches.
     empty_fetches: u32,
     done: bool,

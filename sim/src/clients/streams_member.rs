@@ -48,7 +48,7 @@ enum StreamsCall {
 pub struct StreamsMember {
     client: ClientId,
     /// Its position among the group's members. The first is static, and two form a process.
-    index: u8,
+    pub(crate) index: u8,
     session: ClientSession<StreamsCall>,
     next: StreamsCall,
     next_us: u64,

@@ -75,7 +75,7 @@ pub struct TwoPhaseClient {
     /// Whether a record of the current transaction is, or may be, missing from the log.
     failed: bool,
     /// The planned decision for each future transaction; `true` commits unless a write fails.
-    planned_commits: VecDeque<bool>,
+    pub(crate) planned_commits: VecDeque<bool>,
     /// The planned decision for the current transaction.
     plans_commit: bool,
     asleep_until_us: u64,

@@ -108,6 +108,17 @@ impl SimDisk {
         self.segments_of(part).get(nth..=nth).map(|segment| self.lose(segment)).is_some()
     }
 
+    /// Deletes the first segment that a compaction has written but not renamed. The node must be
+    /// down. Returns whether there was one.
+    pub(crate) fn lose_compacted_segment(&mut self, part: PartitionNumber) -> bool {
+        self.write_back();
+        let dir = format!("{TOPIC}-{part}");
+        let is_result =
+            |path: &&FilePath| path.is_in(&dir) && path.as_str().ends_with(".log.cleaned");
+        let found = self.durable.files.keys().find(is_result).cloned();
+        self.lose(found.as_slice())
+    }
+
     /// Flips a bit in the oldest segment of a partition. The node must be down.
     /// Returns whether the segment existed.
     pub(crate) fn rot_segment(

@@ -1,278 +1,287 @@
-//! A scenario under construction, and its TOML text.
+//! A scenario under construction, and the parts of it that can be removed.
 
 use toml::{Table, Value};
-use verdict_collections::ChunkMap;
 
-use crate::clients::{Client, ClientOp, ProducerKind};
-use crate::env::scripted_faults::FaultTrigger;
-use crate::history::ClientId;
-use crate::world::{Plan, base_properties};
+use crate::scenario::random::RandomKind;
+use crate::scenario::{Scenario, text};
 
-/// The properties that mean the same in a scenario as in a random world. The others, such as
-/// compaction, need settings of the oracles, which would otherwise blame a correct broker.
-const PORTABLE_PROPERTIES: [&str; 14] = [
-    "sim.",
-    "verdict.bucket.",
-    "verdict.cache.",
-    "verdict.checkpoint.",
-    "verdict.feature.",
-    "verdict.lease.",
-    "verdict.place.",
-    "log.cleaner.",
-    "log.initial.",
-    "log.retention.",
-    "log.roll.",
-    "message.max.",
-    "transaction.",
-    "transactional.id.",
+/// The keys that the search for a situation writes.
+const SITUATION_KEYS: [&str; 4] = ["marks", "oracle", "runs", "min_reached"];
+/// The keys without which a correct broker could fail the run, or which select another code path.
+const KEPT_KEYS: [&str; 15] = [
+    "kind",
+    "name",
+    "id",
+    "ops",
+    "settings",
+    "random",
+    "changing_settings",
+    "unsupported_version",
+    "bucket",
+    "low_latency",
+    "features",
+    "properties",
+    "faults",
+    "group",
+    "verdict.bucket.poll.ms",
 ];
 
-/// A `[[client]]` table for a producer.
-#[derive(Clone, Debug)]
-pub(super) struct DraftProducer {
-    /// The number of the client in the recorded run.
-    pub(super) client: ClientId,
-    kind: ProducerKind,
-    id: Option<String>,
-    pipelines: bool,
-    pub(super) ops: Vec<String>,
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Step {
+    Key(String),
+    Index(usize),
 }
 
-/// A `[[fault]]` table. Clients have their numbers in the recorded run.
-#[derive(Clone, Debug)]
-pub(super) struct DraftFault {
-    pub(super) at: FaultTrigger,
-    pub(super) nth: usize,
-    pub(super) action: String,
+/// The position of a value in a file.
+type Path = Vec<Step>;
+
+/// Values that are removed together.
+pub(super) type Part = Vec<Path>;
+
+fn path(keys: &[&str]) -> Path {
+    keys.iter().map(|key| Step::Key((*key).to_owned())).collect()
 }
 
-/// The parts of a scenario that describe its world.
-#[derive(Clone, Debug)]
-pub(super) struct Draft {
-    pub(super) seed: Option<u32>,
-    pub(super) cluster: Table,
-    pub(super) properties: Vec<(String, String)>,
-    pub(super) producers: Vec<DraftProducer>,
-    pub(super) faults: Vec<DraftFault>,
+fn child(parent: &[Step], step: Step) -> Path {
+    parent.iter().cloned().chain([step]).collect()
 }
 
-/// Returns the name in the scenario of a client of the recorded run.
-pub(super) fn client_name(client: ClientId) -> String {
-    format!("producer{client}")
-}
+/// The tables of a scenario.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Draft(Value);
 
 impl Draft {
-    /// Builds a scenario with the workload of a plan and no faults. Adds a description of each part
-    /// that a scenario cannot express to `omitted`.
-    pub(super) fn of_plan(plan: &Plan, omitted: &mut Vec<String>) -> Self {
-        let base: ChunkMap<_, _> = base_properties().into_iter().collect();
-        let all: ChunkMap<_, _> = plan.properties.iter().cloned().collect();
-        let has_v2 = all.get("verdict.feature.transaction.version").is_none_or(|it| it == "2");
-        let changed = all.into_iter().filter(|(key, value)| base.get(key) != Some(value));
-        let (properties, others): (Vec<_>, Vec<_>) =
-            changed.partition(|(key, _)| PORTABLE_PROPERTIES.iter().any(|it| key.starts_with(it)));
-        let features = [
-            (plan.lying_disk, "a disk that ignores syncs"),
-            (plan.loses_power, "power loss with durability=os"),
-            (plan.compacts.is_some(), "a compacted topic"),
-            (plan.model_client().is_some(), "settings that change under load"),
-            (plan.forgets_producers, "producer expiry"),
-            (plan.ages_epochs, "epoch exhaustion"),
-            (others.iter().any(|it| it.0.starts_with("later.")), "a configuration change"),
-        ];
-        omitted.extend(features.iter().filter(|it| it.0).map(|it| it.1.to_owned()));
-        let producers = (1..).zip(&plan.clients).filter_map(|(number, client)| {
-            producer(number, client, has_v2, omitted).filter(|producer| !producer.ops.is_empty())
+    pub(super) fn new(mut file: Table) -> Self {
+        file.retain(|key, _| !SITUATION_KEYS.contains(&key));
+        let reader = Table::from_iter([("kind".to_owned(), "reader".into())]);
+        file.entry("client").or_insert_with(|| vec![reader].into());
+        Self(file.into())
+    }
+
+    /// Returns the tables, without the names of the clients to which nothing refers.
+    pub(super) fn to_table(&self) -> Table {
+        let mut file = self.0.as_table().expect("a draft is a table").clone();
+        let references = ["fault", "check"].iter().filter_map(|key| file.get(*key));
+        let references: String = references.map(Value::to_string).collect();
+        let clients = file.get_mut("client").and_then(Value::as_array_mut).into_iter().flatten();
+        for client in clients.filter_map(Value::as_table_mut) {
+            client.retain(|key, value| {
+                key != "name" || value.as_str().is_some_and(|name| references.contains(name))
+            });
+        }
+        file
+    }
+
+    /// Returns `None` if the parser rejects the draft, for example because it lacks a partition.
+    pub(super) fn parse(&self) -> Option<Scenario> {
+        let mut file = self.to_table();
+        // A file with a seed and one run would also draw backups.
+        file.insert("runs".to_owned(), 1.into());
+        Scenario::parse(&text::of_file(&file, &[])).ok()
+    }
+
+    fn get(&self, path: &[Step]) -> Option<&Value> {
+        path.iter().try_fold(&self.0, |value, step| match step {
+            Step::Key(key) => value.get(key),
+            Step::Index(index) => value.get(index),
+        })
+    }
+
+    fn get_mut(&mut self, path: &[Step]) -> Option<&mut Value> {
+        path.iter().try_fold(&mut self.0, |value, step| match step {
+            Step::Key(key) => value.get_mut(key),
+            Step::Index(index) => value.get_mut(index),
+        })
+    }
+
+    fn with_value(&self, path: &[Step], value: impl Into<Value>) -> Self {
+        let mut draft = self.clone();
+        *draft.get_mut(path).expect("the path is from this draft") = value.into();
+        draft
+    }
+
+    pub(super) fn with_faults(&self, faults: Vec<Table>) -> Self {
+        let mut draft = self.clone();
+        let file = draft.0.as_table_mut().expect("a draft is a table");
+        file.insert("fault".to_owned(), faults.into());
+        draft
+    }
+
+    pub(super) fn without(&self, parts: &[Part]) -> Self {
+        let mut paths: Vec<&Path> = parts.iter().flatten().collect();
+        // Removing the last element first keeps the other indexes valid.
+        paths.sort_unstable_by(|one, other| other.cmp(one));
+        paths.dedup();
+        let mut draft = self.clone();
+        for (last, parent) in paths.into_iter().filter_map(|path| path.split_last()) {
+            match (draft.get_mut(parent), last) {
+                (Some(Value::Table(table)), Step::Key(key)) => _ = table.remove(key),
+                (Some(Value::Array(items)), Step::Index(index)) => _ = items.remove(*index),
+                _ => {}
+            }
+        }
+        draft
+    }
+
+    /// Returns the paths of the elements of a list, or of the optional keys of a table.
+    fn children(&self, parent: &[Step]) -> Vec<Path> {
+        let steps: Vec<Step> = match self.get(parent) {
+            Some(Value::Array(items)) => (0..items.len()).map(Step::Index).collect(),
+            Some(Value::Table(table)) => {
+                let optional = table.keys().filter(|key| !KEPT_KEYS.contains(&key.as_str()));
+                optional.cloned().map(Step::Key).collect()
+            }
+            _ => Vec::new(),
+        };
+        steps.into_iter().map(|step| child(parent, step)).collect()
+    }
+
+    fn each_of(&self, keys: &[&str]) -> Vec<Part> {
+        self.children(&path(keys)).into_iter().map(|path| vec![path]).collect()
+    }
+
+    pub(super) fn scripted_faults(&self) -> Vec<Part> {
+        self.each_of(&["fault"])
+    }
+
+    pub(super) fn random_faults(&self) -> Vec<Part> {
+        self.each_of(&["random", "faults"])
+    }
+
+    pub(super) fn random_kinds(&self) -> Vec<RandomKind> {
+        let faults = self.get(&path(&["random", "faults"])).and_then(Value::as_table);
+        faults.into_iter().flat_map(Table::keys).filter_map(|it| RandomKind::named(it)).collect()
+    }
+
+    pub(super) fn without_random_kinds(&self, is_removed: impl Fn(&RandomKind) -> bool) -> Self {
+        let kinds = self.random_kinds().into_iter().filter(is_removed);
+        self.without(&[kinds.map(|kind| path(&["random", "faults", kind.name])).collect()])
+    }
+
+    /// Returns the draft with these random faults at the highest rate of a generated world.
+    pub(super) fn with_highest_rates(&self, kinds: &[RandomKind]) -> Self {
+        kinds.iter().fold(self.clone(), |draft, kind| {
+            let path = path(&["random", "faults", kind.name]);
+            let rate = draft.get(&path).and_then(Value::as_integer).unwrap_or(0);
+            draft.with_value(&path, rate.max(kind.highest_rate().into()))
+        })
+    }
+
+    /// Returns the `[random]` table if it has no faults. The time limit goes with it, because
+    /// without that table the clients must finish in time.
+    pub(super) fn random_table(&self) -> Vec<Part> {
+        let is_idle = self.0.get("random").is_some() && self.random_faults().is_empty();
+        Vec::from_iter(is_idle.then(|| vec![path(&["random"]), path(&["cluster", "work_ms"])]))
+    }
+
+    pub(super) fn clients(&self) -> Vec<Part> {
+        self.each_of(&["client"])
+    }
+
+    /// Returns each transaction, and each operation outside of one.
+    pub(super) fn transactions(&self) -> Vec<Part> {
+        let mut parts: Vec<Part> = Vec::new();
+        for client in self.children(&path(&["client"])) {
+            let mut is_open = false;
+            for op in self.children(&child(&client, Step::Key("ops".to_owned()))) {
+                let word =
+                    self.get(&op).and_then(Value::as_str).and_then(|it| it.split(' ').next());
+                let was_open = is_open;
+                is_open =
+                    word == Some("begin") || (is_open && !matches!(word, Some("commit" | "abort")));
+                match parts.last_mut().filter(|_| was_open) {
+                    Some(transaction) => transaction.push(op),
+                    None => parts.push(vec![op]),
+                }
+            }
+        }
+        parts
+    }
+
+    /// Returns the operations within transactions.
+    pub(super) fn operations(&self) -> Vec<Part> {
+        let transactions = self.transactions();
+        let inner = transactions.iter().filter_map(|ops| ops.get(1..ops.len() - 1));
+        inner.flatten().map(|op| vec![op.clone()]).collect()
+    }
+
+    pub(super) fn features(&self) -> Vec<Part> {
+        self.each_of(&["cluster", "features"])
+    }
+
+    pub(super) fn properties(&self) -> Vec<Part> {
+        let mut parts = self.each_of(&["cluster", "properties"]);
+        // The latency of the bucket follows the common lease, so shorter times must go with it.
+        let common = path(&["cluster", "properties", "verdict.lease.ms"]);
+        let is_lease =
+            |path: &&Path| matches!(path.last(), Some(Step::Key(key)) if key.ends_with("lease.ms"));
+        let mut times: Part = parts.iter().flatten().filter(is_lease).cloned().collect();
+        times.push(path(&["cluster", "properties", "verdict.bucket.poll.ms"]));
+        if let Some(part) = parts.iter_mut().find(|part| part[0] == common) {
+            *part = times;
+        }
+        parts
+    }
+
+    /// Returns the optional keys of the clients, the cluster and the `[random]` table.
+    pub(super) fn settings(&self) -> Vec<Part> {
+        let mut tables = vec![path(&["random"]), path(&["cluster"])];
+        for client in self.children(&path(&["client"])) {
+            tables.push(child(&client, Step::Key("settings".to_owned())));
+            tables.push(client);
+        }
+        tables.iter().flat_map(|table| self.children(table)).map(|path| vec![path]).collect()
+    }
+
+    /// Returns the drafts in which one value is more ordinary.
+    pub(super) fn simpler_values(&self) -> Vec<Self> {
+        let mut drafts = Vec::new();
+        let low_latency = path(&["cluster", "low_latency"]);
+        if self.get(&low_latency) == Some(&false.into()) {
+            drafts.push(self.with_value(&low_latency, true));
+        }
+        let ops = self.operations().into_iter().chain(self.transactions()).flatten();
+        let single_records = ops.fold(self.clone(), |draft, op| {
+            let words: Vec<_> =
+                self.get(&op).and_then(Value::as_str).unwrap_or("").split(' ').collect();
+            match words[..] {
+                ["send", part, _] => draft.with_value(&op, format!("send {part}")),
+                _ => draft,
+            }
         });
-        let producers = producers.collect();
-        Self { seed: None, cluster: cluster(plan), properties, producers, faults: Vec::new() }
-    }
-
-    /// Returns the text of the file. `head` holds its first keys, such as the title.
-    pub(super) fn to_toml(&self, head: &Table) -> String {
-        let mut head = head.clone();
-        head.extend(self.seed.map(|seed| ("seed".to_owned(), seed.into())));
-        let title = head.remove("title").map(|title| format!("title = {title}\n"));
-        let mut text = format!("{}{head}\n[cluster]\n{}", title.unwrap_or_default(), self.cluster);
-        if !self.properties.is_empty() {
-            let properties = self.properties.iter().map(|it| (it.0.clone(), it.1.as_str().into()));
-            text += &format!("\n[cluster.properties]\n{}", properties.collect::<Table>());
-        }
-        text.extend(self.producers.iter().map(DraftProducer::to_toml));
-        text.extend(self.faults.iter().map(DraftFault::to_toml));
-        text
-    }
-}
-
-fn cluster(plan: &Plan) -> Table {
-    let brokers = &plan.brokers;
-    let legacy: Vec<i64> = brokers.of_old.iter().map(|&broker| broker as i64).collect();
-    let keys = [
-        ("partitions", Some(i64::from(plan.parts).into())),
-        ("groups", Some(i64::from(plan.groups).into())),
-        ("timeout_ms", Some(plan.timeout_ms.into())),
-        ("late_groups", plan.late_groups.then(|| true.into())),
-        ("brokers", (brokers.count > 1).then(|| (brokers.count as i64).into())),
-        ("legacy_brokers", (!legacy.is_empty()).then(|| legacy.into())),
-        ("discover_leaders", (brokers.asked && !brokers.bucket).then(|| true.into())),
-        ("bucket", brokers.bucket.then(|| true.into())),
-    ];
-    keys.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
-}
-
-/// Converts a producer. Every scenario has readers of its own, so those are not reported.
-fn producer(
-    number: ClientId,
-    client: &Client,
-    has_v2: bool,
-    omitted: &mut Vec<String>,
-) -> Option<DraftProducer> {
-    let other = match client {
-        Client::Producer(producer) if has_v2 || producer.kind() != ProducerKind::V2 => {
-            let ops: Vec<_> = producer.ops().map(op_text).collect();
-            omitted.extend(ops.contains(&None).then(|| "a marker with an older epoch".to_owned()));
-            let id = client.transactional_id().map(|(id, _)| id);
-            let ops = ops.into_iter().flatten().collect();
-            let kind = producer.kind();
-            let pipelines = producer.pipelines_first_batch() && kind != ProducerKind::V2;
-            return Some(DraftProducer { client: number, kind, id, pipelines, ops });
-        }
-        Client::Reader(_) | Client::Auditor(_) | Client::Gone => return None,
-        Client::Producer(_) => "a producer with an unsupported transaction version",
-        Client::Follower(_) => "a consumer with a fetch session",
-        Client::Offsets(_) => "a client that commits offsets outside transactions",
-        Client::Member(_) => "a group member with random behavior",
-        Client::TwoPhase(_) => "a two-phase commit client with random behavior",
-        Client::Admin(_) => "an admin client with random requests",
-        Client::Guest(_) | Client::Guard(_) => "ACL changes",
-        Client::Streams(_) => "a member of a streams group",
-        Client::Share(_) => "a member of a share group",
-        Client::Examiner(_) => "conformance checks",
-    };
-    omitted.push(other.to_owned());
-    None
-}
-
-/// Returns an operation in the syntax of a scenario, if it has one.
-fn op_text(op: &ClientOp) -> Option<String> {
-    Some(match *op {
-        ClientOp::Init => "init".to_owned(),
-        ClientOp::Begin => "begin".to_owned(),
-        ClientOp::Flush => "flush".to_owned(),
-        ClientOp::Commit => "commit".to_owned(),
-        ClientOp::Abort => "abort".to_owned(),
-        ClientOp::Die => "crash".to_owned(),
-        ClientOp::Describe => "describe".to_owned(),
-        ClientOp::Contradict => "contradict".to_owned(),
-        ClientOp::Bump => "bump".to_owned(),
-        ClientOp::Save => "save".to_owned(),
-        ClientOp::Resume => "resume".to_owned(),
-        ClientOp::Send { part, count: 1 } => format!("send p{part}"),
-        ClientOp::Send { part, count } => format!("send p{part} {count}"),
-        ClientOp::Offsets { group, part } => format!("offsets g{group} p{part}"),
-        ClientOp::Sleep { ms } => format!("sleep {ms}"),
-        ClientOp::Until { ms } => format!("until {ms}"),
-        ClientOp::Plain { part } => format!("plain p{part}"),
-        ClientOp::Side { part } => format!("side p{part}"),
-        ClientOp::AddBad { part } => format!("add-bad p{part}"),
-        ClientOp::Straggler { part, us } => format!("straggler p{part} {us}"),
-        ClientOp::LateMarker { part, ms, epoch_delta: 0, older: 0 } => {
-            format!("late-marker p{part} {ms}")
-        }
-        ClientOp::LateMarker { .. } => return None,
-        ClientOp::Marker { part, commit, epoch_delta, version } => {
-            let end = if commit { "commit" } else { "abort" };
-            format!("marker p{part} {end} {epoch_delta:+} v{version}")
-        }
-    })
-}
-
-impl DraftProducer {
-    fn to_toml(&self) -> String {
-        let kind = match self.kind {
-            ProducerKind::Idempotent => "idempotent",
-            ProducerKind::Classic => "classic",
-            ProducerKind::V2 => "v2",
-        };
-        let name = client_name(self.client);
-        let mut text = format!("\n[[client]]\nname = \"{name}\"\nkind = \"{kind}\"\n");
-        if let Some(id) = &self.id {
-            let short = id.trim_end_matches('x');
-            text += &format!("id = {}\n", Value::from(short));
-            text.extend((short.len() < id.len()).then(|| format!("id_length = {}\n", id.len())));
-        }
-        if self.pipelines {
-            text += "pipeline = true\n";
-        }
-        text + &format!("ops = {}\n", Value::from(self.ops.clone()))
-    }
-}
-
-impl DraftFault {
-    fn to_toml(&self) -> String {
-        let quoted = |text: &str| Value::from(text).to_string();
-        let message = |key: &str, api: &str, sender: Option<ClientId>| match sender {
-            Some(broker) if api.starts_with("peer ") => {
-                format!("{key} = {}, broker = {broker}", quoted(api))
-            }
-            Some(0) => format!("{key} = {}, client = 0", quoted(api)),
-            Some(client) => {
-                format!("{key} = {}, client = \"{}\"", quoted(api), client_name(client))
-            }
-            None => format!("{key} = {}", quoted(api)),
-        };
-        let with_path = |key: &str, op: &str, path: &str| match path {
-            "" => format!("{key} = {}", quoted(op)),
-            _ => format!("{key} = {}, path = {}", quoted(op), quoted(path)),
-        };
-        let at = match &self.at {
-            FaultTrigger::Mark(mark) => format!("mark = {}", quoted(mark.name())),
-            FaultTrigger::Request { api, client } => message("request", api, *client),
-            FaultTrigger::Response { api, client } => message("response", api, *client),
-            FaultTrigger::Disk { op, path } => with_path("disk", op, path),
-            FaultTrigger::Bucket { op, path, member } => {
-                let broker = member.map(|broker| format!(", broker = {broker}"));
-                let op = if op == "create" { "put" } else { op };
-                with_path("bucket", op, path) + &broker.unwrap_or_default()
-            }
-            FaultTrigger::Ready => "ready = true".to_owned(),
-            FaultTrigger::Time(us) => format!("ms = {}", us / 1_000),
-        };
-        let nth = if self.nth > 1 { format!("nth = {}\n", self.nth) } else { String::new() };
-        format!("\n[[fault]]\nat = {{ {at} }}\n{nth}do = {}\n", quoted(&self.action))
+        drafts.extend((single_records != *self).then_some(single_records));
+        drafts
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::choices::ChoiceSource;
-    use crate::clients::parse_op;
-    use crate::scenario::Scenario;
-    use crate::world::WorldOverrides;
 
-    fn plans() -> impl Iterator<Item = Plan> {
-        (0..60).map(|seed| Plan::draw(&mut ChoiceSource::seeded(seed), WorldOverrides::default()))
+    fn draft(text: &str) -> Draft {
+        Draft::new(text.parse().unwrap())
     }
 
     #[test]
-    fn generated_operations_round_trip_through_text() {
-        for plan in plans() {
-            for op in plan.steps().flat_map(|(_, ops)| ops) {
-                assert!(
-                    op_text(op).is_none_or(|text| parse_op(&text).as_ref() == Ok(op)),
-                    "{op:?}"
-                );
-            }
-        }
+    fn transaction_is_removed_as_a_whole() {
+        let all = draft(
+            "[[client]]\nops = ['init', 'begin', 'send p0', 'commit as a', 'begin', 'abort']",
+        );
+        assert_eq!(all.transactions().iter().map(Vec::len).collect::<Vec<_>>(), [1, 3, 2]);
+        assert_eq!(
+            all.without(&all.transactions()[..2]),
+            draft("[[client]]\nops = ['begin', 'abort']")
+        );
     }
 
     #[test]
-    fn generated_workloads_are_valid_scenarios() {
-        let head = Table::from_iter([("title".to_owned(), "A \"title\"\n".into())]);
-        for draft in plans().map(|plan| Draft::of_plan(&plan, &mut Vec::new())) {
-            let text = draft.to_toml(&head);
-            assert_eq!(Scenario::parse(&text).is_ok(), !draft.producers.is_empty(), "{text}");
-        }
+    fn common_lease_is_removed_only_with_the_times_that_depend_on_it() {
+        let all = draft(
+            "[cluster.properties]\n'verdict.lease.ms' = 1\n'verdict.bucket.poll.ms' = 1\n\
+             'sim.broker.0.verdict.lease.ms' = 1",
+        );
+        let parts = all.properties();
+        assert_eq!(parts.len(), 2);
+        assert_eq!(all.without(&parts[1..]), draft("[cluster.properties]"));
     }
 }

@@ -1,37 +1,52 @@
-//! Converts a recorded run to a scenario.
+//! Converts a failing run to a scenario that keeps its meaning when the code changes.
 //!
 //! A recorded run locates a fault by counting random choices, so any additional file operation moves
-//! it. A scenario ties the fault to a named event instead. The two runs are never identical, because
-//! a scenario has default latencies and its own readers. The conversion is therefore a search: it
-//! tries the events near each fault until a run of the scenario has the same result, and then
-//! removes what that result does not need.
+//! it. A scenario describes the world instead, and ties its faults to protocol events. It does not
+//! repeat the run, so the conversion is a search. Every draft is judged by the share of its runs that
+//! reproduce the failure with new random latencies:
+//!
+//! 1. Describe the run's plan. Replace its random faults with scripted ones if that works.
+//! 2. Move the faults or raise their rates while that makes the failure more frequent.
+//! 3. Remove each part without which the failure stays about as frequent.
+//! 4. Write the number of runs and the [`situation`] that they must reach.
 
 mod draft;
 mod placement;
+mod rate;
+pub(crate) mod situation;
 
+use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
-use rand::{RngExt, SeedableRng};
-use toml::{Table, Value};
-use verdict_collections::IndirectSort;
+use toml::Table;
 use verdict_core::marks::Mark;
 
-use self::draft::Draft;
+use self::draft::{Draft, Part};
 use self::placement::Placements;
-use crate::choices::ChoiceSource;
+use self::rate::{RARE_RATE, Sample, Sampler};
+use self::situation::Situation;
+use crate::choices::{ChoiceSource, Label};
 use crate::env::scripted_faults::ScriptedFaults;
-use crate::explore::{RunFailure, RunResult, drive_world, plan_of};
-use crate::marks::names_hit;
-use crate::scenario::Scenario;
+use crate::explore::{RunFailure, drive_world, plan_of};
+use crate::scenario::describe::describe;
 use crate::scenario::recorded_run::RecordedRun;
+use crate::scenario::text;
 use crate::trace::Trace;
-use crate::world::fault_log::FaultLog;
+use crate::world::fault_log::{FaultLog, RandomFault};
 use crate::world::{Plan, World, WorldOverrides};
 
-/// The maximum number of scenarios that the search tries.
-const ATTEMPTS_MAX: u32 = 4_000;
-/// The number of attempts before the search also tries scenarios with a `seed`. Those can depend on
-/// latencies and on the data that a crash discards, but they are less stable.
-const UNSEEDED_ATTEMPTS: u32 = 300;
+/// The number of rounds after which the search for a first draft gives up, even without a time limit.
+const ROUNDS_MAX: u32 = 400;
+/// The number of runs that each kind of draft gets in a round.
+const RUNS_PER_ROUND: u32 = 50;
+/// The number of hits from which a rate is good enough to compare drafts, and (next) to test others.
+const ROUGH_HITS: u32 = 4;
+const PRECISE_HITS: u32 = 10;
+/// The rate from which a draft is not made more likely to fail.
+const GOOD_RATE: f64 = 0.4;
+/// The rate below which the drafts of larger versions of the run are tried too.
+const LARGE_DRAFT_RATE: f64 = 0.03;
+/// The number of runs with which the final draft is measured, at most.
+const MEASURED_RUNS_MAX: usize = 5_000;
 /// The first line of a scenario whose simplification was cut short.
 const TIME_LIMIT_COMMENT: &str =
     "# The time limit was reached, so this scenario may have parts that it does not need.\n";
@@ -46,161 +61,300 @@ pub enum Goal<'a> {
     Marks(&'a [Mark]),
 }
 
-/// No scenario reproduces the result of a recorded run.
+/// No scenario reproduces the result of a run.
 #[derive(Debug, thiserror::Error)]
-#[error("{}{}", attempts_text(*attempts), omitted_text(omitted))]
+#[error(
+    "too few of {runs} runs of the same world with other timing had the same result; a longer time \
+     limit may help"
+)]
 #[non_exhaustive]
 pub struct NotExpressible {
-    attempts: u32,
-    /// The parts of the run that the scenarios lack.
-    omitted: Vec<String>,
+    runs: u32,
 }
 
-fn attempts_text(attempts: u32) -> String {
-    match attempts {
-        0 => "the run has no producer that a scenario can express".to_owned(),
-        _ => format!("none of {attempts} placements of the faults had the same result"),
+/// A recorded run as a scenario would describe it.
+struct DescribedRun {
+    plan: Plan,
+    log: FaultLog,
+    /// The plan with all its random faults.
+    draft: Draft,
+    /// The labels of the faults that fired.
+    fired: Vec<Label>,
+}
+
+impl DescribedRun {
+    fn of(recorded: &RecordedRun) -> Option<Self> {
+        let plan = plan_of(&recorded.choices, &recorded.cuts);
+        let make = || {
+            let mut choices = ChoiceSource::recorded(&recorded.choices);
+            choices.record();
+            let plan = Plan::draw(&mut choices, WorldOverrides::default()).without(&recorded.cuts);
+            World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())
+        };
+        let mut described = None;
+        drive_world(make, |world| {
+            let mut driver = world.choose_driver_features();
+            driver.takes_backups = Some(world.choose_backups());
+            let log = world.run_with_fault_log();
+            let fired = Label::ALL.iter().copied().filter(|it| world.has_fired(*it)).collect();
+            described = Some(Self { draft: Draft::new(describe(&plan, driver)), plan, log, fired });
+        });
+        described
+    }
+
+    /// Returns the draft without the random faults that did not fire. If a broker has crashed,
+    /// `crash` stays, because its rate also enables those that are aimed at particular steps.
+    fn with_fired_faults(&self) -> Draft {
+        let has_crashed =
+            self.log.faults.iter().any(|it| matches!(it.0, RandomFault::BrokerDown { .. }));
+        let is_idle =
+            |label: Label| !self.fired.contains(&label) && (label != Label::Crash || !has_crashed);
+        self.draft.without_random_kinds(|kind| kind.label.is_some_and(is_idle))
     }
 }
 
-fn omitted_text(omitted: &[String]) -> String {
-    match omitted {
-        [] => String::new(),
-        _ => format!("; the conversion left out {}", omitted.join(", ")),
-    }
-}
-
-/// Returns the text of a scenario that has been run and has reproduced `goal`.
+/// Returns the text of a scenario that has been run and has reproduced `goal`. `runs` are versions
+/// of one run that have that result, the smallest first.
+///
+/// # Errors
+///
+/// Fails if no such scenario is found.
 pub fn scenario_text(
-    recorded: &RecordedRun,
+    runs: &[&RecordedRun],
     goal: Goal<'_>,
     title: &str,
     time_is_up: &dyn Fn() -> bool,
 ) -> Result<String, NotExpressible> {
-    let plan = plan_of(&recorded.choices, &recorded.cuts);
-    let mut omitted = Vec::new();
-    let workload = Draft::of_plan(&plan, &mut omitted);
-    let faults = placement::of_log(&fault_log(recorded), &plan, &workload, &mut omitted);
-    let head = Table::from_iter([("title".to_owned(), title.into())]);
-    let search = Search { goal, head, time_is_up };
-    let found = search.place_faults(&workload, &faults).map_err(|attempts| {
-        omitted.order_by(Ord::cmp);
-        omitted.dedup();
-        NotExpressible { attempts, omitted }
-    })?;
-    let simplified = search.simplify(found);
-    let comment = if time_is_up() { TIME_LIMIT_COMMENT } else { "" };
-    Ok(format!("{comment}{}", search.finish(&simplified)))
+    let sampler = Sampler::new(goal, time_is_up);
+    let runs: Vec<_> = runs.iter().filter_map(|run| DescribedRun::of(run)).collect();
+    let first = first_draft(&sampler, &runs).ok_or(NotExpressible { runs: sampler.runs() })?;
+    first.finish(goal, title)
 }
 
-fn fault_log(recorded: &RecordedRun) -> FaultLog {
-    let mut log = FaultLog::default();
-    let make = || {
-        let mut choices = ChoiceSource::recorded(&recorded.choices);
-        choices.record();
-        let plan = Plan::draw(&mut choices, WorldOverrides::default()).without(&recorded.cuts);
-        World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())
-    };
-    drive_world(make, |world| world.run_with_fault_log(&mut log));
-    log
+/// Like [`scenario_text`], for the tables of a scenario that already has the result in some runs.
+pub(crate) fn simplified_text(
+    file: Table,
+    goal: Goal<'_>,
+    title: &str,
+    time_is_up: &dyn Fn() -> bool,
+) -> Result<String, NotExpressible> {
+    let sampler = Sampler::new(goal, time_is_up);
+    let draft = Draft::new(file);
+    let sample = sampler.extend(&draft, Sample::default(), ROUGH_HITS, ROUNDS_MAX * RUNS_PER_ROUND);
+    if sample.hits == 0 {
+        return Err(NotExpressible { runs: sampler.runs() });
+    }
+    Search::new(&sampler, draft, sample).finish(goal, title)
 }
 
+/// Runs the world of a recorded run with new choices, and returns the first failure.
+pub(crate) fn find_failure(
+    recorded: &RecordedRun,
+    time_is_up: &dyn Fn() -> bool,
+) -> Option<RunFailure> {
+    let scenario = DescribedRun::of(recorded)?.draft.parse()?;
+    let seeds = (1..=ROUNDS_MAX * RUNS_PER_ROUND).take_while(|_| !time_is_up());
+    seeds.flat_map(|seed| scenario.runs_of_seed(seed)).find_map(|run| run.result.failure)
+}
+
+/// The best draft so far.
+#[derive(Clone)]
 struct Search<'a> {
-    goal: Goal<'a>,
-    head: Table,
-    time_is_up: &'a dyn Fn() -> bool,
+    sampler: &'a Sampler<'a>,
+    draft: Draft,
+    sample: Sample,
+    /// Whether a change is accepted only if the same seeds reproduce the result.
+    is_quick: bool,
 }
 
-impl Search<'_> {
-    /// Runs the text of a draft. Returns `None` if the parser rejects it, for example because an
-    /// action cannot apply at its trigger.
-    fn run(&self, draft: &Draft) -> Option<RunResult> {
-        Scenario::parse(&draft.to_toml(&self.head)).ok().map(|it| it.run(Trace::quiet()))
-    }
-
-    fn reproduces(&self, draft: &Draft) -> bool {
-        let Some(run) = self.run(draft).filter(|run| run.unused_pins.is_empty()) else {
-            return false;
-        };
-        match (self.goal, &run.failure) {
-            (Goal::Failure(wanted), Some(found)) => wanted.kind() == found.kind(),
-            (Goal::Marks(marks), None) => marks.iter().all(|&mark| run.marks[mark as usize] > 0),
-            _ => false,
+/// Gives runs to scripted and to random drafts in turn, until one has a known rate.
+fn first_draft<'a>(sampler: &'a Sampler<'a>, runs: &[DescribedRun]) -> Option<Search<'a>> {
+    let smallest = runs.first()?;
+    let mut scripted = Placements::of(&smallest.log, &smallest.plan, &smallest.draft)
+        .filter(|placements| !placements.is_empty())
+        .map(|placements| ScriptedSearch::new(sampler, placements));
+    let start = |draft| Search::new(sampler, draft, Sample::default());
+    let fired = smallest.with_fired_faults();
+    // A short run has few occasions for a fault.
+    let boosted = fired.with_highest_rates(&fired.random_kinds());
+    let mut drafts = vec![boosted, fired];
+    drafts.dedup();
+    let small_drafts = drafts.len();
+    drafts.extend(runs[1..].iter().map(DescribedRun::with_fired_faults));
+    let mut random: Vec<_> = drafts.into_iter().map(start).collect();
+    for round in 0..ROUNDS_MAX {
+        scripted.iter_mut().for_each(ScriptedSearch::add_round);
+        let mut best = scripted.as_ref().and_then(|it| it.best.as_ref()).map(|it| it.0.clone());
+        // Scripted faults explain the failure better, so they win unless they are much less reliable.
+        let mut least = best.as_ref().map_or(0.0, |it| it.sample.rate() * 3.0);
+        for (index, search) in random.iter_mut().enumerate() {
+            // The larger drafts take longer to run and to simplify.
+            let is_large = index >= small_drafts;
+            if least < GOOD_RATE && !(is_large && (round == 0 || least > LARGE_DRAFT_RATE)) {
+                let runs = if is_large { RUNS_PER_ROUND / 5 } else { RUNS_PER_ROUND };
+                search.sample = sampler.extend(&search.draft, search.sample, ROUGH_HITS, runs);
+            }
+            let factor = if is_large { 3.0 } else { 1.0 };
+            if search.sample.rate() > least * factor {
+                least = search.sample.rate() * 2.0;
+                best = Some(search.clone());
+            }
+        }
+        // The rarer the failure is, the more each further hit costs.
+        let hits = if round < 2 { ROUGH_HITS } else { 2 };
+        let is_known = best.as_ref().is_some_and(|it| it.sample.hits >= hits);
+        let is_searching = round < 2 && scripted.is_some();
+        if (is_known && !is_searching) || (sampler.time_is_up)() {
+            return best;
         }
     }
+    None
+}
 
-    /// Returns the first draft that reproduces the goal, or the number of attempts.
-    fn place_faults(&self, workload: &Draft, faults: &[Placements]) -> Result<Draft, u32> {
-        let mut random = Xoshiro256PlusPlus::seed_from_u64(1);
-        if workload.producers.is_empty() {
-            return Err(0);
+/// A search for the placement of scripted faults.
+struct ScriptedSearch<'a, 'p> {
+    sampler: &'a Sampler<'a>,
+    placements: Placements<'p>,
+    random: Xoshiro256PlusPlus,
+    best: Option<(Search<'a>, Vec<Option<Table>>)>,
+}
+
+impl<'a, 'p> ScriptedSearch<'a, 'p> {
+    fn new(sampler: &'a Sampler<'a>, placements: Placements<'p>) -> Self {
+        Self { sampler, placements, random: Xoshiro256PlusPlus::seed_from_u64(1), best: None }
+    }
+
+    fn add_round(&mut self) {
+        let sampler = self.sampler;
+        if let Some((best, _)) = &mut self.best {
+            best.sample = sampler.extend(&best.draft, best.sample, ROUGH_HITS, RUNS_PER_ROUND);
         }
-        let unseeded = if faults.is_empty() { 1 } else { UNSEEDED_ATTEMPTS };
-        for attempt in 0..ATTEMPTS_MAX {
-            let mut draft = workload.clone();
-            draft.seed = (attempt >= unseeded && (faults.is_empty() || attempt % 2 == 0))
-                .then(|| random.random_range(0..1_000_000));
-            for fault in faults {
-                // A fault can be a consequence of another, such as a restart after a failed sync.
-                if attempt == 0 || random.random_range(0..8) > 0 {
-                    fault.apply(&mut draft, (attempt > 0).then_some(&mut random));
+        for attempt in 0..RUNS_PER_ROUND {
+            let rate = self.best.as_ref().map_or(0.0, |(best, _)| best.sample.rate());
+            if rate > 2.0 * GOOD_RATE {
+                return;
+            }
+            let faults = match &self.best {
+                Some((_, faults)) if attempt % 2 == 0 => {
+                    self.placements.vary(faults, &mut self.random)
                 }
+                _ => self.placements.draw(&mut self.random),
+            };
+            let draft = self.placements.draft(&faults);
+            if sampler.extend(&draft, Sample::default(), 1, 1).hits == 0 {
+                continue;
             }
-            if self.reproduces(&draft) {
-                return Ok(draft);
-            }
-            if (self.time_is_up)() {
-                return Err(attempt + 1);
-            }
-        }
-        Err(ATTEMPTS_MAX)
-    }
-
-    /// Removes each part of a draft that the goal does not need. Removing one part can make another
-    /// unnecessary, so the passes repeat until nothing changes.
-    fn simplify(&self, mut draft: Draft) -> Draft {
-        loop {
-            let before = draft.to_toml(&self.head);
-            self.remove_each(&mut draft, |draft| &mut draft.faults);
-            self.remove_each(&mut draft, |draft| &mut draft.producers);
-            for producer in 0..draft.producers.len() {
-                self.remove_each(&mut draft, |draft| &mut draft.producers[producer].ops);
-            }
-            self.remove_each(&mut draft, |draft| &mut draft.properties);
-            let unseeded = Draft { seed: None, ..draft.clone() };
-            if draft.seed.is_some() && self.reproduces(&unseeded) {
-                draft = unseeded;
-            }
-            if draft.to_toml(&self.head) == before {
-                return draft;
+            // The first hit does not count, because the draft was chosen for it.
+            let sample = sampler.extend(&draft, Sample::default(), 2 * ROUGH_HITS, 12);
+            if self.best.is_none() || sample.rate() > rate {
+                self.best = Some((Search::new(sampler, draft, sample), faults));
             }
         }
     }
+}
 
-    fn remove_each<T>(&self, draft: &mut Draft, list: impl Fn(&mut Draft) -> &mut Vec<T>) {
-        for index in (0..list(draft).len()).rev().take_while(|_| !(self.time_is_up)()) {
-            let mut smaller = draft.clone();
-            list(&mut smaller).remove(index);
-            if self.reproduces(&smaller) {
-                *draft = smaller;
+impl<'a> Search<'a> {
+    const fn new(sampler: &'a Sampler<'a>, draft: Draft, sample: Sample) -> Self {
+        Self { sampler, draft, sample, is_quick: true }
+    }
+
+    fn finish(mut self, goal: Goal<'_>, title: &str) -> Result<String, NotExpressible> {
+        self.simplify();
+        self.is_quick = false;
+        self.raise_rates();
+        // Removing one part can make another unnecessary.
+        for _ in 0..3 {
+            let before = self.draft.clone();
+            self.simplify();
+            if self.draft == before {
+                break;
+            }
+        }
+        let comment = if (self.sampler.time_is_up)() { TIME_LIMIT_COMMENT } else { "" };
+        let mut file = self.draft.to_table();
+        file.insert("title".to_owned(), title.into());
+        let situation = Situation::of(&file, goal, MEASURED_RUNS_MAX, self.sampler.passing.take());
+        let Situation { keys, runs, hits } =
+            situation.ok_or(NotExpressible { runs: self.sampler.runs() })?;
+        file.extend(keys);
+        let result = if matches!(goal, Goal::Failure(_)) { "failed" } else { "hit the marks" };
+        let origin = format!("# When this file was written, {hits} of {runs} runs {result}.\n");
+        Ok(format!("{comment}{origin}{}", text::of_file(&file, &[])))
+    }
+
+    /// Measures the draft again, unless the time is up before there are enough hits.
+    fn measure(&mut self) {
+        let runs_max = 20 * self.sample.runs / self.sample.hits.max(1) * PRECISE_HITS;
+        let sample = self.sampler.extend(&self.draft, Sample::default(), PRECISE_HITS, runs_max);
+        if sample.hits >= ROUGH_HITS || !(self.sampler.time_is_up)() {
+            self.sample = sample;
+        }
+    }
+
+    fn simplify(&mut self) {
+        let passes: [fn(&Draft) -> Vec<Part>; 9] = [
+            Draft::scripted_faults,
+            Draft::clients,
+            Draft::random_faults,
+            Draft::random_table,
+            Draft::features,
+            Draft::properties,
+            Draft::transactions,
+            Draft::operations,
+            Draft::settings,
+        ];
+        for pass in passes {
+            let before = self.clone();
+            self.remove(&pass(&self.draft));
+            if self.draft != before.draft && !self.is_quick {
+                self.measure();
+            }
+            // Several small losses add up.
+            if self.sample.rate() < (before.sample.rate() / 3.0).min(RARE_RATE) {
+                *self = before;
+            }
+        }
+        for index in (0..self.draft.simpler_values().len()).rev() {
+            let draft = self.draft.simpler_values().swap_remove(index);
+            self.accept(draft);
+        }
+        if self.is_quick {
+            self.measure();
+        }
+    }
+
+    fn raise_rates(&mut self) {
+        for kind in self.draft.random_kinds() {
+            let draft = self.draft.with_highest_rates(&[kind]);
+            if self.sample.rate() < GOOD_RATE
+                && draft != self.draft
+                && self.sampler.reaches(&draft, self.sample, 2.5)
+            {
+                self.draft = draft;
+                self.measure();
             }
         }
     }
 
-    /// Returns the text with its required marks. For a failure, they are the marks that the
-    /// scenario hits only because of its faults.
-    fn finish(&self, draft: &Draft) -> String {
-        let hit = |draft| self.run(draft).map(|run| names_hit(&run.marks)).unwrap_or_default();
-        let marks: Vec<String> = match self.goal {
-            Goal::Marks(marks) => marks.iter().map(|mark| mark.name().to_owned()).collect(),
-            Goal::Failure(_) => {
-                let without_faults = Draft { faults: Vec::new(), ..draft.clone() };
-                let usual = hit(&without_faults);
-                hit(draft).into_iter().filter(|mark| !usual.contains(mark)).collect()
-            }
+    fn accept(&mut self, draft: Draft) -> bool {
+        let is_as_good = match self.is_quick {
+            true => self.sampler.keeps_hits(&draft, self.sample),
+            false => self.sampler.reaches(&draft, self.sample, 1.0),
         };
-        let mut head = self.head.clone();
-        head.extend((!marks.is_empty()).then(|| ("marks".to_owned(), Value::from(marks))));
-        draft.to_toml(&head)
+        if is_as_good {
+            self.draft = draft;
+        }
+        is_as_good
+    }
+
+    /// Tries to remove all parts, and then each half. The later half comes first, because its
+    /// removal leaves the positions of the earlier parts unchanged.
+    fn remove(&mut self, parts: &[Part]) {
+        if parts.is_empty() || self.accept(self.draft.without(parts)) || parts.len() == 1 {
+            return;
+        }
+        let (earlier, later) = parts.split_at(parts.len() / 2);
+        self.remove(later);
+        self.remove(earlier);
     }
 }

@@ -2,14 +2,20 @@
 
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
+use toml::{Table, Value};
 
-use super::draft::{Draft, DraftFault, client_name};
+use super::draft::Draft;
 use crate::choices::Label;
+use crate::env::event_log::{LoggedEvent, NamedTrigger, is_poll};
 use crate::env::scripted_faults::FaultTrigger;
 use crate::history::ClientId;
+use crate::scenario::describe::client_name;
+use crate::scenario::text::fault_keys;
 use crate::world::Plan;
 use crate::world::fault_log::{FaultLog, RandomFault};
 
+/// The number of faults above which no combination of placements is likely to work.
+const FAULTS_MAX: usize = 8;
 /// The number of events before a fault, and (next constant) after it, that are tried as its trigger.
 const EVENTS_BEFORE: usize = 8;
 const EVENTS_AFTER: usize = 2;
@@ -18,13 +24,20 @@ const EVENTS_AFTER: usize = 2;
 /// above most transaction timeouts.
 const DELAYS_MS: [u64; 4] = [500, 1_500, 4_000, 8_000];
 
-/// The ways to script one random fault, the most likely first.
-#[derive(Clone, Debug)]
-pub(super) enum Placements {
-    /// A `[[fault]]` table with one of the triggers, each with its `nth`, and one of the actions.
-    Fault { triggers: Vec<(FaultTrigger, usize)>, actions: Vec<String> },
-    /// A `crash` among the operations of this producer.
-    ClientCrash(ClientId),
+/// The ways to script the faults of a run.
+pub(super) struct Placements<'a> {
+    plan: &'a Plan,
+    /// The workload, with the random faults that fired and that no action can express.
+    workload: Draft,
+    /// For each fault, its possible events, the closest first.
+    faults: Vec<Vec<Event>>,
+}
+
+/// An event at which a fault can fire.
+struct Event {
+    names: Vec<NamedTrigger>,
+    /// The actions that can apply there.
+    actions: Vec<String>,
 }
 
 /// The kind of event at which a fault can fire.
@@ -41,20 +54,17 @@ enum Site {
 }
 
 impl Site {
-    /// Returns whether the event is of this kind and also occurs in the scenario.
-    fn matches(self, event: &FaultTrigger, draft: &Draft) -> bool {
+    fn matches(self, event: &FaultTrigger) -> bool {
         use FaultTrigger::{Bucket, Disk, Request, Response};
         match (self, event) {
+            (Self::Any, Request { api, .. } | Response { api, .. }) => !is_poll(api),
             (_, Request { api, .. } | Response { api, .. }) if api.starts_with("peer ") => {
-                matches!(self, Self::Any | Self::PeerMessage)
+                matches!(self, Self::PeerMessage)
             }
             (Self::Request(of), Request { client, .. })
             | (Self::Response(of), Response { client, .. })
             | (Self::MessageOf(of), Request { client, .. } | Response { client, .. }) => {
-                *client == Some(of) && (of == 0 || draft.producers.iter().any(|it| it.client == of))
-            }
-            (Self::Any, Request { client, .. } | Response { client, .. }) => {
-                client.is_some_and(|client| Self::MessageOf(client).matches(event, draft))
+                *client == Some(of)
             }
             (Self::Disk(name), Disk { op, .. }) => op.contains(name),
             (Self::Bucket, Bucket { .. }) | (Self::Any, _) => true,
@@ -63,39 +73,112 @@ impl Site {
     }
 }
 
-/// Returns the placements of each fault in the log. Adds a description of each fault that a
-/// scenario cannot express to `omitted`.
-pub(super) fn of_log(
-    log: &FaultLog,
-    plan: &Plan,
-    draft: &Draft,
-    omitted: &mut Vec<String>,
-) -> Vec<Placements> {
-    let events: Vec<FaultTrigger> = log.events.iter().map(generalized).collect();
-    let place = |&(fault, position): &(RandomFault, usize)| {
-        let (label, (site, actions)) = match fault {
-            RandomFault::Drawn((Label::ClientDies, client)) => {
-                return Ok(Placements::ClientCrash(client));
+impl<'a> Placements<'a> {
+    /// `draft` describes the plan. Returns `None` if the run has too many faults.
+    pub(super) fn of(log: &FaultLog, plan: &'a Plan, draft: &Draft) -> Option<Self> {
+        let mut all = Self { plan, workload: draft.clone(), faults: Vec::new() };
+        let mut unplaced = Vec::new();
+        let mut previous = usize::MAX - 1;
+        for (index, &(fault, position)) in log.faults.iter().enumerate() {
+            let (label, way) = match fault {
+                RandomFault::Drawn((label, owner)) => (label, drawn(label, owner, plan)),
+                RandomFault::BrokerDown { broker, since_us, until_us } => {
+                    (Label::Crash, Some((Site::Any, crashes(plan, broker, until_us - since_us))))
+                }
+            };
+            let events = way.map(|(site, actions)| {
+                let fits = |at: &usize| {
+                    matches!(&log.events.events()[*at], LoggedEvent::Trigger(it) if site.matches(it))
+                };
+                let before = (0..position).rev().filter(fits).take(EVENTS_BEFORE);
+                let after = (position..log.events.events().len()).filter(fits).take(EVENTS_AFTER);
+                let names = before.chain(after).map(|at| log.events.names(at, previous + 1));
+                names.filter_map(|names| all.event(names, &actions)).collect::<Vec<_>>()
+            });
+            match events.filter(|events| !events.is_empty()) {
+                Some(_) if all.faults.len() == FAULTS_MAX => return None,
+                Some(events) => {
+                    all.faults.push(events);
+                    previous = index;
+                }
+                None => unplaced.push(label),
             }
-            RandomFault::Drawn((label, owner)) => (label, drawn(label, owner, plan).ok_or(label)?),
-            RandomFault::BrokerDown { broker, since_us, until_us } => {
-                let ms = (until_us - since_us).div_ceil(1_000);
-                let broker = if plan.brokers.count > 1 { format!(" b{broker}") } else { "".into() };
-                (Label::Crash, (Site::Any, vec![format!("crash{broker} {ms}")]))
-            }
+        }
+        all.workload =
+            draft.without_random_kinds(|kind| kind.label.is_some_and(|it| !unplaced.contains(&it)));
+        Some(all)
+    }
+
+    fn event(&self, mut names: Vec<NamedTrigger>, actions: &[String]) -> Option<Event> {
+        names.retain(|name| !name.is_approximate);
+        let bare = NamedTrigger { after: None, ..names.first()?.clone() };
+        let applies = |action: &&String| {
+            self.workload.with_faults(vec![self.keys(&bare, action)]).parse().is_some()
         };
-        let fits = |index: &usize| site.matches(&events[*index], draft);
-        let before = (0..position).rev().filter(fits).take(EVENTS_BEFORE);
-        let after = (position..events.len()).filter(fits).take(EVENTS_AFTER);
-        let nth = |index: usize| events[..=index].iter().filter(|it| **it == events[index]).count();
-        let triggers: Vec<_> =
-            before.chain(after).map(|at| (events[at].clone(), nth(at))).collect();
-        if triggers.is_empty() { Err(label) } else { Ok(Placements::Fault { triggers, actions }) }
-    };
-    let omit = |label: Label| omitted.push(format!("the fault {}", label.name()));
-    let (placed, others): (Vec<_>, Vec<_>) = log.faults.iter().map(place).partition(Result::is_ok);
-    others.into_iter().filter_map(Result::err).for_each(omit);
-    placed.into_iter().flatten().collect()
+        let actions: Vec<String> = actions.iter().filter(applies).cloned().collect();
+        (!actions.is_empty()).then_some(Event { names, actions })
+    }
+
+    fn keys(&self, trigger: &NamedTrigger, action: &str) -> Table {
+        let name = |client| client_name(self.plan, client).map_or(Value::Integer(0), Value::String);
+        fault_keys(trigger, action, &name)
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.faults.is_empty()
+    }
+
+    /// Returns a placement for each fault, or `None` for one that is left out.
+    pub(super) fn draw(&self, random: &mut Xoshiro256PlusPlus) -> Vec<Option<Table>> {
+        (0..self.faults.len()).map(|fault| self.draw_one(fault, random)).collect()
+    }
+
+    /// Returns these placements with one drawn again.
+    pub(super) fn vary(
+        &self,
+        faults: &[Option<Table>],
+        random: &mut Xoshiro256PlusPlus,
+    ) -> Vec<Option<Table>> {
+        let mut faults = faults.to_vec();
+        let fault = random.random_range(0..faults.len());
+        faults[fault] = self.draw_one(fault, random);
+        faults
+    }
+
+    fn draw_one(&self, fault: usize, random: &mut Xoshiro256PlusPlus) -> Option<Table> {
+        // A fault can be a consequence of another, such as a restart after a failed sync.
+        if self.faults.len() > 1 && random.random_ratio(1, 8) {
+            return None;
+        }
+        // The smaller of two draws favors the first options, which are the most likely.
+        let mut early = |n: usize| random.random_range(0..n).min(random.random_range(0..n));
+        let events = &self.faults[fault];
+        let event = &events[early(events.len())];
+        let mut trigger = event.names[early(event.names.len())].clone();
+        let action = &event.actions[random.random_range(0..event.actions.len())];
+        // With other latencies, a client may retry more or less often.
+        let shift = [0, 0, 0, 0, 0, -1, 1, -2][random.random_range(0..8_usize)];
+        let nth = trigger.after.as_mut().map_or(&mut trigger.nth, |anchor| &mut anchor.nth);
+        *nth = nth.saturating_add_signed(shift).max(1);
+        Some(self.keys(&trigger, action))
+    }
+
+    pub(super) fn draft(&self, faults: &[Option<Table>]) -> Draft {
+        self.workload.with_faults(faults.iter().flatten().cloned().collect())
+    }
+}
+
+/// Returns the actions that stop a broker for about this long.
+fn crashes(plan: &Plan, broker: usize, down_us: u64) -> Vec<String> {
+    // A short outage gets the default duration.
+    let ms = down_us.div_ceil(100_000) * 100;
+    let duration = if ms > 100 { format!(" {ms}") } else { String::new() };
+    let broker = if plan.brokers.count > 1 { format!(" b{broker}") } else { String::new() };
+    let mut actions = vec![format!("crash{broker}{duration}"), format!("power-off{duration}")];
+    if plan.brokers.count == 1 && !plan.brokers.bucket {
+        actions.extend([format!("kill{duration}"), "tear 1".to_owned(), "tear 2".to_owned()]);
+    }
+    actions
 }
 
 /// Returns the site and the actions that correspond to a drawn fault.
@@ -109,8 +192,11 @@ fn drawn(label: Label, client: ClientId, plan: &Plan) -> Option<(Site, Vec<Strin
         Label::ResponseDelayed => (Site::Response(client), timed("delay")),
         // A client that gets no response in time sends the request again.
         Label::RequestRepeated => (Site::MessageOf(client), words(&["drop", "delay 1500"])),
-        Label::ClientPaused => {
-            (Site::MessageOf(client), timed(&format!("pause {}", client_name(client))))
+        Label::ClientPaused | Label::MemberStalls => {
+            (Site::MessageOf(client), timed(&format!("pause {}", client_name(plan, client)?)))
+        }
+        Label::ClientDies => {
+            (Site::MessageOf(client), vec![format!("crash-client {}", client_name(plan, client)?)])
         }
         Label::WriteFails => (Site::Disk("Write"), words(&["io", "no-space"])),
         Label::DiskFull => (Site::Disk("Write"), words(&["no-space"])),
@@ -146,37 +232,4 @@ fn leader_changes(plan: &Plan) -> Vec<String> {
         }
     }
     actions
-}
-
-/// Shortens the path of an event to the part that does not depend on offsets or generated IDs.
-fn generalized(event: &FaultTrigger) -> FaultTrigger {
-    let mut event = event.clone();
-    if let FaultTrigger::Disk { path, .. } | FaultTrigger::Bucket { path, .. } = &mut event {
-        let journal = path.starts_with("journal-").then_some("journal".len());
-        path.truncate(journal.or(path.find('/').map(|at| at + 1)).unwrap_or(path.len()));
-    }
-    event
-}
-
-impl Placements {
-    /// Adds the most likely placement to a draft, or a random one.
-    pub(super) fn apply(&self, draft: &mut Draft, mut random: Option<&mut Xoshiro256PlusPlus>) {
-        let mut below = |n: usize| random.as_mut().map_or(0, |random| random.random_range(0..n));
-        match self {
-            Self::Fault { triggers, actions } => {
-                // The smaller of two draws favors the events that are closest to the fault.
-                let (at, nth) = triggers[below(triggers.len()).min(below(triggers.len()))].clone();
-                // The scenario lacks some clients and latencies, so its counts can differ.
-                let nth = nth.saturating_add_signed([0, 0, 0, 0, 0, -1, 1, -2][below(8)]).max(1);
-                let action = actions[below(actions.len())].clone();
-                draft.faults.push(DraftFault { at, nth, action });
-            }
-            Self::ClientCrash(client) => {
-                if let Some(producer) = draft.producers.iter_mut().find(|it| it.client == *client) {
-                    let position = producer.ops.len() - below(producer.ops.len() + 1);
-                    producer.ops.insert(position, "crash".to_owned());
-                }
-            }
-        }
-    }
 }

@@ -3,6 +3,7 @@
 mod client_network;
 pub(crate) mod cluster;
 pub(crate) mod configs;
+pub(crate) mod event_log;
 pub(crate) mod event_queue;
 pub(crate) mod external_database;
 pub(crate) mod final_read;

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use verdict_core::marks::Mark;
 
+use super::event_log::{Anchor, EventLog, LoggedEvent, ProtocolEvent};
 use crate::history::{ClientId, PartitionNumber};
 use crate::marks;
 
@@ -66,6 +67,22 @@ pub enum FaultTrigger {
     Time(u64),
 }
 
+impl FaultTrigger {
+    /// Returns whether a logged event is an occurrence of this trigger.
+    pub(crate) fn matches(&self, event: &Self) -> bool {
+        match (self, event) {
+            (Self::Disk { op, path }, Self::Disk { op: other, path: whole }) => {
+                op == other && whole.starts_with(path)
+            }
+            (
+                Self::Bucket { op, path, member },
+                Self::Bucket { op: other, path: key, member: of },
+            ) => op == other && member == of && key.contains(path),
+            _ => self == event,
+        }
+    }
+}
+
 /// The effect of a scripted fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultAction {
@@ -125,11 +142,15 @@ pub enum FaultAction {
 pub enum DiskDamage {
     /// The checkpoint file and its copy are deleted.
     LoseCheckpoints,
-    /// A segment of a partition is deleted. The oldest segment has index 0.
+    /// A segment of a partition is deleted. The oldest segment has index 0. The index `usize::MAX`
+    /// selects the first result of a compaction that has not been renamed yet.
     LoseSegment(PartitionNumber, usize),
     /// A bit is flipped in the oldest segment of a partition.
     Rot(PartitionNumber),
 }
+
+/// The index in [`DiskDamage::LoseSegment`] that selects the result of a compaction.
+pub(crate) const COMPACTED_SEGMENT: usize = usize::MAX;
 
 /// A topic whose partition leaders a scenario can change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,13 +186,28 @@ pub struct ScriptedFault {
     pub act: FaultAction,
     /// If set, occurrences are counted only after this coverage mark has been hit.
     after: Option<Mark>,
+    /// If set, occurrences are counted only after this protocol event.
+    anchor: Option<Anchor>,
+    /// The number of occurrences of that event, unless it is a mark.
+    anchor_seen: u64,
     /// The broker to which the action applies, if the scenario names one.
     broker: Option<usize>,
+    interruption: Interruption,
     /// The description of the fault in messages.
     label: String,
     /// The number of counted occurrences. For a mark, the number of hits that do not count.
     seen: u64,
     progress: FaultProgress,
+}
+
+/// How [`FaultAction::Crash`] interrupts a broker. That enum is released, so it gains no members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Interruption {
+    Crash,
+    /// The broker shuts down cleanly, and starts again.
+    Shutdown,
+    /// The process is paused for the duration of the action.
+    Pause,
 }
 
 /// Whether a scripted fault has had its effect.
@@ -189,7 +225,19 @@ impl ScriptedFault {
     pub const fn new(at: FaultTrigger, nth: u64, act: FaultAction) -> Self {
         let label = String::new();
         let progress = FaultProgress::Waiting;
-        Self { at, nth, act, after: None, broker: None, label, seen: 0, progress }
+        Self {
+            at,
+            nth,
+            act,
+            after: None,
+            anchor: None,
+            anchor_seen: 0,
+            broker: None,
+            interruption: Interruption::Crash,
+            label,
+            seen: 0,
+            progress,
+        }
     }
 
     /// Counts occurrences only after the first hit of `mark`.
@@ -199,8 +247,31 @@ impl ScriptedFault {
         self
     }
 
+    pub(crate) fn with_anchor(self, anchor: Option<Anchor>) -> Self {
+        Self { anchor, ..self }
+    }
+
+    /// Returns whether the occurrences of the trigger count now.
+    fn is_counting(&self) -> bool {
+        let is_anchored = match &self.anchor {
+            None => true,
+            Some(Anchor { event: ProtocolEvent::Mark(mark), nth }) => marks::count(*mark) >= *nth,
+            Some(anchor) => self.anchor_seen >= anchor.nth,
+        };
+        is_anchored && self.after.is_none_or(|mark| marks::count(mark) > 0)
+    }
+
+    fn count_anchor(&mut self, is_match: impl Fn(&ProtocolEvent) -> bool) {
+        self.anchor_seen += u64::from(self.anchor.as_ref().is_some_and(|it| is_match(&it.event)));
+    }
+
     pub(crate) const fn on_broker(mut self, broker: Option<usize>) -> Self {
         self.broker = broker;
+        self
+    }
+
+    pub(crate) const fn with_interruption(mut self, interruption: Interruption) -> Self {
+        self.interruption = interruption;
         self
     }
 
@@ -214,6 +285,7 @@ impl ScriptedFault {
         use FaultAction::{ClockJump, Crash, Harm, Move, PauseClient};
         use FaultTrigger::{Disk, Mark, Ready};
         match self.act {
+            Crash(_) if !matches!(self.interruption, Interruption::Crash) => false,
             Crash(_) => self.broker.is_none() && matches!(self.at, Mark(_) | Disk { .. } | Ready),
             PauseClient(..)
             | ClockJump(_)
@@ -237,6 +309,7 @@ pub(crate) struct FiredFault {
     pub(crate) index: usize,
     pub(crate) action: FaultAction,
     pub(crate) broker: usize,
+    pub(crate) interruption: Interruption,
 }
 
 impl FiredFault {
@@ -253,6 +326,8 @@ pub struct ScriptedFaults {
     due: VecDeque<FiredFault>,
     /// The messages, file operations and bucket operations that have occurred, if they are logged.
     events: Option<Vec<FaultTrigger>>,
+    /// Set if the events are logged in order to name some of them.
+    pub(crate) event_log: Option<Box<EventLog>>,
     /// Whether the scenario has ended, so that no further fault fires.
     is_over: bool,
 }
@@ -261,7 +336,7 @@ impl ScriptedFaults {
     /// Creates a set of scripted faults.
     #[must_use]
     pub const fn new(faults: Vec<ScriptedFault>) -> Self {
-        Self { faults, due: VecDeque::new(), events: None, is_over: false }
+        Self { faults, due: VecDeque::new(), events: None, event_log: None, is_over: false }
     }
 
     /// Returns whether there are no scripted faults.
@@ -288,6 +363,9 @@ impl ScriptedFaults {
                 (FaultProgress::Fired, _) => return None,
                 (FaultProgress::Ineffective(reason), _) => format!("had no effect: {reason}"),
                 (_, Some(mark)) => format!("never fired: the mark {} was not hit", mark.name()),
+                _ if !fault.is_counting() => {
+                    "never fired: the event in `after` did not occur".into()
+                }
                 _ if matches!(at, FaultTrigger::Time(_)) => {
                     "never fired: the run ended earlier".into()
                 }
@@ -329,11 +407,17 @@ impl ScriptedFaults {
     /// the caller must apply.
     fn fire(&mut self, mut is_due: impl FnMut(&mut ScriptedFault) -> bool) -> Option<FiredFault> {
         let mut found = None;
+        let mut indexes = Vec::new();
         for (index, fault) in self.faults.iter_mut().enumerate() {
             if self.is_over || fault.progress != FaultProgress::Waiting || !is_due(fault) {
                 continue;
             }
-            let fired = FiredFault { index, action: fault.act, broker: fault.broker.unwrap_or(0) };
+            let fired = FiredFault {
+                index,
+                action: fault.act,
+                broker: fault.broker.unwrap_or(0),
+                interruption: fault.interruption,
+            };
             if !fault.is_applied_at_trigger() {
                 self.due.push_back(fired);
             } else if found.is_none() {
@@ -342,6 +426,13 @@ impl ScriptedFaults {
                 continue;
             }
             fault.progress = FaultProgress::Fired;
+            indexes.push(index);
+        }
+        for index in indexes {
+            self.event_log.iter_mut().for_each(|log| log.push(LoggedEvent::Fault(index)));
+            if let Some(next) = self.faults.get_mut(index + 1) {
+                next.count_anchor(|event| *event == ProtocolEvent::PreviousFault);
+            }
         }
         found
     }
@@ -383,7 +474,10 @@ impl ScriptedFaults {
         self.events.as_mut().map(core::mem::take).unwrap_or_default()
     }
 
-    fn log(&mut self, event: impl FnOnce() -> FaultTrigger) {
+    fn log(&mut self, event: impl Fn() -> FaultTrigger) {
+        if let Some(log) = &mut self.event_log {
+            log.push(LoggedEvent::Trigger(event()));
+        }
         if let Some(events) = &mut self.events {
             events.push(event());
         }
@@ -391,7 +485,7 @@ impl ScriptedFaults {
 
     fn hit(&mut self, is_match: impl Fn(&FaultTrigger) -> bool) -> Option<FiredFault> {
         self.fire(|fault| {
-            let counts = is_match(&fault.at) && fault.after.is_none_or(|it| marks::count(it) > 0);
+            let counts = is_match(&fault.at) && fault.is_counting();
             fault.seen += u64::from(counts);
             counts && fault.seen == fault.nth
         })
@@ -406,12 +500,29 @@ impl ScriptedFaults {
         fired.map(|fired| fired.action)
     }
 
+    /// Notes that a client's request has arrived at a broker.
+    pub(crate) fn arrival(&mut self, api: &'static str, client: ClientId) {
+        self.event_log.iter_mut().for_each(|log| log.push(LoggedEvent::Arrival { api, client }));
+        for fault in &mut self.faults {
+            fault.count_anchor(|event| {
+                matches!(event, ProtocolEvent::Arrival { api: name, client: of }
+                    if name == api && of.is_none_or(|of| of == client))
+            });
+        }
+    }
+
     pub(crate) fn response(&mut self, api: &str, client: ClientId) -> Option<FaultAction> {
         self.log(|| FaultTrigger::Response { api: api.to_owned(), client: Some(client) });
         let fired = self.hit(|at| {
             matches!(at, FaultTrigger::Response { api: name, client: of }
                 if name == api && of.is_none_or(|of| of == client))
         });
+        for fault in &mut self.faults {
+            fault.count_anchor(|event| {
+                matches!(event, ProtocolEvent::Response { api: name, client: of }
+                    if name == api && of.is_none_or(|of| of == client))
+            });
+        }
         fired.map(|fired| fired.action)
     }
 
@@ -447,7 +558,7 @@ impl ScriptedFaults {
     pub(crate) fn marks(&mut self) -> Option<FaultAction> {
         let fired = self.fire(|fault| {
             let FaultTrigger::Mark(mark) = fault.at else { return false };
-            if fault.after.is_some_and(|after| marks::count(after) == 0) {
+            if !fault.is_counting() {
                 fault.seen = marks::count(mark);
             }
             marks::count(mark) - fault.seen >= fault.nth

@@ -1,6 +1,7 @@
 //! The state of the brokers at one moment, as the checks of a scenario see it.
 
 use verdict_collections::ChunkMap;
+use verdict_core::damage::Impact;
 use verdict_core::node::NodeView;
 use verdict_core::partition::AbortedTxn;
 use verdict_core::txn::{ListFilters, TxnState};
@@ -17,6 +18,8 @@ pub(crate) struct PartitionSnapshot {
     pub(crate) log_start: i64,
     pub(crate) high_watermark: i64,
     pub(crate) last_stable: i64,
+    /// Whether the broker has reported that it cannot read some offsets.
+    pub(crate) is_unreadable: bool,
     pub(crate) aborted: Vec<AbortedTxn>,
 }
 
@@ -58,12 +61,17 @@ impl Snapshot {
             if topic == TRANSACTION_STATE_TOPIC {
                 coordinator_epochs.insert(index, partition.leader_epoch());
             } else if let (TOPIC, Ok(part)) = (topic, index.try_into()) {
+                let mut damage = view.damage().since(0);
                 let state = PartitionSnapshot {
                     leader_epoch: partition.leader_epoch(),
                     log_end: partition.log_end(),
                     log_start: partition.log_start(),
                     high_watermark: partition.high_watermark(),
                     last_stable: partition.last_stable_offset(),
+                    is_unreadable: damage.any(|it| {
+                        it.impact == Impact::Unreadable
+                            && it.partition.as_ref() == Some(partition.topic())
+                    }),
                     aborted: partition.aborted_in(0, partition.log_end()),
                 };
                 snapshot.partitions.insert(part, state);

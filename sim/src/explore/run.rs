@@ -12,7 +12,7 @@ use crate::env::scripted_faults::ScriptedFaults;
 use crate::exit_codes;
 use crate::history::History;
 use crate::marks;
-use crate::oracles::{Account, Assessment, Violation, assess_history};
+use crate::oracles::{Account, Assessment, Violation, assess_history, oracle_label};
 use crate::trace::{Trace, hash_bytes};
 use crate::world::{Plan, PlanRemovals, RunOutcome, Seed, World, WorldOverrides};
 
@@ -50,6 +50,16 @@ impl RunFailure {
                 found.first().map_or_else(String::new, |first| format!("O{}", first.oracle))
             }
         }
+    }
+
+    /// Like [`Self::found_by`], with the name of the oracle.
+    pub(crate) fn source(&self) -> String {
+        self.oracle().map_or_else(|| self.found_by(), oracle_label)
+    }
+
+    /// Returns the oracle that reported the first violation.
+    pub(crate) fn oracle(&self) -> Option<u8> {
+        if let Self::Violations(found) = self { Some(found.first()?.oracle) } else { None }
     }
 
     /// Returns a text that two failures share if the same check of the same oracle reported their

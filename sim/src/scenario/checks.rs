@@ -70,6 +70,7 @@ pub(super) enum Expected {
     HighWatermark(PartitionNumber, i64),
     GroupOffset(GroupPartition, ExpectedOffset),
     Offline(PartitionNumber),
+    Unreadable(PartitionNumber),
 }
 
 /// Parses the checks. `text` is the whole file.
@@ -278,6 +279,9 @@ impl CheckParser<'_> {
         }
         for (name, offset) in &entry.high_watermarks {
             self.add(name, Expected::HighWatermark(self.partition(name)?, *offset));
+        }
+        for name in &entry.unreadable {
+            self.add(name, Expected::Unreadable(self.partition(name)?));
         }
         for name in &entry.offline {
             self.add(name, Expected::Offline(self.partition(name)?));

@@ -3,14 +3,18 @@
 use std::collections::BTreeMap;
 
 use super::cluster::ClusterSettings;
+use super::features::Feature;
 use super::format::{ClientEntry, Text};
-use super::source::{MS_MAX, ParseError, ParseResult, invalid_form, look_up, number, resolve};
-use super::{ScenarioError, members};
+use super::settings::Settings;
+use super::source::{
+    MS_MAX, ParseError, ParseResult, invalid_form, look_up, number, op_error, resolve,
+};
+use super::{ScenarioError, background, members};
 use crate::clients::admin_script::AdminOp;
 use crate::clients::share_script::ShareOp;
 use crate::clients::{
-    AdminClient, Client, ClientOp, FetchSessionConsumer, InvalidOpReason, OpError, Producer,
-    ProducerKind, ShareConsumer, SimpleConsumer, TwoPhaseClient, check_ops, parse_op,
+    AdminClient, Client, ClientOp, InvalidOpReason, Producer, ProducerKind, ShareConsumer,
+    SimpleConsumer, TwoPhaseClient, check_ops, parse_op,
 };
 use crate::env::observations::OpKey;
 use crate::history::ClientId;
@@ -35,7 +39,7 @@ const OP_FORMS: [&str; 25] = [
     "describe",
     "straggler pN US",
     "marker pN commit|abort +DELTA vVERSION",
-    "late-marker pN MS",
+    "late-marker pN MS [older-epoch] [older-coordinator]",
     "bump",
     "plain pN",
     "contradict",
@@ -47,6 +51,8 @@ const OP_FORMS: [&str; 25] = [
 const ID_LENGTH_MAX: u16 = i16::MAX as u16;
 
 const CLIENTS_MAX: usize = 1_000;
+/// The number of the first two-phase client's transactional ID, well above those of the others.
+const FIRST_TWO_PHASE_ID: u32 = 2_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ClientKind {
@@ -54,12 +60,12 @@ enum ClientKind {
     TwoPhase,
     Member,
     Admin,
-    Consumer,
     Share,
     Streams,
+    Background(background::Kind),
 }
 
-const KINDS: [(&str, ClientKind); 10] = [
+const KINDS: [(&str, ClientKind); 9] = [
     ("plain", ClientKind::Producer(ProducerKind::Idempotent)),
     ("v2", ClientKind::Producer(ProducerKind::V2)),
     ("classic", ClientKind::Producer(ProducerKind::Classic)),
@@ -67,7 +73,6 @@ const KINDS: [(&str, ClientKind); 10] = [
     ("two-phase", ClientKind::TwoPhase),
     (members::KIND, ClientKind::Member),
     ("admin", ClientKind::Admin),
-    ("consumer", ClientKind::Consumer),
     (members::SHARE_KIND, ClientKind::Share),
     (members::STREAMS_KIND, ClientKind::Streams),
 ];
@@ -106,6 +111,9 @@ impl ScenarioClients {
         let mut all = Self { listed: entries.len(), ..Self::default() };
         for entry in entries {
             all.add(entry, cluster).map_err(|error| error.of_kind(ScenarioError::Client))?;
+        }
+        if cluster.features.has(Feature::NoReaders) {
+            return Ok(all);
         }
         for committed in [true, false] {
             let reader =
@@ -150,7 +158,9 @@ impl ScenarioClients {
     }
 
     fn add(&mut self, entry: &ClientEntry, cluster: ClusterSettings) -> ParseResult<()> {
-        let kind = resolve("client kind", &entry.kind, KINDS)?;
+        let others = background::KINDS.map(|(name, kind)| (name, ClientKind::Background(kind)));
+        let kind = resolve("client kind", &entry.kind, KINDS.into_iter().chain(others))?;
+        let settings = &mut Settings::of(entry);
         let id = self.next_id();
         check_keys(entry, kind)?;
         if let Some(name) = &entry.name {
@@ -160,20 +170,28 @@ impl ScenarioClients {
             }
         }
         let client = match kind {
-            ClientKind::Producer(kind) => self.producer(kind, entry, cluster)?,
-            ClientKind::TwoPhase => two_phase(id, entry, cluster)?,
+            ClientKind::Producer(kind) => {
+                let producer = self.producer(kind, entry, cluster)?;
+                Client::Producer(Box::new(with_settings(producer, settings, cluster)?))
+            }
+            ClientKind::TwoPhase => two_phase(id, &self.clients, entry, cluster)?,
+            ClientKind::Admin if settings.is_random(entry)? => {
+                background::random_admin(id, settings, cluster)?
+            }
             ClientKind::Admin => admin(id, entry, cluster)?,
-            ClientKind::Consumer => consumer(id, entry, cluster)?,
-            ClientKind::Share => share_consumer(id, entry, cluster)?,
+            ClientKind::Share => share_consumer(id, entry, settings, cluster)?,
             ClientKind::Streams => {
-                let before = self.clients.iter().filter(|it| matches!(it, Client::Streams(_)));
-                members::streams_member(id, before.count(), entry, cluster)?
+                members::streams_member(id, &self.clients, entry, settings, cluster)?
             }
             ClientKind::Member => {
                 let before = self.clients.iter().filter(|it| matches!(it, Client::Member(_)));
-                members::member(id, before.count() as u32, entry, cluster)?
+                members::member(id, before.count() as u32, entry, settings, cluster)?
+            }
+            ClientKind::Background(kind) => {
+                background::Entry { id, entry, cluster }.client(kind, settings, &self.clients)?
             }
         };
+        settings.reject_unknown()?;
         let actual = client.transactional_id().map(|(id, _)| id);
         if let Some(written) = entry.id.as_ref().map(Text::get_ref) {
             let padded = actual.as_ref().filter(|id| id.starts_with(written));
@@ -189,7 +207,7 @@ impl ScenarioClients {
         kind: ProducerKind,
         entry: &ClientEntry,
         cluster: ClusterSettings,
-    ) -> ParseResult<Client> {
+    ) -> ParseResult<Producer> {
         let client = self.next_id();
         let mut ops = Vec::new();
         let mut values = BTreeMap::new();
@@ -234,7 +252,10 @@ impl ScenarioClients {
         });
         let mut producer = Producer::new(client, kind, id, cluster.timeout_ms, ops);
         producer.choose_values(values);
-        producer.limit_restarts_per_op();
+        // Under random faults, two producers with one ID could fence each other at every operation.
+        if !cluster.is_random {
+            producer.limit_restarts_per_op();
+        }
         if entry.kind.get_ref() == "plain" {
             producer.disable_idempotence();
         }
@@ -247,7 +268,7 @@ impl ScenarioClients {
         if entry.late.as_ref().is_some_and(|late| *late.get_ref()) {
             producer = producer.with_late_arrivals();
         }
-        Ok(Client::Producer(Box::new(producer)))
+        Ok(producer)
     }
 
     fn number_of(&mut self, id: &str) -> u32 {
@@ -259,8 +280,28 @@ impl ScenarioClients {
     }
 }
 
-pub(super) fn op_error(op: &Text, message: impl Into<String>) -> ParseError {
-    ParseError::at(op, message).of_kind(|message| ScenarioError::Op(OpError(message)))
+fn with_settings(
+    mut producer: Producer,
+    settings: &mut Settings<'_>,
+    cluster: ClusterSettings,
+) -> ParseResult<Producer> {
+    if cluster.features.has(Feature::JavaDefaults) {
+        producer.use_defaults();
+    }
+    if let Some(ms) = settings.number("backoff_ms", 1..=10_000_u64)? {
+        producer = producer.with_back_off(ms * 1_000);
+    }
+    if let Some(ms) = settings.number("batch_delivery_ms", 1..=12_000_u64)? {
+        producer = producer.with_delivery_timeout(ms * 1_000);
+    }
+    if let Some(ms) = settings.number("produce_timeout_ms", 1..=60_000)? {
+        producer = producer.with_produce_timeout(ms);
+    }
+    Ok(producer
+        .with_own_partition(settings.number("own_partition", 1..=cluster.partitions - 1)?)
+        .with_high_sequences(settings.flag("high_sequences")?)
+        .with_old_produce(settings.flag("old_produce")?)
+        .with_unsupported_version(settings.flag("unsupported_version")?))
 }
 
 /// Returns whether the last transaction in these operations has reached the coordinator.
@@ -327,7 +368,7 @@ fn check_keys(entry: &ClientEntry, kind: ClientKind) -> ParseResult<()> {
     }
     let has_no_id = matches!(
         kind,
-        ClientKind::Admin | ClientKind::Consumer | ClientKind::Share | ClientKind::Streams
+        ClientKind::Admin | ClientKind::Background(_) | ClientKind::Share | ClientKind::Streams
     );
     let is_transactional = matches!(kind, ClientKind::Producer(_)) && !is_idempotent;
     let error = error.or_else(|| {
@@ -411,6 +452,7 @@ fn admin(client: ClientId, entry: &ClientEntry, cluster: ClusterSettings) -> Par
 fn share_consumer(
     client: ClientId,
     entry: &ClientEntry,
+    settings: &mut Settings<'_>,
     cluster: ClusterSettings,
 ) -> ParseResult<Client> {
     if cluster.is_clustered() && !cluster.has_bucket {
@@ -418,6 +460,9 @@ fn share_consumer(
             &entry.kind,
             "a share consumer needs a single broker or a bucket",
         ));
+    }
+    if settings.is_random(entry)? {
+        return background::random_share_consumer(client, settings, cluster);
     }
     let mut has_fetched = false;
     let ops = entry.ops.iter().map(|text| {
@@ -440,30 +485,11 @@ fn share_consumer(
     Ok(Client::Share(Box::new(consumer.with_script(ops.collect::<ParseResult<_>>()?))))
 }
 
-/// Builds a read_committed consumer that fetches all partitions in one fetch session.
-fn consumer(
-    client: ClientId,
-    entry: &ClientEntry,
-    cluster: ClusterSettings,
-) -> ParseResult<Client> {
-    if let Some(op) = entry.ops.first() {
-        return Err(op_error(op, "a consumer has no operations"));
-    }
-    if cluster.is_clustered() {
-        return Err(ParseError::at(
-            &entry.kind,
-            "a consumer needs a single broker without a bucket",
-        ));
-    }
-    let consumer = FetchSessionConsumer::new(client, true, cluster.all_partitions(), 20);
-    Ok(Client::Follower(Box::new(consumer)))
-}
-
 /// Builds a two-phase commit client. Each `commit` or `abort` is one transaction with that
-/// decision, and a leading `until` sets the start time. All such clients in a file share one
-/// database.
+/// decision, and a leading `until` sets the start time. Clients with one ID share a database.
 fn two_phase(
     client: ClientId,
+    others: &[Client],
     entry: &ClientEntry,
     cluster: ClusterSettings,
 ) -> ParseResult<Client> {
@@ -483,7 +509,11 @@ fn two_phase(
             }
         }
     }
-    let id = (entry.id.as_ref().map(|id| id.get_ref().clone()).unwrap_or_default(), 2_000);
-    let client = TwoPhaseClient::new(client, id, cluster.partitions, planned_commits);
+    let id = entry.id.as_ref().map(|id| id.get_ref().clone()).unwrap_or_default();
+    let others = others.iter().filter(|it| matches!(it, Client::TwoPhase(_)));
+    let known: BTreeMap<String, u32> = others.filter_map(Client::transactional_id).collect();
+    let number = known.get(&id).copied().unwrap_or(FIRST_TWO_PHASE_ID + known.len() as u32);
+    let client =
+        TwoPhaseClient::new(client, (id, number), cluster.shared_partitions, planned_commits);
     Ok(Client::TwoPhase(Box::new(client.starting_at(from_us))))
 }

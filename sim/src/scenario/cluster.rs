@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use super::features::Features;
 use super::format::{ClusterEntry, ScenarioFile};
-use super::members;
 use super::source::{MS_MAX, ParseError, ParseResult, number, numbered};
+use super::{background, members};
 use crate::clients::{Client, share_consumer, streams_member};
 use crate::history::PartitionNumber;
+use crate::world::plan::properties::AUTHORIZER;
 use crate::world::{BrokerPlan, Plan, base_properties, broker_config};
 
 const PARTITIONS_MAX: u16 = 1_000;
@@ -19,7 +21,15 @@ pub(super) struct ClusterSettings {
     /// The number of partitions and (next field) groups, without those of the group members.
     pub(super) partitions: PartitionNumber,
     pub(super) groups: u16,
+    /// The number of partitions before the first that belongs to one producer.
+    pub(super) shared_partitions: PartitionNumber,
+    pub(super) outputs: PartitionNumber,
     pub(super) brokers: u16,
+    pub(super) features: Features,
+    /// The initial level of `transaction.version`.
+    pub(super) txn_level: i16,
+    /// Whether the file has a `[random]` table.
+    pub(super) is_random: bool,
     pub(super) timeout_ms: i32,
     pub(super) session_ms: i32,
     pub(super) has_bucket: bool,
@@ -34,8 +44,17 @@ pub(super) struct ClusterSettings {
 impl ClusterSettings {
     pub(super) fn parse(file: &ScenarioFile) -> ParseResult<Self> {
         let entry = &file.cluster;
+        let partitions = number(entry.partitions.as_ref(), 2, 1..=PARTITIONS_MAX)?;
+        let owned = file.clients.iter().filter_map(|it| it.settings.get("own_partition"));
+        let owned = owned.filter_map(|value| PartitionNumber::try_from(value.as_integer()?).ok());
+        let properties: Vec<_> = checked_properties(entry)?.into_iter().collect();
         Ok(Self {
-            partitions: number(entry.partitions.as_ref(), 2, 1..=PARTITIONS_MAX)?,
+            partitions,
+            shared_partitions: owned.fold(partitions, Ord::min).max(1),
+            outputs: number(entry.outputs.as_ref(), 1, 1..=PARTITIONS_MAX)?,
+            features: Features::parse(&entry.features)?,
+            txn_level: broker_config(&properties).unwrap_or_default().transaction_version,
+            is_random: file.random.is_some(),
             groups: number(entry.groups.as_ref(), 1, 0..=GROUPS_MAX)?,
             brokers: number(entry.brokers.as_ref(), 1, 1..=BROKERS_MAX)?,
             timeout_ms: number(entry.timeout_ms.as_ref(), 3_000, 1..=i32::MAX)?,
@@ -52,9 +71,9 @@ impl ClusterSettings {
         })
     }
 
-    /// Returns the number of partitions, including the output partition of the group members.
+    /// Returns the number of partitions, including the output partitions of the group members.
     pub(super) fn all_partitions(self) -> PartitionNumber {
-        self.partitions + u16::from(self.has_members)
+        self.partitions + if self.has_members { self.outputs } else { 0 }
     }
 
     /// Returns the number of groups, including that of the group members.
@@ -110,6 +129,13 @@ impl ClusterSettings {
         if clients.iter().any(|it| matches!(it, Client::TwoPhase(_))) {
             properties.push(("transaction.two.phase.commit.enable".to_owned(), "true".to_owned()));
         }
+        let mut needed = self.features.properties();
+        needed.extend(clients.iter().flat_map(background::properties));
+        if clients.iter().any(|it| matches!(it, Client::Guest(_) | Client::Guard(_))) {
+            needed.extend(AUTHORIZER);
+        }
+        properties
+            .extend(needed.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
         if entry.low_latency == Some(true) {
             properties.extend(low_latency_properties());
         }
@@ -120,7 +146,9 @@ impl ClusterSettings {
         properties.extend(checked_properties(entry)?);
         let legacy = entry.legacy_brokers.iter();
         let legacy = legacy.map(|it| number(Some(it), 0, 0..=self.brokers - 1).map(usize::from));
-        Ok(Plan {
+        let later_group_size = entry.later_group_size.as_ref();
+        let later_group_size = later_group_size.map(|it| number(Some(it), 1, 1..=i32::MAX));
+        let mut plan = Plan {
             properties,
             parts: self.all_partitions(),
             groups: self.all_groups(),
@@ -136,8 +164,11 @@ impl ClusterSettings {
                 asked: entry.discover_leaders || self.has_bucket,
                 bucket: self.has_bucket,
             },
+            later_group_size: later_group_size.transpose()?,
             ..Plan::dull()
-        })
+        };
+        self.features.apply(&mut plan);
+        Ok(plan)
     }
 }
 

@@ -1,21 +1,24 @@
 //! Parses the `[[fault]]` tables of a scenario, and rejects a fault that cannot apply at its trigger.
 
+use toml::Spanned;
 use verdict_core::wire::APIS;
 
 use super::ScenarioError;
 use super::clients::ScenarioClients;
 use super::cluster::ClusterSettings;
-use super::format::{FaultEntry, NumberOrName, Text, TriggerEntry};
+use super::format::{AnchorEntry, FaultEntry, NumberOrName, Text, TriggerEntry};
 use super::source::{
     MS_MAX, ParseError, ParseResult, invalid_form, line_of, look_up, mark, number, numbered,
     resolve, unknown,
 };
+use crate::env::event_log::{Anchor, ProtocolEvent};
 use crate::env::scripted_faults::{
-    COMMIT, DiskDamage, FaultAction, FaultTrigger, MovedTopic, ScriptedFault,
+    COMMIT, COMPACTED_SEGMENT, DiskDamage, FaultAction, FaultTrigger, Interruption, MovedTopic,
+    ScriptedFault,
 };
 use crate::history::ClientId;
 
-const ACTION_FORMS: [&str; 26] = [
+const ACTION_FORMS: [&str; 27] = [
     "power-off [MS]",
     "kill [MS]",
     "hold",
@@ -24,6 +27,7 @@ const ACTION_FORMS: [&str; 26] = [
     "crash-client CLIENT",
     "new-instance CLIENT",
     "crash [bN] [MS]",
+    "shutdown [bN]",
     "tear TURNS",
     "drop",
     "delay MS",
@@ -36,11 +40,11 @@ const ACTION_FORMS: [&str; 26] = [
     "hang",
     "hang-response",
     "cut MS",
-    "pause CLIENT MS",
+    "pause CLIENT|bN MS",
     "jump [bN] MS",
     "move records|transactions|offsets PARTITION BROKER [late MS]",
     "lose checkpoints",
-    "lose segment PARTITION INDEX",
+    "lose segment PARTITION INDEX|compacted",
     "corrupt PARTITION",
 ];
 
@@ -75,6 +79,11 @@ pub(super) fn parse(
     text: &str,
 ) -> ParseResult<Vec<ScriptedFault>> {
     let parser = FaultParser { cluster, clients };
+    let first_anchor = entries.first().and_then(|entry| entry.after.as_ref());
+    if let Some(anchor) = first_anchor.filter(|anchor| anchor.get_ref().previous_fault) {
+        let error = ParseError::at(anchor, "the first fault has no previous one");
+        return Err(error.of_kind(ScenarioError::Fault));
+    }
     let faults = entries.iter().map(|entry| {
         let fault = parser.fault(entry).map_err(|error| error.of_kind(ScenarioError::Fault))?;
         let line = line_of(text, &entry.action.span());
@@ -94,21 +103,75 @@ impl FaultParser<'_> {
         check_filters(entry, &trigger)?;
         let mut words: Vec<&str> = entry.action.get_ref().split_whitespace().collect();
         let at_action = |message| ParseError::at(&entry.action, message);
+        let interruption = match words[..] {
+            ["shutdown", ..] => Interruption::Shutdown,
+            // A client may have the name of a broker.
+            ["pause", name, _] if is_broker(name) && self.clients.find(name).is_err() => {
+                Interruption::Pause
+            }
+            _ => Interruption::Crash,
+        };
+        let may_name_broker =
+            interruption != Interruption::Crash || matches!(words[..], ["crash" | "jump", ..]);
         let broker = match words[..] {
-            ["crash" | "jump", word, ..] if word.starts_with('b') => Some(
+            [_, word, ..] if may_name_broker && word.starts_with('b') => Some(
                 numbered("broker", 'b', words.remove(1), self.cluster.brokers)
                     .map_err(at_action)?,
             ),
             _ => None,
         };
         let invalid = || invalid_form("action", entry.action.get_ref(), &ACTION_FORMS);
+        if interruption == Interruption::Pause {
+            words[0] = "crash";
+        }
         let action = self.action(&words).map_err(|it| at_action(it.unwrap_or_else(invalid)))?;
         if let Some(needed) = self.unmet_requirement(words[0], action, &trigger) {
             return Err(at_action(format!("{:?} cannot apply here; it needs {needed}", words[0])));
         }
         let nth = number(entry.nth.as_ref(), 1, 1..=u64::from(u32::MAX))?;
         let after = entry.at.get_ref().after.as_ref().map(mark).transpose()?;
-        Ok(ScriptedFault::new(trigger, nth, action).after(after).on_broker(broker.map(usize::from)))
+        let anchor = entry.after.as_ref().map(|anchor| self.anchor(anchor)).transpose()?;
+        let fault = ScriptedFault::new(trigger, nth, action).after(after).with_anchor(anchor);
+        Ok(fault.on_broker(broker.map(usize::from)).with_interruption(interruption))
+    }
+
+    fn anchor(&self, entry: &Spanned<AnchorEntry>) -> ParseResult<Anchor> {
+        let after = entry.get_ref();
+        let invalid = |message: &str| Err(ParseError::at(entry, message));
+        let at = TriggerEntry {
+            client: after.client.clone(),
+            broker: after.broker.clone(),
+            ..TriggerEntry::default()
+        };
+        let is_peer = after.response.as_ref().is_some_and(|api| api.get_ref().starts_with(PEER));
+        if after.broker.is_some() && !is_peer {
+            return invalid("broker applies only to a peer response");
+        }
+        let event = match (&after.request, &after.response, &after.mark, after.previous_fault) {
+            (Some(api), None, None, false) if api.get_ref().starts_with(PEER) => {
+                return invalid("`after` accepts only the response to a peer request");
+            }
+            (Some(api), None, None, false) => {
+                ProtocolEvent::Arrival { api: self.api(api)?, client: self.sender(&at, api)? }
+            }
+            (None, Some(api), None, false) => {
+                ProtocolEvent::Response { api: self.api(api)?, client: self.sender(&at, api)? }
+            }
+            (None, None, ..) if after.client.is_some() => {
+                return invalid("client applies only to a request or a response");
+            }
+            (None, None, Some(name), false) => ProtocolEvent::Mark(mark(name)?),
+            (None, None, None, true) if after.nth.is_some() => {
+                return invalid("a fault fires once");
+            }
+            (None, None, None, true) => ProtocolEvent::PreviousFault,
+            _ => {
+                return invalid(
+                    "`after` has exactly one of request, response, mark and previous_fault",
+                );
+            }
+        };
+        Ok(Anchor { event, nth: number(after.nth.as_ref(), 1, 1..=u64::from(u32::MAX))? })
     }
 
     fn trigger(&self, entry: &FaultEntry) -> ParseResult<FaultTrigger> {
@@ -205,7 +268,7 @@ impl FaultParser<'_> {
         let partition =
             |word: &str| self.cluster.partition(&format!("p{}", word.trim_start_matches('p')));
         Ok(match *words {
-            ["crash"] => FaultAction::Crash(RESTART_US),
+            ["crash" | "shutdown"] => FaultAction::Crash(RESTART_US),
             ["crash", ms] => FaultAction::Crash(us(ms)?),
             ["tear", frames] => FaultAction::Tear(count(frames)?, RESTART_US),
             ["drop"] => FaultAction::Drop,
@@ -250,6 +313,9 @@ impl FaultParser<'_> {
                 FaultAction::Move(topic, index.into(), to.into(), late_us)
             }
             ["lose", "checkpoints"] => FaultAction::Harm(DiskDamage::LoseCheckpoints),
+            ["lose", "segment", part, "compacted"] => {
+                FaultAction::Harm(DiskDamage::LoseSegment(partition(part)?, COMPACTED_SEGMENT))
+            }
             ["lose", "segment", part, nth] => {
                 FaultAction::Harm(DiskDamage::LoseSegment(partition(part)?, count(nth)? as usize))
             }
@@ -333,6 +399,10 @@ impl FaultParser<'_> {
     }
 }
 
+fn is_broker(name: &str) -> bool {
+    name.strip_prefix('b').is_some_and(|number| number.parse::<u16>().is_ok())
+}
+
 fn is_broker_output(trigger: &FaultTrigger) -> bool {
     match trigger {
         FaultTrigger::Request { api, .. } => api.starts_with(PEER),
@@ -346,7 +416,7 @@ fn is_broker_output(trigger: &FaultTrigger) -> bool {
 /// Rejects the keys that the trigger would ignore.
 fn check_filters(entry: &FaultEntry, trigger: &FaultTrigger) -> ParseResult<()> {
     use FaultTrigger::{Bucket, Disk, Request, Response, Time};
-    fn reject<T>(key: Option<&toml::Spanned<T>>, applies: bool, message: &str) -> ParseResult<()> {
+    fn reject<T>(key: Option<&Spanned<T>>, applies: bool, message: &str) -> ParseResult<()> {
         key.filter(|_| !applies).map_or(Ok(()), |key| Err(ParseError::at(key, message)))
     }
     let at = entry.at.get_ref();
@@ -368,5 +438,7 @@ fn check_filters(entry: &FaultEntry, trigger: &FaultTrigger) -> ParseResult<()> 
         "broker applies only to a bucket or peer trigger",
     )?;
     reject(at.after.as_ref(), counts, "after does not apply to an ms trigger")?;
+    reject(entry.after.as_ref(), counts, "after does not apply to an ms trigger")?;
+    reject(entry.within.as_ref(), counts, "within does not apply to an ms trigger")?;
     reject(entry.nth.as_ref(), counts, "nth does not apply to an ms trigger")
 }

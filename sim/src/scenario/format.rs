@@ -27,6 +27,12 @@ pub(super) struct ScenarioFile {
     /// a crash can happen.
     #[serde(default)]
     pub(super) counts: BTreeMap<Text, u64>,
+    /// The oracle that must have something to check, such as `O5`.
+    pub(super) oracle: Option<Text>,
+    /// The number of runs. Those after the first draw all choices that the file does not specify.
+    pub(super) runs: Option<Spanned<u32>>,
+    /// The number of runs that must reach the situation.
+    pub(super) min_reached: Option<Spanned<u32>>,
     /// The seed for all choices that are not scripted. Without it they take their defaults.
     pub(super) seed: Option<u64>,
     /// The world size of an explored seed. Drawn from the seed if absent.
@@ -45,6 +51,7 @@ pub(super) struct ScenarioFile {
     pub(super) recorded: Option<RecordedTable>,
     #[serde(default)]
     pub(super) cluster: ClusterEntry,
+    pub(super) random: Option<RandomEntry>,
     #[serde(default, rename = "client")]
     pub(super) clients: Vec<ClientEntry>,
     #[serde(default, rename = "fault")]
@@ -102,6 +109,25 @@ pub(super) struct ClusterEntry {
     pub(super) bucket: bool,
     /// The session timeout of group members, in milliseconds.
     pub(super) session_ms: Option<Spanned<i32>>,
+    /// The number of output partitions of group members.
+    pub(super) outputs: Option<Spanned<PartitionNumber>>,
+    /// `group.max.size` after a broker's first restart.
+    pub(super) later_group_size: Option<Spanned<i32>>,
+    /// The optional parts of a generated world.
+    pub(super) features: Vec<Text>,
+}
+
+/// The `[random]` table.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct RandomEntry {
+    /// The rates per 10,000.
+    pub(super) faults: BTreeMap<Text, Spanned<u32>>,
+    pub(super) commits: Option<Spanned<u32>>,
+    pub(super) events: Option<Spanned<u32>>,
+    pub(super) crashes_in_a_row: Option<Spanned<u32>>,
+    pub(super) after_first_commit: Option<Spanned<bool>>,
+    pub(super) idle_factor: Option<Spanned<u64>>,
 }
 
 /// A `[[client]]` table.
@@ -110,7 +136,6 @@ pub(super) struct ClusterEntry {
 pub(super) struct ClientEntry {
     /// The name by which faults refer to the client.
     pub(super) name: Option<Text>,
-    /// `v2`, `classic`, `idempotent`, `two-phase`, `member`, `share`, `streams`, `admin` or `consumer`.
     pub(super) kind: Text,
     /// The transactional ID.
     pub(super) id: Option<Text>,
@@ -131,6 +156,9 @@ pub(super) struct ClientEntry {
     pub(super) delivery_ms: Option<Spanned<u64>>,
     pub(super) require_stable: Option<Spanned<bool>>,
     pub(super) group_metadata: Option<Spanned<bool>>,
+    /// The settings in which generated clients of this kind differ.
+    #[serde(default)]
+    pub(super) settings: BTreeMap<Text, toml::Value>,
     #[serde(default)]
     pub(super) ops: Vec<Text>,
 }
@@ -141,8 +169,25 @@ pub(super) struct ClientEntry {
 pub(super) struct FaultEntry {
     pub(super) at: Spanned<TriggerEntry>,
     pub(super) nth: Option<Spanned<u64>>,
+    /// Only occurrences after this event are counted.
+    pub(super) after: Option<Spanned<AnchorEntry>>,
+    /// The number of consecutive occurrences that are tried, each in a run of its own.
+    pub(super) within: Option<Spanned<u64>>,
     #[serde(rename = "do")]
     pub(super) action: Text,
+}
+
+/// The protocol event in a fault's `after`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct AnchorEntry {
+    pub(super) request: Option<Text>,
+    pub(super) response: Option<Text>,
+    pub(super) mark: Option<Text>,
+    pub(super) previous_fault: bool,
+    pub(super) client: Option<Spanned<NumberOrName>>,
+    pub(super) broker: Option<Spanned<u16>>,
+    pub(super) nth: Option<Spanned<u64>>,
 }
 
 /// A value that can be given as a number or by name.
@@ -199,6 +244,8 @@ pub(super) struct CheckEntry {
     pub(super) group_offsets: BTreeMap<Text, BTreeMap<Text, Spanned<NumberOrName>>>,
     /// The partitions that no broker serves.
     pub(super) offline: Vec<Text>,
+    /// The partitions that a broker serves, and of which it has reported some offsets as unreadable.
+    pub(super) unreadable: Vec<Text>,
 }
 
 /// An `[[invariant]]` table. Each name is that of an operation.

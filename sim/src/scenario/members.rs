@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::clients::op_error;
 use super::cluster::ClusterSettings;
 use super::format::{ClientEntry, Text};
-use super::source::{MS_MAX, ParseError, ParseResult, invalid_form, resolve};
+use super::settings::Settings;
+use super::source::{MS_MAX, ParseError, ParseResult, invalid_form, op_error, resolve};
 use crate::clients::{
     Client, Member, MemberPlan, MemberScript, MemberTimeouts, ProducerKind, StreamsMember,
 };
@@ -43,6 +43,7 @@ pub(super) fn member(
     client: ClientId,
     nth: u32,
     entry: &ClientEntry,
+    settings: &mut Settings<'_>,
     cluster: ClusterSettings,
 ) -> ParseResult<Client> {
     let protocols = [("classic", GroupProtocol::Classic), ("consumer", GroupProtocol::Consumer)];
@@ -52,29 +53,45 @@ pub(super) fn member(
     let kind = entry.producer.as_ref().map(|it| resolve("producer kind", it, kinds));
     let kind = kind.transpose()?.unwrap_or(ProducerKind::V2);
     let id = entry.id.as_ref().map_or_else(|| format!("member-{nth}"), |id| id.get_ref().clone());
-    let rebalance_ms = 2 * cluster.session_ms;
+    let is_random = settings.is_random(entry)?;
+    let switches = settings.flag("switches_protocol")?;
+    let rebalance_ms = settings.number("rebalance_ms", 100..=120_000)?;
+    let rebalance_ms = rebalance_ms.unwrap_or(2 * cluster.session_ms);
+    let request_ms = settings.number("request_ms", 100..=600_000)?;
+    let is_only_classic = is_random && protocol == GroupProtocol::Classic && !switches;
     let plan = MemberPlan {
         group: cluster.groups,
-        inputs: cluster.partitions,
-        outputs: (cluster.partitions, 1),
+        inputs: cluster.shared_partitions,
+        outputs: (cluster.partitions, cluster.outputs),
         kind,
         id: (id, FIRST_ID + nth),
-        timeout_ms: cluster.timeout_ms,
+        timeout_ms: settings.number("timeout_ms", 1..=i32::MAX)?.unwrap_or(cluster.timeout_ms),
         instance: entry.instance.as_ref().map(|it| *it.get_ref()),
         protocol,
-        switches: false,
-        heartbeat_version: 1,
-        timeouts: MemberTimeouts { session_ms: cluster.session_ms, rebalance_ms },
-        consumer_session_ms: cluster.session_ms,
-        join_version: 9,
-        request_us: u64::try_from(rebalance_ms).unwrap_or(0) * 1_000 + 2_000_000,
+        switches,
+        heartbeat_version: settings.number("heartbeat_version", 0..=1)?.unwrap_or(1),
+        timeouts: MemberTimeouts {
+            session_ms: settings.number("session_ms", 100..=60_000)?.unwrap_or(cluster.session_ms),
+            rebalance_ms,
+        },
+        consumer_session_ms: if is_only_classic { 0 } else { cluster.session_ms },
+        join_version: settings.number("join_version", 3..=9)?.unwrap_or(9),
+        request_us: request_ms.unwrap_or(default_request_ms(rebalance_ms)) * 1_000,
         survives: nth == 0,
-        script: Some(script(&entry.ops)?),
+        script: if is_random { None } else { Some(script(&entry.ops)?) },
     };
+    if plan.instance.is_some() && plan.join_version < 5 {
+        return Err(ParseError::at(&entry.kind, "a static member needs join_version 5 or later"));
+    }
     let mut member = Member::new(client, plan);
     member.requires_stable = entry.require_stable.as_ref().is_none_or(|it| *it.get_ref());
     member.sends_group_metadata = entry.group_metadata.as_ref().is_none_or(|it| *it.get_ref());
     Ok(Client::Member(Box::new(member)))
+}
+
+/// Returns a request timeout that outlasts a rebalance.
+pub(super) fn default_request_ms(rebalance_ms: i32) -> u64 {
+    u64::from(rebalance_ms.unsigned_abs()) + 2_000
 }
 
 /// Returns the time of the last operation of any member. One that starts then gets a session timeout
@@ -105,11 +122,13 @@ fn script(ops: &[Text]) -> ParseResult<MemberScript> {
     Ok(script)
 }
 
-/// Builds the member of a streams group that follows `before` others. Each is a process of its own.
+/// Builds the member of a streams group that follows `others`. By default, each is a process of its
+/// own.
 pub(super) fn streams_member(
     client: ClientId,
-    before: usize,
+    others: &[Client],
     entry: &ClientEntry,
+    settings: &mut Settings<'_>,
     cluster: ClusterSettings,
 ) -> ParseResult<Client> {
     if cluster.is_clustered() && !cluster.has_bucket {
@@ -118,8 +137,12 @@ pub(super) fn streams_member(
             "a streams member needs a single broker or a bucket",
         ));
     }
-    let index = u8::try_from(2 * before + 1)
-        .map_err(|_| ParseError::at(&entry.kind, "there are too many streams members"))?;
+    let index_of = |it: &Client| if let Client::Streams(it) = it { Some(it.index) } else { None };
+    let taken: Vec<u8> = others.iter().filter_map(index_of).collect();
+    let index = settings.number("index", 0..=u8::MAX)?.or(u8::try_from(2 * taken.len() + 1).ok());
+    let index = index.filter(|index| !taken.contains(index)).ok_or_else(|| {
+        ParseError::at(&entry.kind, "there are too many streams members, or two have one index")
+    })?;
     let mut member = StreamsMember::new(client, index);
     for text in &entry.ops {
         let op = text

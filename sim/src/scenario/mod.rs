@@ -1,24 +1,31 @@
 //! Scenarios: scripted runs that inject faults at named points and use the default for all other
 //! choices.
 //!
-//! A scenario lists the coverage marks that it must hit. If it no longer hits them, or a scripted
-//! fault has no effect, it is *stale* and fails. Otherwise it would keep passing without testing
+//! A scenario states the situation that it must reach. If it no longer hits its coverage marks, or a
+//! scripted fault has no effect, it is *stale* and fails. Otherwise it would keep passing without testing
 //! the behaviour that it is named after. Its checks state the outcome.
 
+mod background;
 pub(crate) mod bounds;
 mod checks;
 mod clients;
 mod cluster;
+pub(crate) mod describe;
 mod faults;
+mod features;
 mod format;
 mod invariants;
 mod members;
 mod outcome;
+pub(crate) mod random;
 pub mod recorded_run;
+pub(crate) mod runs;
+mod settings;
 mod source;
 pub(crate) mod step;
 #[cfg(test)]
 mod tests;
+pub(crate) mod text;
 
 use std::path::Path;
 
@@ -30,9 +37,9 @@ use self::cluster::ClusterSettings;
 pub use self::format::RecordedFailure;
 use self::format::{ScenarioFile, Text};
 use self::outcome::ScenarioOutcome;
+use self::runs::Runs;
 use self::source::{ParseError, ParseResult};
 use self::step::Step;
-use crate::choices::ChoiceSource;
 use crate::clients::Client;
 use crate::clients::OpError;
 #[deprecated]
@@ -40,12 +47,13 @@ use crate::clients::OpError;
 pub use crate::compat::scenario::*;
 use crate::env::observations::CheckPoint;
 use crate::env::observations::Observations;
-use crate::env::scripted_faults::{ScriptedFault, ScriptedFaults};
-use crate::explore::{RunFailure, RunResult, drive_world, run_seed};
+use crate::env::scripted_faults::ScriptedFault;
+use crate::explore::{RunFailure, RunResult, run_seed};
 use crate::history::ClientId;
-use crate::oracles::Violation;
+use crate::oracles::{Subject, oracle_label};
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
+use crate::world::driver_features::DriverFeatures;
 use crate::world::{Plan, Seed, World, WorldOverrides, WorldSize};
 
 /// The number of the oracle that reports failed checks.
@@ -118,6 +126,10 @@ pub struct Scenario {
     pub recorded: Option<RecordedRun>,
     file: ScenarioFile,
     plan: Plan,
+    driver_features: DriverFeatures,
+    /// The oracle that must have something to check.
+    oracle: Option<u8>,
+    runs: Runs,
     scripted_faults: Vec<ScriptedFault>,
     checks: Vec<Check>,
     invariants: Vec<invariants::Invariant>,
@@ -160,6 +172,8 @@ impl Scenario {
         let mut observations = Observations::new(clients.ops.values().map(|op| op.key), &points);
         observations.scripts_end_us = members::scripts_end_us(&file.clients, cluster);
         let mut plan = cluster.plan(&file.cluster, clients.clients)?;
+        file.random.as_ref().map(|entry| random::apply(entry, &mut plan)).transpose()?;
+        features::check_combinations(&file, &plan)?;
         let longest_timeout_us = cluster.longest_timeout_us(&plan);
         if cluster.is_searched {
             observations.linger_us = Some(cluster.linger_us());
@@ -172,6 +186,9 @@ impl Scenario {
             counts: counts.collect::<ParseResult<_>>()?,
             recorded: recorded.map_err(|message| ParseError::at(&file.title, message))?,
             observations,
+            driver_features: cluster.features.of_driver(&file),
+            oracle: file.oracle.as_ref().map(oracle).transpose()?,
+            runs: Runs::parse(&file)?,
             plan,
             invariants,
             longest_timeout_us,
@@ -212,6 +229,11 @@ impl Scenario {
     /// Returns whether the file lists clients that run by themselves.
     pub(crate) const fn is_workload(&self) -> bool {
         !self.file.clients.is_empty() && self.steps.is_none()
+    }
+
+    /// Returns whether the file's own faults differ from run to run.
+    pub(crate) fn has_varying_faults(&self) -> bool {
+        self.file.random.is_some() || self.runs.variants() > 1
     }
 
     /// Returns the scenario without the checks that describe its own run.
@@ -264,7 +286,8 @@ impl Scenario {
         failed
     }
 
-    /// Runs the scenario.
+    /// Runs the scenario. If it has several runs, returns the first that fails, or else one that
+    /// reaches its situation, with the marks and the account of all.
     #[must_use]
     pub fn run(&self, trace: Trace) -> RunResult {
         if let Some(recorded) = &self.recorded {
@@ -275,7 +298,7 @@ impl Scenario {
         }
         match &self.steps {
             Some(steps) => step::run_scenario(self, steps, trace),
-            None => self.run_with(trace, World::run),
+            None => self.run_all(trace),
         }
     }
 
@@ -287,42 +310,6 @@ impl Scenario {
     /// Returns the `name` of each `[[client]]` table.
     pub(crate) fn client_names(&self) -> impl Iterator<Item = Option<&str>> {
         self.file.clients.iter().map(|client| Some(client.name.as_ref()?.get_ref().as_str()))
-    }
-
-    /// Builds the world of a scenario that lists its clients.
-    pub(crate) fn world(&self, trace: Trace) -> Result<World, String> {
-        self.world_with_seed(self.file.seed, trace)
-    }
-
-    pub(crate) fn world_with_seed(&self, seed: Option<u64>, trace: Trace) -> Result<World, String> {
-        let choices = seed.map_or_else(ChoiceSource::all_default, ChoiceSource::seeded);
-        let faults = ScriptedFaults::new(self.scripted_faults.clone());
-        let world = World::new(self.plan.clone(), choices, trace, faults)?;
-        Ok(world.with_observations(self.observations.clone()))
-    }
-
-    /// Runs the scenario's world to its end with `drive`, and evaluates the checks.
-    pub(crate) fn run_with(&self, trace: Trace, drive: impl FnOnce(&mut World)) -> RunResult {
-        let (mut failed, mut is_cut_short) = (Vec::new(), false);
-        let mut run = drive_world(
-            || self.world(trace),
-            |world| {
-                drive(world);
-                failed = self.failed_expectations(world);
-                is_cut_short = world.observations().is_cut_short;
-            },
-        );
-        if is_cut_short {
-            let problem = "the clients did not finish their operations within cluster.work_ms";
-            run.unused_pins.push(problem.to_owned());
-        }
-        for what in failed {
-            let failure = run.failure.get_or_insert_with(|| RunFailure::Violations(Vec::new()));
-            if let RunFailure::Violations(found) = failure {
-                found.push(Violation { oracle: CHECKS_ORACLE, what });
-            }
-        }
-        run
     }
 
     /// Returns the file's seed, with the world overrides from the file.
@@ -400,54 +387,74 @@ impl Scenario {
             }
             (ExpectedResult::Violates(oracle), found) => {
                 return Some(format!(
-                    "expected a violation of O{oracle}, found: {}",
+                    "expected a violation of {}, found: {}",
+                    oracle_label(oracle),
                     found.as_ref().map_or("nothing".to_owned(), ToString::to_string)
                 ));
             }
             (ExpectedResult::Pass, None) => {}
         }
+        let reason = self.drift(run).or_else(|| self.unreached(run));
+        reason.or_else(|| self.unproven(run)).map(|reason| format!("stale: {reason}"))
+    }
+
+    /// Returns the first part of the file's situation that a run did not reach.
+    fn unreached(&self, run: &RunResult) -> Option<String> {
         if let Some(problem) = run.unused_pins.first() {
-            return Some(format!("stale: {problem}"));
+            return Some(problem.clone());
         }
         let hits = |mark: Mark| run.marks.get(mark as usize).copied().unwrap_or(0);
         if let Some(&(mark, count)) = self.counts.iter().find(|&&(mark, count)| hits(mark) != count)
         {
-            return Some(format!(
-                "stale: the mark {} was hit {} times, expected {count}",
-                mark.name(),
-                hits(mark)
-            ));
+            let name = mark.name();
+            return Some(format!("the mark {name} was hit {} times, expected {count}", hits(mark)));
         }
-        let missed = self.missed(run).next();
-        let missed = missed.map(|mark| format!("the mark {} was not hit", mark.name()));
-        missed.or_else(|| self.unproven(run)).map(|reason| format!("stale: {reason}"))
+        if let Some(mark) = self.missed(run).next() {
+            return Some(format!("the mark {} was not hit", mark.name()));
+        }
+        let idle = self.oracle.filter(|oracle| !run.account.has_checked(*oracle));
+        idle.map(|oracle| format!("{} had nothing to check", oracle_label(oracle)))
     }
 
-    /// Returns why nothing shows that a generated world still reaches the situation for which its
-    /// file was saved. Seeds and recorded choices produce another run after unrelated changes.
+    /// Returns whether the file is a recorded run whose choices now produce another run.
+    #[must_use]
+    pub fn has_drifted(&self, run: &RunResult) -> bool {
+        self.file.recorded.as_ref().is_some_and(|it| it.hash != format!("{:016x}", run.hash))
+    }
+
+    fn drift(&self, run: &RunResult) -> Option<String> {
+        if !self.has_drifted(run) {
+            return None;
+        }
+        let commit = self.found().map_or("that recorded it", |found| &found.commit);
+        Some(format!(
+            "the run differs from the recorded one, so its result says nothing about the bug. To \
+             replace the file with a scenario, check out the commit {commit} or restore the bug, \
+             and run `verdict-sim shrink` on it"
+        ))
+    }
+
+    /// Returns why a file that states no situation may have tested nothing.
     fn unproven(&self, run: &RunResult) -> Option<String> {
-        const REMEDY: &str = "list the marks that identify its situation in `marks`";
         let has_proof = !self.marks.is_empty()
             || self.counts.iter().any(|&(_, count)| count > 0)
+            || self.oracle.is_some()
             || self.expect != ExpectedResult::Pass;
-        if has_proof {
+        if has_proof || self.recorded.is_some() {
             return None;
         }
-        let Some(table) = &self.file.recorded else {
-            return self.file.explored.then(|| format!("the seed requires no mark; {REMEDY}"));
-        };
-        if table.hash == format!("{:016x}", run.hash) {
-            return None;
+        // A seed generates another world after unrelated changes.
+        if self.file.explored {
+            let remedy = "list the marks that identify its situation in `marks`";
+            return Some(format!("the seed requires no mark; {remedy}"));
         }
-        let is_hit = |name: &str| {
-            Mark::from_name(name).is_some_and(|it| run.marks.get(it as usize) > Some(&0))
-        };
-        let problem = match table.marks.iter().find(|name| !is_hit(name)) {
-            Some(name) => format!("no longer hits the mark {name}"),
-            None if table.marks.is_empty() => "requires no mark".to_owned(),
-            None => return None,
-        };
-        Some(format!("the run differs from the recorded one and {problem}; {REMEDY}"))
+        let has_records = run.account.judged.get(&Subject::Records).is_some_and(|it| it.total > 0);
+        let has_checks = !self.checks.is_empty()
+            || self.plan.clients.iter().any(|it| matches!(it, Client::Examiner(_)));
+        (!has_records && !has_checks).then(|| {
+            "the run checked nothing: no record was written, and the file has no marks or checks"
+                .to_owned()
+        })
     }
 }
 
@@ -459,6 +466,13 @@ impl Scenario {
 pub fn read_file(path: &Path) -> Result<String, ScenarioError> {
     std::fs::read_to_string(path)
         .map_err(|error| ScenarioError::File(format!("cannot read the file: {error}")))
+}
+
+fn oracle(text: &Text) -> ParseResult<u8> {
+    let oracle = text.get_ref().strip_prefix('O').and_then(|number| number.parse().ok());
+    oracle
+        .filter(|oracle| (1..=LAST_ORACLE).contains(oracle))
+        .ok_or_else(|| ParseError::at(text, format!("expected \"O1\" to \"O{LAST_ORACLE}\"")))
 }
 
 fn expected_result(text: &Text) -> ParseResult<ExpectedResult> {
@@ -491,6 +505,7 @@ fn check_kind_of_file(file: &ScenarioFile) -> ParseResult<()> {
                 ParseError::at(it, "steps need [[client]] tables, not a seed or a recorded run")
             }))
             .chain(file.checks.iter().map(|it| ParseError::at(it, GENERATED)))
+            .chain(file.random.iter().map(|_| ParseError::at(&file.title, GENERATED)))
             .next()
     } else if file.clients.is_empty() {
         Some(ParseError::at(&file.title, "the scenario has no [[client]] table"))

@@ -235,6 +235,11 @@ impl<'w> ScenarioOutcome<'w> {
                 let observed = observed.ok_or("the group coordinator may be down")?;
                 equal(&format!("the offset of {} for", key.group), &expected, &observed)
             }
+            Expected::Unreadable(part) => {
+                let observed =
+                    if partition(at, *part)?.is_unreadable { "unreadable" } else { "readable" };
+                equal("the reported state of", &"unreadable", &observed)
+            }
             Expected::Offline(part) => {
                 let observed = if at.partitions.contains_key(part) { "online" } else { "offline" };
                 equal("the state of", &"offline", &observed)

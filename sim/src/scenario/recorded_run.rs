@@ -1,9 +1,7 @@
 //! Recorded runs: a failing run saved as a file that any build can replay.
 //!
-//! The file is a scenario file with a `[recorded]` table. It is read by `replay` and by the test
-//! that replays `seeds/`. It stores the commit and the configuration hash of its world. On another
-//! commit the same choices may generate a different world; `replay` prints a note and runs it
-//! anyway.
+//! The file is a scenario file with a `[recorded]` table, which has the hash of the run's trace. On
+//! another commit the same choices may generate a different run, and the file is then stale.
 
 use std::collections::BTreeMap;
 
@@ -126,7 +124,7 @@ impl RecordedRun {
         let plan = plan_of(&self.choices, &self.cuts);
         let faults = plan.profile.on().map(|(fault, rate)| format!("{} {rate}", fault.name()));
         toml::to_string_pretty(&RecordedFile {
-            title: format!("{origin}: found by {by}"),
+            title: format!("{origin}: found by {}", failure.source()),
             marks: Vec::new(),
             seed,
             found: Some(RecordedFailure {

@@ -6,6 +6,7 @@ use toml::Spanned;
 use verdict_core::marks::Mark;
 
 use super::ScenarioError;
+use crate::clients::OpError;
 
 /// The largest time or duration in a scenario: one year, in milliseconds.
 pub(super) const MS_MAX: u64 = 365 * 24 * 3_600 * 1_000;
@@ -105,6 +106,13 @@ pub(super) fn resolve<'a, T>(
 
 pub(super) fn mark(name: &Spanned<String>) -> ParseResult<Mark> {
     let known = Mark::ALL.iter().map(|mark| (mark.name(), *mark));
+    // The state's name suggests the moment at which it is reached, rather than its recovery.
+    if ["PrepareCommit", "PrepareAbort"].contains(&name.get_ref().as_str()) {
+        let closest = Mark::TxnPreparePersisted.name();
+        let message =
+            format!("unknown coverage mark {:?}; did you mean {closest:?}?", name.get_ref());
+        return Err(ParseError::at(name, message).of_kind(ScenarioError::Mark));
+    }
     // `from_name` also accepts former names.
     Mark::from_name(name.get_ref())
         .map_or_else(|| resolve("coverage mark", name, known), Ok)
@@ -149,4 +157,8 @@ pub(super) fn invalid_form(what: &str, text: &str, forms: &[&str]) -> String {
     let mut keywords: Vec<String> = forms.iter().map(|form| keyword(form)).collect();
     keywords.dedup();
     unknown(what, &keyword(text), keywords.iter().map(String::as_str))
+}
+
+pub(super) fn op_error(op: &Spanned<String>, message: impl Into<String>) -> ParseError {
+    ParseError::at(op, message).of_kind(|message| ScenarioError::Op(OpError(message)))
 }

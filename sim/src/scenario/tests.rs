@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{LAST_ORACLE, Scenario, ScenarioError, Violation};
+use super::{LAST_ORACLE, Scenario, ScenarioError};
+use crate::oracles::Violation;
 use crate::trace::Trace;
 
 /// Six lines, so that what follows begins in line 7.
@@ -339,6 +340,8 @@ fn schema_has_exactly_the_keys_that_the_parser_accepts() {
         ("[[client]]", "/properties/client/items"),
         ("[[fault]]", "/properties/fault/items"),
         ("[[fault]]\n[fault.at]", "/properties/fault/items/properties/at"),
+        ("[[fault]]\n[fault.after]", "/properties/fault/items/properties/after"),
+        ("[random]", "/properties/random"),
         ("[[check]]", "/properties/check/items"),
         ("[[invariant]]", "/properties/invariant/items"),
         ("[search]", "/properties/search"),
@@ -476,4 +479,46 @@ fn delayed_marker_response_keeps_the_transaction_prepared() {
     let fault = "[[fault]]\nat = { response = 'peer WriteTxnMarkers' }\ndo = 'delay 800'\n";
     let check = "[[check]]\nat = { ms = 500 }\ntransactions = { t = 'PrepareCommit' }";
     assert_eq!(complaint(&format!("{TWO_BROKERS}{fault}{check}")), None);
+}
+
+#[test]
+fn producer_sends_its_backlog_when_a_request_completes() {
+    let sends = "'send p0', ".repeat(7);
+    let text = format!(
+        "title = 't'\n[[client]]\nkind = 'v2'\nid = 't'\n\
+         ops = ['begin', {sends} 'flush', 'until 500', 'commit']\n\
+         [[check]]\nat = {{ ms = 100 }}\nhigh_watermarks = {{ p0 = 7 }}"
+    );
+    assert_eq!(complaint(&text), None);
+}
+
+#[test]
+fn intact_partition_is_not_unreadable() {
+    let complaint = complaint(&check("unreadable = ['p0']")).unwrap();
+    assert_contains(&complaint, "expected unreadable, observed readable");
+}
+
+#[test]
+fn paused_broker_is_not_restarted() {
+    let text = fault("request = 'EndTxn'", "pause b0 200")
+        + "[[check]]\nat = { ms = 150 }\ntransactions = { t1 = 'Ongoing' }";
+    assert_eq!(complaint(&text), None);
+}
+
+#[test]
+fn shutdown_leaves_no_journal_to_replay() {
+    let replays = |action| {
+        let text = fault("response = 'EndTxn'", action);
+        complaint(&format!("marks = ['store.recovery.replayed']\n{text}")).is_none()
+    };
+    assert!(replays("crash"));
+    assert!(!replays("shutdown"));
+}
+
+#[test]
+fn trigger_can_name_a_share_coordinator_request() {
+    let text = "title = 't'\n[cluster]\nbrokers = 2\nbucket = true\npartitions = 8\n\
+        [[client]]\nkind = 'idempotent'\nops = ['send p0', 'until 500']\n[[client]]\nkind = 'share'\n\
+        [[fault]]\nat = { request = 'peer InitializeShareGroupState' }\ndo = 'delay 10'";
+    assert_eq!(complaint(text), None);
 }

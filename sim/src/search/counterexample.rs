@@ -1,16 +1,40 @@
 //! Minimizes a failing schedule, and writes it as a scenario.
 
-use std::fmt::Write as _;
-
-use toml::{Table, Value};
+use toml::Table;
 
 use super::candidates::{Candidate, RESTART_US};
 use super::cursor::Cursor;
 use super::{Search, SearchError};
+use crate::emit::Goal;
+use crate::emit::situation::{PassingRuns, Situation};
+use crate::env::event_log::{Anchor, NamedTrigger, ProtocolEvent};
 use crate::env::scripted_faults::{FaultAction, FaultTrigger};
 use crate::explore::RunFailure;
-use crate::scenario::Scenario;
+use crate::history::ClientId;
+use crate::scenario::{Scenario, text};
 use crate::trace::Trace;
+
+/// The number of runs with other latencies in which a counterexample is measured, at most.
+const MEASURED_RUNS_MAX: usize = 200;
+
+/// A fault that the search has added.
+struct AddedFault {
+    trigger: NamedTrigger,
+    action: FaultAction,
+}
+
+impl AddedFault {
+    /// Returns the fault with its occurrences counted from the start of the run.
+    fn counted(fault: &Candidate) -> Self {
+        let at = fault.trigger.clone();
+        let trigger = NamedTrigger { at, after: None, nth: fault.nth, is_approximate: false };
+        Self { trigger, action: fault.action }
+    }
+
+    fn sentence(&self) -> String {
+        format!("At {}, {}.", trigger_words(&self.trigger), action_texts(self.action).1)
+    }
+}
 
 /// A schedule that violates an oracle or an invariant.
 #[derive(Clone, Debug)]
@@ -60,15 +84,46 @@ impl Counterexample {
                     continue 'minimize;
                 }
             }
-            return Ok(found);
+            return Ok(found.with_protocol_events(search, seed, &script));
         }
+    }
+
+    /// Names the triggers after protocol events, and states the situation. The counts of I/O
+    /// operations stay only if the failure does not reproduce otherwise.
+    fn with_protocol_events(
+        self,
+        search: &Search,
+        seed: Option<u64>,
+        script: &[Candidate],
+    ) -> Self {
+        let scenario = Scenario::parse(&self.scenario).expect("this text has been replayed");
+        let log = scenario.first_log();
+        let own = search.table.get("fault").and_then(|it| it.as_array()).map_or(0, Vec::len);
+        let named = (own..).zip(script).map(|(index, fault)| {
+            let trigger = log.names(log.trigger_of(index)?, index).into_iter().next()?;
+            Some(AddedFault { trigger, action: fault.action })
+        });
+        let counted = Some(script.iter().map(AddedFault::counted).collect());
+        let with_situation = |faults: Vec<AddedFault>| {
+            let mut file = file_of(search, seed, &faults);
+            let goal = Goal::Failure(&self.failure);
+            file.extend(
+                Situation::of(&file, goal, MEASURED_RUNS_MAX, PassingRuns::default())?.keys,
+            );
+            let faults: Vec<String> = faults.iter().map(AddedFault::sentence).collect();
+            let scenario = text::of_file(&file, &faults);
+            let failure = Scenario::parse(&scenario).ok()?.run(Trace::quiet()).failure?;
+            (failure.kind() == self.failure.kind()).then_some(Self { scenario, faults, failure })
+        };
+        let found = [named.collect(), counted].into_iter().flatten().find_map(with_situation);
+        found.unwrap_or(self)
     }
 
     /// Returns the counterexample and the number of its faults without effect, if the run fails.
     fn replay(search: &Search, seed: Option<u64>, script: &[Candidate]) -> Option<(Self, usize)> {
         let scenario = scenario_text(search, seed, script);
         let run = Scenario::parse(&scenario).ok()?.run(Trace::quiet());
-        let faults = script.iter().map(sentence).collect();
+        let faults = script.iter().map(|it| AddedFault::counted(it).sentence()).collect();
         Some((Self { scenario, faults, failure: run.failure? }, run.unused_pins.len()))
     }
 }
@@ -103,72 +158,68 @@ fn with_fewer_retries(script: &[Candidate]) -> Vec<Vec<Candidate>> {
 }
 
 pub(super) fn scenario_text(search: &Search, seed: Option<u64>, script: &[Candidate]) -> String {
-    let mut text = format!("title = {}\n", search.table["title"]);
-    // Writing to a string cannot fail.
-    if let Some(seed) = seed {
-        let _ = writeln!(text, "seed = {seed}");
-    }
-    for key in ["search", "cluster", "client", "invariant", "fault"] {
-        match search.table.get(key) {
-            Some(Value::Table(table)) => write_table(&mut text, &format!("[{key}]"), table),
-            Some(Value::Array(tables)) => {
-                for table in tables.iter().filter_map(Value::as_table) {
-                    write_table(&mut text, &format!("[[{key}]]"), table);
-                }
-            }
-            _ => {}
-        }
-    }
-    for fault in script {
-        let at = trigger_texts(fault).0;
-        let nth = if fault.nth > 1 { format!("nth = {}\n", fault.nth) } else { String::new() };
-        let action = action_texts(fault.action).0;
-        let _ = write!(
-            text,
-            "\n# {}\n[[fault]]\nat = {{ {at} }}\n{nth}do = \"{action}\"\n",
-            sentence(fault)
-        );
-    }
-    text
+    let faults: Vec<_> = script.iter().map(AddedFault::counted).collect();
+    text::of_file(&file_of(search, seed, &faults), &[])
 }
 
-fn write_table(text: &mut String, heading: &str, table: &Table) {
-    let _ = writeln!(text, "\n{heading}");
-    for (key, value) in table {
-        let _ = writeln!(text, "{key} = {value}");
+fn file_of(search: &Search, seed: Option<u64>, faults: &[AddedFault]) -> Table {
+    let mut file = search.table.clone();
+    file.remove("seed");
+    file.extend(seed.map(|seed| ("seed".to_owned(), (seed as i64).into())));
+    let number = |client: ClientId| i64::from(client).into();
+    let added =
+        faults.iter().map(|it| text::fault_keys(&it.trigger, &action_texts(it.action).0, &number));
+    let all = file.entry("fault").or_insert_with(|| Vec::<Table>::new().into());
+    all.as_array_mut().expect("the faults are a list").extend(added.map(Into::into));
+    file
+}
+
+fn message_words(kind: &str, api: &str, nth: &str, sender: Option<ClientId>) -> String {
+    let relation = if kind == "request" { "from" } else { "to" };
+    let name = api.trim_start_matches("peer ");
+    let role = if name == api { "client" } else { "broker" };
+    format!("{name} {kind}{nth} {relation} {role} {}", sender.unwrap_or(0))
+}
+
+fn anchor_words(Anchor { event, nth }: &Anchor) -> String {
+    match event {
+        ProtocolEvent::Arrival { api, client } => {
+            message_words("request", api, &format!(" {nth}"), *client)
+        }
+        ProtocolEvent::Response { api, client } => {
+            message_words("response", api, &format!(" {nth}"), *client)
+        }
+        ProtocolEvent::Mark(mark) => format!("hit {nth} of {}", mark.name()),
+        ProtocolEvent::PreviousFault => "the previous fault".to_owned(),
     }
 }
 
-fn sentence(fault: &Candidate) -> String {
-    format!("At {}, {}.", trigger_texts(fault).1, action_texts(fault.action).1)
-}
-
-/// Returns a trigger in the syntax of a scenario, and in words.
-fn trigger_texts(fault: &Candidate) -> (String, String) {
-    let nth = fault.nth;
-    match &fault.trigger {
-        FaultTrigger::Request { api, client: Some(sender) }
-        | FaultTrigger::Response { api, client: Some(sender) } => {
-            let is_request = matches!(fault.trigger, FaultTrigger::Request { .. });
-            let (key, relation) = if is_request { ("request", "from") } else { ("response", "to") };
-            let name = api.trim_start_matches("peer ");
-            let role = if name == api { "client" } else { "broker" };
-            (
-                format!("{key} = \"{api}\", {role} = {sender}"),
-                format!("{name} {key} {nth} {relation} {role} {sender}"),
-            )
+fn trigger_words(trigger: &NamedTrigger) -> String {
+    let is_counted = trigger.after.is_none() && !trigger.is_approximate;
+    let nth = if is_counted { format!(" {}", trigger.nth) } else { String::new() };
+    let event = match &trigger.at {
+        FaultTrigger::Request { api, client } => message_words("request", api, &nth, *client),
+        FaultTrigger::Response { api, client } => message_words("response", api, &nth, *client),
+        FaultTrigger::Disk { op, path }
+            if path.starts_with("journal-") && op.starts_with("Write") =>
+        {
+            format!("journal write{nth}")
         }
-        FaultTrigger::Disk { op, path } => {
-            (format!("disk = \"{op}\", path = \"{path}\""), format!("{op} {nth} of \"{path}\""))
-        }
+        FaultTrigger::Disk { op, path } => format!("{op}{nth} of \"{path}\""),
         FaultTrigger::Bucket { op, path, member: Some(broker) } => {
             let op = if op == "create" { "put" } else { op };
-            (
-                format!("bucket = \"{op}\", path = \"{path}\", broker = {broker}"),
-                format!("{} {nth} of \"{path}\" by broker {broker}", op.to_uppercase()),
-            )
+            format!("{}{nth} of \"{path}\" by broker {broker}", op.to_uppercase())
         }
         other => unreachable!("{other:?} is not a point"),
+    };
+    let after = trigger.after.as_ref().map(|it| format!(" after {}", anchor_words(it)));
+    let after = after.unwrap_or_default();
+    if is_counted {
+        event
+    } else if trigger.is_approximate {
+        format!("a {event} among the first {}{after}", text::window(trigger))
+    } else {
+        format!("the first {event}{after}")
     }
 }
 

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use super::candidates::{self, Candidate, Position};
 use super::{Coverage, Halt, Search};
 use crate::env::scripted_faults::{FaultAction, FaultTrigger, ScriptedFault};
-use crate::history::{BatchKind, Event, History};
+use crate::history::{BatchKind, Event, History, OpOutcome};
 use crate::marks::SavedCounts;
 use crate::oracles::assess_history;
 use crate::trace::{Trace, mix};
@@ -125,6 +125,7 @@ impl Cursor {
         coverage.events += self.world.events_processed() - shared;
         coverage.account.add(&assessment.account);
         coverage.unfinished += u64::from(self.world.observations().is_cut_short);
+        coverage.with_records += u64::from(has_records(self.world.observed_history()));
         coverage.outcomes.insert(outcome_hash(self.world.observed_history()));
         if assessment.violations.is_empty() && violated.is_empty() {
             Ok(())
@@ -166,17 +167,13 @@ impl Cursor {
 
 /// Returns how often a fault with this trigger counts an occurrence among `events`.
 fn occurrences(trigger: &FaultTrigger, events: &[FaultTrigger]) -> u64 {
-    use FaultTrigger::{Bucket, Disk};
-    let counts = |event: &&FaultTrigger| match (trigger, event) {
-        (Disk { op, path }, Disk { op: other, path: whole }) => {
-            op == other && whole.starts_with(path)
-        }
-        (Bucket { op, path, member }, Bucket { op: other, path: key, member: sender }) => {
-            op == other && member == sender && key.contains(path)
-        }
-        _ => trigger == *event,
-    };
-    events.iter().filter(counts).count() as u64
+    events.iter().filter(|event| trigger.matches(event)).count() as u64
+}
+
+/// Returns whether a record was acknowledged before the simulator's own final writes.
+fn has_records(history: &History) -> bool {
+    let mut workload = history.entries.iter().take_while(|it| it.event != Event::Healed);
+    workload.any(|it| matches!(it.event, Event::SendEnded { outcome: OpOutcome::Ok, .. }))
 }
 
 /// Hashes the records and markers of the final logs.

@@ -41,6 +41,9 @@ pub enum SearchError {
         "a search needs [[client]] tables, and cannot follow steps, a saved seed or a recorded run"
     )]
     NoWorkload,
+    /// The file is a search of its own.
+    #[error("a search adds its own faults, and cannot vary those of `[random]` or `within`")]
+    VaryingFaults,
     /// The bounds allow no search.
     #[error("a search needs at least one kind of fault, and at most {FAULTS_MAX} faults")]
     Bounds,
@@ -62,6 +65,8 @@ pub struct Coverage {
     pub events: u64,
     /// The schedules whose clients did not finish within `cluster.work_ms`.
     pub unfinished: u64,
+    /// The schedules in which a record of the workload was acknowledged.
+    pub with_records: u64,
     /// One hash for each distinct content of the logs at the end of a schedule.
     pub outcomes: BTreeSet<u64>,
 }
@@ -72,6 +77,7 @@ impl Coverage {
         self.account.add(&other.account);
         self.events += other.events;
         self.unfinished += other.unfinished;
+        self.with_records += other.with_records;
         self.outcomes.extend(other.outcomes);
     }
 }
@@ -82,7 +88,7 @@ impl Coverage {
 pub struct SearchReport {
     /// The schedules that were checked.
     pub coverage: Coverage,
-    /// Whether every schedule was checked.
+    /// Whether every schedule was checked. [`Coverage::with_records`] says how many wrote a record.
     pub is_complete: bool,
     /// The first failing schedule. It does not depend on the number of threads.
     pub counterexample: Option<Counterexample>,
@@ -134,6 +140,9 @@ impl Search {
         if !original.is_workload() {
             return Err(SearchError::NoWorkload);
         }
+        if original.has_varying_faults() {
+            return Err(SearchError::VaryingFaults);
+        }
         let faults = bounds.faults.or(original.bounds().faults);
         let kinds = bounds.kinds.or(original.bounds().kinds);
         let kinds = kinds.unwrap_or_else(|| FaultKind::value_variants().to_vec());
@@ -141,7 +150,8 @@ impl Search {
             return Err(SearchError::Bounds);
         }
         let mut table: toml::Table = text.parse().expect("a scenario is a TOML table");
-        let mut ignored = vec!["check", "marks", "counts", "expect"];
+        let mut ignored =
+            vec!["check", "marks", "counts", "expect", "oracle", "runs", "min_reached"];
         ignored.retain(|key| table.remove(*key).is_some());
         table.entry("search").or_insert_with(|| toml::Table::new().into());
         // Search what the server does, unless the file's faults were written for separate syncs.

@@ -25,6 +25,16 @@ fn late_abort_tears_a_classic_transaction() {
 }
 
 #[test]
+fn counterexample_shows_its_violation_although_the_broker_writes_more() {
+    let found =
+        exhaust(&search("classic", ABORT_THEN_COMMIT, ONLY_LATE), 1).counterexample.unwrap();
+    let changed = found.scenario.replace("[cluster]\n", "[cluster]\nlate_groups = true\n");
+    let failure = Scenario::parse(&changed).unwrap().run(Trace::quiet()).failure;
+    assert_eq!(failure.map(|it| it.kind()), Some(found.failure.kind()), "{changed}");
+    assert!(changed.contains("marks = "), "{changed}");
+}
+
+#[test]
 fn no_late_request_tears_a_version_2_transaction() {
     let report = exhaust(&search("v2", ABORT_THEN_COMMIT, ONLY_LATE), 1);
     assert!(report.is_complete && report.counterexample.is_none());

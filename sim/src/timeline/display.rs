@@ -2,58 +2,14 @@
 
 use core::fmt::Write as _;
 
-use verdict_core::wire::{Request, Response, code_of};
+use verdict_core::wire::{Request, Response, api_range, code_of};
 
 use crate::history::{BatchKind, Event};
 
 /// Returns the Kafka API name of a request.
 #[must_use]
 pub(crate) fn api_name(request: &Request) -> &'static str {
-    match request {
-        Request::ApiVersions(_) | Request::ApiVersionsUnsupported => "ApiVersions",
-        Request::Metadata(_) => "Metadata",
-        Request::CreateTopics(_) => "CreateTopics",
-        Request::DeleteTopics(_) => "DeleteTopics",
-        Request::DeleteRecords(_) => "DeleteRecords",
-        Request::InitProducerId(_) => "InitProducerId",
-        Request::FindCoordinator(_) => "FindCoordinator",
-        Request::AddPartitionsToTxn(_) => "AddPartitionsToTxn",
-        Request::AddOffsetsToTxn(_) => "AddOffsetsToTxn",
-        Request::Produce(_) => "Produce",
-        Request::TxnOffsetCommit(_) => "TxnOffsetCommit",
-        Request::OffsetCommit(_) => "OffsetCommit",
-        Request::OffsetFetch(_) => "OffsetFetch",
-        Request::EndTxn(_) => "EndTxn",
-        Request::JoinGroup(_) => "JoinGroup",
-        Request::SyncGroup(_) => "SyncGroup",
-        Request::Heartbeat(_) => "Heartbeat",
-        Request::LeaveGroup(_) => "LeaveGroup",
-        Request::ConsumerGroupHeartbeat(_) => "ConsumerGroupHeartbeat",
-        Request::ConsumerGroupDescribe(_) => "ConsumerGroupDescribe",
-        Request::WriteTxnMarkers(_) => "WriteTxnMarkers",
-        Request::Fetch(_) => "Fetch",
-        Request::ListOffsets(_) => "ListOffsets",
-        Request::OffsetForLeaderEpoch(_) => "OffsetForLeaderEpoch",
-        Request::DescribeProducers(_) => "DescribeProducers",
-        Request::DescribeTransactions(_) => "DescribeTransactions",
-        Request::ListTransactions(_) => "ListTransactions",
-        Request::DescribeCluster(_) => "DescribeCluster",
-        Request::UpdateFeatures(_) => "UpdateFeatures",
-        Request::AlterPartitionReassignments(_) => "AlterPartitionReassignments",
-        Request::ShareGroupHeartbeat(_) => "ShareGroupHeartbeat",
-        Request::StreamsGroupHeartbeat(_) => "StreamsGroupHeartbeat",
-        Request::StreamsGroupDescribe(_) => "StreamsGroupDescribe",
-        Request::ShareFetch(_) => "ShareFetch",
-        Request::ShareAcknowledge(_) => "ShareAcknowledge",
-        Request::DescribeShareGroupOffsets(_) => "DescribeShareGroupOffsets",
-        Request::AlterConfigs(_) => "AlterConfigs",
-        Request::IncrementalAlterConfigs(_) => "IncrementalAlterConfigs",
-        Request::DescribeConfigs(_) => "DescribeConfigs",
-        Request::CreatePartitions(_) => "CreatePartitions",
-        Request::DeleteGroups(_) => "DeleteGroups",
-        Request::OffsetDelete(_) => "OffsetDelete",
-        _ => "?",
-    }
+    api_range(request.key()).map_or("?", |api| api.name)
 }
 
 /// Returns the values of a response that go into the trace hash: the error code and one

@@ -137,12 +137,20 @@ fn bucket_io(
 }
 
 impl World {
-    /// Runs the first part of the world with backups, if it is to have any.
-    pub(super) fn run_with_backups(&mut self) {
+    /// Decides whether the world has backups.
+    pub(crate) fn choose_backups(&mut self) -> bool {
+        if let Some(takes_backups) = self.choose_driver_features().takes_backups {
+            return takes_backups;
+        }
         // A power loss rolls back the history, and a cluster without a bucket has nothing to copy.
         let is_supported =
             !self.env.settings.loses_power && (self.env.cluster.is_none() || self.env.has_bucket());
-        if !is_supported || self.env.choices.below(Label::Backup, WORLDS_PER_BACKUP) != 1 {
+        is_supported && self.env.choices.below(Label::Backup, WORLDS_PER_BACKUP) == 1
+    }
+
+    /// Runs the first part of the world with backups, if it is to have any.
+    pub(super) fn run_with_backups(&mut self) {
+        if !self.choose_backups() {
             return;
         }
         while self.phase == RunPhase::Create && self.step() {}

@@ -15,11 +15,12 @@ mod backup;
 mod broker;
 mod check_points;
 mod conformance;
+pub(crate) mod driver_features;
 pub(crate) mod fault_log;
 mod file_regions;
 mod lasting_faults;
 pub(crate) mod manual;
-mod plan;
+pub(crate) mod plan;
 mod power_loss;
 mod progress;
 mod replacement;
@@ -28,13 +29,16 @@ mod shadow_damage;
 mod shadow_recovery;
 mod steady_state;
 mod stepper;
+mod stuck;
 
 use verdict_core::marks::Mark;
 use verdict_core::metadata::TRANSACTION_VERSION;
 use verdict_core::wire::Response;
 
 use self::broker::{Broker, BrokerMode};
+pub(crate) use self::conformance::uses_broker;
 pub use self::conformance::{FAULT_FREE_CHECKS, STATE_SURVIVES_CHECK, all_checks};
+use self::driver_features::DriverFeatures;
 pub use self::plan::removals::PlanRemovals;
 use self::plan::restart_config::{of_broker, restart_overrides};
 pub use self::plan::size::{Seed, WorldOverrides, WorldSize};
@@ -42,7 +46,7 @@ pub use self::plan::{BrokerPlan, Plan, SWEEP_MS, base_properties, broker_config}
 use self::replacement::Replacement;
 use self::steady_state::SteadyStateChecks;
 pub(crate) use self::stepper::CrashPoint;
-use crate::choices::{ChoiceSource, Choices, FaultProfile, Label};
+use crate::choices::{ChoiceSource, FaultProfile};
 use crate::client_requests::RequestKey;
 use crate::clients::{Auditor, Client};
 #[deprecated]
@@ -135,6 +139,8 @@ pub struct World {
     /// The state of a run that is driven by hand.
     manual: manual::ManualState,
     progress: progress::Progress,
+    /// The features that a scenario has chosen. A generated world draws them.
+    driver_features: Option<DriverFeatures>,
     proving: usize,
     work_us: u64,
     intensity: u32,
@@ -148,8 +154,6 @@ const SLACK_US: u64 = 60_000_000;
 
 /// The maximum number of events in a run. Exceeding it indicates a livelock.
 const MAX_EVENTS: u64 = 3_000_000;
-/// One in this many paced worlds passes its messages through the wire format, which is slower.
-const WORLDS_PER_ENCODED: u32 = 8;
 
 impl World {
     /// Creates a world from a plan.
@@ -209,6 +213,7 @@ impl World {
             delayed_channels: Vec::new(),
             manual: manual::ManualState::default(),
             progress: progress::Progress::default(),
+            driver_features: None,
             proving: 0,
             work_us: plan.work_us,
             intensity: plan.intensity,
@@ -273,12 +278,7 @@ impl World {
 
     pub(crate) fn start(&mut self) {
         marks::install();
-        self.env.encodes_messages = self.env.profile.pacing.is_enabled()
-            && self.env.choices.below(Label::Encoding, WORLDS_PER_ENCODED) == 1;
-        self.env.batches_requests =
-            self.env.profile.pacing.is_enabled() && self.env.choices.below(Label::Encoding, 2) == 1;
-        self.env.pipelines_requests = self.env.profile.pacing.is_enabled()
-            && self.env.choices.below(Label::Pipelining, 4) > 0;
+        self.apply_driver_features();
         self.pace_faults();
         self.env.trace.update_timeline(|timeline| {
             let roles: Vec<_> = self.clients.iter().map(Client::role).collect();
@@ -714,40 +714,5 @@ impl World {
                 _ => {}
             }
         }
-    }
-
-    /// Describes the clients that the current phase waits for, and the state of each broker.
-    fn describe_waiting(&self) -> String {
-        let node = self.brokers.iter().map(|broker| {
-            let state = match (&broker.node, &broker.fatal_error, broker.ready) {
-                (None, ..) => "down".to_owned(),
-                (_, Some(reason), _) => format!("in a fatal error state ({reason})"),
-                (_, None, false) => "not ready".to_owned(),
-                (_, None, true) => "ready".to_owned(),
-            };
-            format!("b{} is {state}", broker.index)
-        });
-        let waiting = self.clients.iter().enumerate().filter(|(at, client)| {
-            let is_awaited = match self.phase {
-                RunPhase::Create | RunPhase::Audit => *at == 0,
-                RunPhase::Prove => *at == self.proving,
-                RunPhase::WindDown => self.holds_up_wind_down(client),
-                _ => *at > 0,
-            };
-            is_awaited && !client.is_done()
-        });
-        let waiting = waiting.map(|(at, client)| {
-            format!("c{at} ({}) {}", client.role().description, client.waits_for())
-        });
-        let all: Vec<String> = waiting.chain(node).chain(self.permanent_fault.clone()).collect();
-        format!("in phase {:?}, {}", self.phase, all.join("; "))
-    }
-
-    fn report_stuck(&mut self, reason: &str) {
-        let client: ClientId = 0;
-        self.is_stuck = true;
-        let reason = format!("{reason}; {}", self.describe_waiting());
-        self.env.note(client, Event::Stuck { reason });
-        self.enter(RunPhase::Over);
     }
 }

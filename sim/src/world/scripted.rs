@@ -3,9 +3,10 @@
 use verdict_page::StepKind;
 
 use super::{RunPhase, World};
+use crate::choices::Label;
 use crate::clients::{Client, ClientOp};
 use crate::env::event_queue::ScheduledEvent;
-use crate::env::scripted_faults::{FaultAction, FiredFault, ScriptedFaults};
+use crate::env::scripted_faults::{FaultAction, FiredFault, Interruption, ScriptedFaults};
 use crate::history::ClientId;
 
 /// The result of a fault. The error is the reason why it had no effect.
@@ -20,7 +21,11 @@ impl World {
                 if broker.node.is_none() {
                     return Err("the broker was down");
                 }
-                broker.crash_as_scripted(env, fired.action);
+                match (fired.interruption, fired.action) {
+                    (Interruption::Shutdown, _) => broker.begin_shutdown(env),
+                    (Interruption::Pause, FaultAction::Crash(us)) => broker.pause_for(env, us),
+                    _ => broker.crash_as_scripted(env, fired.action),
+                }
             }
             FaultAction::ClockJump(by_ms) => broker.jump(env, by_ms),
             FaultAction::Move(topic, partition, to, late_us) => {
@@ -112,6 +117,10 @@ impl World {
 
     pub(crate) const fn scripted_faults(&mut self) -> &mut ScriptedFaults {
         &mut self.env.scripted_faults
+    }
+
+    pub(crate) const fn has_fired(&self, label: Label) -> bool {
+        self.env.choices.has_fired(label)
     }
 
     /// Returns whether the scenario is still running, as opposed to the simulator's final checks.

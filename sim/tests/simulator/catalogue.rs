@@ -32,6 +32,29 @@ fn search_that_covers_nothing_fails() {
 }
 
 #[test]
+fn command_that_checks_nothing_fails() {
+    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("without-records.toml");
+    std::fs::write(&file, "title = 't'\n[[client]]\nkind = 'reader'").unwrap();
+    let empty = file.with_extension("jsonl");
+    std::fs::write(&empty, "").unwrap();
+    let [file, empty] = [&file, &empty].map(|path| path.to_str().unwrap());
+    for (arguments, code) in [
+        (&["exhaust", file, "--faults", "0"][..], 1),
+        (&["explore", file, "--seeds", "2"], 1),
+        (&["replay", file], 129),
+        (&["shrink", file], 127),
+        (&["check", empty], 1),
+        (&["coverage", empty], 1),
+        (&["hash", "--seeds", "0"], 1),
+        (&["branch", "--runs", "0"], 2),
+    ] {
+        let output =
+            Command::new(env!("CARGO_BIN_EXE_verdict-sim")).args(arguments).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{arguments:?}");
+    }
+}
+
+#[test]
 #[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn search_finds_each_saved_counterexample() {
     let save = env!("CARGO_TARGET_TMPDIR");

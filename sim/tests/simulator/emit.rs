@@ -27,7 +27,7 @@ fn run_with_fault(label: Label, mark: Mark) -> RecordedRun {
 }
 
 fn convert(recorded: &RecordedRun, mark: Mark) -> String {
-    let text = scenario_text(recorded, Goal::Marks(&[mark]), "title", &|| false);
+    let text = scenario_text(&[recorded], Goal::Marks(&[mark]), "title", &|| false);
     let text = text.expect("the run should be expressible");
     let scenario = Scenario::parse(&text).expect("the scenario should parse");
     assert_eq!(scenario.marks, [mark]);
@@ -63,7 +63,7 @@ fn scenario_reports_that_the_time_limit_ended_its_simplification() {
     let calls = std::cell::Cell::new(0);
     let convert = |calls_max: u32| {
         let time_is_up = || calls.replace(calls.get() + 1) >= calls_max;
-        scenario_text(&recorded, Goal::Marks(&[mark]), "title", &time_is_up).expect("a scenario")
+        scenario_text(&[&recorded], Goal::Marks(&[mark]), "title", &time_is_up).expect("a scenario")
     };
     assert!(!convert(u32::MAX).contains("time limit"));
     assert!(convert(calls.take() - 2).starts_with("# The time limit was reached"));
@@ -71,11 +71,31 @@ fn scenario_reports_that_the_time_limit_ended_its_simplification() {
 
 #[test]
 #[ignore = "slow without optimization; `.ci/run sim` runs it"]
-fn failure_that_no_scenario_has_is_reported_with_the_omitted_parts() {
-    let (mut recorded, _) = RecordedRun::of_seed(1);
-    recorded.cuts.lying_disk = true;
+fn failure_that_no_scenario_has_is_an_error() {
+    let (recorded, _) = RecordedRun::of_seed(1);
     let failure = RunFailure::Panic("a lost record".to_owned());
     let goal = Goal::Failure(&failure);
-    let error = scenario_text(&recorded, goal, "title", &|| true).expect_err("no such scenario");
-    assert!(error.to_string().contains("a disk that ignores syncs"), "{error}");
+    let error = scenario_text(&[&recorded], goal, "title", &|| true).expect_err("no such scenario");
+    assert!(error.to_string().contains("had the same result"), "{error}");
+}
+
+/// The defect is a line of the file, so removing it stands for the fix.
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn canary_becomes_a_short_scenario_that_fails_with_any_seeds_and_passes_when_fixed() {
+    let (recorded, run) = verdict_sim::canary::failing_run();
+    let failure = run.failure.expect("the canary fails");
+    let shrunk = verdict_sim::shrink::shrink_until(&recorded, &|| false).expect("it fails").run;
+    let text =
+        scenario_text(&[&shrunk, &recorded], Goal::Failure(&failure), "t", &|| false).unwrap();
+    assert!(text.lines().count() <= 30, "{text}");
+    let complaint = |text: &str| {
+        let scenario = Scenario::parse(text).expect("the scenario should parse");
+        scenario.complaint(&scenario.run(Trace::quiet()))
+    };
+    for seed in ["", "seed = 1000000\n", "seed = 2000000\n"] {
+        let text = text.replacen("title", &format!("{seed}title"), 1);
+        assert!(complaint(&text).is_some_and(|it| it.starts_with("O1:")), "{text}");
+        assert_eq!(complaint(&text.replace("\"ignored-syncs\"", "\"pipelining\"")), None, "{text}");
+    }
 }

@@ -62,15 +62,10 @@ fn recorded_run_that_misses_a_required_mark_is_stale() {
 }
 
 #[test]
-fn changed_run_without_required_marks_must_hit_the_recorded_marks() {
-    assert_eq!(complaint_after(|file| file["recorded"]["hash"] = "0".into()), None);
-    for marks in [vec![UNREACHED], Vec::new()] {
-        let complaint = complaint_after(|file| {
-            file["recorded"]["hash"] = "0".into();
-            file["recorded"]["marks"] = marks.into();
-        });
-        assert!(complaint.is_some_and(|text| text.starts_with("stale: the run differs")));
-    }
+fn recorded_run_passes_only_while_its_trace_is_the_same() {
+    assert_eq!(complaint_after(|_| {}), None);
+    let complaint = complaint_after(|file| file["recorded"]["hash"] = "0".into()).expect("stale");
+    assert!(complaint.starts_with("stale: the run differs") && complaint.contains("shrink"));
 }
 
 #[test]

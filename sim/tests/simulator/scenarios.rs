@@ -30,6 +30,14 @@ fn every_scenario_of_shared_syncs_has_its_expected_result() {
 }
 
 #[test]
+fn every_regression_test_is_a_scenario() {
+    for path in files("seeds") {
+        let scenario = Scenario::load(&path).unwrap();
+        assert!(scenario.recorded.is_none() && !scenario.is_explored(), "{path:?}");
+    }
+}
+
+#[test]
 fn every_file_loads() {
     for path in files("scenarios").into_iter().chain(files("seeds")) {
         assert_eq!(Scenario::load(&path).err(), None, "{path:?}");

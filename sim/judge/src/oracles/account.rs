@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::HistoryIndex;
-use super::catalog::ORACLES;
+use super::catalog::{ORACLES, oracle_label};
 use super::tally::{self, Subject, Tally};
 use crate::history::{Event, Exemption, History, OpOutcome};
 
@@ -148,6 +148,36 @@ impl Account {
         }
     }
 
+    /// Returns whether an oracle, numbered from 1, had something to check.
+    #[must_use]
+    pub fn has_checked(&self, oracle: u8) -> bool {
+        self.checked.get(usize::from(oracle).wrapping_sub(1)).is_some_and(|runs| *runs > 0)
+    }
+
+    /// Returns a short form of the report, which names only the oracles that had nothing to check.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let mut text = format!(
+            "exercised: {} commits, {} broker restarts, {} recoveries from PrepareCommit, {} fenced requests",
+            self.commits.total,
+            self.restarts.total,
+            self.recoveries.total,
+            self.fenced_producers.total.saturating_add(self.fenced_members.total)
+        );
+        let idle = (1..=ORACLES.len() as u8).filter(|oracle| !self.has_checked(*oracle));
+        let idle: Vec<String> = idle.map(oracle_label).collect();
+        // Writing to a string cannot fail.
+        let _ = write_list(&mut text, "nothing to check", &idle);
+        if !self.exemptions.is_empty() {
+            let _ = write_list(&mut text, "runs with exemptions", &self.applied_exemptions());
+        }
+        text
+    }
+
+    fn applied_exemptions(&self) -> Vec<String> {
+        self.exemptions.iter().map(|(it, runs)| format!("{} {runs}", it.name())).collect()
+    }
+
     /// Returns a number of runs as a percentage of all runs, rounded down.
     #[must_use]
     pub fn percent(&self, runs: u64) -> u64 {
@@ -171,7 +201,7 @@ const fn oracles_of(event: &Event) -> &[u8] {
 }
 
 /// Writes a labelled list in lines of limited length.
-fn write_list(f: &mut fmt::Formatter<'_>, label: &str, items: &[String]) -> fmt::Result {
+fn write_list(f: &mut dyn fmt::Write, label: &str, items: &[String]) -> fmt::Result {
     write!(f, "\n{label}:")?;
     if items.is_empty() {
         return f.write_str(" none");
@@ -193,7 +223,7 @@ impl fmt::Display for Account {
         let is_single = self.runs == 1;
         f.write_str("exercised:")?;
         for (name, count) in [
-            ("transactions committed under faults", self.commits),
+            ("transactions committed during the workload", self.commits),
             ("broker crashes and restarts", self.restarts),
             ("observed recoveries from PrepareCommit", self.recoveries),
             ("requests of fenced producers rejected", self.fenced_producers),
@@ -213,7 +243,7 @@ impl fmt::Display for Account {
         for ((number, oracle), &runs) in (1..).zip(&ORACLES).zip(&self.checked) {
             let name = oracle.name;
             if runs == 0 {
-                skipped.push(format!("O{number}"));
+                skipped.push(format!("O{number} {name}"));
             } else if is_single {
                 checked.push(format!("O{number} {name}"));
             } else {
@@ -229,7 +259,6 @@ impl fmt::Display for Account {
                 write!(f, "\njudged {}% of {} {subject}", tally.percent(), tally.total)?;
             }
         }
-        let applied = self.exemptions.iter().map(|(it, runs)| format!("{} {runs}", it.name()));
-        write_list(f, "runs with exemptions", &applied.collect::<Vec<_>>())
+        write_list(f, "runs with exemptions", &self.applied_exemptions())
     }
 }

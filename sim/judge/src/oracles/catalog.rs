@@ -45,6 +45,19 @@ pub(super) const ORACLES: [Oracle; 29] = [
     oracle("reads", "every read agrees with a model of the log, and no waiting reader starves"),
 ];
 
+/// Returns the name of an oracle, such as `atomicity` for 5.
+pub(super) fn name_of(oracle: u8) -> &'static str {
+    let index = usize::from(oracle).checked_sub(1);
+    index.and_then(|index| ORACLES.get(index)).map_or("unknown", |oracle| oracle.name)
+}
+
+/// Returns the number and the name of an oracle, such as `O5 atomicity`.
+#[doc(hidden)]
+#[must_use]
+pub fn oracle_label(oracle: u8) -> String {
+    format!("O{oracle} {}", name_of(oracle))
+}
+
 #[cfg(test)]
 mod tests {
     use verdict_manual_tables::{check, table};

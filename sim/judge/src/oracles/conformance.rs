@@ -10,7 +10,10 @@
 //! description selects the oracle.
 
 use super::{HistoryIndex, Invariant, Report, Violations};
-use crate::history::Event;
+use crate::history::{Event, OpOutcome};
+
+/// The number of writes that are listed before a wrong read.
+const READ_EVENTS: usize = 5;
 
 const RESPONSES_CONFORM: Invariant = Invariant::new(
     20,
@@ -60,9 +63,26 @@ const DELIVERY_AGREES: Invariant = Invariant::new(
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for entry in &index.history.entries {
         if let Event::Misanswered { what } = &entry.event {
-            violations.add(invariant_of(what), || Report::new(what.clone()).entry(entry));
+            let invariant = invariant_of(what);
+            let report = Report::new(what.clone());
+            violations.add(invariant, || match invariant.oracle {
+                // The description has the requests that matter. The workload's crashes came earlier.
+                20 | 28 => report,
+                29 => report.events(READ_EVENTS, entry.at_us, moves_offsets).entry(entry),
+                _ => report.entry(entry),
+            });
         }
     }
+}
+
+/// Returns whether an event confirms a change of the offsets that a read may return.
+const fn moves_offsets(event: &Event) -> bool {
+    matches!(
+        event,
+        Event::SendEnded { outcome: OpOutcome::Ok, .. }
+            | Event::Ended { outcome: OpOutcome::Ok, .. }
+            | Event::DeletionRequested { .. }
+    )
 }
 
 /// Returns the oracle that reports an [`Event::Misanswered`] whose description starts with `name`.

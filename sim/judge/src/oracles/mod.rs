@@ -50,6 +50,7 @@ mod visibility;
 use core::fmt;
 
 pub use self::account::{Account, Occurrences};
+pub use self::catalog::oracle_label;
 pub use self::conformance::oracle_of_check;
 pub use self::evidence::Incomplete;
 use self::explanation::{INVARIANT_LABEL, Invariant, OBSERVED_LABEL, Report};
@@ -71,8 +72,7 @@ impl Violation {
     /// Returns the oracle's name, for example `atomicity` for O5.
     #[must_use]
     pub fn oracle_name(&self) -> &'static str {
-        let index = usize::from(self.oracle).checked_sub(1);
-        index.and_then(|index| catalog::ORACLES.get(index)).map_or("unknown", |oracle| oracle.name)
+        catalog::name_of(self.oracle)
     }
 
     /// Returns the first line of the description.
@@ -127,7 +127,8 @@ impl Violations {
 /// Checks a history with all oracles and returns the violations, each described in one line.
 #[must_use]
 pub fn check_history(history: &History) -> Vec<Violation> {
-    run_oracles(history, |_, report, _| report.summary).violations
+    run_oracles(history, |_, report, _| report.summary.lines().next().unwrap_or("").to_owned())
+        .violations
 }
 
 /// Like [`check_history`], but each description continues with the invariant, the expected and

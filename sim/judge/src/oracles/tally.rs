@@ -32,14 +32,18 @@ impl Subject {
     #[must_use]
     pub const fn description(self) -> &'static str {
         match self {
-            Self::Records => "acknowledged records (O1 to O3, O9, O10)",
-            Self::CompactedKeys => "keys in compacted logs (O1)",
-            Self::Fetches => "fetches (O4, O6, O7)",
-            Self::Transactions => "ended transactions (O5, O8, O15)",
-            Self::OffsetReads => "fetched offsets (O11)",
-            Self::CoordinatorResponses => "coordinator responses (O13)",
-            Self::RestrictedRequests => "requests under changing ACLs (O19)",
-            Self::ShareRecords => "delivered share records (O26)",
+            Self::Records => {
+                "acknowledged records (durability, duplicates, ordering, epochs, fencing)"
+            }
+            Self::CompactedKeys => "keys in compacted logs (durability)",
+            Self::Fetches => "fetches (isolation, last-stable-offset, aborted-transactions)",
+            Self::Transactions => {
+                "ended transactions (atomicity, stable-decisions, two-phase-commit)"
+            }
+            Self::OffsetReads => "fetched offsets (groups)",
+            Self::CoordinatorResponses => "coordinator responses (coordinator-linearizability)",
+            Self::RestrictedRequests => "requests under changing ACLs (authorization)",
+            Self::ShareRecords => "delivered share records (share-groups)",
         }
     }
 }

@@ -91,7 +91,7 @@ enum JoinStage {
 #[derive(Clone, Debug)]
 pub struct Member {
     client: ClientId,
-    plan: MemberPlan,
+    pub(crate) plan: MemberPlan,
     coordinator: ClientSession<GroupCall>,
     stage: JoinStage,
     membership: MemberIdentity,

@@ -31,7 +31,31 @@ pub(super) struct ScriptState {
     saved: Option<SavedTransaction>,
 }
 
+/// The settings in which generated producers differ.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ProducerSettings {
+    pub(crate) own_partition: Option<PartitionNumber>,
+    pub(crate) high_sequences: bool,
+    pub(crate) uses_old_produce: bool,
+    pub(crate) delivery_us: u64,
+    pub(crate) backoff_us: u64,
+    pub(crate) produce_timeout_ms: i32,
+    pub(crate) uses_defaults: bool,
+}
+
 impl Producer {
+    pub(crate) const fn settings(&self) -> ProducerSettings {
+        ProducerSettings {
+            own_partition: self.own_partition,
+            high_sequences: self.high_sequences,
+            uses_old_produce: self.uses_old_produce,
+            delivery_us: self.delivery_us,
+            backoff_us: self.session.backoff_us(),
+            produce_timeout_ms: self.produce_timeout_ms,
+            uses_defaults: self.timeout_ms == Self::DEFAULT_TIMEOUT_MS,
+        }
+    }
+
     pub(crate) const fn disable_idempotence(&mut self) {
         self.script.is_plain = true;
     }

@@ -33,6 +33,8 @@ impl Producer {
     pub(super) fn step(&mut self, env: &mut Env) {
         self.run_ops(env);
         env.observations.leave_op();
+        // A response may have made room for a batch that the limit of requests in flight held back.
+        self.session.send_ready(env);
     }
 
     fn run_ops(&mut self, env: &mut Env) {

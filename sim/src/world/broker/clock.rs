@@ -100,6 +100,10 @@ impl Broker {
             self.clock.suspend(env.now_us, us);
             self.trace_line(env, || "its monotonic clock stops during the pause".to_owned());
         }
+        self.pause_for(env, us);
+    }
+
+    pub(in crate::world) fn pause_for(&mut self, env: &mut Env, us: u64) {
         self.trace_heading(env, StepKind::Fault, || format!("is paused for {us} us"));
         self.paused_until_us = env.now_us + us;
     }

@@ -95,7 +95,7 @@ impl Broker {
         else {
             unreachable!("{action:?} is not a crash")
         };
-        self.is_killed_next = matches!(action, FaultAction::Kill(_));
+        self.scripted_crash = Some(action);
         self.crash(env, us);
     }
 
@@ -205,7 +205,8 @@ impl Broker {
     /// losses are reported as for `os`, and nothing that an `fsync` incarnation persisted may be
     /// lost.
     pub(super) fn apply_data_loss(&mut self, env: &mut Env) {
-        if core::mem::take(&mut self.is_killed_next) && !self.disk.has_failed_sync() {
+        let scripted = self.scripted_crash.take();
+        if matches!(scripted, Some(FaultAction::Kill(_))) && !self.disk.has_failed_sync() {
             return self.disk.kill(&mut env.choices);
         }
         if !self.pending_damage.is_empty() {
@@ -220,7 +221,10 @@ impl Broker {
         }
         let faults = env.profile.on().next().is_some();
         let is_due = core::mem::take(&mut self.loses_power_next);
-        let loses = faults && (env.choices.below(Label::Death, 3) == 2 || is_due);
+        let loses = match scripted {
+            Some(FaultAction::PowerOff(_)) => true,
+            _ => faults && (env.choices.below(Label::Death, 3) == 2 || is_due),
+        };
         if !(env.settings.loses_power && (loses || self.disk.has_failed_sync())) {
             return self.disk.kill(&mut env.choices);
         }

@@ -9,7 +9,7 @@ use crate::clients::TOPIC;
 use crate::env::Env;
 use crate::env::settings::{has_lasting_damage, has_lost_checkpoints, only_corrupt_partition};
 
-use crate::env::scripted_faults::{DiskDamage, FaultAction};
+use crate::env::scripted_faults::{COMPACTED_SEGMENT, DiskDamage, FaultAction};
 use crate::history::Event;
 use crate::marks;
 use crate::trace::mix;
@@ -160,6 +160,10 @@ impl Broker {
                 self.disk.lose_both_checkpoints();
                 env.history.push(env.now_us, 0, Event::Damaged { records: false });
                 true
+            }
+            DiskDamage::LoseSegment(part, COMPACTED_SEGMENT) => {
+                env.history.push(env.now_us, 0, Event::Corrupted { part: Some(part) });
+                self.disk.lose_compacted_segment(part)
             }
             // Unsynced segments can be lost in any order. The journal still has their data.
             DiskDamage::LoseSegment(part, nth) => self.disk.lose_segment(part, nth),

@@ -131,8 +131,8 @@ pub(super) struct Broker {
     crash_after_compaction: bool,
     /// Whether the next crash is a power loss.
     loses_power_next: bool,
-    /// Whether the next crash ends only the process.
-    is_killed_next: bool,
+    /// The scripted action that causes the next crash.
+    scripted_crash: Option<FaultAction>,
     marks_seen: u64,
     crash_when_done: Option<(Ticket, u64)>,
     stopping: ShutdownState,
@@ -200,7 +200,7 @@ impl Broker {
             emptied_markers: 0,
             crash_after_compaction: false,
             loses_power_next: false,
-            is_killed_next: false,
+            scripted_crash: None,
             marks_seen: 0,
             crash_when_done: None,
             stopping: ShutdownState::NotRequested,
@@ -588,7 +588,13 @@ impl Broker {
             self.turn_tracker.ignore_shadow_checkpoints();
         }
         self.next_requests(env);
-        if stops && !matches!(self.stopping, ShutdownState::Requested) {
+        if stops {
+            self.begin_shutdown(env);
+        }
+    }
+
+    pub(super) fn begin_shutdown(&mut self, env: &mut Env) {
+        if !matches!(self.stopping, ShutdownState::Requested) {
             self.stopping = ShutdownState::Requested;
             self.trace_line(env, || "begins a clean shutdown".to_owned());
             self.handle(env, Input::Stop);

@@ -90,6 +90,9 @@ impl Broker {
         env.trace.update_timeline(|timeline| {
             timeline.request_arrives(env.now_us, RequestKey { conn, corr });
         });
+        if let Some(client) = env.network.client_of(conn) {
+            env.scripted_faults.arrival(api_name(&request), client);
+        }
         env.records_deleted |= matches!(&*request, Request::DeleteRecords(_));
         let connection = self.conns.entry(conn).or_default();
         // Like a producer's linger time, this lets the first batches of a transaction share a request.

@@ -7,6 +7,7 @@ use verdict_core::node::BrokerMetrics;
 use verdict_core::txn::summary::TxnSummary;
 use verdict_core::wire::{Request, Response};
 
+use super::report::{abbreviate, is_change, mismatch};
 use super::{CHECK_CONFIG, CheckFailure, CheckResult};
 use crate::choices::{Choices, Label};
 use crate::clients::error_codes::{
@@ -17,6 +18,7 @@ use crate::clients::{Client, find_coordinator};
 use crate::disk::MigrationMethod;
 use crate::env::event_queue::ScheduledEvent;
 use crate::history::ClientId;
+use crate::timeline::display::api_name;
 use crate::world::World;
 
 /// Sends a request and returns the body of its response: `request!(harness, 9, JoinGroup(data))`.
@@ -50,6 +52,8 @@ pub(crate) struct BrokerHarness<'w> {
     next_corr: u32,
     /// The number of checks started so far.
     check_count: u32,
+    /// The requests of the current check that may have changed the broker.
+    pub(super) changes: Vec<Request>,
 }
 
 /// The timeout for a response, a restart or a shutdown, in simulated microseconds.
@@ -101,7 +105,7 @@ fn code_of(response: &Response) -> i16 {
 
 impl<'w> BrokerHarness<'w> {
     pub(super) fn new(world: &'w mut World, client: ClientId) -> Self {
-        Self { world, client, idle: Vec::new(), next_corr: 0, check_count: 0 }
+        Self { world, client, idle: Vec::new(), next_corr: 0, check_count: 0, changes: Vec::new() }
     }
 
     /// Restarts the broker with the configuration for conformance checks.
@@ -124,6 +128,7 @@ impl<'w> BrokerHarness<'w> {
 
     pub(super) fn begin(&mut self, name: &str) {
         self.check_count += 1;
+        self.changes.clear();
         self.world.env.trace_line(self.client, || format!("conformance check: {name}"));
     }
 
@@ -277,6 +282,9 @@ impl<'w> BrokerHarness<'w> {
 
     /// Sends a request on a connection that has no other request in flight.
     pub(super) fn send(&mut self, version: i16, request: Request) -> RequestHandle {
+        if is_change(api_name(&request)) {
+            self.changes.push(request.clone());
+        }
         let env = &mut self.world.env;
         let conn = self.idle.pop().unwrap_or_else(|| env.connect(self.client, 0));
         let corr = self.next_corr;
@@ -352,19 +360,7 @@ pub(super) fn check_eq<T: PartialEq + core::fmt::Debug>(
     if actual == expected {
         return Ok(());
     }
-    Err(CheckFailure(abbreviate(&format!("{what}: expected {expected:?}, got {actual:?}"))))
-}
-
-/// Removes uninformative fields and wrappers from the debug output of a message.
-fn abbreviate(text: &str) -> String {
-    let text =
-        text.replace(", _unknown_tagged_fields: []", "").replace(", throttle_time_ms: 0", "");
-    let mut parts = text.split("KafkaString { inner: b");
-    let mut brief = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        brief.push_str(&part.replacen(" }", "", 1));
-    }
-    brief
+    Err(mismatch(what, &expected, &actual))
 }
 
 /// Fails the check with the given message unless the condition holds.

@@ -25,6 +25,7 @@ mod logs;
 mod metrics;
 mod offsets;
 mod record_validation;
+mod report;
 mod request_helpers;
 mod single_broker;
 mod state_survives;
@@ -48,7 +49,7 @@ type CheckResult<T = ()> = Result<T, CheckFailure>;
 /// A conformance check that runs against the broker.
 type BrokerCheck = fn(&mut BrokerHarness<'_>) -> CheckResult;
 
-/// All broker checks. Append new ones at the end, because recorded runs refer to them by index.
+/// All broker checks. Scenarios refer to them by name.
 const BROKER_CHECKS: [(&str, BrokerCheck); 22] = [
     ("classic group lifecycle", classic_group::lifecycle),
     ("classic group static membership", classic_group::static_membership),
@@ -198,8 +199,10 @@ impl World {
         for check in checks {
             let (name, check) = BROKER_CHECKS[*check as usize % BROKER_CHECKS.len()];
             harness.begin(name);
-            check(&mut harness)
-                .map_err(|CheckFailure(what)| CheckFailure(format!("{name}: {what}")))?;
+            if let Err(CheckFailure(what)) = check(&mut harness) {
+                let requests: Vec<_> = harness.changes.iter().map(|it| format!("{it:?}")).collect();
+                return Err(CheckFailure(format!("{name}: {what}")).after_requests(&requests));
+            }
         }
         harness.tear_down()
     }
@@ -217,7 +220,7 @@ impl World {
 }
 
 /// Returns whether some of a client's checks run against the world's broker.
-pub(super) fn uses_broker(client: &ConformanceClient) -> bool {
+pub(crate) fn uses_broker(client: &ConformanceClient) -> bool {
     client.checks().iter().any(|check| *check < FIRST_COMPONENT_CHECK)
 }
 

@@ -3,6 +3,7 @@
 mod clients;
 mod group;
 mod os_durability;
+pub(crate) mod properties;
 mod real_clients;
 pub(crate) mod removals;
 pub(crate) mod restart_config;
@@ -14,6 +15,7 @@ use verdict_core::config::BrokerConfig;
 
 use self::group::GroupPlan;
 use self::os_durability::draw_durability;
+use self::properties::{AUTHORIZER, DAYS_PASS, PRODUCER_EXPIRY, RETENTION_CHECKS};
 use self::restart_config::{draw_restart_overrides, is_override};
 use self::size::{SizeRanges, WorldOverrides, WorldSize, draw_in_range};
 use self::two_phase::{draw_levels, draw_two_phase};
@@ -371,7 +373,6 @@ impl TransactionPlan {
     ) -> Self {
         let version = [2, 2, 2, 2, 2, 2, 1, 0][choices.below(Label::Property, 8) as usize];
         set("verdict.feature.transaction.version", version.to_string());
-        set("offsets.retention.check.interval.ms", "400".to_owned());
         let forgets_producers = draw_producer_expiry(choices, profile, set);
         let expires_ids = choices.below(Label::Property, 8) == 7;
         if expires_ids {
@@ -381,13 +382,8 @@ impl TransactionPlan {
         if forgets_producers || expires_ids {
             profile.set(Fault::DaysPass, 0);
         } else if profile.rate(Fault::DaysPass) > 0 {
-            // Seven days, like the default for transactional ids, offsets and records.
-            set("producer.id.expiration.ms", "604800000".to_owned());
-            for key in [
-                "producer.id.expiration.check.interval.ms",
-                "transaction.remove.expired.transaction.cleanup.interval.ms",
-            ] {
-                set(key, EXPIRATION_CHECK_MS.to_string());
+            for (key, value) in DAYS_PASS {
+                set(key, value.to_owned());
             }
         }
         let ages_epochs = draw_epoch_exhaustion(choices, profile);
@@ -440,9 +436,9 @@ fn draw_producer_expiry(
 ) -> bool {
     let forgets = choices.below(Label::Property, 8) == 7;
     if forgets {
-        // Longer than any batch can be in flight, given that the faults below are disabled.
-        set("producer.id.expiration.ms", "16000".to_owned());
-        set("producer.id.expiration.check.interval.ms", "300".to_owned());
+        for (key, value) in PRODUCER_EXPIRY {
+            set(key, value.to_owned());
+        }
         for fault in
             [Fault::RequestDelayed, Fault::ClockJump, Fault::ResponseDelayed, Fault::LongOutage]
         {
@@ -554,9 +550,7 @@ fn draw_restricted_client(
     if !possible || choices.of(client).below(Label::ClientKind, 6) < 5 {
         return;
     }
-    let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    properties.push(("authorizer.class.name".to_owned(), class.to_owned()));
-    properties.push(("super.users".to_owned(), "User:ANONYMOUS".to_owned()));
+    properties.extend(AUTHORIZER.map(|(key, value)| (key.to_owned(), value.to_owned())));
     clients.push(Client::Guest(RestrictedClient::new(client, params.parts)));
     clients.push(Client::Guard(AclAdmin::new(client + 1)));
 }
@@ -688,8 +682,9 @@ fn draw_deletion(choices: &mut ChoiceSource, allowed: bool, set: &mut impl FnMut
         7 if allowed => set("log.retention.bytes", "6000".to_owned()),
         _ => {}
     }
-    set("log.initial.task.delay.ms", "400".to_owned());
-    set("log.retention.check.interval.ms", "400".to_owned());
+    for (key, value) in RETENTION_CHECKS {
+        set(key, value.to_owned());
+    }
     if choices.below(Label::Property, 3) == 2 {
         set("max.incremental.fetch.session.cache.slots", "1".to_owned());
         set("verdict.fetch.session.eviction.ms", "500".to_owned());

@@ -54,11 +54,7 @@ impl Plan {
         }
         if self.compacts.is_some() || choices.below(Label::Later, 2) == 1 {
             effects.push(Effect::Compaction);
-            self.set(&[
-                ("log.cleaner.backoff.ms", "150"),
-                ("log.cleaner.min.cleanable.ratio", "0"),
-                ("sim.segment.bytes.max", "1500"),
-            ]);
+            self.set(&super::properties::FREQUENT_COMPACTION);
         }
         // Without verification, a late classic batch starts a hanging transaction.
         let is_classic =

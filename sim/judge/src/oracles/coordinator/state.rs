@@ -117,7 +117,7 @@ impl RequestParams {
 pub(super) type Transitions = Vec<(Option<CoordinatorState>, TxnReply)>;
 
 const OK: i16 = 0;
-const INVALID_PRODUCER_EPOCH: i16 = 47;
+pub(super) const INVALID_PRODUCER_EPOCH: i16 = 47;
 pub(super) const INVALID_TXN_STATE: i16 = 48;
 const INVALID_PRODUCER_ID_MAPPING: i16 = 49;
 const CONCURRENT_TRANSACTIONS: i16 = 51;

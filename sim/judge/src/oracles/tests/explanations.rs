@@ -13,7 +13,9 @@ pub(super) fn assert_explained(history: &History) {
         assert_eq!((brief.oracle, brief.what.as_str()), (explained.oracle, explained.summary()));
         assert!(explained.what.contains(INVARIANT_LABEL), "{explained}");
         let events = explained.what.lines().skip_while(|line| *line != "  events:").skip(1);
-        assert!((1..=18).contains(&events.count()), "{explained}");
+        // A scripted check lists its own requests instead.
+        let least = usize::from(!matches!(explained.oracle, 20 | 28));
+        assert!((least..=18).contains(&events.count()), "{explained}");
         assert!(
             !explained.what.contains("Some(") && !explained.what.contains("None"),
             "{explained}"

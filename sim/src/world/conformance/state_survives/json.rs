@@ -34,6 +34,7 @@ pub(super) fn items(value: &Value) -> &[Value] {
     }
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct Codec {
     pub(super) version: i16,
     pub(super) is_flexible: bool,
@@ -158,6 +159,20 @@ pub(super) fn remove(value: &mut Value, name: &str) {
         Value::Object(map) => {
             map.remove(name);
             map.values_mut().for_each(|value| remove(value, name));
+        }
+        _ => {}
+    }
+}
+
+/// Removes the fields without content at any depth.
+pub(super) fn remove_empty(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(remove_empty),
+        Value::Object(map) => {
+            map.retain(|_, it| {
+                !it.is_null() && *it != "" && it.as_array().is_none_or(|it| !it.is_empty())
+            });
+            map.values_mut().for_each(remove_empty);
         }
         _ => {}
     }

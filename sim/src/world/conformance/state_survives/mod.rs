@@ -31,7 +31,7 @@ mod write_faults;
 
 use std::cell::RefCell;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use serde_json::{Value, json};
 use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::config::BrokerConfig;
@@ -126,7 +126,25 @@ struct Run<'a> {
     /// Whether each request is repeated with a write fault.
     adds_write_faults: bool,
     used_apis: ChunkSet<&'static str>,
+    /// The requests that may have changed the broker.
+    changes: Vec<SentRequest>,
     model: Model,
+}
+
+/// A request that is decoded only if a check fails.
+struct SentRequest {
+    api: &'static str,
+    codec: Codec,
+    body: Bytes,
+}
+
+impl SentRequest {
+    fn text(&self) -> String {
+        let (schema, _) = wire::schemas_of(api_named(self.api).key).expect("the API exists");
+        let mut body = self.codec.read(schema.fields, &mut self.body.clone());
+        json::remove_empty(&mut body);
+        format!("{} {body}", self.api)
+    }
 }
 
 #[derive(Default)]
@@ -163,7 +181,7 @@ pub(super) fn feature_model(env: &mut Env) -> CheckResult {
         stale_brokers::check,
         deadlines::check_erasure_in_bucket,
     ];
-    run.pick(&checks)(&mut run)
+    run.pick(&checks)(&mut run).map_err(|failure| run.explain(failure))
 }
 
 fn new_run(env: &mut Env) -> CheckResult<Run<'_>> {
@@ -189,6 +207,7 @@ fn new_run(env: &mut Env) -> CheckResult<Run<'_>> {
         client_id: CLIENT_IDS[0],
         adds_write_faults: false,
         used_apis: ChunkSet::new(),
+        changes: Vec::new(),
         model: Model { transaction_version: 2, ..Model::default() },
     };
     // This creates the internal topics.
@@ -204,27 +223,31 @@ fn new_run(env: &mut Env) -> CheckResult<Run<'_>> {
 
 pub(super) fn random_sequence(env: &mut Env) -> CheckResult {
     let mut run = new_run(env)?;
+    run_steps(&mut run).map_err(|failure| run.explain(failure))
+}
+
+fn run_steps(run: &mut Run<'_>) -> CheckResult {
     // A run that concentrates on some of the steps reaches deeper states.
     let weighted = STEPS.map(|(step, weight)| vec![step; weight * run.pick(&[1, 1, 1, 8])]);
     let steps = weighted.concat();
-    topics::change_topic(&mut run)?;
+    topics::change_topic(run)?;
     for _ in 0..2 + run.below(3) {
         for _ in 0..5 + run.below(50) {
             run.client_id = run.pick(&CLIENT_IDS);
             run.adds_write_faults = run.one_in(12);
-            run.pick(&steps)(&mut run)?;
+            run.pick(&steps)(run)?;
             run.adds_write_faults = false;
             run.broker.pass_ms(run.pick(&[1, 1, 2, 40]))?;
             run.broker.node.view().check_invariants();
         }
-        transitions::check_survival(&mut run)?;
+        transitions::check_survival(run)?;
         let checks: [Step; 5] =
             [topics::check, configs::check, access::check, transactions::check, groups::check];
-        checks.iter().try_for_each(|check| check(&mut run))?;
+        checks.iter().try_for_each(|check| check(run))?;
     }
-    record_types::check(&mut run)?;
-    elements::check(&mut run)?;
-    run.pick(&LAST_STEPS)(&mut run)
+    record_types::check(run)?;
+    elements::check(run)?;
+    run.pick(&LAST_STEPS)(run)
 }
 
 fn failure(error: impl ToString) -> CheckFailure {
@@ -236,6 +259,10 @@ fn api_named(name: &str) -> &'static ApiRange {
 }
 
 impl Run<'_> {
+    fn explain(&self, failure: CheckFailure) -> CheckFailure {
+        failure.after_requests(&self.changes.iter().map(SentRequest::text).collect::<Vec<_>>())
+    }
+
     fn below(&self, n: i64) -> i64 {
         self.env.borrow_mut().choices.below(Label::Exam, n as u32).into()
     }
@@ -263,7 +290,11 @@ impl Run<'_> {
     fn on_copy<T>(&mut self, work: &mut dyn FnMut(&mut Self) -> CheckResult<T>) -> CheckResult<T> {
         let original = self.broker.clone();
         let has_produced = self.model.has_produced;
+        let changes = self.changes.len();
         let result = work(self);
+        if result.is_ok() {
+            self.changes.truncate(changes);
+        }
         self.broker = original;
         self.model.has_produced = has_produced;
         result
@@ -296,11 +327,15 @@ impl Run<'_> {
             [key, version, 0, 0, self.client_id.len() as i16].map(i16::to_be_bytes).concat();
         frame.put(self.client_id.as_bytes());
         frame.put_bytes(0, codec.is_flexible.into());
+        let header_bytes = frame.len();
         codec.write(request_schema.fields, body, &mut frame);
+        let frame = Bytes::from(frame);
+        if super::report::is_change(name) {
+            self.changes.push(SentRequest { api: name, codec, body: frame.slice(header_bytes..) });
+        }
         let limits = DecodeLimits::from(&self.config);
         for _ in 0..100 {
-            let request =
-                wire::decode_request(frame.clone().into(), &limits).map_err(failure)?.request;
+            let request = wire::decode_request(frame.clone(), &limits).map_err(failure)?.request;
             let conn = ConnId(self.user as u64);
             let attempt = (self.adds_write_faults && self.user == 0).then(|| Attempt {
                 broker: self.broker.clone(),

@@ -10,7 +10,11 @@ use super::{CheckResult, LATEST, Run, check_eq, check_that, transitions};
 
 const GROUP: &str = "pair";
 const MEMBERS: [&str; 2] = ["one", "two"];
+/// The time that passes in one step.
+const STEP_MS: i32 = 1_100;
 const LOCK_MS: i32 = 2_000;
+const LONG_LOCK_MS: i32 = 5_300;
+const DURATION: &str = "share.record.lock.duration.ms";
 const LIMIT: &str = "share.delivery.count.limit";
 const LOCKS_MAX: &str = "share.partition.max.record.locks";
 const RELEASE: i64 = 2;
@@ -28,8 +32,8 @@ enum State {
 struct Record {
     state: State,
     deliveries: i64,
-    /// Whether more than half of the time of its lock has passed.
-    is_expiring: bool,
+    /// The remaining time of its lock.
+    lock_ms: i32,
 }
 
 impl Record {
@@ -45,6 +49,7 @@ struct Model {
     epochs: [i64; 2],
     delivery_limit: i64,
     locks_max: usize,
+    lock_ms: i32,
 }
 
 /// Checks that only its holder settles a record, and that exactly the unlocked ones are delivered.
@@ -52,7 +57,7 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     let mut model = set_up(run)?;
     for _ in 0..40 {
         let member = run.pick(&[0, 1]);
-        match run.below(16) {
+        match run.below(19) {
             _ if model.epochs[member] == 0 => model.fetch(run, member)?,
             0..4 => model.fetch(run, member)?,
             4..10 => model.acknowledge(run, member)?,
@@ -69,13 +74,17 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
                 model.locks_max = run.pick(&[3, 6, 100]);
                 reconfigured::set_for_group(run, GROUP, LOCKS_MAX, &model.locks_max)?;
             }
+            13 | 14 => {
+                model.lock_ms = LOCK_MS + LONG_LOCK_MS - model.lock_ms;
+                reconfigured::set_for_group(run, GROUP, DURATION, &model.lock_ms)?;
+            }
             _ => {
-                run.broker.pass_ms(LOCK_MS as u64 / 2 + 100)?;
+                run.broker.pass_ms(STEP_MS as u64)?;
                 for record in &mut model.records {
-                    if record.is_expiring && matches!(record.state, State::HeldBy(_)) {
+                    record.lock_ms -= STEP_MS;
+                    if record.lock_ms < 0 && matches!(record.state, State::HeldBy(_)) {
                         record.release(model.delivery_limit);
                     }
-                    record.is_expiring = true;
                 }
             }
         }
@@ -105,13 +114,14 @@ fn set_up(run: &mut Run<'_>) -> CheckResult<Model> {
     }
     run.broker.pass_ms(300)?;
     let delivery_limit = 3;
+    let lock_ms = run.pick(&[LOCK_MS, LONG_LOCK_MS]);
     let settings = [
         Setting::new("share.auto.offset.reset", &"earliest", &["latest"]),
-        Setting::new("share.record.lock.duration.ms", &LOCK_MS, &["9000"]),
+        Setting::new(DURATION, &lock_ms, &["9000"]),
         Setting::new(LIMIT, &delivery_limit, &["2", "9"]),
     ];
     reconfigured::group(run, GROUP, &settings)?;
-    Ok(Model { at, records, epochs: [0; 2], delivery_limit, locks_max: 2_000 })
+    Ok(Model { at, records, epochs: [0; 2], delivery_limit, locks_max: 2_000, lock_ms })
 }
 
 impl Model {
@@ -155,7 +165,7 @@ impl Model {
                 *record = Record {
                     state: State::HeldBy(member),
                     deliveries: record.deliveries + 1,
-                    is_expiring: false,
+                    lock_ms: self.lock_ms,
                 };
                 check_eq("delivery count", int(&range[2]), record.deliveries)?;
                 acquired.push(offset);
@@ -199,7 +209,7 @@ impl Model {
         for (record, kind) in records.iter_mut().zip(kinds) {
             match kind {
                 RELEASE => record.release(self.delivery_limit),
-                RENEW => record.is_expiring = false,
+                RENEW => record.lock_ms = self.lock_ms,
                 _ => record.state = State::Finished,
             }
         }

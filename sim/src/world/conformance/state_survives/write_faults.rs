@@ -46,12 +46,14 @@ impl Attempt {
         }
         self.broker.input(Input::ConnectionOpened { conn: RETRY, host: HOSTS[0].into() });
         self.broker.input(Input::LoggedIn { conn: RETRY, principal: Principal::user(USERS[0]) });
-        for what in ["request", "retry"] {
-            let is_early = self.broker.response.take().is_some_and(|it| last_error(&it).is_none());
-            check_that(&format!("a {} {what} waits for its write", self.api), !is_early)?;
-            self.submit(RETRY);
-        }
-        Ok(())
+        self.check_no_success("request")?;
+        self.submit(RETRY);
+        self.check_no_success("retry")
+    }
+
+    fn check_no_success(&mut self, what: &str) -> CheckResult {
+        let is_early = self.broker.response.take().is_some_and(|it| last_error(&it).is_none());
+        check_that(&format!("a {} {what} waits for its write", self.api), !is_early)
     }
 
     /// Checks that the request fails if its write does, and that a retry then succeeds.

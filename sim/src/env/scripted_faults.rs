@@ -326,7 +326,7 @@ pub struct ScriptedFaults {
     due: VecDeque<FiredFault>,
     /// The messages, file operations and bucket operations that have occurred, if they are logged.
     events: Option<Vec<FaultTrigger>>,
-    /// Set if the events are logged in order to name some of them.
+    /// Set if the events are recorded, so that some of them can be named.
     pub(crate) event_log: Option<Box<EventLog>>,
     /// Whether the scenario has ended, so that no further fault fires.
     is_over: bool,

@@ -25,8 +25,9 @@ const RUN_COUNTS: [usize; 10] = [20, 30, 50, 100, 200, 300, 500, 1_000, 2_000, 5
 const TOLERANCE: usize = 6;
 const MARKS_MAX: usize = 3;
 
-/// The first oracle that the simulator applies regardless of what the broker has done.
-const FIRST_UNCONDITIONAL_ORACLE: u8 = 20;
+/// The first oracle that the simulator applies regardless of what the broker has done. Some checks of
+/// O20 count only when they fail.
+const FIRST_UNCONDITIONAL_ORACLE: u8 = 21;
 
 /// A client with an ordinary transaction, whose marks identify no situation.
 const ORDINARY: &str = "[[client]]\nkind = 'v2'\nid = 't'\nops = ['begin', 'send p0', 'commit']";

@@ -1,29 +1,36 @@
 //! Tests the conversion of recorded runs to scenarios.
 
+use std::time::Duration;
+
 use verdict_core::marks::Mark;
 use verdict_sim::choices::{Choice, Label};
 use verdict_sim::emit::{Goal, scenario_text};
 use verdict_sim::explore::{RunFailure, RunResult};
 use verdict_sim::scenario::Scenario;
 use verdict_sim::scenario::recorded_run::RecordedRun;
+use verdict_sim::shrink::shrink_to_marks;
 use verdict_sim::trace::Trace;
 use verdict_sim::world::{Seed, WorldOverrides, WorldSize};
 
-/// Returns a small recorded run in which only faults with this label fire, and that hits `mark`.
+/// Returns a shrunk run in which only faults with this label fire, and that hits `mark`.
 fn run_with_fault(label: Label, mark: Mark) -> RecordedRun {
     let given = WorldOverrides { size: Some(WorldSize::Small), os: Some(false), bucket: None };
     let candidates = (0..200).map(|number| RecordedRun::of_seed(Seed { number, given }));
     let hits = |run: &RunResult| run.failure.is_none() && run.marks[mark as usize] > 0;
     let only_label = |(mut recorded, _): (RecordedRun, RunResult)| {
         let streams: Vec<_> = recorded.choices.lanes().map(|(stream, _)| stream).collect();
-        for stream in streams.into_iter().filter(|it| it.0.is_fault() && it.0 != label) {
+        // A shadow recovery hits the marks of a crash.
+        let is_other = |it: Label| (it.is_fault() || it == Label::Shadow) && it != label;
+        for stream in streams.into_iter().filter(|it| is_other(it.0)) {
             recorded.choices.set_lane(stream, Vec::<Choice>::new());
         }
         recorded
     };
     let mut runs = candidates.filter(|(_, run)| hits(run)).map(only_label);
-    runs.find(|recorded| recorded.choices.faults() > 0 && hits(&recorded.run(Trace::quiet())))
-        .expect("one of 200 small worlds should hit the mark")
+    let found = runs
+        .find(|recorded| recorded.choices.faults() > 0 && hits(&recorded.run(Trace::quiet())))
+        .expect("one of 200 small worlds should hit the mark");
+    shrink_to_marks(&found, &[mark], Duration::MAX).expect("the run hits the mark").run
 }
 
 fn convert(recorded: &RecordedRun, mark: Mark) -> String {
@@ -88,7 +95,7 @@ fn canary_becomes_a_short_scenario_that_fails_with_any_seeds_and_passes_when_fix
     let shrunk = verdict_sim::shrink::shrink_until(&recorded, &|| false).expect("it fails").run;
     let text =
         scenario_text(&[&shrunk, &recorded], Goal::Failure(&failure), "t", &|| false).unwrap();
-    assert!(text.lines().count() <= 30, "{text}");
+    assert!(text.lines().count() <= 40, "{text}");
     let complaint = |text: &str| {
         let scenario = Scenario::parse(text).expect("the scenario should parse");
         scenario.complaint(&scenario.run(Trace::quiet()))

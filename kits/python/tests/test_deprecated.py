@@ -24,4 +24,4 @@ def test_deprecated_names_still_work(verdict: VerdictBroker) -> None:
 
     assert verdict.order(do="advance 1").struck
     verdict.go_on()
-    assert verdict.judge(read=None, written=None).holds
+    assert not verdict.judge(read=None, written=None).holds

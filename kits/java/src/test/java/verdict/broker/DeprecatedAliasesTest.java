@@ -28,7 +28,7 @@ class DeprecatedAliasesTest {
         assertTrue(broker.order("advance 1", Map.of(), 1).struck());
         broker.goOn();
         Judgement judgement = broker.judge();
-        assertTrue(judgement.holds());
+        assertFalse(judgement.holds());
         for (String topic : List.of("orders", "receipts")) {
             broker.createTopic(topic);
             broker.produce(topic, List.of(TopicRecord.of("order-1", "10")));

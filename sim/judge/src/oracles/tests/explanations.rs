@@ -14,8 +14,8 @@ pub(super) fn assert_explained(history: &History) {
         assert!(explained.what.contains(INVARIANT_LABEL), "{explained}");
         let events = explained.what.lines().skip_while(|line| *line != "  events:").skip(1);
         // A scripted check lists its own requests instead.
-        let least = usize::from(!matches!(explained.oracle, 20 | 28));
-        assert!((least..=18).contains(&events.count()), "{explained}");
+        let expected = if matches!(explained.oracle, 20 | 28) { 0..=0 } else { 1..=18 };
+        assert!(expected.contains(&events.count()), "{explained}");
         assert!(
             !explained.what.contains("Some(") && !explained.what.contains("None"),
             "{explained}"

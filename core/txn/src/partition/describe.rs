@@ -27,10 +27,7 @@ impl ProducerDescription {
             producer_epoch: i32::from(entry.producer_epoch),
             last_sequence: entry.last_sequence(),
             last_timestamp_ms: entry.last_timestamp_ms,
-            coordinator_epoch: match entry.coordinator_epoch {
-                ProducerStateEntry::OUTDATED => -1,
-                epoch => epoch,
-            },
+            coordinator_epoch: if entry.is_incomplete() { -1 } else { entry.coordinator_epoch },
             current_txn_start_offset: entry.current_txn_first_offset.unwrap_or(-1),
         }
     }

@@ -129,6 +129,15 @@ impl ProducerStateEntry {
     /// the snapshot format.
     pub(super) const OUTDATED: i32 = -2;
 
+    /// The coordinator epoch of an entry whose open transaction a recovery has dropped, because the
+    /// records of that transaction were deleted. It is also part of the snapshot format.
+    pub(super) const TRANSACTION_DROPPED: i32 = -3;
+
+    /// Returns whether a recovery has restored the entry in part, and no batch has followed.
+    pub(super) const fn is_incomplete(&self) -> bool {
+        matches!(self.coordinator_epoch, Self::OUTDATED | Self::TRANSACTION_DROPPED)
+    }
+
     /// Returns whether a transaction with exactly this epoch is open.
     pub(super) fn has_open_transaction(&self, epoch: ProducerEpoch) -> bool {
         self.current_txn_first_offset.is_some() && self.producer_epoch == epoch
@@ -171,7 +180,7 @@ impl ProducerStateEntry {
                 mark!(SequenceUnknownTv2);
                 return false;
             }
-            if first > verification.lowest_sequence {
+            if first > verification.lowest_sequence && !self.is_due_to_recovery(verification) {
                 mark!(SequenceAboveVerified);
                 return false;
             }
@@ -194,6 +203,14 @@ impl ProducerStateEntry {
             || (is_outdated && is_sequence_after(first, self.next_sequence()))
     }
 
+    /// Returns whether a retry has started the verification only because a recovery has dropped its
+    /// transaction. No later batch has to wait for a retry.
+    fn is_due_to_recovery(&self, verification: &VerificationState) -> bool {
+        self.is_incomplete()
+            && verification.producer_epoch == self.producer_epoch
+            && is_sequence_after(self.next_sequence(), verification.lowest_sequence)
+    }
+
     /// Updates the entry for a data batch that has been assigned its offsets.
     pub(super) fn add_batch(&mut self, stored: &BatchHeader) {
         if self.producer_epoch != stored.producer_epoch {
@@ -207,7 +224,7 @@ impl ProducerStateEntry {
             timestamp_ms: stored.max_timestamp,
         });
         self.last_timestamp_ms = stored.max_timestamp;
-        if self.coordinator_epoch == Self::OUTDATED {
+        if self.is_incomplete() {
             self.coordinator_epoch = -1;
         }
         if stored.is_transactional() && self.current_txn_first_offset.is_none() {

@@ -90,7 +90,9 @@ pub fn empty() -> Bytes {
 pub fn producers_below(snapshot: &[u8], offset: crate::types::Offset) -> Option<Bytes> {
     let mut entries = decode(snapshot).ok()?;
     for (_, entry) in &mut entries {
-        entry.current_txn_first_offset = None;
+        if entry.current_txn_first_offset.take().is_some() && !entry.is_incomplete() {
+            entry.coordinator_epoch = ProducerStateEntry::TRANSACTION_DROPPED;
+        }
         let window = core::mem::take(&mut entry.window);
         for batch in window.batches().iter().filter(|it| it.last_offset < offset) {
             entry.window.push(*batch);

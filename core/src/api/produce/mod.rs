@@ -244,15 +244,23 @@ pub(super) fn on_verified(
     top_level: ErrorCode,
     results: &[(TopicPartition, ErrorCode)],
 ) {
+    let conn = context.conn;
     if verify::may_retry(broker, &context, &produce, top_level, results) {
         verify::retry_later(broker, &context, &mut produce);
-    } else {
-        verify::apply_results(&context, &mut produce, top_level, results);
-        reject_unauthorized(broker, &context, &mut produce);
-        append::append_all(broker, &context, &mut produce);
+        respond_or_wait(broker, context, produce);
+        return resume_queued(broker, conn);
     }
-    let conn = context.conn;
-    respond_or_wait(broker, context, produce);
+    verify::apply_results(&context, &mut produce, top_level, results);
+    reject_unauthorized(broker, &context, &mut produce);
+    if verify::lacks_verification(broker, &produce) {
+        // All are verified again, because with shared syncs a batch must be appended in the turn
+        // that its result arrives in.
+        verify::drop_guards(&mut produce);
+        verify_and_append(broker, context, produce);
+    } else {
+        append::append_all(broker, &context, &mut produce);
+        respond_or_wait(broker, context, produce);
+    }
     resume_queued(broker, conn);
 }
 

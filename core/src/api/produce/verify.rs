@@ -115,6 +115,21 @@ pub(super) fn apply_results(
     }
 }
 
+/// Returns whether a batch skipped verification because of an open transaction that no longer
+/// exists. If the append that opened it was rolled back, the transaction may still be ongoing.
+pub(super) fn lacks_verification(broker: &ApiBroker, produce: &DelayedProduce) -> bool {
+    let mut skipped = produce.parts.iter().filter(|it| it.result.is_none() && it.guard.is_none());
+    skipped.any(|part| {
+        let Some(header) = part.header() else { return false };
+        let Some(partition) = part.id.and_then(|id| broker.partitions.get(&id)) else {
+            return false;
+        };
+        header.is_transactional()
+            && header.has_producer()
+            && !partition.has_open_transaction(header.producer_id, header.producer_epoch)
+    })
+}
+
 /// Maps the coordinator's error code to the client's result, or returns `None` if the batch may be
 /// appended (`docs/protocol.md` §7.3 and §7.4).
 fn error_result(code: ErrorCode, version: i16) -> Option<ProducePartitionResult> {
@@ -204,12 +219,17 @@ pub(super) fn end_retry(
     produce: &mut DelayedProduce,
 ) -> bool {
     let Some(at) = produce.retry_at.take() else { return false };
-    for part in &mut produce.parts {
-        part.guard = None;
-        part.verifying = false;
-    }
+    drop_guards(produce);
     broker.timers.cancel(at, BrokerTimer::VerifyAgain(id));
     let transactional_id = produce.transactional_id.as_deref().unwrap_or_default();
     broker.api.purgatory.remove_concurrent(transactional_id, id);
     true
+}
+
+/// Forgets the verification of every batch, so that it can begin again.
+pub(super) fn drop_guards(produce: &mut DelayedProduce) {
+    for part in &mut produce.parts {
+        part.guard = None;
+        part.verifying = false;
+    }
 }

@@ -3,11 +3,11 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::requests::{TV2, TestProducer, batch, produce, produced};
+use super::requests::{CLASSIC, TV2, TestProducer, batch, produce, produced};
 use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::error::ErrorCode;
-use crate::io::{ConnId, Input, RequestId};
-use crate::node::testing::TestNode;
+use crate::io::{ConnId, FileError, Input, RequestId};
+use crate::node::testing::{FailingOps, TestNode};
 use crate::wire::Request;
 
 const TOPIC: i8 = 2;
@@ -139,4 +139,28 @@ fn resumed_request_does_not_overtake_an_earlier_one_that_needs_verification() {
     let ids = [Request::Produce(first), request("plain-0", 2)].map(|it| node.send(12, it));
     assert_eq!(node.release_jobs(), 1);
     assert_eq!(produced(node.await_response(ids[1])), Ok(2));
+}
+
+#[test]
+fn batch_behind_a_rolled_back_append_is_verified_again() {
+    let mut node = start(&[("compression.type", "gzip")]);
+    node.topic("plain", 1);
+    let producer = node.init_with_retries("a");
+    assert_eq!(node.add(CLASSIC.add, "a", producer, &["t-0", "plain-0"]), [0, 0]);
+    node.files.fail(FailingOps::Journal, FileError::Io, None);
+    let fails_journal = send(&mut node, "plain-0", TestProducer::NONE, -1);
+    assert!(produced(node.await_response(fails_journal)).is_err());
+    node.held_jobs = Some(Vec::new());
+    let request = |to, sequence| produce(11, Some("a"), to, batch(producer, sequence, 1, true));
+    node.send(11, request("t-0", 0));
+    let (Request::Produce(mut both), Request::Produce(other)) =
+        (request("t-0", 1), request("plain-0", 0))
+    else {
+        unreachable!("both are Produce requests")
+    };
+    both.topics.extend(other.topics);
+    let second = node.send(11, Request::Produce(both));
+    node.release_jobs();
+    let code = produced(node.await_response(second));
+    assert_eq!(code, Err(ErrorCode::OutOfOrderSequenceNumber.code()), "the client can retry");
 }

@@ -221,6 +221,12 @@ impl Partition {
         )))
     }
 
+    /// Returns whether the producer has an open transaction with exactly this epoch.
+    #[must_use]
+    pub fn has_open_transaction(&self, producer_id: ProducerId, epoch: ProducerEpoch) -> bool {
+        self.producers.get(&producer_id).is_some_and(|entry| entry.has_open_transaction(epoch))
+    }
+
     /// Returns the batch with the topic's codec, if it has another. A result that was computed in
     /// advance is used unless the topic's configuration has changed since.
     fn maybe_recompress(

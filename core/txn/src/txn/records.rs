@@ -21,7 +21,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use verdict_collections::ChunkSet;
 
 use super::TxnState;
-use super::metadata::TransactionMetadata;
+use super::metadata::{TV2, TransactionMetadata};
 use crate::codec::{RecordDecodeError, RecordReader, put_uvarint};
 use crate::types::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TopicName, TopicPartition};
 
@@ -65,12 +65,15 @@ pub fn decode_key(key: &Bytes) -> Result<Arc<str>, TxnRecordError> {
     reader.string().map(Arc::from).map_err(corrupt)
 }
 
-/// Encodes metadata in the format for the cluster's transaction.version. A kept transaction or a
-/// rotated producer id can only be stored in tagged fields, so such records use value version 1
-/// even at transaction.version 0.
+/// Encodes metadata in the format for the cluster's transaction.version. A kept transaction, a
+/// rotated producer id, and the fact that a decision bumped the epoch can only be stored in tagged
+/// fields, so such records use value version 1 even at transaction.version 0.
 pub(crate) fn encode_value(metadata: &TransactionMetadata, transaction_version: i16) -> Bytes {
     let has_next = metadata.next_producer_id != NO_PRODUCER_ID;
-    let flexible = transaction_version >= 1 || metadata.is_kept() || has_next;
+    // Otherwise the retry of EndTxn could not be told from the request of a fenced producer.
+    let has_bumped = metadata.client_version == TV2
+        && !matches!(metadata.state, TxnState::Empty | TxnState::Ongoing);
+    let flexible = transaction_version >= 1 || metadata.is_kept() || has_next || has_bumped;
     let mut out = BytesMut::with_capacity(64);
     out.put_i16(i16::from(flexible));
     out.put_i64(metadata.producer_id);

@@ -141,6 +141,14 @@ fn version_0_values_have_no_tags() {
 }
 
 #[test]
+fn level_0_remembers_that_a_decision_bumped_the_epoch() {
+    for state in [TxnState::PrepareAbort, TxnState::CompleteCommit] {
+        let decided = TransactionMetadata { client_version: TV2, ..metadata(state, 1, 3) };
+        assert_eq!(decode_value(&encode_value(&decided, 0)), Ok(decided));
+    }
+}
+
+#[test]
 fn unknown_version_is_distinguished_from_corruption() {
     let value = encode_value(&metadata(TxnState::Empty, 1, 0), 2);
     assert_eq!(decode_value(&bytes("0002 00")), Err(TxnRecordError::UnknownVersion));

@@ -164,8 +164,10 @@ impl SimDisk {
     ) {
         self.write_back();
         for (path, inode) in &self.durable.files {
-            if path.as_str().starts_with(dir_prefix)
-                && path.as_str().ends_with(".log")
+            // Recovery may still install the result of a compaction.
+            let segment = path.as_str().trim_end_matches(".cleaned");
+            if segment.starts_with(dir_prefix)
+                && segment.ends_with(".log")
                 && let Some(contents) = self.inodes.get_mut(&inode.0)
             {
                 contents.change(|bytes| {

@@ -187,8 +187,8 @@ exemptions! {
         reason: "The next start removes that log."
     }
     PendingEnd = "pending-end" {
-        scope: "A late batch gets INVALID_PRODUCER_EPOCH after its producer has sent a version 2 \
-                EndTxn for that epoch, although the EndTxn then fails.",
+        scope: "On a standalone broker, a late batch gets INVALID_PRODUCER_EPOCH after its \
+                producer has sent a version 2 EndTxn for that epoch, although the EndTxn then fails.",
         reason: "With shared syncs, the marker is appended before the decision is durable."
     }
 }

@@ -108,14 +108,15 @@ pub(super) fn split_by_id(index: &HistoryIndex<'_>) -> ChunkMap<u32, IdHistory> 
             _ => {}
         }
     }
-    for history in histories.values_mut() {
-        exempt_batches_behind_failed_end(index, &mut history.requests);
+    if !index.history.is_clustered() {
+        histories.values_mut().for_each(|it| exempt_behind_failed_end(index, &mut it.requests));
     }
     histories
 }
 
-/// Discards the rejections that the marker of an unsuccessful EndTxn may have caused.
-fn exempt_batches_behind_failed_end(index: &HistoryIndex<'_>, requests: &mut [TrackedRequest]) {
+/// Discards the rejections that the marker of an unsuccessful EndTxn may have caused. That needs
+/// shared syncs, which only a standalone broker has.
+fn exempt_behind_failed_end(index: &HistoryIndex<'_>, requests: &mut [TrackedRequest]) {
     for position in 0..requests.len() {
         let batch = &requests[position];
         let Some((at_us, reply)) = batch.response else { continue };

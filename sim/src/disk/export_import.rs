@@ -45,6 +45,12 @@ impl SimDisk {
             .map_err(|error| format!("failed to export the logs: {error}"))
     }
 
+    /// Returns `false` if a file that the export would copy is missing or too short.
+    pub(crate) fn has_exported_files(&self) -> bool {
+        let is_complete = |log: &ExportedLog| self.exported(&folder_name(&log.topic), log).is_ok();
+        self.logs().unwrap_or_default().iter().all(is_complete)
+    }
+
     /// Returns a new disk with the same logs, and the summary of transactional ids from the import.
     pub(crate) fn migrate(&self, method: MigrationMethod) -> Result<(Self, TxnSummary), String> {
         let mut migrated = Self::default();

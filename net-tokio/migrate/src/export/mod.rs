@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use verdict_core::store::export::{ExportError, ExportedLog};
+use verdict_core::store::export::{ExportError, ExportedFile, ExportedLog};
 use verdict_core::store::import::{data_dir_name, folder_name};
 use verdict_core::types::Offset;
 use verdict_server::storage::DirNames;
@@ -111,6 +111,7 @@ impl Exporter {
             if file.size == 0 && !source.exists() {
                 fs::write(&target, "").map_err(ImportFailure::io(&target))?;
             } else {
+                ensure_complete(&source, file)?;
                 transfer_file(&source, &target, Some(file.size), file.is_closed)?;
             }
         }
@@ -154,5 +155,37 @@ impl Exporter {
             .expect("writing to a String cannot fail");
         write("meta.properties", &properties)?;
         sync_dir(Path::new(&self.target))
+    }
+}
+
+/// Fails if the file lacks data of the checkpoint. Only a broker can rebuild an index or a snapshot.
+fn ensure_complete(source: &Path, file: &ExportedFile) -> Result<(), ImportFailure> {
+    let length = match fs::metadata(source) {
+        Ok(metadata) => metadata.len(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+        Err(error) => return Err(ImportFailure::io(source)(error)),
+    };
+    if length >= file.size {
+        return Ok(());
+    }
+    let error = io::Error::other(format!(
+        "the file has {length} of {} bytes: start and stop `verdict serve` on the data directory \
+         once, which rebuilds indexes and snapshots",
+        file.size
+    ));
+    Err(ImportFailure::io(source)(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missing_snapshot_is_reported_with_its_remedy() {
+        let name = "00000000000000000006.snapshot".to_owned();
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(&name);
+        let file = ExportedFile { source: name.clone(), target: name, size: 193, is_closed: false };
+        let error = ensure_complete(&source, &file).unwrap_err().to_string();
+        assert!(error.contains("0 of 193 bytes: start and stop `verdict serve`"), "{error}");
     }
 }

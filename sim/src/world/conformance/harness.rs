@@ -9,7 +9,7 @@ use verdict_core::wire::{Request, Response};
 
 use super::report::{abbreviate, is_change, mismatch};
 use super::{CHECK_CONFIG, CheckFailure, CheckResult};
-use crate::choices::{Choices, Label};
+use crate::choices::{Choices, Fault, Label};
 use crate::clients::error_codes::{
     CONCURRENT_TRANSACTIONS, COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NONE,
     NOT_COORDINATOR, NOT_LEADER_OR_FOLLOWER,
@@ -151,7 +151,10 @@ impl<'w> BrokerHarness<'w> {
     pub(super) fn restart(&mut self, down_ms: u64) -> CheckResult {
         self.idle.clear();
         self.world.brokers[0].crash(&mut self.world.env, down_ms * 1_000);
-        let until_us = self.world.env.now_us + down_ms * 1_000 + TIMEOUT_US;
+        self.await_ready(self.world.env.now_us + down_ms * 1_000 + TIMEOUT_US)
+    }
+
+    fn await_ready(&mut self, until_us: u64) -> CheckResult {
         while !self.world.brokers[0].ready {
             self.step(until_us, "timed out waiting for the broker to restart")?;
         }
@@ -228,6 +231,14 @@ impl<'w> BrokerHarness<'w> {
 
     fn migrate(&mut self) -> CheckResult {
         self.stop()?;
+        // A crash can interrupt the rebuilding of a damaged file before its sync. The next process
+        // finds the file intact, and a power loss damages it again. The export then asks for this.
+        if self.world.env.profile.rate(Fault::DerivedDamaged) > 0
+            && !self.world.brokers[0].disk.has_exported_files()
+        {
+            self.await_ready(self.world.env.now_us + TIMEOUT_US)?;
+            self.stop()?;
+        }
         let until_us = self.world.env.now_us + TIMEOUT_US;
         let method = [MigrationMethod::Clean, MigrationMethod::Torn, MigrationMethod::Fetched]
             [self.pick(3) as usize];
@@ -236,13 +247,7 @@ impl<'w> BrokerHarness<'w> {
             .trace_line(self.client, || format!("migrates the logs to a new disk: {method:?}"));
         let (moved, actual) = self.world.brokers[0].disk.migrate(method).map_err(CheckFailure)?;
         self.world.brokers[0].disk = moved;
-        while !self.world.brokers[0].ready {
-            self.step(
-                until_us,
-                "timed out waiting for the broker to start from the migrated disk",
-            )?;
-        }
-        self.await_group_load()?;
+        self.await_ready(until_us)?;
         self.check_txn_summary(&actual)
     }
 

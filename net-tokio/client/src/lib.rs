@@ -11,6 +11,7 @@ pub mod batch;
 pub mod client_properties;
 mod cluster_client;
 mod compat;
+mod connect;
 #[cfg(not(madsim))]
 pub mod consumer;
 mod fetch;
@@ -31,7 +32,6 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use kacrab_protocol::generated::{ErrorCode, ProduceRequestData};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
 use verdict_core::wire::{Request, Response, WireError, client};
 use verdict_transport::framing::{FrameError, FrameReader};
 
@@ -137,10 +137,9 @@ impl Client {
     /// # Errors
     /// Fails if the connection is refused or times out.
     pub async fn connect(address: &str, client_id: &str) -> Result<Self, ClientError> {
-        let stream = tokio::time::timeout(CALL_TIMEOUT, TcpStream::connect(address))
+        let stream = tokio::time::timeout(CALL_TIMEOUT, connect::connect(address))
             .await
             .map_err(|_| ClientError::Timeout)??;
-        stream.set_nodelay(true)?;
         Ok(Self::from_stream(Box::new(stream), client_id))
     }
 
@@ -153,9 +152,25 @@ impl Client {
         address: &str,
         client_id: &str,
     ) -> Result<Self, ClientError> {
+        Self::connect_with_keepalive(security, address, client_id, None).await
+    }
+
+    /// Like [`Self::connect_with_security`]. The connection fails once the other host has not
+    /// acknowledged anything for `dead_after`, however long a response may take.
+    ///
+    /// # Errors
+    /// As for [`Self::connect_with_security`].
+    pub async fn connect_with_keepalive(
+        security: &ClientSecurity,
+        address: &str,
+        client_id: &str,
+        dead_after: Option<Duration>,
+    ) -> Result<Self, ClientError> {
         let connect = async {
-            let stream = TcpStream::connect(address).await?;
-            stream.set_nodelay(true)?;
+            let stream = connect::connect(address).await?;
+            if let Some(timeout) = dead_after {
+                connect::close_when_dead(&stream, timeout)?;
+            }
             security.encrypt(stream, address).await
         };
         let stream = tokio::time::timeout(CALL_TIMEOUT, connect).await;

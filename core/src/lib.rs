@@ -53,6 +53,7 @@ pub mod damage;
 pub mod error;
 mod error_codes;
 pub mod group;
+pub mod health;
 mod id_generator;
 pub mod in_memory;
 pub mod io;

@@ -8,15 +8,11 @@ use super::state::ApiBroker;
 use crate::cluster::NodeId;
 use crate::error::ErrorCode;
 
-/// Returns the lowest broker id in the cluster.
+/// Returns the lowest id of the brokers that are not isolated, because clients may not reach those.
 pub(super) fn id(broker: &ApiBroker) -> NodeId {
-    broker
-        .placement()
-        .members()
-        .iter()
-        .map(|member| member.id)
-        .min()
-        .unwrap_or(broker.config.node_id)
+    let placement = broker.placement();
+    let ids = placement.members().into_iter().map(|member| member.id);
+    ids.filter(|id| placement.can_lead(*id)).min().unwrap_or(broker.config.node_id)
 }
 
 /// Returns the error code for a change that was planned but not persisted. In a cluster this means

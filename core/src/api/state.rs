@@ -32,6 +32,7 @@ struct ConnectionInfo {
     requester: RequestPrincipal,
     /// Whether the client authenticated with a delegation token.
     uses_token: bool,
+    is_librdkafka: bool,
 }
 
 impl Default for ConnectionInfo {
@@ -41,6 +42,7 @@ impl Default for ConnectionInfo {
             requester: RequestPrincipal { principal: Principal::anonymous(), host: host.clone() },
             host,
             uses_token: false,
+            is_librdkafka: false,
         }
     }
 }
@@ -120,6 +122,15 @@ impl ApiState {
     pub(crate) fn token_authenticated(&mut self, conn: ConnId, owner: Principal) {
         let connection = self.connections.entry(conn).or_default();
         (connection.requester.principal, connection.uses_token) = (owner, true);
+    }
+
+    /// Notes that a connection's client is built on librdkafka.
+    pub(super) fn set_librdkafka(&mut self, conn: ConnId) {
+        self.connections.entry(conn).or_default().is_librdkafka = true;
+    }
+
+    pub(super) fn is_librdkafka(&self, conn: ConnId) -> bool {
+        self.connections.get(&conn).is_some_and(|connection| connection.is_librdkafka)
     }
 
     /// Returns whether the client has authenticated, and not with a delegation token. Otherwise a

@@ -114,6 +114,28 @@ impl BucketOp {
         !matches!(self, Self::List { .. }) && Self::is_journal_key(self.key())
     }
 
+    /// Returns the prefixes of the checkpoints and of the journal, if this is a LIST of all objects
+    /// of a broker. A node does not need the journal keys up to [`BucketOp::journal_list_start`] in
+    /// its result. They have been deleted, but many stores would still have to scan them.
+    #[must_use]
+    pub fn journal_list_prefixes(&self) -> Option<[String; 2]> {
+        let Self::List { folder } = self else { return None };
+        let is_incarnation = folder.strip_prefix("lives/").is_some_and(|it| !it.contains('/'));
+        is_incarnation.then(|| ["checkpoint", "journal"].map(|it| alloc::format!("{folder}/{it}")))
+    }
+
+    /// Returns the key of the last journal object that the oldest of these checkpoints covers. Other
+    /// keys are ignored.
+    #[must_use]
+    pub fn journal_list_start(keys: &[String]) -> Option<String> {
+        let checkpoints = keys.iter().filter_map(|key| {
+            let (incarnation, number) = key.split_once("/checkpoint/")?;
+            Some((number.parse::<u64>().ok()?, incarnation))
+        });
+        let (number, incarnation) = checkpoints.min()?;
+        Some(alloc::format!("{incarnation}/journal/{:020}", number.checked_sub(1)?))
+    }
+
     /// Returns whether a key is that of a journal object or seal.
     #[must_use]
     pub fn is_journal_key(key: &str) -> bool {

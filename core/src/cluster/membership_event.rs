@@ -15,6 +15,7 @@ use crate::damage::Damage;
 use crate::metadata::LogRecord;
 use crate::partition::AbortedTxn;
 use crate::paths_and_regions::RemoteFile;
+use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId, TopicPartition};
 
 /// The id of a proposed metadata change, assigned by the broker.
@@ -45,6 +46,14 @@ pub(crate) struct UploadedSegments {
     /// If the segments result from compaction, the remaining aborted transactions whose markers are
     /// in their range.
     pub(crate) aborted: Option<Vec<AbortedTxn>>,
+}
+
+/// A broker that the others have sealed. librdkafka hangs if a coordinator in its cache disappears
+/// from Metadata responses (confluentinc/librdkafka#5511), so those to that client still list it.
+#[derive(Clone, Debug)]
+pub(crate) struct CrashedBroker {
+    pub(crate) endpoint: BrokerEndpoint,
+    pub(crate) listed_until: Timestamp,
 }
 
 /// An event from the membership state machine to the broker.
@@ -83,8 +92,12 @@ pub(crate) enum MembershipEvent {
     /// An operator assigned a partition to these brokers. The first live one should lead it; if
     /// none is live, any broker may.
     Assigned(PartitionId, Vec<NodeId>),
-    /// These brokers cannot reach the others and should lead no partitions until they can.
+    /// These brokers have a fault, and should lead no partitions.
     Isolated(Vec<NodeId>),
+    /// The requests in flight to this broker will probably get no response.
+    ConnectionsReset(NodeId),
+    /// The brokers that have crashed recently.
+    Crashed(Vec<CrashedBroker>),
     /// The racks of the live brokers that have one.
     Racks(ChunkMap<NodeId, alloc::string::String>),
     /// These batches are in a journal object or a checkpoint, which replaces their earlier

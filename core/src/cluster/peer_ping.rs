@@ -7,6 +7,7 @@
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kacrab_protocol::generated::list_offsets_response::ListOffsetsTopicResponse;
 use kacrab_protocol::generated::{ListOffsetsRequestData, ListOffsetsResponseData};
 
 use super::NodeId;
@@ -28,17 +29,48 @@ pub(crate) fn request(from: NodeId, end: u64) -> Request {
     Request::ListOffsets(ListOffsetsRequestData { replica_id: from, topics, ..Default::default() })
 }
 
-/// Returns the announced end of the metadata chain if `request` is a ping.
-pub(crate) fn read(request: &Request) -> Option<u64> {
-    let Request::ListOffsets(ListOffsetsRequestData { replica_id: 0.., topics, .. }) = request
+/// Returns whether another broker begins a connection with this request.
+pub(crate) fn is_handshake(request: &Request) -> bool {
+    matches!(request, Request::ApiVersions(it) if it.client_software_name.as_str() == "verdict")
+}
+
+/// The content of a ping.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ping {
+    pub(crate) from: NodeId,
+    /// The end of the metadata chain, as far as the sender has read it.
+    pub(crate) end: u64,
+}
+
+/// Returns the content of a request if it is a ping.
+pub(crate) fn read(request: &Request) -> Option<Ping> {
+    let Request::ListOffsets(ListOffsetsRequestData { replica_id: from @ 0.., topics, .. }) =
+        request
     else {
         return None;
     };
     let topic = topics.first().filter(|topic| topic.name.as_str() == METADATA_TOPIC)?;
-    u64::try_from(topic.partitions.first()?.timestamp).ok()
+    Some(Ping { from: *from, end: u64::try_from(topic.partitions.first()?.timestamp).ok()? })
 }
 
-/// Builds the response to a ping.
-pub(crate) fn response() -> Response {
-    Response::ListOffsets(ListOffsetsResponseData::default())
+/// The content of the response to a ping.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PingResponse {
+    /// Whether the broker cannot write to its journal. The response then has a topic without
+    /// partitions, which that of a release up to a7595ec9 never has.
+    pub(crate) lacks_bucket: bool,
+}
+
+impl PingResponse {
+    pub(crate) fn read(response: &Response) -> Self {
+        let Response::ListOffsets(data) = response else { return Self { lacks_bucket: false } };
+        Self { lacks_bucket: data.topics.iter().any(|topic| topic.partitions.is_empty()) }
+    }
+
+    pub(crate) fn to_response(self) -> Response {
+        let name = KafkaString::from_static(METADATA_TOPIC);
+        let topic = ListOffsetsTopicResponse { name, ..Default::default() };
+        let topics = if self.lacks_bucket { alloc::vec![topic] } else { alloc::vec![] };
+        Response::ListOffsets(ListOffsetsResponseData { topics, ..Default::default() })
+    }
 }

@@ -54,7 +54,7 @@ properties! {
     /// config that locks out all clients.
     verdict_dynamic_settings: bool = true, "true", "verdict.dynamic.settings", [MIN, MAX];
     /// Address of the HTTP endpoint that serves the console, `/metrics`, `/ready` and `/live`. If
-    /// not set, the endpoint is disabled.
+    /// not set, the endpoint is disabled. `[::]:PORT` binds all interfaces, even without IPv6.
     verdict_http_listen: Option<HostPort> = None, "", "verdict.http.listen", [MIN, MAX];
     /// The id that identifies this node to clients and other nodes. A clustered broker has no default.
     node_id: i32 = 1, "1", "node.id", [0, MAX];

@@ -27,9 +27,10 @@ pub use crate::api::TopicTraffic;
 use crate::api::{self, ApiBroker, ApiState, RequestContext};
 pub use crate::api::{ShareCounters, ShareMetrics, SharePartitionMetrics};
 use crate::cluster::peer_identity::JoinId;
-use crate::cluster::{BrokerRegistration, BucketLag};
+use crate::cluster::{BrokerRegistration, BucketLag, NodeId};
 use crate::config::{BrokerConfig, LogLevels};
 use crate::damage::DamageLog;
+use crate::health::{Health, HealthProblem};
 use crate::io::{ConnId, Input, Output, RequestId, Ticket};
 use crate::metadata::{DescribedConfig, MetadataImage};
 pub use crate::outstanding::OutstandingWork;
@@ -338,6 +339,37 @@ impl<'a> NodeView<'a> {
     #[must_use]
     pub fn members(&self) -> &'a [BrokerRegistration] {
         self.cluster.map_or(&[], |cluster| cluster.membership.brokers())
+    }
+
+    /// Returns the brokers that a response may name: the live ones, and those that have just crashed.
+    #[must_use]
+    pub fn advertised_brokers(&self) -> &'a [BrokerRegistration] {
+        self.cluster.map_or(&[], |cluster| cluster.membership.advertised_brokers())
+    }
+
+    /// Returns the generation of the connections to another broker. A request must not reuse a
+    /// connection of another generation, which may have died silently. The node has abandoned the
+    /// requests on those.
+    #[must_use]
+    pub fn connection_generation(&self, to: NodeId) -> u64 {
+        self.cluster.map_or(0, |cluster| cluster.membership.connection_generation(to))
+    }
+
+    /// Returns the node's health as of its last input.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        let store = &self.broker.store;
+        let has_damage = store.damage().since(0).any(|it| it.impact.needs_operator());
+        let mut health = Health::default();
+        if let Some(problem) = store.problem(self.broker.now.at) {
+            health.set(problem, true);
+        }
+        health.set(HealthProblem::CorruptData, has_damage);
+        health.is_ready = health.is_live();
+        if let Some(cluster) = self.cluster {
+            cluster.report_health(&mut health);
+        }
+        health
     }
 
     /// Returns the client id for a request to another broker. The receiver uses it to reject

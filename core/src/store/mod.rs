@@ -95,6 +95,7 @@ use self::recovery::unknown_dirs::UnknownDirs;
 use self::scrub::Scrubber;
 use self::writing::WritebackState;
 use self::writing::removals::RemovalQueue;
+use crate::health::HealthProblem;
 use crate::io::{FileError, FileOp, FileResult, Ticket};
 use crate::mark;
 use crate::outstanding::OutstandingWork;
@@ -106,6 +107,8 @@ use crate::time::{Now, Timestamp};
 struct WriteRetryState {
     at: Option<Timestamp>,
     last_error: StorageError,
+    /// The time of the last failure, and whether a retry had failed then.
+    last_failure: Option<(Timestamp, bool)>,
     is_disk_full: bool,
     /// The number of retries that were scheduled during shutdown.
     failed_while_stopping: u32,
@@ -171,6 +174,7 @@ impl Store {
                 retries: WriteRetryState {
                     at: None,
                     last_error: StorageError::Io,
+                    last_failure: None,
                     is_disk_full: false,
                     failed_while_stopping: 0,
                 },
@@ -418,9 +422,32 @@ impl Store {
         }
     }
 
+    /// Returns why writes fail, apart from a single failure that has not been retried yet.
+    pub(crate) fn problem(&self, now: Timestamp) -> Option<HealthProblem> {
+        if self.has_failed() {
+            Some(HealthProblem::StorageFailed)
+        } else if self.is_disk_full() {
+            Some(HealthProblem::DiskFull)
+        } else {
+            let is_failing = self.recent_failure(now) == Some(true)
+                && self.status.retries.last_error != StorageError::NoSpace;
+            is_failing.then_some(HealthProblem::DiskFailing)
+        }
+    }
+
+    /// Returns whether the last failure was that of a retry, or `None` if its own retry has
+    /// presumably succeeded.
+    fn recent_failure(&self, now: Timestamp) -> Option<bool> {
+        let (at, was_retry) = self.status.retries.last_failure?;
+        (now.ms_since(at) < 3 * self.config.retry_ms).then_some(was_retry)
+    }
+
     /// Schedules a retry after a failed write.
     fn retry_later(&mut self, now: Timestamp, error: FileError) {
         self.status.retries.last_error = error.into();
+        if self.status.retries.at.is_none() {
+            self.status.retries.last_failure = Some((now, self.recent_failure(now).is_some()));
+        }
         self.status.retries.failed_while_stopping +=
             u32::from(self.status.stopping && self.status.retries.at.is_none());
         self.status.retries.at.get_or_insert(now.after_ms(self.config.retry_ms));

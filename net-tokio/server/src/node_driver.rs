@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use verdict_core::cluster::NodeId;
 use verdict_core::config::LogLevels;
 use verdict_core::damage::Impact;
+use verdict_core::health::{Health, HealthProblem};
 use verdict_core::io::{ConnId, FileResult, Input, Output, RequestId, Ticket};
 use verdict_core::node::Node;
 use verdict_core::time::{Now, Timestamp};
@@ -81,6 +82,8 @@ pub(crate) struct NodeDriver {
     location: String,
     /// The number of damage reports that have been logged.
     logged_damage: u64,
+    /// The health that was last published.
+    health: Health,
     stopped: bool,
 }
 
@@ -148,6 +151,7 @@ impl NodeDriver {
             lookups: Vec::new(),
             location,
             logged_damage: 0,
+            health: Health::default(),
             stopped: false,
         }
     }
@@ -352,6 +356,8 @@ impl NodeDriver {
         let request_id = if let Input::Request { id, .. } = &input { Some(*id) } else { None };
         let now = self.clock.now();
         let may_change_membership = matches!(input, Input::Cluster(_) | Input::Tick);
+        // The only request that changes the health is a ping, which can make the broker ready.
+        let may_change_health = request_id.is_none() || !self.health.is_ready();
         let subscriber = self.hooks.as_ref().map(|hooks| hooks.mark_subscriber());
         let _subscribed = subscriber.map(tracing::dispatcher::set_default);
         if let Some(hooks) = &self.hooks {
@@ -385,8 +391,7 @@ impl NodeDriver {
                         .cluster_io
                         .as_ref()
                         .expect("only a clustered node emits cluster outputs");
-                    cluster_io.set_brokers(self.node.view().members());
-                    cluster_io.submit(output, self.node.view().inter_broker_client_id());
+                    cluster_io.submit(output, self.node.view());
                 }
                 Output::Fault { reason } => self.on_fault(reason),
                 Output::Stopped => self.stopped = true,
@@ -404,6 +409,9 @@ impl NodeDriver {
         }
         self.log_new_damage();
         self.publish_changes(may_change_membership);
+        if may_change_health {
+            self.publish_health();
+        }
         if let Some(id) = request_id {
             self.report_request_time(id, elapsed);
         }
@@ -472,6 +480,24 @@ impl NodeDriver {
         }
     }
 
+    fn publish_health(&mut self) {
+        let health = self.node.view().health();
+        if health == self.health {
+            return;
+        }
+        // Every clustered broker starts without having joined.
+        for problem in HealthProblem::ALL.iter().filter(|_| !self.starting) {
+            let cause = problem.name();
+            match (self.health.has(*problem), health.has(*problem)) {
+                (false, true) => tracing::warn!(cause, "{}", problem.description()),
+                (true, false) => tracing::info!(cause, "the problem has ended"),
+                _ => {}
+            }
+        }
+        self.health = health;
+        self.metrics.set_health(health);
+    }
+
     /// Publishes changes in the node's state to the rest of the server. Cluster membership can only
     /// have changed if `may_change_membership` is set.
     fn publish_changes(&mut self, may_change_membership: bool) {
@@ -479,16 +505,11 @@ impl NodeDriver {
         if let Some(cluster_io) = self.cluster_io.as_ref()
             && may_change_membership
         {
-            cluster_io.set_brokers(view.members());
-            let is_member = view.is_in_bucket();
+            cluster_io.set_brokers(view.advertised_brokers());
             let meter = &self.metrics.bucket;
-            if is_member != meter.has_joined() {
-                // The server may already have stopped.
-                let _ = self.notices.send(NodeNotice::InCluster(is_member));
-            }
             meter.set_lag(view.lag());
             meter.set_format(view.bucket_format());
-            meter.set_membership(is_member, view.members(), self.node_id);
+            meter.set_membership(view.is_in_bucket(), view.members(), self.node_id);
         }
         if let Some(hooks) = &self.hooks {
             hooks.after_step(&view);

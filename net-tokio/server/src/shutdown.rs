@@ -20,7 +20,7 @@ pub(crate) struct AcceptLoopState {
     pub(crate) local: SocketAddr,
     /// Called with the local address when the node is ready.
     pub(crate) on_ready: Option<Box<dyn FnOnce(SocketAddr) + Send>>,
-    /// Whether the broker reports itself as ready for new clients.
+    /// Whether the broker has started and is not shutting down.
     pub(crate) ready: watch::Sender<bool>,
     /// Whether the broker is clustered.
     pub(crate) is_clustered: bool,
@@ -68,12 +68,6 @@ impl AcceptLoopState {
                 self.ready.send_replace(true);
                 if let Some(on_ready) = self.on_ready.take() {
                     on_ready(self.local);
-                }
-                AcceptLoopAction::Continue
-            }
-            Some(NodeNotice::InCluster(is_member)) => {
-                if self.on_ready.is_none() && self.handover_deadline.is_none() {
-                    self.ready.send_replace(is_member);
                 }
                 AcceptLoopAction::Continue
             }
@@ -137,23 +131,6 @@ mod tests {
             );
             assert_eq!(serving.on_notice(Some(NodeNotice::Stopped)), AcceptLoopAction::End);
         }
-    }
-
-    #[test]
-    fn broker_is_ready_only_while_started_and_in_cluster() {
-        let (mut serving, is_ready) = serving(true);
-        for (notice, expected) in [
-            (NodeNotice::InCluster(true), false),
-            (NodeNotice::Ready, true),
-            (NodeNotice::InCluster(false), false),
-            (NodeNotice::InCluster(true), true),
-        ] {
-            assert_eq!(serving.on_notice(Some(notice.clone())), AcceptLoopAction::Continue);
-            assert_eq!(*is_ready.borrow(), expected, "{notice:?}");
-        }
-        serving.on_phase_reached();
-        serving.on_notice(Some(NodeNotice::InCluster(true)));
-        assert!(!*is_ready.borrow(), "the broker is not ready while it leaves");
     }
 
     #[test]

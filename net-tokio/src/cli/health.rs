@@ -15,7 +15,7 @@ pub(super) struct Options {
     /// KAFKA_VERDICT_HTTP_LISTEN, or 127.0.0.1:9404]
     #[arg(long, value_name = "URL")]
     url: Option<String>,
-    /// Only check that the broker is responsive (/live), not that it serves clients (/ready)
+    /// Only check that the broker needs no restart (/live), not that it serves clients (/ready)
     #[arg(long)]
     live: bool,
     /// The time to wait for the response

@@ -19,9 +19,14 @@ struct ControlledBroker {
 
 impl ControlledBroker {
     fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    fn start_with(options: &[&str]) -> Self {
         let mut process = Command::new(env!("CARGO_BIN_EXE_verdict"))
             .args(["serve", "--ephemeral", "--listen", "127.0.0.1:0", "--log", "off"])
             .args(["--control", "127.0.0.1:0", "--until-stdin-closes"])
+            .args(options)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -115,6 +120,25 @@ fn start_that_a_disk_fault_fails_is_reported_and_can_be_repeated() {
         assert!(response["error"].as_str().unwrap().contains("during recovery"), "{response}");
         assert_eq!(broker.call("POST", path, "").0, 200, "{path}");
     }
+}
+
+#[test]
+fn failed_journal_write_fails_both_health_checks_and_names_the_cause() {
+    let address = crate::support::reserved_address();
+    let broker = ControlledBroker::start_with(&["-o", &format!("verdict.http.listen={address}")]);
+    let get = |path| crate::support::http::get(&address, path);
+    assert_eq!(get("/live").status, 200);
+    broker.call("POST", "/faults", r#"{"at":{"disk":"WriteSync","path":"journal"},"do":"io"}"#);
+    let create = ["topic", "create", "orders", "--bootstrap", &broker.bootstrap];
+    let mut client = Command::new(env!("CARGO_BIN_EXE_verdict"));
+    let mut client = client.args(create).stderr(Stdio::null()).spawn().expect("it starts");
+    crate::support::wait_until("the broker is not live", || get("/live").status == 503);
+    client.kill().and_then(|()| client.wait()).expect("the client ends");
+    assert_eq!(get("/ready").status, 503);
+    for path in ["/live", "/ready", "/"] {
+        assert!(get(path).body.contains("storage_failed"), "{path}");
+    }
+    assert!(get("/metrics").body.contains("verdict_health_problem{cause=\"storage_failed\"} 1"));
 }
 
 /// Returns a random control request. Most are valid.

@@ -1,8 +1,11 @@
 //! Faults that outlast the usual work phase: a long outage, and a fault that never ends.
 
-use super::World;
+use verdict_core::health::HealthProblem;
+
 use super::broker::NO_RESTART;
+use super::{RunPhase, World};
 use crate::choices::{Choices, Fault, FaultProfile, Label};
+use crate::env::cluster::bucket::SimBucket;
 use crate::env::long_outage::LongOutage;
 use crate::history::ClientId;
 
@@ -12,6 +15,29 @@ const ACTIVE_US: u64 = 20_000_000;
 const RECOVERY_US: u64 = 1_500_000;
 /// An upper bound on the events of idle brokers.
 const IDLE_EVENTS_PER_MS: u64 = 3;
+/// The time in which a cluster must route around a permanent fault. The constant part allows for
+/// messages that were delayed before the other faults stopped, and for the shortest timeouts.
+const REROUTE_LEASES: u64 = 6;
+const REROUTE_US: u64 = 4_000_000;
+const AVAILABILITY_CHECK_US: u64 = 100_000;
+/// Longer than the timeouts of other requests ever become in a fast bucket.
+const SLOW_LIST_US: u64 = 4_500_000;
+/// The time for the LISTs of a startup and the takeovers after it. The first of each prefix times
+/// out three times.
+const SLOW_LISTS_US: u64 = 120_000_000;
+
+/// A fault that remains after the work phase.
+#[derive(Clone, Debug)]
+pub(super) struct PermanentFault {
+    pub(super) description: String,
+    /// The broker whose disk is full.
+    full_disk: Option<usize>,
+    /// A takeover then only has to finish in time for the liveness check.
+    has_slow_listings: bool,
+    /// The last time at which the fault did not keep any partition from being served.
+    available_us: u64,
+    checked_us: u64,
+}
 
 impl World {
     /// Returns whether a long outage extends the work phase. In the middle of the outage, the
@@ -38,8 +64,8 @@ impl World {
         now_us < until_us + RECOVERY_US
     }
 
-    /// May leave one broker of a cluster down, or cut off from the bucket or from the other
-    /// brokers, for the rest of the run. The others must make progress without it.
+    /// May leave one broker of a cluster down, with a full disk, or cut off from the bucket or from
+    /// other brokers, for the rest of the run. The others must make progress without it.
     pub(super) fn draw_permanent_fault(&mut self, profile: &FaultProfile) {
         let env = &mut self.env;
         let count = self.brokers.len();
@@ -50,7 +76,10 @@ impl World {
             return;
         }
         let broker = env.choices.below(Label::PermanentKind, count as u32) as usize;
-        let (fault, serves_clients) = match env.choices.below(Label::PermanentKind, 3) {
+        let others: Vec<usize> = (0..count).filter(|other| *other != broker).collect();
+        let mut full_disk = None;
+        let mut has_slow_listings = false;
+        let (fault, serves_clients) = match env.choices.below(Label::PermanentKind, 7) {
             0 => {
                 self.brokers[broker].stays_down = true;
                 self.brokers[broker].crash(env, NO_RESTART);
@@ -60,8 +89,35 @@ impl World {
                 env.with_bucket(|bucket, scheduler| bucket.cut_off(scheduler, broker, u64::MAX));
                 ("cannot reach the bucket", false)
             }
+            3 => {
+                self.brokers[broker].disk.fill_until(u64::MAX);
+                full_disk = Some(broker);
+                ("has a full disk", true)
+            }
+            4 => {
+                let peers = &mut env.cluster.as_mut().expect("the world has a bucket").peers;
+                others.iter().for_each(|other| peers.make_unreachable(*other, broker, u64::MAX));
+                ("has a name that does not resolve", true)
+            }
+            5 => {
+                let peers = &mut env.cluster.as_mut().expect("the world has a bucket").peers;
+                peers.make_unreachable(broker, others[0], u64::MAX);
+                let links = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
+                for (from, to) in links.filter(|(from, to)| from != to) {
+                    if env.choices.below(Label::PermanentKind, 4) == 3 {
+                        peers.make_unreachable(from, to, u64::MAX);
+                    }
+                }
+                ("and maybe others cannot reach some brokers", true)
+            }
+            6 => {
+                env.with_bucket(|bucket, _| bucket.delay_listings(SLOW_LIST_US));
+                self.brokers[broker].stays_down = true;
+                self.brokers[broker].crash(env, NO_RESTART);
+                has_slow_listings = true;
+                ("is down, and every LIST is slow,", false)
+            }
             _ => {
-                let others: Vec<usize> = (0..count).filter(|other| *other != broker).collect();
                 env.with_cluster(|cluster, scheduler| {
                     cluster.peers.cut(scheduler, broker, &others, u64::MAX);
                 });
@@ -77,8 +133,96 @@ impl World {
         if env.trace.wants_lines() {
             env.trace.line(env.now_us, "world", &text);
         }
-        self.permanent_fault = Some(text);
+        let now_us = env.now_us;
+        self.permanent_fault = Some(PermanentFault {
+            description: text,
+            full_disk,
+            has_slow_listings,
+            available_us: now_us,
+            checked_us: now_us,
+        });
         // Otherwise it could take the place of a broker that is down, at an address that is too.
         self.kill_replaced();
+    }
+
+    fn has_slow_listings(&self) -> bool {
+        self.permanent_fault.as_ref().is_some_and(|it| it.has_slow_listings)
+    }
+
+    /// Returns the time that slow LISTs may add to a phase.
+    pub(super) fn listing_slack_us(&self) -> u64 {
+        if self.has_slow_listings() { SLOW_LISTS_US } else { 0 }
+    }
+
+    /// Frees a full disk and speeds up LISTs, because the checks that follow the audit write to every
+    /// broker and restart them.
+    pub(super) fn end_storage_faults(&mut self) {
+        if self.has_slow_listings() {
+            self.env.with_bucket(|bucket, _| bucket.delay_listings(0));
+        }
+        if let Some(broker) = self.permanent_fault.as_mut().and_then(|it| it.full_disk.take()) {
+            self.brokers[broker].disk.fill_until(0);
+        }
+    }
+
+    /// Checks that the cluster routes around a permanent fault in time, and reports it. The liveness
+    /// check then shows that the remaining leaders commit.
+    pub(super) fn check_availability(&mut self) {
+        let now_us = self.env.now_us;
+        let is_due = |fault: &&PermanentFault| now_us >= fault.checked_us + AVAILABILITY_CHECK_US;
+        let Some(fault) = self.permanent_fault.as_ref().filter(is_due) else { return };
+        if fault.has_slow_listings || !(RunPhase::WindDown..=RunPhase::Follow).contains(&self.phase)
+        {
+            return;
+        }
+        let obstacle = self.obstacle(fault).filter(|_| !self.is_recovering_from_other_faults());
+        let fault = self.permanent_fault.as_mut().expect("it was just used");
+        fault.checked_us = now_us;
+        let Some(obstacle) = obstacle else {
+            fault.available_us = now_us;
+            return;
+        };
+        let lease_ms = self.env.bucket().map_or(0, SimBucket::longest_lease_ms);
+        if now_us - fault.available_us > REROUTE_LEASES * lease_ms * 1_000 + REROUTE_US {
+            let ms = (now_us - fault.available_us) / 1_000;
+            self.report_stuck(&format!("for {ms} ms, with a lease of {lease_ms} ms, {obstacle}"));
+        }
+    }
+
+    fn is_recovering_from_other_faults(&self) -> bool {
+        let failed = self.env.cluster.as_ref().and_then(|cluster| cluster.failed_broker);
+        self.brokers.iter().any(|broker| {
+            let is_down = broker.node.is_none() || broker.fatal_error.is_some();
+            broker.paused_until_us() > self.env.now_us || (is_down && Some(broker.index) != failed)
+        })
+    }
+
+    /// Describes how the fault still affects the leaders, or is not reported.
+    fn obstacle(&self, fault: &PermanentFault) -> Option<String> {
+        let cluster = self.env.cluster.as_ref()?;
+        let leaders = cluster.leading_brokers();
+        for broker in &self.brokers {
+            let from = broker.index;
+            let health = broker.node.as_ref().map(|node| node.view().health());
+            let reports = |problem| health.is_none_or(|health| health.has(problem));
+            let has_failed = cluster.failed_broker == Some(from);
+            let is_full = fault.full_disk == Some(from) && reports(HealthProblem::DiskFull);
+            if (has_failed || is_full) && leaders.contains(&from) {
+                return Some(format!("b{from} leads partitions that it cannot serve"));
+            }
+            let is_outside = reports(HealthProblem::NotJoined);
+            if has_failed && !is_outside && !reports(HealthProblem::BucketUnreachable) {
+                return Some(format!("b{from} does not report that it cannot reach the bucket"));
+            }
+            for to in (0..cluster.size).filter(|to| cluster.peers.never_reaches(from, *to)) {
+                if leaders.contains(&from) && leaders.contains(&to) {
+                    return Some(format!("the leader b{from} cannot reach the leader b{to}"));
+                }
+                if !reports(HealthProblem::PeerUnreachable) {
+                    return Some(format!("b{from} does not report that it cannot reach b{to}"));
+                }
+            }
+        }
+        None
     }
 }

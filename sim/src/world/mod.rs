@@ -131,8 +131,7 @@ pub struct World {
     events_max: u64,
     /// The fault rates to restore at the end of a long outage.
     paused_profile: Option<FaultProfile>,
-    /// A description of the fault that remains after the work phase.
-    permanent_fault: Option<String>,
+    permanent_fault: Option<lasting_faults::PermanentFault>,
     steady_state: SteadyStateChecks,
     /// The channels that the exhaustive search is delaying.
     delayed_channels: Vec<stepper::EventChannel>,
@@ -533,6 +532,7 @@ impl World {
     fn advance(&mut self) {
         self.pace_faults();
         self.replace_if_due();
+        self.check_availability();
         if self.phase == RunPhase::Work && self.follow_long_outage() {
             return;
         }
@@ -580,7 +580,7 @@ impl World {
             }
             RunPhase::WindDown | RunPhase::Prove | RunPhase::Audit | RunPhase::Follow => {
                 let timeout_us = u64::try_from(self.timeout_ms).unwrap_or(0) * 1_000;
-                let limit_us = timeout_us + SWEEP_MS * 1_000 + SLACK_US;
+                let limit_us = timeout_us + SWEEP_MS * 1_000 + SLACK_US + self.listing_slack_us();
                 // A scenario can pause a client for longer than that.
                 let is_late = |since_us: &u64| now_us > since_us + limit_us;
                 if is_late(&self.phase_began_us) && self.env.paused.values().all(is_late) {
@@ -603,6 +603,7 @@ impl World {
             self.env.note_checked(18);
             // The checks that follow stop and start brokers, and expect no other process.
             self.kill_replaced();
+            self.end_storage_faults();
         }
         if phase == RunPhase::Over && marks::count(Mark::OwnRecordsTooLarge) > 0 {
             self.env.history.push(self.env.now_us, 0, Event::Overlarge);

@@ -57,7 +57,8 @@ impl World {
         let waiting = waiting.map(|(at, client)| {
             format!("c{at} ({}) {}", client.role().description, client.waits_for())
         });
-        let all: Vec<String> = waiting.chain(node).chain(self.permanent_fault.clone()).collect();
+        let fault = self.permanent_fault.as_ref().map(|fault| fault.description.clone());
+        let all: Vec<String> = waiting.chain(node).chain(fault).collect();
         format!("in phase {:?}, {}", self.phase, all.join("; "))
     }
 

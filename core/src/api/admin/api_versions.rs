@@ -18,6 +18,9 @@ pub(crate) fn handle(
     context: &RequestContext,
     request: &ApiVersionsRequest,
 ) {
+    if broker.mode.is_in_bucket() && is_librdkafka(request) {
+        broker.api.set_librdkafka(context.conn);
+    }
     let data = match validate(broker, context.version, request) {
         Ok(()) => build_response(broker),
         Err(code) => ApiVersionsResponseData {
@@ -27,6 +30,14 @@ pub(crate) fn handle(
         },
     };
     broker.respond(context.id, Response::ApiVersions(data));
+}
+
+/// Confluent's bindings replace the library's name with their own.
+fn is_librdkafka(request: &ApiVersionsRequest) -> bool {
+    let name = request.client_software_name.as_str();
+    name.starts_with("confluent-kafka")
+        || name.contains("rdkafka")
+        || request.client_software_version.as_str().contains("rdkafka")
 }
 
 /// Responds to an ApiVersions request of an unsupported version with a v0 response that lists the

@@ -131,10 +131,12 @@ pub(super) fn respond(
             topic.topic_authorized_operations = authorized_operations::TOPIC_OPERATIONS;
         }
     }
+    let mut brokers = broker.placement().members();
+    if broker.api.is_librdkafka(context.conn) {
+        brokers.extend(broker.placement().crashed(broker.now.at).cloned());
+    }
     let data = MetadataResponseData {
-        brokers: broker
-            .placement()
-            .members()
+        brokers: brokers
             .into_iter()
             .map(|member| MetadataResponseBroker {
                 node_id: member.id,

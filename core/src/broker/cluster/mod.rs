@@ -109,6 +109,8 @@ impl<L: EventSink> Broker<L> {
                 self.cluster.placement.set_isolated(nodes);
                 self.fail_peer_requests(|broker, to| !broker.placement().is_reachable(to));
             }
+            MembershipEvent::ConnectionsReset(node) => self.fail_peer_requests(|_, to| to == node),
+            MembershipEvent::Crashed(brokers) => self.cluster.placement.set_crashed(brokers),
             MembershipEvent::LeadershipLost(ids) => {
                 ids.into_iter().for_each(|id| self.forget_leader(id));
             }

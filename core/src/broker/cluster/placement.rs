@@ -9,10 +9,11 @@ use verdict_collections::ChunkMap;
 use super::replicas::{ReplicaSet, spread_over_racks};
 use crate::broker::mode::BrokerMode;
 use crate::broker::{Broker, EventSink, Message};
-use crate::cluster::{BrokerEndpoint, ClusterPlacement, NodeId, PartitionLeader};
+use crate::cluster::{BrokerEndpoint, ClusterPlacement, CrashedBroker, NodeId, PartitionLeader};
 use crate::config::BrokerConfig;
 use crate::mark;
 use crate::metadata::MetadataImage;
+use crate::time::Timestamp;
 use crate::txn::TxnCoordinator;
 use crate::types::{PartitionId, TRANSACTION_STATE_TOPIC, TopicPartition};
 
@@ -25,8 +26,9 @@ pub(in crate::broker) struct Placement {
     leaders: ChunkMap<PartitionId, PartitionLeader>,
     /// The brokers to which operators have assigned each partition.
     assigned: ChunkMap<PartitionId, Vec<NodeId>>,
-    /// Brokers that cannot reach the other brokers.
+    /// Brokers that have a fault, and should lead no partitions.
     isolated: Vec<NodeId>,
+    crashed: Vec<CrashedBroker>,
     /// The racks of the live brokers that have one.
     racks: ChunkMap<NodeId, String>,
 }
@@ -73,6 +75,10 @@ impl Placement {
         self.isolated = nodes;
     }
 
+    pub(super) fn set_crashed(&mut self, brokers: Vec<CrashedBroker>) {
+        self.crashed = brokers;
+    }
+
     pub(super) fn has_racks(&self) -> bool {
         !self.racks.is_empty()
     }
@@ -115,6 +121,11 @@ impl<'a> PlacementView<'a> {
         } else {
             alloc::vec![self.own_endpoint()]
         }
+    }
+
+    /// Returns the [crashed brokers](CrashedBroker) that are still listed.
+    pub(crate) fn crashed(&self, now: Timestamp) -> impl Iterator<Item = &'a BrokerEndpoint> {
+        self.known.crashed.iter().filter(move |it| now < it.listed_until).map(|it| &it.endpoint)
     }
 
     /// Returns the address of a broker.

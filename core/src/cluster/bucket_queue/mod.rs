@@ -36,6 +36,8 @@ use crate::time::Timestamp;
 
 /// The maximum number of operations of one class that are in flight.
 const IN_FLIGHT_MAX: usize = 64;
+/// The same for maintenance, whose DELETEs must keep up with the journal.
+const MAINTENANCE_IN_FLIGHT_MAX: usize = 160;
 /// The bounds of the time that a first attempt may go without progress.
 const IDLE_TIMEOUT_MS_MIN: u64 = 1_000;
 const IDLE_TIMEOUT_MS_MAX: u64 = 10_000;
@@ -138,8 +140,9 @@ struct ClassQueue {
 }
 
 impl ClassQueue {
-    fn pop_startable(&mut self) -> Option<(BucketTicket, BucketOp)> {
-        if self.running >= IN_FLIGHT_MAX {
+    fn pop_startable(&mut self, class: OpClass) -> Option<(BucketTicket, BucketOp)> {
+        let is_maintenance = class == OpClass::Maintenance;
+        if self.running >= if is_maintenance { MAINTENANCE_IN_FLIGHT_MAX } else { IN_FLIGHT_MAX } {
             return None;
         }
         let next = self.waiting.first_entry()?;
@@ -166,6 +169,8 @@ pub struct BucketQueue {
     /// The operation of each request in flight.
     requests: ChunkMap<BucketTicket, BucketTicket>,
     last_request: u64,
+    /// Whether the last operation other than a LIST has failed.
+    is_failing: bool,
     journal_delay: JournalDelay,
     actions: VecDeque<BucketAction>,
 }
@@ -193,6 +198,7 @@ impl BucketQueue {
             running: ChunkMap::new(),
             requests: ChunkMap::new(),
             last_request: 0,
+            is_failing: false,
             journal_delay: JournalDelay::default(),
             actions: VecDeque::new(),
         }
@@ -227,9 +233,9 @@ impl BucketQueue {
     /// Returns the next action. Call this after every other method, until it returns `None`.
     pub fn poll(&mut self, now: Timestamp) -> Option<BucketAction> {
         if self.actions.is_empty() {
-            let (class, (ticket, op)) = OpClass::ALL
-                .into_iter()
-                .find_map(|class| Some((class, self.classes[class as usize].pop_startable()?)))?;
+            let (class, (ticket, op)) = OpClass::ALL.into_iter().find_map(|class| {
+                Some((class, self.classes[class as usize].pop_startable(class)?))
+            })?;
             self.start(now, class, ticket, op);
         }
         self.actions.pop_front()

@@ -12,6 +12,8 @@ use crate::time::Timestamp;
 
 /// The number of times that timeouts double the timeout of the next attempt.
 const DOUBLINGS_MAX: u32 = 2;
+/// The same for a LIST. A store may scan deleted keys for minutes before it responds.
+const LIST_DOUBLINGS_MAX: u32 = 8;
 /// The maximum number of keys of one class whose timeouts are remembered.
 const TIMED_OUT_KEYS_MAX: usize = 256;
 /// The number of requests in a row that may fail before a read discards the bytes it has.
@@ -19,7 +21,7 @@ const RESUMES_MAX: u32 = 4;
 const RESUME_BACKOFF_MS: u64 = 100;
 
 impl BucketQueue {
-    /// Notes that a LIST has received more keys.
+    /// Notes that a LIST has received another page, even an empty one.
     pub fn on_progress(&mut self, now: Timestamp, request: BucketTicket) {
         let ticket = self.requests.get(&request);
         if let Some(running) = ticket.and_then(|ticket| self.running.get_mut(ticket)) {
@@ -99,7 +101,9 @@ impl BucketQueue {
             timeouts.pop_first();
         }
         let count = timeouts.entry(running.op.key().into()).or_default();
-        if *count < DOUBLINGS_MAX {
+        // After an outage, a long timeout would delay the LIST that was sent just before its end.
+        let is_slow_list = matches!(running.op, BucketOp::List { .. }) && !self.is_failing;
+        if *count < if is_slow_list { LIST_DOUBLINGS_MAX } else { DOUBLINGS_MAX } {
             *count += 1;
             running.timeout_ms *= 2;
         }
@@ -153,6 +157,9 @@ impl BucketQueue {
             return impossible("the operation is not running");
         };
         let has_succeeded = matches!(&result, Ok(outcome) if *outcome != BucketOutcome::Exists);
+        if !matches!(running.op, BucketOp::List { .. }) {
+            self.is_failing = result.is_err();
+        }
         if has_succeeded {
             self.record_latency(now, &running);
         }
@@ -179,9 +186,14 @@ impl BucketQueue {
             let mut limits = self.classes.iter().filter_map(|queue| queue.limit.as_ref());
             self.journal_delay.record(latency_ms, limits.all(TransferLimit::is_at_minimum));
         }
+        let is_list = matches!(running.op, BucketOp::List { .. });
+        // The next LIST of a prefix has to scan the same deleted keys.
+        let stays_slow = is_list && latency_ms >= self.idle_timeout_ms();
         let queue = &mut self.classes[running.class as usize];
-        queue.timeouts.remove(running.op.key());
-        if !matches!(running.op, BucketOp::List { .. }) {
+        if !stays_slow {
+            queue.timeouts.remove(running.op.key());
+        }
+        if !is_list {
             queue.hedging.record(running.request_bytes(), latency_ms);
         }
     }

@@ -201,6 +201,31 @@ fn retry_after_a_timeout_waits_longer() {
 }
 
 #[test]
+fn list_that_takes_a_minute_completes_and_then_keeps_its_timeout() {
+    let mut driver = Driver::new();
+    let attempt = |driver: &mut Driver| {
+        let request = driver.push(BucketOp::List { folder: "lives/00-1".into() });
+        driver.wait(60_000);
+        driver.respond(request, Ok(BucketOutcome::Keys(Vec::new())));
+        driver.results.pop().unwrap().is_ok()
+    };
+    let results = [(); 7].map(|()| attempt(&mut driver));
+    assert_eq!(results, [false, false, false, false, false, true, true]);
+}
+
+#[test]
+fn outage_does_not_give_a_list_a_long_timeout() {
+    let mut driver = Driver::new();
+    let request = driver.push(journal_put(100));
+    driver.respond(request, Err(UnknownOutcome));
+    let waits = [(); 4].map(|()| {
+        driver.push(BucketOp::List { folder: "lives/00-1".into() });
+        driver.wait_for_result()
+    });
+    assert_eq!(waits, [2_000, 4_000, 8_000, 8_000]);
+}
+
+#[test]
 fn put_timeout_allows_for_concurrent_puts_and_its_hedge() {
     let mut driver = Driver::new();
     for name in ["segments/a", "segments/b"] {

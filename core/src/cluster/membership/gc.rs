@@ -111,12 +111,15 @@ impl GarbageCollector {
         let list = |prefix| alloc::vec![BucketOp::List { folder: prefix }];
         let incarnations = view.state.unneeded().into_iter().map(|(incarnation, end)| {
             let numbers = end.saturating_sub(UNCOMMITTED_MAX as u64)..=end;
+            // A LIST of the whole incarnation may omit the objects that a checkpoint covers.
+            let whole = BucketOp::List { folder: keys::incarnation(incarnation) };
+            let prefixes = whole.journal_list_prefixes().into_iter().flatten();
             let possible_seals = numbers.map(|number| keys::journal(incarnation, number)).collect();
             GcPrefix {
                 entry: MetadataEntry::IncarnationCollected { incarnation },
                 possible_seals,
                 has_failed: false,
-                ops: list(keys::incarnation(incarnation)),
+                ops: prefixes.map(|folder| BucketOp::List { folder }).collect(),
             }
         });
         let topics = view.state.removed().iter().map(|&id| GcPrefix {

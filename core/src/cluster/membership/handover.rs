@@ -4,7 +4,7 @@
 //! The leader stops accepting changes to the partitions, waits until the accepted changes are
 //! committed, and then records in the metadata where they end in its journal.
 
-use verdict_collections::ChunkMap;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::join_and_leave::MembershipPhase;
 use super::outbox::Outbox;
@@ -81,10 +81,8 @@ impl Membership {
                 && self.view.leads(Leadership::new(log.id(), log.leader_epoch()))
                 && log.producers().any(|it| it.last_timestamp_ms > since_ms)
         });
-        let others =
-            self.view.state.members().keys().copied().filter(|node| {
-                *node != self.view.config.member.id && self.view.state.can_lead(*node)
-            });
+        let responsive = self.reachability.responsive();
+        let others = responsive.iter().copied().filter(|node| self.view.state.can_lead(*node));
         let moves: ChunkMap<_, _> =
             cached.map(crate::partition::Partition::id).zip(others.cycle()).collect();
         if moves.is_empty() {
@@ -110,7 +108,7 @@ impl Membership {
     /// Runs a rebalance if one is due, and submits the handovers whose changes are committed.
     pub(super) fn hand_over_due(&mut self, now: Timestamp, topics: &dyn LeaderRacks) {
         if self.balance_at().is_some_and(|at| at <= now) {
-            self.view.balance(now, topics, &mut self.out);
+            self.view.balance(now, topics, &self.reachability.responsive(), &mut self.out);
         }
         let (Some(journal), handover) = (&self.view.journal, &mut self.view.handover) else {
             return;
@@ -141,11 +139,11 @@ impl ClusterView {
         }
     }
 
-    /// Hands over a partition that the broker can no longer write to its disk. If there is no other
-    /// broker, this one reloads it at a new epoch.
+    /// Hands over a partition that the broker can no longer write to its disk. If no other broker
+    /// can lead it, this one reloads it at a new epoch.
     pub(super) fn resigned(&mut self, id: PartitionId, epoch: i32) {
         let own = self.config.member.id;
-        let other = self.state.members().keys().find(|node| **node != own);
+        let other = self.state.members().keys().find(|it| **it != own && self.state.can_lead(**it));
         if self.leads(Leadership::new(id, epoch)) {
             self.hand_over([(id, other.copied().unwrap_or(own))]);
         }
@@ -157,7 +155,13 @@ impl ClusterView {
         self.handover.end = journal.end();
     }
 
-    fn balance(&mut self, now: Timestamp, topics: &dyn LeaderRacks, out: &mut Outbox) {
+    fn balance(
+        &mut self,
+        now: Timestamp,
+        topics: &dyn LeaderRacks,
+        responsive: &ChunkSet<NodeId>,
+        out: &mut Outbox,
+    ) {
         let own = self.config.member.id;
         let lease_ms = self.config.lease_ms;
         let incarnation = self.writer();
@@ -185,7 +189,13 @@ impl ClusterView {
             }
         }
         let is_exact = handover.balance_at.take_if(|at| *at <= now).is_some();
-        let moves = balance::moves(&self.state, topics, own, &weights, is_exact);
+        let mut moves = balance::moves(&self.state, topics, own, &weights, is_exact);
+        let planned = moves.len();
+        // A broker that does not respond may have crashed, or be about to isolate itself.
+        moves.retain(|(_, to)| responsive.contains(to) || !self.state.can_lead(own));
+        if moves.len() < planned {
+            handover.balance_by(now.after_ms((lease_ms / 6).max(1)));
+        }
         if moves.is_empty() {
             return;
         }

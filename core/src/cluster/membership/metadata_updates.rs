@@ -8,10 +8,8 @@ use verdict_collections::ChunkSet;
 
 use super::join_and_leave::MembershipPhase;
 use super::lease::Leases;
-use super::op_kind::BucketOpKind;
-use super::{MONITORED_MAX, Membership, MembershipOutput};
+use super::{Membership, MembershipOutput};
 use crate::cluster::chain::envelope;
-use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::metadata::brokers_and_leaders::MetadataDelta;
 use crate::cluster::metadata::conflicts;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
@@ -19,8 +17,8 @@ use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::metadata::writer::MetadataObject;
 use crate::cluster::peer_identity::JoinId;
 use crate::cluster::{
-    BrokerEndpoint, ClusterInput, Incarnation, MembershipEvent, NodeId, PartitionLeader,
-    ProposalId, keys,
+    BrokerEndpoint, ClusterInput, CrashedBroker, Incarnation, MembershipEvent, NodeId,
+    PartitionLeader, ProposalId, keys,
 };
 use crate::mark;
 use crate::metadata::changes_leader_rack;
@@ -29,6 +27,8 @@ use crate::types::PartitionId;
 
 /// The approximate number of objects that can be appended to the metadata chain in one lease.
 const METADATA_OBJECTS_PER_LEASE: u64 = 60;
+/// The time for which a [`CrashedBroker`] is listed. librdkafka caches a coordinator for 15 s.
+const CRASHED_LISTED_MS: u64 = 20_000;
 
 impl Membership {
     /// Applies the next object of the metadata chain.
@@ -94,6 +94,7 @@ impl Membership {
             self.joined_as = Some(Incarnation(self.view.state.next()));
         }
         self.note_replacements(&entries);
+        self.note_faults(now, writer, &entries);
         let outdated = if is_own { Vec::new() } else { self.withdraw_conflicting(&entries) };
         let members: Vec<_> = self.view.incarnations().collect();
         let is_urgent = is_own && entries.iter().any(MetadataEntry::is_urgent);
@@ -125,6 +126,26 @@ impl Membership {
         self.format_status.update(&self.view, &mut self.out);
         if is_own {
             self.write_snapshot_if_due();
+        }
+    }
+
+    /// Notes what the entries say about faults, which is not part of the cluster's state.
+    fn note_faults(&mut self, now: Timestamp, writer: Incarnation, entries: &[MetadataEntry]) {
+        let state = &self.view.state;
+        for entry in entries {
+            if let MetadataEntry::Health(report) = entry {
+                self.isolation.reports.insert(writer, report.clone());
+                self.reachability.check_now(now);
+            }
+            // A broker that leaves records its own end, without being a member any more.
+            if let MetadataEntry::End { incarnation, .. } = entry
+                && self.view.journal.is_some()
+                && state.is_live(writer)
+                && let Some(node) = state.node_of(*incarnation)
+            {
+                self.crashed.retain(|(broker, _)| broker.id != node);
+                self.crashed.push((state.members()[&node].registration.clone(), now));
+            }
         }
     }
 
@@ -245,33 +266,40 @@ impl Membership {
                 self.view.state.members().values().map(|it| it.registration.clone()).collect();
             self.out.notify_broker(MembershipEvent::Racks(self.view.state.racks()));
         }
+        self.notify_crashed_brokers();
         let members = self.brokers.iter().map(BrokerEndpoint::from).collect();
         self.out.notify_broker(MembershipEvent::Leaders { members, leaders });
     }
 
-    /// Handles a membership change. Each broker monitors its successors in a ring ordered by node
-    /// id.
+    fn notify_crashed_brokers(&mut self) {
+        let had_any = !self.crashed.is_empty();
+        self.crashed.retain(|(broker, at)| {
+            self.now.at.ms_since(*at) < CRASHED_LISTED_MS
+                && !self.view.state.members().contains_key(&broker.id)
+        });
+        let crashed = self.crashed.iter().map(|(broker, _)| broker);
+        self.advertised = self.brokers.iter().chain(crashed).cloned().collect();
+        if had_any {
+            let listed = self.crashed.iter().map(|(broker, at)| CrashedBroker {
+                endpoint: broker.into(),
+                listed_until: at.after_ms(CRASHED_LISTED_MS),
+            });
+            self.out.notify_broker(MembershipEvent::Crashed(listed.collect()));
+        }
+    }
+
+    /// Handles a membership change.
     pub(super) fn members_changed(&mut self, now: Timestamp) {
         self.view.leases = Leases::new(self.view.config.lease_ms, &self.view.state);
-        self.reachability.update_peers(now, &self.view);
+        self.reachability.update_peers(now, &self.view, &mut self.out);
+        self.isolation.update_brokers(&self.view);
         if self.view.journal.is_none() {
             return;
         }
+        self.view.update_detectors(&mut self.out);
         let own = self.view.config.member.id;
         let lease_ms = self.view.config.lease_ms;
         let members = self.view.state.members();
-        let ring = members.range(own..).skip(1).chain(members.range(..own));
-        let mut known = core::mem::take(&mut self.view.detectors);
-        for (at, (_, joined)) in ring.take(MONITORED_MAX).enumerate() {
-            let their_lease_ms = self.view.leases.of(joined);
-            let mut detector = known
-                .remove(&joined.incarnation)
-                .unwrap_or_else(|| FailureDetector::new(joined.incarnation, their_lease_ms));
-            // Later successors are polled less often. They matter only if their first monitor fails
-            // too.
-            detector.poll_interval_ms = (their_lease_ms / if at == 0 { 12 } else { 3 }).max(1);
-            self.view.detectors.insert(joined.incarnation, detector);
-        }
         let isolated: Vec<NodeId> =
             members.iter().filter(|(_, it)| it.is_isolated).map(|(node, _)| *node).collect();
         tracing::info!(brokers = ?Vec::from_iter(members.keys()), isolated = ?isolated, "cluster membership changed");
@@ -287,9 +315,5 @@ impl Membership {
             .handover
             .balance_by(now.after_ms(lease_ms + rank * lease_ms / METADATA_OBJECTS_PER_LEASE));
         self.out.notify_broker(MembershipEvent::Isolated(isolated));
-        self.out.ignore_results(|kind| match kind {
-            BucketOpKind::FailureDetector(monitored) => known.contains_key(monitored),
-            _ => false,
-        });
     }
 }

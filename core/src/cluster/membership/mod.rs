@@ -18,6 +18,8 @@ mod damage_reports;
 mod format_upgrade;
 mod gc;
 mod handover;
+mod health;
+mod isolation;
 mod join_and_leave;
 mod lease;
 mod led_logs;
@@ -45,6 +47,8 @@ pub(crate) use self::config::MembershipConfig;
 use self::damage_reports::DamageReports;
 use self::format_upgrade::FormatStatus;
 use self::gc::GarbageCollector;
+use self::health::Stalls;
+use self::isolation::Isolation;
 use self::join_and_leave::MembershipPhase;
 use self::led_logs::LedLogs;
 use self::metadata_integrity::MetadataIntegrity;
@@ -63,6 +67,7 @@ use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::balance::LeaderRacks;
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::peer_identity::{JoinHistory, JoinId, PeerStatus};
+use crate::cluster::peer_ping::PingResponse;
 use crate::cluster::{
     BrokerRegistration, ClusterOutput, ConfirmId, Incarnation, Leadership, MembershipEvent, NodeId,
     SharedChange,
@@ -76,9 +81,6 @@ use crate::types::PartitionId;
 
 /// The number of producer ids in a block.
 const PRODUCER_IDS: i64 = 1_000;
-/// The number of brokers that each broker monitors. That many can fail together without delaying
-/// detection.
-const MONITORED_MAX: usize = 3;
 
 /// The broker's open partitions, which carry their topic configuration.
 type OpenPartitionMap = ChunkMap<PartitionId, Partition>;
@@ -92,6 +94,7 @@ pub(crate) struct BrokerView<'a> {
     pub(crate) has_more: bool,
     /// Whether the broker is still loading partitions that it has been assigned to lead.
     pub(crate) is_loading_logs: bool,
+    pub(crate) has_failing_disk: bool,
     /// Whether a coordinator is reading a log, which must not be compacted meanwhile.
     pub(crate) is_replaying: &'a dyn Fn(PartitionId) -> bool,
 }
@@ -110,7 +113,7 @@ pub(crate) enum MembershipOutput {
     /// A ping with this id, to be sent to a broker.
     Ping(u64, NodeId),
     /// The response to another broker's ping.
-    PingResponse(u64),
+    PingResponse(u64, PingResponse),
     /// An error that the operator must be notified of.
     Error(String),
 }
@@ -124,6 +127,10 @@ pub(crate) struct Membership {
     format_status: FormatStatus,
     /// The live brokers, as last reported to the local broker.
     brokers: Vec<BrokerRegistration>,
+    /// The brokers that others have sealed recently, each with the time of that.
+    crashed: Vec<(BrokerRegistration, Timestamp)>,
+    /// The brokers in `brokers` and `crashed`.
+    advertised: Vec<BrokerRegistration>,
     prefetch: MetadataPrefetch,
     integrity: MetadataIntegrity,
     /// The number of the newest snapshot that this broker has read or written.
@@ -134,6 +141,8 @@ pub(crate) struct Membership {
     reads: RemoteBlockCache,
     gc: GarbageCollector,
     reachability: Reachability,
+    isolation: Isolation,
+    stalls: Stalls,
     /// The time of the last input.
     now: Now,
     /// The incarnation created by this process's most recent `Join` entry.
@@ -155,6 +164,8 @@ impl Membership {
             probe_cleanup: ProbeCleanup::default(),
             format_status: FormatStatus::default(),
             brokers: Vec::new(),
+            crashed: Vec::new(),
+            advertised: Vec::new(),
             integrity: MetadataIntegrity::default(),
             prefetch: MetadataPrefetch::default(),
             snapshot_number: 0,
@@ -164,6 +175,8 @@ impl Membership {
             reads: RemoteBlockCache::new(config.policy.checkpoint_bytes),
             gc: GarbageCollector::default(),
             reachability: Reachability::default(),
+            isolation: Isolation::default(),
+            stalls: Stalls::default(),
             now: Now::default(),
             joined_as: None,
             joins: JoinHistory::default(),
@@ -200,6 +213,11 @@ impl Membership {
     /// Returns the live brokers.
     pub(crate) fn brokers(&self) -> &[BrokerRegistration] {
         &self.brokers
+    }
+
+    /// Returns the brokers that a response may name.
+    pub(crate) fn advertised_brokers(&self) -> &[BrokerRegistration] {
+        &self.advertised
     }
 
     /// Returns the number of the next metadata object to read.

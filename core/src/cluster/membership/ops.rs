@@ -71,7 +71,8 @@ impl Membership {
         while let Some((number, op)) = self.out.retries.poll_op(now) {
             self.out.emit(BucketOpKind::RetriedOpKind(number), op);
         }
-        self.process_pings(now, node.is_loading_logs);
+        self.process_pings(now, node);
+        self.observe_stalls(now);
     }
 
     /// Starts a ranged read if `path` refers to an object. Returns `false` if it is a file in the

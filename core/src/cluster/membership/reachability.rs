@@ -1,43 +1,90 @@
-//! Brokers [ping](crate::cluster::peer_ping) all other brokers after a metadata change, and
-//! periodically ping those that they monitor. No safety guarantee depends on pings. They serve two
-//! purposes:
+//! Brokers [ping](crate::cluster::peer_ping) each other periodically, and after a metadata change.
+//! No safety guarantee depends on pings. They serve three purposes:
 //!
 //! * A client that has changed the metadata sees the change on every broker.
-//! * A broker that reaches the bucket but cannot reach any other broker, or cannot be reached by
-//!   any, marks itself as isolated and gives up its partitions. No transaction could span its
-//!   partitions and theirs.
+//! * A ping without a response replaces the connections to that broker, which may have died
+//!   silently.
+//! * Links that stay broken are reported, which leads to an [isolation](super::isolation). A crashed
+//!   broker does not respond either, so a link counts only if the other broker's journal still grows.
 //!
 //! Each broker pings at a rate that follows from its own lease, so timeouts use the longest lease.
 
 use alloc::collections::VecDeque;
 
-use verdict_collections::ChunkMap;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::outbox::Outbox;
 use super::view::ClusterView;
-use super::{Membership, MembershipOutput};
+use super::{BrokerView, Membership, MembershipOutput};
 use crate::cluster::chain::failure_detector::FailureDetector;
-use crate::cluster::metadata::entry::MetadataEntry;
-use crate::cluster::{Incarnation, NodeId};
+use crate::cluster::metadata::health_reports::HealthReport;
+use crate::cluster::peer_ping::{Ping, PingResponse};
+use crate::cluster::{Incarnation, MembershipEvent, NodeId};
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 
 /// The maximum time that a broker may take to read announced metadata before it responds to a ping,
 /// in ms.
 const CATCH_UP_MS_MAX: u64 = 1_000;
+/// The timeout of consecutive pings doubles up to the lease or this value, so that a slow handshake
+/// can complete.
+const LONGEST_TIMEOUT_MS_MIN: u64 = 3_000;
+/// The number of periodic pings that a broker sends in a lease to those that it does not monitor.
+const PINGS_PER_LEASE_MAX: u64 = 60;
+
+#[derive(Clone, Copy, Debug)]
+struct InFlightPing {
+    number: u64,
+    /// The metadata end that it announces.
+    end: u64,
+}
 
 /// The ping state of another broker.
 #[derive(Clone, Debug, Default)]
 struct PeerState {
     node: NodeId,
-    /// The ping in flight: its id and the metadata end that it announces.
-    in_flight: Option<(u64, u64)>,
+    /// Changes whenever the connections to the broker must be replaced.
+    generation: u64,
+    in_flight: Option<InFlightPing>,
     /// The metadata end announced by the last completed ping.
     has_read: u64,
     /// Whether the broker is unresponsive, so that propagation does not wait for it.
     is_unresponsive: bool,
     /// The time at which the last ping started or completed.
     last_at: Timestamp,
+    /// The response to the last completed ping.
+    response: Option<PingResponse>,
+    /// The start of the first ping since the last response.
+    waiting_since: Option<Timestamp>,
+    /// The number of pings that have timed out since the last response.
+    timeouts: u32,
+    /// Whether the broker has written to its journal while it did not respond.
+    is_cut: bool,
+    has_pinged: bool,
+}
+
+impl PeerState {
+    fn waiting_ms(&self, now: Timestamp) -> u64 {
+        self.waiting_since.map_or(0, |since| now.ms_since(since))
+    }
+
+    /// Returns whether the broker has either crashed or is cut off, and it is not known which.
+    fn is_suspect(&self, now: Timestamp, lease_ms: u64) -> bool {
+        !self.is_cut && self.waiting_ms(now) > lease_ms / 4
+    }
+
+    const fn complete_ping(&mut self, now: Timestamp, end: u64, response: Option<PingResponse>) {
+        self.in_flight = None;
+        self.has_read = end;
+        self.last_at = now;
+        self.response = response;
+        self.is_unresponsive = response.is_none();
+        if response.is_some() {
+            self.waiting_since = None;
+            self.timeouts = 0;
+            self.is_cut = false;
+        }
+    }
 }
 
 /// The state of outgoing and incoming pings.
@@ -50,11 +97,22 @@ pub(super) struct Reachability {
     /// Incoming pings that await a response: the request id, the metadata end to reach first, and
     /// the deadline.
     incoming: VecDeque<(u64, u64, Timestamp)>,
-    /// The time of the last ping response, and (next field) of the last incoming ping.
-    reached_at: Timestamp,
+    /// The time of the last incoming ping, or of a later membership change.
     pinged_at: Timestamp,
+    /// Whether another broker has written to its journal while none pinged this one.
+    is_unreached: bool,
+    /// The time of the first join of this process.
+    joined_at: Option<Timestamp>,
+    /// Whether [`Self::has_been_reached`] has held, so that brokers that join later do not matter.
+    was_reached: bool,
     /// The time of the next check for pings to send.
     next_at: Option<Timestamp>,
+}
+
+/// Returns whether a broker has written to its journal long enough after `since` that the PUT cannot
+/// have been in flight at a crash.
+fn has_written_after(detector: &FailureDetector, since: Timestamp, lease_ms: u64) -> bool {
+    detector.alive_at() > since.after_ms(lease_ms / 4)
 }
 
 impl Reachability {
@@ -70,18 +128,34 @@ impl Reachability {
     }
 
     /// Updates the set of peers after a membership change.
-    pub(super) fn update_peers(&mut self, now: Timestamp, view: &ClusterView) {
+    pub(super) fn update_peers(&mut self, now: Timestamp, view: &ClusterView, out: &mut Outbox) {
         let own = view.config.member.id;
         let mut known = core::mem::take(&mut self.peers);
         for (&node, joined) in view.state.members().iter().filter(|(node, _)| **node != own) {
-            let peer = known
-                .remove(&joined.incarnation)
-                .unwrap_or(PeerState { node, ..PeerState::default() });
+            let peer = known.remove(&joined.incarnation).unwrap_or_else(|| PeerState {
+                node,
+                generation: out.next_number(),
+                ..PeerState::default()
+            });
             self.peers.insert(joined.incarnation, peer);
         }
-        if view.journal.is_none() || view.state.can_lead(own) {
-            (self.reached_at, self.pinged_at) = (now, now);
+        if self.joined_at.is_some() {
+            // The host of an ended incarnation may have failed without closing its connections.
+            for peer in known.into_values() {
+                out.notify_broker(MembershipEvent::ConnectionsReset(peer.node));
+            }
         }
+        if view.journal.is_some() {
+            self.joined_at.get_or_insert(now);
+        }
+        self.is_unreached &= !self.peers.is_empty();
+        self.pinged_at = now;
+        self.check_now(now);
+    }
+
+    /// Sends the pings that are due and reconsiders the broker's isolation, without waiting for the
+    /// next periodic check.
+    pub(super) const fn check_now(&mut self, now: Timestamp) {
         self.next_at = Some(now);
     }
 
@@ -89,57 +163,114 @@ impl Reachability {
     pub(super) fn propagate_metadata(&mut self, now: Timestamp, view: &ClusterView) {
         let until = now.after_ms(catch_up_ms(view.leases.longest_ms) * 3 / 2);
         self.unpropagated.push_back((view.state.next(), until));
-        self.next_at = Some(now);
+        self.check_now(now);
+    }
+
+    fn expire_pings(&mut self, now: Timestamp, view: &ClusterView, out: &mut Outbox) {
+        let lease_ms = view.leases.longest_ms;
+        for peer in self.peers.values_mut() {
+            let timeout_ms = (lease_ms / 3) << peer.timeouts.min(8);
+            let timeout_ms = timeout_ms.min(lease_ms.max(LONGEST_TIMEOUT_MS_MIN));
+            if let Some(ping) = peer.in_flight
+                && now.ms_since(peer.last_at) >= timeout_ms
+            {
+                peer.complete_ping(now, ping.end, None);
+                // The next ping tries a new connection at once.
+                peer.last_at = Timestamp::default();
+                peer.timeouts += 1;
+                peer.generation = out.next_number();
+                out.notify_broker(MembershipEvent::ConnectionsReset(peer.node));
+            }
+        }
     }
 
     fn send_pings(&mut self, now: Timestamp, view: &ClusterView, out: &mut Outbox) {
         let lease_ms = view.leases.own_ms;
         let target_end = self.unpropagated.back().map_or(0, |(end, _)| *end);
+        let unmonitored_ms = lease_ms * self.peers.len() as u64 / PINGS_PER_LEASE_MAX;
         for (incarnation, peer) in &mut self.peers {
-            let interval_ms = match peer.in_flight {
-                Some(_) => view.leases.longest_ms,
-                None if peer.has_read < target_end && !peer.is_unresponsive => 0,
-                None if peer.is_unresponsive || view.detectors.contains_key(incarnation) => {
-                    lease_ms / 6
-                }
-                None => continue,
+            let is_new = peer.response.is_none() && peer.waiting_since.is_none();
+            let interval_ms = if is_new || (peer.has_read < target_end && !peer.is_unresponsive) {
+                0
+            } else if peer.is_unresponsive || view.detectors.contains_key(incarnation) {
+                lease_ms / 6
+            } else {
+                unmonitored_ms.max(lease_ms / 6)
             };
-            if peer.last_at.after_ms(interval_ms) <= now {
+            if peer.in_flight.is_none() && peer.last_at.after_ms(interval_ms) <= now {
                 let number = out.next_number();
-                peer.in_flight = Some((number, view.state.next()));
+                peer.in_flight = Some(InFlightPing { number, end: view.state.next() });
                 peer.last_at = now;
+                peer.waiting_since.get_or_insert(now);
                 out.outputs.push_back(MembershipOutput::Ping(number, peer.node));
             }
         }
         self.next_at = (!self.peers.is_empty()).then(|| now.after_ms(lease_ms / 12));
     }
 
-    fn update_isolation(&self, now: Timestamp, view: &ClusterView, out: &mut Outbox) {
-        let own = view.config.member.id;
+    /// Updates the state of the links with the evidence of the failure detectors.
+    fn observe_journals(&mut self, now: Timestamp, view: &ClusterView) {
         let lease_ms = view.leases.longest_ms;
-        if view.journal.is_none() || !out.metadata.is_idle() {
-            return;
-        }
-        let since = self.reached_at.min(self.pinged_at);
-        let is_isolated = now.ms_since(since) > lease_ms / 2;
-        // Crashed brokers do not respond either, and must not be handed partitions.
-        let others_live = || {
-            self.peers.iter().any(|(incarnation, peer)| {
-                let alive_at = view.detectors.get(incarnation).map(FailureDetector::alive_at);
-                alive_at > Some(since.after_ms(lease_ms / 4)) && view.state.can_lead(peer.node)
-            })
-        };
-        match (view.state.can_lead(own), is_isolated) {
-            (true, true) if others_live() => {
-                tracing::warn!(
-                    "this broker cannot reach any other broker or cannot be reached; \
-                         handing over its partitions"
-                );
+        for (incarnation, peer) in &mut self.peers {
+            if let (Some(since), Some(detector)) =
+                (peer.waiting_since, view.detectors.get(incarnation))
+            {
+                peer.is_cut |= now.ms_since(since) > lease_ms / 2
+                    && has_written_after(detector, since, lease_ms);
             }
-            (false, false) => tracing::info!("connectivity to other brokers restored"),
-            _ => return,
         }
-        out.metadata.submit_as(view.writer(), MetadataEntry::Isolated { is_isolated });
+        self.is_unreached |= now.ms_since(self.pinged_at) > lease_ms / 2
+            && view.detectors.values().any(|it| has_written_after(it, self.pinged_at, lease_ms));
+    }
+
+    /// Returns the brokers whose journals must be watched closely.
+    fn suspects(&self, now: Timestamp, view: &ClusterView) -> ChunkSet<Incarnation> {
+        let suspects =
+            self.peers.iter().filter(|(_, it)| it.is_suspect(now, view.leases.longest_ms));
+        suspects.map(|(incarnation, _)| *incarnation).collect()
+    }
+
+    /// Returns this broker's broken links, or `None` while it does not know whether a broker has
+    /// crashed.
+    pub(super) fn broken_links(&self, now: Timestamp, view: &ClusterView) -> Option<HealthReport> {
+        if self.peers.values().any(|peer| peer.is_suspect(now, view.leases.longest_ms)) {
+            return None;
+        }
+        let cut = self.peers.iter().filter(|(_, peer)| peer.is_cut);
+        Some(HealthReport {
+            cannot_reach: cut.map(|(incarnation, _)| *incarnation).collect(),
+            is_unreached: self.is_unreached,
+            has_failing_disk: false,
+        })
+    }
+
+    pub(super) fn is_known_alive(&self, broker: Incarnation) -> bool {
+        self.peers.get(&broker).is_some_and(|peer| peer.is_cut || peer.response.is_some())
+    }
+
+    /// Returns the brokers that responded to their last ping.
+    pub(super) fn responsive(&self) -> ChunkSet<NodeId> {
+        self.peers.values().filter(|peer| peer.response.is_some()).map(|peer| peer.node).collect()
+    }
+
+    pub(super) fn has_failing_peer(&self, now: Timestamp, view: &ClusterView) -> bool {
+        self.peers.values().any(|peer| peer.waiting_ms(now) > view.leases.longest_ms / 2)
+    }
+
+    /// Returns whether other brokers respond, and none of them reaches the bucket.
+    pub(super) fn shares_bucket_outage(&self) -> bool {
+        let responses = || self.peers.values().filter_map(|peer| peer.response);
+        responses().next().is_some() && responses().all(|response| response.lacks_bucket)
+    }
+
+    /// Returns whether the other leaders have reached this process. One that has not within a lease
+    /// is dead or has reported the link, or is of a release that pings only some brokers.
+    pub(super) fn has_been_reached(&self, now: Timestamp, view: &ClusterView) -> bool {
+        let is_new = self.joined_at.is_none_or(|at| now.ms_since(at) < view.leases.longest_ms);
+        let mut leaders = self.peers.values().filter(|peer| view.state.can_lead(peer.node));
+        self.was_reached
+            || leaders.all(|peer| peer.has_pinged)
+            || (!is_new && self.peers.values().any(|peer| peer.has_pinged))
     }
 }
 
@@ -153,18 +284,27 @@ impl Membership {
         self.reachability.unpropagated.front().is_none_or(|(first, _)| *first > end)
     }
 
+    /// Returns a number that changes whenever the connections to a broker must be replaced.
+    pub(crate) fn connection_generation(&self, node: NodeId) -> u64 {
+        let broker = self.view.state.members().get(&node);
+        let peer = broker.and_then(|it| self.reachability.peers.get(&it.incarnation));
+        peer.map_or(0, |peer| peer.generation)
+    }
+
     /// Sends the pings and ping responses that are due. Both wait for logs that are being loaded,
     /// because clients cannot use a new partition until then.
-    pub(super) fn process_pings(&mut self, now: Timestamp, is_loading_logs: bool) {
+    pub(super) fn process_pings(&mut self, now: Timestamp, node: BrokerView<'_>) {
+        let BrokerView { is_loading_logs, has_failing_disk, .. } = node;
         // Let the broker apply the metadata that was read first.
         if !self.out.outputs.is_empty() {
             return;
         }
+        let response = PingResponse { lacks_bucket: self.lacks_bucket(now) };
         let Reachability { peers, unpropagated, incoming, next_at, .. } = &mut self.reachability;
         while let Some((id, ..)) = incoming.pop_front_if(|(_, end, until)| {
             *until <= now || (*end <= self.view.state.next() && !is_loading_logs)
         }) {
-            self.out.outputs.push_back(MembershipOutput::PingResponse(id));
+            self.out.outputs.push_back(MembershipOutput::PingResponse(id, response));
         }
         let has_all = |peer: &PeerState, end| peer.is_unresponsive || peer.has_read >= end;
         while let Some((end, _)) = unpropagated.pop_front_if(|(end, until)| {
@@ -173,31 +313,54 @@ impl Membership {
             peers.values_mut().for_each(|peer| peer.is_unresponsive |= peer.has_read < end);
         }
         if next_at.take_if(|at| *at <= now).is_some() && !self.brokers.is_empty() {
-            self.reachability.send_pings(now, &self.view, &mut self.out);
-            self.reachability.update_isolation(now, &self.view, &mut self.out);
+            self.check_peers(now, has_failing_disk);
         }
+    }
+
+    fn check_peers(&mut self, now: Timestamp, has_failing_disk: bool) {
+        let reachability = &mut self.reachability;
+        reachability.expire_pings(now, &self.view, &mut self.out);
+        reachability.send_pings(now, &self.view, &mut self.out);
+        reachability.observe_journals(now, &self.view);
+        reachability.was_reached |= reachability.has_been_reached(now, &self.view);
+        let suspects = reachability.suspects(now, &self.view);
+        if suspects != self.view.suspects {
+            self.view.suspects = suspects;
+            self.view.update_detectors(&mut self.out);
+        }
+        self.isolation.update(now, has_failing_disk, &self.reachability, &self.view, &mut self.out);
     }
 
     /// Handles the completion of a ping that this broker sent.
-    pub(crate) fn on_ping_completed(&mut self, now: Timestamp, number: u64, has_response: bool) {
-        let reachability = &mut self.reachability;
-        for peer in reachability.peers.values_mut() {
-            if let Some((_, end)) = peer.in_flight.take_if(|(ping_id, _)| *ping_id == number) {
-                (peer.has_read, peer.is_unresponsive, peer.last_at) = (end, !has_response, now);
+    pub(crate) fn on_ping_completed(
+        &mut self,
+        now: Timestamp,
+        number: u64,
+        response: Option<PingResponse>,
+    ) {
+        for peer in self.reachability.peers.values_mut() {
+            if let Some(ping) = peer.in_flight.filter(|ping| ping.number == number) {
+                peer.complete_ping(now, ping.end, response);
             }
         }
-        if has_response {
-            reachability.reached_at = now;
+        // A periodic ping changes nothing that could not wait for the next check.
+        if !self.reachability.unpropagated.is_empty() {
+            self.reachability.check_now(now);
         }
-        reachability.next_at = Some(now);
     }
 
-    /// Handles a ping from another broker that announces the metadata end `end`.
-    pub(crate) fn on_ping(&mut self, now: Timestamp, id: u64, end: u64) {
-        self.reachability.pinged_at = now;
+    /// Handles a ping from another broker.
+    pub(crate) fn on_ping(&mut self, now: Timestamp, id: u64, ping: Ping) {
+        let reachability = &mut self.reachability;
+        reachability.pinged_at = now;
+        reachability.is_unreached = false;
+        let sender = self.view.state.members().get(&ping.from);
+        if let Some(peer) = sender.and_then(|it| reachability.peers.get_mut(&it.incarnation)) {
+            peer.has_pinged = true;
+        }
         let until = now.after_ms(catch_up_ms(self.view.config.lease_ms));
-        self.reachability.incoming.push_back((id, end, until));
-        if end > self.view.state.next() {
+        reachability.incoming.push_back((id, ping.end, until));
+        if ping.end > self.view.state.next() {
             self.out.metadata.poll_now();
         }
     }

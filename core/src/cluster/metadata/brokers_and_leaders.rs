@@ -61,7 +61,7 @@ pub(crate) struct LiveBroker {
     pub(crate) leader_count: u64,
     /// The last reported write rate to those partitions, in bytes per second.
     pub(crate) load: u64,
-    /// Whether the broker cannot reach the others. At least one broker is always not isolated.
+    /// Whether a fault keeps the broker from leading. At least one broker is always not isolated.
     pub(crate) is_isolated: bool,
 }
 
@@ -230,7 +230,7 @@ impl ClusterMetadata {
                 MetadataEntry::Bootstrap { format: format @ 1..=FORMAT } => {
                     self.format = self.format.max(format);
                 }
-                MetadataEntry::PauseJournals { .. } => {}
+                MetadataEntry::PauseJournals { .. } | MetadataEntry::Health(_) => {}
                 MetadataEntry::Bootstrap { format } => return Err(UnsupportedBucketFormat(format)),
                 MetadataEntry::Join { member, properties, .. } => {
                     self.join(member, properties, &mut deltas);

@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use crate::cluster::metadata::health_reports::HealthReport;
 use crate::cluster::{BrokerRegistration, Incarnation, NodeId};
 use crate::codec::{
     RecordDecodeError, RecordReader, put_compact_length, put_compact_nullable_string,
@@ -20,8 +21,9 @@ pub(crate) const FORMAT: i16 = 3;
 /// The newest format that release 1a65ad1 supports. A format 1 bucket continues in this format.
 pub(crate) const FORMAT_2: i16 = 2;
 
-/// A node id that no broker has.
+/// A node id that no broker has, and (next constant) another one.
 const NO_NODE: NodeId = -1;
+const HEALTH_NODE: NodeId = -2;
 
 /// What a broker publishes in its `Join` entry besides its endpoints. Release 1a65ad1 neither
 /// writes nor reads these fields, and its brokers have the default.
@@ -113,8 +115,7 @@ pub(crate) enum MetadataEntry {
     IncarnationCollected { incarnation: Incarnation },
     /// The objects of a deleted topic have been deleted.
     TopicCollected { id: TopicId },
-    /// Sets whether the writer is isolated from the other brokers. An isolated broker should lead
-    /// no partitions.
+    /// Sets whether the writer is isolated. An isolated broker should lead no partitions.
     Isolated { is_isolated: bool },
     /// A broker's load changed by `change` bytes per second.
     Load { node: NodeId, change: i64 },
@@ -126,13 +127,18 @@ pub(crate) enum MetadataEntry {
     /// A backup asks all brokers to delay their journal objects for this time. It is encoded as a
     /// `Load` entry of [`NO_NODE`], which earlier releases ignore.
     PauseJournals { ms: u32 },
+    /// The writer's faults. It is encoded as a `Load` entry of [`HEALTH_NODE`] with trailing fields.
+    Health(HealthReport),
 }
 
 impl MetadataEntry {
     /// Returns whether clients or other brokers wait for the entry to reach all brokers.
     pub(crate) const fn is_urgent(&self) -> bool {
-        use MetadataEntry::{End, Isolated, Join, Move, Records};
-        matches!(self, Join { .. } | End { .. } | Move { .. } | Records { .. } | Isolated { .. })
+        use MetadataEntry::{End, Health, Isolated, Join, Move, Records};
+        matches!(
+            self,
+            Join { .. } | End { .. } | Move { .. } | Records { .. } | Isolated { .. } | Health(_)
+        )
     }
 
     const fn kind(&self) -> u32 {
@@ -147,7 +153,7 @@ impl MetadataEntry {
             Self::IncarnationCollected { .. } => 8,
             Self::TopicCollected { .. } => 9,
             Self::Isolated { .. } => 10,
-            Self::Load { .. } | Self::PauseJournals { .. } => 11,
+            Self::Load { .. } | Self::PauseJournals { .. } | Self::Health(_) => 11,
             Self::Imported { .. } => 12,
         }
     }
@@ -199,6 +205,11 @@ impl MetadataEntry {
             Self::PauseJournals { ms } => {
                 out.put_i32(NO_NODE);
                 out.put_i64((*ms).into());
+            }
+            Self::Health(report) => {
+                out.put_i32(HEALTH_NODE);
+                out.put_i64(0);
+                encode_health(report, out);
             }
             Self::TopicCollected { id } => out.put_u128(id.0),
         }
@@ -254,12 +265,30 @@ impl MetadataEntry {
             10 => Self::Isolated { is_isolated: reader.bool()? },
             11 => match (reader.i32()?, reader.i64()?) {
                 (NO_NODE, ms) => Self::PauseJournals { ms: u32::try_from(ms).unwrap_or(0) },
+                (HEALTH_NODE, _) => Self::Health(decode_health(reader)?),
                 (node, change) => Self::Load { node, change },
             },
             12 => Self::Imported { incarnation: Incarnation(u64(reader)?), epoch: reader.i32()? },
             kind => return Err(RecordDecodeError::UnknownVersion(kind.cast_signed())),
         })
     }
+}
+
+fn encode_health(report: &HealthReport, out: &mut BytesMut) {
+    put_compact_length(out, report.cannot_reach.len());
+    for incarnation in &report.cannot_reach {
+        out.put_u64(incarnation.0);
+    }
+    out.put_u8(report.is_unreached.into());
+    out.put_u8(report.has_failing_disk.into());
+}
+
+fn decode_health(reader: &mut RecordReader<'_>) -> Result<HealthReport, RecordDecodeError> {
+    Ok(HealthReport {
+        cannot_reach: reader.compact_array(|it| Ok(Incarnation(it.i64()?.cast_unsigned())))?,
+        is_unreached: reader.bool()?,
+        has_failing_disk: reader.bool()?,
+    })
 }
 
 /// Encodes entries.
@@ -327,6 +356,11 @@ mod tests {
             MetadataEntry::Imported { incarnation: Incarnation(4), epoch: 3 },
             MetadataEntry::Isolated { is_isolated: true },
             MetadataEntry::Load { node: 2, change: -5 },
+            MetadataEntry::Health(HealthReport {
+                cannot_reach: alloc::vec![Incarnation(4)],
+                is_unreached: false,
+                has_failing_disk: true,
+            }),
             MetadataEntry::TopicCollected { id: TopicId(9) },
         ];
         let bytes = encode(&entries);

@@ -5,6 +5,7 @@ pub(super) mod brokers_and_leaders;
 pub(super) mod bundle;
 pub(super) mod conflicts;
 pub(super) mod entry;
+pub(crate) mod health_reports;
 pub(super) mod lookup;
 pub(super) mod scan;
 pub(super) mod snapshot;

@@ -3,22 +3,26 @@
 //! The broker's cluster outputs go to its [`Membership`], and membership events are fed back to the
 //! broker like inputs. All other outputs of the broker pass through the [`output_barrier`].
 
+mod disk_probe;
 mod output_barrier;
 mod unverified_requests;
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use self::disk_probe::DiskProbe;
 use self::output_barrier::OutputBarrier;
 use self::unverified_requests::{
     UnverifiedRequest, UnverifiedRequests, Verification, verified_request,
 };
 use crate::api::{self, ApiBroker};
 use crate::cluster::peer_identity::{JoinId, PeerStatus};
+use crate::cluster::peer_ping::PingResponse;
 use crate::cluster::{
     BrokerView, ClusterInput, ClusterOutput, LeaderRacks, Membership, MembershipConfig,
     MembershipEvent, MembershipOutput, PeerRequestId, peer_ping,
 };
+use crate::health::Health;
 use crate::io::{ConnId, FileError, FileOp, FileOutcome, Input, Output, RequestId, Ticket};
 use crate::metadata::MetadataImage;
 use crate::outstanding::OutstandingWork;
@@ -28,12 +32,15 @@ use crate::types::TopicId;
 /// Added to the ids of requests and jobs that membership issues, to distinguish them from the
 /// broker's, which never get this high.
 const MEMBERSHIP_ID_BASE: u64 = 1 << 63;
+/// The ticket of the disk probe, which has one operation in flight.
+const PROBE_TICKET: Ticket = Ticket(MEMBERSHIP_ID_BASE);
 
 /// The cluster-specific state of a node.
 #[derive(Clone, Debug)]
 pub(super) struct ClusterRuntime {
     pub(super) membership: Membership,
     barrier: OutputBarrier,
+    disk_probe: DiskProbe,
     unverified: UnverifiedRequests,
     /// The metadata end offset, set while the broker processes a metadata change that it proposed.
     own_change_end: Option<u64>,
@@ -54,6 +61,7 @@ impl ClusterRuntime {
         Self {
             membership,
             barrier: OutputBarrier::default(),
+            disk_probe: DiskProbe::default(),
             unverified: UnverifiedRequests::default(),
             own_change_end: None,
             stopping: false,
@@ -76,12 +84,16 @@ impl ClusterRuntime {
                     membership.on_bucket_result(now.at, ticket, result);
                 }
                 ClusterInput::Answer { id, result } if id.0 >= MEMBERSHIP_ID_BASE => {
-                    membership.on_ping_completed(now.at, id.0 - MEMBERSHIP_ID_BASE, result.is_ok());
+                    let response = result.as_ref().ok().map(PingResponse::read);
+                    membership.on_ping_completed(now.at, id.0 - MEMBERSHIP_ID_BASE, response);
                 }
                 other => return Some(Input::Cluster(other.into())),
             },
             Input::JobDone { ticket, done } if ticket.0 >= MEMBERSHIP_ID_BASE => {
                 membership.job_done(ticket.0 - MEMBERSHIP_ID_BASE, done);
+            }
+            Input::FileDone { ticket: PROBE_TICKET, result } => {
+                self.disk_probe.on_result(now.at, result.err(), &broker.config);
             }
             Input::Request { id, conn, version, client_id, request }
                 if let Some(sender) = JoinId::from_client_id(&client_id) =>
@@ -101,15 +113,17 @@ impl ClusterRuntime {
                 self.unverified.push(request);
             }
             Input::Request { id, conn, ref request, .. } => {
-                if let Some(end) = peer_ping::read(request)
+                if let Some(ping) = peer_ping::read(request)
                     && broker.has_cluster_action(conn)
                 {
-                    membership.on_ping(now.at, id.0, end);
+                    membership.on_ping(now.at, id.0, ping);
                     return None;
                 }
                 self.barrier.on_request(id, conn);
                 broker.cluster.uncommitted.set_backlogged(membership.is_backlogged());
-                return (!membership.is_cut_off(now.at)).then_some(input);
+                // Other brokers must be able to connect, to learn whether they share an outage.
+                let is_served = !membership.is_cut_off(now.at) || peer_ping::is_handshake(request);
+                return is_served.then_some(input);
             }
             Input::ConnectionClosed { conn } => {
                 self.barrier.on_connection_closed(conn);
@@ -149,6 +163,10 @@ impl ClusterRuntime {
                 continue;
             }
             self.own_change_end = None;
+            let store_problem = broker.store.problem(now.at);
+            if let Some(op) = self.disk_probe.poll_op(now.at, store_problem, &broker.config) {
+                return Some(Output::File { ticket: PROBE_TICKET, op });
+            }
             while let Some((id, records)) = broker.cluster.proposals.poll() {
                 self.membership.propose(id, records);
             }
@@ -159,6 +177,7 @@ impl ClusterRuntime {
                 topics: &broker.meta,
                 has_more: broker.cluster.uncommitted.has_unsubmitted_turns(),
                 is_loading_logs: broker.has_pending_leader_loads(),
+                has_failing_disk: self.disk_probe.problem().is_some(),
                 is_replaying: &|id| broker.replays.is_replaying(id),
             };
             if let Some(membership_output) = self.membership.poll(now.at, node) {
@@ -194,7 +213,20 @@ impl ClusterRuntime {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
-        self.membership.next_timeout().into_iter().chain(self.unverified.next_timeout()).min()
+        let timeouts = [
+            self.membership.next_timeout(),
+            self.unverified.next_timeout(),
+            self.disk_probe.next_timeout(),
+        ];
+        timeouts.into_iter().flatten().min()
+    }
+
+    /// Adds the problems of a clustered broker, and clears its readiness if it should get no clients.
+    pub(super) fn report_health(&self, health: &mut Health) {
+        if let Some(problem) = self.disk_probe.problem() {
+            health.set(problem, health.is_live());
+        }
+        self.membership.report_health(health);
     }
 
     fn on_broker_output(&mut self, broker: &ApiBroker, now: Now, output: Output) {
@@ -236,9 +268,11 @@ impl ClusterRuntime {
                         .into();
                 return Some(Output::Cluster(ClusterOutput::Request { id, to, version, request }));
             }
-            MembershipOutput::PingResponse(id) => {
-                let id = RequestId(id);
-                return Some(Output::Respond { id, response: peer_ping::response() });
+            MembershipOutput::PingResponse(id, response) => {
+                return Some(Output::Respond {
+                    id: RequestId(id),
+                    response: response.to_response(),
+                });
             }
             MembershipOutput::Read(ticket, read) if api::is_follower_id(RequestId(ticket)) => {
                 broker.now = now;

@@ -6,10 +6,10 @@ use kacrab_protocol::generated::{
     SaslHandshakeRequestData,
 };
 
-use super::requests::{create_topics, find_coordinator, text};
+use super::requests::{TestProducer, create_topics, find_coordinator, text};
 use crate::error::ErrorCode;
-use crate::io::{ConnId, Input};
-use crate::node::testing::TestNode;
+use crate::io::{ConnId, FileError, Input};
+use crate::node::testing::{FailingOps, TestNode};
 use crate::wire::{Request, Response};
 
 /// Returns a restarted node whose recovery is blocked on the disk.
@@ -73,4 +73,15 @@ fn sasl_requests_without_sasl_get_illegal_sasl_state() {
         };
         assert_eq!(response.error_code, illegal);
     }
+}
+
+#[test]
+fn broker_whose_journal_has_failed_is_neither_live_nor_ready() {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    assert!(node.inner.view().health().is_ready());
+    node.files.fail(FailingOps::Journal, FileError::Io, Some(1));
+    assert!(node.write("t-0", TestProducer::NONE, -1, 1).is_err());
+    let health = node.inner.view().health();
+    assert!(!health.is_live() && !health.is_ready(), "{health:?}");
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicBool;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
+use object_store::list::PaginatedListStore;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
@@ -14,6 +15,7 @@ use object_store::{ClientConfigKey, Error, ObjectStore, RetryConfig};
 use verdict_collections::ChunkMap;
 
 use super::credentials::RenewingCredentials;
+use super::listing::{Backend, PagedListing};
 
 /// Effectively disables the HTTP client's own timeout, because the bucket client applies timeouts
 /// that allow for large objects.
@@ -90,7 +92,7 @@ impl CloudConfig<'_> {
             })
     }
 
-    fn s3(&self) -> Result<Arc<dyn ObjectStore>, OpenFailure> {
+    fn s3(&self, prefix: Path) -> Result<Backend, OpenFailure> {
         let builder = AmazonS3Builder::new().with_s3_express(self.is_s3_express());
         let mut builder = (self.options("aws_"))
             .fold(builder, |builder, (key, value)| builder.with_config(key, value))
@@ -112,10 +114,10 @@ impl CloudConfig<'_> {
             let credentials = RenewingCredentials::wrap(provider, self.are_credentials_rejected)?;
             builder = builder.with_credentials(credentials);
         }
-        Ok(Arc::new(builder.build()?))
+        Ok(cloud_backend(builder.build()?, prefix, !self.is_s3_express()))
     }
 
-    fn gcs(&self) -> Result<Arc<dyn ObjectStore>, OpenFailure> {
+    fn gcs(&self, prefix: Path) -> Result<Backend, OpenFailure> {
         let builder = (self.options("google_"))
             .fold(GoogleCloudStorageBuilder::from_env(), |builder, (key, value)| {
                 builder.with_config(key, value)
@@ -126,10 +128,10 @@ impl CloudConfig<'_> {
         let plain = builder.clone();
         let provider = move || Ok(Arc::clone(plain.clone().build()?.credentials()));
         let credentials = RenewingCredentials::wrap(provider, self.are_credentials_rejected)?;
-        Ok(Arc::new(builder.with_credentials(credentials).build()?))
+        Ok(cloud_backend(builder.with_credentials(credentials).build()?, prefix, true))
     }
 
-    fn azure(&self) -> Result<Arc<dyn ObjectStore>, OpenFailure> {
+    fn azure(&self, prefix: Path) -> Result<Backend, OpenFailure> {
         let builder = (self.options("azure_"))
             .fold(MicrosoftAzureBuilder::from_env(), |builder, (key, value)| {
                 builder.with_config(key, value)
@@ -140,7 +142,22 @@ impl CloudConfig<'_> {
         let plain = builder.clone();
         let provider = move || Ok(Arc::clone(plain.clone().build()?.credentials()));
         let credentials = RenewingCredentials::wrap(provider, self.are_credentials_rejected)?;
-        Ok(Arc::new(builder.with_credentials(credentials).build()?))
+        let is_emulator = builder.get_config_value(&AzureConfigKey::UseEmulator);
+        let supports_start = is_emulator.is_none_or(|value| value == "false");
+        Ok(cloud_backend(builder.with_credentials(credentials).build()?, prefix, supports_start))
+    }
+}
+
+fn cloud_backend(
+    store: impl ObjectStore + PaginatedListStore,
+    prefix: Path,
+    supports_start: bool,
+) -> Backend {
+    let store = Arc::new(store);
+    let whole: Arc<dyn ObjectStore> = store.clone();
+    Backend {
+        store: Arc::new(PrefixStore::new(whole, prefix.clone())),
+        pages: Some(PagedListing { store, prefix, supports_start }),
     }
 }
 
@@ -149,7 +166,7 @@ pub(super) fn open_store(
     name: &str,
     variable_prefix: Option<&str>,
     are_credentials_rejected: &Arc<AtomicBool>,
-) -> Result<Arc<dyn ObjectStore>, OpenFailure> {
+) -> Result<Backend, OpenFailure> {
     let (scheme, rest) = name.split_once("://").unwrap_or(("file", name));
     let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
     let config = CloudConfig {
@@ -157,22 +174,19 @@ pub(super) fn open_store(
         variables: variables(variable_prefix),
         are_credentials_rejected,
     };
-    let store = match scheme {
+    let prefix = || Path::parse(prefix.trim_matches('/'));
+    match scheme {
         "file" => {
             std::fs::create_dir_all(rest)?;
-            return Ok(Arc::new(LocalFileSystem::new_with_prefix(rest)?.with_fsync(true)));
+            let store = Arc::new(LocalFileSystem::new_with_prefix(rest)?.with_fsync(true));
+            Ok(Backend { store, pages: None })
         }
-        _ if bucket.is_empty() => return Err(OpenFailure::MissingBucketName),
-        "s3" => config.s3()?,
-        "gs" => config.gcs()?,
-        "az" | "abfs" | "abfss" => config.azure()?,
-        other => return Err(OpenFailure::UnsupportedScheme(other.to_owned())),
-    };
-    let prefix = prefix.trim_matches('/');
-    if prefix.is_empty() {
-        return Ok(store);
+        _ if bucket.is_empty() => Err(OpenFailure::MissingBucketName),
+        "s3" => config.s3(prefix()?),
+        "gs" => config.gcs(prefix()?),
+        "az" | "abfs" | "abfss" => config.azure(prefix()?),
+        other => Err(OpenFailure::UnsupportedScheme(other.to_owned())),
     }
-    Ok(Arc::new(PrefixStore::new(store, Path::parse(prefix)?)))
 }
 
 #[cfg(test)]

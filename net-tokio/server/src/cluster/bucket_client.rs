@@ -118,8 +118,27 @@ impl BucketClient {
         self.store_of(&op).collect(&op, timeout, self.request(&op, &progress), parts).await
     }
 
+    /// Like [`Self::request`], for an operation of a node. Its LIST of a journal skips the objects
+    /// that were deleted after a checkpoint, which are millions a day.
+    pub(super) async fn request_for_node(
+        &self,
+        op: &BucketOp,
+        progress: ProgressFn<'_>,
+    ) -> Result<BucketOutcome, BucketError> {
+        let Some([checkpoints, journal]) = op.journal_list_prefixes() else {
+            return self.request(op, progress).await;
+        };
+        let prefix = self.main_prefix();
+        let mut keys = self.main.list(prefix, &checkpoints, None, progress).await?;
+        progress(Progress::Listed);
+        let start = BucketOp::journal_list_start(&keys);
+        let store = self.journal.as_ref().unwrap_or(&self.main);
+        keys.extend(store.list(prefix, &journal, start.as_deref(), progress).await?);
+        Ok(BucketOutcome::Keys(keys))
+    }
+
     /// Sends a request without a timeout. A read passes its data to `progress`.
-    pub(super) async fn request(
+    async fn request(
         &self,
         op: &BucketOp,
         progress: ProgressFn<'_>,
@@ -136,11 +155,11 @@ impl BucketClient {
         // The journal comes first. A journal object is deleted only after a checkpoint covers it,
         // so the second LIST usually shows that checkpoint, and the node need not list again.
         if folder.is_empty() || folder.starts_with("lives") || is_probe {
-            keys = journal.list(DATA_PREFIX, folder, progress).await?;
+            keys = journal.list(DATA_PREFIX, folder, None, progress).await?;
             keys.retain(|key| is_probe || BucketOp::is_journal_key(key));
             progress(Progress::Listed);
         }
-        keys.extend(self.main.list(DATA_PREFIX, folder, progress).await?);
+        keys.extend(self.main.list(DATA_PREFIX, folder, None, progress).await?);
         keys.sort_unstable();
         Ok(BucketOutcome::Keys(keys))
     }

@@ -89,7 +89,8 @@ impl BucketWorker {
         let send = |request: BucketTicket, op: BucketOp| async move {
             // The receiver outlives the requests.
             let report = |event| drop(sender.send((request, event)));
-            let result = bucket.request(&op, &|part| report(RequestEvent::Progress(part))).await;
+            let result =
+                bucket.request_for_node(&op, &|part| report(RequestEvent::Progress(part))).await;
             report(RequestEvent::Ended(result));
         };
         let mut in_flight = FuturesUnordered::new();

@@ -5,6 +5,8 @@
 //! connections: its trust store, its key store, and the credentials in the JAAS configuration of
 //! its SASL mechanism.
 
+use std::time::Duration;
+
 use verdict_client::{Client, ClientError};
 use verdict_client::{ClientSecurity, SaslCredentials};
 use verdict_core::cluster::BrokerRegistration;
@@ -17,6 +19,8 @@ use crate::config::ServerConfig;
 const LISTENER: &str = "inter.broker.listener.name";
 const PROTOCOL: &str = "security.inter.broker.protocol";
 const MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
+/// The time for a few retransmissions of a lost packet.
+const DEAD_AFTER_MIN: Duration = Duration::from_secs(2);
 
 /// The configuration for connecting to other brokers.
 #[derive(Clone, Debug)]
@@ -24,6 +28,8 @@ pub(crate) struct InterBrokerConfig {
     /// The name of the inter-broker listener.
     listener: String,
     pub(super) security: ClientSecurity,
+    /// The time without an acknowledgement after which a connection is closed.
+    dead_after: Duration,
 }
 
 /// The error for a broker that does not advertise the inter-broker listener.
@@ -77,7 +83,9 @@ impl InterBrokerConfig {
             tls: protocol.is_encrypted().then(|| tls::client(&scope)).transpose()?,
             login: login.transpose()?,
         };
-        Ok(Self { listener: listener.clone(), security: entry })
+        let dead_after =
+            Duration::from_millis(settings.broker.verdict_lease_ms / 2).max(DEAD_AFTER_MIN);
+        Ok(Self { listener: listener.clone(), security: entry, dead_after })
     }
 
     pub(crate) async fn connect(
@@ -87,7 +95,8 @@ impl InterBrokerConfig {
     ) -> Result<Client, ClientError> {
         let address =
             self.address(broker).map_err(|error| ClientError::Protocol(error.to_string()))?;
-        Client::connect_with_security(&self.security, &address, client_id).await
+        Client::connect_with_keepalive(&self.security, &address, client_id, Some(self.dead_after))
+            .await
     }
 
     /// Returns the address of a broker's inter-broker listener.

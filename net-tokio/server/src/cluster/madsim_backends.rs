@@ -7,6 +7,8 @@ use std::sync::atomic::AtomicBool;
 use object_store::ObjectStore;
 use verdict_collections::ChunkMap;
 
+use super::listing::Backend;
+
 thread_local! {
     /// The stores by bucket URL. madsim runs each simulation on its own thread, so concurrent
     /// simulations do not share a store.
@@ -28,6 +30,7 @@ pub(super) fn open_store(
     url: &str,
     _variable_prefix: Option<&str>,
     _are_credentials_rejected: &Arc<AtomicBool>,
-) -> Result<Arc<dyn ObjectStore>, OpenFailure> {
-    STORES.with_borrow(|stores| stores.get(url).cloned()).ok_or(OpenFailure)
+) -> Result<Backend, OpenFailure> {
+    let store = STORES.with_borrow(|stores| stores.get(url).cloned()).ok_or(OpenFailure)?;
+    Ok(Backend { store, pages: None })
 }

@@ -14,8 +14,10 @@ mod credentials;
 mod directory_writer;
 mod inter_broker_config;
 mod journal_bucket;
+mod listing;
 mod peers;
 pub(crate) mod process_locks;
+mod rejected_puts;
 mod store;
 
 use std::sync::Arc;
@@ -25,6 +27,7 @@ use tokio::sync::{mpsc, watch};
 use verdict_core::cluster::{
     BrokerRegistration, BucketOp, BucketQueue, BucketTicket, ClusterInput, ClusterOutput,
 };
+use verdict_core::node::NodeView;
 use verdict_transport::runtime;
 use verdict_transport::runtime::WorkerHandle;
 
@@ -93,8 +96,12 @@ impl ClusterIo {
     ) -> std::io::Result<(Self, WorkerHandle)> {
         let (ops, op_rx) = mpsc::unbounded_channel();
         let (peers, request_rx) = mpsc::unbounded_channel();
-        let peer_context =
-            PeerContext { inter_broker, request_timeout, brokers: brokers.subscribe() };
+        let peer_context = PeerContext {
+            inter_broker,
+            request_timeout,
+            brokers: brokers.subscribe(),
+            metrics: Arc::clone(&metrics),
+        };
         let submit_to = |node: &Arc<Combiner<M>>| {
             let node = Arc::clone(node);
             // The owner thread handles the input, so that other I/O on this thread does not wait
@@ -130,14 +137,24 @@ impl ClusterIo {
     }
 
     /// Queues a bucket operation or a request to another broker.
-    pub(crate) fn submit(&self, output: ClusterOutput, client_id: Arc<str>) {
+    pub(crate) fn submit(&self, output: ClusterOutput, node: NodeView<'_>) {
         // A send fails only while the broker is being killed, when the result is no longer needed.
         match output {
             ClusterOutput::Bucket { ticket, op } => {
                 let _ = self.bucket.send((ticket, op));
             }
             ClusterOutput::Request { id, to, version, request } => {
-                let _ = self.peers.send(OutboundRequest { id, to, version, client_id, request });
+                self.set_brokers(node.advertised_brokers());
+                let generation = node.connection_generation(to);
+                let client_id = node.inter_broker_client_id();
+                let _ = self.peers.send(OutboundRequest {
+                    id,
+                    to,
+                    generation,
+                    version,
+                    client_id,
+                    request,
+                });
             }
             other => unreachable!("the node handles this cluster output internally: {other:?}"),
         }

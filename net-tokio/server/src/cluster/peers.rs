@@ -2,7 +2,8 @@
 //!
 //! A broker handles one request per connection at a time, and writing a marker waits for the
 //! bucket. Each concurrent request therefore gets its own connection, which is kept open for reuse.
-//! Failed connection attempts are retried with exponential backoff.
+//! Failed connection attempts are retried with exponential backoff. The core decides when the
+//! connections to a broker are [replaced](verdict_core::node::NodeView::connection_generation).
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -18,6 +19,7 @@ use verdict_core::cluster::{BrokerRegistration, ClusterInput, NodeId, PeerError,
 use verdict_core::wire::{ApiVersionsRequest, Request, Response};
 
 use super::InterBrokerConfig;
+use crate::metrics::ServerMetrics;
 
 /// The maximum number of connections to one broker: the core's limit on requests in flight, plus a
 /// margin for requests that the core has abandoned.
@@ -38,12 +40,14 @@ pub(super) struct PeerContext {
     pub(super) request_timeout: Duration,
     /// The brokers in the cluster and their addresses.
     pub(super) brokers: watch::Receiver<Vec<BrokerRegistration>>,
+    pub(super) metrics: Arc<ServerMetrics>,
 }
 
 /// A request to another broker.
 pub(super) struct OutboundRequest {
     pub(super) id: PeerRequestId,
     pub(super) to: NodeId,
+    pub(super) generation: u64,
     pub(super) version: i16,
     pub(super) client_id: Arc<str>,
     pub(super) request: Box<Request>,
@@ -67,55 +71,77 @@ pub(super) async fn run(
             }
             next = requests.recv() => {
                 let Some(request) = next else { return };
-                let pool = pool_for(&mut pools, &context, request.to);
+                let pool = pool_for(&mut pools, &context, &request);
                 in_flight.push(send_request(&context, pool, request));
             }
         }
     }
 }
 
-/// Returns the connection pool for a broker. Drops the pools of brokers that have left the cluster
-/// or changed their address.
+/// Returns the connection pool for a request. Closes the pools of brokers that have left the
+/// cluster, and that of an earlier generation.
 fn pool_for(
     pools: &mut ChunkMap<NodeId, Arc<PeerPool>>,
     context: &PeerContext,
-    to: NodeId,
+    request: &OutboundRequest,
 ) -> Option<Arc<PeerPool>> {
     let brokers = context.brokers.borrow();
-    pools.retain(|_, pool| brokers.contains(&pool.broker));
-    let broker = brokers.iter().find(|broker| broker.id == to)?;
-    let pool = pools.entry(to).or_insert_with(|| Arc::new(PeerPool::new(broker.clone())));
+    let mut log_limit = None;
+    pools.retain(|node, pool| {
+        let is_replaced = *node == request.to && pool.generation != request.generation;
+        if is_replaced {
+            log_limit = Some(Arc::clone(&pool.logged_at));
+        }
+        let stays = !is_replaced && brokers.contains(&pool.broker);
+        if !stays {
+            pool.is_closed.send_replace(true);
+        }
+        stays
+    });
+    let broker = brokers.iter().find(|broker| broker.id == request.to)?;
+    let pool = pools.entry(request.to).or_insert_with(|| {
+        Arc::new(PeerPool {
+            broker: broker.clone(),
+            generation: request.generation,
+            is_closed: watch::Sender::new(false),
+            permits: Semaphore::new(CONNECTIONS_MAX),
+            state: Mutex::default(),
+            logged_at: log_limit.unwrap_or_default(),
+        })
+    });
     Some(Arc::clone(pool))
 }
 
 async fn send_request(
     context: &PeerContext,
     pool: Option<Arc<PeerPool>>,
-    OutboundRequest { id, version, client_id, request, .. }: OutboundRequest,
+    OutboundRequest { id, to, version, client_id, request, .. }: OutboundRequest,
 ) -> (PeerRequestId, Result<Response, PeerError>) {
     let Some(pool) = pool else { return (id, Err(PeerError::Disconnected)) };
-    let mut brokers = context.brokers.clone();
+    let sent_at = Instant::now();
+    let mut is_closed = pool.is_closed.subscribe();
     let result = tokio::select! {
         biased;
         result = timeout(context.request_timeout, pool.send(context, version, &client_id, &request)) => {
-            result.unwrap_or_else(|_| {
-                pool.log_failure("the request timed out");
-                Err(PeerError::Disconnected)
-            })
+            result.unwrap_or_else(|_| Err(pool.fail(context, "the request timed out")))
         }
-        // The broker left the cluster. Its host may have failed without closing the connection.
-        _ = brokers.wait_for(|brokers| !brokers.contains(&pool.broker)) => {
-            Err(PeerError::Disconnected)
+        _ = is_closed.wait_for(|is_closed| *is_closed) => {
+            Err(pool.fail(context, "the broker did not respond"))
         }
     };
+    context.metrics.peers.record(to, result.is_ok().then(|| sent_at.elapsed()));
     (id, result)
 }
 
 /// The pool of connections to one broker.
 struct PeerPool {
     broker: BrokerRegistration,
+    generation: u64,
+    is_closed: watch::Sender<bool>,
     permits: Semaphore,
     state: Mutex<PeerPoolState>,
+    /// The time of the last log line about the broker, which all generations share.
+    logged_at: Arc<Mutex<Option<Instant>>>,
 }
 
 /// The mutable state of a pool.
@@ -127,7 +153,6 @@ struct PeerPoolState {
     failures: u32,
     /// The earliest time for the next connection attempt.
     backoff_until: Option<Instant>,
-    logged_at: Option<Instant>,
 }
 
 /// A connection to another broker.
@@ -138,10 +163,6 @@ struct PeerConnection {
 }
 
 impl PeerPool {
-    fn new(broker: BrokerRegistration) -> Self {
-        Self { broker, permits: Semaphore::new(CONNECTIONS_MAX), state: Mutex::default() }
-    }
-
     fn state(&self) -> MutexGuard<'_, PeerPoolState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -170,8 +191,9 @@ impl PeerPool {
                 Ok(response)
             }
             Err(error) => {
-                self.log_failure(&error.to_string());
-                Err(PeerError::Disconnected)
+                // What has broken this connection has probably broken the others too.
+                self.state().idle.clear();
+                Err(self.fail(context, &error.to_string()))
             }
         }
     }
@@ -206,8 +228,7 @@ impl PeerPool {
                     state.failures += 1;
                     state.backoff_until = Some(Instant::now() + backoff);
                 }
-                self.log_failure(&error.to_string());
-                Err(PeerError::Disconnected)
+                Err(self.fail(context, &error.to_string()))
             }
         }
     }
@@ -216,6 +237,7 @@ impl PeerPool {
         let mut client = context.inter_broker.connect(&self.broker, "").await?;
         client.set_request_timeout(context.request_timeout);
         let request = ApiVersionsRequest {
+            // A broker without a lease recognizes this name, and still accepts the connection.
             client_software_name: KafkaString::from_static("verdict"),
             client_software_version: KafkaString::from_static(env!("CARGO_PKG_VERSION")),
             ..Default::default()
@@ -232,18 +254,15 @@ impl PeerPool {
         }
     }
 
-    fn log_failure(&self, reason: &str) {
-        let mut state = self.state();
-        if state.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
-            state.logged_at = Some(Instant::now());
-            let BrokerRegistration { id, host, port, .. } = &self.broker;
-            tracing::warn!(
-                node_id = id,
-                %host,
-                port = *port,
-                reason,
-                "request to another broker failed"
-            );
+    /// Logs the failure of a request, unless another was logged recently.
+    fn fail(&self, context: &PeerContext, reason: &str) -> PeerError {
+        let mut logged_at = self.logged_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            *logged_at = Some(Instant::now());
+            let address = context.inter_broker.address(&self.broker).unwrap_or_default();
+            let node_id = self.broker.id;
+            tracing::warn!(node_id, %address, reason, "request to another broker failed");
         }
+        PeerError::Disconnected
     }
 }

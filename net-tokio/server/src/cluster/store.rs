@@ -1,14 +1,14 @@
 //! Sends requests to one object store.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use object_store::path::Path;
 use object_store::{
-    Error, GetOptions, GetRange, GetResultPayload, ObjectStore, ObjectStoreExt, PutMode, PutPayload,
+    Error, GetOptions, GetRange, GetResultPayload, ObjectStoreExt, PutMode, PutPayload,
 };
 use tokio::sync::mpsc;
 use verdict_core::batch::join;
@@ -16,13 +16,15 @@ use verdict_core::cluster::{BucketOp, BucketOutcome, BucketQueue, ObjectVersion}
 
 use super::backends::{OpenFailure, open_store};
 use super::bucket_error::{BucketError, FailureKind, is_absent};
+use super::listing::Backend;
+use super::rejected_puts::{RejectedPuts, Rejection};
 
 /// The bytes that are read from a local file between two reports of progress.
 const FILE_READ_BYTES: u64 = 1 << 20;
 
 /// A part of a response.
 pub(super) enum Progress {
-    /// More keys were listed.
+    /// Another page or key was listed.
     Listed,
     /// The next bytes of an object.
     Data(ObjectVersion, Bytes),
@@ -34,7 +36,8 @@ pub(super) type ProgressFn<'a> = &'a (dyn Fn(Progress) + Sync);
 pub(super) struct Store {
     /// The URL or the path.
     pub(super) name: String,
-    store: Arc<dyn ObjectStore>,
+    backend: Backend,
+    rejected_puts: Mutex<RejectedPuts>,
     #[cfg(not(madsim))]
     directory: Option<Arc<super::directory_writer::DirectoryWriter>>,
     /// Makes the credential provider discard its cache.
@@ -54,10 +57,11 @@ pub(super) const fn method(op: &BucketOp) -> &'static str {
 impl Store {
     pub(super) fn open(name: &str, variable_prefix: Option<&str>) -> Result<Self, OpenFailure> {
         let are_credentials_rejected = Arc::default();
-        let store = open_store(name, variable_prefix, &are_credentials_rejected)?;
+        let backend = open_store(name, variable_prefix, &are_credentials_rejected)?;
         Ok(Self {
             name: name.to_owned(),
-            store,
+            backend,
+            rejected_puts: Mutex::default(),
             #[cfg(not(madsim))]
             directory: super::directory_writer::DirectoryWriter::of(name),
             are_credentials_rejected,
@@ -141,10 +145,13 @@ impl Store {
                     });
                 }
                 let data = PutPayload::from_iter(data.iter().cloned());
-                match self.store.put_opts(&key, data, PutMode::Create.into()).await {
-                    Ok(_) => Ok(BucketOutcome::Done),
-                    Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {
-                        Ok(BucketOutcome::Exists)
+                match self.backend.store.put_opts(&key, data, PutMode::Create.into()).await {
+                    Ok(_) => {
+                        self.rejected_puts().on_exists(key.as_ref());
+                        Ok(BucketOutcome::Done)
+                    }
+                    Err(error @ (Error::AlreadyExists { .. } | Error::Precondition { .. })) => {
+                        self.on_put_rejected(&key, &error).await
                     }
                     Err(error) => Err(self.failure("PUT", &error)),
                 }
@@ -155,29 +162,62 @@ impl Store {
                 self.read(&key, Some(range), progress).await
             }
             BucketOp::List { ref folder } => {
-                self.list(prefix, folder, progress).await.map(BucketOutcome::Keys)
+                self.list(prefix, folder, None, progress).await.map(BucketOutcome::Keys)
             }
-            BucketOp::Delete { .. } => match self.store.delete(&key).await {
+            BucketOp::Delete { .. } => match self.backend.store.delete(&key).await {
                 Err(error) if !is_absent(&error) => Err(self.failure("DELETE", &error)),
                 _ => Ok(BucketOutcome::Done),
             },
         }
     }
 
-    /// Returns the keys in a directory below `prefix`, without the prefix. They are sorted here,
-    /// because directories and S3 Express One Zone list in no particular order.
+    fn rejected_puts(&self) -> MutexGuard<'_, RejectedPuts> {
+        self.rejected_puts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the outcome of a PUT that the store has rejected with status 409 or 412.
+    async fn on_put_rejected(
+        &self,
+        key: &Path,
+        error: &Error,
+    ) -> Result<BucketOutcome, BucketError> {
+        let rejection = self.rejected_puts().on_rejected(key.as_ref());
+        if rejection == Rejection::Ordinary {
+            return Ok(BucketOutcome::Exists);
+        }
+        match self.backend.store.head(key).await {
+            Err(lookup) if is_absent(&lookup) => {
+                let mut failure = self.failure("PUT", error);
+                if rejection == Rejection::Persistent {
+                    failure.kind = FailureKind::Permanent(
+                        "the object does not exist, so check the bucket's access control and \
+                         retention policies",
+                    );
+                }
+                return Err(failure);
+            }
+            Err(_) => {}
+            Ok(_) => self.rejected_puts().on_exists(key.as_ref()),
+        }
+        Ok(BucketOutcome::Exists)
+    }
+
+    /// Returns the keys in a directory below `prefix` that follow `start`, without the prefix. They
+    /// are sorted here, because directories and S3 Express One Zone list in no particular order.
     pub(super) async fn list(
         &self,
         prefix: &str,
         folder: &str,
+        start: Option<&str>,
         progress: ProgressFn<'_>,
     ) -> Result<Vec<String>, BucketError> {
-        let mut found = self.store.list(Some(&Path::from(format!("{prefix}{folder}"))));
-        let mut keys = Vec::new();
-        while let Some(object) = found.try_next().await.map_err(|it| self.failure("LIST", &it))? {
-            keys.extend(object.location.as_ref().strip_prefix(prefix).map(str::to_owned));
-            progress(Progress::Listed);
-        }
+        let path = |key: &str| Path::from(format!("{prefix}{key}"));
+        let start = start.map(path);
+        let found =
+            self.backend.list(&path(folder), start.as_ref(), || progress(Progress::Listed)).await;
+        let found = found.map_err(|error| self.failure("LIST", &error))?;
+        let keys = found.iter().filter_map(|key| key.as_ref().strip_prefix(prefix));
+        let mut keys: Vec<String> = keys.map(str::to_owned).collect();
         keys.sort_unstable();
         Ok(keys)
     }
@@ -198,7 +238,7 @@ impl Store {
             Err(error) => self.failure("GET", &error),
         };
         if let (Some(position), None | Some(400 | 416)) = (position, failure.status)
-            && self.store.head(key).await.is_ok_and(|object| object.size <= position)
+            && self.backend.store.head(key).await.is_ok_and(|object| object.size <= position)
         {
             return Ok(BucketOutcome::Bytes(Bytes::new()));
         }
@@ -213,7 +253,7 @@ impl Store {
     ) -> object_store::Result<()> {
         let mut options = GetOptions { range: range.map(GetRange::from), ..GetOptions::default() };
         loop {
-            let mut object = self.store.get_opts(key, options.clone()).await?;
+            let mut object = self.backend.store.get_opts(key, options.clone()).await?;
             let tag = object.meta.e_tag.clone();
             let version =
                 ObjectVersion::new(object.meta.size, tag.as_deref().unwrap_or("").as_bytes());

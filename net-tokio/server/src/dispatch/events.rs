@@ -92,9 +92,6 @@ pub(crate) enum UrgentInput {
 pub(crate) enum NodeNotice {
     /// The node is ready to serve requests.
     Ready,
-    /// Whether the broker is currently part of the cluster. While it is not, other brokers lead its
-    /// partitions.
-    InCluster(bool),
     /// The broker cannot start, or a clustered broker cannot continue, for this reason.
     Fatal(String),
     /// The node has stopped.

@@ -30,6 +30,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
+use verdict_core::health::Health;
 use verdict_transport::runtime;
 use verdict_transport::runtime::WorkerHandle;
 
@@ -40,6 +41,7 @@ use self::throughput::ThroughputHistory;
 use self::ttl_cache::TtlCache;
 use crate::cluster::InterBrokerConfig;
 use crate::error::ServeError;
+use crate::network::acceptor;
 use crate::network::connection::ConnectionContext;
 use crate::network::listener_state::ListenerStates;
 
@@ -71,7 +73,7 @@ struct AppState {
     alive: TtlCache<bool>,
     rates: RateSampler,
     throughput: ThroughputHistory,
-    /// Whether the broker is serving clients.
+    /// Whether the broker has started and is not shutting down.
     ready: watch::Receiver<bool>,
     listeners: watch::Receiver<ListenerStates>,
     bootstrap_info: Arc<BootstrapInfo>,
@@ -89,7 +91,9 @@ pub(crate) async fn start(
     bootstrap_info: BootstrapInfo,
 ) -> Result<WorkerHandle, ServeError> {
     let listen_error = |error| ServeError::Listen { address: address.to_owned(), error };
-    let listener = TcpListener::bind(address).await.map_err(listen_error)?;
+    // Without a host, a machine that lacks IPv6 falls back to IPv4.
+    let bound = acceptor::bind(address.strip_prefix("[::]").unwrap_or(address)).await;
+    let (listener, _) = bound.map_err(listen_error)?;
     let local = listener.local_addr().map_err(listen_error)?;
     // Convert the socket so that it can move to the HTTP thread's runtime.
     let listener = listener.into_std().map_err(listen_error)?;
@@ -197,21 +201,38 @@ async fn metrics(State(state): State<AppState>) -> Response {
     }
 }
 
+/// Describes each problem on a line of its own.
+fn describe(health: Health) -> String {
+    let lines = health.problems().map(|it| [it.name(), ": ", it.description(), "\n"]);
+    lines.flatten().collect()
+}
+
 async fn is_ready(State(state): State<AppState>) -> (StatusCode, String) {
-    let problem = if *state.ready.borrow() {
+    let health = state.shared.metrics.health();
+    let obstacle = if !*state.ready.borrow() {
+        Some("the broker is starting or shutting down".to_owned())
+    } else if health.is_ready() {
         state.listeners.borrow().problem()
+    } else if health.problems().next().is_some() {
+        Some("the broker cannot serve clients".to_owned())
     } else {
-        Some("the broker is starting, shutting down, or not joined to its cluster".to_owned())
+        Some("the other brokers have not reached this one yet".to_owned())
     };
-    match problem {
-        None => (StatusCode::OK, "ready\n".to_owned()),
-        Some(problem) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {problem}\n")),
+    let problems = describe(health);
+    match obstacle {
+        None => (StatusCode::OK, format!("ready\n{problems}")),
+        Some(it) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {it}\n{problems}")),
     }
 }
 
-async fn live(State(state): State<AppState>) -> (StatusCode, &'static str) {
+async fn live(State(state): State<AppState>) -> Response {
+    let health = state.shared.metrics.health();
+    if !health.is_live() {
+        let text = format!("the broker needs a restart\n{}", describe(health));
+        return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
+    }
     match state.alive.get().await {
-        Some(true) => (StatusCode::OK, "alive\n"),
-        _ => UNRESPONSIVE,
+        Some(true) => (StatusCode::OK, "alive\n").into_response(),
+        _ => UNRESPONSIVE.into_response(),
     }
 }

@@ -4,6 +4,7 @@
 pub mod bucket;
 pub(crate) mod client_software;
 pub(crate) mod histogram;
+pub(crate) mod peers;
 #[cfg(not(madsim))]
 pub mod process;
 pub(crate) mod requests;
@@ -14,7 +15,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use verdict_core::health::Health;
+
 use self::bucket::BucketMetrics;
+use self::peers::PeerMetrics;
 use crate::metrics::client_software::ClientSoftwareCounts;
 use crate::metrics::histogram::Histogram;
 use crate::metrics::requests::RequestMetrics;
@@ -28,6 +32,8 @@ pub(crate) struct ServerMetrics {
     pub(crate) syncs: Histogram,
     /// Bucket operations of a clustered broker.
     pub(crate) bucket: BucketMetrics,
+    pub(crate) peers: PeerMetrics,
+    health: Mutex<Health>,
     /// Connection counts by client software.
     pub(crate) software: ClientSoftwareCounts,
     /// The health of the storage as of the last metrics scan.
@@ -55,11 +61,22 @@ impl ServerMetrics {
             requests: RequestMetrics::new(),
             syncs: Histogram::default(),
             bucket: BucketMetrics::default(),
+            peers: PeerMetrics::default(),
+            health: Mutex::default(),
             software: ClientSoftwareCounts::default(),
             storage: Mutex::default(),
             busy_ns: AtomicU64::new(0),
             listeners: listeners.into_iter().map(listener).collect(),
         }
+    }
+
+    pub(crate) fn set_health(&self, health: Health) {
+        *self.health.lock().unwrap_or_else(PoisonError::into_inner) = health;
+    }
+
+    /// Returns the node's health as of its last input.
+    pub(crate) fn health(&self) -> Health {
+        *self.health.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn set_storage_health(&self, health: StorageHealth) {

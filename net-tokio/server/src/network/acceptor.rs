@@ -82,7 +82,7 @@ impl Acceptor {
 }
 
 /// Binds an address. If the host is empty, binds all interfaces, dual-stack if IPv6 is available.
-async fn bind(address: &str) -> io::Result<(TcpListener, SocketAddr)> {
+pub(crate) async fn bind(address: &str) -> io::Result<(TcpListener, SocketAddr)> {
     let Some(port) = address.strip_prefix(':') else {
         let listener = TcpListener::bind(address).await?;
         runtime::set_backlog(&listener, BACKLOG);

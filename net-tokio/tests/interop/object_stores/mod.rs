@@ -3,6 +3,7 @@
 
 mod credentials;
 mod journal_bucket;
+mod listings;
 mod mock_s3;
 mod permanent_errors;
 

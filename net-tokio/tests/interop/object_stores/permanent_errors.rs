@@ -54,6 +54,13 @@ async fn store_without_conditional_put_ends_the_broker() {
 }
 
 #[tokio::test]
+async fn put_that_is_rejected_although_its_key_is_free_ends_the_broker_with_the_message() {
+    for (status, code) in [(412, "PreconditionFailed"), (409, "BlobImmutableDueToPolicy")] {
+        assert_fatal(|it| it.method == "PUT", status, code, code).await;
+    }
+}
+
+#[tokio::test]
 async fn plain_http_without_permission_ends_the_broker() {
     let mut env = endpoint_with_keys(&mock_s3::start(|_| None));
     env.retain(|(name, _)| name != "AWS_ALLOW_HTTP");

@@ -84,6 +84,8 @@ pub(crate) struct SimBucket {
     awaited: ChunkSet<(BrokerIncarnation, BucketTicket)>,
     /// The LISTs in flight that are not atomic.
     listings: ChunkMap<(BrokerIncarnation, BucketTicket), StartedListing>,
+    /// The time for which every LIST returns no key, as if it had to scan deleted ones.
+    listing_delay_us: u64,
     /// Whether the brokers hedge and time out requests. This starts with the first hung request or
     /// random fault, so that a scenario or a user can delay a request without cancelling it.
     pub(crate) needs_timers: bool,
@@ -120,6 +122,20 @@ impl SimBucket {
         duration_us
     }
 
+    pub(crate) const fn delay_listings(&mut self, delay_us: u64) {
+        self.listing_delay_us = delay_us;
+        self.needs_timers = true;
+    }
+
+    /// A journal has no deleted keys before its first checkpoint.
+    fn may_scan_deleted_keys(&self, op: &BucketOp) -> bool {
+        if !matches!(op, BucketOp::List { .. }) {
+            return false;
+        }
+        let BucketOutcome::Keys(keys) = self.memory.peek(op) else { return false };
+        op.journal_list_prefixes().is_none() || BucketOp::journal_list_start(&keys).is_some()
+    }
+
     pub(crate) const fn is_slow(&self) -> bool {
         self.bytes_per_second.is_some()
     }
@@ -153,10 +169,18 @@ impl SimBucket {
         request: (BrokerIncarnation, BucketTicket),
         op: BucketOp,
     ) -> BucketOutcome {
-        match (self.perform(op), self.listings.remove(&request)) {
+        let lists_journal = op.journal_list_prefixes().is_some();
+        let mut outcome = match (self.perform(op), self.listings.remove(&request)) {
             (BucketOutcome::Keys(keys), Some(started)) => BucketOutcome::Keys(started.finish(keys)),
             (outcome, _) => outcome,
+        };
+        // As in the server, the LIST of a journal starts at its oldest checkpoint.
+        if let (BucketOutcome::Keys(keys), true) = (&mut outcome, lists_journal)
+            && let Some(start) = BucketOp::journal_list_start(keys)
+        {
+            keys.retain(|key| !BucketOp::is_journal_key(key) || *key > start);
         }
+        outcome
     }
 
     /// Returns the topics and their current leaders, according to the metadata in the bucket.
@@ -193,6 +217,9 @@ impl SimBucket {
         let is_delayed = scheduler.fires(Label::ConfirmDelayed, Fault::ConfirmDelayed);
         if is_delayed {
             at += scheduler.choices.between(Label::ConfirmFate, 10_000, 1_500_000);
+        }
+        if self.listing_delay_us > 0 && self.may_scan_deleted_keys(&op) {
+            at += self.listing_delay_us;
         }
         let scripted = scheduler.scripted_faults.bucket(op.name(), op.key(), broker);
         match scripted {

@@ -116,7 +116,7 @@ impl Env {
             PeerRequestId(0),
             node,
             1,
-            "".into(),
+            None,
             request,
         );
     }

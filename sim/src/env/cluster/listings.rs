@@ -13,6 +13,8 @@ use crate::choices::{ChoiceSource, Choices, Label};
 pub(super) enum ListingKind {
     /// It has the journal objects as of its start, as with a separate journal bucket.
     JournalFirst,
+    /// It has the checkpoints as of its start, as in the server's LIST for a node.
+    CheckpointsFirst,
     /// It misses all of them.
     Fewest,
     /// It has all of them.
@@ -33,6 +35,7 @@ impl ListingKind {
             _ if is_delayed => Some(Self::Fewest),
             0 => is_split.then_some(Self::JournalFirst),
             1 => Some(Self::Most),
+            2 if is_split => Some(Self::CheckpointsFirst),
             _ => Some(Self::Fewest),
         }
     }
@@ -53,6 +56,10 @@ impl StartedListing {
             ListingKind::JournalFirst => {
                 keys.retain(|key| !BucketOp::is_journal_key(key));
                 keys.extend(self.keys.into_iter().filter(|key| BucketOp::is_journal_key(key)));
+            }
+            ListingKind::CheckpointsFirst => {
+                keys.retain(|key| BucketOp::is_journal_key(key));
+                keys.extend(self.keys.into_iter().filter(|key| !BucketOp::is_journal_key(key)));
             }
             ListingKind::Fewest => keys.retain(|key| self.keys.binary_search(key).is_ok()),
             ListingKind::Most => keys.extend(self.keys),

@@ -21,7 +21,7 @@ mod stale_responses;
 
 use std::sync::Arc;
 
-use verdict_collections::ChunkMap;
+use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::batch::StoredBatch;
 use verdict_core::cluster::{
     BrokerEndpoint, ClusterInput, ClusterPlacement, ConfirmId, LeaderAssignment, LogChange,
@@ -230,6 +230,12 @@ impl SimCluster {
                 .map(move |(partition, leader)| (PartitionId { topic_id: id, partition }, leader))
         };
         self.topics.iter().flat_map(of_topic).collect()
+    }
+
+    /// Returns the indexes of the brokers that lead a partition.
+    pub(crate) fn leading_brokers(&self) -> ChunkSet<usize> {
+        let leaders = self.topics.iter().flat_map(|topic| &topic.leaders);
+        leaders.map(|leader| leader.node as usize - 1).collect()
     }
 
     /// Returns the inputs that bring a broker up to date with the leader assignments.

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use verdict_collections::ChunkMap;
+use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::cluster::{ClusterInput, PeerError, PeerRequestId};
 use verdict_core::io::ConnId;
+use verdict_core::node::NodeView;
 use verdict_core::wire::{Request, Response};
 
 use crate::choices::{Choices, Fault, Label};
@@ -17,8 +18,10 @@ use crate::history::ClientId;
 use crate::timeline::ApiResponse;
 use crate::timeline::display::api_name;
 
-/// The timeout of an inter-broker request, in microseconds.
+/// The time after which a lost message breaks its connection, in microseconds.
 const PEER_TIMEOUT_US: u64 = 1_000_000;
+/// The same if nothing tells the sender, so that only `request.timeout.ms` applies.
+const SILENT_TIMEOUT_US: u64 = 30_000_000;
 /// The first id of inter-broker connections.
 const FIRST_PEER_CONN: u64 = 1 << 40;
 
@@ -30,6 +33,8 @@ pub(crate) struct PeerRequest {
     id: PeerRequestId,
     pub(crate) client_id: Arc<str>,
     pub(crate) to: usize,
+    /// The generation of the sender's connections.
+    generation: u64,
     /// Whether the sender has stopped waiting for the response.
     pub(crate) given_up: bool,
 }
@@ -41,6 +46,10 @@ pub(crate) struct PeerNetwork {
     requests: ChunkMap<ConnId, PeerRequest>,
     /// The time until which messages from one broker to another are dropped.
     cut_until_us: ChunkMap<(usize, usize), u64>,
+    /// The time until which one broker cannot connect to another, which can still connect to it.
+    unreachable_until_us: ChunkMap<(usize, usize), u64>,
+    /// The connections that have died silently: their process, destination and generation.
+    dead: ChunkSet<(BrokerIncarnation, usize, u64)>,
     /// The older brokers that do not support WriteTxnMarkers v2.
     legacy_brokers: Vec<usize>,
 }
@@ -51,6 +60,8 @@ impl PeerNetwork {
             next_conn: FIRST_PEER_CONN,
             requests: ChunkMap::new(),
             cut_until_us: ChunkMap::new(),
+            unreachable_until_us: ChunkMap::new(),
+            dead: ChunkSet::new(),
             legacy_brokers,
         }
     }
@@ -66,9 +77,24 @@ impl PeerNetwork {
         self.requests.remove(&conn);
     }
 
-    /// Ends all network partitions.
+    /// Ends all network partitions. Dead connections stay dead.
     pub(super) fn heal(&mut self) {
         self.cut_until_us.clear();
+        self.unreachable_until_us.clear();
+    }
+
+    /// Makes the requests of one broker to another fail until the given time, as with a blocked port
+    /// or a name that leads to an old address.
+    pub(crate) fn make_unreachable(&mut self, from: usize, to: usize, until_us: u64) {
+        let known_us = self.unreachable_until_us.entry((from, to)).or_default();
+        *known_us = until_us.max(*known_us);
+    }
+
+    /// Returns whether no request of one broker to another will ever get a response.
+    pub(crate) fn never_reaches(&self, from: usize, to: usize) -> bool {
+        let cuts = [(from, to), (to, from)].map(|direction| self.cut_until_us.get(&direction));
+        cuts.contains(&Some(&u64::MAX))
+            || self.unreachable_until_us.get(&(from, to)) == Some(&u64::MAX)
     }
 
     /// Sends a request. Returns it if a scripted fault holds it.
@@ -79,7 +105,7 @@ impl PeerNetwork {
         version: i16,
         request: Box<Request>,
     ) -> Option<HeldRequest> {
-        let PeerRequest { from, incarnation, id, to, .. } = peer;
+        let PeerRequest { from, incarnation, id, to, generation, .. } = peer;
         let latency_us = scheduler.choices.between(Label::Latency, 50, 1_000);
         let markers = matches!(&*request, Request::WriteTxnMarkers(_));
         if markers && version >= 2 && self.legacy_brokers.contains(&to) {
@@ -92,10 +118,12 @@ impl PeerNetwork {
             return None;
         }
         let conn = self.open(peer);
-        scheduler
-            .queue
-            .push(scheduler.now_us + PEER_TIMEOUT_US, ScheduledEvent::PeerTimeout { conn });
-        self.maybe_cut(scheduler, from, to);
+        let connections = (BrokerIncarnation { broker: from, incarnation }, to, generation);
+        self.maybe_cut(scheduler, connections);
+        let is_dead = self.dead.contains(&connections);
+        let is_silent = is_dead || self.never_reaches(from, to);
+        let timeout_us = if is_silent { SILENT_TIMEOUT_US } else { PEER_TIMEOUT_US };
+        scheduler.queue.push(scheduler.now_us + timeout_us, ScheduledEvent::PeerTimeout { conn });
         let api = api_name(&request);
         let scripted = scheduler.scripted_faults.request(&format!("peer {api}"), from as ClientId);
         let mut delay =
@@ -103,6 +131,8 @@ impl PeerNetwork {
         let is_held = scripted == Some(scripted_faults::FaultAction::Hold);
         if is_held
             || scripted == Some(scripted_faults::FaultAction::Drop)
+            || is_dead
+            || self.unreachable_until_us.get(&(from, to)).is_some_and(|it| *it > scheduler.now_us)
             || self.is_cut(scheduler, from, to)
         {
             let now_us = scheduler.now_us;
@@ -134,13 +164,31 @@ impl PeerNetwork {
     }
 
     /// Occasionally partitions the network between two brokers for a while, in one or both
-    /// directions.
-    fn maybe_cut(&mut self, scheduler: &mut Scheduler<'_>, from: usize, to: usize) {
+    /// directions. With a bucket, only one broker's requests or its open connections may be affected.
+    fn maybe_cut(
+        &mut self,
+        scheduler: &mut Scheduler<'_>,
+        connections: (BrokerIncarnation, usize, u64),
+    ) {
         if !scheduler.fires(Label::PeersCut, Fault::PeersCut) {
             return;
         }
+        let (BrokerIncarnation { broker: from, .. }, to, _) = connections;
+        let kind = if scheduler.has_bucket {
+            scheduler.choices.of(1).below(Label::PeerFate, 4)
+        } else {
+            0
+        };
+        if kind == 3 {
+            self.dead.insert(connections);
+            return;
+        }
         let until_us = scheduler.now_us + scheduler.outage_us(Label::PeerFate, 100_000, 5_000_000);
-        self.cut(scheduler, from, &[to], until_us);
+        if kind == 2 {
+            self.make_unreachable(from, to, until_us);
+        } else {
+            self.cut(scheduler, from, &[to], until_us);
+        }
     }
 
     /// Partitions the network between a broker and others until the given time, in one or both
@@ -248,19 +296,38 @@ impl Env {
         is_peer
     }
 
-    /// Sends an inter-broker request, which the network may drop or delay.
+    /// Sometimes lets the name of a starting broker lead nowhere at first. Each of the others has its
+    /// own cache of names.
+    pub(crate) fn maybe_delay_name(&mut self, broker: usize) {
+        let rate = self.profile.rate(Fault::PeersCut).saturating_mul(20).min(2_500);
+        if !self.choices.of(1).chance(Label::PeersCut, rate) {
+            return;
+        }
+        self.with_cluster(|cluster, scheduler| {
+            for other in (0..cluster.size).filter(|other| *other != broker) {
+                let us = scheduler.choices.of(1).between(Label::PeerFate, 100_000, 5_000_000);
+                cluster.peers.make_unreachable(other, broker, scheduler.now_us + us);
+            }
+        });
+    }
+
+    /// Sends an inter-broker request, which the network may drop or delay. `node` is `None` if
+    /// the harness sends it.
     pub(crate) fn send_to_peer(
         &mut self,
         sender: BrokerIncarnation,
         id: PeerRequestId,
         to: i32,
         version: i16,
-        client_id: Arc<str>,
+        node: Option<NodeView<'_>>,
         request: Box<Request>,
     ) {
         let BrokerIncarnation { broker: from, incarnation } = sender;
+        let client_id = node.map(|it| it.inter_broker_client_id()).unwrap_or_default();
+        let generation = node.map_or(0, |it| it.connection_generation(to));
         let to = to as usize - 1;
-        let peer = PeerRequest { from, incarnation, id, to, client_id, given_up: false };
+        let peer =
+            PeerRequest { from, incarnation, id, to, generation, client_id, given_up: false };
         let held = self.with_cluster(|cluster, scheduler| {
             cluster.peers.send(scheduler, peer, version, request)
         });

@@ -152,14 +152,7 @@ impl Broker {
                 let api = api_name(&request);
                 self.trace_line(env, || format!("> {api} v{version} to b{}", to - 1));
                 let node = self.node.as_ref().expect("only a running node has outputs");
-                env.send_to_peer(
-                    me,
-                    id,
-                    to,
-                    version,
-                    node.view().inter_broker_client_id(),
-                    request,
-                );
+                env.send_to_peer(me, id, to, version, Some(node.view()), request);
             }
             ClusterOutput::Resigned { partition, epoch } => {
                 self.trace_line(env, || {

@@ -292,6 +292,7 @@ impl Broker {
             // default choices.
             self.disk = SimDisk::default();
             self.config.entropy ^= (self.index as u128) << 96;
+            env.maybe_delay_name(self.index);
         }
         let config = self.incarnation_config();
         (self.bucket_queue, self.bucket_timer_us) = (BucketQueue::new(&config), None);

@@ -39,8 +39,12 @@ use crate::time::Timestamp;
 
 /// The number of journal objects after which a checkpoint is written, apart from those in flight.
 const JOURNAL_OBJECTS_MAX: u64 = 256;
-/// The maximum number of DELETEs in flight.
-const DELETING_MAX: usize = 8;
+/// The bounds of the limit on DELETEs in flight. In between, there is one for every
+/// [`BACKLOG_PER_DELETE`] objects, so that the backlog is bounded even if a DELETE is much slower
+/// than a PUT.
+const DELETING_MIN: usize = 8;
+const DELETING_MAX: usize = 128;
+const BACKLOG_PER_DELETE: usize = 8;
 
 /// An object that is scheduled for deletion.
 #[derive(Clone, Debug)]
@@ -148,7 +152,9 @@ impl LedLogs {
         {
             out.retries.push(RetriedOpKind::Checkpoint, op);
         }
-        while checkpointer.deleting < DELETING_MAX
+        let deleting_max =
+            (checkpointer.garbage.len() / BACKLOG_PER_DELETE).clamp(DELETING_MIN, DELETING_MAX);
+        while checkpointer.deleting < deleting_max
             && let Some(key) = checkpointer.next_garbage(now, committed)
         {
             checkpointer.deleting += 1;

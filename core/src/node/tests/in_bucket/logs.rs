@@ -262,3 +262,19 @@ fn second_batch_waits_for_a_first_batch_that_the_previous_leader_has_not_stored(
     assert_eq!(cluster.write("t-0", None, producer, 0), Ok(1));
     assert_eq!(cluster.write("t-0", None, producer, 1), Ok(2));
 }
+
+#[test]
+fn deletes_in_flight_grow_with_their_backlog() {
+    let mut cluster = TestCluster::start(&[1]);
+    cluster.create(1, &[]);
+    cluster.pass_ms(10_000);
+    cluster.hanging_deletes = Some(0);
+    let in_flight = [(); 2].map(|()| {
+        for key in 0..300 {
+            cluster.produce_record("t-0", key, 1);
+        }
+        cluster.pass_ms(4_000);
+        cluster.hanging_deletes.unwrap()
+    });
+    assert!(in_flight[0] > 20 && in_flight[1] > 50, "{in_flight:?}");
+}

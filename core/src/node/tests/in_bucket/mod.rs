@@ -9,6 +9,7 @@ mod damage;
 mod delegation_tokens;
 mod follower_fetch;
 mod format_upgrade;
+mod health;
 mod leases;
 mod logs;
 mod maintenance;

@@ -48,6 +48,12 @@ pub(super) struct TestCluster {
     pub(super) cut_off: Option<i32>,
     /// A broker whose inter-broker requests are dropped in both directions.
     pub(super) isolated: Option<i32>,
+    /// The pairs of sender and destination whose requests are dropped.
+    pub(super) cuts: Vec<(i32, i32)>,
+    /// The connections that drop requests: their sender, destination and generation.
+    pub(super) dead_connections: Vec<(i32, i32, u64)>,
+    /// Whether no broker can reach the bucket.
+    pub(super) is_bucket_down: bool,
     pub(super) now: Now,
     /// The config changes applied to brokers that start from now on.
     pub(super) configure: fn(&mut BrokerConfig),
@@ -57,6 +63,8 @@ pub(super) struct TestCluster {
     pub(super) lost_read: Option<Result<BucketTicket, &'static str>>,
     /// A key whose DELETE fails.
     pub(super) undeletable: Option<String>,
+    /// If set, DELETEs get no result, and are counted here.
+    pub(super) hanging_deletes: Option<usize>,
     held_puts: Vec<(i32, ClusterOutput)>,
     pending_puts: VecDeque<(Timestamp, i32, BucketTicket, BucketOp)>,
     in_flight: Vec<(i32, PeerRequestId, i32, RequestId)>,
@@ -78,11 +86,15 @@ impl TestCluster {
             put_latency_ms: 0,
             cut_off: None,
             isolated: None,
+            cuts: Vec::new(),
+            dead_connections: Vec::new(),
+            is_bucket_down: false,
             now: Now { at: Timestamp(1), wall_ms: 1_000_000 },
             configure,
             held_key: None,
             lost_read: None,
             undeletable: None,
+            hanging_deletes: None,
             held_puts: Vec::new(),
             pending_puts: VecDeque::new(),
             in_flight: Vec::new(),
@@ -203,9 +215,13 @@ impl TestCluster {
             {
                 self.lost_read = Some(Ok(ticket));
             }
+            ClusterOutput::Bucket { op: BucketOp::Delete { .. }, .. }
+                if let Some(count) = &mut self.hanging_deletes =>
+            {
+                *count += 1;
+            }
             ClusterOutput::Bucket { ticket, op } => self.perform(node, ticket, op),
-            ClusterOutput::Request { to, .. }
-                if [Some(node), Some(to)].contains(&self.isolated) => {}
+            ClusterOutput::Request { to, .. } if self.drops(node, to) => {}
             ClusterOutput::Request { id, to, version, request } => {
                 self.peer_requests += 1;
                 let sender = self.client_id(node);
@@ -217,11 +233,18 @@ impl TestCluster {
         }
     }
 
+    fn drops(&self, from: i32, to: i32) -> bool {
+        let generation = self.brokers[&from].inner.view().connection_generation(to);
+        [Some(from), Some(to)].contains(&self.isolated)
+            || self.cuts.contains(&(from, to))
+            || self.dead_connections.contains(&(from, to, generation))
+    }
+
     fn perform(&mut self, node: i32, ticket: BucketTicket, op: BucketOp) {
         self.bucket_ops.push((op.name(), op.key().into()));
         let is_denied =
             matches!(&op, BucketOp::Delete { key } if Some(key) == self.undeletable.as_ref());
-        let result = if is_denied || self.cut_off == Some(node) {
+        let result = if is_denied || self.is_bucket_down || self.cut_off == Some(node) {
             Err(UnknownOutcome)
         } else {
             Ok(self.bucket.perform(op))

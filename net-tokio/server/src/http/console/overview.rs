@@ -1,6 +1,7 @@
 //! The overview page, which shows current problems and the broker's load.
 
 use maud::{Markup, html};
+use verdict_core::health::HealthProblem;
 use verdict_core::node::PartitionMetrics;
 
 use super::blocking_transactions::{BlockingTransaction, blocking_transactions};
@@ -19,6 +20,7 @@ const OFFLINE_PARTITIONS_MAX: usize = 20;
 pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
     let content = html! {
         h1 { "Broker overview" }
+        (health_section(context))
         (storage_section(context))
         (offline_section(context))
         (blocking_section(context))
@@ -27,6 +29,24 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
         (super::chart::throughput(&context.state.throughput.of(None)))
     };
     Some(("Overview".to_owned(), content))
+}
+
+/// Renders the broker's problems, except those that [`storage_section`] describes.
+fn health_section(context: &PageContext<'_>) -> Markup {
+    let metrics = &context.state.shared.metrics;
+    let is_described = |problem: &HealthProblem| match problem {
+        HealthProblem::DiskFull => metrics.storage_health().is_disk_full,
+        problem => *problem == HealthProblem::CorruptData,
+    };
+    let problems: Vec<_> = metrics.health().problems().filter(|it| !is_described(it)).collect();
+    html! {
+        @if !problems.is_empty() {
+            section.bad aria-labelledby="health" {
+                h2 id="health" { "This broker has " (count(problems.len(), "problem", "problems")) }
+                ul { @for it in problems { li { code { (it.name()) } ": " (it.description()) } } }
+            }
+        }
+    }
 }
 
 /// Renders a full disk and damaged data, if there is any.

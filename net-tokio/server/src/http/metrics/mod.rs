@@ -7,6 +7,7 @@
 mod bucket;
 mod cluster;
 mod groups;
+mod health;
 #[cfg(test)]
 mod manual_tests;
 mod partitions;
@@ -40,6 +41,7 @@ pub(super) fn render(
     topics::write(&mut out, &snapshot.broker_metrics, &snapshot.total_traffic);
     cluster::write(&mut out, &snapshot.broker_metrics, &server_metrics.bucket);
     bucket::write(&mut out, &server_metrics.bucket);
+    health::write(&mut out, server_metrics);
     partitions::write(&mut out, &snapshot.broker_metrics, snapshot.wall_ms);
     groups::write(&mut out, snapshot);
     share_groups::write(&mut out, &snapshot.broker_metrics.share);

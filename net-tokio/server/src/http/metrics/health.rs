@@ -1,0 +1,29 @@
+//! Metrics for the broker's health and its links to other brokers.
+
+use verdict_core::health::HealthProblem;
+
+use super::requests::write_summary;
+use crate::http::exposition::MetricsWriter;
+use crate::metrics::ServerMetrics;
+
+pub(super) fn write(out: &mut MetricsWriter, metrics: &ServerMetrics) {
+    let health = metrics.health();
+    let name = "verdict_health_problem";
+    out.family(name, "gauge", "1 while the broker has the problem that the label `cause` names.");
+    for problem in HealthProblem::ALL {
+        out.sample(name, &[("cause", problem.name())], u8::from(health.has(*problem)));
+    }
+    if metrics.bucket.is_standalone() {
+        return;
+    }
+    let name = "verdict_cluster_peer_requests_total";
+    out.family(name, "counter", "Number of requests to other brokers, by `node_id` and `result`.");
+    for (node, counts) in &metrics.peers.counts() {
+        for (result, count) in [("succeeded", counts.succeeded), ("failed", counts.failed)] {
+            out.sample(name, &[("node_id", &node.to_string()), ("result", result)], count);
+        }
+    }
+    let name = "verdict_cluster_peer_request_time_ms";
+    out.family(name, "summary", "Latency of successful requests to other brokers, in ms.");
+    write_summary(out, name, None, &metrics.peers.latencies.summary());
+}

@@ -23,6 +23,14 @@ bucket:
   # A Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   existingSecret: ""
 
+# The pause of a rolling update of a cluster after each broker is ready. A broker becomes ready when the others
+# reach it, but clients may have cached its old address for up to 30 s.
+minReadySeconds: 30
+
+# Sets broker.rack to the pod's label topology.kubernetes.io/zone, which Kubernetes copies from the node if
+# the feature gate PodTopologyLabelsAdmission is on. A pod without the label has no rack.
+rackFromZone: false
+
 interBroker:
   # A Secret whose key `password` authenticates the brokers of a cluster to each other. If not set, the
   # chart generates one. Set it if you deploy the output of `helm template`, as Argo CD does, because
@@ -51,7 +59,8 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
-# The broker derives verdict.memory.bytes from the memory limit.
+# The broker derives verdict.memory.bytes from the memory limit. A clustered broker also requests 5Gi of
+# ephemeral-storage for its cache, unless you set that here.
 resources:
   requests:
     cpu: 500m
@@ -91,4 +100,5 @@ podSecurityContext:
     type: RuntimeDefault
 nodeSelector: {}
 tolerations: []
+# By default, the brokers of a cluster prefer different zones.
 affinity: {}

@@ -11,12 +11,16 @@ from container import exported_metrics, run
 TARGET_LABELS = {"namespace", "job", "pod"}
 DAY = 86400
 ERRORS = "kafka_network_requestmetrics_errors_total"
+CONNECTIONS = "kafka_server_socket_server_metrics_connection_count"
 
 # For each alert: a series, its labels, values that must fire the alert, and values that must not.
 # `A+BxN` is promtool's notation for N samples that start at A and grow by B each minute.
 CASES = {
     "VerdictBrokerDown": ("up", "", "0x30", "1x28 0 0"),
     "VerdictNoBrokers": ("up", "", "1x10 stale", "1x30"),
+    "VerdictBrokerCannotServe": ("verdict_health_problem", 'cause="storage_failed"', "0x29 1", "1x29 0"),
+    "VerdictClusterDegraded": ("verdict_health_problem", 'cause="unreachable"', "1x30", "0x29 1"),
+    "VerdictBrokerHasNoClients": (CONNECTIONS, 'listener="CLIENTS"', "0x30", "0x29 1"),
     "VerdictCorruptData": ("verdict_corruption_unresolved", "", "0x29 1", "1x29 0"),
     "VerdictOfflinePartitions": ("kafka_controller_kafkacontroller_offlinepartitionscount", "", "1x30", "0x29 1"),
     "VerdictDiskFull": ("verdict_disk_full", "", "0x29 1", "0x30"),
@@ -49,6 +53,7 @@ def check_alerts_fire(spec: Any, namespace: str, job: str, work: Path) -> None:
     for alert, (metric, labels, unhealthy, healthy) in CASES.items():
         for values, firing in [(unhealthy, 1), (healthy, 0)]:
             series = {f"{metric}{{{target},{labels}}}": values, f"{metric}{{{other_release},{labels}}}": unhealthy}
+            series[f'{CONNECTIONS}{{namespace="{namespace}",job="{job}",pod="busy",listener="CLIENTS"}}'] = "50x30"
             for broker in [target, other_release]:
                 series[f"verdict_disk_total_bytes{{{broker}}}"] = "100x30"
                 series.setdefault(f"{ERRORS}{{{broker},error=\"NONE\"}}", "0+100x30")

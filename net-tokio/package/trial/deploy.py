@@ -160,6 +160,7 @@ class Release:
 
     def environment(self, index: int, secrets: Secrets) -> dict[str, str]:
         fields = {"metadata.name": f"{self.name}-{index}", "metadata.labels['apps.kubernetes.io/pod-index']": index}
+        fields["metadata.labels['topology.kubernetes.io/zone']"] = ["zone-a", "zone-b", ""][index % 3]
         environment: dict[str, str] = {}
         for source in self.container.get("envFrom", []):
             environment.update(secrets[source["secretRef"]["name"]])

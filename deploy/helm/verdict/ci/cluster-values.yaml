@@ -1,5 +1,6 @@
 # Three brokers over an S3 server, with TLS, SASL and ACLs.
 replicaCount: 3
+rackFromZone: true
 bucket:
   url: s3://verdict/chart
   existingSecret: verdict-bucket

@@ -14,6 +14,28 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Prometheus has discovered no brokers for {{ $labels.job }}.
+      - alert: VerdictBrokerCannotServe
+        expr: >-
+          verdict_health_problem{$SELECTOR,
+          cause=~"storage_failed|disk_failing|bucket_unreachable|metadata_stalled|takeover_stalled"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The broker {{ $labels.pod }} cannot serve its partitions because of {{ $labels.cause }}.
+      - alert: VerdictClusterDegraded
+        expr: verdict_health_problem{$SELECTOR, cause=~"disk_full|unreachable|peer_unreachable|isolated"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The broker {{ $labels.pod }} reports {{ $labels.cause }}, so some brokers may lead no partitions.
+      - alert: VerdictBrokerHasNoClients
+        expr: >-
+          kafka_server_socket_server_metrics_connection_count{$SELECTOR, listener="CLIENTS"} == 0
+          and on (namespace, job) sum by (namespace, job)
+          (kafka_server_socket_server_metrics_connection_count{$SELECTOR, listener="CLIENTS"}) >= 20
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Clients use the other brokers, but none is connected to {{ $labels.pod }}. Check that they can reach it.
       - alert: VerdictCorruptData
         expr: verdict_corruption_unresolved{$SELECTOR} > 0
         labels: {severity: critical}

@@ -41,6 +41,12 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- if eq (empty .spec.volumeClaimTemplates) (empty $.Values.bucket.url) }}
 {{- fail "an upgrade cannot set or unset bucket.url; install a new release instead" }}
 {{- end }}
+{{- /* During a rolling update, one Service would lead to two clusters. */}}
+{{- $config := lookup "v1" "ConfigMap" $.Release.Namespace .metadata.name | dig "data" "server.properties" "" }}
+{{- $line := regexFind "(?m)^verdict\\.bucket=.*$" $config }}
+{{- if and $.Values.bucket.url .spec.replicas $line (ne $line (print "verdict.bucket=" $.Values.bucket.url)) }}
+{{- fail "bucket.url cannot change while brokers run; scale the StatefulSet to 0 first" }}
+{{- end }}
 {{- end }}
 {{- if and .Values.tls.combinedKey (not .Values.tls.existingSecret) }}
 {{- fail "tls.combinedKey requires tls.existingSecret" }}

@@ -13,7 +13,10 @@ data:
     config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider
     node.id=${env:POD_INDEX}
     log.dirs=/data/verdict
-    verdict.http.listen=0.0.0.0:9404
+    verdict.http.listen=[::]:9404
+    {{- if .Values.rackFromZone }}
+    broker.rack=${env:POD_ZONE}
+    {{- end }}
     {{- if .Values.bucket.url }}
     verdict.bucket={{ .Values.bucket.url }}
     listeners=CLIENTS://:9092,BROKERS://:9093

@@ -11,6 +11,9 @@ spec:
   serviceName: {{ $name }}-headless
   # Brokers can start in any order. A rolling update still replaces one broker at a time.
   podManagementPolicy: Parallel
+  {{- if .Values.bucket.url }}
+  minReadySeconds: {{ dig "minReadySeconds" 30 .Values.AsMap }}
+  {{- end }}
   selector:
     matchLabels: {{- include "verdict.selectorLabels" . | nindent 6 }}
   template:
@@ -34,6 +37,17 @@ spec:
       {{ $key }}: {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- end }}
+      {{- /* As a spread constraint, this would disable the one below on nodes without a zone. */}}
+      {{- if and .Values.bucket.url (not .Values.affinity) }}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels: {{- include "verdict.selectorLabels" . | nindent 20 }}
+      {{- end }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -51,6 +65,11 @@ spec:
             - name: POD_INDEX
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
+            {{- if .Values.rackFromZone }}
+            - name: POD_ZONE
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
+            {{- end }}
             {{- if .Values.bucket.url }}
             - name: INTER_BROKER_PASSWORD
               valueFrom:
@@ -77,6 +96,7 @@ spec:
             {{- end }}
             - {name: http, containerPort: 9404}
           # /live succeeds during recovery and while the bucket is unreachable. A restart would help with neither.
+          # It fails after a storage failure, which only a restart cures.
           startupProbe:
             httpGet: {path: /live, port: http}
             periodSeconds: 2
@@ -92,7 +112,11 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 6
             failureThreshold: 2
-          resources: {{- toYaml .Values.resources | nindent 12 }}
+          {{- $cache := dict }}
+          {{- if and .Values.bucket.url (not (dig "limits" "ephemeral-storage" "" .Values.resources)) }}
+          {{- $cache = dict "requests" (dict "ephemeral-storage" "5Gi") }}
+          {{- end }}
+          resources: {{- merge (deepCopy .Values.resources) $cache | toYaml | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

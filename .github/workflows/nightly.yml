@@ -24,7 +24,11 @@ jobs:
       NIGHTLY_FROM: ${{ inputs.from }}
       NIGHTLY_HOURS: ${{ inputs.hours || '3' }}
     steps:
+      # The upgrade test builds the previous release.
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - uses: mamba-org/setup-micromamba@v2
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       # The last step installs a Debian package.

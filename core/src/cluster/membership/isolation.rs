@@ -72,7 +72,7 @@ impl Isolation {
         let mut successors = leaders().filter(|it| *it != own && usable.contains(it));
         let lease_ms = view.leases.longest_ms;
         if let Some(ms) = usable_ms {
-            // Waiting longer protects nobody if all leaders are in a worse state.
+            // Waiting longer is of no use if all leaders are in a worse state.
             let doublings = if successors.next().is_some() { self.relapses } else { 0 };
             if ms >= lease_ms << doublings {
                 self.ended_at = Some(now);

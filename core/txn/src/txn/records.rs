@@ -70,7 +70,7 @@ pub fn decode_key(key: &Bytes) -> Result<Arc<str>, TxnRecordError> {
 /// fields, so such records use value version 1 even at transaction.version 0.
 pub(crate) fn encode_value(metadata: &TransactionMetadata, transaction_version: i16) -> Bytes {
     let has_next = metadata.next_producer_id != NO_PRODUCER_ID;
-    // Otherwise the retry of EndTxn could not be told from the request of a fenced producer.
+    // Otherwise the retry of EndTxn would look like the request of a fenced producer.
     let has_bumped = metadata.client_version == TV2
         && !matches!(metadata.state, TxnState::Empty | TxnState::Ongoing);
     let flexible = transaction_version >= 1 || metadata.is_kept() || has_next || has_bumped;

@@ -20,7 +20,7 @@ use crate::timeline::display::api_name;
 
 /// The time after which a lost message breaks its connection, in microseconds.
 const PEER_TIMEOUT_US: u64 = 1_000_000;
-/// The same if nothing tells the sender, so that only `request.timeout.ms` applies.
+/// The same if the sender gets no error, so that only `request.timeout.ms` applies.
 const SILENT_TIMEOUT_US: u64 = 30_000_000;
 /// The first id of inter-broker connections.
 const FIRST_PEER_CONN: u64 = 1 << 40;

@@ -88,7 +88,7 @@ class Workload:
         consumer = Consumer({**CONFIG, **config, "isolation.level": "read_committed"})
         consumer.assign([TopicPartition(TOPIC, partition, 0) for partition in range(PARTITIONS)])
         read: Counter[tuple[object, object]] = Counter()
-        ended = set()
+        ended: set[object] = set()
         while len(ended) < PARTITIONS:
             message = consumer.poll(60)
             assert message is not None, "the consumer did not reach the end of every partition"
@@ -99,6 +99,6 @@ class Workload:
                 ended.add(message.partition())
         consumer.close()
         values = [value.encode() for writer in self.writers for value in writer.committed]
-        expected = Counter(itertools.product(range(PARTITIONS), values))
+        expected: Counter[tuple[object, object]] = Counter(itertools.product(range(PARTITIONS), values))
         assert read == expected, f"lost: {list(expected - read)[:9]}; unexpected: {list(read - expected)[:9]}"
         return len(values)

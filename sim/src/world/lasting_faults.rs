@@ -78,12 +78,16 @@ impl World {
         let broker = env.choices.below(Label::PermanentKind, count as u32) as usize;
         let others: Vec<usize> = (0..count).filter(|other| *other != broker).collect();
         let mut full_disk = None;
-        let mut has_slow_listings = false;
-        let (fault, serves_clients) = match env.choices.below(Label::PermanentKind, 7) {
-            0 => {
+        let kind = env.choices.below(Label::PermanentKind, 7);
+        let has_slow_listings = kind == 6;
+        if has_slow_listings {
+            env.with_bucket(|bucket, _| bucket.delay_listings(SLOW_LIST_US));
+        }
+        let (fault, serves_clients) = match kind {
+            0 | 6 => {
                 self.brokers[broker].stays_down = true;
                 self.brokers[broker].crash(env, NO_RESTART);
-                ("is down", false)
+                (if has_slow_listings { "is down, and LISTs are slow," } else { "is down" }, false)
             }
             1 => {
                 env.with_bucket(|bucket, scheduler| bucket.cut_off(scheduler, broker, u64::MAX));
@@ -102,20 +106,12 @@ impl World {
             5 => {
                 let peers = &mut env.cluster.as_mut().expect("the world has a bucket").peers;
                 peers.make_unreachable(broker, others[0], u64::MAX);
-                let links = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
-                for (from, to) in links.filter(|(from, to)| from != to) {
+                for (from, to) in links(count) {
                     if env.choices.below(Label::PermanentKind, 4) == 3 {
                         peers.make_unreachable(from, to, u64::MAX);
                     }
                 }
                 ("and maybe others cannot reach some brokers", true)
-            }
-            6 => {
-                env.with_bucket(|bucket, _| bucket.delay_listings(SLOW_LIST_US));
-                self.brokers[broker].stays_down = true;
-                self.brokers[broker].crash(env, NO_RESTART);
-                has_slow_listings = true;
-                ("is down, and every LIST is slow,", false)
             }
             _ => {
                 env.with_cluster(|cluster, scheduler| {
@@ -133,13 +129,12 @@ impl World {
         if env.trace.wants_lines() {
             env.trace.line(env.now_us, "world", &text);
         }
-        let now_us = env.now_us;
         self.permanent_fault = Some(PermanentFault {
             description: text,
             full_disk,
             has_slow_listings,
-            available_us: now_us,
-            checked_us: now_us,
+            available_us: env.now_us,
+            checked_us: env.now_us,
         });
         // Otherwise it could take the place of a broker that is down, at an address that is too.
         self.kill_replaced();
@@ -225,4 +220,10 @@ impl World {
         }
         None
     }
+}
+
+/// Returns both directions of every link between the brokers.
+fn links(count: usize) -> impl Iterator<Item = (usize, usize)> {
+    let pairs = (0..count).flat_map(move |from| (0..count).map(move |to| (from, to)));
+    pairs.filter(|(from, to)| from != to)
 }

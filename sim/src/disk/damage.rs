@@ -20,6 +20,7 @@ impl SimDisk {
         choices: &mut ChoiceSource,
     ) -> Option<FilePath> {
         self.write_back();
+        self.has_damaged_derived_file = true;
         if choices.below(Label::Damage, 2) == 1 {
             self.lose_snapshots(deleted);
             return Some(FilePath::from("every snapshot"));
@@ -47,6 +48,7 @@ impl SimDisk {
     /// Deletes all snapshots that can be rebuilt from the logs. The node must be down.
     pub fn lose_snapshots(&mut self, deleted: bool) {
         self.write_back();
+        self.has_damaged_derived_file = true;
         self.durable.files.retain(|path, _| !is_derived_snapshot(path, deleted));
         self.cached = self.durable.clone();
         self.drop_unlinked_inodes();

@@ -76,6 +76,8 @@ pub struct SimDisk {
     sync_failed: bool,
     /// Whether the disk has a directory that does not belong to the node.
     pub(crate) has_unknown_dir: bool,
+    /// Whether the simulator has damaged or deleted an index or a snapshot.
+    pub(crate) has_damaged_derived_file: bool,
     /// The segments in which the simulator has changed records.
     edited: Vec<FilePath>,
     corruption: Option<corruption::Corruption>,

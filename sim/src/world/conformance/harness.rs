@@ -9,7 +9,7 @@ use verdict_core::wire::{Request, Response};
 
 use super::report::{abbreviate, is_change, mismatch};
 use super::{CHECK_CONFIG, CheckFailure, CheckResult};
-use crate::choices::{Choices, Fault, Label};
+use crate::choices::{Choices, Label};
 use crate::clients::error_codes::{
     CONCURRENT_TRANSACTIONS, COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NONE,
     NOT_COORDINATOR, NOT_LEADER_OR_FOLLOWER,
@@ -233,9 +233,8 @@ impl<'w> BrokerHarness<'w> {
         self.stop()?;
         // A crash can interrupt the rebuilding of a damaged file before its sync. The next process
         // finds the file intact, and a power loss damages it again. The export then asks for this.
-        if self.world.env.profile.rate(Fault::DerivedDamaged) > 0
-            && !self.world.brokers[0].disk.has_exported_files()
-        {
+        let disk = &self.world.brokers[0].disk;
+        if disk.has_damaged_derived_file && !disk.has_exported_files() {
             self.await_ready(self.world.env.now_us + TIMEOUT_US)?;
             self.stop()?;
         }

@@ -128,7 +128,7 @@ class Network:
             port = int(match[1])
             return f"127.0.0.1:{published[port]}" if published and port in published else f"{self.address(host)}:{port}"
 
-        text = re.sub(r"(?:0\.0\.0\.0|(?<=://)|(?<=listen=)):(\d+)", bind, text)
+        text = re.sub(r"(?:0\.0\.0\.0|\[::\]|(?<=://)):(\d+)", bind, text)
         return re.sub(r"(?<=:)\d{4,5}\b", lambda match: str(self.port(int(match[0]))), text)
 
 
@@ -157,7 +157,7 @@ class Container(ExitStack):
 
         run("cp", "--archive", "--link", f"{image.root}/.", self.root)
         run("mount", "--bind", self.root, self.root)
-        self.write_file(CONFIG, (self.root / CONFIG).read_text().replace(f"0.0.0.0:{HTTP_PORT}", self.http))
+        self.write_file(CONFIG, (self.root / CONFIG).read_text().replace(f"[::]:{HTTP_PORT}", self.http))
         self.write_file("etc/hosts", "")
         run("mount", "--bind", network.hosts, self.root / "etc/hosts")
         (self.root / "proc").mkdir()

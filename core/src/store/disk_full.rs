@@ -6,7 +6,6 @@
 
 use super::Store;
 use super::events::StoreEvent;
-use super::writing::removals::FileRemoval;
 use crate::mark;
 use crate::store::StoreStatus;
 use crate::types::{METADATA_TOPIC, PartitionId, TopicName};
@@ -61,9 +60,7 @@ impl Store {
         }
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
         if log.discard_unwritten_below_start() {
-            for segment in log.move_start(log.log_start) {
-                self.removals.queue.extend(FileRemoval::segment(log, segment.base));
-            }
+            self.removals.trim(log, log.log_start);
             self.checkpoints.on_segment_written(id, &self.logs, &mut self.out);
         }
     }

@@ -230,11 +230,7 @@ impl Store {
             JournalEntry::LogStart { id, offset } => {
                 let Some(log) = self.logs.by_id.get_mut(&id) else { return };
                 self.erasure.note_deletion();
-                let below = log.move_start(offset);
-                for segment in below {
-                    self.removals.queue.extend(FileRemoval::segment(log, segment.base));
-                }
-                let waits = log.segments.get(1).is_some_and(|second| second.base <= log.log_start);
+                let waits = self.removals.trim(log, offset);
                 self.logs.damage.log.resolve(&log.topic, |damage| {
                     let is_deleted = damage.offsets.as_ref().is_some_and(|it| it.end <= offset);
                     damage.impact == Impact::Unreadable && is_deleted

@@ -445,6 +445,7 @@ impl Store {
         self.journal.checkpointed(checkpoint.sequence);
         checkpoint.stage = CheckpointStage::Cleanup(0);
         self.cleanings.on_checkpoint_durable(&mut self.erasure, &mut self.out);
+        self.removals.on_checkpoint_durable(&mut self.logs);
         self.status.on_space_available();
         if core::mem::take(&mut self.logs.damage.has_rebuilt_journal) {
             self.out.emit(

@@ -265,6 +265,9 @@ impl Store {
         if let Some(log) = self.logs.by_id.get(&id)
             && !offline
         {
+            if self.removals.defer_if_needed(log) {
+                self.checkpoints.root_dirty = true;
+            }
             recovered.log_start = log.log_start;
             recovered.log_end = log.log_end;
             self.out.events.push_back(StoreEvent::LogRecovered(Box::new(recovered)));

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::world::{CONFIG, World};
+use super::world::{CONFIG, ModelChange, World};
 use crate::io::{FileError, FileOp};
 use crate::store::StoreConfig;
 use crate::types::PartitionId;
@@ -101,5 +101,31 @@ fn failed_cleaning_rename_is_retried_and_failed_sync_is_fatal() {
         [CleaningOpRole::WriteCleaned, CleaningOpRole::Rename, CleaningOpRole::SyncOfRenames]
     {
         assert!(seen.contains(&step), "{step:?}");
+    }
+}
+
+#[test]
+fn segments_deleted_during_cleaning_leave_the_disk_of_an_idle_log() {
+    for restarts in [false, true] {
+        for steps in 0.. {
+            let (mut world, id) = cleaning();
+            if !(0..steps).all(|_| (0..3).rev().any(|lane| world.step(lane, None))) {
+                break;
+            }
+            world.turn(alloc::vec![ModelChange::MoveStart(id, BATCHES as i64 - 1)]);
+            world.flush();
+            while world.step(0, None) {}
+            if restarts {
+                world.crash(steps);
+                world.recover();
+            }
+            for _ in 0..5 {
+                world.advance_time(CONFIG.checkpoint_interval_ms);
+                world.settle();
+            }
+            assert_eq!(world.read_all(id).unwrap().len(), 1, "{restarts} {steps}");
+            let first = world.disk.file("t-0/00000000000000000000.log");
+            assert!(first.is_none(), "{restarts} {steps}");
+        }
     }
 }

@@ -16,7 +16,6 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use self::direct_write::DeferredJournalWrite;
-use self::removals::FileRemoval;
 use super::{FileOpPurpose, Store};
 use crate::invariants::impossible;
 use crate::io::{FileOp, FilePath, FileResult, IoQueue};
@@ -61,9 +60,7 @@ impl Store {
             None => {
                 advance(log);
                 // Remove segments below the log start offset that were waiting for this write.
-                for segment in log.move_start(log.log_start) {
-                    self.removals.queue.extend(FileRemoval::segment(log, segment.base));
-                }
+                self.removals.trim(log, log.log_start);
             }
             Some(error) => {
                 mark!(SegmentWriteRetried);

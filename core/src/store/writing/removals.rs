@@ -9,7 +9,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use verdict_collections::ChunkMap;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::FileOpPurpose;
 use crate::io::{FileOp, FilePath, FileResult};
@@ -30,6 +30,8 @@ pub(crate) struct RemovalQueue {
     pub(crate) dirs: ChunkMap<String, u32>,
     /// The base offsets of the copies of metadata segments that recovery found.
     pub(crate) metadata_copies: Vec<Offset>,
+    /// The logs that still have segments below their log start offset.
+    deferred: ChunkSet<PartitionId>,
     /// The first removal, or the sync before it, is in flight.
     busy: bool,
     /// The first removal has failed and waits for the retry timer.
@@ -76,6 +78,37 @@ impl RemovalQueue {
             *count = count.saturating_add(1);
         }
         self.queue.push_back(removal);
+    }
+
+    /// Advances the log start offset, and queues the removal of the segments below it. Returns
+    /// whether some of them have to stay for now.
+    pub(crate) fn trim(&mut self, log: &mut Log, start: Offset) -> bool {
+        for segment in log.move_start(start) {
+            self.queue.extend(FileRemoval::segment(log, segment.base));
+        }
+        self.defer_if_needed(log)
+    }
+
+    /// Remembers a log that has segments below its log start offset. Returns whether it has any.
+    pub(crate) fn defer_if_needed(&mut self, log: &Log) -> bool {
+        let has_deleted = log.segments.get(1).is_some_and(|second| second.base <= log.log_start);
+        if has_deleted {
+            self.deferred.insert(log.id);
+        }
+        has_deleted
+    }
+
+    /// Retries the deferred removals. Direct writes and a cleaning keep segments until a checkpoint,
+    /// and the log may never be written again.
+    pub(crate) fn on_checkpoint_durable(&mut self, logs: &mut LogRegistry) {
+        for id in core::mem::take(&mut self.deferred).iter() {
+            let Some(log) = logs.by_id.get_mut(id).filter(|log| !log.offline) else { continue };
+            let count = log.segments.len();
+            self.trim(log, log.log_start);
+            if log.segments.len() != count {
+                logs.dirty.insert(*id);
+            }
+        }
     }
 
     /// Removes the copies of metadata segments that no longer exist. A crash can leave them behind,

@@ -7,7 +7,7 @@ use super::{RunPhase, World};
 use crate::choices::{Choices, Fault, FaultProfile, Label};
 use crate::env::cluster::bucket::SimBucket;
 use crate::env::long_outage::LongOutage;
-use crate::history::ClientId;
+use crate::history::{ClientId, Exemption};
 
 /// The time for which clients keep retrying in a long outage. It exceeds their delivery timeout.
 const ACTIVE_US: u64 = 20_000_000;
@@ -80,7 +80,7 @@ impl World {
         let mut full_disk = None;
         let kind = env.choices.below(Label::PermanentKind, 7);
         let has_slow_listings = kind == 6;
-        if has_slow_listings {
+        if env.exempts(Exemption::SlowListings, has_slow_listings) {
             env.with_bucket(|bucket, _| bucket.delay_listings(SLOW_LIST_US));
         }
         let (fault, serves_clients) = match kind {

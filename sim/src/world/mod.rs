@@ -60,7 +60,6 @@ use crate::env::event_queue::ScheduledEvent;
 use crate::env::long_outage::LongOutage;
 use crate::env::scripted_faults::ScriptedFaults;
 use crate::env::settings::WorldSettings;
-use crate::history::Exemption;
 use crate::history::{ClientId, Event, History};
 use crate::marks;
 use crate::trace::{Trace, TraceEventKind};
@@ -264,8 +263,8 @@ impl World {
         self.env.encodes_messages = false;
         self.env.batches_requests = false;
         match core::mem::take(&mut self.env.reads).finish(&self.env.history) {
-            Ok(has_skipped) => {
-                _ = self.env.exempts(Exemption::Deleted, has_skipped);
+            Ok(exemptions) => {
+                exemptions.into_iter().for_each(|it| _ = self.env.exempts(it, true));
             }
             Err(what) => self.env.note(0, Event::Misanswered { what: format!("read: {what}") }),
         }

@@ -191,4 +191,14 @@ exemptions! {
                 producer has sent a version 2 EndTxn for that epoch, although the EndTxn then fails.",
         reason: "With shared syncs, the marker is appended before the decision is durable."
     }
+    InterruptedRebuild = "interrupted-rebuild" {
+        scope: "An export needs one more start and stop of the broker after an index or a \
+                snapshot was damaged.",
+        reason: "A crash and then a power loss can undo the rebuilding of the file."
+    }
+    SlowListings = "slow-listings" {
+        scope: "While every LIST takes 4.5 s, a cluster has 120 s more to make progress, and \
+                no shorter limit for a takeover.",
+        reason: "A starting broker first has to lengthen its timeouts."
+    }
 }

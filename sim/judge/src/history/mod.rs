@@ -19,6 +19,7 @@
 //!   partition from start to end at both isolation levels. These fetches are marked as final.
 
 mod batches;
+mod deletions;
 mod exemption;
 mod json;
 mod keys;
@@ -30,6 +31,7 @@ mod streams;
 use serde::{Deserialize, Serialize};
 
 pub use self::batches::{BatchKind, ObservedBatch, parse_batches};
+pub use self::deletions::Deletions;
 pub use self::exemption::Exemption;
 pub use self::json::HistoryParseError;
 pub use self::keys::{is_tombstone, key_of};

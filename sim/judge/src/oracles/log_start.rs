@@ -5,51 +5,16 @@ use verdict_collections::ChunkMap;
 
 use super::explanation::{Invariant, Report};
 use super::{HistoryIndex, Violations};
-use crate::history::{Event, Exemption, HistoryEntry, OpOutcome, PartitionNumber};
+use crate::history::{Deletions, Event, HistoryEntry, OpOutcome, PartitionNumber};
 
 const ONLY_REQUESTED_DELETIONS: Invariant = Invariant::new(
     1,
     "The log start offset passes a record only after DeleteRecords, or when retention allows it.",
 );
 
-/// Record timestamps and the broker's clock are each rounded to a millisecond.
-const ROUNDING_US: u64 = 2_000;
-
-/// A retention setting that a partition has had.
-struct Retention {
-    ms: Option<u64>,
-    min_offsets: Option<i64>,
-    until_us: u64,
-}
-
-impl Retention {
-    fn all(index: &HistoryIndex<'_>, partition: PartitionNumber, now_us: u64) -> Vec<Self> {
-        let mut all = Vec::<Self>::new();
-        for entry in index.deletions.iter().filter(|entry| entry.at_us <= now_us) {
-            match entry.event {
-                Event::Retention { part, ms: None, min_offsets: None } if part == partition => {
-                    all.iter_mut().for_each(|it| it.until_us = it.until_us.min(entry.at_us));
-                }
-                Event::Retention { part, ms, min_offsets } if part == partition => {
-                    all.push(Self { ms, min_offsets, until_us: now_us });
-                }
-                _ => {}
-            }
-        }
-        all
-    }
-
-    /// Returns whether it may have deleted a record that is `distance` offsets from the log's end.
-    fn covers(&self, sent_us: u64, distance: i64) -> bool {
-        let Some(age_us) = self.until_us.checked_sub(sent_us) else { return false };
-        self.ms.is_some_and(|ms| age_us.saturating_add(ROUNDING_US) / 1_000 >= ms)
-            || self.min_offsets.is_some_and(|kept| distance > kept)
-    }
-}
-
-/// Returns whether a client of a cluster requested the deletion of a record before the group's
-/// offset was seen beyond it. The leader hides such a record at once, and the next leader has it
-/// again if the request never completed.
+/// Returns whether a cluster may have deleted a record before the group's offset was seen beyond
+/// it. The leader hides such a record at once, and the next leader has it again if the deletion
+/// never reached the bucket.
 pub(super) fn may_have_been_hidden(
     index: &HistoryIndex<'_>,
     from_group: u16,
@@ -57,14 +22,17 @@ pub(super) fn may_have_been_hidden(
     at: i64,
 ) -> bool {
     let Some(record) = index.apps.get(&app) else { return false };
-    let mut earlier = index.intact.iter().take_while(|entry| match entry.event {
+    let count = index.intact.iter().position(|entry| match entry.event {
         Event::OffsetSeen { group, part, offset, .. } => {
-            group != from_group || part != record.part || offset <= at
+            group == from_group && part == record.part && offset > at
         }
-        _ => true,
+        _ => false,
     });
-    let is_requested = earlier.any(|entry| entry.deletes(record.part, at, record.sent_us));
-    index.exempts(Exemption::Deleted, is_requested && index.history.is_clustered())
+    let earlier = &index.intact[..count.unwrap_or(index.intact.len())];
+    let until_us = earlier.last().map_or(0, |entry| entry.at_us);
+    let end = index.logs.get(&record.part).map_or(at, |log| log.end);
+    let cause = Deletions::new(earlier, record.part, until_us).cause(at, record.sent_us, end);
+    cause.is_some_and(|cause| index.exempts(cause, index.history.is_clustered()))
 }
 
 /// A log start offset that a broker reported.
@@ -106,7 +74,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
 
 fn check_start(index: &HistoryIndex<'_>, start: &ReportedStart<'_>, violations: &mut Violations) {
     let part = start.part;
-    let retention = Retention::all(index, part, start.by_us);
+    let deletions = Deletions::new(index.deletions.iter().copied(), part, start.by_us);
     // Retention also counts the records above the high watermark.
     let end = index.logs.get(&part).map_or(i64::MAX, |log| log.end).max(start.end);
     for (&app, record) in index.apps.iter().filter(|(_, record)| record.part == part) {
@@ -116,12 +84,8 @@ fn check_start(index: &HistoryIndex<'_>, start: &ReportedStart<'_>, violations: 
             None if record.outcome == OpOutcome::Ok && index.deletions.is_empty() => 0,
             _ => continue,
         };
-        let mut earlier = index.deletions.iter().filter(|entry| entry.at_us <= start.by_us);
-        let is_deleted = earlier.any(|entry| entry.deletes(part, offset, record.sent_us));
-        let is_expired =
-            retention.iter().any(|it| it.covers(record.sent_us, end.saturating_sub(offset)));
-        if index.exempts(Exemption::Deleted, is_deleted)
-            || index.exempts(Exemption::Retention, is_expired)
+        let cause = deletions.cause(offset, record.sent_us, end);
+        if cause.is_some_and(|cause| index.exempts(cause, true))
             || index.may_be_compacted(app, Some(offset), &index.latest_offsets)
             || index.may_be_replaced(app, offset, start.by_us)
         {

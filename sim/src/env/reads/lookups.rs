@@ -6,7 +6,8 @@ use verdict_collections::ChunkMap;
 use super::{KnownOffsets, ReadModel, ReadResult, check_not_behind};
 use crate::env::EPOCH_MS;
 use crate::history::{
-    DeliveredRecord, Event, History, PartitionNumber, deliver, is_tombstone, key_of,
+    Deletions, DeliveredRecord, Event, Exemption, History, PartitionNumber, deliver, is_tombstone,
+    key_of,
 };
 
 const LATEST: i64 = -1;
@@ -31,16 +32,19 @@ struct FinalRecord {
     partition: i32,
     offset: i64,
     sent_us: u64,
+    log_end: i64,
 }
 
 impl Lookup {
-    /// Returns whether a client had requested the deletion of a record. As in Kafka, the leader
-    /// hides it at once, and the next leader has it again if the request never completed.
-    fn follows_deletion(self, history: &History, record: FinalRecord) -> bool {
-        let mut earlier = history.entries.iter().take_while(|entry| entry.at_us <= self.at_us);
+    /// Returns why a cluster may have deleted a record before the lookup. As in Kafka, the leader
+    /// hides it at once, and the next leader has it again if the deletion never reached the bucket.
+    fn earlier_deletion(self, history: &History, record: FinalRecord) -> Option<Exemption> {
+        if self.offset == record.offset || !history.is_clustered() {
+            return None;
+        }
         let part = self.partition as PartitionNumber;
-        history.is_clustered()
-            && earlier.any(|entry| entry.deletes(part, record.offset, record.sent_us))
+        let deletions = Deletions::new(&history.entries, part, self.at_us);
+        deletions.cause(record.offset, record.sent_us, record.log_end)
     }
 
     /// Returns whether the result is possible in a log that has this record.
@@ -92,9 +96,9 @@ impl ReadModel {
     }
 
     /// Checks the lookups by timestamp against the records that remain at the end of the run.
-    /// Returns whether a lookup has skipped a record whose deletion was requested.
-    pub(crate) fn finish(self, history: &History) -> Result<bool, String> {
-        let mut has_skipped = false;
+    /// Returns the exemptions for the records that a lookup has skipped.
+    pub(crate) fn finish(self, history: &History) -> Result<Vec<Exemption>, String> {
+        let mut exemptions = Vec::new();
         let mut sent_times = ChunkMap::new();
         for entry in &history.entries {
             match &entry.event {
@@ -111,36 +115,42 @@ impl ReadModel {
                         }
                         // O4 reports a record that no client sent.
                         let Some(&sent_us) = sent_times.get(&app) else { continue };
-                        let record = FinalRecord { partition: fetch.part.into(), offset, sent_us };
-                        has_skipped |= self.check_record(history, record)?;
+                        let record = FinalRecord {
+                            partition: fetch.part.into(),
+                            offset,
+                            sent_us,
+                            log_end: fetch.high_watermark,
+                        };
+                        exemptions.extend(self.check_record(history, record)?);
                     }
                 }
                 _ => {}
             }
         }
-        Ok(has_skipped)
+        Ok(exemptions)
     }
 
-    fn check_record(&self, history: &History, record: FinalRecord) -> Result<bool, String> {
-        let FinalRecord { partition, offset, sent_us } = record;
+    fn check_record(
+        &self,
+        history: &History,
+        record: FinalRecord,
+    ) -> Result<Vec<Exemption>, String> {
+        let FinalRecord { partition, offset, sent_us, .. } = record;
         // A simulated client stamps a record with the time at which it first sends it.
         let timestamp = EPOCH_MS + (sent_us / 1_000) as i64;
-        let mut differing = self
+        let differing = self
             .lookups
             .iter()
-            .filter(|it| it.partition == partition && !it.agrees_with(offset, timestamp))
-            .peekable();
-        let has_skipped = differing.peek().is_some();
-        let Some(wrong) =
-            differing.find(|it| it.offset == offset || !it.follows_deletion(history, record))
-        else {
-            return Ok(has_skipped);
-        };
-        Err(format!(
-            "ListOffsets for timestamp {} in partition {partition} returned offset {} with \
-             timestamp {}, but offset {offset} has timestamp {timestamp}",
-            wrong.requested, wrong.offset, wrong.timestamp
-        ))
+            .filter(|it| it.partition == partition && !it.agrees_with(offset, timestamp));
+        let explain =
+            |lookup: &Lookup| {
+                lookup.earlier_deletion(history, record).ok_or_else(|| format!(
+                "ListOffsets for timestamp {} in partition {partition} returned offset {} with \
+                 timestamp {}, but offset {offset} has timestamp {timestamp}",
+                lookup.requested, lookup.offset, lookup.timestamp
+            ))
+            };
+        differing.map(explain).collect()
     }
 }
 
@@ -149,10 +159,10 @@ mod tests {
     use super::*;
 
     /// Checks a lookup at 30 us that misses offset 5, which was sent at 20 us.
-    fn missed_after_deletion(at_us: u64, part: u16, offset: i64) -> Result<bool, String> {
+    fn missed_after(at_us: u64, event: Event) -> Result<Vec<Exemption>, String> {
         let mut history = History::default();
         history.push(0, 0, Event::Members);
-        history.push(at_us, 0, Event::DeletionRequested { part, offset });
+        history.push(at_us, 0, event);
         let mut model = ReadModel::new(1, false);
         model.lookups.push(Lookup {
             at_us: 30,
@@ -162,12 +172,27 @@ mod tests {
             offset: -1,
             timestamp: -1,
         });
-        model.check_record(&history, FinalRecord { partition: 0, offset: 5, sent_us: 20 })
+        model.check_record(
+            &history,
+            FinalRecord { partition: 0, offset: 5, sent_us: 20, log_end: 6 },
+        )
+    }
+
+    fn missed_after_deletion(at_us: u64, part: u16, offset: i64) -> Result<Vec<Exemption>, String> {
+        missed_after(at_us, Event::DeletionRequested { part, offset })
+    }
+
+    #[test]
+    fn lookup_may_miss_only_the_records_that_had_exceeded_retention() {
+        let retention = |ms| Event::Retention { part: 0, ms: Some(ms), min_offsets: None };
+        assert_eq!(missed_after(25, retention(1)), Ok(vec![Exemption::Retention]));
+        assert!(missed_after(25, retention(10)).is_err());
+        assert!(missed_after(31, retention(1)).is_err());
     }
 
     #[test]
     fn lookup_may_miss_only_the_records_of_an_earlier_deletion() {
-        assert_eq!(missed_after_deletion(25, 0, 6), Ok(true));
+        assert_eq!(missed_after_deletion(25, 0, 6), Ok(vec![Exemption::Deleted]));
         assert!(missed_after_deletion(25, 0, 5).is_err());
         assert!(missed_after_deletion(25, 1, 6).is_err());
         assert!(missed_after_deletion(31, 0, 6).is_err());
@@ -175,7 +200,7 @@ mod tests {
 
     #[test]
     fn deletion_excuses_no_later_record() {
-        assert_eq!(missed_after_deletion(20, 0, LATEST), Ok(true));
+        assert_eq!(missed_after_deletion(20, 0, LATEST), Ok(vec![Exemption::Deleted]));
         assert!(missed_after_deletion(19, 0, LATEST).is_err());
         assert!(missed_after_deletion(19, 0, 6).is_err());
     }

@@ -17,7 +17,7 @@ use crate::clients::error_codes::{
 use crate::clients::{Client, find_coordinator};
 use crate::disk::MigrationMethod;
 use crate::env::event_queue::ScheduledEvent;
-use crate::history::ClientId;
+use crate::history::{ClientId, Exemption};
 use crate::timeline::display::api_name;
 use crate::world::World;
 
@@ -234,7 +234,8 @@ impl<'w> BrokerHarness<'w> {
         // A crash can interrupt the rebuilding of a damaged file before its sync. The next process
         // finds the file intact, and a power loss damages it again. The export then asks for this.
         let disk = &self.world.brokers[0].disk;
-        if disk.has_damaged_derived_file && !disk.has_exported_files() {
+        let needs_rebuild = disk.has_damaged_derived_file && !disk.has_exported_files();
+        if self.world.env.exempts(Exemption::InterruptedRebuild, needs_rebuild) {
             self.await_ready(self.world.env.now_us + TIMEOUT_US)?;
             self.stop()?;
         }

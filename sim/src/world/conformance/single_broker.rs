@@ -153,10 +153,10 @@ impl SingleBroker {
 
     fn perform(&mut self, output: Output) -> Option<Input> {
         match output {
-            Output::Cluster(ClusterOutput::Bucket { .. })
+            Output::Cluster(ClusterOutput::Bucket { op, .. })
                 if self.write_fault == WriteFault::Stalls =>
             {
-                self.faulted_writes += 1;
+                self.faulted_writes += usize::from(matches!(op, BucketOp::Create { .. }));
             }
             Output::File { ticket, op: FileOp::Write { lane: IoQueue::Journal, .. } }
                 if self.write_fault != WriteFault::None && !self.node.view().is_in_bucket() =>

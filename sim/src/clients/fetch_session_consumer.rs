@@ -140,8 +140,10 @@ impl FetchSessionConsumer {
     }
 
     pub(super) fn wake(&mut self, env: &mut Env) {
-        // A fetch that timed out is simply sent again.
-        let _ = self.session.wake(env);
+        // The broker may not have seen the changes in an abandoned fetch, so the next one is full.
+        if self.session.wake(env).is_some() {
+            self.epoch = 0;
+        }
         if self.suspended || self.is_done() || !self.session.is_idle() || env.now_us < self.next_us
         {
             return;

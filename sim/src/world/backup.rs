@@ -39,6 +39,8 @@ const STALL_POSITIONS: u32 = 48;
 /// The average time per operation above which a backup is slow. In an idle world, the few events
 /// before each operation take that long, and a round of probes then always meets a heartbeat.
 const SLOW_OP_US: u64 = 50_000;
+/// The operations per broker that must fit into a pause: two rounds of probes and a listing.
+const OPS_PER_BROKER_IN_PAUSE: u64 = 19;
 /// With a shorter lease, a pause can end before all brokers have learned of it.
 const RELIABLE_PAUSE_LEASE_MS_MIN: u64 = 1_000;
 
@@ -205,13 +207,17 @@ impl World {
         let result = self.take_backup(target, &ops);
         let checkpoints = marks::count(Mark::CheckpointDone) - checkpoints_before;
         self.env.trace_line(0, || format!("the backup ends: {result:?}"));
-        let is_slow = self.env.now_us - at_us > ops.get() * SLOW_OP_US;
+        let op_us = (self.env.now_us - at_us) / ops.get().max(1);
         let was_paused = self.brokers.iter().any(|broker| broker.paused_until_us() > at_us);
         // A broker that starts during a pause does not know of it.
         let has_restart =
             self.env.history.entries[began_at..].iter().any(|it| it.event == Event::Crashed);
         let leases_ms = self.brokers.iter().map(|broker| broker.config().verdict_lease_ms);
-        let is_pause_short = leases_ms.min() < Some(RELIABLE_PAUSE_LEASE_MS_MIN);
+        let lease_ms = leases_ms.min().expect("a world has a broker");
+        let needed_pause_us = op_us * OPS_PER_BROKER_IN_PAUSE * self.brokers.len() as u64;
+        let is_slow = op_us > SLOW_OP_US || needed_pause_us > lease_ms * 1_000 / 3;
+        let is_pause_short = lease_ms < RELIABLE_PAUSE_LEASE_MS_MIN;
+        self.env.trace_line(0, || format!("the backup took {op_us} us per bucket operation"));
         let stayed_healthy = was_healthy
             && self.brokers[0].is_healthy()
             && self.brokers[0].incarnation == incarnation;

@@ -86,7 +86,8 @@ impl JournalCut {
             if rounds >= ROUNDS_WITHOUT_PAUSE && writer.observer.now_ms() >= next_pause_ms {
                 let Some(ms) = pauses.next() else {
                     let problem = "did not pause long enough; a broker pauses for at most a third of \
-                         verdict.lease.ms, and brokers of earlier releases do not pause";
+                         verdict.lease.ms, brokers of earlier releases do not pause, and no pause \
+                         counts in which a partition moves";
                     return Err(BackupError::SourceTooBusy(SourceProblem::new(
                         "the journals",
                         problem,

@@ -10,10 +10,11 @@ use verdict_core::wire::{Request, Response};
 use super::combined_requests::{Layout, may_combine, single_batch};
 use super::{Broker, encoding};
 use crate::client_requests::{RequestKey, TOPIC, is_safe_when_late};
+use crate::clients::share_consumer::GROUP as SHARE_GROUP;
 use crate::env::Env;
 use crate::env::reads::{PendingRead, ResponseContext};
 use crate::history::Exemption;
-use crate::history::{Event, PartitionNumber};
+use crate::history::{Event, PartitionNumber, ShareEvent};
 use crate::timeline::display::{api_name, response_hash_inputs};
 use crate::trace::{TraceEventKind, hash_bytes};
 use crate::world::file_regions;
@@ -63,6 +64,17 @@ fn note_deletion(env: &mut Env, request: &Request) {
             0,
             Event::DeletionRequested { part, offset: partition.offset },
         );
+    }
+}
+
+/// Records a ShareFetch whose sender has given up. It acquires the records that are available now.
+fn note_late_share_fetch(env: &mut Env, conn: ConnId, request: &Request) {
+    let Request::ShareFetch(fetch) = request else { return };
+    if fetch.group_id.as_ref().is_some_and(|id| id.as_str() == SHARE_GROUP) && env.was_reset(conn) {
+        for partition in fetch.topics.iter().flat_map(|topic| &topic.partitions) {
+            let part = partition.partition_index as PartitionNumber;
+            env.history.push(env.now_us, 0, Event::Share(ShareEvent::FetchLost { part }));
+        }
     }
 }
 
@@ -124,6 +136,7 @@ impl Broker {
         let RequestKey { conn, corr } = key;
         env.note_begun(self.process(), key, request);
         note_deletion(env, request);
+        note_late_share_fetch(env, conn, request);
         self.has_new_decision |= matches!(request, Request::EndTxn(_));
         // The fetches of a follower are not those of a consumer.
         let mut read = match env.peer(conn) {

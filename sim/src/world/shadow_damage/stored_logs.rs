@@ -10,7 +10,9 @@ use verdict_core::store::{
     StoreEvent,
 };
 use verdict_core::time::Now;
-use verdict_core::types::{Offset, PartitionId, ProducerId, TopicPartition, TxnDecision};
+use verdict_core::types::{
+    Offset, PartitionId, ProducerEpoch, ProducerId, TopicPartition, TxnDecision,
+};
 
 use crate::disk::SimDisk;
 
@@ -26,12 +28,20 @@ pub(super) struct StoredLog {
     pub(super) unreadable: Vec<Offset>,
     /// The producers whose retries the log recognizes.
     pub(super) producers: ChunkSet<ProducerId>,
+    /// The epochs in the recovered snapshot.
+    pub(super) epochs: ChunkMap<ProducerId, ProducerEpoch>,
 }
 
 /// Returns the producers that have a batch in a snapshot, or `None` if it is damaged.
 pub(super) fn producers_in(snapshot: &[u8]) -> Option<ChunkSet<ProducerId>> {
     let entries = snapshot::decode(snapshot).ok()?.into_iter();
     Some(entries.filter(|(_, entry)| entry.window.last().is_some()).map(|(id, _)| id).collect())
+}
+
+/// Returns the epoch of each producer in a snapshot, or `None` if it is damaged.
+pub(super) fn epochs_in(snapshot: &[u8]) -> Option<ChunkMap<ProducerId, ProducerEpoch>> {
+    let entries = snapshot::decode(snapshot).ok()?.into_iter();
+    Some(entries.map(|(id, entry)| (id, entry.producer_epoch)).collect())
 }
 
 /// The outcome of recovering a disk and reading all of it.
@@ -103,6 +113,8 @@ impl Reader<'_> {
         };
         let in_snapshot = log.snapshot.as_ref().and_then(|(_, bytes)| producers_in(bytes));
         stored.producers = in_snapshot.unwrap_or_default();
+        let epochs = log.snapshot.as_ref().and_then(|(_, bytes)| epochs_in(bytes));
+        stored.epochs = epochs.unwrap_or_default();
         let headers = log.tail.iter().map(|batch| &batch.header);
         stored.producers.extend(
             headers.filter(|it| it.has_producer() && !it.is_control()).map(|it| it.producer_id),

@@ -85,7 +85,7 @@ impl Cleaner {
     #[must_use]
     pub fn new(plan: CleanPlan) -> Self {
         Self {
-            offset_map: OffsetMap::new(plan.map_bytes_max, plan.first_dirty),
+            offset_map: OffsetMap::new(plan.map_bytes_max, plan.first_dirty..plan.end),
             transactions: CleanedTransactionMetadata::new(&plan.aborted, plan.first_dirty),
             continuity: ContinuityCheck::new(plan.start, false, plan.holes_end, plan.end),
             plan,
@@ -100,6 +100,12 @@ impl Cleaner {
         let plan = &self.plan;
         self.transactions = CleanedTransactionMetadata::new(&plan.aborted, plan.start);
         self.continuity = ContinuityCheck::new(plan.start, true, plan.holes_end, plan.end);
+    }
+
+    /// Leaves the segments from `end` on to a later run. Returns the new bound of the offset gaps.
+    pub(crate) fn shorten(&mut self, end: Offset) -> Offset {
+        self.plan.end = end;
+        self.plan.holes_end.max(end)
     }
 
     /// Returns whether the offset map is full. The remaining records are left for the next run.

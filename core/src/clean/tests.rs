@@ -233,7 +233,7 @@ proptest! {
                 CleanerTestAction::Clean { piece, small, wait_ms, remember } => {
                     now_ms += wait_ms;
                     let mut plan = log.plan(now_ms);
-                    plan.map_bytes_max = if small { 120 } else { 1 << 20 };
+                    plan.map_bytes_max = if small { 60 } else { 1 << 20 };
                     plan.remembered = log
                         .batches
                         .iter()
@@ -402,12 +402,12 @@ fn keys_beyond_offset_map_capacity_are_left_for_next_run() {
     for key in 0..8 {
         log.data(P, false, &[(key, Some(2))]);
     }
-    let plan = CleanPlan { map_bytes_max: 160, ..log.plan(0) };
+    let plan = CleanPlan { map_bytes_max: 80, ..log.plan(0) };
     log.clean(plan, 4096);
     assert_eq!(log.clean_end, 3, "the offset map holds three keys");
     assert_eq!(log.batches.len(), 16);
     for _ in 0..8 {
-        let plan = CleanPlan { map_bytes_max: 160, ..log.plan(0) };
+        let plan = CleanPlan { map_bytes_max: 80, ..log.plan(0) };
         log.clean(plan, 4096);
     }
     assert_eq!(log.clean_end, 16);
@@ -426,7 +426,7 @@ fn log_with_a_distant_tombstone() -> ModelLog {
 
 fn clean_in_small_runs(log: &mut ModelLog) {
     for run in 0..8 {
-        log.clean(CleanPlan { map_bytes_max: 160, ..log.plan(2_000 + 1_000 * run) }, 4096);
+        log.clean(CleanPlan { map_bytes_max: 80, ..log.plan(2_000 + 1_000 * run) }, 4096);
         assert_eq!(table(&log.committed()).get(&[0][..]), None, "after run {run}");
     }
     assert_eq!(keys(log).len(), 11, "the tombstone has expired");

@@ -36,6 +36,13 @@ impl CleaningRun {
             }
         } else if self.stage == CleaningStage::Collect {
             self.clean_end = cleaner.clean_end();
+            // This run would copy the segments beyond its offset map unchanged.
+            let mapped = self.sources.partition_point(|it| it.base < self.clean_end).max(1);
+            if let Some(next) = self.sources.get(mapped) {
+                self.end = next.base;
+                self.cleaned_to.0 = cleaner.shorten(self.end);
+                self.sources.truncate(mapped);
+            }
             cleaner.begin_filter();
             (self.stage, self.source_index, self.position, self.needed) =
                 (CleaningStage::Filter, 0, 0, 0);

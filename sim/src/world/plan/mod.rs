@@ -573,7 +573,7 @@ fn draw_cleaning(
     set("log.cleaner.delete.retention.ms", retention_ms);
     let segment_bytes = ["1500", "600", "4000"][choices.below(Label::Property, 3) as usize];
     set("sim.segment.bytes.max", segment_bytes);
-    let keys = ["134217728", "300"][choices.below(Label::Property, 2) as usize];
+    let keys = ["134217728", "140"][choices.below(Label::Property, 2) as usize];
     set("log.cleaner.dedupe.buffer.size", keys);
     set("log.cleaner.threads", ["1", "2", "8"][choices.below(Label::CleanerThreads, 3) as usize]);
     let compacts = choices.below(Label::Property, 2) == 1;

@@ -29,7 +29,7 @@ type Records = ChunkMap<i64, Record>;
 /// Checks that compaction removes what its settings allow and nothing else, and that lookups by
 /// timestamp agree with the remaining records.
 pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
-    run.config.log_cleaner_dedupe_buffer_size = run.pick(&[1 << 20, 150, 300]);
+    run.config.log_cleaner_dedupe_buffer_size = run.pick(&[1 << 20, 60, 120]);
     transitions::crash(run)?;
     let at =
         create_with(run, "table", &[("index.interval.bytes", run.pick(&["4096", "0", "200"]))])?;

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use verdict_collections::ChunkMap;
 
 use super::{
-    BrokerEndpoint, ClusterInput, ConfirmId, LeaderAssignment, LogStateSnapshot, NodeId,
-    PartitionLeader,
+    BrokerEndpoint, BrokerRegistration, ClusterInput, ConfirmId, LeaderAssignment,
+    LogStateSnapshot, NodeId, PartitionLeader,
 };
 use crate::cluster::Leadership;
 use crate::damage::Damage;
@@ -48,12 +48,29 @@ pub(crate) struct UploadedSegments {
     pub(crate) aborted: Option<Vec<AbortedTxn>>,
 }
 
-/// A broker that the others have sealed. librdkafka hangs if a coordinator in its cache disappears
-/// from Metadata responses (confluentinc/librdkafka#5511), so those to that client still list it.
+/// A broker that has crashed or left. librdkafka hangs if a coordinator in its cache disappears from
+/// Metadata responses (confluentinc/librdkafka#5511), so those to that client still list it.
 #[derive(Clone, Debug)]
-pub(crate) struct CrashedBroker {
-    pub(crate) endpoint: BrokerEndpoint,
-    pub(crate) listed_until: Timestamp,
+pub(crate) struct DepartedBroker {
+    pub(crate) registration: BrokerRegistration,
+    pub(crate) at: Timestamp,
+    pub(crate) has_crashed: bool,
+}
+
+impl DepartedBroker {
+    /// Longer than librdkafka caches an unused coordinator by default (`metadata.max.age.ms`).
+    const IDLE_PRODUCER_MS: u64 = 16 * 60_000;
+    /// Longer than a busy producer needs to look up the coordinator again after a takeover
+    /// (`reconnect.backoff.max.ms`).
+    const BUSY_PRODUCER_MS: u64 = 20_000;
+
+    /// Returns whether a Metadata response lists the broker. A producer names its topics, unlike an
+    /// admin client that is about to send a request to every broker.
+    pub(crate) fn is_listed(&self, now: Timestamp, names_topics: bool) -> bool {
+        let age_ms = now.ms_since(self.at);
+        (names_topics && age_ms < Self::IDLE_PRODUCER_MS)
+            || (self.has_crashed && age_ms < Self::BUSY_PRODUCER_MS)
+    }
 }
 
 /// An event from the membership state machine to the broker.
@@ -96,8 +113,8 @@ pub(crate) enum MembershipEvent {
     Isolated(Vec<NodeId>),
     /// The requests in flight to this broker will probably get no response.
     ConnectionsReset(NodeId),
-    /// The brokers that have crashed recently.
-    Crashed(Vec<CrashedBroker>),
+    /// The brokers that have crashed or left recently.
+    Departed(Vec<DepartedBroker>),
     /// The racks of the live brokers that have one.
     Racks(ChunkMap<NodeId, alloc::string::String>),
     /// These batches are in a journal object or a checkpoint, which replaces their earlier

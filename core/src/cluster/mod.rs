@@ -50,7 +50,7 @@ pub(crate) use self::logs::log_state::LogStateSnapshot;
 pub use self::membership::probe::{ConditionalPutProbe, ProbeResult};
 pub(crate) use self::membership::{BrokerView, Membership, MembershipConfig, MembershipOutput};
 pub(crate) use self::membership_event::{
-    CrashedBroker, MembershipEvent, ProposalId, RemotePrefix, UploadedSegments,
+    DepartedBroker, MembershipEvent, ProposalId, RemotePrefix, UploadedSegments,
 };
 pub(crate) use self::metadata::balance::LeaderRacks;
 pub use self::observer::MetadataObserver;

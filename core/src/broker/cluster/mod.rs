@@ -110,7 +110,7 @@ impl<L: EventSink> Broker<L> {
                 self.fail_peer_requests(|broker, to| !broker.placement().is_reachable(to));
             }
             MembershipEvent::ConnectionsReset(node) => self.fail_peer_requests(|_, to| to == node),
-            MembershipEvent::Crashed(brokers) => self.cluster.placement.set_crashed(brokers),
+            MembershipEvent::Departed(brokers) => self.cluster.placement.set_departed(brokers),
             MembershipEvent::LeadershipLost(ids) => {
                 ids.into_iter().for_each(|id| self.forget_leader(id));
             }

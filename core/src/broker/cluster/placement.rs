@@ -9,11 +9,10 @@ use verdict_collections::ChunkMap;
 use super::replicas::{ReplicaSet, spread_over_racks};
 use crate::broker::mode::BrokerMode;
 use crate::broker::{Broker, EventSink, Message};
-use crate::cluster::{BrokerEndpoint, ClusterPlacement, CrashedBroker, NodeId, PartitionLeader};
+use crate::cluster::{BrokerEndpoint, ClusterPlacement, DepartedBroker, NodeId, PartitionLeader};
 use crate::config::BrokerConfig;
 use crate::mark;
 use crate::metadata::MetadataImage;
-use crate::time::Timestamp;
 use crate::txn::TxnCoordinator;
 use crate::types::{PartitionId, TRANSACTION_STATE_TOPIC, TopicPartition};
 
@@ -28,7 +27,7 @@ pub(in crate::broker) struct Placement {
     assigned: ChunkMap<PartitionId, Vec<NodeId>>,
     /// Brokers that have a fault, and should lead no partitions.
     isolated: Vec<NodeId>,
-    crashed: Vec<CrashedBroker>,
+    departed: Vec<DepartedBroker>,
     /// The racks of the live brokers that have one.
     racks: ChunkMap<NodeId, String>,
 }
@@ -75,8 +74,8 @@ impl Placement {
         self.isolated = nodes;
     }
 
-    pub(super) fn set_crashed(&mut self, brokers: Vec<CrashedBroker>) {
-        self.crashed = brokers;
+    pub(super) fn set_departed(&mut self, brokers: Vec<DepartedBroker>) {
+        self.departed = brokers;
     }
 
     pub(super) fn has_racks(&self) -> bool {
@@ -123,9 +122,9 @@ impl<'a> PlacementView<'a> {
         }
     }
 
-    /// Returns the [crashed brokers](CrashedBroker) that are still listed.
-    pub(crate) fn crashed(&self, now: Timestamp) -> impl Iterator<Item = &'a BrokerEndpoint> {
-        self.known.crashed.iter().filter(move |it| now < it.listed_until).map(|it| &it.endpoint)
+    /// Returns the brokers that have crashed or left recently.
+    pub(crate) fn departed(&self) -> &'a [DepartedBroker] {
+        &self.known.departed
     }
 
     /// Returns the address of a broker.

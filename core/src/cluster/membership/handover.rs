@@ -22,8 +22,8 @@ const BATCH_WEIGHT_BYTES: u64 = 512;
 /// The load is evaluated once every this many leases.
 const LOAD_CHECK_LEASES: u64 = 5;
 
-/// The time for which librdkafka's producer caches a group coordinator.
-const COORDINATOR_CACHE_MS: i64 = 15_000;
+/// A producer that has committed offsets within this time is likely to do so again soon.
+const BUSY_PRODUCER_MS: i64 = 15_000;
 /// The longest time for which a broker that is shutting down redirects such producers.
 const REDIRECT_MS_MAX: u64 = 3_000;
 
@@ -75,7 +75,7 @@ impl Membership {
     /// until their busy producers have received `NOT_COORDINATOR`. librdkafka hangs if a coordinator
     /// in its cache disappears from Metadata responses (confluentinc/librdkafka#5511).
     pub(crate) fn begin_shutdown(&mut self, open: &OpenPartitionMap) {
-        let since_ms = self.now.wall_ms.saturating_sub(COORDINATOR_CACHE_MS);
+        let since_ms = self.now.wall_ms.saturating_sub(BUSY_PRODUCER_MS);
         let cached = open.values().filter(|log| {
             log.topic().topic.as_str() == CONSUMER_OFFSETS_TOPIC
                 && self.view.leads(Leadership::new(log.id(), log.leader_epoch()))

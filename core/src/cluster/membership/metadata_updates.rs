@@ -17,7 +17,7 @@ use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::metadata::writer::MetadataObject;
 use crate::cluster::peer_identity::JoinId;
 use crate::cluster::{
-    BrokerEndpoint, ClusterInput, CrashedBroker, Incarnation, MembershipEvent, NodeId,
+    BrokerEndpoint, ClusterInput, DepartedBroker, Incarnation, MembershipEvent, NodeId,
     PartitionLeader, ProposalId, keys,
 };
 use crate::mark;
@@ -27,8 +27,6 @@ use crate::types::PartitionId;
 
 /// The approximate number of objects that can be appended to the metadata chain in one lease.
 const METADATA_OBJECTS_PER_LEASE: u64 = 60;
-/// The time for which a [`CrashedBroker`] is listed. librdkafka caches a coordinator for 15 s.
-const CRASHED_LISTED_MS: u64 = 20_000;
 
 impl Membership {
     /// Applies the next object of the metadata chain.
@@ -137,14 +135,17 @@ impl Membership {
                 self.isolation.reports.insert(writer, report.clone());
                 self.reachability.check_now(now);
             }
-            // A broker that leaves records its own end, without being a member any more.
             if let MetadataEntry::End { incarnation, .. } = entry
                 && self.view.journal.is_some()
-                && state.is_live(writer)
                 && let Some(node) = state.node_of(*incarnation)
             {
-                self.crashed.retain(|(broker, _)| broker.id != node);
-                self.crashed.push((state.members()[&node].registration.clone(), now));
+                self.departed.retain(|broker| broker.registration.id != node);
+                self.departed.push(DepartedBroker {
+                    registration: state.members()[&node].registration.clone(),
+                    at: now,
+                    // A broker that leaves records its own end, without being a member any more.
+                    has_crashed: state.is_live(writer),
+                });
             }
         }
     }
@@ -266,25 +267,21 @@ impl Membership {
                 self.view.state.members().values().map(|it| it.registration.clone()).collect();
             self.out.notify_broker(MembershipEvent::Racks(self.view.state.racks()));
         }
-        self.notify_crashed_brokers();
+        self.notify_departed_brokers();
         let members = self.brokers.iter().map(BrokerEndpoint::from).collect();
         self.out.notify_broker(MembershipEvent::Leaders { members, leaders });
     }
 
-    fn notify_crashed_brokers(&mut self) {
-        let had_any = !self.crashed.is_empty();
-        self.crashed.retain(|(broker, at)| {
-            self.now.at.ms_since(*at) < CRASHED_LISTED_MS
-                && !self.view.state.members().contains_key(&broker.id)
+    fn notify_departed_brokers(&mut self) {
+        let had_any = !self.departed.is_empty();
+        self.departed.retain(|broker| {
+            broker.is_listed(self.now.at, true)
+                && !self.view.state.members().contains_key(&broker.registration.id)
         });
-        let crashed = self.crashed.iter().map(|(broker, _)| broker);
-        self.advertised = self.brokers.iter().chain(crashed).cloned().collect();
+        let departed = self.departed.iter().map(|broker| &broker.registration);
+        self.advertised = self.brokers.iter().chain(departed).cloned().collect();
         if had_any {
-            let listed = self.crashed.iter().map(|(broker, at)| CrashedBroker {
-                endpoint: broker.into(),
-                listed_until: at.after_ms(CRASHED_LISTED_MS),
-            });
-            self.out.notify_broker(MembershipEvent::Crashed(listed.collect()));
+            self.out.notify_broker(MembershipEvent::Departed(self.departed.clone()));
         }
     }
 

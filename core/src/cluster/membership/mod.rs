@@ -127,9 +127,8 @@ pub(crate) struct Membership {
     format_status: FormatStatus,
     /// The live brokers, as last reported to the local broker.
     brokers: Vec<BrokerRegistration>,
-    /// The brokers that others have sealed recently, each with the time of that.
-    crashed: Vec<(BrokerRegistration, Timestamp)>,
-    /// The brokers in `brokers` and `crashed`.
+    departed: Vec<super::DepartedBroker>,
+    /// The brokers in `brokers` and `departed`.
     advertised: Vec<BrokerRegistration>,
     prefetch: MetadataPrefetch,
     integrity: MetadataIntegrity,
@@ -164,7 +163,7 @@ impl Membership {
             probe_cleanup: ProbeCleanup::default(),
             format_status: FormatStatus::default(),
             brokers: Vec::new(),
-            crashed: Vec::new(),
+            departed: Vec::new(),
             advertised: Vec::new(),
             integrity: MetadataIntegrity::default(),
             prefetch: MetadataPrefetch::default(),

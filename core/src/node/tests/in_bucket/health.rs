@@ -3,6 +3,9 @@
 use alloc::format;
 use alloc::vec::Vec;
 
+use kacrab_protocol::generated::MetadataRequestData;
+use kacrab_protocol::generated::metadata_request::MetadataRequestTopic;
+
 use super::test_cluster::TestCluster;
 use crate::health::{Health, HealthProblem};
 use crate::io::FileError;
@@ -235,28 +238,52 @@ fn metadata_change_that_cannot_be_written_is_reported() {
     assert!(health(&cluster, 1).has(HealthProblem::MetadataStalled));
 }
 
-#[test]
-fn only_librdkafka_sees_a_crashed_broker_until_its_coordinator_cache_expires() {
-    let listed = |cluster: &mut TestCluster, conn, software: &str| {
-        let node = cluster.broker(1);
-        let hello = ApiVersionsRequest {
-            client_software_name: text(software),
-            client_software_version: text("1"),
-            ..Default::default()
-        };
-        node.send_over(conn, 3, Request::ApiVersions(hello));
-        let id = node.send_over(conn, 12, Request::Metadata(Default::default()));
-        let Response::Metadata(data) = cluster.await_response(1, id) else { panic!() };
-        data.brokers.iter().map(|broker| broker.node_id).collect::<Vec<_>>()
+/// Returns the brokers in a Metadata response of broker 1.
+fn listed(cluster: &mut TestCluster, software: &str, topic: Option<&str>) -> Vec<i32> {
+    let node = cluster.broker(1);
+    let hello = ApiVersionsRequest {
+        client_software_name: text(software),
+        client_software_version: text("1"),
+        ..Default::default()
     };
+    let conn = 100 + software.len() as u64;
+    node.send_over(conn, 3, Request::ApiVersions(hello));
+    let topics =
+        topic.map(|it| alloc::vec![MetadataRequestTopic::default().with_name(Some(text(it)))]);
+    let request =
+        MetadataRequestData::default().with_topics(topics).with_allow_auto_topic_creation(false);
+    let id = node.send_over(conn, 12, Request::Metadata(request));
+    let Response::Metadata(data) = cluster.await_response(1, id) else { panic!() };
+    let mut ids: Vec<_> = data.brokers.iter().map(|broker| broker.node_id).collect();
+    ids.sort_unstable();
+    ids
+}
+
+/// Returns a cluster that broker 3 has left, and in which broker 2 has crashed.
+fn after_departures() -> TestCluster {
     let mut cluster = start(&[1, 2, 3]);
     cluster.stop(3);
     cluster.brokers.remove(&2);
     cluster.pass_ms(2 * LEASE_MS);
-    assert_eq!(listed(&mut cluster, 7, "confluent-kafka-python"), [1, 2]);
-    assert_eq!(listed(&mut cluster, 8, "apache-kafka-java"), [1]);
+    cluster
+}
+
+#[test]
+fn only_librdkafka_sees_a_crashed_broker_until_it_has_reconnected() {
+    let mut cluster = after_departures();
+    assert_eq!(listed(&mut cluster, "confluent-kafka-python", None), [1, 2]);
+    assert_eq!(listed(&mut cluster, "apache-kafka-java", Some("t")), [1]);
     cluster.pass_ms(20_000);
-    assert_eq!(listed(&mut cluster, 7, "confluent-kafka-python"), [1]);
+    assert_eq!(listed(&mut cluster, "confluent-kafka-python", None), [1]);
+}
+
+#[test]
+fn idle_librdkafka_producer_sees_departed_brokers_until_its_coordinator_cache_expires() {
+    let mut cluster = after_departures();
+    cluster.pass_ms(15 * 60_000);
+    assert_eq!(listed(&mut cluster, "librdkafka", Some("t")), [1, 2, 3]);
+    cluster.pass_ms(60_000);
+    assert_eq!(listed(&mut cluster, "librdkafka", Some("t")), [1]);
 }
 
 #[test]

@@ -62,6 +62,7 @@ pub mod node;
 mod paths_and_regions;
 pub mod quota;
 mod share;
+mod state_limits;
 pub mod store;
 pub mod wire;
 

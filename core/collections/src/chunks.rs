@@ -178,6 +178,46 @@ impl<K, V> Chunks<K, V> {
         }
     }
 
+    /// Like [`Self::retain`], for `count` entries from `at` on. The chunks after them move only once.
+    #[inline(never)]
+    pub(crate) fn retain_some(
+        &mut self,
+        at: Position,
+        mut count: usize,
+        keep: &mut dyn FnMut(&K, &mut V) -> bool,
+    ) {
+        let mut skipped = at.index;
+        let mut end = at.chunk;
+        while count > 0 && end <= self.leading.len() {
+            let chunk = self.chunk_mut(end);
+            let before = chunk.len();
+            chunk.retain_mut(|(key, value)| {
+                if skipped > 0 {
+                    skipped -= 1;
+                    return true;
+                }
+                let is_visited = count > 0;
+                count = count.saturating_sub(1);
+                !is_visited || keep(key, value)
+            });
+            self.len -= before - chunk.len();
+            end += 1;
+        }
+        let visited = at.chunk..end.min(self.leading.len());
+        let mut merged: Vec<Vec<(K, V)>> = Vec::new();
+        for mut chunk in self.leading[visited.clone()].iter_mut().map(mem::take) {
+            match merged.last_mut() {
+                _ if chunk.is_empty() => {}
+                Some(last) if last.len() + chunk.len() <= Self::CAPACITY / 2 => {
+                    last.append(&mut chunk);
+                }
+                _ => merged.push(chunk),
+            }
+        }
+        self.leading.splice(visited, merged);
+        self.merge_with_previous(self.leading.len());
+    }
+
     /// Moves the entries from `at` on into a new value.
     #[inline(never)]
     pub(crate) fn split_off(&mut self, at: Position) -> Self {

@@ -113,6 +113,15 @@ impl<K, V> ChunkMap<K, V> {
             self.0.retain(&mut keep);
         }
     }
+
+    /// Like [`Self::retain`], for the first `count` entries with a key of at least `from`.
+    pub fn retain_some(&mut self, from: &K, count: usize, mut keep: impl FnMut(&K, &mut V) -> bool)
+    where
+        K: Ord,
+    {
+        let (Ok(at) | Err(at)) = self.0.search(from);
+        self.0.retain_some(at, count, &mut keep);
+    }
 }
 
 impl<K: Ord, V> ChunkMap<K, V> {

@@ -191,3 +191,20 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn retain_some_visits_only_its_range() {
+    for (from, count, kept_one_in) in
+        [(0, 300, 999), (5, 100, 7), (190, 50, 999), (16, 32, 999), (250, 9, 2)]
+    {
+        let mut map: ChunkMap<usize, Value> = (0..200).map(|key| (key, [0; 20])).collect();
+        map.retain_some(&from, count, |key, _| (key + 1) % kept_one_in == 0);
+        let is_kept = |key: &usize| {
+            !(from..from + count).contains(key) || (key + 1).is_multiple_of(kept_one_in)
+        };
+        assert!(map.keys().copied().eq((0..200).filter(is_kept)), "{from} {count}");
+        assert!((0..200).all(|key| map.contains_key(&key) == is_kept(&key)), "{from} {count}");
+        assert_eq!(map.last_key_value().map(|it| *it.0), (0..200).rfind(is_kept));
+        assert_eq!(map.len(), (0..200).filter(is_kept).count());
+    }
+}

@@ -14,7 +14,8 @@ use core::ops::Bound;
 
 use super::acl::WILDCARD_NAME;
 use super::{
-    Acl, AclFilter, CLUSTER_NAME, Operation, PatternType, Permission, Principal, ResourceType, host,
+    Acl, AclFilter, CLUSTER_NAME, Operation, PatternFilter, PatternType, Permission, Principal,
+    ResourceType, host,
 };
 
 /// The ACL principal that matches every principal.
@@ -125,7 +126,11 @@ impl AclIndex {
 
     /// Returns the ACLs that match `filter`.
     pub fn find<'a>(&'a self, filter: &'a AclFilter) -> impl Iterator<Item = (u128, &'a Acl)> {
-        self.iter().filter(|(_, acl)| filter.matches(acl))
+        let exact_name = filter.name.as_deref().filter(|_| filter.pattern != PatternFilter::Match);
+        let bound = exact_name.map_or(Bound::Unbounded, Bound::Included);
+        let names = self.by_name.values().flat_map(move |it| it.range::<str, _>((bound, bound)));
+        let acls = names.flat_map(|(_, acls)| acls).map(|(id, acl)| (*id, acl));
+        acls.filter(|(_, acl)| filter.matches(acl))
     }
 
     /// Returns whether an identical ACL exists.

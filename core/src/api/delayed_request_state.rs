@@ -19,7 +19,7 @@ use super::list_offsets::partition_state::DelayedListOffsets;
 use super::produce::partition_state::DelayedProduce;
 use super::share::{DelayedShareOffsets, DelayedShareRequest, DelayedShareState};
 use crate::error::ErrorCode;
-use crate::group::{GroupError, GroupId, OffsetCommit, TxnOffsets};
+use crate::group::{GroupId, OffsetCommit, TxnOffsets};
 use crate::metadata::{MetadataError, TopicPlan};
 use crate::time::Timestamp;
 use crate::types::{Offset, ProducerId, TopicId, TopicName, TopicPartition};
@@ -58,7 +58,7 @@ pub(crate) enum DelayedRequest {
     ShareState(Box<DelayedShareState>),
     ShareOffsets(Box<DelayedShareOffsets>),
     /// The distinct groups, in request order.
-    DeleteGroups(Vec<(GroupId, Option<Result<(), GroupError>>)>),
+    DeleteGroups(super::groups::delete_groups::DelayedDeleteGroups),
     OffsetDelete(Vec<(KafkaString, Vec<(i32, ErrorCode)>)>),
     CreateTopics(Vec<(KafkaString, Result<TopicPlan, MetadataError>)>),
     DeleteTopics(Vec<DeletedTopic>),

@@ -16,6 +16,7 @@ use super::error_response::reject;
 use super::fetch;
 use super::groups::classic_groups;
 use super::groups::consumer_groups;
+use super::groups::delete_groups;
 use super::groups::group_admin;
 use super::groups::offsets;
 use super::groups::streams_groups;
@@ -30,6 +31,7 @@ use super::security::sasl_not_enabled;
 use super::security::scram;
 use super::share;
 use super::state::ApiBroker;
+use super::state_admission::admit_state;
 use super::topics;
 use super::txn::add_partitions;
 use super::txn::transactions;
@@ -85,6 +87,9 @@ pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, reques
     if let Some(code) = precheck::check(context.version, &request) {
         return reject(broker, &context, &request, code);
     }
+    if let Err(error) = admit_state(broker, &context, &request) {
+        return reject(broker, &context, &request, error.into());
+    }
     match request {
         Request::ApiVersions(request) => api_versions::handle(broker, &context, &request),
         Request::ApiVersionsUnsupported => api_versions::unsupported(broker, &context),
@@ -127,7 +132,7 @@ pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, reques
         Request::LeaveGroup(request) => classic_groups::leave(broker, context, &request),
         Request::DescribeGroups(request) => group_admin::describe(broker, &context, &request),
         Request::ListGroups(request) => group_admin::list(broker, &context, &request),
-        Request::DeleteGroups(request) => group_admin::delete(broker, context, &request),
+        Request::DeleteGroups(request) => delete_groups::handle(broker, context, &request),
         Request::OffsetDelete(request) => group_admin::delete_offsets(broker, context, &request),
         Request::EndTxn(request) => transactions::end_txn(broker, context, request),
         Request::WriteTxnMarkers(request) => write_txn_markers::handle(broker, context, request),

@@ -236,7 +236,9 @@ fn on_group_reply(broker: &mut ApiBroker, request: RequestId, reply: GroupReply)
             share::groups::heartbeat_response(broker, &group, *result)
         }
         (DelayedRequest::DeleteGroups(groups), GroupReply::Deleted(group, result)) => {
-            return group_admin::on_group_deleted(broker, context, groups, &group, result);
+            return super::groups::delete_groups::on_group_deleted(
+                broker, context, groups, &group, result,
+            );
         }
         (DelayedRequest::OffsetDelete(topics), GroupReply::OffsetsDeleted(result)) => {
             group_admin::offset_delete_response(topics, result)

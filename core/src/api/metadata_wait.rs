@@ -80,12 +80,13 @@ impl MetadataWaiter {
     /// Returns whether the request must keep waiting.
     pub(super) fn is_waiting(&self, broker: &ApiBroker) -> bool {
         let meta = &broker.meta;
+        // This runs after each change, and changes complete in order, so the last one is tried first.
         match &self.until {
             WaitCondition::Created(topics) => {
-                topics.iter().any(|topic| meta.is_being_created(topic.as_str()))
+                topics.iter().rev().any(|topic| meta.is_being_created(topic.as_str()))
             }
             WaitCondition::Deleted(topics) => {
-                topics.iter().any(|topic| meta.is_being_deleted(*topic))
+                topics.iter().rev().any(|topic| meta.is_being_deleted(*topic))
             }
             WaitCondition::Changed => broker.is_changing(),
             WaitCondition::Started => !broker.is_serving(),

@@ -34,6 +34,7 @@ mod respond;
 mod security;
 mod share;
 mod state;
+mod state_admission;
 mod topic_stats;
 mod topics;
 mod txn;

@@ -11,6 +11,7 @@ use super::pending_authorization::PendingAuthorization;
 use super::produce::expected_batches::ExpectedBatches;
 use super::purgatory::Purgatory;
 use super::share::ShareApiState;
+use super::state_admission::StateLimit;
 use super::topic_stats::BrokerTopicStats;
 use crate::access::{Authorizer, Principal, RequestPrincipal};
 use crate::broker;
@@ -19,6 +20,7 @@ use crate::config::{AuthorizerClass, BrokerConfig, LogLevels};
 use crate::io::{ConnId, RequestId};
 use crate::outstanding::OutstandingWork;
 use crate::quota::{QuotaEntityKey, QuotaMeters};
+use crate::state_limits::StateKind;
 use crate::time::Timestamp;
 
 /// The broker together with the state of the API layer.
@@ -77,6 +79,8 @@ pub(crate) struct ApiState {
     pub(super) authorizer: Option<Authorizer>,
     /// Authorization state of in-flight requests, kept until the response is sent.
     pub(super) pending_authorizations: ChunkMap<RequestId, PendingAuthorization>,
+    /// Indexed by [`StateKind`].
+    pub(super) state_limits: [StateLimit; StateKind::ALL.len()],
     /// The open connections that the driver has reported.
     connections: ChunkMap<ConnId, ConnectionInfo>,
     /// The defaults for connections that the driver has not reported.
@@ -100,6 +104,7 @@ impl ApiState {
             muted: ChunkMap::new(),
             authorizer: authorizer(config),
             pending_authorizations: ChunkMap::new(),
+            state_limits: Default::default(),
             connections: ChunkMap::new(),
             default_connection: ConnectionInfo::default(),
         }

@@ -11,7 +11,7 @@ use super::component_configs::segment_bytes;
 use crate::config::BrokerConfig;
 use crate::partition::{AbortedTxn, LogConfig, Partition};
 use crate::store::Store;
-use crate::types::{Offset, PartitionId};
+use crate::types::{Offset, PartitionId, ProducerId};
 
 /// The open partitions.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +22,10 @@ pub(crate) struct OpenPartitions {
     inherited: ChunkSet<PartitionId>,
     /// Whether any partition has had a `compression.type` other than `producer` since startup.
     may_recompress: bool,
+    /// The sum of [`Partition::producer_count`].
+    producer_count: usize,
+    /// The highest producer id that was loaded, or admitted below the limit on producers.
+    pub(crate) highest_admitted_id: ProducerId,
 }
 
 impl Deref for OpenPartitions {
@@ -33,24 +37,42 @@ impl Deref for OpenPartitions {
 }
 
 impl OpenPartitions {
+    /// Returns a partition for a change that adds and removes no producer.
     pub(crate) fn get_mut(&mut self, id: &PartitionId) -> Option<&mut Partition> {
         self.all.get_mut(id)
     }
 
-    pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut Partition> {
-        self.all.values_mut()
+    /// Applies a change that may add or remove producers.
+    #[inline]
+    pub(super) fn update<T>(
+        &mut self,
+        id: PartitionId,
+        change: impl FnOnce(&mut Partition) -> T,
+    ) -> Option<T> {
+        let partition = self.all.get_mut(&id)?;
+        self.producer_count -= partition.producer_count();
+        let result = change(partition);
+        self.producer_count += partition.producer_count();
+        Some(result)
+    }
+
+    pub(crate) const fn producer_count(&self) -> usize {
+        self.producer_count
     }
 
     pub(super) fn insert(&mut self, id: PartitionId, partition: Partition) {
         self.set_compacted(id, partition.config().compacted);
         self.may_recompress |= partition.config().compression.is_some();
-        self.all.insert(id, partition);
+        self.highest_admitted_id =
+            self.highest_admitted_id.max(partition.highest_producer_id().unwrap_or(0));
+        self.producer_count += partition.producer_count();
+        self.producer_count -= self.all.insert(id, partition).map_or(0, |old| old.producer_count());
     }
 
     pub(super) fn remove(&mut self, id: &PartitionId) -> Option<Partition> {
         self.compacted.remove(id);
         self.inherited.remove(id);
-        self.all.remove(id)
+        self.all.remove(id).inspect(|old| self.producer_count -= old.producer_count())
     }
 
     pub(super) fn set_inherited(&mut self, id: PartitionId) {
@@ -122,6 +144,8 @@ impl OpenPartitions {
     }
 
     pub(super) fn check_invariants(&self) {
+        let producers: usize = self.all.values().map(Partition::producer_count).sum();
+        assert_eq!(self.producer_count, producers, "the number of producers");
         for (id, partition) in self.all.iter() {
             partition.check_invariants();
             let log = partition.config();

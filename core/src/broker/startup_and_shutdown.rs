@@ -13,6 +13,7 @@
 //! A coordinator may therefore be ready before a partition that it has to send markers to. Such a
 //! partition is not treated as deleted; the marker is retried.
 
+use bytes::Bytes;
 use verdict_collections::ChunkMap;
 
 use super::component_configs::segment_bytes;
@@ -21,7 +22,7 @@ use super::{Broker, BrokerEvent, BrokerTimer, BrokerTimerQueue, EventSink};
 use crate::io::Output;
 use crate::mark;
 use crate::partition::{LogConfig, Partition};
-use crate::store::{LogSnapshot, RecoveredLog};
+use crate::store::{LogSnapshot, RecoveredLog, SnapshotKind};
 use crate::time::Now;
 use crate::types::{
     CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, PartitionId, SHARE_GROUP_STATE_TOPIC,
@@ -33,6 +34,8 @@ const CREATE_LOG_RETRY_MS: u64 = 1_000;
 /// The delay before checking again whether a directory that is being renamed aside has freed its
 /// name, in ms.
 const SET_ASIDE_MS: u64 = 5;
+/// Relates the batches that the scan of a log collects to the journal size, which follows the memory.
+const JOURNAL_BYTES_PER_SCANNED_BATCH: u64 = 4_096;
 
 impl<L: EventSink> Broker<L> {
     pub(crate) fn start(&mut self) {
@@ -46,7 +49,8 @@ impl<L: EventSink> Broker<L> {
         if self.mode.is_clustered() {
             self.store.use_as_cache();
         }
-        self.store.start();
+        let batches = self.config.verdict_journal_bytes / JOURNAL_BYTES_PER_SCANNED_BATCH;
+        self.store.start_with_tails_up_to(usize::try_from(batches).unwrap_or(usize::MAX));
     }
 
     pub(super) fn log_recovered(&mut self, log: RecoveredLog) {
@@ -301,6 +305,8 @@ impl<L: EventSink> Broker<L> {
         partition.lead(epoch);
         let id = partition.id();
         let topic = partition.topic().clone();
+        // A change of the configuration reaches only the open partitions.
+        partition.set_config(self.log_config(&topic.topic));
         let start = partition.log_start();
         // Discard reads that are pending from an earlier leader epoch, so that they do not affect
         // this one.
@@ -347,13 +353,23 @@ impl<L: EventSink> Broker<L> {
     /// Gives the store the producer snapshot of a partition for a checkpoint, as of the currently
     /// persisted offset.
     pub(super) fn snapshot_for_checkpoint(&mut self, id: PartitionId) {
-        let partition = self.partitions.get(&id).or_else(|| self.boot.rebuilt.get(&id));
-        let snapshot = partition.map(|partition| LogSnapshot {
-            offset: partition.high_watermark(),
-            bytes: partition.snapshot(),
-            leader_epochs: partition.leader_epochs().to_vec(),
+        let partition = self.partitions.get_mut(&id).or_else(|| self.boot.rebuilt.get_mut(&id));
+        let Some(partition) = partition else { return self.store.snapshot_taken(id, None) };
+        let offset = partition.high_watermark();
+        let mut kind = self.store.needed_snapshot(id, offset);
+        let bytes = match kind {
+            SnapshotKind::Unchanged => Some(Bytes::new()),
+            SnapshotKind::Changes { since } => partition.snapshot_changes(since),
+            SnapshotKind::Whole => None,
+        };
+        let bytes = bytes.unwrap_or_else(|| {
+            kind = SnapshotKind::Whole;
+            let bytes = partition.snapshot();
+            partition.track_changes(self.store.extends_snapshot(bytes.len()));
+            bytes
         });
-        self.store.snapshot_taken(id, snapshot);
+        let leader_epochs = partition.leader_epochs().to_vec();
+        self.store.snapshot_taken_as(id, Some(LogSnapshot { offset, bytes, leader_epochs }), kind);
     }
 }
 

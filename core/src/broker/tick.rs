@@ -1,10 +1,13 @@
 //! Runs expired timers and periodic tasks.
 
+use core::ops::Bound;
+
 use super::mode::BrokerMode;
 use super::timers::BrokerTimer;
 use super::{Broker, BrokerEvent, BrokerTimerQueue, EventSink};
 use crate::config::BrokerConfig;
 use crate::time::Now;
+use crate::types::{PartitionId, ProducerId};
 
 /// The delay before the first scrub, in ms. Reading a bucket costs money, so a clustered broker
 /// that restarts often must not start over each time.
@@ -12,6 +15,9 @@ const FIRST_SCRUB_MS: u64 = 10_000;
 const FIRST_BUCKET_SCRUB_MS: u64 = 3_600_000;
 /// The scrubber gets its allowance this many times per second.
 const SCRUB_TICKS_PER_SECOND: u64 = 4;
+/// The number of producers whose expiry one tick checks. A partition costs as much as several.
+const PRODUCERS_PER_TICK: usize = 2_000;
+const PRODUCERS_PER_PARTITION: usize = 8;
 
 impl<L: EventSink> Broker<L> {
     /// Runs all expired timers and ticks the state machines.
@@ -29,7 +35,7 @@ impl<L: EventSink> Broker<L> {
                     self.cluster.leader_loads.retry(partition, &self.turns);
                 }
                 BrokerTimer::Boot => self.write_boot_record(),
-                BrokerTimer::ExpireProducers => self.expire_producers(),
+                BrokerTimer::ExpireProducers(from) => self.expire_producers(from),
                 BrokerTimer::ExpireOffsets => self.expire_offsets(),
                 BrokerTimer::ExpireTokens => self.remove_expired_tokens(),
                 BrokerTimer::Scrub => self.scrub(),
@@ -56,14 +62,26 @@ impl<L: EventSink> Broker<L> {
     }
 
     fn expire_offsets(&mut self) {
-        self.group.expire_offsets(self.now);
+        self.group.begin_offset_expiry(self.now);
         self.timers.schedule_offset_expiry(self.now, &self.config);
     }
 
-    fn expire_producers(&mut self) {
+    fn expire_producers(&mut self, mut next: Option<(PartitionId, ProducerId)>) {
         let now_ms = self.now.wall_ms;
-        for partition in self.partitions.values_mut() {
-            partition.expire_producers(now_ms);
+        let mut left = PRODUCERS_PER_TICK;
+        let mut bound = next.map_or(Bound::Unbounded, |(id, _)| Bound::Included(id));
+        while let Some((&id, partition)) = self.partitions.range((bound, Bound::Unbounded)).next() {
+            let from = next.filter(|(of, _)| *of == id).map_or(ProducerId::MIN, |(_, from)| from);
+            if left == 0 {
+                let timer = BrokerTimer::ExpireProducers(Some((id, from)));
+                return self.timers.set(self.now.at.after_ms(1), timer);
+            }
+            let count = left;
+            left = left.saturating_sub(PRODUCERS_PER_PARTITION + partition.producer_count());
+            let rest =
+                self.partitions.update(id, |log| log.expire_some_producers(now_ms, from, count));
+            next = rest.flatten().map(|from| (id, from));
+            bound = if next.is_some() { Bound::Included(id) } else { Bound::Excluded(id) };
         }
         self.timers.schedule_producer_expiry(self.now, &self.config);
     }
@@ -91,7 +109,7 @@ impl BrokerTimerQueue {
     fn schedule_producer_expiry(&mut self, now: Now, config: &BrokerConfig) {
         let interval = config.producer_id_expiration_check_interval_ms;
         let interval = u64::try_from(interval).unwrap_or(1);
-        self.set(now.at.after_ms(interval), BrokerTimer::ExpireProducers);
+        self.set(now.at.after_ms(interval), BrokerTimer::ExpireProducers(None));
     }
 
     fn schedule_offset_expiry(&mut self, now: Now, config: &BrokerConfig) {

@@ -5,7 +5,7 @@ use verdict_collections::ChunkSet;
 use crate::io::RequestId;
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
-use crate::types::PartitionId;
+use crate::types::{PartitionId, ProducerId};
 
 /// The task to run when a timer expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -20,8 +20,8 @@ pub(crate) enum BrokerTimer {
     Import(PartitionId),
     /// Retries a failed write of the boot record.
     Boot,
-    /// Expires idle producer ids (`producer.id.expiration.ms`).
-    ExpireProducers,
+    /// Expires idle producer ids (`producer.id.expiration.ms`), starting at this one or at the first.
+    ExpireProducers(Option<(PartitionId, ProducerId)>),
     /// Expires committed offsets (`offsets.retention.minutes`).
     ExpireOffsets,
     /// Removes expired delegation tokens (`delegation.token.expiry.check.interval.ms`).

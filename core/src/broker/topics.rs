@@ -224,7 +224,8 @@ impl<L: EventSink> Broker<L> {
             self.forget_placement(id);
             // Groups also hold offsets for partitions that other brokers lead.
             deleted.push(TopicPartition::new(name.clone(), partition));
-            if let Some(partition) = self.partitions.remove(&id) {
+            let unopened = self.boot.is_booted().then(|| self.boot.rebuilt.remove(&id)).flatten();
+            if let Some(partition) = self.partitions.remove(&id).or(unopened) {
                 self.deleted_logs.record(partition);
             }
             // At every start, a clustered broker replays all past topic deletions.

@@ -52,13 +52,15 @@ impl<L: EventSink> Broker<L> {
         copies: &mut CopyBuffer,
     ) -> Result<AppendOutcome, AppendRejection> {
         let now_ms = self.now.wall_ms;
-        let partition = self.partitions.get_mut(&id).ok_or(AppendRejection::NotLeader)?;
-        if self.store.rejects_append(&partition.topic().topic) {
-            return Err(AppendRejection::DiskFull);
-        }
-        let appended = partition
-            .append_produced(now_ms, batch, origin, guard, recompressed, copies)
-            .map_err(AppendRejection::Partition)?;
+        let appended = self.partitions.update(id, |partition| {
+            if self.store.rejects_append(&partition.topic().topic) {
+                return Err(AppendRejection::DiskFull);
+            }
+            partition
+                .append_produced(now_ms, batch, origin, guard, recompressed, copies)
+                .map_err(AppendRejection::Partition)
+        });
+        let appended = appended.ok_or(AppendRejection::NotLeader)??;
         match &appended {
             AppendOutcome::New(new) => self.store_new(id, new),
             AppendOutcome::Duplicate { .. } => mark!(DedupHit),
@@ -73,8 +75,8 @@ impl<L: EventSink> Broker<L> {
         marker: &TxnMarker,
     ) -> Result<NewBatch, AppendRejection> {
         let now_ms = self.now.wall_ms;
-        let partition = self.partitions.get_mut(&id).ok_or(AppendRejection::NotLeader)?;
-        let new = partition.append_marker(now_ms, marker).map_err(AppendRejection::Partition)?;
+        let new = self.partitions.update(id, |partition| partition.append_marker(now_ms, marker));
+        let new = new.ok_or(AppendRejection::NotLeader)?.map_err(AppendRejection::Partition)?;
         self.store_new(id, &new);
         Ok(new)
     }
@@ -239,8 +241,8 @@ impl<L: EventSink> Broker<L> {
             let own = id == PartitionId::METADATA || self.mode.is_standalone();
             if error == StorageError::Faulted && !own {
                 self.resign_leadership(id);
-            } else if let Some(partition) = self.partitions.get_mut(&id) {
-                partition.roll_back(offset);
+            } else {
+                self.partitions.update(id, |partition| partition.roll_back(offset));
             }
         }
         if self.mode.is_clustered() {

@@ -238,6 +238,9 @@ pub const IGNORED: &[&str] = &[
     "verdict.console.hosts",
     "verdict.console.records",
     "verdict.memory.bytes",
+    "verdict.memory.groups.bytes",
+    "verdict.memory.producers.bytes",
+    "verdict.memory.transactional.ids.bytes",
     "verdict.scram.users",
 ];
 

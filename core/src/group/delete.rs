@@ -3,8 +3,6 @@
 
 use alloc::vec::Vec;
 
-use verdict_collections::ChunkMap;
-
 use super::records::GroupKey;
 use super::shard_state::Group;
 use super::{
@@ -123,28 +121,5 @@ impl GroupCoordinator {
             results.push((tp, Ok(())));
         }
         Ok((partition, results, entries))
-    }
-
-    /// Removes the committed and pending offsets of deleted partitions from every group on this
-    /// node. No request waits for the write. If it fails the offsets remain, but their topic id
-    /// prevents them from being served for a recreated topic with the same name.
-    pub fn partitions_deleted(&mut self, now: Now, deleted: &[TopicPartition]) {
-        let mut by_partition: ChunkMap<i32, Vec<GroupRecord>> = ChunkMap::new();
-        for (partition, shard_state) in &self.shards {
-            let ShardState::Active(shard) = shard_state else { continue };
-            for (group, found) in shard.groups() {
-                let held = deleted.iter().filter(|tp| {
-                    found.committed.contains_key(*tp) || found.pending_producers.contains_key(*tp)
-                });
-                let tombstones = held.map(|tp| GroupRecord {
-                    key: GroupKey::Offset { group: group.clone(), tp: tp.clone() },
-                    value: None,
-                });
-                by_partition.entry(*partition).or_default().extend(tombstones);
-            }
-        }
-        for (partition, entries) in by_partition {
-            self.write_tombstones(now, partition, entries);
-        }
     }
 }

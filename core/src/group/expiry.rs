@@ -11,6 +11,7 @@
 
 use alloc::vec::Vec;
 
+use super::offset_tombstones::GroupCursor;
 use super::records::{GroupKey, OffsetValue};
 use super::shard_state::Group;
 use super::shard_state::StoredOffset;
@@ -22,13 +23,37 @@ impl GroupCoordinator {
     /// Writes tombstones for expired offsets and for empty groups that have no offsets left. Must
     /// be called every `offsets.retention.check.interval.ms`.
     pub fn expire_offsets(&mut self, now: Now) {
+        self.expire_some_offsets(now, &GroupCursor::first(), usize::MAX);
+    }
+
+    /// Like [`Self::expire_offsets`], but leaves the work beyond one step to later ticks.
+    pub(crate) fn begin_offset_expiry(&mut self, now: Now) {
+        self.cleanup.expiry.get_or_insert_with(GroupCursor::first);
+        self.continue_cleanup(now);
+    }
+
+    /// Visits about `items` groups and offsets. Returns where to continue, if any group is left.
+    pub(super) fn expire_some_offsets(
+        &mut self,
+        now: Now,
+        from: &GroupCursor,
+        mut items: usize,
+    ) -> Option<GroupCursor> {
         let mut tombstones = Vec::new();
         let mut empty_groups = Vec::new();
-        for (partition, shard_state) in &self.shards {
+        let mut next = None;
+        for (partition, shard_state) in self.shards.range(from.partition..) {
             let ShardState::Active(shard) = shard_state else { continue };
-            let idle = shard.groups().filter(|(group, _)| !self.has_append_in_flight(group));
             let mut entries: Vec<GroupRecord> = Vec::new();
-            for (group, found) in idle {
+            for (group, found) in shard.groups_from(from.group_in(*partition)) {
+                if items == 0 {
+                    next = Some(GroupCursor { partition: *partition, group: group.clone() });
+                    break;
+                }
+                items = items.saturating_sub(1 + found.committed.len());
+                if self.has_append_in_flight(group) {
+                    continue;
+                }
                 let expired = self.expiry_tombstones(now, group, found);
                 if found.consumer.is_some() && found.is_empty_after_expiry(expired.len()) {
                     empty_groups.push((*partition, group.clone()));
@@ -38,6 +63,9 @@ impl GroupCoordinator {
             if !entries.is_empty() {
                 tombstones.push((*partition, entries));
             }
+            if next.is_some() {
+                break;
+            }
         }
         for (partition, entries) in tombstones {
             crate::mark!(GroupOffsetsExpired);
@@ -46,11 +74,11 @@ impl GroupCoordinator {
         for (partition, group) in empty_groups {
             self.drop_empty_consumer_group(now, partition, &group);
         }
+        next
     }
 
     pub(super) fn has_append_in_flight(&self, group: &str) -> bool {
-        let mut entries = self.in_flight.values().flat_map(|in_flight| &in_flight.entries);
-        entries.any(|entry| entry.belongs_to(group))
+        self.in_flight.of_group(group).next().is_some()
     }
 
     fn expiry_tombstones(&self, now: Now, group: &GroupId, found: &Group) -> Vec<GroupRecord> {

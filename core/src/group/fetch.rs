@@ -128,7 +128,7 @@ impl GroupCoordinator {
     ) -> ChunkSet<&TopicPartition> {
         let entries = self
             .in_flight
-            .values()
+            .of_group(group)
             .filter(|in_flight| require_stable && in_flight.txn.is_some())
             .flat_map(|in_flight| &in_flight.entries);
         let of_group = entries.filter_map(|entry| match &entry.key {

@@ -39,6 +39,34 @@ pub struct MemberView {
 }
 
 impl GroupCoordinator {
+    pub(crate) fn group_count(&self) -> usize {
+        self.shards_in_memory().map(GroupShard::len).sum()
+    }
+
+    /// Returns an estimate of the memory of the groups and their offsets, without their members.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.shards_in_memory().map(|shard| shard.bytes).sum()
+    }
+
+    fn shards_in_memory(&self) -> impl Iterator<Item = &GroupShard> {
+        self.shards.values().filter_map(|state| match state {
+            ShardState::Loading(shard) | ShardState::Active(shard) => Some(shard),
+            ShardState::Failed => None,
+        })
+    }
+
+    /// Returns whether this coordinator serves a group id, and has no such group.
+    pub(crate) fn would_create(&self, group: &str) -> bool {
+        self.coordinator_for(group).is_ok_and(|partition| !self.has_group(partition, group))
+    }
+
+    /// Returns whether this coordinator has a group, but no offset of it in this partition.
+    pub(crate) fn would_add_offset(&self, group: &str, tp: &TopicPartition) -> bool {
+        let shard = self.shards.get(&self.partition_of(group));
+        let Some(ShardState::Active(shard)) = shard else { return false };
+        shard.group(group).is_some_and(|found| !found.committed.contains_key(tp))
+    }
+
     /// Returns the active partitions of `__consumer_offsets`, starting at `partition`.
     pub(crate) fn active_partitions_from(&self, partition: i32) -> impl Iterator<Item = i32> {
         let served = self.shards.range(partition..);

@@ -27,6 +27,7 @@ mod expiry;
 mod fetch;
 pub mod fuzz;
 mod ids;
+mod in_flight;
 mod inspect;
 mod invariants;
 mod metadata_record;
@@ -65,8 +66,10 @@ pub(crate) use self::consumer::{
 };
 pub use self::error::GroupError;
 pub use self::fetch::{FetchedOffset, FetchedPartition};
+use self::in_flight::InFlightAppends;
 pub use self::inspect::{GroupView, MemberView};
 use self::metadata_record::GroupMetadata;
+use self::offset_tombstones::OffsetCleanup;
 use self::records::{GroupKey, OffsetValue};
 use self::shard_state::Group;
 use self::shard_state::{GroupShard, load_into};
@@ -283,19 +286,6 @@ enum GroupRecordValue {
     Consumer(Box<ConsumerRecord>),
 }
 
-impl GroupRecord {
-    fn belongs_to(&self, group: &str) -> bool {
-        match &self.key {
-            GroupKey::Offset { group: other, .. }
-            | GroupKey::Classic(other)
-            | GroupKey::Consumer { group: other, .. }
-            | GroupKey::Share { group: other, .. }
-            | GroupKey::Streams { group: other, .. } => **other == *group,
-            GroupKey::Other(_) => false,
-        }
-    }
-}
-
 /// The operation that an in-flight append belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum AppendPurpose {
@@ -364,7 +354,8 @@ impl InFlightAppend {
 pub struct GroupCoordinator {
     config: GroupConfig,
     shards: ChunkMap<i32, ShardState>,
-    in_flight: ChunkMap<AppendId, InFlightAppend>,
+    in_flight: InFlightAppends,
+    cleanup: OffsetCleanup,
     next_append: u64,
     effects: VecDeque<GroupEffect>,
     timers: GroupTimers,
@@ -383,7 +374,8 @@ impl GroupCoordinator {
         Self {
             config,
             shards: ChunkMap::new(),
-            in_flight: ChunkMap::new(),
+            in_flight: InFlightAppends::new(),
+            cleanup: OffsetCleanup::new(),
             next_append: 0,
             effects: VecDeque::new(),
             timers: GroupTimers::new(),
@@ -488,6 +480,7 @@ impl GroupCoordinator {
     /// Records that a topic was created or that its partition count changed, at offset `at` of the
     /// metadata log.
     pub fn topic_changed(&mut self, name: &TopicName, id: TopicId, partitions: i32, at: Offset) {
+        self.finish_deleted_topic(name);
         self.topics.put(name, id, partitions, u64::try_from(at).unwrap_or(0));
     }
 

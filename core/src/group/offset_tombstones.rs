@@ -3,15 +3,134 @@
 //!
 //! The tombstones need not be written atomically, so they are split into as many batches as the
 //! topic's size limits require. If a batch fails, its offsets remain until the next cleanup.
+//! The work for many groups is spread over several ticks.
 
 use alloc::vec::Vec;
 
-use super::{AppendPurpose, GroupCoordinator, GroupRecord, InFlightAppend};
+use verdict_collections::{ChunkMap, ChunkSet};
+
+use super::records::GroupKey;
+use super::{AppendPurpose, GroupCoordinator, GroupId, GroupRecord, InFlightAppend, ShardState};
 use crate::batch::split_tombstones;
 use crate::mark;
-use crate::time::Now;
+use crate::time::{Now, Timestamp};
+use crate::types::{TopicName, TopicPartition};
+
+/// The number of groups and offsets that one step visits.
+const ITEMS_PER_STEP: usize = 1_000;
+const STEP_PAUSE_MS: u64 = 1;
+
+/// The group at which a cleanup continues.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct GroupCursor {
+    pub(super) partition: i32,
+    pub(super) group: GroupId,
+}
+
+impl GroupCursor {
+    pub(super) fn first() -> Self {
+        Self { partition: 0, group: GroupId::from("") }
+    }
+
+    /// Returns the lowest group id to visit in this or a later partition.
+    pub(super) fn group_in(&self, partition: i32) -> &str {
+        if partition == self.partition { &self.group } else { "" }
+    }
+}
+
+/// The deleted partitions of one topic.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct DeletedPartitions {
+    at: Now,
+    partitions: ChunkSet<i32>,
+    next: GroupCursor,
+}
+
+/// The cleanups that are in progress.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct OffsetCleanup {
+    pub(super) expiry: Option<GroupCursor>,
+    deleted: ChunkMap<TopicName, DeletedPartitions>,
+    pub(super) next_step_at: Option<Timestamp>,
+}
+
+impl OffsetCleanup {
+    pub(super) const fn new() -> Self {
+        Self { expiry: None, deleted: ChunkMap::new(), next_step_at: None }
+    }
+
+    fn schedule(&mut self, now: Now) {
+        let has_work = self.expiry.is_some() || !self.deleted.is_empty();
+        self.next_step_at = has_work.then(|| now.at.after_ms(STEP_PAUSE_MS));
+    }
+}
 
 impl GroupCoordinator {
+    /// Removes the committed and pending offsets of deleted partitions from every group on this
+    /// node. No request waits for the write. If it fails the offsets remain, but their topic id
+    /// prevents them from being served for a recreated topic with the same name.
+    pub fn partitions_deleted(&mut self, now: Now, deleted: &[TopicPartition]) {
+        for of_topic in deleted.chunk_by(|one, other| one.topic == other.topic) {
+            let topic = &of_topic[0].topic;
+            self.finish_deleted_topic(topic);
+            let partitions = of_topic.iter().map(|it| it.partition).collect();
+            let deleted = DeletedPartitions { at: now, partitions, next: GroupCursor::first() };
+            self.remove_deleted_offsets(topic, deleted, ITEMS_PER_STEP);
+        }
+        self.cleanup.schedule(now);
+    }
+
+    /// Completes the cleanup for a name before it gets offsets of another topic.
+    pub(super) fn finish_deleted_topic(&mut self, topic: &TopicName) {
+        if let Some(deleted) = self.cleanup.deleted.remove(topic) {
+            self.remove_deleted_offsets(topic, deleted, usize::MAX);
+        }
+    }
+
+    /// Runs one step of a cleanup.
+    pub(super) fn continue_cleanup(&mut self, now: Now) {
+        if let Some((topic, deleted)) = self.cleanup.deleted.pop_first() {
+            self.remove_deleted_offsets(&topic, deleted, ITEMS_PER_STEP);
+        } else if let Some(from) = self.cleanup.expiry.take() {
+            self.cleanup.expiry = self.expire_some_offsets(now, &from, ITEMS_PER_STEP);
+        }
+        self.cleanup.schedule(now);
+    }
+
+    fn remove_deleted_offsets(
+        &mut self,
+        topic: &TopicName,
+        deleted: DeletedPartitions,
+        mut items: usize,
+    ) {
+        let mut by_partition: ChunkMap<i32, Vec<GroupRecord>> = ChunkMap::new();
+        let mut next = None;
+        'shards: for (partition, shard_state) in self.shards.range(deleted.next.partition..) {
+            let ShardState::Active(shard) = shard_state else { continue };
+            for (group, found) in shard.groups_with_topic(topic, deleted.next.group_in(*partition))
+            {
+                if items == 0 {
+                    next = Some(GroupCursor { partition: *partition, group: group.clone() });
+                    break 'shards;
+                }
+                let held: ChunkSet<_> = found.partitions_of(topic).collect();
+                items = items.saturating_sub(1 + held.len());
+                let held = held.into_iter().filter(|tp| deleted.partitions.contains(&tp.partition));
+                let tombstones = held.map(|tp| GroupRecord {
+                    key: GroupKey::Offset { group: group.clone(), tp: tp.clone() },
+                    value: None,
+                });
+                by_partition.entry(*partition).or_default().extend(tombstones);
+            }
+        }
+        for (partition, entries) in by_partition {
+            self.write_tombstones(deleted.at, partition, entries);
+        }
+        if let Some(next) = next {
+            self.cleanup.deleted.insert(topic.clone(), DeletedPartitions { next, ..deleted });
+        }
+    }
+
     /// Updates the partition count of `__consumer_offsets` and the maximum size of a tombstone
     /// batch. The configured count applies only when the topic is created. A batch always holds at
     /// least one tombstone.

@@ -8,6 +8,7 @@
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+use core::ops::Bound;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
@@ -21,7 +22,16 @@ use crate::batch::BatchHeader;
 use crate::codec::RecordDecodeError;
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
-use crate::types::{Offset, ProducerId, TopicPartition, TxnDecision};
+use crate::types::{Offset, ProducerId, TopicName, TopicPartition, TxnDecision};
+
+/// The memory of a group without members, apart from its id and its offsets.
+const GROUP_BYTES: u64 = 1_400;
+/// The memory of an offset, apart from its topic name and its metadata.
+const OFFSET_BYTES: u64 = 200;
+
+fn offset_bytes(tp: &TopicPartition, stored: &StoredOffset) -> u64 {
+    OFFSET_BYTES + (tp.topic.as_str().len() + stored.value.metadata.len()) as u64
+}
 
 /// An offset, and the log offset of its record in `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -50,6 +60,17 @@ pub(super) struct Group {
     pub(super) pending_producers: ChunkMap<TopicPartition, ChunkSet<ProducerId>>,
 }
 
+impl Group {
+    /// Returns the partitions of a topic that have a committed offset, and then those that have a
+    /// pending one.
+    pub(super) fn partitions_of(&self, topic: &TopicName) -> impl Iterator<Item = &TopicPartition> {
+        let all = TopicPartition::new(topic.clone(), i32::MIN)
+            ..=TopicPartition::new(topic.clone(), i32::MAX);
+        let committed = self.committed.range(all.clone()).map(|(tp, _)| tp);
+        committed.chain(self.pending_producers.range(all).map(|(tp, _)| tp))
+    }
+}
+
 /// The pending offsets of one producer.
 type PendingTxnOffsets = ChunkMap<(GroupId, TopicPartition), StoredOffset>;
 
@@ -58,6 +79,10 @@ type PendingTxnOffsets = ChunkMap<(GroupId, TopicPartition), StoredOffset>;
 pub(super) struct GroupShard {
     groups: ChunkMap<GroupId, Group>,
     pending: ChunkMap<ProducerId, PendingTxnOffsets>,
+    /// The groups that have an offset in each topic.
+    by_topic: ChunkMap<TopicName, ChunkSet<GroupId>>,
+    /// An estimate of the memory of the groups and their offsets.
+    pub(super) bytes: u64,
 }
 
 impl GroupShard {
@@ -80,20 +105,44 @@ impl GroupShard {
     pub(super) fn create(&mut self, group: &GroupId, now_ms: i64) -> bool {
         let created = !self.groups.contains_key(group);
         if created {
-            let mut new = Group::default();
-            new.classic.state_since_ms = Some(now_ms);
-            self.groups.insert(group.clone(), new);
+            self.group_or_new(group).classic.state_since_ms = Some(now_ms);
         }
         created
     }
 
+    fn group_or_new(&mut self, group: &GroupId) -> &mut Group {
+        self.groups.entry(group.clone()).or_insert_with(|| {
+            self.bytes += GROUP_BYTES + group.len() as u64;
+            Group::default()
+        })
+    }
+
     /// Replaces the classic group state with that of a loaded record. Must be called in log order.
     pub(super) fn load_group(&mut self, group: &GroupId, classic: ClassicGroup) {
-        self.groups.entry(group.clone()).or_default().classic = classic;
+        self.group_or_new(group).classic = classic;
     }
 
     pub(super) fn groups(&self) -> impl Iterator<Item = (&GroupId, &Group)> {
         self.groups.iter()
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.groups.len()
+    }
+
+    pub(super) fn groups_from(&self, from: &str) -> impl Iterator<Item = (&GroupId, &Group)> {
+        self.groups.range::<str, _>((Bound::Included(from), Bound::Unbounded))
+    }
+
+    /// Returns the groups that have an offset in a topic, starting at the id `from`.
+    pub(super) fn groups_with_topic(
+        &self,
+        topic: &TopicName,
+        from: &str,
+    ) -> impl Iterator<Item = (&GroupId, &Group)> {
+        let range = (Bound::Included(from), Bound::Unbounded);
+        let ids = self.by_topic.get(topic).map(|ids| ids.range::<str, _>(range));
+        ids.into_iter().flatten().map(|id| (id, &self.groups[id]))
     }
 
     /// Applies one record of the log. `producer` is the producer id if the batch is transactional.
@@ -121,12 +170,7 @@ impl GroupShard {
     fn replay_consumer(&mut self, key: &GroupKey, value: Option<&ConsumerRecord>) {
         let Some((kind, group, consumer_key)) = key.parts() else { return };
         if value.is_some() {
-            apply(
-                &mut self.groups.entry(group.clone()).or_default().consumer,
-                kind,
-                consumer_key,
-                value,
-            );
+            apply(&mut self.group_or_new(group).consumer, kind, consumer_key, value);
         } else if let Some(found) = self.groups.get_mut(group) {
             apply(&mut found.consumer, kind, consumer_key, None);
             self.drop_unused(group);
@@ -140,29 +184,46 @@ impl GroupShard {
         tp: &TopicPartition,
         stored: StoredOffset,
     ) {
-        let entry = self.groups.entry(group.clone()).or_default();
-        match producer {
+        self.bytes += offset_bytes(tp, &stored);
+        let entry = self.group_or_new(group);
+        let is_indexed = entry.committed.contains_key(tp);
+        let replaced = match producer {
             Some(producer) => {
                 entry.pending_producers.entry(tp.clone()).or_default().insert(producer);
                 let pending_offsets = self.pending.entry(producer).or_default();
-                pending_offsets.insert((group.clone(), tp.clone()), stored);
+                pending_offsets.insert((group.clone(), tp.clone()), stored)
             }
-            None => {
-                entry.committed.insert(tp.clone(), stored);
-            }
+            None => entry.committed.insert(tp.clone(), stored),
+        };
+        self.bytes -= replaced.map_or(0, |old| offset_bytes(tp, &old));
+        if !is_indexed {
+            self.by_topic.entry(tp.topic.clone()).or_default().insert(group.clone());
         }
     }
 
     /// Applies an offset tombstone: removes the committed offset and all pending ones.
     fn remove_offset(&mut self, group: &GroupId, tp: &TopicPartition) {
         let Some(entry) = self.groups.get_mut(group) else { return };
-        entry.committed.remove(tp);
+        self.bytes -= entry.committed.remove(tp).map_or(0, |old| offset_bytes(tp, &old));
         for producer in entry.pending_producers.remove(tp).unwrap_or_default() {
             if let Some(pending_offsets) = self.pending.get_mut(&producer) {
-                pending_offsets.remove(&(group.clone(), tp.clone()));
+                let removed = pending_offsets.remove(&(group.clone(), tp.clone()));
+                self.bytes -= removed.map_or(0, |old| offset_bytes(tp, &old));
                 if pending_offsets.is_empty() {
                     self.pending.remove(&producer);
                 }
+            }
+        }
+        self.unindex_if_unused(group, &tp.topic);
+    }
+
+    fn unindex_if_unused(&mut self, group: &GroupId, topic: &TopicName) {
+        if self.groups[group].partitions_of(topic).next().is_none()
+            && let Some(groups) = self.by_topic.get_mut(topic)
+        {
+            groups.remove(group);
+            if groups.is_empty() {
+                self.by_topic.remove(topic);
             }
         }
     }
@@ -187,6 +248,7 @@ impl GroupShard {
         };
         if self.groups.get(group).is_some_and(unused) {
             self.groups.remove(group);
+            self.bytes -= GROUP_BYTES + group.len() as u64;
         }
     }
 
@@ -202,7 +264,9 @@ impl GroupShard {
                     entry.pending_producers.remove(&tp);
                 }
             }
+            self.bytes -= offset_bytes(&tp, &stored);
             if decision == TxnDecision::Abort {
+                self.unindex_if_unused(&group, &tp.topic);
                 continue;
             }
             match entry.committed.get(&tp) {
@@ -210,7 +274,9 @@ impl GroupShard {
                     crate::mark!(GroupPendingOlderThanCommitted);
                 }
                 _ => {
-                    entry.committed.insert(tp, stored);
+                    self.bytes += offset_bytes(&tp, &stored);
+                    let replaced = entry.committed.insert(tp.clone(), stored);
+                    self.bytes -= replaced.map_or(0, |old| offset_bytes(&tp, &old));
                 }
             }
         }
@@ -248,6 +314,22 @@ impl GroupShard {
         }
         let pending: usize = self.pending.values().map(ChunkMap::len).sum();
         assert_eq!(indexed, pending, "a pending transactional offset is not indexed");
+        self.check_derived_state();
+    }
+
+    fn check_derived_state(&self) {
+        let mut by_topic: ChunkMap<TopicName, ChunkSet<GroupId>> = ChunkMap::new();
+        let pending = self.pending.values().flatten();
+        let mut bytes: u64 = pending.map(|((_, tp), stored)| offset_bytes(tp, stored)).sum();
+        for (id, group) in &self.groups {
+            bytes += GROUP_BYTES + id.len() as u64;
+            bytes += group.committed.iter().map(|(tp, it)| offset_bytes(tp, it)).sum::<u64>();
+            for tp in group.committed.keys().chain(group.pending_producers.keys()) {
+                by_topic.entry(tp.topic.clone()).or_default().insert(id.clone());
+            }
+        }
+        assert_eq!(self.bytes, bytes, "the memory of the groups");
+        assert_eq!(self.by_topic, by_topic, "the groups of each topic");
     }
 }
 

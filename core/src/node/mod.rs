@@ -36,6 +36,7 @@ use crate::metadata::{DescribedConfig, MetadataImage};
 pub use crate::outstanding::OutstandingWork;
 use crate::partition::Partition;
 use crate::quota::ClientQuotas;
+pub use crate::state_limits::{StateCreator, StateKind, StateUsage};
 use crate::store::{StorePressure, TurnId};
 use crate::time::{Now, Timestamp};
 use crate::txn::TxnCoordinator;
@@ -115,6 +116,12 @@ impl Node {
     /// this to stop the node between two steps of a transaction.
     pub fn set_separate_syncs(&mut self, is_separate: bool) {
         self.broker.set_separate_syncs(is_separate);
+    }
+
+    /// Rejects new producers, transactional ids or groups once their state takes this much memory.
+    /// There is no limit by default.
+    pub const fn set_state_limit(&mut self, kind: StateKind, bytes: u64) {
+        self.broker.set_state_limit(kind, bytes);
     }
 
     /// Drops an input that would otherwise pass as an internal request, which is not authorized.
@@ -219,6 +226,12 @@ impl<'a> NodeView<'a> {
     pub fn leader_of(&self, partition: &TopicPartition) -> Option<i32> {
         let id = self.broker.meta.partition_id(partition)?;
         Some(self.broker.placement().leader_of(id)?.node)
+    }
+
+    /// Returns the number, the memory and the creators of producers, transactional ids or groups.
+    #[must_use]
+    pub fn state_usage(&self, kind: StateKind) -> StateUsage {
+        self.broker.state_usage(kind)
     }
 
     /// Returns the transaction coordinator.

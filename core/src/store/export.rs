@@ -79,6 +79,10 @@ pub fn logs(checkpoints: &[Bytes], journals: Vec<Bytes>) -> Result<Vec<ExportedL
             }
         }
     }
+    // Only a shutdown replaces the extended snapshots, which Apache Kafka cannot read.
+    if image.logs.iter().any(|log| log.snapshot.is_some_and(|it| it.offset != log.log_end)) {
+        return Err(ExportError::NotStopped);
+    }
     Ok(image.logs.into_iter().map(ExportedLog::from).collect())
 }
 

@@ -75,6 +75,7 @@ use alloc::string::String;
 
 pub use self::backpressure::StorePressure;
 use self::checkpoint::CheckpointState;
+pub(crate) use self::checkpoint::SnapshotKind;
 pub use self::cleaning::CleanableRange;
 use self::cleaning::CleaningState;
 pub use self::config::{Durability, StoreConfig};
@@ -196,8 +197,16 @@ impl Store {
     /// Begins recovery: the metadata log first, then `__transaction_state` and
     /// `__consumer_offsets`, then the others, each with its own [`StoreEvent::LogRecovered`].
     pub fn start(&mut self) {
+        self.start_with_tails_up_to(usize::MAX);
+    }
+
+    /// Like [`Store::start`]. If a log has to be scanned, a snapshot replaces the start of a
+    /// [`RecoveredLog::tail`] that is much longer than `batches`.
+    pub(crate) fn start_with_tails_up_to(&mut self, batches: usize) {
         if self.phase == StorePhase::New {
-            self.phase = StorePhase::Recovering(alloc::boxed::Box::default());
+            let mut recovery = alloc::boxed::Box::<recovery::RecoveryState>::default();
+            recovery.tail_batches_max = batches.max(1);
+            self.phase = StorePhase::Recovering(recovery);
             self.recover();
         }
     }

@@ -156,6 +156,13 @@ impl Store {
         remote.bytes_below(from) + local_bytes - replaced
     }
 
+    /// Returns the memory that the indexes of a log take.
+    pub(crate) fn index_bytes(&self, id: PartitionId) -> u64 {
+        let segments = self.logs.by_id.get(&id).into_iter().flat_map(|log| &log.segments);
+        // The partition has its own copy of the aborted transactions.
+        segments.map(|it| (it.index.bytes() + it.time.bytes() + 2 * it.txn.bytes()) as u64).sum()
+    }
+
     /// Adds an entry to a log's transaction index, skipping duplicates. Call this once the marker
     /// is persisted, before the next [`Store::snapshot_taken`].
     pub fn record_aborted(&mut self, id: PartitionId, aborted: &AbortedTxn) {

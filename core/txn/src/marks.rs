@@ -627,6 +627,10 @@ marks! {
     ShareDeletionAwaited = "share.records.deletion_awaited",
     /// DeleteGroups had to be retried, because the group had an append in flight.
     GroupDeletionAwaitsAppend = "group.delete.append_in_flight",
+    /// A checkpoint appended the changed producers to a snapshot.
+    SnapshotExtended = "store.checkpoint.snapshot_extended",
+    /// The scan of a long log applied batches to the producer state, instead of collecting them.
+    RecoveryScanApplied = "store.recovery.scan_applied",
 }
 
 impl Mark {

@@ -24,6 +24,7 @@ CASES = {
     "VerdictCorruptData": ("verdict_corruption_unresolved", "", "0x29 1", "1x29 0"),
     "VerdictOfflinePartitions": ("kafka_controller_kafkacontroller_offlinepartitionscount", "", "1x30", "0x29 1"),
     "VerdictDiskFull": ("verdict_disk_full", "", "0x29 1", "0x30"),
+    "VerdictStateNearLimit": ("verdict_state_bytes", "", "81x30", "79x30"),
     "VerdictDiskAlmostFull": ("verdict_disk_free_bytes", "", "14x30", "16x30"),
     "VerdictBrokerNotJoined": ("verdict_cluster_joined", "", "0x30", "1x29 0"),
     "VerdictBucketSlow": ("verdict_bucket_lag_ms", "", "3000x30", "100x30"),
@@ -56,6 +57,7 @@ def check_alerts_fire(spec: Any, namespace: str, job: str, work: Path) -> None:
             series[f'{CONNECTIONS}{{namespace="{namespace}",job="{job}",pod="busy",listener="CLIENTS"}}'] = "50x30"
             for broker in [target, other_release]:
                 series[f"verdict_disk_total_bytes{{{broker}}}"] = "100x30"
+                series[f"verdict_state_limit_bytes{{{broker}}}"] = "100x30"
                 series.setdefault(f"{ERRORS}{{{broker},error=\"NONE\"}}", "0+100x30")
             query = f'count(ALERTS{{alertname="{alert}",alertstate="firing"}}) or vector(0)'
             tests.append(

@@ -19,7 +19,7 @@ use verdict_core::config::LogLevels;
 use verdict_core::damage::Impact;
 use verdict_core::health::{Health, HealthProblem};
 use verdict_core::io::{ConnId, FileResult, Input, Output, RequestId, Ticket};
-use verdict_core::node::Node;
+use verdict_core::node::{Node, StateKind};
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::types::Offset;
 use verdict_core::wire::{Request, Response};
@@ -41,8 +41,9 @@ use crate::dispatch::scheduler::{LoadSnapshot, RequestScheduler};
 use crate::hooks::Hooks;
 use crate::lifecycle::{LifecycleState, reached};
 use crate::logging;
-use crate::metrics::ServerMetrics;
 use crate::metrics::storage::{StorageHealth, log_damage};
+use crate::metrics::turns::TurnCause;
+use crate::metrics::{ServerMetrics, StateMemory};
 use crate::storage::{disk_usage, file_regions};
 
 /// The node and the state needed to drive it.
@@ -191,6 +192,10 @@ impl NodeDriver {
                 if is_complete {
                     let volume = self.io_workers.files().volume();
                     self.metrics.set_storage_health(StorageHealth::read(&self.node.view(), volume));
+                    let kinds = StateKind::ALL.iter().map(|it| self.node.view().state_usage(*it));
+                    let index_bytes = scan.index_bytes();
+                    self.metrics
+                        .set_state_memory(StateMemory { kinds: kinds.collect(), index_bytes });
                 }
                 self.metrics.add_busy_time(self.clock.instant(now.at).elapsed());
                 let progress = ScanProgress { scan, is_complete, wall_ms: now.wall_ms };
@@ -363,6 +368,7 @@ impl NodeDriver {
         if let Some(hooks) = &self.hooks {
             hooks.before_step(request_id.is_some());
         }
+        let cause = TurnCause::from(&input);
         self.node.handle(now, input);
         while let Some(output) = self.node.poll_output(self.now_for_outputs(now)) {
             // An injected crash discards the outputs that are still pending.
@@ -400,6 +406,9 @@ impl NodeDriver {
         let done = Instant::now();
         let elapsed = done.saturating_duration_since(self.clock.instant(now.at));
         self.metrics.add_busy_time(elapsed);
+        if !self.starting {
+            self.metrics.turns.record(done, elapsed, &cause);
+        }
         if let Some(id) = request_id {
             self.pending_requests.handled(id, done);
         }

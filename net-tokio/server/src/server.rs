@@ -288,7 +288,7 @@ impl RunningServer {
         let locks =
             settings.bucket().map(|it| ProcessLocks::acquire(it, broker.node_id, &env.files));
         let driver = NodeDriver::new(NodeDriverParts {
-            node: new_node(broker, locks.as_ref()),
+            node: new_node(settings, broker, locks.as_ref()),
             node_id: settings.broker.node_id,
             has_authorizer,
             location: storage_option(settings),
@@ -466,10 +466,16 @@ fn effective_listeners(served: &[BoundListener]) -> (String, String) {
     )
 }
 
-fn new_node(config: verdict_core::config::BrokerConfig, locks: Option<&ProcessLocks>) -> Node {
+fn new_node(
+    settings: &ServerConfig,
+    config: verdict_core::config::BrokerConfig,
+    locks: Option<&ProcessLocks>,
+) -> Node {
     let config = config.with_server_behavior();
-    match locks {
+    let mut node = match locks {
         Some(locks) => Node::in_bucket_with_locks(config, locks.names.clone()),
         None => Node::new(config),
-    }
+    };
+    settings.limit_state(&mut node);
+    node
 }

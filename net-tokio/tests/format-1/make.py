@@ -4,6 +4,7 @@ python3 -m venv .venv && .venv/bin/pip install confluent-kafka
 .venv/bin/python make.py path/to/verdict .
 .venv/bin/python make.py path/to/verdict . bucket       writes the same data to a bucket, then kills the broker
 .venv/bin/python make.py path/to/verdict . bucket wide  also causes the objects that bucket format 3 has added
+.venv/bin/python make.py path/to/verdict . extended     also causes the snapshot that directory format 4 has added
 
 BROKER=127.0.0.1:9092 .venv/bin/python make.py fill    writes it to a running Apache Kafka, for `../kafka-dirs`
 """
@@ -155,6 +156,17 @@ def make_bucket(verdict: str, out: Path, is_wide: bool) -> None:
             archive.add(bucket, ".")
 
 
+def fill_extended_snapshot() -> None:
+    """Writes with enough producers that a later checkpoint appends its changes to their snapshot."""
+    settings = {"bootstrap.servers": BROKER, "enable.idempotence": True}
+    producers = [Producer(settings) for _ in range(30)]
+    for writers in (producers, producers[:1]):
+        for producer in writers:
+            producer.produce("many", "x", partition=0)
+            producer.flush(20)
+        time.sleep(3)
+
+
 def main() -> None:
     """Writes `stopped.tgz` and `killed.tgz`, or `bucket.tgz`, or only fills a running broker."""
     if sys.argv[1] == "fill":
@@ -170,6 +182,8 @@ def main() -> None:
         data = Path(tempfile.mkdtemp())
         broker = serve(verdict, data)
         still_open = fill()
+        if sys.argv[3:] == ["extended"]:
+            fill_extended_snapshot()
         broker.send_signal(end)
         broker.wait()
         del still_open

@@ -22,7 +22,7 @@ use kacrab_protocol::generated::{
     ElectLeadersRequestData, ElectLeadersResponseData, ListPartitionReassignmentsRequestData,
     ListPartitionReassignmentsResponseData,
 };
-use verdict_collections::ChunkSet;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use crate::api::context::RequestContext;
 use crate::api::error_response::reject;
@@ -235,14 +235,18 @@ pub(crate) fn list_reassignments(
     context: &RequestContext,
     request: &ListPartitionReassignmentsRequestData,
 ) {
-    let is_requested = |name: &str, partition| {
-        request.topics.as_ref().is_none_or(|topics| {
-            topics
-                .iter()
-                .any(|it| it.name.as_str() == name && it.partition_indexes.contains(&partition))
-        })
-    };
-    let topics = broker.meta.topics().filter_map(|topic| {
+    let mut requested: ChunkMap<&str, ChunkSet<i32>> = ChunkMap::new();
+    for topic in request.topics.iter().flatten() {
+        requested
+            .entry(topic.name.as_str())
+            .or_default()
+            .extend(topic.partition_indexes.iter().copied());
+    }
+    let is_requested =
+        |name: &str, partition| requested.get(name).is_none_or(|it| it.contains(&partition));
+    let all = broker.meta.topics().take_while(|_| request.topics.is_none());
+    let named = requested.keys().filter_map(|name| broker.meta.topic(name));
+    let topics = all.chain(named).filter_map(|topic| {
         let ongoing = (0..topic.partitions).filter_map(|partition| {
             let id = PartitionId { topic_id: topic.id, partition };
             let assigned = broker.placement().assigned(id);

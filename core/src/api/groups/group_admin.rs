@@ -1,4 +1,4 @@
-//! Group administration: DescribeGroups, ListGroups, DeleteGroups and OffsetDelete.
+//! Group administration: DescribeGroups, ListGroups and OffsetDelete.
 
 use alloc::format;
 use alloc::string::String;
@@ -14,11 +14,9 @@ use kacrab_protocol::generated::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 use kacrab_protocol::generated::{
-    DeleteGroupsRequestData, DescribeGroupsRequestData, DescribeGroupsResponseData,
-    ListGroupsRequestData, ListGroupsResponseData, OffsetDeleteRequestData,
-    OffsetDeleteResponseData,
+    DescribeGroupsRequestData, DescribeGroupsResponseData, ListGroupsRequestData,
+    ListGroupsResponseData, OffsetDeleteRequestData, OffsetDeleteResponseData,
 };
-use verdict_collections::ChunkSet;
 
 use crate::api::authorized_operations;
 use crate::api::context::RequestContext;
@@ -28,15 +26,12 @@ use crate::api::groups::classic_groups::kafka_string;
 use crate::api::groups::offsets::{check_partition, is_omitted, resolve};
 use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
-use crate::group::{DescribedGroup, GroupError, GroupId, PartitionResults};
+use crate::group::{DescribedGroup, GroupError, PartitionResults};
 use crate::types::{TopicId, TopicName, TopicPartition};
-use crate::wire::{DeleteGroupsResponse, DeletedGroup, Response};
+use crate::wire::Response;
 
 /// The first DescribeGroups version that returns `GROUP_ID_NOT_FOUND` (KIP-1043).
 const DESCRIBE_NOT_FOUND_VERSION: i16 = 6;
-
-/// The groups of a DeleteGroups request, each with its result once known.
-type DeleteGroupResults = Vec<(GroupId, Option<Result<(), GroupError>>)>;
 
 pub(crate) fn describe(
     broker: &mut ApiBroker,
@@ -134,28 +129,6 @@ pub(crate) fn list(
     broker.respond(context.id, Response::ListGroups(data));
 }
 
-pub(crate) fn delete(
-    broker: &mut ApiBroker,
-    context: RequestContext,
-    request: &DeleteGroupsRequestData,
-) {
-    // Deduplicate the groups, keeping request order.
-    let mut seen = ChunkSet::new();
-    let groups = request.groups_names.iter().map(|id| Arc::from(id.as_str()));
-    let groups: Vec<GroupId> = groups.filter(|id: &GroupId| seen.insert(id.clone())).collect();
-    let start = |group: GroupId| {
-        if broker.group.is_share_group(&group) {
-            let failure =
-                crate::api::share::offsets::delete_group(broker, context.id, &group).err();
-            return (group, failure.map(Err));
-        }
-        broker.group.delete_group(broker.now, context.id, &group);
-        (group, None)
-    };
-    let groups = groups.into_iter().map(start).collect();
-    respond_or_wait(broker, context, groups);
-}
-
 pub(crate) fn delete_offsets(
     broker: &mut ApiBroker,
     context: RequestContext,
@@ -184,35 +157,6 @@ pub(crate) fn delete_offsets(
     let group = Arc::from(request.group_id.as_str());
     broker.group.delete_offsets(broker.now, context.id, &group, selected);
     broker.api.purgatory.insert(context, DelayedRequest::OffsetDelete(topics));
-}
-
-/// Handles the group coordinator's result for one group of a DeleteGroups request.
-pub(in crate::api) fn on_group_deleted(
-    broker: &mut ApiBroker,
-    context: RequestContext,
-    mut groups: DeleteGroupResults,
-    group: &GroupId,
-    result: Result<(), GroupError>,
-) {
-    if let Some((_, slot)) = groups.iter_mut().find(|(id, _)| id == group) {
-        *slot = Some(result);
-    }
-    respond_or_wait(broker, context, groups);
-}
-
-/// Responds if every group has a result, and otherwise parks the request.
-fn respond_or_wait(broker: &mut ApiBroker, context: RequestContext, groups: DeleteGroupResults) {
-    if groups.iter().any(|(_, result)| result.is_none()) {
-        return broker.api.purgatory.insert(context, DelayedRequest::DeleteGroups(groups));
-    }
-    let results = groups.into_iter().map(|(group, result)| DeletedGroup {
-        group_id: kafka_string(&group),
-        error_code: result.map_or(ErrorCode::None, code_of).code(),
-        // Apache Kafka has the field and leaves it null.
-        error_message: None,
-    });
-    let data = DeleteGroupsResponse { throttle_time_ms: 0, results: results.collect() };
-    broker.respond(context.id, Response::DeleteGroups(data));
 }
 
 /// Builds the OffsetDelete response from the group coordinator's result.

@@ -2,6 +2,7 @@
 
 pub(super) mod classic_groups;
 pub(super) mod consumer_groups;
+pub(super) mod delete_groups;
 pub(super) mod group_admin;
 pub(super) mod offsets;
 pub(super) mod streams_groups;

@@ -151,6 +151,11 @@ fn append_partition(
         _ => return Err(ProducePartitionResult::code(ErrorCode::UnknownServerError)),
     };
     let produced = ProducedBatch { header: batch.header(), name: &part.topic, id: partition };
+    let has_room = broker.has_room_for_producer();
+    if !has_room && let Err(error) = broker.admit_producer(context, partition, batch.header()) {
+        return Err(ProducePartitionResult::message(error.into(), alloc::format!("{error}")));
+    }
+    let producers = broker.partitions.producer_count();
     first_batches::check(broker, context, produced)?;
     let recompressed = part.recompressed.as_deref();
     let appended = match broker.append_produced(
@@ -167,6 +172,9 @@ fn append_partition(
             return Err(ProducePartitionResult::rejected(&rejected, log_start));
         }
     };
+    if broker.partitions.producer_count() > producers && has_room {
+        broker.on_producer_admitted(context, batch.header().producer_id);
+    }
     first_batches::on_appended(broker, produced);
     broker.turns.when_persisted(OnPersisted::Part { request: context.id, part: index, partition });
     broker.split_large_turn();

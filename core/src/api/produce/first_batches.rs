@@ -110,6 +110,10 @@ pub(in crate::api) fn record_request(
 }
 
 pub(super) fn record(broker: &mut ApiBroker, batch: ProducedBatch<'_>, code: ErrorCode) {
+    // No client retries this, and many new producers would displace the batches that are awaited.
+    if code == ErrorCode::PolicyViolation {
+        return;
+    }
     // The Java client splits such a batch, whereas aiokafka skips it. In a log with records, the next
     // batch is accepted at once, as in Kafka.
     let may_be_split = matches!(code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)

@@ -7,6 +7,8 @@
 
 use alloc::vec::Vec;
 
+use verdict_collections::ChunkMap;
+
 use super::partition_state::DelayedProduce;
 use super::result::ProducePartitionResult;
 use crate::api::context::RequestContext;
@@ -97,15 +99,17 @@ pub(super) fn apply_results(
     top_level: ErrorCode,
     results: &[(TopicPartition, ErrorCode)],
 ) {
+    let failed = results.iter().filter(|(_, code)| *code != ErrorCode::None);
+    let errors: ChunkMap<_, _> =
+        failed.map(|(to, code)| ((&to.topic, to.partition), *code)).collect();
     for index in produce.pending_parts() {
         let part = &mut produce.parts[index];
         if !part.verifying {
             continue;
         }
-        let found =
-            results.iter().find(|(to, _)| to.topic == part.topic && to.partition == part.index);
+        let found = errors.get(&(&part.topic, part.index)).copied();
         let code = match top_level {
-            ErrorCode::None => found.map_or(ErrorCode::None, |(_, code)| *code),
+            ErrorCode::None => found.unwrap_or(ErrorCode::None),
             top_level => top_level,
         };
         match error_result(code, context.version) {

@@ -19,7 +19,7 @@ use super::tasks;
 use crate::access::{AclResource, Operation};
 use crate::api::context::RequestContext;
 use crate::api::delayed_request_state::DelayedRequest;
-use crate::api::groups::group_admin;
+use crate::api::groups::delete_groups;
 use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{GroupError, GroupId};
@@ -243,7 +243,7 @@ pub(super) fn on_task_done(broker: &mut ApiBroker, task: &Task, result: Result<(
         Some((context, DelayedRequest::DeleteGroups(groups))) => {
             let failed = task.results.values().find_map(|it| it.error).map(GroupError::Log);
             if let Some(error) = result.err().or(failed) {
-                return group_admin::on_group_deleted(
+                return delete_groups::on_group_deleted(
                     broker,
                     context,
                     groups,

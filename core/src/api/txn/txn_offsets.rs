@@ -10,6 +10,8 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use verdict_collections::ChunkMap;
+
 use crate::api::context::RequestContext;
 use crate::api::delayed_request_state::CommitTopic;
 use crate::api::delayed_request_state::DelayedRequest;
@@ -42,6 +44,10 @@ pub(in crate::api) fn handle(
     let mut delayed = prepare(broker, &context, &request);
     if delayed.commit.partitions.is_empty() {
         return broker.respond(context.id, build_response(&context, delayed.topics));
+    }
+    let partitions = delayed.commit.partitions.iter().map(|it| &it.tp);
+    if let Err(error) = broker.admit_offsets(&context, &delayed.commit.group, partitions) {
+        return fail(broker, &context, delayed, error.into());
     }
     let adds = context.version >= IMPLICIT_ADD_VERSION;
     match begin_verification(broker, &delayed, adds) {
@@ -180,12 +186,13 @@ pub(in crate::api) fn commit_response(
     mut delayed: DelayedTxnOffsets,
     results: &[(TopicPartition, Result<(), GroupError>)],
 ) -> Response {
+    let errors: ChunkMap<_, _> = results
+        .iter()
+        .filter_map(|(to, result)| Some(((&to.topic, to.partition), result.as_ref().err()?)))
+        .collect();
     for topic in &mut delayed.topics {
         for (partition, code) in &mut topic.partitions {
-            let result = results
-                .iter()
-                .find(|(to, _)| to.topic == topic.name && to.partition == *partition)
-                .and_then(|(_, result)| result.as_ref().err());
+            let result = errors.get(&(&topic.name, *partition)).copied();
             if let (ErrorCode::None, Some(error)) = (*code, result) {
                 *code = error.into();
             }

@@ -4,20 +4,35 @@ use alloc::vec::Vec;
 
 use super::state::ClassicGroup;
 use super::{GroupContext, GroupTimerKey, MemberId};
-use crate::group::{GroupCoordinator, GroupError, GroupState};
+use crate::group::{GroupCoordinator, GroupError, GroupState, active_group_mut};
 use crate::time::{Now, Timestamp};
+
+/// After a restart, the sessions of all absent members end at the same time.
+const TIMERS_PER_TICK: usize = 250;
+/// A timer can visit every member of its group, so it counts once more for this many members.
+const MEMBERS_PER_TIMER: usize = 10;
 
 impl GroupCoordinator {
     /// Returns the next time at which [`Self::tick`] must be called.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {
-        self.timers.next()
+        self.timers.next().into_iter().chain(self.cleanup.next_step_at).min()
     }
 
-    /// Processes all expired timers.
+    /// Processes expired timers. If there are many, [`Self::next_timeout`] stays due.
     pub fn tick(&mut self, now: Now) {
-        while let Some((group, key)) = self.timers.pop(now.at) {
+        if self.cleanup.next_step_at.is_some_and(|at| at <= now.at) {
+            self.continue_cleanup(now);
+        }
+        let mut timers = 0;
+        while timers < TIMERS_PER_TICK {
+            let Some((group, key)) = self.timers.pop(now.at) else { return };
             let partition = self.partition_of(&group);
+            let found = active_group_mut(&mut self.shards, partition, &group);
+            let members = found.map_or(0, |it| {
+                it.classic.members.len() + it.consumer.as_ref().map_or(0, |it| it.members.len())
+            });
+            timers += 1 + members / MEMBERS_PER_TIMER;
             if let GroupTimerKey::Consumer(kind, member) = &key {
                 self.on_member_timeout(now, partition, &group, *kind, member);
                 continue;

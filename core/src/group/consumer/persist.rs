@@ -120,8 +120,7 @@ impl GroupCoordinator {
             return impossible("the shard is not loaded");
         };
         let last = shard.group(id).and_then(|found| found.rollback.as_ref()).map(|one| one.last);
-        let in_flight = last.and_then(|last| self.in_flight.get_mut(&last));
-        match in_flight.map(|in_flight| &mut in_flight.purpose) {
+        match last.and_then(|last| self.in_flight.purpose_mut(last)) {
             Some(AppendPurpose::Consumer { waiting, .. }) => {
                 crate::mark!(ConsumerAnswerWaitsForOthers);
                 waiting.push((to, reply));
@@ -172,7 +171,7 @@ impl GroupCoordinator {
         };
         let RollbackState { consumer, classic: restored, .. } = {
             let mut before = (*base).clone();
-            for (append, in_flight) in &self.in_flight {
+            for (append, in_flight) in self.in_flight.iter() {
                 if in_flight.updates_consumer_group(partition, id) {
                     base.last = *append;
                     if *append < failed {

@@ -3,7 +3,7 @@
 
 use alloc::collections::BTreeSet;
 
-use verdict_collections::{ChunkMap, ChunkSet};
+use verdict_collections::ChunkMap;
 
 use super::assignment_key::{AssignmentKey, PartitionsByKey};
 use super::member::{AssignmentEpochs, CurrentAssignment, MemberState, OwnedPartitions};
@@ -13,7 +13,7 @@ use crate::group::GroupError;
 pub(super) struct ReconcileStep<'a> {
     pub(super) target_epoch: i32,
     pub(super) target: &'a PartitionsByKey,
-    pub(super) subscribed: &'a ChunkSet<AssignmentKey>,
+    pub(super) subscribed: &'a dyn Fn(&AssignmentKey) -> bool,
     pub(super) subscription_changed: bool,
     pub(super) owned: OwnedPartitions<'a>,
     /// Returns whether another member owns the partition.
@@ -55,7 +55,7 @@ impl ReconcileStep<'_> {
     /// Revokes the partitions of unsubscribed topics immediately, without changing the member
     /// epoch.
     fn within_epoch(&self, member: &CurrentAssignment) -> CurrentAssignment {
-        let unsubscribed = |key: &AssignmentKey| !self.subscribed.contains(key);
+        let unsubscribed = |key: &AssignmentKey| !(self.subscribed)(key);
         if !self.subscription_changed || !member.assigned.keys().any(unsubscribed) {
             return member.clone();
         }
@@ -73,7 +73,7 @@ impl ReconcileStep<'_> {
 
     fn towards_target(&self, member: &CurrentAssignment, epoch: i32) -> CurrentAssignment {
         let empty = BTreeSet::new();
-        let target_of = |key: &AssignmentKey| match self.subscribed.contains(key) {
+        let target_of = |key: &AssignmentKey| match (self.subscribed)(key) {
             true => self.target.get(key).unwrap_or(&empty),
             false => &empty,
         };
@@ -157,11 +157,10 @@ mod tests {
         owned: OwnedPartitions<'_>,
     ) -> Result<CurrentAssignment, GroupError> {
         let target = partitions(&[(A, &[0]), (B, &[0])]);
-        let subscribed = subscribed.iter().copied().collect();
         let step = ReconcileStep {
             target_epoch: 7,
             target: &target,
-            subscribed: &subscribed,
+            subscribed: &|key| subscribed.contains(key),
             subscription_changed,
             owned,
             is_held: &|_, _| false,

@@ -312,25 +312,23 @@ impl ConsumerGroup {
         topics
     }
 
-    /// Returns the keys that a member's assignment may have.
+    /// Returns a predicate for the keys that a member's assignment may have.
     pub(super) fn subscribed_keys(
         &self,
         member: &ConsumerGroupMember,
         topics: &GroupTopicsImage,
-    ) -> ChunkSet<AssignmentKey> {
-        let Some(topology) = self.topology() else {
-            let names = self.topics_of(member);
-            return names
-                .iter()
-                .filter_map(|name| topics.id(name))
-                .map(AssignmentKey::Topic)
-                .collect();
-        };
-        topology
-            .subtopologies
-            .iter()
-            .flat_map(|it| Role::Active.key(&it.subtopology_id).in_every_role())
-            .collect()
+    ) -> impl Fn(&AssignmentKey) -> bool {
+        let subtopologies = self.topology().into_iter().flat_map(|it| &it.subtopologies);
+        let tasks: ChunkSet<_> =
+            subtopologies.map(|it| Role::Active.key(&it.subtopology_id)).collect();
+        let resolved = member.metadata.regex().and_then(|regex| self.regexes.get(regex));
+        move |key| match *key {
+            AssignmentKey::Tasks { .. } => tasks.contains(&key.in_role(Role::Active)),
+            AssignmentKey::Topic(id) => topics.name(id).is_some_and(|name| {
+                let is_matched = resolved.is_some_and(|it| it.topics.contains(name));
+                topics.id(name) == Some(id) && (is_matched || member.metadata.topics.contains(name))
+            }),
+        }
     }
 
     /// Returns all topics that any member subscribes to, or that the topology names.

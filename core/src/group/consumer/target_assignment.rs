@@ -1,6 +1,7 @@
 //! Computes a group's target assignment and reconciles members towards it.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use verdict_collections::ChunkMap;
 
@@ -34,11 +35,21 @@ impl ConsumerGroupUpdate<'_> {
             return;
         }
         let mut group = assign::GroupSpec::default();
+        // A pattern can match thousands of topics, so each distinct subscription is resolved once.
+        let mut resolved = ChunkMap::new();
         for (id, member) in &self.group.members {
-            let topics = self.topics.ids(&self.group.topics_of(member));
-            for topic in &topics {
-                group.partitions.entry(*topic).or_insert_with(|| partitions(self.topics, *topic));
-            }
+            let names: Vec<_> = member.metadata.topics.iter().collect();
+            let topics = resolved.entry((member.metadata.regex(), names)).or_insert_with(|| {
+                let topics = self.topics.ids(&self.group.topics_of(member));
+                for topic in &topics {
+                    group
+                        .partitions
+                        .entry(*topic)
+                        .or_insert_with(|| partitions(self.topics, *topic));
+                }
+                Arc::new(topics)
+            });
+            let topics = Arc::clone(topics);
             let instance = member.metadata.instance.clone();
             let target = by_topic_id(self.group.target(id));
             group.members.insert(id.clone(), assign::MemberSpec { instance, topics, target });

@@ -56,9 +56,16 @@ pub struct MetricsScan {
     transaction_logs: i32,
     /// Number of group members and offsets collected so far.
     group_items: usize,
+    index_bytes: u64,
 }
 
 impl MetricsScan {
+    /// Returns the memory of the indexes of all partitions, including those of aborted transactions.
+    #[must_use]
+    pub const fn index_bytes(&self) -> u64 {
+        self.index_bytes
+    }
+
     /// Returns the collected metrics.
     #[must_use]
     pub fn into_metrics(self) -> BrokerMetrics {
@@ -72,7 +79,7 @@ impl NodeView<'_> {
         let mut left = ITEMS_PER_STEP;
         while left > 0 && scan.stage != ScanStage::Done {
             let (stage, scanned) = match scan.stage {
-                ScanStage::Topics => self.next_partitions(&mut scan.metrics, left),
+                ScanStage::Topics => self.next_partitions(scan, left),
                 ScanStage::Groups(from) => self.next_groups(scan, from),
                 ScanStage::Group(at) => self.next_group_details(scan, at, left),
                 ScanStage::UsedSharePartitions(from) => self.next_used_shares(scan, from, left),
@@ -88,7 +95,8 @@ impl NodeView<'_> {
     }
 
     /// Scans more partitions of the current topic, or moves to the next topic.
-    fn next_partitions(&self, metrics: &mut BrokerMetrics, left: usize) -> (ScanStage, usize) {
+    fn next_partitions(&self, scan: &mut MetricsScan, left: usize) -> (ScanStage, usize) {
+        let metrics = &mut scan.metrics;
         let broker = self.broker;
         let BrokerMetrics { topics, held, .. } = metrics;
         if let Some(topic) = topics.last_mut()
@@ -101,6 +109,7 @@ impl NodeView<'_> {
                 for partition in (seen..next).filter_map(|at| i32::try_from(at).ok()) {
                     let id = PartitionId { topic_id: topic.id, partition };
                     topic.partitions.push(self.partition(id, held));
+                    scan.index_bytes += broker.store.index_bytes(id);
                 }
                 return (ScanStage::Topics, next - seen);
             }

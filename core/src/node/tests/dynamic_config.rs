@@ -528,3 +528,31 @@ fn internal_segment_bytes_allows_small_segments() {
     assert_eq!(node.inner.broker.meta.settings(topic).segment_bytes, 500);
     assert_eq!(node.describe_config(TOPIC, "t", "internal.segment.bytes"), (Some("500".into()), 1));
 }
+
+/// Returns a node that has restarted, and has opened only a few partitions of the topic `t`.
+fn opening_logs() -> TestNode {
+    let mut node = TestNode::open_with(|config| config.verdict_recovery_logs_per_turn = 1);
+    node.topic("t", 300);
+    let node = node.restart();
+    assert!(node.ready && node.inner.view().partitions().count() < 200);
+    node
+}
+
+#[test]
+fn config_change_during_startup_reaches_the_logs_that_are_not_open_yet() {
+    let mut node = opening_logs();
+    let request = alter_request(TOPIC, "t", &[("retention.ms", SET, Some("-1"))], false);
+    assert_eq!(codes(node.call(1, request)), [0]);
+    node.pass_ms(1_000);
+    let view = node.inner.view();
+    let of_topic = view.partitions().filter(|log| log.topic().topic.as_str() == "t");
+    assert_eq!(of_topic.filter(|log| log.config().retention_ms == -1).count(), 300);
+}
+
+#[test]
+fn topic_that_is_deleted_during_startup_is_not_opened() {
+    let mut node = opening_logs();
+    assert_eq!(node.delete_topic("t"), 0);
+    node.pass_ms(1_000);
+    assert!(node.inner.view().partitions().all(|log| log.topic().topic.as_str() != "t"));
+}

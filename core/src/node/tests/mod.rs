@@ -44,6 +44,7 @@ mod sequence_order;
 mod share_groups;
 mod standalone_admin;
 mod startup;
+mod state_limits;
 mod streams_groups;
 mod topic_deletion;
 mod transaction_version;

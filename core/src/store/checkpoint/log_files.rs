@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::SnapshotKind;
 use crate::io::{FileOp, FilePath, IoQueue};
 use crate::mark;
 use crate::store::events::LogSnapshot;
@@ -14,36 +15,62 @@ use crate::store::log::sync_set::SyncSet;
 use crate::store::log::{Log, LogDirState};
 use crate::types::{Offset, PartitionId};
 
+/// A write to a snapshot file.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct SnapshotWrite {
+    position: u32,
+    bytes: Bytes,
+    /// Whether a failed attempt has left a file with this name.
+    replaces: bool,
+}
+
 /// The state of a log as captured for a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct CheckpointedLog {
     pub(crate) image: LogImage,
-    /// The snapshot to write, and whether a file with its name already exists.
-    snapshot: Option<(Bytes, bool)>,
+    snapshot: Option<SnapshotWrite>,
+    /// The bytes that have been appended to the snapshot.
+    snapshot_changes_bytes: u32,
     /// The leader epoch file to write.
     leader_epochs: Option<Bytes>,
 }
 
 impl CheckpointedLog {
     /// Captures the log's current state and updates its entry for the checkpoint file.
-    pub(crate) fn capture(log: &mut Log, snapshot: Option<LogSnapshot>) -> Self {
+    pub(crate) fn capture(
+        log: &mut Log,
+        snapshot: Option<LogSnapshot>,
+        kind: SnapshotKind,
+    ) -> Self {
         let end = log.log_end;
         let mut to_write = None;
         let mut epochs_text = None;
         let mut epochs = log.durable.leader_epochs.clone();
-        let mut named = log.durable.snapshot.filter(|old| old.offset == end);
+        let mut named = log.durable.snapshot.filter(|_| log.durable.snapshot_end == end);
+        let mut snapshot_changes_bytes = log.durable.snapshot_changes_bytes;
         if let Some(taken) = snapshot {
-            if named.is_some() {
+            let length = u32::try_from(taken.bytes.len()).unwrap_or(u32::MAX);
+            if named.is_some_and(|old| old.offset == end || kind == SnapshotKind::Unchanged) {
                 // The last checkpoint references this file, so it must not be overwritten. The same
                 // records give the same producer state, apart from producers that have since
                 // expired.
                 mark!(SnapshotKept);
+            } else if let SnapshotKind::Changes { .. } = kind {
+                mark!(SnapshotExtended);
+                let old = log.durable.snapshot.expect("changes are requested for a snapshot");
+                let position = old.get_file.length;
+                let crc = crc32c::crc32c_append(old.get_file.crc, &taken.bytes);
+                let file = FileImage { length: position.saturating_add(length), crc };
+                named = Some(SnapshotImage { get_file: file, ..old });
+                snapshot_changes_bytes = snapshot_changes_bytes.saturating_add(length);
+                to_write = Some(SnapshotWrite { position, bytes: taken.bytes, replaces: false });
             } else if taken.offset == end {
-                let length = u32::try_from(taken.bytes.len()).unwrap_or(u32::MAX);
                 let file = FileImage { length, crc: crc32c::crc32c(&taken.bytes) };
                 named = Some(SnapshotImage { offset: end, get_file: file });
+                snapshot_changes_bytes = 0;
                 let index = log.durable.snapshots.binary_search(&end);
-                to_write = Some((taken.bytes, index.is_ok()));
+                let replaces = index.is_ok();
+                to_write = Some(SnapshotWrite { position: 0, bytes: taken.bytes, replaces });
                 if let Err(index) = index {
                     log.durable.snapshots.insert(index, end);
                 }
@@ -55,7 +82,7 @@ impl CheckpointedLog {
         }
         let image = log.image(named, epochs);
         log.durable.entry = image.entry();
-        Self { image, snapshot: to_write, leader_epochs: epochs_text }
+        Self { image, snapshot: to_write, snapshot_changes_bytes, leader_epochs: epochs_text }
     }
 
     /// Returns the writes for the log's files other than the segments, which must already be
@@ -89,13 +116,13 @@ impl CheckpointedLog {
                 }
             }
         }
-        if let (Some((bytes, exists)), Some(image)) = (self.snapshot.take(), self.image.snapshot) {
+        if let (Some(snapshot), Some(image)) = (self.snapshot.take(), self.image.snapshot) {
             let path = LogFileKind::Snapshot.path(dir, image.offset);
-            if exists {
+            if snapshot.replaces {
                 // The file is from a failed attempt and may be longer. No checkpoint references it.
                 ops.push(FileOp::Remove { path: path.clone() });
             }
-            ops.push(write(path.clone(), 0, bytes));
+            ops.push(write(path.clone(), snapshot.position.into(), snapshot.bytes));
             set.files.push(path);
         }
         if let Some(text) = self.leader_epochs.take() {
@@ -113,6 +140,8 @@ impl CheckpointedLog {
     pub(crate) fn mark_durable(&self, log: &mut Log) {
         log.dir.state = LogDirState::Present { durable: true };
         log.durable.snapshot = self.image.snapshot;
+        log.durable.snapshot_end = self.image.log_end;
+        log.durable.snapshot_changes_bytes = self.snapshot_changes_bytes;
         log.durable.truncated = None;
         log.durable.leader_epochs.clone_from(&self.image.leader_epochs);
         log.durable.log_start = self.image.log_start;

@@ -15,6 +15,7 @@
 //! replaced by rename.
 
 mod log_files;
+mod snapshots;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -25,6 +26,7 @@ use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use self::log_files::CheckpointedLog;
+pub(crate) use self::snapshots::SnapshotKind;
 use super::{FileOpPurpose, Store};
 use crate::invariants::impossible;
 use crate::io::{FileError, FileOp, FilePath, FileResult, IoQueue, Ticket};
@@ -246,7 +248,9 @@ impl CheckpointState {
             let Some(log) = logs.by_id.get_mut(&id) else { continue };
             files.mark_durable(log);
             let old = log.durable.snapshots.len().saturating_sub(SNAPSHOTS_KEPT);
-            let old: Vec<Offset> = log.durable.snapshots.drain(..old).collect();
+            let is_referenced = |offset| files.image.snapshot.is_some_and(|it| it.offset == offset);
+            let old = log.durable.snapshots.extract_if(..old, |offset| !is_referenced(*offset));
+            let old: Vec<Offset> = old.collect();
             let dir = log.dir.name.clone();
             for offset in old {
                 let path = LogFileKind::Snapshot.path(&dir, offset);
@@ -366,6 +370,9 @@ impl Store {
         if !self.logs.damage.is_cache {
             self.growth.grow_for(self.logs.dirty.len(), &self.status, &self.journal, &mut self.out);
         }
+        if self.status.stopping {
+            self.replace_extended_snapshots();
+        }
         self.checkpoints.requested = false;
         self.checkpoints.needs_retry = false;
         self.checkpoints.root_dirty = false;
@@ -389,6 +396,16 @@ impl Store {
     /// Responds to [`StoreEvent::SnapshotWanted`] and captures the log's current state. Without a
     /// snapshot at its persisted end offset, the whole log is scanned on the next startup.
     pub fn snapshot_taken(&mut self, id: PartitionId, snapshot: Option<LogSnapshot>) {
+        self.snapshot_taken_as(id, snapshot, SnapshotKind::Whole);
+    }
+
+    /// Like [`Store::snapshot_taken`], with the bytes that [`Store::needed_snapshot`] asks for.
+    pub(crate) fn snapshot_taken_as(
+        &mut self,
+        id: PartitionId,
+        snapshot: Option<LogSnapshot>,
+        kind: SnapshotKind,
+    ) {
         let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
         if !checkpoint.awaiting_snapshot.remove(&id) {
@@ -396,7 +413,7 @@ impl Store {
         }
         self.logs.dirty.remove(&id);
         log.is_marked_dirty = false;
-        let files = CheckpointedLog::capture(log, snapshot);
+        let files = CheckpointedLog::capture(log, snapshot, kind);
         checkpoint.waiting.insert(id, checkpoint.logs.len());
         checkpoint.logs.push(files);
         if is_behind(log, log.log_end) {

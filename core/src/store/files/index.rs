@@ -113,6 +113,11 @@ impl<const ENTRY: usize, const ONE_IN: usize> IndexFile<ENTRY, ONE_IN> {
         self.durable += count;
     }
 
+    /// Returns the memory of the entries.
+    pub(crate) const fn bytes(&self) -> usize {
+        (self.sampled.capacity() + self.new.capacity()) * ENTRY
+    }
+
     /// Returns the number of entries in `image` that are not known to be durable.
     const fn non_durable_entries(&self, image: FileImage) -> usize {
         (image.length as usize / ENTRY).saturating_sub(self.durable)

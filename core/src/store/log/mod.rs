@@ -104,6 +104,10 @@ pub(crate) struct RecentBatches {
 pub(crate) struct DurableLogState {
     /// The snapshot that the checkpoint references.
     pub(crate) snapshot: Option<SnapshotImage>,
+    /// The offset up to which that snapshot has been extended.
+    pub(crate) snapshot_end: Offset,
+    /// The bytes that this process has appended to it.
+    pub(crate) snapshot_changes_bytes: u32,
     /// Offsets of the existing snapshot files, in ascending order.
     pub(crate) snapshots: Vec<Offset>,
     /// The offset in [`files::LOG_START`], or 0 if there is no such file.

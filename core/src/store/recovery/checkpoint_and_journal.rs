@@ -95,6 +95,8 @@ pub(super) enum OwnershipCheck {
 pub(crate) struct RecoveryState {
     pub(super) results: StepResults,
     pub(super) step: RecoveryStep,
+    /// The number of batches that the scan of a log collects.
+    pub(crate) tail_batches_max: usize,
     /// The damage found by the last step.
     pub(super) reports: Vec<Damage>,
     pub(super) names: Vec<String>,
@@ -367,7 +369,9 @@ impl RecoveryState {
             return;
         }
         self.step = match self.logs.pop_front() {
-            Some(plan) => RecoveryStep::Log(Box::new(LogRecovery::new(plan))),
+            Some(plan) => {
+                RecoveryStep::Log(Box::new(LogRecovery::new(plan, self.tail_batches_max)))
+            }
             None => RecoveryStep::Allocate,
         };
     }

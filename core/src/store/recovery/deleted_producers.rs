@@ -20,6 +20,13 @@ use crate::types::Offset;
 /// The size up to which a snapshot of unknown length is read. It fits over a million producers.
 const SNAPSHOT_BYTES_MAX: u32 = 256 << 20;
 
+/// The producers of a log's deleted records.
+pub(super) struct RestoredProducers {
+    pub(super) snapshot: Option<(Offset, Bytes)>,
+    /// The deleted offsets whose producers are missing from it.
+    unknown: Range<Offset>,
+}
+
 impl LogRecovery {
     /// Returns whether the producer state comes from a scan of a log whose start was deleted.
     pub(super) fn may_lack_producers(&self) -> bool {
@@ -38,8 +45,8 @@ impl LogRecovery {
         for &offset in self.log.durable.snapshots.iter().rev() {
             let path = LogFileKind::Snapshot.path(&self.dir, offset);
             let bytes = steps.read_all(&path, SNAPSHOT_BYTES_MAX)?;
-            if let Some(bytes) = bytes.filter(|bytes| snapshot::decode(bytes).is_ok()) {
-                return Ok(Some((offset, bytes)));
+            if let Some(intact) = bytes.and_then(|bytes| snapshot::intact_prefix(offset, &bytes)) {
+                return Ok(Some(intact));
             }
         }
         Ok(None)
@@ -50,20 +57,49 @@ impl LogRecovery {
     pub(super) fn restore_producers(
         &self,
         result: &mut LogRecoveryResult,
-        mut snapshot: Option<(Offset, Bytes)>,
+        snapshot: Option<(Offset, Bytes)>,
     ) {
         let log = &result.recovered;
         let first = log.tail.first().map_or(log.log_end, |batch| batch.header.base_offset);
-        let deleted = journaled_batches_before(first, &result.entries);
+        let first = self.first_scanned().unwrap_or(first);
+        let restored = self.producers_at(first, snapshot, &result.entries);
+        if !restored.unknown.is_empty() {
+            self.report_lost_producers(result, restored.unknown);
+        }
+        result.recovered.snapshot = restored.snapshot;
+    }
+
+    /// Returns the state of the producers at the log's first batch.
+    pub(super) fn producers_at(
+        &self,
+        first: Offset,
+        mut snapshot: Option<(Offset, Bytes)>,
+        journal: &[JournalEntry],
+    ) -> RestoredProducers {
+        let deleted = journaled_batches_before(first, journal);
         let known_from = deleted.first().map_or(first, |batch| batch.header.base_offset);
         let unknown = snapshot.as_ref().map_or(0, |(offset, _)| *offset)..known_from;
-        if !unknown.is_empty() {
-            if let Some((_, bytes)) = &mut snapshot {
-                *bytes = snapshot::with_lost_batches(bytes).expect("the snapshot was decoded");
-            }
-            self.report_lost_producers(result, unknown);
+        if !unknown.is_empty()
+            && let Some((_, bytes)) = &mut snapshot
+        {
+            *bytes = snapshot::with_lost_batches(bytes).expect("the snapshot was decoded");
         }
-        result.recovered.snapshot = replay(&result.recovered, first, snapshot, deleted);
+        let log_end = snapshot.as_ref().map_or(first, |(offset, _)| first.max(*offset));
+        let log = RecoveredLog { snapshot, tail: deleted, ..self.empty_log(log_end) };
+        RestoredProducers { snapshot: replay(&log, first), unknown }
+    }
+
+    pub(super) fn empty_log(&self, log_end: Offset) -> RecoveredLog {
+        RecoveredLog {
+            id: self.plan.id,
+            topic: self.plan.topic.clone(),
+            log_start: 0,
+            log_end,
+            snapshot: None,
+            tail: Vec::new(),
+            aborted: Vec::new(),
+            leader_epochs: Vec::new(),
+        }
     }
 
     /// Reports the deleted offsets whose producers are unknown. That replaces a report that the
@@ -102,26 +138,10 @@ fn journaled_batches_before(mut offset: Offset, journal: &[JournalEntry]) -> Vec
     batches
 }
 
-/// Returns the state at offset `first` of the producers in `snapshot` and in the `deleted` batches.
-fn replay(
-    log: &RecoveredLog,
-    first: Offset,
-    snapshot: Option<(Offset, Bytes)>,
-    deleted: Vec<BatchSummary>,
-) -> Option<(Offset, Bytes)> {
-    let before_first = RecoveredLog {
-        id: log.id,
-        topic: log.topic.clone(),
-        log_start: 0,
-        log_end: snapshot.as_ref().map_or(first, |(offset, _)| first.max(*offset)),
-        snapshot,
-        tail: deleted,
-        aborted: Vec::new(),
-        leader_epochs: Vec::new(),
-    };
+/// Returns the state at offset `first` of the producers in a log of deleted batches.
+fn replay(log: &RecoveredLog, first: Offset) -> Option<(Offset, Bytes)> {
     // At time 0, no producer has expired.
-    let state =
-        Partition::recover(log.id, log.topic.clone(), LogConfig::default(), 0, &before_first, 0);
+    let state = Partition::recover(log.id, log.topic.clone(), LogConfig::default(), 0, log, 0);
     let restored = snapshot::producers_below(&state.snapshot(), first)?;
     mark!(RecoveryDeletedProducers);
     Some((first, restored))

@@ -19,6 +19,7 @@ use super::plan::{LogOrigin, LogRecoveryPlan};
 use super::recovered::{BatchSummary, RecoveredLog};
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::scan_dir::{GapPolicy, JournalBatches, ScannedLog};
+use super::scanned_batches::AppliedBatches;
 use super::segments::{finish_interrupted_cleaning, live_segments, load_segment, restore};
 use crate::batch::BatchHeader;
 use crate::damage::Damage;
@@ -91,6 +92,9 @@ pub(crate) struct LogRecovery {
     pub(super) findings: LogFindings,
     snapshot: Option<(Offset, Bytes)>,
     pub(super) tail: Vec<BatchSummary>,
+    /// The length above which a scan applies the batches in `tail`.
+    pub(super) tail_batches_max: usize,
+    pub(super) applied: Option<Box<AppliedBatches>>,
     pub(super) corruption: Option<String>,
     /// The offset range of the log's batches in the journal.
     pub(super) journal: Option<(Offset, Offset)>,
@@ -104,13 +108,13 @@ pub(crate) struct LogRecovery {
     /// The batches in the segment files after the end of the image.
     pub(super) suffix: LogSuffix,
     /// The image's log end offset, excluding those batches.
-    image_end: Offset,
+    pub(super) image_end: Offset,
     /// The file names in the log's directory.
     names: ChunkSet<String>,
 }
 
 impl LogRecovery {
-    pub(crate) fn new(mut plan: LogRecoveryPlan) -> Self {
+    pub(crate) fn new(mut plan: LogRecoveryPlan, tail_batches_max: usize) -> Self {
         let image = &mut plan.image;
         let mut log = Log::new(plan.id, plan.topic.clone(), image.segment_bytes);
         let image_end = image.log_end;
@@ -152,6 +156,8 @@ impl LogRecovery {
             findings: LogFindings::default(),
             snapshot: None,
             tail: Vec::new(),
+            tail_batches_max,
+            applied: None,
             corruption: plan.references.is_corrupt.then(|| String::from(REFERENCED_BATCH_MISSING)),
             journal: journal_range(&plan.entries),
             names: ChunkSet::new(),
@@ -182,6 +188,7 @@ impl LogRecovery {
             LogRecoveryStep::RewriteSuffix => self.rewrite_suffix(steps)?,
             LogRecoveryStep::Snapshot => self.load_snapshot(steps, config.index_interval_bytes)?,
             LogRecoveryStep::Scan { segment, position, need } => {
+                self.shorten_tail(steps)?;
                 self.scan(steps, config, segment, position, need)?;
             }
             LogRecoveryStep::Truncate { segment, position } => {
@@ -198,6 +205,7 @@ impl LogRecovery {
                 if may_lack_producers {
                     self.restore_producers(&mut result, newest_snapshot);
                 }
+                self.add_applied_batches(&mut result);
                 return Ok(Some(result));
             }
         }
@@ -376,14 +384,22 @@ impl LogRecovery {
         let empty = image.segments.iter().all(|known| known.size == 0);
         if let Some(image) = image.snapshot {
             let path = LogFileKind::Snapshot.path(&self.dir, image.offset);
-            // Read one extra byte to detect a file that is too long.
-            let length = image.get_file.length.saturating_add(1);
-            let bytes = steps.run(|steps| steps.read(&path, 0, length))?;
-            let whole = bytes.len() == image.get_file.length as usize;
-            match image.get_file.matching(&bytes).filter(|_| whole) {
-                Some(_) if image.offset == self.image_end => {
+            let length = image.get_file.length;
+            let bytes = steps.run(|steps| {
+                // Read one extra byte to detect changes that no checkpoint has completed.
+                let bytes = steps.read(&path, 0, length.saturating_add(1))?;
+                if bytes.len() > length as usize && image.get_file.matching(&bytes).is_some() {
+                    steps
+                        .perform(FileOp::Truncate { path: path.clone(), length: length.into() })?;
+                }
+                Ok(bytes)
+            })?;
+            match image.get_file.matching(&bytes) {
+                // A snapshot at a lower offset has been extended.
+                Some(_) if image.offset <= self.image_end => {
                     self.log.durable.snapshot = Some(image);
-                    self.snapshot = Some((image.offset, bytes));
+                    self.log.durable.snapshot_end = self.image_end;
+                    self.snapshot = Some((self.image_end, bytes.slice(..length as usize)));
                 }
                 found => {
                     mark!(RecoverySnapshotIgnored);
@@ -410,6 +426,7 @@ impl LogRecovery {
     pub(super) fn begin_scan(&mut self) {
         mark!(RecoveryFullScan);
         self.tail.clear();
+        self.applied = None;
         if !self.trusted {
             self.snapshot = None;
             self.log.durable.snapshot = None;
@@ -455,6 +472,7 @@ impl LogRecovery {
             segment.durable = durable.map_or(0, |image| image.size);
             if at + 1 < self.sizes.len() {
                 segment.index_time();
+                self.write_large_indexes(steps, at, config)?;
             }
             self.step = LogRecoveryStep::Scan { segment: at + 1, position: 0, need: 0 };
             return Ok(());
@@ -538,6 +556,10 @@ impl LogRecovery {
         // A damaged file may be replaced by its original, so nothing is appended to it.
         log.limits.roll_next = log.offline;
         let aborted = log.segments.iter().flat_map(Segment::aborted).collect();
+        let mut leader_epochs = log.durable.leader_epochs.clone();
+        if self.applied.is_some() {
+            leader_epochs = self.epochs_of_batches(&leader_epochs);
+        }
         let mut tail = core::mem::take(&mut self.tail);
         tail.retain(|batch| !self.trusted || batch.header.base_offset >= self.image_end);
         let recovered = RecoveredLog {
@@ -548,7 +570,7 @@ impl LogRecovery {
             snapshot: self.snapshot.take(),
             tail,
             aborted,
-            leader_epochs: log.durable.leader_epochs.clone(),
+            leader_epochs,
         };
         let usable = !(is_from_files && self.corruption.is_some());
         let is_new = self.plan.origin == LogOrigin::Journal;

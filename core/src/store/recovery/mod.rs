@@ -35,6 +35,7 @@ pub mod recovered;
 mod resumable_step;
 mod salvage;
 mod scan_dir;
+mod scanned_batches;
 mod segments;
 pub(crate) mod unknown_dirs;
 mod without_checkpoint;

@@ -9,7 +9,7 @@ use super::log::{LogRecovery, LogRecoveryStep, REFERENCED_BATCH_MISSING, end_of}
 use super::plan::LogOrigin;
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::scan_dir::{ScannedLog, reconcile_leader_epochs};
-use crate::batch::BatchHeader;
+use super::scanned_batches::EpochRange;
 use crate::io::FileOp;
 use crate::mark;
 use crate::store::files::{LogFileKind, SEGMENT_KINDS};
@@ -157,6 +157,7 @@ impl LogRecovery {
             // The older batches cannot be used for producer state, because their transaction
             // markers may be missing.
             self.tail.clear();
+            self.applied = None;
         }
         let log_end = self.log.log_end;
         self.log.log_start = start.max(self.log.log_start).min(log_end);
@@ -208,16 +209,16 @@ impl LogRecovery {
     }
 
     /// Returns the leader epochs according to the batches, including those in the journal.
-    fn epochs_of_batches(&self, file: &[(i32, Offset)]) -> alloc::vec::Vec<(i32, Offset)> {
+    pub(super) fn epochs_of_batches(
+        &self,
+        file: &[(i32, Offset)],
+    ) -> alloc::vec::Vec<(i32, Offset)> {
         let appended = self.plan.entries.iter().filter_map(|entry| match entry {
-            JournalEntry::Append { block, .. } => Some(&block.header),
+            JournalEntry::Append { block, .. } => Some(EpochRange::from(&block.into())),
             _ => None,
         });
-        let headers = self.tail.iter().map(|batch| &batch.header).chain(appended);
-        let batch = |header: &BatchHeader| {
-            let end_offset = header.last_offset().saturating_add(1);
-            (header.partition_leader_epoch, header.base_offset, end_offset)
-        };
-        reconcile_leader_epochs(file, headers.map(batch))
+        let applied = self.applied.iter().flat_map(|applied| applied.epochs.iter().copied());
+        let ranges = applied.chain(self.tail.iter().map(EpochRange::from)).chain(appended);
+        reconcile_leader_epochs(file, ranges.map(|range| (range.epoch, range.base, range.end)))
     }
 }

@@ -175,6 +175,7 @@ impl Partition {
         self.log_end = log_end;
         self.complete_transaction(marker.producer_id, first, base_offset, marker.decision);
         self.producers.insert(marker.producer_id, entry);
+        self.note_change(marker.producer_id, base_offset);
         let producer = Some(ProducerUndo {
             producer_id: marker.producer_id,
             entry: known,
@@ -358,6 +359,7 @@ impl Partition {
         if stored.is_transactional() {
             undo.verification = self.verifications.remove(producer_id);
         }
+        self.note_change(producer_id, stored.last_offset());
     }
 
     /// Adds a data batch to its producer's entry, and opens a transaction if the batch starts one.

@@ -12,7 +12,8 @@ impl Partition {
     /// appends would restore.
     #[must_use]
     pub fn remembered(&self) -> (BTreeSet<Offset>, BTreeMap<ProducerId, ProducerEpoch>) {
-        let mut batches = BTreeSet::new();
+        // Collecting a vector is much faster than inserting each offset.
+        let mut batches = Vec::new();
         let mut fenced = BTreeMap::new();
         let before = self.undo.iter().filter_map(|undo| {
             let producer = undo.producer.as_ref()?;
@@ -26,7 +27,7 @@ impl Partition {
                 fenced.insert(producer_id, entry.producer_epoch);
             }
         }
-        (batches, fenced)
+        (batches.into_iter().collect(), fenced)
     }
 
     /// Updates the aborted index after the log below `end` was cleaned. Of the transactions with

@@ -39,6 +39,24 @@ impl Partition {
         self.producers.iter().map(|(id, entry)| ProducerDescription::of(*id, entry))
     }
 
+    /// Returns the number of producers that the partition has state for.
+    #[must_use]
+    pub const fn producer_count(&self) -> usize {
+        self.producers.len()
+    }
+
+    /// Returns the highest id of those producers.
+    #[must_use]
+    pub fn highest_producer_id(&self) -> Option<ProducerId> {
+        self.producers.last_key_value().map(|(id, _)| *id)
+    }
+
+    /// Returns the state of one producer.
+    #[must_use]
+    pub fn producer(&self, id: ProducerId) -> Option<ProducerDescription> {
+        self.producers.get(&id).map(|entry| ProducerDescription::of(id, entry))
+    }
+
     /// Returns the producer of the oldest open transaction, which holds back the last stable
     /// offset.
     #[must_use]
@@ -47,7 +65,6 @@ impl Partition {
         if self.transactions.oldest_open()? >= self.high_watermark {
             return None;
         }
-        let id = self.transactions.oldest_producer()?;
-        self.producers.get(&id).map(|entry| ProducerDescription::of(id, entry))
+        self.producer(self.transactions.oldest_producer()?)
     }
 }

@@ -12,6 +12,7 @@
 
 mod aborted_index;
 mod append;
+mod changed_producers;
 mod cleaning;
 mod config;
 mod describe;
@@ -30,6 +31,7 @@ mod rollback;
 pub mod snapshot;
 mod verification;
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
@@ -38,6 +40,7 @@ use verdict_collections::ChunkMap;
 use self::aborted_index::AbortedIndex;
 pub use self::aborted_index::AbortedTxn;
 pub use self::append::{AppendOrigin, AppendOutcome, NewBatch};
+use self::changed_producers::ChangedProducers;
 pub use self::config::{LogConfig, TimestampType};
 pub use self::describe::ProducerDescription;
 pub use self::error::{AppendError, RecordError};
@@ -81,6 +84,7 @@ pub struct Partition {
     producers: ChunkMap<ProducerId, ProducerStateEntry>,
     /// No producer with a higher id has expired in this log.
     highest_expired_id: Option<ProducerId>,
+    changed: Option<Box<ChangedProducers>>,
     verifications: InFlightVerifications,
     transactions: UnstableTransactions,
     aborted: AbortedIndex,
@@ -113,6 +117,7 @@ impl Partition {
             high_watermark: 0,
             producers: ChunkMap::new(),
             highest_expired_id: None,
+            changed: None,
             verifications: InFlightVerifications::new(leader_epoch),
             transactions: UnstableTransactions::default(),
             aborted: AbortedIndex::default(),

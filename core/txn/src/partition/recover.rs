@@ -4,8 +4,7 @@
 //! origin).
 
 use alloc::collections::VecDeque;
-
-use verdict_collections::ChunkMap;
+use alloc::vec::Vec;
 
 use super::aborted_index::AbortedIndex;
 use super::last_stable_offset::UnstableTransactions;
@@ -13,7 +12,7 @@ use super::leader_epochs::LeaderEpochCache;
 use super::producers::ProducerStateEntry;
 use super::recovered::{BatchSummary, RecoveredLog};
 use super::verification::InFlightVerifications;
-use super::{InitialSequences, LogConfig, Partition, snapshot};
+use super::{AbortedTxn, InitialSequences, LogConfig, Partition, snapshot};
 use crate::mark;
 use crate::types::{Offset, PartitionId, TopicPartition};
 
@@ -33,13 +32,13 @@ impl Partition {
         now_ms: i64,
     ) -> Self {
         let snapshot = log.snapshot.as_ref().filter(|(offset, _)| *offset <= log.log_end);
-        let decoded = snapshot.and_then(|(offset, bytes)| match snapshot::decode(bytes) {
+        let decoded = snapshot.and_then(|(offset, bytes)| match snapshot::decode_map(bytes) {
             Ok(entries) => Some((*offset, entries)),
             // The checkpoint's checksum was valid, so a different version must have written the
             // snapshot.
             Err(_) => None,
         });
-        let (replay_from, entries) = decoded.unwrap_or_default();
+        let (replay_from, producers) = decoded.unwrap_or_default();
         let known_below = log.aborted.iter().map(|entry| entry.last_offset).max();
         let kept = log
             .aborted
@@ -55,26 +54,27 @@ impl Partition {
             deleted_to: log.log_start,
             log_end: log.log_end,
             high_watermark: log.log_end,
-            producers: ChunkMap::new(),
+            producers,
             highest_expired_id: None,
+            changed: None,
             verifications: InFlightVerifications::new(leader_epoch),
             transactions: UnstableTransactions::default(),
             aborted: AbortedIndex::recovered(kept.copied(), log.log_end),
             undo: VecDeque::new(),
             initial_sequences: InitialSequences::NONE,
         };
-        for (producer_id, entry) in entries {
-            if entry == ProducerStateEntry::UNKNOWN
+        partition.producers.retain(|&producer_id, entry| {
+            if *entry == ProducerStateEntry::UNKNOWN
                 || entry.is_expired(now_ms, partition.config.producer_id_expiration_ms)
             {
                 partition.highest_expired_id = partition.highest_expired_id.max(Some(producer_id));
-                continue;
+                return false;
             }
             if let Some(first_offset) = entry.current_txn_first_offset {
                 partition.transactions.open(first_offset, producer_id);
             }
-            partition.producers.insert(producer_id, entry);
-        }
+            true
+        });
         for (epoch, start) in &log.leader_epochs {
             partition.leader_epochs.assign(*epoch, *start);
         }
@@ -85,6 +85,19 @@ impl Partition {
         partition.aborted.undrain_from(known_below.map_or(replay_from, |known| known + 1));
         partition.leader_epochs.assign(leader_epoch, log.log_end);
         partition
+    }
+
+    /// Applies the next batch of a log that is too long for one [`RecoveredLog`]. Returns the
+    /// transaction that it aborts, if any, which the partition does not keep.
+    #[doc(hidden)]
+    pub fn replay_persisted(&mut self, batch: &BatchSummary) -> Vec<AbortedTxn> {
+        self.replay(batch);
+        self.log_end = batch.header.last_offset().saturating_add(1);
+        self.high_watermark = self.log_end;
+        self.transactions.replicated(self.log_end);
+        let aborted = self.drain_new_aborted();
+        self.aborted.remove_below(self.log_end);
+        aborted
     }
 
     fn replay(&mut self, batch: &BatchSummary) {

@@ -5,6 +5,8 @@
 //! append is durable, and a failed write restores it. Snapshots use the same undo log, so they
 //! never contain state that a crash could lose.
 
+use alloc::vec::Vec;
+
 use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
@@ -94,10 +96,7 @@ impl Partition {
     /// Returns the producer state at [`Partition::high_watermark`], in Kafka's snapshot format.
     #[must_use]
     pub fn snapshot(&self) -> Bytes {
-        let mut before: ChunkMap<ProducerId, Option<&ProducerStateEntry>> = ChunkMap::new();
-        for undo in self.undo.iter().rev().filter_map(|undo| undo.producer.as_ref()) {
-            before.insert(undo.producer_id, undo.entry.as_ref());
-        }
+        let before = self.entries_before_appends();
         let expired = self.expired_entry();
         if before.is_empty() {
             let entries = self.producers.iter().map(|(id, entry)| (*id, entry));
@@ -120,9 +119,20 @@ impl Partition {
         snapshot::encode(entries.chain(expired))
     }
 
+    /// Returns the persisted state of each producer that has an append in flight.
+    pub(super) fn entries_before_appends(
+        &self,
+    ) -> ChunkMap<ProducerId, Option<&ProducerStateEntry>> {
+        let mut before = ChunkMap::new();
+        for undo in self.undo.iter().rev().filter_map(|undo| undo.producer.as_ref()) {
+            before.insert(undo.producer_id, undo.entry.as_ref());
+        }
+        before
+    }
+
     /// Returns the snapshot entry that stands for all expired producers. The highest of them may
     /// have returned, and an id can have only one entry.
-    fn expired_entry(&self) -> Option<(ProducerId, &'static ProducerStateEntry)> {
+    pub(super) fn expired_entry(&self) -> Option<(ProducerId, &'static ProducerStateEntry)> {
         let mut ids = self.highest_expired_id?..=ProducerId::MAX;
         let unused = ids.find(|id| !self.producers.contains_key(id))?;
         Some((unused, &ProducerStateEntry::UNKNOWN))
@@ -132,22 +142,41 @@ impl Partition {
     /// `producer.id.expiration.ms`, and verifications of that age (`docs/protocol.md` §2.6).
     /// Producers with an append in flight are kept.
     pub fn expire_producers(&mut self, now_ms: i64) {
+        self.expire_some_producers(now_ms, ProducerId::MIN, usize::MAX);
+    }
+
+    /// Like [`Self::expire_producers`], for the first `count` producers with an id of at least `from`.
+    /// Returns the id at which to continue, if any.
+    pub fn expire_some_producers(
+        &mut self,
+        now_ms: i64,
+        from: ProducerId,
+        count: usize,
+    ) -> Option<ProducerId> {
         let expiration_ms = self.config.producer_id_expiration_ms;
         let in_flight: ChunkSet<ProducerId> =
             self.undo.iter().filter_map(|undo| Some(undo.producer.as_ref()?.producer_id)).collect();
-        let mut highest = None;
-        self.producers.retain(|id, entry| {
+        let next = self.producers.range(from..).nth(count).map(|(id, _)| *id);
+        let mut expired = Vec::new();
+        self.producers.retain_some(&from, count, |id, entry| {
             let is_kept = in_flight.contains(id) || !entry.is_expired(now_ms, expiration_ms);
             if !is_kept {
-                highest = highest.max(Some(*id));
+                expired.push(*id);
             }
             is_kept
         });
+        let highest = expired.last().copied();
         if highest.is_some() {
             mark!(ProducerExpired);
         }
         self.highest_expired_id = self.highest_expired_id.max(highest);
-        self.verifications.expire(now_ms, expiration_ms);
-        self.expire_initial_sequences(now_ms);
+        for id in expired {
+            self.note_change(id, self.log_end);
+        }
+        if next.is_none() {
+            self.verifications.expire(now_ms, expiration_ms);
+            self.expire_initial_sequences(now_ms);
+        }
+        next
     }
 }

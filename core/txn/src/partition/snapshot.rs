@@ -14,13 +14,21 @@
 //!
 //! Once a producer has expired, one entry has no epoch, batch or timestamp. No producer with a
 //! higher id has expired. Kafka and earlier releases discard that entry as expired.
+//!
+//! A running broker appends its later changes to a large snapshot. Each is a snapshot of the changed
+//! producers, in which an expired one has that empty entry:
+//!
+//! ```text
+//! int32 magic "VDC1" | int32 CRC-32C of the next two fields | int64 offset | int32 length | snapshot
+//! ```
 
 use alloc::vec::Vec;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use verdict_collections::ChunkMap;
 
 use super::producers::{BatchMeta, ProducerStateEntry, RETAINED_BATCHES_MAX, RetainedBatches};
-use crate::types::{NO_SEQUENCE, ProducerId};
+use crate::types::{NO_SEQUENCE, Offset, ProducerId};
 
 // These values are persisted in every partition directory and must never change.
 const VERSION: i16 = 1;
@@ -28,6 +36,10 @@ const CRC_END: usize = 6;
 const ENTRY_LENGTH: usize = 46;
 const WINDOWS_MAGIC: i32 = i32::from_be_bytes(*b"VDW1");
 const WINDOW_LENGTH_MIN: usize = 9;
+const BATCH_LENGTH: usize = 24;
+const CHANGES_MAGIC: [u8; 4] = *b"VDC1";
+
+type Entries = ChunkMap<ProducerId, ProducerStateEntry>;
 
 /// An error decoding a snapshot. Recovery then reads the log from the beginning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
@@ -50,7 +62,8 @@ pub enum SnapshotError {
 pub(super) fn encode<'a>(
     entries: impl Iterator<Item = (ProducerId, &'a ProducerStateEntry)>,
 ) -> Bytes {
-    let mut out = BytesMut::with_capacity(CRC_END + 4 + ENTRY_LENGTH * entries.size_hint().0);
+    let mut out =
+        BytesMut::with_capacity(CRC_END + 4 + ENTRY_LENGTH * entries.size_hint().1.unwrap_or(0));
     out.put_i16(VERSION);
     out.put_u32(0);
     out.put_i32(0);
@@ -76,6 +89,18 @@ pub(super) fn encode<'a>(
     out.freeze()
 }
 
+/// Encodes the entries that have changed, for appending to a snapshot that then is at `offset`.
+pub(super) fn encode_changes<'a>(
+    offset: Offset,
+    entries: impl Iterator<Item = (ProducerId, &'a ProducerStateEntry)>,
+) -> Bytes {
+    let snapshot = encode(entries);
+    let length = u32::try_from(snapshot.len()).unwrap_or(u32::MAX);
+    let fields = [offset.to_be_bytes().as_slice(), &length.to_be_bytes()].concat();
+    let crc = crc32c::crc32c(&fields).to_be_bytes();
+    [CHANGES_MAGIC.as_slice(), &crc, &fields, &snapshot].concat().into()
+}
+
 /// Returns a snapshot with no producers.
 #[must_use]
 pub fn empty() -> Bytes {
@@ -87,9 +112,9 @@ pub fn empty() -> Bytes {
 ///
 /// Returns `None` if there are no such batches, or if `snapshot` is unreadable.
 #[must_use]
-pub fn producers_below(snapshot: &[u8], offset: crate::types::Offset) -> Option<Bytes> {
-    let mut entries = decode(snapshot).ok()?;
-    for (_, entry) in &mut entries {
+pub fn producers_below(snapshot: &[u8], offset: Offset) -> Option<Bytes> {
+    let mut entries = decode_map(snapshot).ok()?;
+    for entry in entries.values_mut() {
         if entry.current_txn_first_offset.take().is_some() && !entry.is_incomplete() {
             entry.coordinator_epoch = ProducerStateEntry::TRANSACTION_DROPPED;
         }
@@ -98,7 +123,7 @@ pub fn producers_below(snapshot: &[u8], offset: crate::types::Offset) -> Option<
             entry.window.push(*batch);
         }
     }
-    entries.retain(|(_, entry)| entry.window.last().is_some());
+    entries.retain(|_, entry| entry.window.last().is_some());
     if entries.is_empty() {
         return None;
     }
@@ -111,8 +136,8 @@ pub fn producers_below(snapshot: &[u8], offset: crate::types::Offset) -> Option<
 /// Returns `None` if `snapshot` is unreadable.
 #[must_use]
 pub fn with_lost_batches(snapshot: &[u8]) -> Option<Bytes> {
-    let mut entries = decode(snapshot).ok()?;
-    for (_, entry) in &mut entries {
+    let mut entries = decode_map(snapshot).ok()?;
+    for entry in entries.values_mut() {
         entry.coordinator_epoch = ProducerStateEntry::OUTDATED;
     }
     Some(encode(entries.iter().map(|(id, entry)| (*id, entry))))
@@ -157,6 +182,60 @@ fn put_window(out: &mut BytesMut, producer_id: ProducerId, window: &RetainedBatc
 ///
 /// Returns a [`SnapshotError`] if the snapshot is incomplete, corrupt or of an unknown version.
 pub fn decode(bytes: &[u8]) -> Result<Vec<(ProducerId, ProducerStateEntry)>, SnapshotError> {
+    decode_map(bytes).map(|entries| entries.into_iter().collect())
+}
+
+pub(super) fn decode_map(bytes: &[u8]) -> Result<Entries, SnapshotError> {
+    let length = plain_length(bytes).filter(|at| bytes[*at..].starts_with(&CHANGES_MAGIC));
+    let (plain, mut rest) = bytes.split_at(length.unwrap_or(bytes.len()));
+    let mut entries = decode_plain(plain)?;
+    while !rest.is_empty() {
+        let (_, changes) = get_changes(&mut rest).ok_or(SnapshotError::Length)?;
+        entries.extend(decode_plain(changes)?);
+    }
+    Ok(entries)
+}
+
+/// Returns the offset and the bytes of the latest intact state in the file of the snapshot at
+/// `offset`. A crash can leave incomplete changes at its end.
+#[doc(hidden)]
+#[must_use]
+pub fn intact_prefix(mut offset: Offset, file: &Bytes) -> Option<(Offset, Bytes)> {
+    let mut length = plain_length(file)?;
+    decode_plain(&file[..length]).ok()?;
+    let mut rest = &file[length..];
+    while let Some((at, _)) = get_changes(&mut rest).filter(|it| decode_plain(it.1).is_ok()) {
+        offset = at;
+        length = file.len() - rest.len();
+    }
+    Some((offset, file.slice(..length)))
+}
+
+/// Returns the length of a snapshot without the appended changes, which its CRC does not cover.
+fn plain_length(bytes: &[u8]) -> Option<usize> {
+    let mut rest = bytes.get(CRC_END..)?;
+    let count = usize::try_from(rest.try_get_i32().ok()?).ok()?;
+    rest = rest.get(count.checked_mul(ENTRY_LENGTH)?..)?;
+    if let Some(windows) = rest.strip_prefix(&WINDOWS_MAGIC.to_be_bytes()) {
+        rest = windows;
+        for _ in 0..rest.try_get_i32().ok()? {
+            let batches = usize::from(*rest.get(WINDOW_LENGTH_MIN - 1)?);
+            rest = rest.get(WINDOW_LENGTH_MIN + batches * BATCH_LENGTH..)?;
+        }
+    }
+    Some(bytes.len() - rest.len())
+}
+
+/// Returns the offset and the snapshot of the next changes.
+fn get_changes<'a>(rest: &mut &'a [u8]) -> Option<(Offset, &'a [u8])> {
+    *rest = rest.strip_prefix(&CHANGES_MAGIC)?;
+    let crc = rest.try_get_u32().ok()?;
+    let mut fields = rest.split_off(..12).filter(|fields| crc32c::crc32c(fields) == crc)?;
+    let offset = fields.get_i64();
+    Some((offset, rest.split_off(..fields.get_u32() as usize)?))
+}
+
+fn decode_plain(bytes: &[u8]) -> Result<Entries, SnapshotError> {
     let mut rest = bytes;
     let version = rest.try_get_i16().map_err(|_| SnapshotError::Length)?;
     if version != VERSION {
@@ -171,13 +250,12 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<(ProducerId, ProducerStateEntry)>, Sna
     if count > rest.len() / ENTRY_LENGTH {
         return Err(SnapshotError::Length);
     }
-    let mut entries = Vec::with_capacity(count);
+    let mut entries = Entries::new();
     for _ in 0..count {
-        entries.push(get_entry(&mut rest).ok_or(SnapshotError::Length)?);
-    }
-    entries.sort_unstable_by_key(|entry| entry.0);
-    if entries.windows(2).any(|pair| pair[0].0 == pair[1].0) {
-        return Err(SnapshotError::Content);
+        let (producer_id, entry) = get_entry(&mut rest).ok_or(SnapshotError::Length)?;
+        if entries.insert(producer_id, entry).is_some() {
+            return Err(SnapshotError::Content);
+        }
     }
     get_windows(rest, &mut entries)?;
     Ok(entries)
@@ -204,10 +282,7 @@ fn get_entry(rest: &mut &[u8]) -> Option<(ProducerId, ProducerStateEntry)> {
     Some((producer_id, entry))
 }
 
-fn get_windows(
-    mut rest: &[u8],
-    entries: &mut [(ProducerId, ProducerStateEntry)],
-) -> Result<(), SnapshotError> {
+fn get_windows(mut rest: &[u8], entries: &mut Entries) -> Result<(), SnapshotError> {
     if rest.is_empty() {
         return Ok(());
     }
@@ -221,8 +296,7 @@ fn get_windows(
     }
     for _ in 0..count {
         let (producer_id, window) = get_window(&mut rest).ok_or(SnapshotError::Length)?;
-        let at = entries.binary_search_by_key(&producer_id, |entry| entry.0);
-        let entry = &mut entries[at.map_err(|_| SnapshotError::Content)?].1;
+        let entry = entries.get_mut(&producer_id).ok_or(SnapshotError::Content)?;
         let newest = |window: &RetainedBatches| {
             window.last().map(|batch| (batch.last_sequence, batch.last_offset))
         };

@@ -8,7 +8,9 @@ use alloc::vec::Vec;
 
 use super::in_flight::TxnAppendPurpose;
 use super::shard::PendingTransition;
-use super::{AppendId, TransactionalId, TxnCoordinator, TxnState, records};
+use super::{
+    AppendId, SWEEP_PAUSE_MS, SWEPT_IDS_MAX, TransactionalId, TxnCoordinator, TxnState, records,
+};
 use crate::batch::split_tombstones;
 use crate::invariants::impossible;
 use crate::mark;
@@ -21,21 +23,20 @@ impl TxnCoordinator {
             return;
         }
         let bound_ms = now.wall_ms.saturating_sub(self.config.id_expiration_ms);
-        let expired: Vec<(i32, Vec<TransactionalId>)> = self
-            .shards
-            .iter()
-            .filter(|(_, shard)| shard.has_idle())
-            .map(|(partition, shard)| {
-                let ids = shard
-                    .idle_since(bound_ms)
-                    .filter(|id| shard.get(id).is_some_and(|entry| entry.pending.is_none()));
-                (*partition, ids.map(Arc::clone).collect())
-            })
-            .collect();
+        let mut left = SWEPT_IDS_MAX;
+        let mut expired: Vec<(i32, Vec<TransactionalId>)> = Vec::new();
+        for (partition, shard) in self.shards.iter().filter(|(_, shard)| shard.has_idle()) {
+            let ids = shard
+                .idle_since(bound_ms)
+                .filter(|id| shard.get(id).is_some_and(|entry| entry.pending.is_none()));
+            let ids: Vec<_> = ids.take(left).map(Arc::clone).collect();
+            left -= ids.len();
+            expired.push((*partition, ids));
+        }
         for (partition, ids) in expired {
             self.expire(partition, ids);
         }
-        self.expiry_sweep_at = None;
+        self.expiry_sweep_at = (left == 0).then(|| now.at.after_ms(SWEEP_PAUSE_MS));
         self.schedule_sweeps(now);
     }
 

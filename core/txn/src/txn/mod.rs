@@ -371,5 +371,10 @@ impl TxnCoordinator {
     }
 }
 
+/// A sweep handles this many ids in one tick, so that it does not delay requests.
+const SWEPT_IDS_MAX: usize = 250;
+/// The time after which it continues. This also limits the rate at which failed appends are retried.
+const SWEEP_PAUSE_MS: u64 = 20;
+
 /// A transactional id, as stored in the coordinator's tables.
 type TransactionalId = Arc<str>;

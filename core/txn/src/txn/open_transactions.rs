@@ -27,7 +27,29 @@ pub struct OpenTransaction {
     pub partitions: usize,
 }
 
+/// The memory of a transactional id with its index entries, apart from its text.
+const ENTRY_BYTES: u64 = 1_024;
+
 impl TxnCoordinator {
+    /// Returns the number of transactional ids.
+    #[must_use]
+    pub fn id_count(&self) -> usize {
+        self.shards.values().map(TxnShard::len).sum()
+    }
+
+    /// Returns an estimate of the memory that the transactional ids take, in bytes.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        self.shards.values().map(|shard| shard.len() as u64 * ENTRY_BYTES + shard.id_bytes).sum()
+    }
+
+    /// Returns whether this coordinator serves a transactional id, and has no state for it.
+    #[must_use]
+    pub fn would_create(&self, transactional_id: &str) -> bool {
+        self.active_shard(transactional_id)
+            .is_ok_and(|(_, shard)| shard.get(transactional_id).is_none())
+    }
+
     /// Iterates over the loaded partitions of `__transaction_state`, starting at `partition`.
     #[doc(hidden)]
     pub fn loaded_partitions_from(&self, partition: i32) -> impl Iterator<Item = i32> {

@@ -50,6 +50,8 @@ pub(crate) struct TxnShard {
     /// Topics that were created during loading.
     pub(super) recreated: ChunkSet<TopicName>,
     entries: ChunkMap<Arc<str>, TxnEntry>,
+    /// The total length of the ids.
+    pub(super) id_bytes: u64,
     /// Open transactions ordered by deadline. Deadlines are in ms of the monotonic clock, because
     /// the wall clock may jump.
     deadlines: ChunkSet<(u64, Arc<str>)>,
@@ -70,6 +72,7 @@ impl TxnShard {
             load_started: since,
             recreated: ChunkSet::new(),
             entries: ChunkMap::new(),
+            id_bytes: 0,
             deadlines: ChunkSet::new(),
             idle: ChunkSet::new(),
             busy: ChunkSet::new(),
@@ -129,6 +132,7 @@ impl TxnShard {
                 let entry =
                     TxnEntry { metadata, pending: None, due_ms, deferred_removals: Vec::new() };
                 self.entries.insert(id.clone(), entry);
+                self.id_bytes += id.len() as u64;
             }
         }
     }
@@ -136,7 +140,9 @@ impl TxnShard {
     pub(crate) fn remove(&mut self, id: &str) {
         self.unindex(id);
         self.busy.remove(id);
-        self.entries.remove(id);
+        if self.entries.remove(id).is_some() {
+            self.id_bytes -= id.len() as u64;
+        }
     }
 
     fn unindex(&mut self, id: &str) {

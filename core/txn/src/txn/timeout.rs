@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::in_flight::EndInitiator;
-use super::{TransactionalId, TxnCoordinator};
+use super::{SWEEP_PAUSE_MS, SWEPT_IDS_MAX, TransactionalId, TxnCoordinator};
 use crate::time::Now;
 
 impl TxnCoordinator {
@@ -13,29 +13,22 @@ impl TxnCoordinator {
         if self.abort_sweep_at.is_none_or(|at| at > now.at) {
             return;
         }
-        let overdue: Vec<(i32, TransactionalId)> = self
-            .shards
-            .iter()
-            .filter(|(_, shard)| shard.has_deadlines())
-            .flat_map(|(partition, shard)| {
-                shard.overdue(now.at).map(|id| (*partition, Arc::clone(id)))
-            })
-            .collect();
+        let mut overdue: Vec<(i32, TransactionalId)> = Vec::new();
+        for (partition, shard) in self.shards.iter().filter(|(_, shard)| shard.has_deadlines()) {
+            let is_idle =
+                |id: &&Arc<str>| shard.get(id).is_some_and(|entry| entry.pending.is_none());
+            let ids = shard.overdue(now.at).filter(is_idle).take(SWEPT_IDS_MAX - overdue.len());
+            overdue.extend(ids.map(|id| (*partition, Arc::clone(id))));
+        }
+        let has_more = overdue.len() == SWEPT_IDS_MAX;
         for (partition, id) in overdue {
-            let idle = self
-                .shards
-                .get(&partition)
-                .and_then(|shard| shard.get(&id))
-                .is_some_and(|entry| entry.pending.is_none());
-            if idle {
-                // This fails if a new producer id is needed and none is available. The next sweep
-                // retries.
-                if self.fence(now, partition, &id, EndInitiator::Sweep).is_ok() {
-                    tracing::info!(target: "verdict_core::txn::timeout", transactional_id = %id, "aborting a transaction that exceeded its transaction.timeout.ms");
-                }
+            // This fails if a new producer id is needed and none is available. The next sweep
+            // retries.
+            if self.fence(now, partition, &id, EndInitiator::Sweep).is_ok() {
+                tracing::info!(target: "verdict_core::txn::timeout", transactional_id = %id, "aborting a transaction that exceeded its transaction.timeout.ms");
             }
         }
-        self.abort_sweep_at = None;
+        self.abort_sweep_at = has_more.then(|| now.at.after_ms(SWEEP_PAUSE_MS));
         self.schedule_sweeps(now);
     }
 }

@@ -52,6 +52,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The broker {{ $labels.pod }} rejects Produce requests because its disk is full.
+      - alert: VerdictStateNearLimit
+        expr: verdict_state_bytes{$SELECTOR} / verdict_state_limit_bytes{$SELECTOR} > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The broker {{ $labels.pod }} will soon reject new {{ $labels.kind }}. Its console names the clients that create them.
       - alert: VerdictDiskAlmostFull
         expr: verdict_disk_free_bytes{$SELECTOR} / verdict_disk_total_bytes{$SELECTOR} < 0.15
         for: 10m

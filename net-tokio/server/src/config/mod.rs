@@ -174,6 +174,15 @@ impl ServerConfig {
         if errors.is_empty() { Ok(warnings) } else { Err(errors) }
     }
 
+    /// Gives a node its limits on the state that clients create.
+    pub(crate) fn limit_state(&self, node: &mut verdict_core::node::Node) {
+        let memory = self.asked.memory_bytes().or_else(resources::detect_memory_limit);
+        for &kind in verdict_core::node::StateKind::ALL {
+            let default = resources::state_bytes(kind, memory);
+            node.set_state_limit(kind, self.asked.state_bytes(kind).unwrap_or(default));
+        }
+    }
+
     /// Fits the buffer sizes and the number of connections to the memory limit and to the open file
     /// limit of the process. Returns the warnings.
     pub fn apply_resource_limits(&mut self) -> Vec<String> {

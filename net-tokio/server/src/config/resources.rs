@@ -4,11 +4,15 @@ use std::path::Path;
 
 use rustix::process::{Resource, getrlimit};
 use verdict_core::config::BrokerConfig;
+use verdict_core::node::StateKind;
 
 const MIB: u64 = 1 << 20;
 
 /// The smallest supported value of `verdict.memory.bytes`.
 pub(super) const MEMORY_BYTES_MIN: u64 = 64 * MIB;
+
+/// The memory from which the limits on state are derived if the process has no limit.
+const ASSUMED_MEMORY_BYTES: u64 = 16 << 30;
 
 /// The memory limit that each connection requires, for its read buffer and its TLS state.
 const CONNECTION_BYTES: u64 = 256 * 1024;
@@ -90,6 +94,16 @@ pub(super) fn divide_memory(broker: &mut BrokerConfig, limit: u64) -> Vec<String
         broker.given.remove(JOURNAL_MAX);
     }
     warnings
+}
+
+/// Returns the default memory for a kind of state.
+pub(super) fn state_bytes(kind: StateKind, limit: Option<u64>) -> u64 {
+    let shares = match kind {
+        StateKind::Producers => 3,
+        StateKind::Groups => 2,
+        _ => 1,
+    };
+    limit.unwrap_or(ASSUMED_MEMORY_BYTES).max(MEMORY_BYTES_MIN) / SHARES * shares
 }
 
 /// Returns the number of connections that fit into a memory limit.

@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use verdict_core::metadata::CLUSTER_ID_CONFIG;
+use verdict_core::node::StateKind;
 use verdict_transport::config_error::InvalidConfig;
 use verdict_transport::properties::Properties;
 
@@ -66,6 +67,10 @@ impl ServerProperties {
         self.get(MEMORY)?.parse().ok().filter(|bytes| *bytes >= MEMORY_BYTES_MIN)
     }
 
+    pub(super) fn state_bytes(&self, kind: StateKind) -> Option<u64> {
+        self.get(kind.property())?.parse().ok().filter(|bytes| *bytes > 0)
+    }
+
     pub(crate) fn console_hosts(&self) -> impl Iterator<Item = String> {
         let lists = self.get("verdict.console.hosts").into_iter();
         lists.flat_map(|list| list.split(',')).map(|host| host.trim().to_owned())
@@ -91,6 +96,13 @@ impl ServerProperties {
             &|_| self.memory_bytes().is_some(),
             &format!("a number of bytes of at least {MEMORY_BYTES_MIN}"),
         );
+        for &kind in StateKind::ALL {
+            check(
+                kind.property(),
+                &|_| self.state_bytes(kind).is_some(),
+                "a positive number of bytes",
+            );
+        }
         check(
             CONSOLE_RECORDS,
             &|value| value.to_lowercase().parse::<bool>().is_ok(),

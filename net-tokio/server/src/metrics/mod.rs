@@ -9,6 +9,7 @@ pub(crate) mod peers;
 pub mod process;
 pub(crate) mod requests;
 pub(crate) mod storage;
+pub(crate) mod turns;
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -38,10 +39,20 @@ pub(crate) struct ServerMetrics {
     pub(crate) software: ClientSoftwareCounts,
     /// The health of the storage as of the last metrics scan.
     storage: Mutex<StorageHealth>,
+    /// The memory of the state as of the last metrics scan.
+    state: Mutex<StateMemory>,
+    pub(crate) turns: turns::LongestTurns,
     /// The total time spent running the node, in ns.
     busy_ns: AtomicU64,
     /// The connection counters of each listener, in listener order.
     pub(crate) listeners: Vec<ListenerMetrics>,
+}
+
+/// The memory of the state that clients create.
+#[derive(Clone, Default)]
+pub(crate) struct StateMemory {
+    pub(crate) kinds: Vec<verdict_core::node::StateUsage>,
+    pub(crate) index_bytes: u64,
 }
 
 /// The connection counters of one listener.
@@ -65,6 +76,8 @@ impl ServerMetrics {
             health: Mutex::default(),
             software: ClientSoftwareCounts::default(),
             storage: Mutex::default(),
+            state: Mutex::default(),
+            turns: turns::LongestTurns::default(),
             busy_ns: AtomicU64::new(0),
             listeners: listeners.into_iter().map(listener).collect(),
         }
@@ -85,6 +98,14 @@ impl ServerMetrics {
 
     pub(crate) fn storage_health(&self) -> StorageHealth {
         self.storage.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_state_memory(&self, memory: StateMemory) {
+        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = memory;
+    }
+
+    pub(crate) fn state_memory(&self) -> StateMemory {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Adds to the time spent running the node.

@@ -3,7 +3,7 @@
 //! once after a clean shutdown and once after a kill. All contain open, committed and aborted
 //! transactions, a compacted topic, deleted records, and a group of each protocol.
 //! `format-1/make.py` generated them, and also the fixtures of later formats: `format-2` with
-//! release 1a65ad1, and `format-3` with the release after it. `format-3/backups.tgz` holds what
+//! release 1a65ad1, `format-3` with the release after it, and `format-4`. `format-3/backups.tgz` holds what
 //! `verdict backup` made of `format-3/killed.tgz` and of `format-2/bucket.tgz`.
 
 mod buckets;
@@ -157,9 +157,28 @@ async fn first_release_directory_is_read_completely() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn later_directory_formats_are_read_completely() {
-    for name in ["format-2/stopped", "format-2/killed", "format-3/stopped", "format-3/killed"] {
+    for name in [
+        "format-2/stopped",
+        "format-2/killed",
+        "format-3/stopped",
+        "format-3/killed",
+        "format-4/killed",
+    ] {
         assert_fixture_data(open(|data| unpack(name, data)), name, 12).await;
     }
+}
+
+#[test]
+fn extended_producer_snapshot_is_read_with_its_changes() {
+    let root = tempfile::tempdir().unwrap();
+    unpack("format-4/killed", root.path());
+    let files = contents(&root.path().join("many-0"));
+    let is_snapshot = |path: &Path| path.extension().is_some_and(|it| it == "snapshot");
+    let (_, file) = files.iter().rfind(|(path, _)| is_snapshot(path)).unwrap();
+    assert!(file.windows(4).any(|magic| magic == b"VDC1"));
+    let producers = verdict_core::partition::snapshot::decode(file).unwrap();
+    let written = producers.iter().map(|(_, entry)| entry.last_sequence() + 1);
+    assert_eq!((producers.len(), written.sum::<i32>()), (30, 31));
 }
 
 #[tokio::test(flavor = "multi_thread")]

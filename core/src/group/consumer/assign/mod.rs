@@ -12,6 +12,7 @@ mod uniform;
 mod uniform_heterogeneous;
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
@@ -26,8 +27,8 @@ const RANGE: &str = "range";
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemberSpec {
     pub(super) instance: Option<Arc<str>>,
-    /// The subscribed topics that exist.
-    pub(super) topics: ChunkSet<TopicId>,
+    /// The subscribed topics that exist. Members with the same subscription share them.
+    pub(super) topics: Arc<ChunkSet<TopicId>>,
     /// The previous target assignment.
     pub(super) target: PartitionsByTopicId,
 }
@@ -51,6 +52,28 @@ impl GroupSpec {
         let first = topics.next();
         topics.all(|other| Some(other) == first)
     }
+}
+
+/// Returns the positions in `members` of the subscribers of each topic, in ascending order.
+fn subscribers<'a>(members: impl Iterator<Item = &'a MemberSpec>) -> ChunkMap<TopicId, Vec<u32>> {
+    let mut subscriptions: Vec<(&Arc<ChunkSet<TopicId>>, Vec<u32>)> = Vec::new();
+    for (index, member) in (0..).zip(members) {
+        match subscriptions.iter_mut().find(|(topics, _)| Arc::ptr_eq(topics, &member.topics)) {
+            Some((_, same)) => same.push(index),
+            None => subscriptions.push((&member.topics, alloc::vec![index])),
+        }
+    }
+    let mut subscribers: ChunkMap<TopicId, Vec<u32>> = ChunkMap::new();
+    for (topics, indexes) in &subscriptions {
+        for topic in topics.iter() {
+            subscribers.entry(*topic).or_default().extend_from_slice(indexes);
+        }
+    }
+    if subscriptions.len() > 1 {
+        // This merges the ascending runs.
+        subscribers.values_mut().for_each(|indexes| indexes.sort());
+    }
+    subscribers
 }
 
 /// Computes the new target assignment of each member.

@@ -14,7 +14,7 @@ const UNIFORM: &str = "uniform";
 /// Builds a group from each member's subscribed topics and each topic's partition count.
 fn group(members: &[Vec<u128>], partitions: &[i32]) -> GroupSpec {
     let members = members.iter().enumerate().map(|(index, topics)| {
-        let topics = topics.iter().map(|topic| TopicId(*topic)).collect();
+        let topics = Arc::new(topics.iter().map(|topic| TopicId(*topic)).collect());
         (Arc::from(format!("m{index:03}")), MemberSpec { topics, ..MemberSpec::default() })
     });
     let partitions = (0..).map(TopicId).zip(partitions.iter().copied());
@@ -50,7 +50,7 @@ fn owners(targets: &ChunkMap<MemberId, PartitionsByTopicId>) -> ChunkMap<(TopicI
 fn assert_complete(group: &GroupSpec, targets: &ChunkMap<MemberId, PartitionsByTopicId>) {
     let owners = owners(targets);
     let mut wanted = ChunkSet::new();
-    for topic in group.members.values().flat_map(|member| &member.topics) {
+    for topic in group.members.values().flat_map(|member| &*member.topics) {
         wanted.extend((0..group.partitions_of(*topic)).map(|at| (*topic, at)));
     }
     assert_eq!(owners.keys().copied().collect::<ChunkSet<_>>(), wanted);

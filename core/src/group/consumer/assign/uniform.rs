@@ -11,7 +11,7 @@ use crate::group::consumer::member::PartitionsByTopicId;
 use crate::types::TopicId;
 
 pub(super) fn assign(group: &GroupSpec) -> ChunkMap<MemberId, PartitionsByTopicId> {
-    let Some(topics) = group.members.values().next().map(|member| &member.topics) else {
+    let Some(topics) = group.members.values().next().map(|member| &*member.topics) else {
         return ChunkMap::new();
     };
     let of_topic = |topic: TopicId| (0..group.partitions_of(topic)).map(move |at| (topic, at));

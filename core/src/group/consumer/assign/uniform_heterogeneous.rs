@@ -38,17 +38,12 @@ struct HeterogeneousAssignmentBuilder {
     ids: Vec<MemberId>,
     loads: Vec<usize>,
     owned: ChunkMap<TopicId, ChunkMap<usize, BTreeSet<i32>>>,
-    subscribers: ChunkMap<TopicId, Vec<usize>>,
+    subscribers: ChunkMap<TopicId, Vec<u32>>,
 }
 
 impl HeterogeneousAssignmentBuilder {
     fn new(group: &GroupSpec) -> Self {
-        let mut subscribers: ChunkMap<TopicId, Vec<usize>> = ChunkMap::new();
-        for (index, member) in group.members.values().enumerate() {
-            for topic in &member.topics {
-                subscribers.entry(*topic).or_default().push(index);
-            }
-        }
+        let subscribers = super::subscribers(group.members.values());
         let ids: Vec<MemberId> = group.members.keys().cloned().collect();
         Self { loads: alloc::vec![0; ids.len()], ids, owned: ChunkMap::new(), subscribers }
     }
@@ -95,56 +90,39 @@ impl HeterogeneousAssignmentBuilder {
         topics.into_iter().map(|(topic, ..)| topic).collect()
     }
 
-    /// Returns a topic's subscribers, ordered by load.
-    fn by_load(&self, topic: TopicId) -> ChunkSet<(usize, usize)> {
-        let subscribers = self.subscribers.get(&topic).into_iter().flatten();
-        subscribers.map(|index| (self.loads[*index], *index)).collect()
+    /// Returns the subscriber of a topic that has the fewest partitions.
+    fn least_loaded(&self, topic: TopicId) -> usize {
+        let subscribers = self.subscribers[&topic].iter().map(|index| *index as usize);
+        subscribers.min_by_key(|index| self.loads[*index]).expect("a topic has a subscriber")
     }
 
     fn assign_remaining(&mut self, group: &GroupSpec, topic: TopicId) {
         let owned = self.owned.get(&topic).into_iter().flat_map(ChunkMap::values);
         let owned: ChunkSet<i32> = owned.flatten().copied().collect();
-        let mut by_load = self.by_load(topic);
         for partition in (0..group.partitions_of(topic)).filter(|at| !owned.contains(at)) {
-            let Some((load, index)) = by_load.pop_first() else { return };
-            self.give(topic, partition, index);
-            by_load.insert((load + 1, index));
+            self.give(topic, partition, self.least_loaded(topic));
         }
     }
 
     /// Balances one topic and returns the number of partitions moved.
     fn balance(&mut self, topic: TopicId) -> usize {
-        let mut by_load = self.by_load(topic);
         let mut moved = 0;
-        // The members that own partitions of this topic, ordered by load.
-        let mut donors: ChunkSet<(usize, usize)> = by_load
-            .iter()
-            .filter(|(_, index)| self.owned.get(&topic).is_some_and(|all| all.contains_key(index)))
-            .copied()
-            .collect();
-        while let (Some(most), Some(least)) = (donors.last().copied(), by_load.first().copied()) {
-            if most.0 <= least.0 + 1 {
-                break;
-            }
-            let Some(owned) = self.owned.get_mut(&topic) else { break };
-            let Some(partition) = owned.get_mut(&most.1).and_then(BTreeSet::pop_last) else {
-                break;
+        loop {
+            let least = self.least_loaded(topic);
+            let Some(owners) = self.owned.get_mut(&topic) else { return moved };
+            let most = owners.keys().copied().max_by_key(|index| self.loads[*index]);
+            let Some(most) = most.filter(|most| self.loads[*most] > self.loads[least] + 1) else {
+                return moved;
             };
-            owned.retain(|_, all| !all.is_empty());
-            self.loads[most.1] -= 1;
-            self.give(topic, partition, least.1);
-            moved += 1;
-            for one in [most, least] {
-                by_load.remove(&one);
-                donors.remove(&one);
-                let now = (self.loads[one.1], one.1);
-                by_load.insert(now);
-                if self.owned.get(&topic).is_some_and(|all| all.contains_key(&one.1)) {
-                    donors.insert(now);
-                }
+            let owned = owners.get_mut(&most).expect("it is an owner");
+            let partition = owned.pop_last().expect("an owner has a partition");
+            if owned.is_empty() {
+                owners.remove(&most);
             }
+            self.loads[most] -= 1;
+            self.give(topic, partition, least);
+            moved += 1;
         }
-        moved
     }
 
     fn finish(self) -> ChunkMap<MemberId, PartitionsByTopicId> {

@@ -95,7 +95,7 @@ mod tests {
                     let member = |index: usize| {
                         let id = MemberId::from(alloc::format!("m{index}"));
                         let target = targets.get(&id).cloned().unwrap_or_default();
-                        (id, MemberSpec { instance: None, topics: [TOPIC].into(), target })
+                        (id, MemberSpec { instance: None, topics: alloc::sync::Arc::new([TOPIC].into()), target })
                     };
                     GroupSpec { members: (0..members).map(member).collect(), partitions: [(TOPIC, partitions)].into() }
                 };

@@ -168,8 +168,10 @@ impl ConsumerGroupUpdate<'_> {
             return member.current.clone();
         }
         let mut target = self.group.target(id);
-        let subscribed = self.group.subscribed_keys(&member, self.topics);
-        target.retain(|topic, _| subscribed.contains(topic));
+        {
+            let subscribed = self.group.subscribed_keys(&member, self.topics);
+            target.retain(|topic, _| subscribed(topic));
+        }
         let previous_epoch = member.current.epoch;
         let assigned = with_epoch(&target, epoch);
         let current =

@@ -18,6 +18,7 @@ mod query;
 mod record;
 mod records;
 mod shell_quote;
+mod state;
 mod topics;
 mod transactions;
 

@@ -26,6 +26,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
         (blocking_section(context))
         (lag_section(context))
         (load_section(context))
+        (super::state::section(context))
         (super::chart::throughput(&context.state.throughput.of(None)))
     };
     Some(("Overview".to_owned(), content))

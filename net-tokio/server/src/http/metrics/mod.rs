@@ -16,6 +16,7 @@ mod requests;
 mod security;
 mod server;
 mod share_groups;
+mod state;
 mod storage;
 mod topics;
 mod transactions;
@@ -49,6 +50,7 @@ pub(super) fn render(
     requests::write(&mut out, &server_metrics.requests);
     server::write(&mut out, server_metrics, rates);
     security::write(&mut out, server_metrics, listeners);
+    state::write(&mut out, &server_metrics.state_memory());
     storage::write(&mut out, &server_metrics.storage_health());
     process::write(&mut out);
     out.into_text()

@@ -14,6 +14,10 @@ pub(super) fn write(out: &mut MetricsWriter, metrics: &ServerMetrics, rates: &Mi
     let help = "Time spent processing requests. One thread does this, so a rate of 1 means that \
          the broker is saturated.";
     out.single(name, "counter", help, metrics.busy_time().as_secs_f64());
+    let help = "Longest time that one request or background step took in the last minute, during \
+         which other clients waited. It is 0 below 1 ms.";
+    let longest = metrics.turns.longest(tokio::time::Instant::now());
+    out.single("verdict_node_longest_turn_seconds", "gauge", help, longest.as_secs_f64());
     for suffix in ["_percent", "percent_total"] {
         let name = format!("kafka_server_kafkarequesthandlerpool_requesthandleravgidle{suffix}");
         let help = "Idle fraction of the request handler over the last minute, from 0 to 1.";

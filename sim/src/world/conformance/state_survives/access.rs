@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::json::{Table, error_code, field, int, items, text};
+use super::json::{error_code, field, int, items, text};
+use super::table::Table;
 use super::{CheckResult, HOSTS, LATEST, Run, TOPICS, USERS, check_code, check_eq};
 
 const ANY: i64 = 1;

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::json::{Table, field, int, items, text};
+use super::json::{field, int, items, text};
+use super::table::Table;
 use super::{CLIENT_IDS, CheckResult, Run, USERS, check_eq, check_that, groups};
 
 pub(super) const TOPIC: i64 = 2;

@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 use verdict_core::batch;
 
-use super::json::{Table, int, to_bytes};
+use super::json::{int, to_bytes};
+use super::table::Table;
 use super::topics::{self, Partition};
 use super::{CheckResult, Run, check_code, check_eq, check_that, transactions};
 

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::json::{Table, error_code, field, int, items, text};
+use super::json::{error_code, field, int, items, text};
+use super::table::Table;
 use super::{CheckResult, LATEST, Model, Run, TOPICS, check_code, check_eq, check_that, configs};
 
 /// A group that only has offsets.

@@ -4,8 +4,9 @@ use serde_json::{Value, json};
 use verdict_collections::IndirectSort;
 
 use super::groups::{self, CLASSIC, CONSUMER, Member, SHARE, STREAMS, WITH_MEMBERS};
-use super::json::{Table, field, int, items, text};
+use super::json::{field, int, items, text};
 use super::reconfigured::{self, Setting};
+use super::table::Table;
 use super::{CheckResult, LATEST, Run, TOPICS, check_eq, check_that, configs, transitions};
 
 const WITH_ASSIGNORS: [&str; 3] = [CONSUMER, SHARE, STREAMS];

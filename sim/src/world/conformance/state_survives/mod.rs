@@ -24,6 +24,7 @@ mod share;
 mod share_locks;
 mod share_recovery;
 mod stale_brokers;
+mod table;
 mod topics;
 mod transactions;
 mod transitions;
@@ -39,7 +40,8 @@ use verdict_core::in_memory::{self, InMemoryBucket};
 use verdict_core::io::ConnId;
 use verdict_core::wire::{self, APIS, ApiRange, DecodeLimits};
 
-use self::json::{Codec, Table, error_code};
+use self::json::{Codec, error_code};
+use self::table::Table;
 use self::write_faults::Attempt;
 use super::harness::{check_eq, check_that};
 use super::single_broker::{LEASE_MS, SingleBroker};

@@ -11,7 +11,8 @@ use verdict_core::metadata::records::MetadataRecord;
 use verdict_core::txn::TxnState;
 use verdict_core::types::{CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC};
 
-use super::json::{Table, int, text};
+use super::json::{int, text};
+use super::table::Table;
 use super::topics::Partition;
 use super::{CheckResult, LATEST, Run, check_that, describe, failure};
 

@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use super::groups::{self, SHARE};
-use super::json::{Table, error_code, field, int};
+use super::json::{error_code, field, int};
+use super::table::Table;
 use super::topics::Partition;
 use super::{CheckResult, LATEST, Run, check_eq, check_that};
 

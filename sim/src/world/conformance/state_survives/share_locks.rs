@@ -3,8 +3,9 @@
 use serde_json::{Value, json};
 use verdict_core::batch::BatchBuilder;
 
-use super::json::{Table, error_code, int};
+use super::json::{error_code, int};
 use super::reconfigured::{self, Setting};
+use super::table::Table;
 use super::topics::{Partition, create_with, send_batch};
 use super::{CheckResult, LATEST, Run, check_eq, check_that, transitions};
 

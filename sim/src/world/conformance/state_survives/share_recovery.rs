@@ -5,8 +5,9 @@ use serde_json::{Value, json};
 use verdict_collections::ChunkMap;
 use verdict_core::batch::{self, BatchBuilder, RecordHeader};
 
-use super::json::{Table, int};
+use super::json::int;
 use super::reconfigured::set_for_group;
+use super::table::Table;
 use super::topics::{Partition, create_with, send_batch};
 use super::{CheckResult, Run, check_eq, check_that, describe, share, transitions};
 

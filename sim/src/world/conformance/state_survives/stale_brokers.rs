@@ -2,7 +2,8 @@
 
 use serde_json::json;
 
-use super::json::{Table, field, text};
+use super::json::{field, text};
+use super::table::Table;
 use super::topics::create_with;
 use super::{
     CheckResult, Run, SingleBroker, TOPICS, check_code, check_eq, configs, transactions,

@@ -5,7 +5,8 @@ use verdict_collections::ChunkMap;
 use verdict_core::batch::BatchBuilder;
 use verdict_core::batch::CheckedBatch;
 
-use super::json::{Table, field, from_bytes, int, items, text};
+use super::json::{field, from_bytes, int, items, text};
+use super::table::Table;
 use super::transactions::{self, Producer};
 use super::{CheckResult, Run, TOPICS, check_code, check_eq, configs};
 

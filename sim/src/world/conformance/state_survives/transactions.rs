@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::json::{Table, int, text};
+use super::json::{int, text};
+use super::table::Table;
 use super::topics::{self, Partition};
 use super::{CheckResult, Run, check_code, check_eq, check_that, groups};
 

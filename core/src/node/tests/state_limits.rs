@@ -1,0 +1,202 @@
+//! Tests the limits on the state that clients create, and the jobs that work through much state.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use kacrab_protocol::generated::{DeleteGroupsRequestData, JoinGroupRequestData};
+
+use super::requests::{COMMIT, TV2, TestProducer, text};
+use crate::node::StateKind;
+use crate::node::testing::TestNode;
+use crate::wire::{Request, Response};
+
+const POLICY_VIOLATION: i16 = 44;
+
+impl TestNode {
+    fn count(&self, kind: StateKind) -> usize {
+        self.inner.view().state_usage(kind).count
+    }
+
+    /// Sets the limit to what is in use.
+    fn limit(&mut self, kind: StateKind) {
+        let bytes = self.inner.view().state_usage(kind).bytes;
+        self.inner.set_state_limit(kind, bytes);
+    }
+
+    /// Commits an offset in a transaction, and returns the error code of TxnOffsetCommit.
+    fn commit_to(&mut self, group: &str, to: &str) -> i16 {
+        let producer = self.init_with_retries("committer");
+        let code = self.txn_offset(5, "committer", producer, group, to, 1);
+        if code == 0 {
+            self.end(5, "committer", producer, COMMIT).unwrap();
+        }
+        code
+    }
+}
+
+/// Returns a node with the producers 1000 and up in `t-0`.
+fn with_producers(count: i64) -> TestNode {
+    let mut node = TestNode::open();
+    node.topic("t", 4);
+    for id in 1_000..1_000 + count {
+        node.write("t-0", TestProducer(id, 0), 0, 1).unwrap();
+    }
+    node
+}
+
+fn with_groups(count: usize) -> TestNode {
+    let mut node = TestNode::open_with(|config| config.offsets_retention_minutes = 30);
+    node.topic("t", 50);
+    (0..count).for_each(|number| assert_eq!(node.commit_to(&format!("g{number}"), "t-0"), 0));
+    node
+}
+
+#[test]
+fn only_new_producers_are_rejected_at_the_limit() {
+    let mut node = with_producers(8);
+    node.limit(StateKind::Producers);
+    assert_eq!(node.write("t-0", TestProducer(2_000, 0), 0, 1), Err(POLICY_VIOLATION));
+    assert_eq!(node.init("new"), Err(POLICY_VIOLATION));
+    assert_eq!(node.write("t-0", TestProducer(1_000, 0), 0, 1), Ok(0), "a retry is recognized");
+    assert_eq!(node.write("t-0", TestProducer(1_000, 0), 1, 1), Ok(8));
+    assert_eq!(node.plain("t-0", 1), 9);
+    let usage = node.inner.view().state_usage(StateKind::Producers);
+    assert_eq!((usage.rejected, usage.creators[0].count), (2, 9));
+    assert_eq!(&*usage.creators[0].client_id, "test");
+}
+
+#[test]
+fn existing_producer_adds_partitions_until_the_reserve_is_used() {
+    let mut node = with_producers(8).restart();
+    node.limit(StateKind::Producers);
+    let results = ["t-1", "t-2", "t-3"].map(|to| node.write(to, TestProducer(1_007, 0), 0, 1));
+    assert_eq!(results, [Ok(0), Ok(0), Err(POLICY_VIOLATION)]);
+}
+
+#[test]
+fn only_new_transactional_ids_are_rejected_at_the_limit() {
+    let mut node = with_producers(0);
+    node.init("old").unwrap();
+    node.limit(StateKind::TransactionalIds);
+    assert_eq!(node.init("new"), Err(POLICY_VIOLATION));
+    let producer = node.init("old").unwrap();
+    node.write_as(TV2, "old", "t-0", producer, 0, 1).unwrap();
+    node.end(5, "old", producer, COMMIT).unwrap();
+    assert_eq!(node.count(StateKind::TransactionalIds), 1);
+}
+
+#[test]
+fn only_new_groups_are_rejected_at_the_limit() {
+    let mut node = with_groups(2);
+    node.limit(StateKind::Groups);
+    assert_eq!(node.commit_to("new", "t-0"), POLICY_VIOLATION);
+    let join = JoinGroupRequestData::default().with_group_id(text("new"));
+    let Response::JoinGroup(joined) = node.call(5, Request::JoinGroup(join)) else { panic!() };
+    assert_eq!(joined.error_code, POLICY_VIOLATION);
+    let added = (1..50).take_while(|at| node.commit_to("g0", &format!("t-{at}")) == 0).count();
+    assert_eq!(added, 4, "the reserve is a quarter of the limit");
+    assert_eq!(node.commit_to("g0", "t-0"), 0);
+}
+
+#[test]
+fn large_deletion_of_groups_reports_each_result() {
+    let mut node = with_groups(1_100);
+    let names: Vec<_> = (0..1_200).rev().map(|number| text(&format!("g{number}"))).collect();
+    let request = DeleteGroupsRequestData::default().with_groups_names(names);
+    let Response::DeleteGroups(data) = node.call(2, Request::DeleteGroups(request)) else {
+        panic!()
+    };
+    let codes: Vec<_> = data.results.iter().map(|result| result.error_code).collect();
+    assert_eq!(codes, [[69; 100].as_slice(), &[0; 1_100]].concat());
+    assert_eq!(node.count(StateKind::Groups), 0);
+}
+
+#[test]
+fn offsets_of_many_groups_expire_in_one_sweep() {
+    let mut node = with_groups(1_100);
+    node.pass_ms(41 * 60_000);
+    assert_eq!(node.count(StateKind::Groups), 0);
+}
+
+#[test]
+fn deferred_removal_of_offsets_spares_those_of_a_recreated_topic() {
+    let mut node = with_groups(1_100);
+    node.delete_topic("t");
+    node.topic("t", 1);
+    (990..1_000).for_each(|number| assert_eq!(node.commit_to(&format!("g{number}"), "t-0"), 0));
+    node.pass_ms(1_000);
+    let metrics = node.inner.view().metrics();
+    assert_eq!(metrics.group_figures.iter().map(|it| it.offsets.len()).sum::<usize>(), 10);
+}
+
+#[test]
+fn many_producers_expire_in_one_sweep() {
+    let mut node = with_producers(4_500);
+    node.write("t-3", TestProducer(1, 0), 0, 1).unwrap();
+    node.now.wall_ms += 2 * 86_400_000;
+    node.pass_ms(601_000);
+    assert_eq!(node.count(StateKind::Producers), 0);
+}
+
+/// Returns the names and the total size of the snapshots of `t-0`.
+fn snapshots(node: &TestNode) -> (Vec<alloc::string::String>, usize) {
+    let mut paths = node.files.paths("t-0/");
+    paths.retain(|path| path.ends_with(".snapshot"));
+    let bytes = paths.iter().map(|path| node.files.length(path)).sum();
+    (paths, bytes)
+}
+
+/// Returns a node whose snapshot of 500 producers has been extended, and whose records are deleted.
+fn with_extended_snapshot() -> TestNode {
+    let mut node = with_producers(500);
+    node.pass_ms(61_000);
+    let (paths, bytes) = snapshots(&node);
+    assert_eq!(node.write("t-0", TestProducer(1_007, 0), 1, 1), Ok(500));
+    node.delete_records("t-0", 501).unwrap();
+    node.pass_ms(61_000);
+    assert_eq!(snapshots(&node).0, paths);
+    assert!((1..200).contains(&(snapshots(&node).1 - bytes)));
+    node
+}
+
+#[test]
+fn checkpoint_writes_only_the_producers_that_changed() {
+    let mut node = with_extended_snapshot().crash();
+    assert_eq!(node.write("t-0", TestProducer(1_007, 0), 1, 1), Ok(500));
+    assert_eq!(node.write("t-0", TestProducer(1_008, 0), 0, 1), Ok(8));
+}
+
+#[test]
+fn extended_snapshot_restores_producers_without_a_checkpoint() {
+    let mut node = with_extended_snapshot();
+    node.files.remove_all("verdict-checkpoint");
+    node.files.remove_all("checkpoint.copy");
+    let mut node = node.crash();
+    assert_eq!(node.write("t-0", TestProducer(1_007, 0), 1, 1), Ok(500));
+}
+
+#[test]
+fn shutdown_leaves_a_snapshot_that_kafka_can_read() {
+    let mut node = with_extended_snapshot();
+    node.input(crate::io::Input::Stop);
+    let file = node.files.get("t-0/00000000000000000501.snapshot").unwrap();
+    assert_eq!(file[2..6], crc32c::crc32c(&file[6..]).to_be_bytes());
+}
+
+#[test]
+fn scan_of_a_long_log_restores_its_producers_and_aborted_transactions() {
+    let mut node = TestNode::open_with(|config| config.segment_bytes_max = 20_000);
+    node.topic("t", 1);
+    let mut producer = node.init("p").unwrap();
+    for number in 0..400 {
+        node.write("t-0", TestProducer(1_000 + number, 0), 0, 1).unwrap();
+        node.write_as(TV2, "p", "t-0", producer, 0, 1).unwrap();
+        let decision = if number % 3 == 0 { super::requests::ABORT } else { COMMIT };
+        producer = node.end(5, "p", producer, decision).unwrap();
+    }
+    let before = (node.visible("t-0"), node.producers("t-0"));
+    let mut node = node.restart_after(|files| files.remove_all(".snapshot"));
+    assert_eq!((node.visible("t-0"), node.producers("t-0")), before);
+    let mut node = node.restart();
+    assert_eq!((node.visible("t-0"), node.producers("t-0")), before);
+}

@@ -1,0 +1,75 @@
+//! The limits on the memory for state that clients create, and the use of that memory.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::access::Principal;
+
+/// A kind of state that clients create, and that stays after they have disconnected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StateKind {
+    /// The state of an idempotent or transactional producer in one partition.
+    Producers,
+    /// The state of a transactional id in its coordinator.
+    TransactionalIds,
+    /// A group and its offsets.
+    Groups,
+}
+
+impl StateKind {
+    /// All kinds, in the order of their discriminants.
+    pub const ALL: &'static [Self] = &[Self::Producers, Self::TransactionalIds, Self::Groups];
+
+    /// Returns the name that metrics use.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Producers => "producers",
+            Self::TransactionalIds => "transactional_ids",
+            Self::Groups => "groups",
+        }
+    }
+
+    /// Returns the property that sets the limit.
+    #[must_use]
+    pub const fn property(self) -> &'static str {
+        match self {
+            Self::Producers => "verdict.memory.producers.bytes",
+            Self::TransactionalIds => "verdict.memory.transactional.ids.bytes",
+            Self::Groups => "verdict.memory.groups.bytes",
+        }
+    }
+}
+
+/// The use of one kind of state on a broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StateUsage {
+    /// The kind of state.
+    pub kind: StateKind,
+    /// The number of producers in all partitions, of transactional ids, or of groups.
+    pub count: usize,
+    /// An estimate of their memory.
+    pub bytes: u64,
+    /// The memory from which new ones are rejected.
+    pub bytes_max: u64,
+    /// The number of rejections since the broker started.
+    pub rejected: u64,
+    /// The clients that have created the most since the broker started, in descending order.
+    pub creators: Vec<StateCreator>,
+}
+
+/// The clients of one principal on one host. Many clients get a new client id with each instance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StateCreator {
+    /// The address, such as `127.0.0.1`.
+    pub host: Arc<str>,
+    /// The authenticated principal.
+    pub principal: Principal,
+    /// The client id of the latest request.
+    pub client_id: Arc<str>,
+    /// The number that they have created or tried to create. It may be too low if many hosts do so.
+    pub count: u64,
+}

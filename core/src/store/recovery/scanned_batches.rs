@@ -49,7 +49,7 @@ impl LogRecovery {
         applied.map(|range| range.base).or(self.tail.first().map(|it| it.header.base_offset))
     }
 
-    /// Shortens a long tail to its last batch, which tells where the scan is.
+    /// Shortens a long tail to its last batch, which gives the position of the scan.
     pub(super) fn shorten_tail(&mut self, steps: &mut StepResults) -> Result<(), StepInterrupt> {
         if self.tail.len() <= self.tail_batches_max {
             return Ok(());

@@ -4,6 +4,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::access::Principal;
+use crate::time::Timestamp;
+
+/// The reserve is this part of the limit.
+const RESERVE_PARTS: u64 = 4;
+const CREATORS_MAX: usize = 16;
 
 /// A kind of state that clients create, and that stays after they have disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,4 +77,39 @@ pub struct StateCreator {
     pub client_id: Arc<str>,
     /// The number that they have created or tried to create. It may be too low if many hosts do so.
     pub count: u64,
+}
+
+/// The limit and the creators of one kind of state.
+#[derive(Clone, Debug)]
+pub(crate) struct StateLimit {
+    pub(crate) bytes_max: u64,
+    pub(crate) rejected: u64,
+    pub(crate) warned_at: Option<Timestamp>,
+    pub(crate) creators: Vec<StateCreator>,
+}
+
+impl Default for StateLimit {
+    fn default() -> Self {
+        Self { bytes_max: u64::MAX, rejected: 0, warned_at: None, creators: Vec::new() }
+    }
+}
+
+impl StateLimit {
+    pub(crate) const fn has_reserve(&self, bytes: u64) -> bool {
+        bytes < self.bytes_max.saturating_add(self.bytes_max / RESERVE_PARTS)
+    }
+
+    /// Keeps the most frequent creators in bounded memory (the Misra-Gries algorithm).
+    pub(crate) fn count(&mut self, new: StateCreator) {
+        let mut known = self.creators.iter_mut();
+        if let Some(same) = known.find(|it| it.host == new.host && it.principal == new.principal) {
+            same.count += 1;
+            same.client_id = new.client_id;
+        } else if self.creators.len() < CREATORS_MAX {
+            self.creators.push(new);
+        } else {
+            self.creators.iter_mut().for_each(|it| it.count -= 1);
+            self.creators.retain(|it| it.count > 0);
+        }
+    }
 }

@@ -57,13 +57,23 @@ pub(crate) enum DelayedRequest {
     Share(Box<DelayedShareRequest>),
     ShareState(Box<DelayedShareState>),
     ShareOffsets(Box<DelayedShareOffsets>),
-    /// The distinct groups, in request order.
-    DeleteGroups(super::groups::delete_groups::DelayedDeleteGroups),
+    DeleteGroups(DelayedDeleteGroups),
     OffsetDelete(Vec<(KafkaString, Vec<(i32, ErrorCode)>)>),
     CreateTopics(Vec<(KafkaString, Result<TopicPlan, MetadataError>)>),
     DeleteTopics(Vec<DeletedTopic>),
     /// Any request that changes configs, partition counts or features.
     Change(Box<DelayedChange>),
+}
+
+/// A DeleteGroups request in progress.
+#[derive(Clone, Debug)]
+pub(crate) struct DelayedDeleteGroups {
+    /// The distinct groups, in request order.
+    pub(super) groups: Vec<GroupId>,
+    /// The result of each group whose deletion has started.
+    pub(super) codes: Vec<ErrorCode>,
+    /// The positions of the groups whose result is not known yet.
+    pub(super) in_flight: ChunkMap<GroupId, usize>,
 }
 
 /// A DeleteRecords request whose new log start offsets are being persisted.

@@ -11,7 +11,6 @@ use super::pending_authorization::PendingAuthorization;
 use super::produce::expected_batches::ExpectedBatches;
 use super::purgatory::Purgatory;
 use super::share::ShareApiState;
-use super::state_admission::StateLimit;
 use super::topic_stats::BrokerTopicStats;
 use crate::access::{Authorizer, Principal, RequestPrincipal};
 use crate::broker;
@@ -20,7 +19,7 @@ use crate::config::{AuthorizerClass, BrokerConfig, LogLevels};
 use crate::io::{ConnId, RequestId};
 use crate::outstanding::OutstandingWork;
 use crate::quota::{QuotaEntityKey, QuotaMeters};
-use crate::state_limits::StateKind;
+use crate::state_limits::{StateKind, StateLimit};
 use crate::time::Timestamp;
 
 /// The broker together with the state of the API layer.

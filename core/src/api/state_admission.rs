@@ -3,24 +3,18 @@
 //!
 //! Existing producers and groups can still add partitions, until they have used up a reserve.
 
-use alloc::vec::Vec;
-
 use verdict_collections::IndirectSort;
 
 use super::context::RequestContext;
 use super::state::ApiBroker;
 use crate::batch::BatchHeader;
 use crate::group::GroupId;
-use crate::state_limits::{StateCreator, StateKind, StateUsage};
-use crate::time::Timestamp;
+use crate::state_limits::{StateCreator, StateKind, StateLimit, StateUsage};
 use crate::types::{PartitionId, ProducerId, TopicPartition};
 use crate::wire::Request;
 
 /// The memory of one producer in one partition, including the unused capacity of its map.
 const PRODUCER_BYTES: u64 = 200;
-/// The reserve is this part of the limit.
-const RESERVE_PARTS: u64 = 4;
-const CREATORS_MAX: usize = 16;
 const WARNING_INTERVAL_MS: u64 = 10_000;
 
 /// The error for state that a broker has no memory for.
@@ -36,41 +30,6 @@ impl From<StateLimitReached> for crate::error::ErrorCode {
 }
 
 type Admission = Result<(), StateLimitReached>;
-
-/// The limit and the creators of one kind of state.
-#[derive(Clone, Debug)]
-pub(super) struct StateLimit {
-    bytes_max: u64,
-    rejected: u64,
-    warned_at: Option<Timestamp>,
-    creators: Vec<StateCreator>,
-}
-
-impl Default for StateLimit {
-    fn default() -> Self {
-        Self { bytes_max: u64::MAX, rejected: 0, warned_at: None, creators: Vec::new() }
-    }
-}
-
-impl StateLimit {
-    const fn has_reserve(&self, bytes: u64) -> bool {
-        bytes < self.bytes_max.saturating_add(self.bytes_max / RESERVE_PARTS)
-    }
-
-    /// Keeps the most frequent creators in bounded memory (the Misra-Gries algorithm).
-    fn count(&mut self, new: StateCreator) {
-        let mut known = self.creators.iter_mut();
-        if let Some(same) = known.find(|it| it.host == new.host && it.principal == new.principal) {
-            same.count += 1;
-            same.client_id = new.client_id;
-        } else if self.creators.len() < CREATORS_MAX {
-            self.creators.push(new);
-        } else {
-            self.creators.iter_mut().for_each(|it| it.count -= 1);
-            self.creators.retain(|it| it.count > 0);
-        }
-    }
-}
 
 /// Decides about a request that can create a transactional id or a group without an offset.
 pub(super) fn admit_state(

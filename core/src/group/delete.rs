@@ -23,8 +23,13 @@ impl GroupCoordinator {
                 let purpose = AppendPurpose::Delete { to, group: group.clone() };
                 self.append(now, InFlightAppend { partition, txn: None, entries, purpose });
             }
-            Err(error) => self.reply(to, GroupReply::Deleted(group.clone(), Err(error))),
+            Err(error) => self.fail_deletion(to, group, error),
         }
+    }
+
+    /// Responds to the deletion of a group with an error.
+    pub(crate) fn fail_deletion(&mut self, to: RequestId, group: &GroupId, error: GroupError) {
+        self.reply(to, GroupReply::Deleted(group.clone(), Err(error)));
     }
 
     fn check_delete(&self, group: &GroupId) -> Result<(i32, Vec<GroupRecord>), GroupError> {

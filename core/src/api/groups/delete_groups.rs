@@ -9,26 +9,14 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::classic_groups::{code_of, kafka_string};
 use crate::api::context::RequestContext;
-use crate::api::delayed_request_state::DelayedRequest;
+use crate::api::delayed_request_state::{DelayedDeleteGroups, DelayedRequest};
 use crate::api::share;
 use crate::api::state::ApiBroker;
-use crate::error::ErrorCode;
 use crate::group::{GroupError, GroupId};
 use crate::wire::{DeleteGroupsResponse, DeletedGroup, Response};
 
 /// The number of deletions of one request that are in flight at once.
 const GROUPS_IN_FLIGHT_MAX: usize = 1_000;
-
-/// A DeleteGroups request in progress.
-#[derive(Clone, Debug)]
-pub(crate) struct DelayedDeleteGroups {
-    /// The distinct groups, in request order.
-    groups: Vec<GroupId>,
-    /// The result of each group whose deletion has started.
-    codes: Vec<ErrorCode>,
-    /// The positions of the groups whose result is not known yet.
-    in_flight: ChunkMap<GroupId, usize>,
-}
 
 pub(crate) fn handle(
     broker: &mut ApiBroker,

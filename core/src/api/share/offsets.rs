@@ -19,7 +19,6 @@ use super::tasks;
 use crate::access::{AclResource, Operation};
 use crate::api::context::RequestContext;
 use crate::api::delayed_request_state::DelayedRequest;
-use crate::api::groups::delete_groups;
 use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{GroupError, GroupId};
@@ -242,16 +241,10 @@ pub(super) fn on_task_done(broker: &mut ApiBroker, task: &Task, result: Result<(
     match broker.api.purgatory.take(request) {
         Some((context, DelayedRequest::DeleteGroups(groups))) => {
             let failed = task.results.values().find_map(|it| it.error).map(GroupError::Log);
-            if let Some(error) = result.err().or(failed) {
-                return delete_groups::on_group_deleted(
-                    broker,
-                    context,
-                    groups,
-                    &task.group,
-                    Err(error),
-                );
+            match result.err().or(failed) {
+                Some(error) => broker.group.fail_deletion(request, &task.group, error),
+                None => broker.group.delete_group(broker.now, request, &task.group),
             }
-            broker.group.delete_group(broker.now, request, &task.group);
             broker.api.purgatory.insert(context, DelayedRequest::DeleteGroups(groups));
         }
         Some((context, DelayedRequest::ShareOffsets(mut delayed))) => {

@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::requests::{CLASSIC, TV2, TestProducer, batch, produce, produced};
+use super::requests::{CLASSIC, COMMIT, TV2, TestProducer, batch, produce, produced};
 use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::error::ErrorCode;
 use crate::io::{ConnId, FileError, Input, RequestId};
@@ -146,15 +146,18 @@ fn batch_behind_a_rolled_back_append_is_verified_again() {
     let mut node = start(&[("compression.type", "gzip")]);
     node.topic("plain", 1);
     let producer = node.init_with_retries("a");
+    // An unknown producer would fail the sequence check before the transaction is looked at.
+    node.write_as(CLASSIC, "a", "t-0", producer, 0, 1).unwrap();
+    node.end(3, "a", producer, COMMIT).unwrap();
     assert_eq!(node.add(CLASSIC.add, "a", producer, &["t-0", "plain-0"]), [0, 0]);
     node.files.fail(FailingOps::Journal, FileError::Io, None);
     let fails_journal = send(&mut node, "plain-0", TestProducer::NONE, -1);
     assert!(produced(node.await_response(fails_journal)).is_err());
     node.held_jobs = Some(Vec::new());
     let request = |to, sequence| produce(11, Some("a"), to, batch(producer, sequence, 1, true));
-    node.send(11, request("t-0", 0));
+    node.send(11, request("t-0", 1));
     let (Request::Produce(mut both), Request::Produce(other)) =
-        (request("t-0", 1), request("plain-0", 0))
+        (request("t-0", 2), request("plain-0", 0))
     else {
         unreachable!("both are Produce requests")
     };

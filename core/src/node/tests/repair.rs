@@ -1,5 +1,6 @@
 //! Tests the repair of a data directory.
 
+use super::requests::delete_topics;
 use crate::node::testing::TestNode;
 use crate::store::export::JOURNAL_STATE_FILE;
 use crate::store::maintenance::{check, repair};
@@ -54,4 +55,22 @@ fn topic_that_was_recreated_in_a_truncated_journal_is_repaired() {
     assert_eq!(report.unrepairable, []);
     assert_eq!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
     assert!(TestNode::on_files(|disk| *disk = files).plain("t-0", 1) >= 1);
+}
+
+#[test]
+fn damaged_log_of_a_deleted_topic_is_repaired() {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    node.plain("t-0", 3);
+    let mut node = node.restart();
+    // The first journal write deletes the topic from the metadata, and the second deletes its log.
+    node.files.hold_after(1);
+    node.send(5, delete_topics("t"));
+    let mut files = node.files.clone();
+    files.tamper("t-0/00000000000000000000.log", |_| Some(alloc::vec![0; 10]));
+    assert_ne!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
+
+    let report = repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    assert_eq!(report.actions, ["drop t-0, which is not in the metadata"]);
+    assert_eq!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
 }

@@ -93,6 +93,8 @@ impl RepairPlan {
         report.actions.extend(actions.collect::<ChunkSet<_>>());
         let rescanned = survey.damaged_below_start.difference(&survey.unlisted);
         report.actions.extend(rescanned.map(|it| format!("rebuild the producer state of {it}")));
+        let strays = survey.offline_strays.iter();
+        report.actions.extend(strays.map(|it| format!("drop {it}, which is not in the metadata")));
         let guessed = survey.damage.iter().filter(|damage| damage.kind == DamageKind::PossiblyLost);
         let guessed: ChunkSet<_> = guessed
             .filter_map(|it| Some((it.partition.as_ref()?, it.offsets.as_ref()?.end)))

@@ -55,6 +55,8 @@ pub(super) struct Survey {
     pub(super) damaged_below_start: ChunkSet<TopicPartition>,
     /// The logs that are not in the metadata.
     pub(super) strays: ChunkSet<PartitionId>,
+    /// The partitions of those that are offline.
+    pub(super) offline_strays: ChunkSet<TopicPartition>,
     pub(super) coordinator: TxnSummary,
     pub(super) has_damaged_coordinator: bool,
     pub(super) highest_producer_id: Option<ProducerId>,
@@ -97,6 +99,7 @@ impl Survey {
         let is_offline = log.offline;
         if !is_in(open.metadata.as_ref(), id) {
             self.strays.insert(id);
+            self.offline_strays.extend(is_offline.then_some(topic));
             return Ok(());
         }
         self.partitions += u64::from(id != PartitionId::METADATA);

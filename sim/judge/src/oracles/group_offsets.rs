@@ -56,6 +56,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     // In request order.
     let mut commits: ChunkMap<(u16, PartitionNumber), Vec<OffsetCommit>> = ChunkMap::new();
     let mut txn_ends: ChunkMap<TxnNumber, u64> = ChunkMap::new();
+    // Commits from before a power loss get no result afterwards, so they must not take a later one.
+    let mut open_from_us = 0;
     let mut entries = index.history.entries.iter().peekable();
     while let Some(entry) = entries.next() {
         match entry.event {
@@ -73,12 +75,13 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 let of = commits.get_mut(&(group, part));
                 let open = |one: &&mut OffsetCommit| {
                     let is_match = one.client == entry.client && one.offset == offset;
-                    is_match && one.ended_us == u64::MAX
+                    is_match && one.ended_us == u64::MAX && one.requested_us >= open_from_us
                 };
                 if let Some(commit) = of.and_then(|of| of.iter_mut().find(open)) {
                     (commit.ended_us, commit.outcome) = (entry.at_us, outcome);
                 }
             }
+            Event::PowerLost { lost_us, .. } => open_from_us = lost_us,
             Event::Ended { txn, .. } => {
                 txn_ends.insert(txn, entry.at_us);
             }

@@ -119,6 +119,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 let requested_us = entry.at_us;
                 commits.push(InFlightCommit { client, group, part, offset, owner, requested_us });
             }
+            Event::PowerLost { lost_us, .. } => commits.retain(|it| it.requested_us >= lost_us),
             Event::OffsetEnded { group, part, offset, outcome } => {
                 let is_match = |one: &InFlightCommit| {
                     (one.client, one.group, one.part, one.offset)

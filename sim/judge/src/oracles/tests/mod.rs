@@ -461,6 +461,18 @@ fn o11_reports_visible_offset_of_aborted_transaction() {
 }
 
 #[test]
+fn commit_whose_result_a_power_loss_discards_does_not_take_a_later_result() {
+    let history = offsets(Some(1), OpOutcome::Ok);
+    let at_us = history.history.entries[1].at_us;
+    history
+        .then(Event::PowerLost { since_us: at_us, lost_us: at_us, keeps_durable: true })
+        .then(Event::OffsetAsked { group: 0, part: 0, offset: 5, txn: None, owner: None })
+        .then(Event::OffsetEnded { group: 0, part: 0, offset: 5, outcome: OpOutcome::Ok })
+        .then(seen(-1))
+        .assert_violates(11);
+}
+
+#[test]
 fn o12_reports_acknowledged_record_missing_after_recovery() {
     let recovered = |batches: &[ObservedBatch]| Event::Recovered {
         part: 0,

@@ -212,7 +212,7 @@ impl ShareCoordinator {
         for (to, operation) in operations {
             let returns_state =
                 matches!(operation, StateOperation::Read { .. } | StateOperation::Summarize);
-            let result = match plan(stored.as_ref(), operation, self.updates_per_snapshot) {
+            let result = match plan(stored.as_ref(), operation, self.updates_per_snapshot, now_ms) {
                 Ok(record) => {
                     if let Some(record) = record {
                         // The record has no offset yet, and the copy needs none.
@@ -324,6 +324,7 @@ fn plan(
     stored: Option<&Stored>,
     operation: StateOperation,
     updates_max: i32,
+    now_ms: i64,
 ) -> Result<Option<ShareRecord>, ShareError> {
     let snapshot = |state: ShareState| {
         let snapshot_epoch = stored.map_or(0, |it| it.snapshot_epoch.wrapping_add(1));
@@ -345,7 +346,9 @@ fn plan(
             // A repeated request must not erase the deliveries since the first.
             let is_repeated = stored
                 .is_some_and(|it| it.state.state_epoch == state_epoch && start <= it.state.start);
-            Ok(if is_repeated { None } else { snapshot(ShareState::new(state_epoch, start)) })
+            let mut state = ShareState::new(state_epoch, start);
+            state.created_ms = now_ms;
+            Ok(if is_repeated { None } else { snapshot(state) })
         }
         StateOperation::Read { leader_epoch } => {
             let state = &stored.ok_or(ShareError::Uninitialized)?.state;
@@ -358,9 +361,12 @@ fn plan(
             fenced.leader_epoch = leader_epoch;
             Ok(snapshot(fenced))
         }
-        StateOperation::Write { state_epoch, update } => {
+        StateOperation::Write { state_epoch, created_ms, update } => {
             let stored = stored.ok_or(ShareError::Uninitialized)?;
             stored.state.check_epochs(state_epoch, update.leader_epoch)?;
+            if created_ms.is_some_and(|it| it != stored.state.created_ms) {
+                return Err(ShareError::FencedStateEpoch);
+            }
             let update: StateUpdate = stored.state.effective(update);
             if stored.updates < updates_max {
                 return Ok(Some(ShareRecord::Update {

@@ -101,7 +101,7 @@ impl ShareRecord {
                 for number in [*snapshot_epoch, state.state_epoch, state.leader_epoch] {
                     out.put_i32(number);
                 }
-                for number in [state.start, now_ms, now_ms] {
+                for number in [state.start, state.created_ms, now_ms] {
                     out.put_i64(number);
                 }
                 put_batches(&mut out, &state.batches().collect::<Vec<_>>(), state.complete);
@@ -138,9 +138,11 @@ impl ShareRecord {
         let state_epoch = if kind == SNAPSHOT { reader.i32()? } else { -1 };
         let leader_epoch = reader.i32()?;
         let start = reader.i64()?;
+        let mut created_ms = 0;
         if kind == SNAPSHOT {
-            // The times of the creation and of the write.
-            reader.take(16)?;
+            created_ms = reader.i64()?;
+            // The time of the write.
+            reader.take(8)?;
         }
         let mut update = StateUpdate {
             leader_epoch,
@@ -158,6 +160,7 @@ impl ShareRecord {
             return Ok((key, Self::Update { snapshot_epoch, update }));
         }
         let mut state = ShareState::new(state_epoch, start);
+        state.created_ms = created_ms;
         state.apply(&update);
         Ok((key, Self::Snapshot { snapshot_epoch, state }))
     }

@@ -88,6 +88,8 @@ pub(crate) enum StateOperation {
     },
     Write {
         state_epoch: i32,
+        /// The [`ShareState::created_ms`] of the writer's copy, if it knows that.
+        created_ms: Option<i64>,
         update: StateUpdate,
     },
     Summarize,
@@ -101,6 +103,9 @@ pub(crate) enum StateOperation {
 pub(crate) struct ShareState {
     /// Increases when the group's offset is set. This fences the leader's copy of the state.
     pub(crate) state_epoch: i32,
+    /// The time of the initialization. It distinguishes the states of a deleted group and of a new one
+    /// with the same name, whose epochs start again.
+    pub(crate) created_ms: i64,
     pub(crate) leader_epoch: i32,
     /// The first offset that may need a delivery, or -1 until the leader has chosen it.
     pub(crate) start: Offset,
@@ -116,7 +121,14 @@ impl StateUpdate {
 impl ShareState {
     pub(crate) fn new(state_epoch: i32, start: Offset) -> Self {
         let complete = if start < 0 { -1 } else { 0 };
-        Self { state_epoch, leader_epoch: 0, start, complete, ranges: RangeMap::default() }
+        Self {
+            state_epoch,
+            created_ms: 0,
+            leader_epoch: 0,
+            start,
+            complete,
+            ranges: RangeMap::default(),
+        }
     }
 
     pub(crate) fn batches(&self) -> impl Iterator<Item = StateBatch> {

@@ -118,6 +118,8 @@ pub(super) struct LeaderState {
     pub(super) key: ShareKey,
     pub(super) leader_epoch: i32,
     pub(super) state_epoch: i32,
+    /// The creation time of the stored state. A coordinator of an earlier release reports none.
+    pub(super) created_ms: Option<i64>,
     /// `None` until the state has been loaded.
     pub(super) delivery: Option<SharePartition>,
     /// Whether the state is being loaded, or compared with the stored state. No record is acquired then.

@@ -87,6 +87,8 @@ pub(crate) struct DelayedShareOffsets {
 /// A request whose partitions are being processed.
 #[derive(Clone, Debug)]
 pub(crate) struct DelayedShareState {
+    /// Whether the sender of a read has asked for the creation time of the state.
+    pub(super) reports_creation: bool,
     pub(super) response: Response,
     /// The indexes of the topic and the partition of each part.
     pub(super) positions: Vec<(usize, usize)>,

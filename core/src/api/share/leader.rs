@@ -37,6 +37,7 @@ pub(super) fn attach(
         key: key.clone(),
         leader_epoch,
         state_epoch: -1,
+        created_ms: None,
         delivery: None,
         is_loading: false,
         members: ChunkSet::new(),
@@ -100,7 +101,11 @@ pub(super) fn write(
     let update = delivery.update(state.leader_epoch, &changes);
     state.writes += 1;
     let key = state.key.clone();
-    let operation = StateOperation::Write { state_epoch: state.state_epoch, update };
+    let operation = StateOperation::Write {
+        state_epoch: state.state_epoch,
+        created_ms: state.created_ms,
+        update,
+    };
     calls::to_coordinator(broker, key, operation, Purpose::Write { id, changes, waiter });
 }
 

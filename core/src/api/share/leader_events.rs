@@ -33,8 +33,12 @@ pub(super) fn on_loaded(broker: &mut ApiBroker, id: RequestId, result: CallResul
         // The members keep their records, and the next write checks the epochs.
         Err(_) => return on_ready(broker, id),
     };
+    let created_ms = super::state::created_ms(&stored._unknown_tagged_fields);
     if state.delivery.is_some() {
-        if stored.state_epoch == state.state_epoch {
+        let is_recreated = created_ms.zip(state.created_ms).is_some_and(|(now, then)| now != then);
+        if stored.state_epoch == state.state_epoch && !is_recreated {
+            // The coordinator may have been upgraded since the load.
+            state.created_ms = state.created_ms.or(created_ms);
             return on_ready(broker, id);
         }
         // The next fetch loads the new state under a new id, which the writes in flight do not have.
@@ -43,6 +47,7 @@ pub(super) fn on_loaded(broker: &mut ApiBroker, id: RequestId, result: CallResul
         return fetch::wake(broker, partition);
     }
     state.state_epoch = stored.state_epoch;
+    state.created_ms = created_ms;
     if stored.start_offset >= 0 {
         let batches = stored.state_batches.iter().filter_map(|it| {
             StateBatch::from_fields(
@@ -87,7 +92,11 @@ fn store_start(broker: &mut ApiBroker, id: RequestId, start: Offset) {
         return impossible("the share partition is not in use");
     };
     let update = SharePartition::new(start, []).update(state.leader_epoch, &[]);
-    let operation = StateOperation::Write { state_epoch: state.state_epoch, update };
+    let operation = StateOperation::Write {
+        state_epoch: state.state_epoch,
+        created_ms: state.created_ms,
+        update,
+    };
     calls::to_coordinator(broker, state.key.clone(), operation, Purpose::StoreStart(id, start));
 }
 

@@ -27,18 +27,40 @@ use crate::wire::{self, Request, Response};
 /// The tagged field that makes a partition of InitializeShareGroupState a
 /// [`StateOperation::Create`]. Kafka and earlier releases ignore it.
 const CREATE_TAG: u32 = 10_002;
+/// The tagged field of a partition that holds [`ShareState::created_ms`], in a ReadShareGroupState
+/// response and a WriteShareGroupState request. An empty one in a ReadShareGroupState request asks for it.
+/// Kafka and earlier releases ignore it.
+const CREATED_TAG: u32 = 10_003;
+
+fn created_field(created_ms: i64) -> RawTaggedField {
+    RawTaggedField { tag: CREATED_TAG, data: created_ms.to_be_bytes().to_vec().into() }
+}
+
+fn asks_for_creation(request: &Request) -> bool {
+    let Request::ReadShareGroupState(data) = request else { return false };
+    let partitions = data.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.flat_map(|it| &it._unknown_tagged_fields).any(|field| field.tag == CREATED_TAG)
+}
+
+/// Returns the time in [`CREATED_TAG`].
+pub(super) fn created_ms(fields: &[RawTaggedField]) -> Option<i64> {
+    let field = fields.iter().find(|field| field.tag == CREATED_TAG)?;
+    Some(i64::from_be_bytes(field.data[..].try_into().ok()?))
+}
 
 /// Builds the request for one operation, and returns it with its version.
 pub(super) fn request(key: &ShareKey, operation: StateOperation) -> (i16, Request) {
     let group_id = KafkaString::from(key.group.to_string());
     let topic_id = key.partition.topic_id.to_kafka();
     macro_rules! one {
-        ($api:ident, $module:ident, $data:ident, $topic:ident { $($field:ident $(: $value:expr)?),* $(,)? }) => {{
-            let partitions = vec![$module::PartitionData { partition: key.partition.partition, $($field $(: $value)?,)* ..Default::default() }];
+        ($api:ident, $module:ident, $data:ident, $topic:ident { $($field:ident $(: $value:expr)?),* $(,)? } $(, $tag:expr)?) => {{
+            let _unknown_tagged_fields = None.into_iter()$(.chain($tag))?.collect::<Vec<RawTaggedField>>();
+            let partitions = vec![$module::PartitionData { partition: key.partition.partition, $($field $(: $value)?,)* _unknown_tagged_fields }];
             let topics = vec![$module::$topic { topic_id, partitions, ..Default::default() }];
             Request::$api($module::$data { group_id, topics, ..Default::default() })
         }};
     }
+    let flag = |tag| Some(RawTaggedField { tag, data: bytes::Bytes::new() });
     let built = match operation {
         StateOperation::Initialize { state_epoch, start } => one!(
             InitializeShareGroupState,
@@ -46,25 +68,25 @@ pub(super) fn request(key: &ShareKey, operation: StateOperation) -> (i16, Reques
             InitializeShareGroupStateRequestData,
             InitializeStateData { state_epoch, start_offset: start }
         ),
-        StateOperation::Create { state_epoch, start } => {
-            let field = RawTaggedField { tag: CREATE_TAG, data: bytes::Bytes::new() };
-            let (_, mut built) = request(key, StateOperation::Initialize { state_epoch, start });
-            if let Request::InitializeShareGroupState(data) = &mut built {
-                data.topics[0].partitions[0]._unknown_tagged_fields.push(field);
-            }
-            built
-        }
+        StateOperation::Create { state_epoch, start } => one!(
+            InitializeShareGroupState,
+            initialize,
+            InitializeShareGroupStateRequestData,
+            InitializeStateData { state_epoch, start_offset: start },
+            flag(CREATE_TAG)
+        ),
         StateOperation::Read { leader_epoch } => one!(
             ReadShareGroupState,
             read,
             ReadShareGroupStateRequestData,
-            ReadStateData { leader_epoch }
+            ReadStateData { leader_epoch },
+            flag(CREATED_TAG)
         ),
         StateOperation::Summarize | StateOperation::Snapshot => one!(
             ReadShareGroupStateSummary,
             summarize,
             ReadShareGroupStateSummaryRequestData,
-            ReadStateSummaryData {}
+            ReadStateSummaryData { leader_epoch: 0 }
         ),
         StateOperation::Delete => one!(
             DeleteShareGroupState,
@@ -72,7 +94,7 @@ pub(super) fn request(key: &ShareKey, operation: StateOperation) -> (i16, Reques
             DeleteShareGroupStateRequestData,
             DeleteStateData {}
         ),
-        StateOperation::Write { state_epoch, update } => {
+        StateOperation::Write { state_epoch, created_ms, update } => {
             let StateUpdate { leader_epoch, start, complete, batches } = update;
             let state_batches = batches.iter().map(batch_to_write).collect();
             one!(
@@ -85,7 +107,8 @@ pub(super) fn request(key: &ShareKey, operation: StateOperation) -> (i16, Reques
                     start_offset: start,
                     delivery_complete_count: complete,
                     state_batches,
-                }
+                },
+                created_ms.map(created_field)
             )
         }
     };
@@ -171,7 +194,8 @@ fn write_operation(part: &write::PartitionData) -> Option<StateOperation> {
         batches: part.state_batches.iter().map(batch).collect::<Option<_>>()?,
     };
     let is_valid = part.state_epoch >= -1 && update.leader_epoch >= -1 && update.start >= -1;
-    is_valid.then_some(StateOperation::Write { state_epoch: part.state_epoch, update })
+    let created_ms = created_ms(&part._unknown_tagged_fields);
+    is_valid.then_some(StateOperation::Write { state_epoch: part.state_epoch, created_ms, update })
 }
 
 pub(in crate::api) fn handle(broker: &mut ApiBroker, context: RequestContext, request: &Request) {
@@ -184,7 +208,9 @@ pub(in crate::api) fn handle(broker: &mut ApiBroker, context: RequestContext, re
         return reject(broker, &context, request, ErrorCode::InvalidRequest);
     };
     let positions = parts.iter().map(|(position, ..)| *position).collect();
-    let mut delayed = DelayedShareState { response, positions, pending: parts.len() };
+    let reports_creation = asks_for_creation(request);
+    let mut delayed =
+        DelayedShareState { response, positions, pending: parts.len(), reports_creation };
     for (part, (_, key, operation)) in parts.into_iter().enumerate() {
         let is_valid = !key.group.is_empty()
             && key.group.len() <= STRING_BYTES_MAX
@@ -252,6 +278,9 @@ impl DelayedShareState {
                 let Some(state) = state else { return };
                 entry.state_epoch = state.state_epoch;
                 entry.start_offset = state.start;
+                if self.reports_creation {
+                    entry._unknown_tagged_fields.push(created_field(state.created_ms));
+                }
                 entry.state_batches.extend(state.batches().map(|batch| was_read::StateBatch {
                     first_offset: batch.offsets.start,
                     last_offset: batch.offsets.end - 1,

@@ -253,6 +253,34 @@ fn altered_offset_applies_although_an_old_session_is_still_open() {
     assert_eq!(node.share_fetch(2), [(1, 2, 1)]);
 }
 
+/// Deletes the group `g`, and lets a new member create it again.
+fn recreate_group(node: &mut TestNode) {
+    node.share_heartbeat(-1);
+    let request = kafka::DeleteGroupsRequestData::default().with_groups_names(vec![text("g")]);
+    node.succeed(2, Request::DeleteGroups(request));
+    configure_group(node, &[EARLIEST]);
+    node.share_heartbeat(0);
+    node.pass_ms(1_000);
+}
+
+#[test]
+fn recreated_group_starts_again_although_an_old_session_is_still_open() {
+    let mut node = start(&[EARLIEST]);
+    node.share_fetch(1);
+    node.share_acknowledge(1, 0, &[ACCEPT; 3]);
+    recreate_group(&mut node);
+    assert_eq!(node.share_fetch(2), [(0, 2, 1)]);
+}
+
+#[test]
+fn acknowledgement_in_an_old_session_does_not_change_a_recreated_group() {
+    let mut node = start(&[EARLIEST]);
+    node.share_fetch(1);
+    recreate_group(&mut node);
+    assert_ne!(node.share_acknowledge(1, 0, &[ACCEPT; 3]), 0);
+    assert_eq!(node.share_fetch(2), [(0, 2, 1)]);
+}
+
 #[test]
 fn only_the_rejected_record_becomes_a_dead_letter() {
     let mut node = start(&[EARLIEST, ("errors.deadletterqueue.topic.name", "dlq.t")]);

@@ -6,6 +6,7 @@ mod bench;
 mod check;
 mod exit_codes;
 mod export;
+mod hangup;
 mod health;
 mod import;
 mod man_pages;

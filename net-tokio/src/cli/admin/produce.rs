@@ -185,8 +185,10 @@ pub(super) async fn run(cluster: &mut Cluster, options: Options) -> Result<Repor
     };
     let mut interrupt = signal(SignalKind::interrupt()).map_err(failure)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(failure)?;
+    let hangup = crate::cli::hangup::listen();
     let copied = tokio::select! {
         biased;
+        () = hangup => Err(failure("the terminal was closed")),
         _ = interrupt.recv() => Err(failure("interrupted")),
         _ = terminate.recv() => Err(failure("interrupted")),
         copied = producer.copy_input(&options) => copied,

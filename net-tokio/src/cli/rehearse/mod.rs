@@ -7,7 +7,6 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use verdict_server::lifecycle::LifecycleState;
 use verdict_testkit::rehearse::{Rehearsal, RehearsalReport, RunOutcome};
@@ -75,12 +74,8 @@ pub(super) fn run(options: Options) -> Result<(), CliError> {
 /// Stops the rehearsal when its terminal is closed. The programs have their own process groups, so
 /// they would otherwise keep running.
 async fn stop_on_hangup(stop: watch::Sender<LifecycleState>) {
-    // A handler would undo `nohup`.
-    let is_ignored = verdict_server::platform::platform().ignores_hangup();
-    if !is_ignored && let Ok(mut hangup) = signal(SignalKind::hangup()) {
-        hangup.recv().await;
-        stop.send_replace(LifecycleState::Stop);
-    }
+    super::hangup::listen().await;
+    stop.send_replace(LifecycleState::Stop);
 }
 
 fn write_error(path: &Path, error: &std::io::Error) -> CliError {

@@ -15,6 +15,7 @@ mod append_error;
 mod cleaning;
 mod cluster;
 mod component_configs;
+mod declared_topics;
 mod delegation_tokens;
 mod deleted_logs;
 mod dynamic_config;

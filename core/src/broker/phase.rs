@@ -1,12 +1,13 @@
 //! The broker's lifecycle phase and startup progress.
 
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 
 use verdict_collections::ChunkMap;
 
 use super::OpenPartitions;
 use super::mode::BrokerMode;
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataImage, TopicSpec};
 use crate::partition::Partition;
 use crate::store::{RecoveredLog, Store};
 use crate::types::{Offset, PartitionId};
@@ -63,6 +64,11 @@ pub(crate) struct BootState {
     pub(super) needs_classification: bool,
     pub(super) wants_producer_ids: bool,
     pub(super) wants_checkpoint: bool,
+    /// The declared topics that do not exist yet.
+    pub(super) declared: Vec<TopicSpec>,
+    /// Whether the timer for their next creation is set.
+    pub(super) retries_declared: bool,
+    pub(super) cannot_create_declared: bool,
 }
 
 impl BootState {
@@ -100,7 +106,9 @@ impl BootState {
 
     /// Returns whether startup has failed and cannot succeed without a restart.
     pub(crate) const fn has_failed_to_start(&self, store: &Store) -> bool {
-        !self.is_booted() && (matches!(self.metadata, MetadataLoad::Failed) || store.has_failed())
+        let is_starting = !self.is_booted() || !self.declared.is_empty();
+        let has_failed = matches!(self.metadata, MetadataLoad::Failed) || store.has_failed();
+        is_starting && (has_failed || self.cannot_create_declared)
     }
 
     /// Returns whether all client logs found at startup are open.

@@ -221,7 +221,11 @@ impl<A> Broker<A> {
         if self.boot.wants_producer_ids {
             self.allocate_producer_ids();
         }
-        self.output(Output::Ready);
+        if self.boot.declared.is_empty() {
+            self.output(Output::Ready);
+        } else {
+            self.create_declared_topics();
+        }
         self.timers.start_expiry(self.now, self.mode, &self.config);
         self.timers.start_scrubber(self.now, self.mode, &self.config);
         self.cleaner.schedule(false, self.now, &self.config, &mut self.timers);

@@ -35,6 +35,7 @@ impl<A> Broker<A> {
                 self.cluster.leader_loads.retry(partition, &self.turns);
             }
             BrokerTimer::Boot => self.write_boot_record(),
+            BrokerTimer::CreateDeclaredTopics => self.create_declared_topics(),
             BrokerTimer::ExpireProducers(from) => self.expire_producers(from),
             BrokerTimer::ExpireOffsets => self.expire_offsets(),
             BrokerTimer::ExpireTokens => self.remove_expired_tokens(),

@@ -20,6 +20,8 @@ pub(crate) enum BrokerTimer {
     Import(PartitionId),
     /// Retries a failed write of the boot record.
     Boot,
+    /// Tries again to create the declared topics.
+    CreateDeclaredTopics,
     /// Expires idle producer ids (`producer.id.expiration.ms`), starting at this one or at the first.
     ExpireProducers(Option<(PartitionId, ProducerId)>),
     /// Expires committed offsets (`offsets.retention.minutes`).
@@ -77,6 +79,7 @@ impl BrokerTimerQueue {
                 BrokerTimer::CreateLogs
                 | BrokerTimer::Import(_)
                 | BrokerTimer::Boot
+                | BrokerTimer::CreateDeclaredTopics
                 | BrokerTimer::Load(_)
                 | BrokerTimer::DeleteLog(_) => "retry timers",
                 _ if periodic.contains(&core::mem::discriminant(timer)) => {

@@ -115,6 +115,7 @@ impl<A> Broker<A> {
         if internal {
             self.internal_topics_changed();
         }
+        self.check_declared_topics();
         self.events.push_back(BrokerEvent::MetadataChanged);
     }
 
@@ -126,6 +127,7 @@ impl<A> Broker<A> {
             }
         }
         self.boot_record_failed();
+        self.check_declared_topics();
         self.events.push_back(BrokerEvent::MetadataChanged);
     }
 

@@ -115,6 +115,8 @@ pub(crate) enum MembershipEvent {
     ConnectionsReset(NodeId),
     /// The brokers that have crashed or left recently.
     Departed(Vec<DepartedBroker>),
+    /// An incarnation of this broker has ended, possibly long before this broker started.
+    Ended(NodeId),
     /// The racks of the live brokers that have one.
     Racks(ChunkMap<NodeId, alloc::string::String>),
     /// These batches are in a journal object or a checkpoint, which replaces their earlier

@@ -237,6 +237,7 @@ pub const IGNORED: &[&str] = &[
     "verdict.cluster.id",
     "verdict.console.hosts",
     "verdict.console.records",
+    "verdict.create.topics",
     "verdict.memory.aborted.transactions.bytes",
     "verdict.memory.bytes",
     "verdict.memory.groups.bytes",

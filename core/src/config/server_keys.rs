@@ -57,6 +57,7 @@ pub const SERVER_KEYS: &[(&str, &str)] = &[
     ("verdict.cluster.id", "The cluster id of a new data directory or bucket. Default: a random id. An existing cluster keeps its id."),
     ("verdict.console.hosts", "Further host names under which the console shows records, separated by commas. IP addresses, `localhost` and the advertised host names are always accepted."),
     ("verdict.console.records", "Whether the [console](monitoring.md#browsing-records) shows the contents of records. Default: `false`."),
+    ("verdict.create.topics", "The [topics to create at startup](containers.md#creating-topics-at-startup), such as `orders:6,users:3:1:compact`."),
     ("verdict.memory.aborted.transactions.bytes", "The memory for aborted transactions from which partitions that have many [reject new transactions](operations.md#limits-on-state), in bytes. Default: 1/8 of the memory limit."),
     ("verdict.memory.bytes", "The [memory limit](operations.md#memory) from which the broker derives the sizes of its buffers, in bytes. Default: the limit of the cgroup or the process."),
     ("verdict.memory.groups.bytes", "The memory for groups, their offsets and their members from which the broker [rejects new ones](operations.md#limits-on-state), in bytes. Default: 1/8 of the memory limit."),

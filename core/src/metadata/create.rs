@@ -11,7 +11,6 @@ use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::records::{MetadataRecord, NO_LEADER, PartitionRecord};
-use super::replication::with_replication_factor;
 use super::topic_configs::{invalid, topic_config};
 use super::{MetadataError, MetadataImage, RESOURCE_TYPE_TOPIC};
 use crate::metadata::assignment;
@@ -152,6 +151,18 @@ impl MetadataImage {
     ) -> Result<TopicPlan, MetadataError> {
         let plans = self.plan_create_all(core::slice::from_ref(spec), validate_only);
         plans.into_iter().next().expect("plan_create_all returns one result per topic")
+    }
+
+    /// Plans a declared topic. Its replication factor may exceed the number of live brokers, which may
+    /// still be starting, and a standalone broker ignores it.
+    pub(crate) fn plan_declared(&mut self, spec: &TopicSpec) -> Result<TopicPlan, MetadataError> {
+        let mut plan =
+            self.plan_one(&TopicSpec { replication_factor: -1, ..spec.clone() }, false)?;
+        if self.nodes.is_some() {
+            plan.replication_factor = self.planned_replication_factor(spec);
+            plan.records = self.creation_records(&plan, &ChunkMap::new());
+        }
+        Ok(plan)
     }
 
     fn plan_one(
@@ -345,7 +356,7 @@ impl MetadataImage {
         let partitions = (0..plan.partitions).map(|partition| {
             let requested = leaders.get(&partition).copied();
             let record = self.partition_record(plan.id, partition, requested);
-            with_replication_factor(record, plan.replication_factor)
+            self.with_replication_factor(record, plan.replication_factor)
         });
         let records = [topic].into_iter().chain(configs).chain(partitions);
         records.map(|record| self.encode(&record)).collect()
@@ -406,7 +417,7 @@ fn internal_topic(name: &str, partitions: i32, configs: &[(&str, &str)]) -> Topi
     TopicSpec { partitions, configs: configs.iter().map(owned).collect(), ..TopicSpec::named(name) }
 }
 
-fn unify_collision_chars(name: &str) -> impl Iterator<Item = u8> + Clone {
+pub(super) fn unify_collision_chars(name: &str) -> impl Iterator<Item = u8> + Clone {
     name.bytes().map(|byte| if byte == b'.' { b'_' } else { byte })
 }
 
@@ -418,7 +429,7 @@ pub fn check_topic_name(name: &str) -> Result<(), MetadataError> {
     crate::config::topic_name::check(name).map_err(MetadataError::InvalidName)
 }
 
-fn check_configs(
+pub(super) fn check_configs(
     given: &[(String, Option<String>)],
 ) -> Result<BTreeMap<Arc<str>, Arc<str>>, MetadataError> {
     let mut configs: BTreeMap<Arc<str>, Arc<str>> = BTreeMap::new();

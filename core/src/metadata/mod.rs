@@ -17,6 +17,7 @@ mod client_metrics;
 mod cluster_id_and_registration;
 mod compacted_log;
 mod create;
+mod declared_topics;
 mod delegation_tokens;
 mod describe;
 mod error;
@@ -50,6 +51,7 @@ pub(crate) use self::compacted_log::{CompactedLog, yield_same_image};
 #[cfg(test)]
 pub(crate) use self::create::topic_records;
 pub use self::create::{PARTITIONS_PER_REQUEST_MAX, TopicPlan, TopicSpec, check_topic_name};
+pub use self::declared_topics::{DeclaredTopics, InvalidDeclaration};
 pub use self::describe::{ConfigSource, ConfigSynonym, DescribedConfig};
 pub use self::error::MetadataError;
 pub use self::features::{
@@ -214,7 +216,7 @@ pub struct MetadataImage {
     topics: ChunkMap<TopicName, TopicImage>,
     by_id: ChunkMap<TopicId, TopicName>,
     /// The replication factors above 1.
-    replication_factors: ChunkMap<TopicId, usize>,
+    first_replicas: ChunkMap<TopicId, Vec<i32>>,
     default_replication: DefaultReplicationFactors,
     /// Cluster-wide dynamic broker configs. The next field has the per-broker ones.
     cluster_configs: BTreeMap<Arc<str>, Arc<str>>,
@@ -276,7 +278,7 @@ impl MetadataImage {
             ids,
             topics: ChunkMap::new(),
             by_id: ChunkMap::new(),
-            replication_factors: ChunkMap::new(),
+            first_replicas: ChunkMap::new(),
             default_replication: DefaultReplicationFactors::STANDALONE,
             cluster_configs: BTreeMap::new(),
             broker_configs: BTreeMap::new(),
@@ -450,7 +452,7 @@ impl MetadataImage {
 
     fn replay_removal(&mut self, offset: Offset, id: TopicId) -> MetadataChange {
         self.deleting.remove(&id);
-        self.replication_factors.remove(&id);
+        self.first_replicas.remove(&id);
         let removed = self.by_id.remove(&id).and_then(|name| self.topics.remove(&name));
         if let Some(topic) = &removed {
             self.recreated_topics.deleted(offset, &topic.name, id);

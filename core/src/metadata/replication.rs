@@ -2,7 +2,8 @@
 //!
 //! The brokers of a cluster compute the replicas of a partition from the live brokers, so only the
 //! number of replicas is stored. It is the length of the replica list in the record of the topic's
-//! first partition. Release 1a65ad1 reads only the leader of that record.
+//! first partition. That list names brokers that were live then, and is padded with -1. Release
+//! 1a65ad1 reads only the leader of that record.
 
 use super::records::{MetadataRecord, NO_LEADER, PartitionRecord};
 use super::topic_configs::LEADER_RACK;
@@ -31,7 +32,12 @@ impl MetadataImage {
 
     /// Returns the replication factor with which a topic was created.
     pub(crate) fn replication_factor(&self, id: TopicId) -> usize {
-        self.replication_factors.get(&id).copied().unwrap_or(1)
+        self.first_replicas.get(&id).map_or(1, alloc::vec::Vec::len)
+    }
+
+    /// Returns up to as many of the brokers that were live when a topic was created.
+    pub(crate) fn brokers_at_creation(&self, id: TopicId) -> impl Iterator<Item = i32> {
+        self.first_replicas.get(&id).into_iter().flatten().copied().filter(|node| *node >= 0)
     }
 
     /// Returns the replication factor of a valid new topic. A default may exceed the number of live
@@ -54,19 +60,28 @@ impl MetadataImage {
     pub(super) fn replay_replication_factor(&mut self, record: &PartitionRecord) {
         let count = record.replicas.len();
         if record.partition == 0 && count > 1 && self.by_id.contains_key(&record.topic_id) {
-            self.replication_factors.insert(record.topic_id, count);
+            self.first_replicas.insert(record.topic_id, record.replicas.clone());
         }
     }
-}
 
-/// Stores a topic's replication factor in the record of its first partition.
-pub(super) fn with_replication_factor(mut record: MetadataRecord, factor: i16) -> MetadataRecord {
-    if let MetadataRecord::Partition(first @ PartitionRecord { partition: 0, .. }) = &mut record {
+    /// Stores a topic's replication factor in the record of its first partition.
+    pub(super) fn with_replication_factor(
+        &self,
+        mut record: MetadataRecord,
+        factor: i16,
+    ) -> MetadataRecord {
         let count = usize::try_from(factor).unwrap_or(1);
-        first.replicas.resize(count, NO_LEADER);
-        first.directories.resize(count, 0);
+        if let MetadataRecord::Partition(first @ PartitionRecord { partition: 0, .. }) = &mut record
+            && count > 1
+        {
+            if let Some(nodes) = &self.nodes {
+                first.replicas = nodes.iter().copied().collect();
+            }
+            first.replicas.resize(count, NO_LEADER);
+            first.directories.resize(count, 0);
+        }
+        record
     }
-    record
 }
 
 /// Returns whether a record changes the `verdict.leader.rack` of a topic.

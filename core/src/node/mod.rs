@@ -118,6 +118,14 @@ impl Node {
         self.broker.set_separate_syncs(is_separate);
     }
 
+    /// Makes the node create those of these topics that do not exist, before [`Output::Ready`].
+    ///
+    /// # Panics
+    /// If the node has already loaded its state.
+    pub fn declare_topics(&mut self, topics: crate::metadata::DeclaredTopics) {
+        self.broker.declare_topics(topics);
+    }
+
     /// Keeps fewer entries of the offset and time indexes in memory once they take this much. There is
     /// no limit by default.
     pub const fn set_index_limit(&mut self, bytes: u64) {

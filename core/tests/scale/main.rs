@@ -28,7 +28,7 @@ mod testing;
 
 use verdict_core::node::Node;
 use verdict_core::{
-    batch, cluster, config, damage, error, in_memory, io, store, time, types, wire,
+    batch, cluster, config, damage, error, in_memory, io, metadata, store, time, types, wire,
 };
 
 mod backup {

@@ -288,7 +288,7 @@ impl RunningServer {
         let locks =
             settings.bucket().map(|it| ProcessLocks::acquire(it, broker.node_id, &env.files));
         let driver = NodeDriver::new(NodeDriverParts {
-            node: new_node(settings, broker, locks.as_ref()),
+            node: new_node(settings, broker, locks.as_ref())?,
             node_id: settings.broker.node_id,
             has_authorizer,
             location: storage_option(settings),
@@ -470,12 +470,15 @@ fn new_node(
     settings: &ServerConfig,
     config: verdict_core::config::BrokerConfig,
     locks: Option<&ProcessLocks>,
-) -> Node {
+) -> Result<Node, ServeError> {
+    let topics = settings.asked.declared_topics();
+    let topics = topics.map_err(|error| ServeError::Unusable(error.to_string()))?;
     let config = config.with_server_behavior();
     let mut node = match locks {
         Some(locks) => Node::in_bucket_with_locks(config, locks.names.clone()),
         None => Node::new(config),
     };
     settings.limit_state(&mut node, locks.is_some());
-    node
+    node.declare_topics(topics);
+    Ok(node)
 }

@@ -108,7 +108,7 @@ fn described_topic(
             .map(|partition_index| {
                 let id = PartitionId { topic_id: topic.id, partition: partition_index };
                 let leader = broker.placement().leader_of(id);
-                let ReplicaSet { replicas: replica_nodes, in_sync: isr_nodes } = leader
+                let ReplicaSet { replicas: replica_nodes, in_sync: isr_nodes, offline } = leader
                     .map(|leader| broker.placement().replicas(id, leader.node))
                     .unwrap_or_default();
                 let code =
@@ -120,6 +120,7 @@ fn described_topic(
                     leader_epoch: leader.map_or(-1, |leader| leader.epoch),
                     replica_nodes,
                     isr_nodes,
+                    offline_replicas: offline,
                     eligible_leader_replicas: Some(Vec::new()),
                     last_known_elr: Some(Vec::new()),
                     ..Default::default()

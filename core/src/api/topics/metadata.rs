@@ -26,6 +26,8 @@ use crate::wire::{Request, Response};
 const RACK_VERSION: i16 = 1;
 /// The first version with the `allow_auto_topic_creation` field.
 const AUTO_CREATE_FLAG_VERSION: i16 = 4;
+/// The first version that reports offline replicas.
+const OFFLINE_REPLICAS_VERSION: i16 = 5;
 
 pub(crate) fn metadata(
     broker: &mut ApiBroker,
@@ -97,14 +99,15 @@ pub(super) fn respond(
     context: &RequestContext,
     request: &MetadataRequestData,
 ) {
+    let version = context.version;
     let all = match &request.topics {
         None => true,
-        Some(topics) => topics.is_empty() && context.version == 0,
+        Some(topics) => topics.is_empty() && version == 0,
     };
     let by_ids = uses_topic_ids(request);
     let mut seen = ChunkSet::new();
     let mut topics: Vec<MetadataResponseTopic> = if all {
-        broker.meta.topics().map(|topic| described_topic(broker, topic)).collect()
+        broker.meta.topics().map(|topic| described_topic(broker, topic, version)).collect()
     } else {
         request
             .topics
@@ -118,9 +121,9 @@ pub(super) fn respond(
             .filter_map(|requested| {
                 let id = TopicId::from(requested.topic_id);
                 match &requested.name {
-                    _ if by_ids => (!id.is_zero()).then(|| by_id(broker, id)),
-                    Some(name) => Some(by_name(broker, name)),
-                    None => Some(by_id(broker, id)),
+                    _ if by_ids => (!id.is_zero()).then(|| by_id(broker, id, version)),
+                    Some(name) => Some(by_name(broker, name, version)),
+                    None => Some(by_id(broker, id, version)),
                 }
             })
             .collect()
@@ -145,7 +148,7 @@ pub(super) fn respond(
                 node_id: member.id,
                 host: KafkaString::from(member.host),
                 port: member.port,
-                rack: if context.version >= RACK_VERSION {
+                rack: if version >= RACK_VERSION {
                     broker.placement().reported_rack(member.id)
                 } else {
                     None
@@ -168,9 +171,9 @@ pub(super) fn respond(
     broker.respond(context.id, Response::Metadata(data));
 }
 
-fn by_name(broker: &ApiBroker, name: &KafkaString) -> MetadataResponseTopic {
+fn by_name(broker: &ApiBroker, name: &KafkaString, version: i16) -> MetadataResponseTopic {
     if let Some(topic) = broker.meta.topic(name.as_str()) {
-        return described_topic(broker, topic);
+        return described_topic(broker, topic, version);
     }
     let code = match crate::metadata::check_topic_name(name.as_str()) {
         Ok(()) => ErrorCode::UnknownTopicOrPartition,
@@ -184,9 +187,9 @@ fn by_name(broker: &ApiBroker, name: &KafkaString) -> MetadataResponseTopic {
     }
 }
 
-fn by_id(broker: &ApiBroker, id: TopicId) -> MetadataResponseTopic {
+fn by_id(broker: &ApiBroker, id: TopicId, version: i16) -> MetadataResponseTopic {
     if let Some(topic) = broker.meta.topic_by_id(id) {
-        return described_topic(broker, topic);
+        return described_topic(broker, topic, version);
     }
     MetadataResponseTopic {
         error_code: ErrorCode::UnknownTopicId.code(),
@@ -197,13 +200,13 @@ fn by_id(broker: &ApiBroker, id: TopicId) -> MetadataResponseTopic {
     }
 }
 
-fn described_topic(broker: &ApiBroker, topic: &TopicImage) -> MetadataResponseTopic {
+fn described_topic(broker: &ApiBroker, topic: &TopicImage, version: i16) -> MetadataResponseTopic {
     MetadataResponseTopic {
         name: Some(topic.name.to_kafka()),
         topic_id: topic.id.to_kafka(),
         is_internal: topic.name.is_internal(),
         partitions: (0..topic.partitions)
-            .map(|partition| described_partition(broker, topic.id, partition))
+            .map(|partition| described_partition(broker, topic.id, partition, version))
             .collect(),
         topic_authorized_operations: authorized_operations::OMITTED,
         ..Default::default()
@@ -214,6 +217,7 @@ fn described_partition(
     broker: &ApiBroker,
     topic_id: TopicId,
     partition: i32,
+    version: i16,
 ) -> MetadataResponsePartition {
     let id = PartitionId { topic_id, partition };
     let Some(leader) = broker.placement().leader_of(id) else {
@@ -224,7 +228,7 @@ fn described_partition(
             ..Default::default()
         };
     };
-    let ReplicaSet { replicas: replica_nodes, in_sync: isr_nodes } =
+    let ReplicaSet { replicas: replica_nodes, in_sync: isr_nodes, offline } =
         broker.placement().replicas(id, leader.node);
     MetadataResponsePartition {
         partition_index: partition,
@@ -232,6 +236,7 @@ fn described_partition(
         leader_epoch: leader.epoch,
         replica_nodes,
         isr_nodes,
+        offline_replicas: if version >= OFFLINE_REPLICAS_VERSION { offline } else { Vec::new() },
         ..Default::default()
     }
 }

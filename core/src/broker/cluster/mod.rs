@@ -111,6 +111,7 @@ impl<A> Broker<A> {
                 self.fail_peer_requests(|broker, to| !broker.placement().is_reachable(to));
             }
             MembershipEvent::ConnectionsReset(node) => self.fail_peer_requests(|_, to| to == node),
+            MembershipEvent::Ended(node) => self.cluster.placement.add_former_member(node),
             MembershipEvent::Departed(brokers) => self.cluster.placement.set_departed(brokers),
             MembershipEvent::LeadershipLost(ids) => {
                 ids.into_iter().for_each(|id| self.forget_leader(id));

@@ -16,6 +16,9 @@ use crate::metadata::MetadataImage;
 use crate::txn::TxnCoordinator;
 use crate::types::{PartitionId, TRANSACTION_STATE_TOPIC, TopicPartition};
 
+/// More than any replication factor in practice.
+const FORMER_MEMBERS_MAX: usize = 100;
+
 /// The brokers and partition leaders that the cluster has reported.
 #[derive(Clone, Debug, Default)]
 pub(in crate::broker) struct Placement {
@@ -28,6 +31,9 @@ pub(in crate::broker) struct Placement {
     /// Brokers that have a fault, and should lead no partitions.
     isolated: Vec<NodeId>,
     departed: Vec<DepartedBroker>,
+    /// The brokers that have left or crashed since the metadata snapshot that this one loaded, the latest
+    /// first. Some may be live again.
+    former_members: Vec<NodeId>,
     /// The racks of the live brokers that have one.
     racks: ChunkMap<NodeId, String>,
 }
@@ -76,6 +82,12 @@ impl Placement {
 
     pub(super) fn set_departed(&mut self, brokers: Vec<DepartedBroker>) {
         self.departed = brokers;
+    }
+
+    pub(super) fn add_former_member(&mut self, node: NodeId) {
+        self.former_members.retain(|other| *other != node);
+        self.former_members.insert(0, node);
+        self.former_members.truncate(FORMER_MEMBERS_MAX);
     }
 
     pub(super) fn has_racks(&self) -> bool {
@@ -198,12 +210,28 @@ impl<'a> PlacementView<'a> {
                 members.map(|it| it.id).filter(|it| *it != leader && !isolated.contains(it));
             replicas = spread_over_racks(id, leader, others, |node| self.rack_of(node));
             replicas.truncate(count);
+            if replicas.len() < count && self.mode.is_clustered() {
+                self.add_unavailable_replicas(&mut replicas, id, count);
+            }
         } else if !replicas.contains(&leader) {
             replicas.push(leader);
         }
         let mut in_sync = replicas.clone();
         in_sync.retain(|node| *node == leader || self.can_lead(*node));
-        ReplicaSet { replicas, in_sync }
+        let mut offline = replicas.clone();
+        offline.retain(|node| *node != leader && self.known.member(*node).is_none());
+        ReplicaSet { replicas, in_sync, offline }
+    }
+
+    /// Tools such as Terraform take the length of the list for the replication factor, so it must not
+    /// shrink while a broker is down.
+    fn add_unavailable_replicas(&self, replicas: &mut Vec<NodeId>, id: PartitionId, count: usize) {
+        let known = self.known.member_ids().chain(self.known.former_members.iter().copied());
+        for node in known.chain(self.meta.brokers_at_creation(id.topic_id)) {
+            if replicas.len() < count && !replicas.contains(&node) {
+                replicas.push(node);
+            }
+        }
     }
 
     /// Returns the in-sync follower in `rack` of a partition that this broker leads.

@@ -1,7 +1,8 @@
 //! The replicas that are reported to clients.
 //!
 //! Every broker can read every partition from the bucket, so a replica stores nothing. The replicas
-//! are a function of the leader and the live brokers, which makes them the same on all brokers.
+//! that are in sync are a function of the leader and the live brokers, which makes them the same on all
+//! brokers.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,6 +17,8 @@ use crate::types::PartitionId;
 pub(crate) struct ReplicaSet {
     pub(crate) replicas: Vec<NodeId>,
     pub(crate) in_sync: Vec<NodeId>,
+    /// The replicas that are not live.
+    pub(crate) offline: Vec<NodeId>,
 }
 
 /// Orders the brokers so that the leader is first and every prefix covers as many racks as possible.

@@ -135,10 +135,10 @@ impl Membership {
                 self.isolation.reports.insert(writer, report.clone());
                 self.reachability.check_now(now);
             }
-            if let MetadataEntry::End { incarnation, .. } = entry
-                && self.view.journal.is_some()
-                && let Some(node) = state.node_of(*incarnation)
-            {
+            let MetadataEntry::End { incarnation, .. } = entry else { continue };
+            let Some(node) = state.node_of(*incarnation) else { continue };
+            self.out.notify_broker(MembershipEvent::Ended(node));
+            if self.view.journal.is_some() {
                 self.departed.retain(|broker| broker.registration.id != node);
                 self.departed.push(DepartedBroker {
                     registration: state.members()[&node].registration.clone(),

@@ -152,9 +152,16 @@ impl TestNode {
     /// Like [`TestNode::crash`], but file operations block after recovery has made `changes` disk
     /// changes.
     pub(crate) fn crash_and_hold(self, changes: u32) -> Self {
+        self.crash_and_declare("", changes)
+    }
+
+    /// Like [`TestNode::crash_and_hold`], for a node that creates these topics.
+    pub(crate) fn crash_and_declare(self, topics: &str, changes: u32) -> Self {
+        let mut node = Node::new(self.config.clone());
+        node.declare_topics(crate::metadata::DeclaredTopics::parse(topics).unwrap());
         let mut files = self.files.after_power_loss();
         files.hold_after(changes);
-        Self::start_on(self.config, files, self.now)
+        Self::start_node(node, self.config, files, self.now)
     }
 
     /// Stops the node cleanly, applies `change` to the files and starts a new node.

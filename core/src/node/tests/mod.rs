@@ -5,6 +5,7 @@ mod authorization;
 mod cluster;
 mod coordinator_failover;
 mod crash_recovery;
+mod declared_topics;
 mod dedup_window;
 mod delegation_tokens;
 mod describe_configs;

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use verdict_core::metadata::CLUSTER_ID_CONFIG;
+use verdict_core::metadata::{CLUSTER_ID_CONFIG, DeclaredTopics};
 use verdict_core::node::StateKind;
 use verdict_transport::config_error::InvalidConfig;
 use verdict_transport::properties::Properties;
@@ -63,6 +63,12 @@ impl ServerProperties {
         self.get(CLUSTER_ID_CONFIG)
     }
 
+    pub(crate) fn declared_topics(&self) -> Result<DeclaredTopics, InvalidConfig> {
+        let name = DeclaredTopics::PROPERTY;
+        let parsed = DeclaredTopics::parse(self.get(name).unwrap_or_default());
+        parsed.map_err(|error| InvalidConfig::new(name, error.to_string()))
+    }
+
     pub(super) fn memory_bytes(&self) -> Option<u64> {
         self.get(MEMORY)?.parse().ok().filter(|bytes| *bytes >= MEMORY_BYTES_MIN)
     }
@@ -111,11 +117,12 @@ impl ServerProperties {
         let is_id =
             |id: &str| id.len() <= 255 && id.chars().all(|c| c.is_ascii_graphic() && c != '\\');
         check(CLUSTER_ID_CONFIG, &is_id, "an id such as MkU3OEVBNTcwNTJENDM2Qk");
+        errors.extend(self.declared_topics().err());
         if self.get("process.roles") == Some("controller") {
             errors.push(InvalidConfig::new(
                 "process.roles",
                 "controller-only nodes are not supported because Verdict needs no \
-                     controller: use a broker's properties file",
+                     controller: remove this node, and start only the brokers",
             ));
         }
         errors

@@ -81,7 +81,7 @@ fn replicas_start_with_the_leader_and_cover_all_racks() {
 }
 
 #[test]
-fn replica_count_follows_the_live_brokers_up_to_the_replication_factor() {
+fn replica_count_grows_to_a_default_replication_factor_and_stays_there() {
     let mut cluster = TestCluster::with(&[1], in_racks);
     create(&mut cluster, 2, -1, &[]);
     let count = |cluster: &mut TestCluster| {
@@ -91,10 +91,39 @@ fn replica_count_follows_the_live_brokers_up_to_the_replication_factor() {
         cluster.join(node);
         assert_eq!(count(&mut cluster), expected);
     }
-    for (node, expected) in [(2, 3), (3, 2)] {
+    for node in [2, 3] {
         cluster.stop(node);
-        assert_eq!(count(&mut cluster), expected);
+        assert_eq!(count(&mut cluster), 3);
     }
+    cluster.stop(4);
+    cluster.restart(1);
+    assert_eq!(count(&mut cluster), 3);
+}
+
+#[test]
+fn broker_that_starts_from_a_later_snapshot_reports_an_offline_replica() {
+    let mut cluster = TestCluster::with(&[1, 2, 3], in_racks);
+    create(&mut cluster, 2, 3, &[]);
+    cluster.stop(3);
+    cluster.stop(2);
+    for number in 0..130 {
+        cluster.call(1, 7, create_topics(&format!("u{number}"), 1, &[]));
+    }
+    assert!(!cluster.keys("snapshots/").is_empty());
+    cluster.join(4);
+    for partition in &metadata(&mut cluster, 4).topics[0].partitions {
+        assert_eq!((partition.replica_nodes.len(), partition.isr_nodes.len()), (3, 2));
+        assert_eq!(partition.offline_replicas, [2]);
+    }
+}
+
+#[test]
+fn old_metadata_version_is_served_while_a_replica_is_offline() {
+    let mut cluster = TestCluster::with(&[1, 2], in_racks);
+    create(&mut cluster, 1, 2, &[]);
+    cluster.stop(2);
+    let Response::Metadata(data) = cluster.call(1, 4, all_topics()) else { panic!() };
+    assert_eq!(data.topics[0].partitions[0].replica_nodes, [1, 2]);
 }
 
 #[test]
@@ -130,4 +159,21 @@ fn changed_leader_rack_takes_effect_at_once() {
     cluster.call(1, 1, alter_request_for_each(2, &["t".into()], &change));
     cluster.pass_ms(1_000);
     assert_eq!(leaders(&mut cluster), [3, 3, 3]);
+}
+
+#[test]
+fn brokers_that_start_together_create_a_declared_topic_once_with_all_replicas() {
+    let mut cluster = TestCluster::start(&[]);
+    cluster.put_latency_ms = 30;
+    for node in [1, 2, 3] {
+        cluster.spawn(node);
+        let topics = crate::metadata::DeclaredTopics::parse("t:6:3").unwrap();
+        cluster.broker(node).inner.declare_topics(topics);
+    }
+    cluster.pass_ms(5_000);
+    assert!(cluster.brokers.values().all(|broker| broker.ready));
+    let topics = metadata(&mut cluster, 1).topics;
+    assert_eq!((topics.len(), topics[0].partitions.len()), (1, 6));
+    assert_eq!(topics[0].partitions[5].isr_nodes.len(), 3);
+    assert_eq!(metadata(&mut cluster, 3).topics, topics);
 }

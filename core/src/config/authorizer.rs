@@ -8,6 +8,9 @@ use super::value::ConfigValue;
 use crate::access::Principal;
 
 const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+/// Its predecessors from Kafka's ZooKeeper mode, which have the same rules and properties.
+const PREDECESSORS: [&str; 2] =
+    ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
 
 /// The supported values of `authorizer.class.name`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -21,7 +24,7 @@ impl ConfigValue for AuthorizerClass {
         "class (only org.apache.kafka.metadata.authorizer.StandardAuthorizer)";
 
     fn parse(text: &str) -> Option<Self> {
-        (text == STANDARD).then_some(Self::Standard)
+        (text == STANDARD || PREDECESSORS.contains(&text)).then_some(Self::Standard)
     }
 
     fn to_text(&self) -> String {

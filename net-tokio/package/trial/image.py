@@ -20,7 +20,7 @@ class ComposeService:
 
     image: str
     volume: str
-    # One NAME=VALUE on each line. Each service sets the default number of partitions to 4.
+    # One NAME=VALUE on each line. Each service gives the topic `greetings` four partitions.
     environment: str
     user: str | None = None
     sasl_password: str | None = None
@@ -78,6 +78,8 @@ SERVICES = [
         KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT
         KAFKA_INTER_BROKER_LISTENER_NAME=PLAINTEXT
         KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1
+        KAFKA_AUTHORIZER_CLASS_NAME=kafka.security.authorizer.AclAuthorizer
+        KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND=true
         KAFKA_LOG4J_LOGGERS=kafka.controller=INFO
         KAFKA_NUM_PARTITIONS=4
         """,
@@ -120,6 +122,29 @@ SERVICES = [
         KAFKA_CFG_NUM_PARTITIONS=4
         """,
         sasl_password="secret",
+    ),
+    ComposeService(
+        "debezium/kafka",
+        "/kafka/data",
+        """
+        CLUSTER_ID=MkU3OEVBNTcwNTJENDM2Qk
+        NODE_ID=1
+        NODE_ROLE=combined
+        KAFKA_CONTROLLER_QUORUM_VOTERS=1@kafka:9093
+        KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092,CONTROLLER://0.0.0.0:9093
+        ADVERTISED_HOST_NAME=localhost
+        CREATE_TOPICS=greetings:4:1
+        """,
+    ),
+    ComposeService(
+        "wurstmeister/kafka",
+        "/kafka",
+        """
+        KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181
+        KAFKA_LISTENERS=PLAINTEXT://:9092
+        KAFKA_ADVERTISED_HOST_NAME=localhost
+        KAFKA_CREATE_TOPICS=greetings:4:3,users:1:1:compact
+        """,
     ),
 ]
 

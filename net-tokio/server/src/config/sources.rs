@@ -206,6 +206,11 @@ impl RawProperties {
                     .warnings
                     .push(format!("{origin}ignored, because {name} is not a broker property"));
             }
+            Err(error @ ConfigError::UnknownProperty { .. })
+                if matches!(origin, PropertyOrigin::Variable { .. }) && is_harmless_typo(name) =>
+            {
+                diagnostics.warnings.push(format!("{origin}ignored, as in Apache Kafka: {error}"));
+            }
             Err(error) => diagnostics.errors.push((origin.line(), format!("{origin}{error}"))),
         }
     }
@@ -236,6 +241,18 @@ fn may_be_plugin_property(name: &str) -> bool {
         && name.chars().all(is_name_char)
         && !name.starts_with("verdict.")
         && suggest_property(name).is_none()
+}
+
+/// Returns whether an unknown name resembles a property on which no client's data or access depends.
+fn is_harmless_typo(name: &str) -> bool {
+    let concerns_replication = |meant: &str| {
+        ["replication.factor", "min.isr", "min.insync.replicas"]
+            .iter()
+            .any(|end| meant.ends_with(end))
+    };
+    suggest_property(name).is_some_and(|meant| {
+        concerns_replication(meant) || (has_no_effect(meant) && !is_server_key(meant))
+    })
 }
 
 impl Diagnostics {

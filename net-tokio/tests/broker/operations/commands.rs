@@ -1,5 +1,8 @@
 //! Tests `verdict topic`, `group`, `txn`, `acl` and `user`.
 
+use std::io::Write;
+
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::{Broker, assert_contains};
@@ -86,6 +89,31 @@ fn aborting_a_transaction_unblocks_consumers() {
     assert_eq!(broker.run("topic consume orders --until-end"), "first\n");
     broker.run("txn abort open");
     assert_eq!(broker.run("topic consume orders -n 2"), "first\nafter\n");
+}
+
+#[test]
+fn signal_aborts_the_transaction_of_produce() {
+    // Under `nohup`, SIGHUP stays ignored.
+    let hangup = (!verdict_server::platform::platform().ignores_hangup()).then_some(Signal::HUP);
+    let broker = Broker::start(&[("KAFKA_CREATE_TOPICS", "orders")]);
+    for (round, signal) in [Signal::TERM].into_iter().chain(hangup).enumerate() {
+        let mut producer =
+            broker.command("topic produce orders --transaction commit").spawn().unwrap();
+        let mut input = producer.stdin.take().unwrap();
+        input.write_all(b"x\n").unwrap();
+        broker.run(&format!("topic consume orders --all -n {}", 2 * round + 1));
+        kill_process(Pid::from_child(&producer), signal).unwrap();
+        let output = producer.wait_with_output().unwrap();
+        assert_contains(&String::from_utf8_lossy(&output.stderr), &["the transaction was aborted"]);
+    }
+}
+
+#[test]
+fn declared_topics_exist_when_a_broker_with_acls_is_ready() {
+    let broker = Broker::with_acls(&[("KAFKA_CREATE_TOPICS", "orders:6:3,users:1:1:compact")]);
+    assert_eq!(broker.run("topic list --output names"), "orders\nusers\n");
+    assert_contains(&broker.run("topic describe users"), &["compact"]);
+    broker.pipe("x\n", "topic produce orders --partition 5");
 }
 
 #[test]

@@ -1,6 +1,7 @@
-//! Maps environment variables to properties, as the apache/kafka, Confluent and Bitnami images do.
+//! Maps environment variables to properties, as the images of Apache Kafka do.
 
 mod credentials;
+mod older_images;
 #[cfg(test)]
 mod tests;
 
@@ -41,11 +42,13 @@ const IMAGE_DATA_DIR: &str = "data";
 
 /// The directories on which compose files for the other images mount a volume, each with the data
 /// directory in it.
-const VOLUMES: [(&str, &str); 4] = [
+const VOLUMES: [(&str, &str); 6] = [
     ("var/lib/kafka/data", "var/lib/kafka/data"),
     ("bitnami/kafka/data", "bitnami/kafka/data"),
     ("bitnami/kafka", "bitnami/kafka/data"),
     ("bitnami", "bitnami/kafka/data"),
+    ("kafka/data", "kafka/data"),
+    ("kafka", "kafka/data"),
 ];
 
 /// The directories in which the apache/kafka and Bitnami images look for configuration files.
@@ -154,8 +157,10 @@ impl ContainerEnvironment {
                 mapper.set(CLUSTER_ID_CONFIG, variable, id);
             }
         }
+        let later = mapper.take_variables_of_older_images();
         mapper.map_properties();
         mapper.derive_listeners();
+        mapper.map_variables_of_older_images(later);
         mapper.map_credentials(&conventions);
         mapper.use_mounted_volume();
         mapper.mapped
@@ -248,9 +253,10 @@ impl Mapper<'_> {
                 || device(&path).is_some_and(|own| path.parent().and_then(device) != Some(own))
         };
         let has_data = has_entries(&self.root.join(IMAGE_DATA_DIR));
-        if let Some((volume, dir)) =
-            VOLUMES.iter().find(|(volume, _)| is_mounted(volume)).filter(|_| !has_data)
-        {
+        // Anything may be mounted on /kafka, but the image that keeps its data there needs ZooKeeper.
+        let is_meant = |volume: &str| volume != "kafka" || self.get("zookeeper.connect").is_some();
+        let found = VOLUMES.iter().find(|(volume, _)| is_meant(volume) && is_mounted(volume));
+        if let Some((volume, dir)) = found.filter(|_| !has_data) {
             let dir = self.root.join(dir).display().to_string();
             self.set("log.dirs", &format!("the volume at /{volume}"), dir);
         }

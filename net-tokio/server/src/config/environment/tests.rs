@@ -195,3 +195,84 @@ fn a_mounted_properties_file_does_not_move_existing_data() {
     let warnings = Container::new("", &files).apply().unwrap();
     assert!(warnings.iter().any(|it| it.contains("log.dirs: ignored")), "{warnings:?}");
 }
+
+#[test]
+fn misspelled_replication_factor_is_only_a_warning() {
+    let warnings = Container::new("KAFKA_OFFSET_TOPIC_REPLICATION_FACTOR=1", &[]).apply().unwrap();
+    assert!(warnings[0].contains("did you mean offsets.topic.replication.factor"), "{warnings:?}");
+}
+
+#[test]
+fn authorizer_of_the_zookeeper_mode_enforces_acls() {
+    let container =
+        Container::new("KAFKA_AUTHORIZER_CLASS_NAME=kafka.security.authorizer.AclAuthorizer", &[]);
+    let mut raw = RawProperties::default();
+    raw.add_environment(&container.environment());
+    let mut config = ServerConfig::default();
+    raw.apply(&mut config, false).unwrap();
+    assert!(config.broker.authorizer_class_name.is_some());
+}
+
+#[test]
+fn controller_listener_of_the_debezium_image_serves_no_clients() {
+    let variables =
+        "NODE_ID=4\nNODE_ROLE=combined\nKAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093";
+    let container = Container::new(variables, &[]);
+    assert_eq!(container.properties()["controller.listener.names"], "CONTROLLER");
+    assert_eq!(container.properties()["node.id"], "4");
+    assert_eq!(container.apply(), Ok(Vec::new()));
+}
+
+#[test]
+fn controller_listener_of_a_quorum_serves_no_clients() {
+    let variables = "KAFKA_CFG_LISTENERS=PLAINTEXT://:1,CONTROLLER://:2\nKAFKA_CFG_CONTROLLER_QUORUM_VOTERS=1@h:2
+        KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT";
+    assert_eq!(
+        Container::new(variables, &[]).properties()["controller.listener.names"],
+        "CONTROLLER"
+    );
+}
+
+#[test]
+fn controller_of_the_debezium_image_is_rejected() {
+    let errors = Container::new("NODE_ROLE=controller", &[]).apply().unwrap_err();
+    assert!(errors[0].starts_with("NODE_ROLE: process.roles"), "{errors:?}");
+}
+
+#[test]
+fn advertised_host_and_port_apply_unless_listeners_are_advertised() {
+    for (variables, expected) in [
+        ("KAFKA_ADVERTISED_HOST_NAME=h", "PLAINTEXT://h:0"),
+        ("ADVERTISED_HOST_NAME=h\nADVERTISED_PORT=1", "PLAINTEXT://h:1"),
+        ("ADVERTISED_HOST_NAME=h\nKAFKA_ADVERTISED_LISTENERS=PLAINTEXT://i:3", "PLAINTEXT://i:3"),
+    ] {
+        let container =
+            Container::new(&format!("KAFKA_LISTENERS=PLAINTEXT://:2\n{variables}"), &[]);
+        assert_eq!(container.properties()["advertised.listeners"], expected);
+        container.apply().unwrap();
+    }
+}
+
+#[test]
+fn topics_are_split_at_their_separator() {
+    let variables =
+        "KAFKA_CREATE_TOPICS=a:1:1:compact,delete|b:2:1\nKAFKA_CREATE_TOPICS_SEPARATOR=|";
+    let properties = Container::new(variables, &[]).properties();
+    assert_eq!(properties["verdict.create.topics"], "a:1:1:compact,delete;b:2:1;");
+}
+
+#[test]
+fn invalid_topic_names_its_variable() {
+    let errors = Container::new("CREATE_TOPICS=a:many", &[]).apply().unwrap_err();
+    assert!(
+        errors[0].starts_with("CREATE_TOPICS: verdict.create.topics: invalid entry"),
+        "{errors:?}"
+    );
+}
+
+#[test]
+fn variables_and_volumes_of_other_software_are_ignored() {
+    let mounts = ("proc/self/mountinfo", "36 35 98:0 /v /kafka ro - ext4 /dev/a ro\n");
+    let variables = "CREATE_TOPICS=true\nNODE_ID=worker-1\nNODE_ROLE=worker";
+    assert_eq!(Container::new(variables, &[mounts]).properties(), BTreeMap::new());
+}

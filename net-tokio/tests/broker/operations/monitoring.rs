@@ -264,6 +264,24 @@ fn console_of_any_broker_shows_the_whole_cluster() {
 }
 
 #[test]
+fn console_omits_aborted_records_from_the_lag_or_says_that_it_counts_them() {
+    let broker = Broker::start(&[("KAFKA_CREATE_TOPICS", "orders")]);
+    broker.run("group reset readers --topic orders --to earliest");
+    broker.pipe("a\nb\n", "topic produce orders --transaction abort");
+    broker.pipe("c\n", "topic produce orders");
+    await_page(&broker, "/group?name=readers", None, &["Total lag: 1."]);
+    broker.pipe(&"d\n".repeat(30), "topic produce orders --transaction abort");
+    for page in ["/", "/groups", "/group?name=readers"] {
+        await_page(
+            &broker,
+            page,
+            None,
+            &["above 20 in a partition includes transaction markers and aborted records"],
+        );
+    }
+}
+
+#[test]
 fn lag_metrics_include_the_partitions_of_other_brokers() {
     let bucket = tempfile::tempdir().unwrap();
     let brokers = cluster(Broker::start, &bucket);

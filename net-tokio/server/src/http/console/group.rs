@@ -50,9 +50,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
         @if deleted > 0 {
             p.bad { "In " (super::format::count(deleted, "partition", "partitions")) ", records were deleted before the group committed them." }
         }
-        @if group_lag.lag > 0 && context.state.bootstrap_info.has_authorizer {
-            p.quiet { "The lag includes transaction markers, so it can stay at 1 in a partition." }
-        }
+        (super::lag::note(context.state, group_lag.lag))
         @if group.is_cut {
             p.bad { "This page is incomplete because the broker has too many groups, members and \
                  offsets to list, or because a partition has no leader." }

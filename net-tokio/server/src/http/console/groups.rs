@@ -103,6 +103,7 @@ pub(super) fn list(context: &PageContext<'_>) -> Option<(String, Markup)> {
             (sort_header(PATH, query, "name", false, "Group"))
             (sort_header(PATH, query, "lag", true, "Lag"))
         }))
+        (super::lag::note(context.state, rows.iter().map(|(_, it)| it.lag).max().unwrap_or(0)))
     };
     Some(("Groups".to_owned(), content))
 }

@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 use std::ops::ControlFlow;
 
+use maud::{Markup, html};
 use verdict_client::records::RecordStatus;
 use verdict_core::access::Principal;
 
@@ -11,8 +12,20 @@ use crate::http::AppState;
 use crate::http::local_client::LocalClient;
 use crate::http::snapshot::{BrokerSnapshot, partition_metrics};
 
-/// The largest lag from which markers are subtracted. They hardly matter in a larger one.
+/// The largest lag from which markers and aborted records are subtracted, which takes a read of the log.
 const EXACT_LAG_MAX: i64 = 20;
+
+/// Renders a note if a group's lag may include offsets that no `read_committed` consumer receives.
+pub(super) fn note(state: &AppState, lag: u64) -> Markup {
+    html! {
+        @if lag > 0 && state.bootstrap_info.has_authorizer {
+            p.quiet { "The lag includes transaction markers and aborted records, so it may not return to 0." }
+        } @else if lag > EXACT_LAG_MAX.unsigned_abs() {
+            p.quiet { "A lag above " (EXACT_LAG_MAX) " in a partition includes transaction markers and \
+                aborted records, so it may not return to 0." }
+        }
+    }
+}
 
 /// Returns a snapshot in which the `end` of each committed offset gives the corrected lag.
 pub(super) async fn without_markers_and_deleted(
@@ -36,7 +49,10 @@ pub(super) async fn without_markers_and_deleted(
         {
             let mut records = 0;
             let scanned = scanner.entries(&committed.partition, from..committed.end, |entry| {
-                records += i64::from(!matches!(entry.status, RecordStatus::Marker(_)));
+                records += i64::from(!matches!(
+                    entry.status,
+                    RecordStatus::Marker(_) | RecordStatus::Aborted
+                ));
                 ControlFlow::Continue(())
             });
             if let Ok(next) = scanned.await {

@@ -165,7 +165,7 @@ async fn shown_snapshot(
     let counted = lag::without_markers_and_deleted(state, &snapshot, false).await;
     if shows_lag && counted.group_lags.iter().any(|it| it.lag > 0) {
         notices.push(
-            "The lag includes transaction markers, because the console could not read the logs."
+            "The lag includes transaction markers and aborted records, because the console could not read the logs."
                 .into(),
         );
     }

@@ -164,6 +164,7 @@ fn lag_section(context: &PageContext<'_>) -> Markup {
                     "Groups with lag",
                     &html! { th scope="col" { "Group" } th.number scope="col" { "Lag" } },
                 ))
+                (super::lag::note(context.state, lagging[0].1.lag))
                 p { a href="/groups" { "All groups" } }
             } @else if context.snapshot.broker_metrics.knows_groups {
                 p.good {

@@ -15,8 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The Debian package requires the glibc of its build machine, so Linux uses the oldest supported release.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm, macos-15, macos-15-intel]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, macos-15-intel]
     env:
       # The minimum supported version, `rust-version` in Cargo.toml.
       RUSTUP_TOOLCHAIN: "1.95"

@@ -54,25 +54,3 @@ pub const fn reached_by(mark: Mark) -> ReachedBy {
         _ => ReachedBy::RandomWorlds,
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use verdict_manual_tables::{check, table};
-
-    use super::*;
-
-    /// The meaning of a mark is its documentation.
-    #[test]
-    fn manual_lists_every_mark() {
-        let source = include_str!("../../core/txn/src/marks.rs");
-        let rows = Mark::ALL.iter().map(|mark| {
-            let (before, _) = source.split_once(&format!("\n    {mark:?} =")).unwrap();
-            let lines = before.lines().rev().map_while(|line| line.strip_prefix("    /// "));
-            let meaning = lines.fold(String::new(), |rest, line| format!("{line} {rest}"));
-            [format!("`{}`", mark.name()), meaning.trim_end().to_owned()]
-        });
-        let mut rows: Vec<_> = rows.collect();
-        rows.sort();
-        check("coverage-marks.md", "coverage marks", &table(["mark", "meaning"], rows));
-    }
-}

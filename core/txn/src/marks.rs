@@ -24,11 +24,11 @@ pub fn hit(mark: Mark) {
 }
 
 macro_rules! marks {
-    ($($(#[$doc:meta])* $name:ident = $text:literal $(| $former:literal)?,)*) => {
+    ($($(#[doc = $doc:literal])+ $name:ident = $text:literal $(| $former:literal)?,)*) => {
         /// Every mark of the core. The discriminant is the index into [`Mark::ALL`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
-        pub enum Mark { $($(#[$doc])* $name,)* }
+        pub enum Mark { $($(#[doc = $doc])+ $name,)* }
 
         impl Mark {
             /// All marks, in discriminant order.
@@ -38,6 +38,12 @@ macro_rules! marks {
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
+            }
+
+            /// Returns a sentence that says when the mark is hit.
+            #[must_use]
+            pub const fn meaning(self) -> &'static str {
+                match self { $(Self::$name => concat!($($doc),+).trim_ascii(),)* }
             }
 
             /// Returns the name that an earlier release used, if it differs. It is still accepted.

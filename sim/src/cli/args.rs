@@ -167,6 +167,8 @@ pub(super) enum Command {
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
+    /// Lists the coverage marks, which are named points in the broker's code, with their meanings.
+    Marks,
     /// Prints the history of a seed (the events that its clients observed) as JSON lines.
     History {
         /// Seed to run.

@@ -95,6 +95,14 @@ fn shortfalls(all: &[Results]) -> Vec<String> {
     problems
 }
 
+pub(super) fn list_marks() -> ExitCode {
+    let marks = Mark::ALL.iter().map(|mark| (mark.name(), mark.meaning()));
+    for (name, meaning) in marks.collect::<std::collections::BTreeMap<_, _>>() {
+        say!("{name}: {meaning}");
+    }
+    ExitCode::SUCCESS
+}
+
 pub(super) fn check_coverage(files: &[PathBuf], checks_minimums: bool) -> ExitCode {
     let mut all = Vec::new();
     for path in files {

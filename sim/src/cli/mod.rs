@@ -61,6 +61,7 @@ pub(crate) fn main() -> ExitCode {
             exit_code(replay(&files, as_server, trace, page.as_deref(), &results))
         }
         Command::Coverage { files, minimums } => check_coverage(&files, minimums),
+        Command::Marks => coverage::list_marks(),
         Command::Shrink(args) => shrink::shrink(&args),
         Command::Nightly(args) => exit_code(run_nightly(&args)),
         Command::Exhaust {

@@ -23,6 +23,9 @@ use crate::types::PartitionId;
 
 /// The maximum number of PUTs in flight.
 const IN_FLIGHT_MAX: usize = 4;
+/// The least time between PUTs that overlap. A bucket that responds sooner gains little latency from
+/// a second PUT, and a busy one becomes slower with each.
+const SPACING_MS_MIN: u64 = 4;
 /// A turn waits for the PUT latency divided by this value, so that concurrent turns can share its
 /// object.
 const BATCHING_DELAY_DIVISOR: u64 = 16;
@@ -271,7 +274,8 @@ impl BucketJournal {
         }
         // Round down to whole ms, the timer resolution, so that a fast bucket adds no delay.
         let latency_ms = self.put_latency_us / 1_000;
-        let spacing_ms = if in_flight == 0 { 0 } else { latency_ms / IN_FLIGHT_MAX as u64 };
+        let overlap_ms = (latency_ms / IN_FLIGHT_MAX as u64).max(SPACING_MS_MIN);
+        let spacing_ms = if in_flight == 0 { 0 } else { overlap_ms };
         let more_turns_ms = if self.expects_more { MORE_TURNS_WAIT_MS } else { 0 };
         let linger_ms = if self.open.bytes < LINGER_BYTES_MAX { self.linger_ms } else { 0 };
         let batched_at =
@@ -385,6 +389,15 @@ mod tests {
     }
 
     #[test]
+    fn puts_to_a_fast_bucket_overlap_only_if_one_is_late() {
+        let mut journal = BucketJournal { put_latency_us: 500, ..journal() };
+        assert_eq!(begin(&mut journal, 0), Some(0));
+        add(&mut journal, 100, 1);
+        assert_eq!(begin(&mut journal, 3_999), None);
+        assert_eq!(begin(&mut journal, 4_000), Some(1));
+    }
+
+    #[test]
     fn puts_are_spaced_by_the_configured_linger_time() {
         let mut journal = BucketJournal::new(Timestamp(0), Incarnation(3), 50);
         assert_eq!(begin(&mut journal, 0), Some(0));
@@ -410,13 +423,13 @@ mod tests {
         let mut journal = journal();
         for turn in 0..3 {
             add(&mut journal, turn, turn);
-            assert_eq!(begin(&mut journal, turn + 5_000), Some(turn));
+            assert_eq!(begin(&mut journal, (turn + 1) * 5_000), Some(turn));
         }
         assert_eq!(complete_put(&mut journal, 1), []);
         assert_eq!((journal.committed(), journal.lease_renewed_at()), (0, None));
         assert_eq!(complete_put(&mut journal, 0), [0, 1]);
         assert_eq!(journal.committed(), 2);
-        assert_eq!(journal.lease_renewed_at(), Some(Timestamp(5_001)));
+        assert_eq!(journal.lease_renewed_at(), Some(Timestamp(10_000)));
     }
 
     #[test]
@@ -424,7 +437,7 @@ mod tests {
         let mut journal = journal();
         for turn in 0..2 {
             add(&mut journal, 0, turn);
-            begin(&mut journal, 5_000);
+            begin(&mut journal, (turn + 1) * 5_000);
         }
         assert_eq!(complete_put(&mut journal, 1), []);
         let (op, _) = journal.on_result(Timestamp(0), 0, Ok(BucketOutcome::Exists));

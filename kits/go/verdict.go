@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -263,12 +264,15 @@ func (f *Fault) check() {
 	var status struct {
 		Fired bool `json:"struck"`
 	}
-	// The request fails if the fault was removed through the control API.
 	body, err := b.send(http.MethodGet, fmt.Sprintf("/faults/%d", f.number), nil, 0)
-	if err != nil || json.Unmarshal(body, &status) != nil || status.Fired {
+	problem := "never fired"
+	if errors.As(err, new(*url.Error)) {
+		problem = "cannot be checked, because the broker does not respond"
+	} else if err != nil || json.Unmarshal(body, &status) != nil || status.Fired {
+		// The broker rejects the request if the fault was removed through the control API.
 		return
 	}
-	message := fmt.Sprintf("fault %v never fired. Correct the trigger, or call Optional on the fault.", f.spec)
+	message := fmt.Sprintf("fault %v %s. Correct the trigger, or call Optional on the fault.", f.spec, problem)
 	if b.StrictFaults {
 		b.t.Errorf("verdict: %s", message)
 	} else {

@@ -205,9 +205,10 @@ export class VerdictBroker {
   async checkFaults() {
     const faults = [...this.#required];
     this.#required.clear();
-    // The request fails if the fault was removed through the control API, or if the broker has stopped.
-    const fired = await Promise.all(faults.map((fault) => fault.fired().catch(() => true)));
-    const missing = faults.filter((_, i) => !fired[i]).map(({ spec }) => `fault ${JSON.stringify(spec)} never fired`);
+    // The broker rejects the request if the fault was removed through the control API. Only a socket error has a code.
+    const unknown = (/** @type {{code?: string}} */ { code }) => code && "cannot be checked, because the broker does not respond";
+    const problems = await Promise.all(faults.map((fault) => fault.fired().then((fired) => !fired && "never fired", unknown)));
+    const missing = faults.flatMap(({ spec }, i) => (problems[i] ? [`fault ${JSON.stringify(spec)} ${problems[i]}`] : []));
     if (missing.length === 0) return;
     const message = `${missing.join("; ")}. Correct the trigger, or call optional() on the fault.`;
     if (this.strictFaults) throw new Error(message);

@@ -76,3 +76,13 @@ def test_fault_that_never_fired_fails_a_strict_test(pytester: pytest.Pytester, m
 
 def test_check_without_any_record_does_not_hold(verdict: VerdictBroker) -> None:
     assert not verdict.check()
+
+
+def test_fault_of_a_broker_that_has_crashed_is_not_taken_as_fired() -> None:
+    broker = VerdictBroker.start()
+    broker.strict_faults = True
+    broker.lose_response("EndTxn")
+    assert broker._process
+    broker._process.stop()
+    with pytest.raises(AssertionError, match="cannot be checked"):
+        broker.check_faults()

@@ -100,7 +100,7 @@ class VerdictBroker(BrokerAliases, AbstractContextManager["VerdictBroker"]):
     def check_faults(self) -> None:
         """Reports the faults that are not optional and have not fired. The fixture and `stop()` call it."""
         faults, self._faults = self._faults, []
-        unfired = [f"{fault} never fired" for fault in faults if not fault.is_optional and _is_pending(fault)]
+        unfired = [f"{fault} {problem}" for fault in faults if not fault.is_optional and (problem := _problem(fault))]
         if not unfired:
             return
         message = f"{'; '.join(unfired)}. Correct the trigger, or call optional() on the fault."
@@ -169,12 +169,12 @@ class VerdictBroker(BrokerAliases, AbstractContextManager["VerdictBroker"]):
         self.stop()
 
 
-def _is_pending(fault: Fault) -> bool:
+def _problem(fault: Fault) -> str | None:
     try:
-        return not fault.fired
-    except VerdictError:
-        # The fault was removed through the control API, or the broker has stopped.
-        return False
+        return None if fault.fired else "never fired"
+    except VerdictError as error:
+        # The broker rejects the request if the fault was removed through the control API.
+        return "cannot be checked, because the broker does not respond" if error.__cause__ else None
 
 
 def _ms(seconds: float) -> int:

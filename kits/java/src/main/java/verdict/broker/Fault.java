@@ -2,6 +2,7 @@ package verdict.broker;
 
 import java.time.Duration;
 import java.util.Map;
+import java.util.Optional;
 
 /** An injected fault. It fires once, when its trigger matches. */
 public final class Fault extends DeprecatedAliases.FaultMethods {
@@ -48,12 +49,14 @@ public final class Fault extends DeprecatedAliases.FaultMethods {
         return this;
     }
 
-    boolean isMissing() {
+    /** Returns what is wrong with a fault that must have fired. */
+    Optional<String> problem() {
         try {
-            return !optional && !fired();
+            return optional || fired() ? Optional.empty() : Optional.of(this + " never fired");
         } catch (VerdictException error) {
-            // The fault was removed through the control API, or the broker has stopped.
-            return false;
+            // The broker rejects the request if the fault was removed through the control API.
+            return Optional.ofNullable(error.getCause())
+                    .map(cause -> this + " cannot be checked, because the broker does not respond");
         }
     }
 

@@ -153,7 +153,7 @@ public final class VerdictBroker extends DeprecatedAliases.BrokerMethods impleme
 
     /** Reports the faults that are not optional and have not fired. The extension and {@link #close} call it. */
     public void checkFaults() {
-        List<String> missing = takeFaults().stream().filter(Fault::isMissing).map(it -> it + " never fired").toList();
+        List<String> missing = takeFaults().stream().flatMap(it -> it.problem().stream()).toList();
         if (missing.isEmpty()) {
             return;
         }

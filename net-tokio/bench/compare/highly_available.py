@@ -6,13 +6,14 @@ Needs PostgreSQL in addition to what compare.py needs.
 
 import argparse
 import contextlib
+import os
 import re
 import sys
 import tempfile
 from functools import partial
 from pathlib import Path
 
-from brokers import Broker, Launcher
+from brokers import Broker, Launcher, delaying_proxy
 from compare import JARS, JAVA, Comparison, Figures, build_workloads
 from report import Results
 
@@ -20,7 +21,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "postgres"))
 from servers import Server, pair, tool, url
 
 CLUSTER = "Verdict on PostgreSQL"
-LINGERING = "the same, with a linger of 4 ms"
+JOURNAL = "Verdict on S3, journal in PostgreSQL"
 KAFKA = "Kafka, three replicas"
 STANDALONE = "Verdict, standalone"
 
@@ -37,6 +38,7 @@ def replicated_insert(primary: Server, _: Broker) -> Figures:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("verdict", help="a release build of the broker")
+    parser.add_argument("--bucket", help="s3://NAME at AWS_ENDPOINT, to add a cluster on it; objects are left there")
     parser.add_argument("--rounds", type=int, default=3, help="measured rounds (default: 3)")
     parser.add_argument("--seconds", type=int, default=3, help="length of a round (default: 3)")
     parser.add_argument("--warm-up", type=int, default=40, help="seconds of each of Kafka's two warm-ups (default: 40)")
@@ -46,14 +48,16 @@ def main() -> None:
         primary, standby = cleanup.enter_context(pair())
         primary.sql("CREATE TABLE reference (data text)")
         comparison = Comparison(options, cleanup)
-        comparison.results = Results([CLUSTER, LINGERING, KAFKA, STANDALONE])
         launcher = Launcher(cleanup, Path(directory))
-        brokers = {
-            CLUSTER: launcher.cluster(options.verdict, url(primary, standby)),
-            LINGERING: launcher.cluster(options.verdict, url(primary, standby), "-o", "verdict.bucket.linger.ms=4"),
-            KAFKA: launcher.kafka_cluster(JAVA),
-            STANDALONE: launcher.verdict(options.verdict),
-        }
+        brokers = {CLUSTER: launcher.cluster(options.verdict, url(primary, standby))}
+        if options.bucket:
+            proxy = delaying_proxy(os.environ["AWS_ENDPOINT"], 0.04, 0)
+            os.environ.update(AWS_ENDPOINT=proxy, AWS_ENDPOINT_URL=proxy, AWS_ENDPOINT_URL_S3=proxy)
+            journal = f"verdict.bucket.journal={url(primary, standby, path='verdict/journal')}"
+            brokers[JOURNAL] = launcher.cluster(options.verdict, options.bucket, "-o", journal)
+        brokers[KAFKA] = launcher.kafka_cluster(JAVA)
+        brokers[STANDALONE] = launcher.verdict(options.verdict)
+        comparison.results = Results(list(brokers))
         for workload in ["commits 32", "pipeline JAVA 50"]:
             comparison.run(brokers[KAFKA], workload, options.warm_up)
         comparison.measure("One replicated insert", {CLUSTER: brokers[CLUSTER]}, partial(replicated_insert, primary))

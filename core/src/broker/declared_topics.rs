@@ -1,11 +1,8 @@
 //! Creates the declared topics, and reports that the broker is ready once they exist.
-//!
-//! Their creation starts before the first request is handled, so no client can create one of them
-//! automatically with other settings.
 
 use super::{Broker, BrokerTimer};
 use crate::io::Output;
-use crate::metadata::{DeclaredTopics, TopicImage, TopicSpec};
+use crate::metadata::{DeclaredTopics, MetadataError, TopicImage, TopicPlan, TopicSpec};
 
 /// The delay before a creation that has failed is repeated, in ms.
 const RETRY_MS: u64 = 500;
@@ -14,6 +11,18 @@ impl<A> Broker<A> {
     pub(crate) fn declare_topics(&mut self, topics: DeclaredTopics) {
         assert!(!self.boot.is_booted(), "topics are declared before the start");
         self.boot.declared = topics.0;
+    }
+
+    /// Plans a topic that a client has named in a Metadata request. A declared one can still be
+    /// missing, if its write has failed.
+    pub(crate) fn plan_automatic_creation(
+        &mut self,
+        name: &str,
+    ) -> Result<TopicPlan, MetadataError> {
+        match self.boot.declared.iter().find(|spec| spec.name == name) {
+            Some(spec) => self.meta.plan_declared(spec),
+            None => self.meta.plan_create(&TopicSpec::named(name), false),
+        }
     }
 
     /// Starts to create the declared topics that are missing.

@@ -18,7 +18,7 @@ use crate::api::{authorized_operations, reported_controller};
 use crate::broker::ReplicaSet;
 use crate::error::ErrorCode;
 use crate::io::ConnId;
-use crate::metadata::{MetadataError, TopicImage, TopicSpec};
+use crate::metadata::{MetadataError, TopicImage};
 use crate::types::{PartitionId, TopicId, TopicName};
 use crate::wire::{Request, Response};
 
@@ -82,7 +82,7 @@ fn create_one(broker: &mut ApiBroker, name: &str) -> Result<(), MetadataError> {
     if TopicName::from(name).is_internal() {
         return broker.create_internal_topic(name);
     }
-    let plan = broker.meta.plan_create(&TopicSpec::named(name), false)?;
+    let plan = broker.plan_automatic_creation(name)?;
     // A rejected append rolls the plan back, and the response then reports the topic as unknown.
     let _ = broker.append_topic_creation(&plan);
     Ok(())

@@ -52,11 +52,21 @@ pub(super) struct OffsetCleanup {
     pub(super) expiry: Option<GroupCursor>,
     deleted: ChunkMap<TopicName, DeletedPartitions>,
     pub(super) next_step_at: Option<Timestamp>,
+    /// The time of the latest deletion. The topics of one request have the same, and share a step.
+    deleted_at: Option<Timestamp>,
+    /// The number of groups and offsets that this step may still visit.
+    items_left: usize,
 }
 
 impl OffsetCleanup {
     pub(super) const fn new() -> Self {
-        Self { expiry: None, deleted: ChunkMap::new(), next_step_at: None }
+        Self {
+            expiry: None,
+            deleted: ChunkMap::new(),
+            next_step_at: None,
+            deleted_at: None,
+            items_left: 0,
+        }
     }
 
     fn schedule(&mut self, now: Now) {
@@ -70,13 +80,16 @@ impl GroupCoordinator {
     /// node. No request waits for the write. If it fails the offsets remain, but their topic id
     /// prevents them from being served for a recreated topic with the same name.
     pub fn partitions_deleted(&mut self, now: Now, deleted: &[TopicPartition]) {
-        let mut items = ITEMS_PER_STEP;
+        if self.cleanup.deleted_at.replace(now.at) != Some(now.at) {
+            self.cleanup.items_left = ITEMS_PER_STEP;
+        }
         for of_topic in deleted.chunk_by(|one, other| one.topic == other.topic) {
             let topic = &of_topic[0].topic;
             self.finish_deleted_topic(topic);
             let partitions = of_topic.iter().map(|it| it.partition).collect();
             let deleted = DeletedPartitions { at: now, partitions, next: GroupCursor::first() };
-            items = self.remove_deleted_offsets(topic, deleted, items);
+            self.cleanup.items_left =
+                self.remove_deleted_offsets(topic, deleted, self.cleanup.items_left);
         }
         self.cleanup.schedule(now);
     }

@@ -343,6 +343,27 @@ fn topic_deletion_removes_committed_and_pending_offsets() {
 }
 
 #[test]
+fn topics_that_are_deleted_together_share_the_limit_of_one_step() {
+    let partition_of = |topic: i64| TopicPartition::new(alloc::format!("t{topic}").as_str(), 0);
+    let mut groups = coordinator();
+    for topic in 0..600 {
+        let mut commit = commit_of("g", 4);
+        commit.partitions[0].tp = partition_of(topic);
+        groups.commit(NOW, TO, &commit);
+        persist(&mut groups, topic);
+    }
+    for topic in 0..600 {
+        groups.partitions_deleted(NOW, &[partition_of(topic)]);
+    }
+    // Each topic has one group and one offset to visit.
+    assert_eq!(core::iter::from_fn(|| groups.poll_effect()).count(), 500);
+    while groups.cleanup.next_step_at.is_some() {
+        groups.continue_cleanup(NOW);
+    }
+    assert_eq!(core::iter::from_fn(|| groups.poll_effect()).count(), 100);
+}
+
+#[test]
 fn topic_deletion_removes_committed_only_and_pending_only_offsets() {
     for is_pending in [false, true] {
         let mut groups = coordinator();

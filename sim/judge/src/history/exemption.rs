@@ -201,4 +201,9 @@ exemptions! {
                 no shorter limit for a takeover.",
         reason: "A starting broker first has to lengthen its timeouts."
     }
+    AddedInAdvance = "added-in-advance" {
+        scope: "In a cluster, a partition that the two previous transactions used may get one \
+                marker without records.",
+        reason: "The coordinator adds it in advance, unless it has restarted since."
+    }
 }

@@ -6,6 +6,7 @@ use super::json::{int, text};
 use super::table::Table;
 use super::topics::{self, Partition};
 use super::{CheckResult, Run, check_code, check_eq, check_that, groups};
+use crate::history::Exemption;
 
 pub(super) const IDS: [&str; 2] = ["billing", "shipping"];
 
@@ -189,11 +190,11 @@ fn complete(run: &mut Run<'_>, txn: &mut Transaction, state: &'static str) -> Ch
         run.log(at).open.remove(&txn.producer.id);
         run.log(at).end += 1;
     }
-    // A broker on a bucket has added the usual partitions in advance, unless it has restarted since.
     let adds_in_advance = std::mem::take(&mut txn.has_added_in_bucket);
     for at in &run.partitions() {
         let is_usual = txn.earlier_partitions.iter().all(|earlier| earlier.contains(at));
-        if adds_in_advance && is_usual && !txn.partitions.contains(at) {
+        let is_unused = adds_in_advance && is_usual && !txn.partitions.contains(at);
+        if run.env.borrow_mut().exempts(Exemption::AddedInAdvance, is_unused) {
             let listed = run.call("ListOffsets", 0, &topics::list_offsets(at, -1, false))?;
             let markers = int(super::json::field(&listed, "offset")) - run.log(at).end;
             check_that("an unused partition gets at most one marker", (0..=1).contains(&markers))?;

@@ -178,12 +178,7 @@ impl Conversion<'_> {
         let is_generated = original.found().is_some() && original.marks.is_empty();
         match (self.title, failure) {
             (Some(title), _) => title.to_owned(),
-            (None, Some(failure)) if is_generated => {
-                let text = failure.to_string();
-                let line = text.lines().next().unwrap_or_default();
-                let end = line.floor_char_boundary(TITLE_BYTES_MAX);
-                format!("{}{}", &line[..end], if end < line.len() { "…" } else { "" })
-            }
+            (None, Some(failure)) if is_generated => title_of(failure),
             _ => original.title.clone(),
         }
     }
@@ -215,13 +210,10 @@ impl Conversion<'_> {
     /// # Errors
     ///
     /// Fails if no scenario has that failure, or if the file cannot be written.
-    pub fn of_stale_run(
-        &self,
-        original: &Scenario,
-        recorded: &RecordedRun,
-    ) -> std::io::Result<Option<RunFailure>> {
+    pub fn of_stale_run(&self, recorded: &RecordedRun) -> std::io::Result<Option<RunFailure>> {
         let Some(failure) = find_failure(recorded, &self.timer()) else { return Ok(None) };
-        let title = self.title(original, Some(&failure));
+        // The failure can be another bug than the one that the original title describes.
+        let title = self.title.map_or_else(|| title_of(&failure), str::to_owned);
         self.write(scenario_text(&[recorded], Goal::Failure(&failure), &title, &self.timer()))?;
         Ok(Some(failure))
     }
@@ -236,6 +228,14 @@ impl Conversion<'_> {
         let file = text.parse().map_err(std::io::Error::other)?;
         self.write(simplified_text(file, Goal::Failure(failure), &title, &self.timer()))
     }
+}
+
+/// Returns the beginning of the failure's first line.
+fn title_of(failure: &RunFailure) -> String {
+    let text = failure.to_string();
+    let line = text.lines().next().unwrap_or_default();
+    let end = line.floor_char_boundary(TITLE_BYTES_MAX);
+    format!("{}{}", &line[..end], if end < line.len() { "…" } else { "" })
 }
 
 /// Replays a saved run and writes its timeline next to it, as `x.html` for `x.toml`.

@@ -108,7 +108,7 @@ fn shrink_recorded(
     let run = recorded.run(Trace::quiet());
     if run.failure.is_none() && scenario.has_drifted(&run) {
         say!("the recorded run is stale and passes; searching its world for a failure");
-        let found = conversion.of_stale_run(scenario, recorded).map_err(ShrinkError::NoScenario)?;
+        let found = conversion.of_stale_run(recorded).map_err(ShrinkError::NoScenario)?;
         if let Some(failure) = found {
             say!("{failure}");
             return Ok(());

@@ -6,6 +6,7 @@ use verdict_core::marks::Mark;
 use verdict_sim::choices::{Choice, Label};
 use verdict_sim::emit::{Goal, scenario_text};
 use verdict_sim::explore::{RunFailure, RunResult};
+use verdict_sim::save::Conversion;
 use verdict_sim::scenario::Scenario;
 use verdict_sim::scenario::recorded_run::RecordedRun;
 use verdict_sim::shrink::shrink_to_marks;
@@ -105,4 +106,16 @@ fn canary_becomes_a_short_scenario_that_fails_with_any_seeds_and_passes_when_fix
         assert!(complaint(&text).is_some_and(|it| it.starts_with("O1:")), "{text}");
         assert_eq!(complaint(&text.replace("\"ignored-syncs\"", "\"pipelining\"")), None, "{text}");
     }
+}
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn scenario_for_a_stale_run_is_named_after_the_failure_that_was_found() {
+    let target = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("stale-run.toml");
+    let conversion = Conversion { target: &target, title: None, limit: Duration::MAX };
+    let (recorded, _) = verdict_sim::canary::failing_run();
+    let shrunk = verdict_sim::shrink::shrink_until(&recorded, &|| false).expect("it fails").run;
+    let failure = conversion.of_stale_run(&shrunk).unwrap().expect("the canary fails");
+    let title = Scenario::load(&target).unwrap().title;
+    assert!(title.starts_with('O') && failure.to_string().starts_with(title.trim_end_matches('…')));
 }

@@ -42,6 +42,8 @@ pub use self::bucket_error::BucketError;
 use self::bucket_worker::BucketWorker;
 pub(crate) use self::inter_broker_config::InterBrokerConfig;
 use self::peers::{OutboundRequest, PeerContext};
+#[cfg(not(madsim))]
+pub use self::postgres::fuzz_database_url;
 pub use self::store::without_password;
 use crate::config::ServerConfig;
 use crate::dispatch::combiner::{Combiner, StateMachine};

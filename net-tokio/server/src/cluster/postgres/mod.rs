@@ -25,6 +25,7 @@ use self::deletes::Deletes;
 use self::failure::Failure;
 use self::pool::Pool;
 use self::url::DatabaseUrl;
+pub use self::url::fuzz_database_url;
 pub(super) use self::url::{InvalidUrl, SCHEMES, name_of};
 use super::bucket_error::BucketError;
 use super::request::{Progress, ProgressFn, method};

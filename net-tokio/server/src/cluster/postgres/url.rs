@@ -112,6 +112,16 @@ pub(in crate::cluster) fn name_of(url: &str) -> Option<String> {
     Some(format!("{scheme}://{user}{separator}{hosts}/{path}"))
 }
 
+/// The fuzz target for the URL of a PostgreSQL bucket.
+#[doc(hidden)]
+pub fn fuzz_database_url(data: &[u8]) {
+    let url = format!("postgres://{}", String::from_utf8_lossy(data));
+    let name = name_of(&url);
+    if let Ok(parsed) = DatabaseUrl::parse(&url, |_| None) {
+        assert!(name.is_some() && !parsed.hosts.is_empty(), "a valid URL has a name and a host");
+    }
+}
+
 impl DatabaseUrl {
     /// Parses a URL. `variable` returns the environment variables that supply its defaults.
     pub(super) fn parse(
@@ -267,6 +277,11 @@ mod tests {
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn fuzz_target_accepts_arbitrary_input(text in "(u@)?[a1@:/?#=,%&\\[\\]é]{0,20}") {
+            fuzz_database_url(text.as_bytes());
+        }
 
         #[test]
         fn password_with_any_characters_is_in_no_message(password in "[S@:/?#=,%]{1,8}") {

@@ -206,7 +206,7 @@ pub(crate) fn run(broker: &mut Broker, items: usize) -> Vec<Step> {
             response.to_string()
         );
         remember(api, &response, broker.driver.now.wall_ms, &mut known);
-        Step { name: call.name, grows_with: call.grows_with, inputs }
+        Step { name: call.name, grows_with: call.grows_with, inputs, removes_state: false }
     };
     CALLS.iter().map(run).collect()
 }

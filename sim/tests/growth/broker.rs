@@ -61,12 +61,13 @@ impl Dimension {
 }
 
 /// The smaller size of each dimension. It must exceed what a job does in one step.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sizes([usize; Dimension::ALL.len()]);
 
 impl Sizes {
     pub(crate) const QUICK: Self = Self([100, 400, 300, 30, 2_500, 300, 200, 100]);
-    pub(crate) const FULL: Self = Self([400, 1_600, 10_000, 40, 100_000, 10_000, 1_000, 500]);
+    /// The last number is limited by the 2,000 subtopologies that a streams group may have.
+    pub(crate) const FULL: Self = Self([400, 1_600, 10_000, 40, 100_000, 10_000, 1_000, 200]);
 
     pub(crate) const fn of(self, dimension: Dimension) -> usize {
         self.0[dimension as usize]
@@ -135,10 +136,14 @@ impl Broker {
         }
     }
 
-    /// Passes the first checkpoint, which has to write everything.
-    pub(crate) fn settle(&mut self) {
+    /// Passes the first checkpoint, which has to write everything, and the second, which replaces a
+    /// producer snapshot that the first has doubled.
+    pub(crate) fn settled(mut self) -> Self {
         self.pass_until(jobs::CHECKPOINT_MS + 1_000);
+        self.produce("shared", 1_000_000_000, 1);
+        self.pass_until(2 * jobs::CHECKPOINT_MS + 1_000);
         assert_eq!(self.driver.faults, [""; 0]);
+        self
     }
 
     pub(crate) fn pass_until(&mut self, ms: u64) {

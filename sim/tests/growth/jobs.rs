@@ -8,9 +8,9 @@ use crate::Step;
 use crate::broker::Dimension::{Members, Partitions, Producers, Topics, TransactionalIds};
 use crate::broker::{Broker, Dimension};
 
-/// The APIs run after the first checkpoint, and the other jobs between the second and the third.
+/// The APIs run after the second checkpoint, and the other jobs between the third and the fourth.
 pub(crate) const CHECKPOINT_MS: u64 = 2_000_000;
-const FIRST_JOB_MS: u64 = 2 * CHECKPOINT_MS + JOB_MS;
+const FIRST_JOB_MS: u64 = 3 * CHECKPOINT_MS + JOB_MS;
 const JOB_MS: u64 = 100_000;
 
 struct Job {
@@ -83,10 +83,15 @@ pub(crate) fn properties() -> Vec<(&'static str, String)> {
 pub(crate) fn run(broker: &mut Broker) -> Vec<Step> {
     let mut steps = Vec::new();
     // The checkpoint file lists every partition. Only one of the many producers has changed.
-    broker.produce("shared", 1_000_000_000, 1);
-    broker.pass_until(2 * CHECKPOINT_MS - 1_000);
+    broker.produce("shared", 1_000_000_000, 2);
+    broker.pass_until(3 * CHECKPOINT_MS - 1_000);
     let inputs = measure_ticks(broker, JOB_MS / 2);
-    steps.push(Step { name: "checkpoint", grows_with: &[Topics, Partitions], inputs });
+    steps.push(Step {
+        name: "checkpoint",
+        grows_with: &[Topics, Partitions],
+        inputs,
+        removes_state: false,
+    });
     for (index, job) in JOBS.iter().enumerate() {
         broker.pass_until(due_ms(index) - 1_000);
         let count =
@@ -94,7 +99,12 @@ pub(crate) fn run(broker: &mut Broker) -> Vec<Step> {
         let before = count(broker);
         let inputs = measure_ticks(broker, JOB_MS / 2);
         assert!(count(broker) <= before.map(|it| it - 100), "{} has removed little", job.name);
-        steps.push(Step { name: job.name, grows_with: job.grows_with, inputs });
+        steps.push(Step {
+            name: job.name,
+            grows_with: job.grows_with,
+            inputs,
+            removes_state: job.removes.is_some(),
+        });
         if index == 0 {
             steps.extend(delete_unrelated_topic(broker));
         }
@@ -107,7 +117,12 @@ fn delete_unrelated_topic(broker: &mut Broker) -> [Step; 1] {
     broker.commit("reader", "unrelated", 1);
     let request = json!({"topic_names": "unrelated", "timeout_ms": 1_000});
     let inputs = broker.measure(|broker| _ = broker.succeed("DeleteTopics", 5, &request));
-    [Step { name: "the removal of a topic's offsets", grows_with: &[], inputs }]
+    [Step {
+        name: "the removal of a topic's offsets",
+        grows_with: &[],
+        inputs,
+        removes_state: false,
+    }]
 }
 
 /// Lets time pass, and measures the first ticks and what follows from them.

@@ -28,6 +28,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// How much more the longest input of a step may cost, which allows for the depth of maps.
 const GROWTH_PERCENT_MAX: u64 = 50;
 const GROWTH_INSTRUCTIONS_MAX: u64 = 10_000;
+/// What a step that removes state may also cost at the full sizes. A `ChunkMap` moves its list of
+/// chunks whenever it drops one, which is negligible at the sizes of CI.
+const CHUNK_MOVES_INSTRUCTIONS_MAX: u64 = 5_000_000;
 /// How much more a step may cost in total if it is declared to grow with the dimension.
 const LINEAR_FACTOR_MAX: u64 = 15;
 
@@ -39,6 +42,7 @@ struct Step {
     name: &'static str,
     grows_with: &'static [Dimension],
     inputs: usize,
+    removes_state: bool,
 }
 
 /// Valgrind counts the instructions in this function.
@@ -68,15 +72,32 @@ fn timed_input(work: &mut dyn FnMut()) -> u64 {
 }
 
 fn run_steps(mut broker: Broker, items: usize) -> Vec<Step> {
-    broker.settle();
     let mut steps = apis::run(&mut broker, items);
     steps.extend(jobs::run(&mut broker));
     steps
 }
 
+/// Runs `setup` without Valgrind's instrumentation, which would slow it down many times.
+fn uninstrumented<T>(setup: impl FnOnce() -> T) -> T {
+    let set = |state: &str| {
+        let process = format!("--pid={}", std::process::id());
+        let output = Command::new("vgdb").args([&process, "instrumentation", state]).output();
+        let output = output.expect("Valgrind is installed");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    };
+    set("off");
+    let result = setup();
+    set("on");
+    result
+}
+
 /// Runs the steps on each broker, and prints the number of inputs of each. The first broker is small
 /// and the second gets larger requests. Each of the others is ten times as large in one dimension.
 fn count(sizes: Sizes) {
+    // `vgdb` needs permission to trace the process, so the check of every commit does without it.
+    let prepare = |setup: &dyn Fn() -> Broker| {
+        if sizes == Sizes::FULL { uninstrumented(setup) } else { setup() }
+    };
     let print = |mut broker: Broker, items| {
         // Only the totals of large requests are compared.
         if items > 1 {
@@ -84,16 +105,21 @@ fn count(sizes: Sizes) {
             broker.end_record = Some(end_record);
         }
         for step in run_steps(broker, items) {
-            println!("{}\t{}\t{:?}", step.inputs, step.name, step.grows_with);
+            let Step { name, grows_with, inputs, removes_state } = step;
+            println!("{inputs}\t{name}\t{grows_with:?}\t{removes_state}");
         }
     };
-    let small = Broker::new(sizes, recorded_input);
-    print(small.clone(), 1);
-    print(small.clone(), sizes.of(Dimension::Items));
+    let small = prepare(&|| Broker::new(sizes, recorded_input));
+    let settled = prepare(&|| small.clone().settled());
+    print(settled.clone(), 1);
+    print(settled, sizes.of(Dimension::Items));
     for dimension in Dimension::ALL {
         let size = 10 * sizes.of(dimension);
-        let mut large = small.clone();
-        large.grow(dimension, size);
+        let large = prepare(&|| {
+            let mut large = small.clone();
+            large.grow(dimension, size);
+            large.settled()
+        });
         print(large, if dimension == Dimension::Items { size } else { 1 });
     }
 }
@@ -102,6 +128,7 @@ fn count(sizes: Sizes) {
 struct Cost {
     name: String,
     grows_with: String,
+    removes_state: bool,
     longest: u64,
     total: u64,
 }
@@ -146,7 +173,7 @@ fn costs(mode: &str) -> Vec<Cost> {
     std::fs::remove_file(&path).expect("the file exists");
     let mut counts = counts_without_allocator(dumps).into_iter();
     let cost = |line: &str| {
-        let [inputs, name, grows_with] = line.split('\t').collect::<Vec<_>>()[..] else {
+        let [inputs, name, grows_with, removes] = line.split('\t').collect::<Vec<_>>()[..] else {
             panic!("unexpected output: {line}")
         };
         let inputs: usize = inputs.parse().expect("the line starts with a number");
@@ -154,7 +181,14 @@ fn costs(mode: &str) -> Vec<Cost> {
         let longest = costs.iter().copied().max().unwrap_or(0);
         assert!(costs.len() == inputs && longest > 0, "{name} was not counted");
         let total = costs.iter().sum();
-        Cost { name: name.to_owned(), grows_with: grows_with.to_owned(), longest, total }
+        let removes_state = removes == "true";
+        Cost {
+            name: name.to_owned(),
+            grows_with: grows_with.to_owned(),
+            removes_state,
+            longest,
+            total,
+        }
     };
     String::from_utf8_lossy(&output.stdout).lines().map(cost).collect()
 }
@@ -171,7 +205,10 @@ fn check(mode: &str) -> ExitCode {
             let (before, after, max) = if may_grow {
                 (small.total, large.total, small.total * LINEAR_FACTOR_MAX)
             } else {
-                let growth = small.longest * GROWTH_PERCENT_MAX / 100 + GROWTH_INSTRUCTIONS_MAX;
+                let mut growth = small.longest * GROWTH_PERCENT_MAX / 100 + GROWTH_INSTRUCTIONS_MAX;
+                if small.removes_state && mode == "full" {
+                    growth += CHUNK_MOVES_INSTRUCTIONS_MAX;
+                }
                 (small.longest, large.longest, small.longest + growth)
             };
             if after > max {
@@ -194,7 +231,7 @@ fn time() {
         broker.grow(dimension, 10 * Sizes::FULL.of(dimension));
     }
     broker.measured_inputs_max = u64::MAX;
-    let steps = run_steps(broker, 1);
+    let steps = run_steps(broker.settled(), 1);
     let mut times = TIMES.lock().unwrap_or_else(PoisonError::into_inner).clone().into_iter();
     let longest = |step: &Step| (times.by_ref().take(step.inputs).max().unwrap_or(0), step.name);
     let mut longest: Vec<_> = steps.iter().map(longest).collect();

@@ -70,6 +70,9 @@ fn decode_body(
         (Some(key), _) => key,
         (None, _) => return Err(WireError::UnknownApi { api_key }),
     };
+    if matches!(key, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit) {
+        body = schema::with_text_metadata(api_key, version, &body).unwrap_or(body);
+    }
 
     macro_rules! read {
         ($($name:ident $request:ident $response:ident,)*) => {

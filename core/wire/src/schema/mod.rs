@@ -13,6 +13,11 @@ mod requests;
 mod responses;
 mod share;
 
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::{Bytes, BytesMut};
+use kacrab_protocol::string::{write_compact_string, write_string};
 use thiserror::Error;
 
 use self::definition::{MAX, MessageSchema, SchemaField, SchemaFieldType};
@@ -95,8 +100,46 @@ fn check(
 ) -> Result<(), SchemaError> {
     let Some(schema) = find_schema(schemas, key) else { return Ok(()) };
     let flexible = version >= schema.flexible;
-    let mut validator = SchemaValidator { rest: body, version, flexible, elements };
+    let mut validator = SchemaValidator { rest: body, version, flexible, elements, metadata: None };
     validator.fields(schema.fields)
+}
+
+/// Returns a valid request body in which all offset metadata is UTF-8, or `None` if it already is.
+///
+/// librdkafka and Sarama let an application commit any bytes. As in Kafka, each invalid sequence
+/// becomes U+FFFD.
+pub(super) fn with_text_metadata(key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
+    let schema = find_schema(REQUESTS, key)?;
+    let flexible = version >= schema.flexible;
+    let metadata = Some(Vec::new());
+    let mut validator =
+        SchemaValidator { rest: body, version, flexible, elements: usize::MAX, metadata };
+    validator.fields(schema.fields).ok()?;
+    let invalid = validator.metadata.filter(|invalid| !invalid.is_empty())?;
+    let mut out = BytesMut::new();
+    let mut copied = 0;
+    for BinaryMetadata { from_length, bytes, after } in invalid {
+        out.extend_from_slice(&body[copied..body.len() - from_length]);
+        // A shortened value is still too large to be stored.
+        let mut text = String::from_utf8_lossy(bytes).into_owned();
+        if text.len() > STRING_BYTES_MAX {
+            text = "?".repeat(STRING_BYTES_MAX);
+        }
+        let write = if flexible { write_compact_string } else { write_string };
+        write(&mut out, &text.into()).ok()?;
+        copied = body.len() - after;
+    }
+    out.extend_from_slice(&body[copied..]);
+    Some(out.freeze())
+}
+
+const STRING_BYTES_MAX: usize = i16::MAX as usize;
+
+/// A metadata field that is not UTF-8. Its positions count from the end of the body.
+struct BinaryMetadata<'a> {
+    from_length: usize,
+    bytes: &'a [u8],
+    after: usize,
 }
 
 struct SchemaValidator<'a> {
@@ -105,6 +148,8 @@ struct SchemaValidator<'a> {
     flexible: bool,
     /// The number of further elements allowed.
     elements: usize,
+    /// Collects the offset metadata that is not UTF-8, if it is set.
+    metadata: Option<Vec<BinaryMetadata<'a>>>,
 }
 
 impl SchemaValidator<'_> {
@@ -127,8 +172,18 @@ impl SchemaValidator<'_> {
             SchemaFieldType::Fixed(size) => self.skip(field.name, *size),
             SchemaFieldType::Str | SchemaFieldType::Blob => {
                 let wide = matches!(kind, SchemaFieldType::Blob);
+                let from_length = self.rest.len();
                 match self.length(field.name, wide)? {
-                    Some(length) => self.skip(field.name, length),
+                    Some(length) => {
+                        if let Some(found) = &mut self.metadata
+                            && field.name == "committed_metadata"
+                            && let Some((bytes, rest)) = self.rest.split_at_checked(length)
+                            && core::str::from_utf8(bytes).is_err()
+                        {
+                            found.push(BinaryMetadata { from_length, bytes, after: rest.len() });
+                        }
+                        self.skip(field.name, length)
+                    }
                     None if null => Ok(()),
                     None => Err(SchemaError::Null(field.name)),
                 }

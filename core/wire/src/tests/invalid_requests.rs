@@ -192,3 +192,18 @@ fn fuzz_targets_pass_on_random_inputs() {
         fuzz::decode_any_response(&noise);
     }
 }
+
+#[test]
+fn offset_metadata_that_is_not_utf8_is_replaced_as_in_kafka() {
+    let head: &[u8] = &[0, 1, b'g', 255, 255, 255, 255, 0, 0];
+    let topic: &[u8] = &[0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 2];
+    let partition =
+        |index, metadata: [u8; 2]| [&[0, 0, 0, index][..], &[0; 8], &[0, 2], &metadata].concat();
+    let body = [head, topic, &partition(0, [0xff, b'a']), &partition(1, [b'o', b'k'])].concat();
+    let Ok(Request::OffsetCommit(commit)) = decode(&request_frame(8, 5, &body)) else { panic!() };
+    let metadata = commit.topics[0]
+        .partitions
+        .iter()
+        .map(|it| it.committed_metadata.as_ref().unwrap().as_str());
+    assert_eq!(metadata.collect::<Vec<_>>(), ["\u{fffd}a", "ok"]);
+}

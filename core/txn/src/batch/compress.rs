@@ -70,7 +70,7 @@ fn lz4(bytes: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::decompress::decompress;
+    use crate::batch::decompress::{Framing, decompress};
 
     #[test]
     fn compressed_data_decompresses_to_original() {
@@ -80,7 +80,11 @@ mod tests {
             for codec in 0..5 {
                 let codec = Compression::of(codec).unwrap();
                 let compressed = compress(codec, None, &bytes).unwrap();
-                assert_eq!(decompress(codec, &compressed, 200_000), Ok(bytes.clone()), "{codec:?}");
+                assert_eq!(
+                    decompress(codec, &compressed, 200_000, Framing::Strict),
+                    Ok(bytes.clone()),
+                    "{codec:?}"
+                );
             }
         }
     }

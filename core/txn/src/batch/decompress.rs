@@ -7,8 +7,10 @@
 
 use alloc::vec::Vec;
 
+use bytes::Buf;
 #[cfg(feature = "protocol")]
 use kacrab_protocol::compression::{CompressionErrorKind, zstd};
+use twox_hash::XxHash32;
 
 /// A compression codec, as encoded in the low three attribute bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -69,11 +71,21 @@ pub(super) enum DecompressError {
     TooLarge,
 }
 
+/// How much of a codec's framing is checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Framing {
+    /// Everything that Kafka and its Java consumer check. The batch's CRC does not detect a faulty encoder.
+    Strict,
+    /// Only what decoding needs, because earlier releases have stored other batches.
+    Lenient,
+}
+
 /// Decompresses the input, producing at most `limit` bytes.
 pub(super) fn decompress(
     codec: Compression,
     compressed: &[u8],
     limit: usize,
+    framing: Framing,
 ) -> Result<Vec<u8>, DecompressError> {
     match codec {
         Compression::None => Ok(compressed.to_vec()),
@@ -86,7 +98,7 @@ pub(super) fn decompress(
             zstd::decompress_bounded(compressed, limit).map_err(|e| map_error_kind(&e.kind))
         }
         Compression::Snappy => snappy(compressed, limit),
-        Compression::Lz4 => lz4(compressed, limit),
+        Compression::Lz4 => lz4(compressed, limit, framing),
     }
 }
 
@@ -167,7 +179,10 @@ const LZ4_VERSION: u8 = 0x40;
 const LZ4_BLOCKS_INDEPENDENT: u8 = 0x20;
 const LZ4_BLOCK_CHECKSUM: u8 = 0x10;
 const LZ4_CONTENT_SIZE: u8 = 0x08;
+const LZ4_CONTENT_CHECKSUM: u8 = 0x04;
+const LZ4_RESERVED_FLAG: u8 = 0x02;
 const LZ4_DICTIONARY: u8 = 0x01;
+const LZ4_RESERVED_DESCRIPTOR_BITS: u8 = 0x8f;
 const LZ4_RAW_BLOCK: u32 = 0x8000_0000;
 /// One byte of an LZ4 block expands to at most 255 bytes.
 const LZ4_BYTES_PER_BYTE_MAX: usize = 255;
@@ -176,44 +191,83 @@ const LZ4_UNMEASURED_BYTES_MAX: usize = 64 << 10;
 /// The length of a match whose length field is zero.
 const LZ4_MATCH_BYTES_MIN: usize = 4;
 
-/// Decompresses one LZ4 frame. Its checksums are skipped because the batch's CRC-32C covers the
-/// data.
-fn lz4(compressed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
-    let (magic, rest) = compressed.split_first_chunk::<4>().ok_or(DecompressError::Corrupt)?;
-    let (&[flags, descriptor], rest) = rest.split_first_chunk().ok_or(DecompressError::Corrupt)?;
-    let readable = u32::from_le_bytes(*magic) == LZ4_MAGIC
-        && flags & LZ4_VERSION_MASK == LZ4_VERSION
-        && flags & LZ4_BLOCKS_INDEPENDENT != 0
-        && flags & LZ4_DICTIONARY == 0;
-    let block_max = match (descriptor >> 4) & 0x07 {
-        size @ 4..=7 if readable => 1_usize << (8 + 2 * size),
-        _ => return Err(DecompressError::Corrupt),
-    };
-    let content_size = if flags & LZ4_CONTENT_SIZE != 0 { 8 } else { 0 };
-    let checksum = if flags & LZ4_BLOCK_CHECKSUM != 0 { 4 } else { 0 };
-    let header_checksum = 1;
-    let mut rest = rest.get(content_size + header_checksum..).ok_or(DecompressError::Corrupt)?;
+fn xxh32(bytes: &[u8]) -> u32 {
+    XxHash32::oneshot(0, bytes)
+}
+
+/// The header of an LZ4 frame.
+struct Lz4Header {
+    flags: u8,
+    block_max: usize,
+    /// Whether its checksum is right and no reserved bit is set.
+    is_valid: bool,
+}
+
+impl Lz4Header {
+    /// Returns `None` if the frame cannot be decoded.
+    fn read(frame: &mut &[u8]) -> Option<Self> {
+        let magic = frame.try_get_u32_le().ok()?;
+        let start = *frame;
+        let flags = frame.try_get_u8().ok()?;
+        let descriptor = frame.try_get_u8().ok()?;
+        let size_code = (descriptor >> 4) & 0x07;
+        if magic != LZ4_MAGIC
+            || flags & LZ4_VERSION_MASK != LZ4_VERSION
+            || flags & LZ4_BLOCKS_INDEPENDENT == 0
+            || flags & LZ4_DICTIONARY != 0
+            || size_code < 4
+        {
+            return None;
+        }
+        if flags & LZ4_CONTENT_SIZE != 0 {
+            frame.try_get_u64_le().ok()?;
+        }
+        let checksum = (xxh32(&start[..start.len() - frame.len()]) >> 8) as u8;
+        let is_valid = frame.try_get_u8().ok()? == checksum
+            && flags & LZ4_RESERVED_FLAG == 0
+            && descriptor & LZ4_RESERVED_DESCRIPTOR_BITS == 0;
+        Some(Self { flags, block_max: 1 << (8 + 2 * size_code), is_valid })
+    }
+}
+
+/// Decompresses one LZ4 frame.
+fn lz4(mut rest: &[u8], limit: usize, framing: Framing) -> Result<Vec<u8>, DecompressError> {
+    let is_strict = framing == Framing::Strict;
+    let header = Lz4Header::read(&mut rest).ok_or(DecompressError::Corrupt)?;
+    if is_strict && !header.is_valid {
+        return Err(DecompressError::Corrupt);
+    }
     let mut out = Vec::new();
     loop {
-        let (word, after) = rest.split_first_chunk::<4>().ok_or(DecompressError::Corrupt)?;
-        let word = u32::from_le_bytes(*word);
+        let word = rest.try_get_u32_le().map_err(|_| DecompressError::Corrupt)?;
         if word == 0 {
-            return Ok(out);
+            break;
         }
         let length = (word & !LZ4_RAW_BLOCK) as usize;
-        let (block, after) = after.split_at_checked(length).ok_or(DecompressError::Corrupt)?;
-        if length > block_max {
+        let block = rest.split_off(..length).ok_or(DecompressError::Corrupt)?;
+        // Kafka's reader takes an empty block for the end of the frame.
+        if length > header.block_max || (is_strict && length == 0) {
             return Err(DecompressError::Corrupt);
         }
+        if header.flags & LZ4_BLOCK_CHECKSUM != 0 {
+            let checksum = rest.try_get_u32_le().map_err(|_| DecompressError::Corrupt)?;
+            if is_strict && checksum != xxh32(block) {
+                return Err(DecompressError::Corrupt);
+            }
+        }
         if word & LZ4_RAW_BLOCK == 0 {
-            lz4_block(block, block_max, limit, &mut out)?;
+            lz4_block(block, header.block_max, limit, &mut out)?;
         } else if out.len().saturating_add(length) > limit {
             return Err(DecompressError::TooLarge);
         } else {
             out.extend_from_slice(block);
         }
-        rest = after.get(checksum..).ok_or(DecompressError::Corrupt)?;
     }
+    // Kafka reads the content checksum, but does not verify it.
+    if is_strict && header.flags & LZ4_CONTENT_CHECKSUM != 0 && rest.len() < 4 {
+        return Err(DecompressError::Corrupt);
+    }
+    Ok(out)
 }
 
 fn lz4_block(
@@ -272,6 +326,14 @@ mod tests {
 
     use super::*;
 
+    fn decompress(
+        codec: Compression,
+        bytes: &[u8],
+        limit: usize,
+    ) -> Result<Vec<u8>, DecompressError> {
+        super::decompress(codec, bytes, limit, Framing::Strict)
+    }
+
     const CODECS: [(Compression, kacrab::Compression); 4] = [
         (Compression::Gzip, kacrab::Compression::Gzip),
         (Compression::Zstd, kacrab::Compression::Zstd),
@@ -303,7 +365,7 @@ mod tests {
         let mut out = LZ4_MAGIC.to_le_bytes().to_vec();
         out.extend_from_slice(&[0x60 | LZ4_CONTENT_SIZE, 0x40]);
         out.extend_from_slice(&(bytes.len() as u64).to_le_bytes());
-        out.push(0);
+        out.push((xxh32(&out[4..]) >> 8) as u8);
         for block in bytes.chunks(1 << 16) {
             let compressed = lz4_flex::block::compress(block);
             out.extend_from_slice(&(compressed.len() as u32).to_le_bytes());
@@ -355,6 +417,43 @@ mod tests {
         let mut padded = kacrab::Compression::Gzip.compress(b"verdict").expect("compresses");
         padded.extend([0; 8]);
         assert_eq!(decompress(Compression::Gzip, &padded, 100), Ok(b"verdict".to_vec()));
+    }
+
+    /// Builds an LZ4 frame whose one block is "verdict".
+    fn raw_lz4_frame(header: &[u8], after_block: &[u8], after_end: &[u8]) -> Vec<u8> {
+        let checksum = [(xxh32(header) >> 8) as u8];
+        let block = (7 | LZ4_RAW_BLOCK).to_le_bytes();
+        let magic = LZ4_MAGIC.to_le_bytes();
+        [&magic, header, &checksum, &block, b"verdict", after_block, &[0; 4], after_end].concat()
+    }
+
+    #[test]
+    fn lz4_frame_with_every_checksum_is_accepted() {
+        let checksum = xxh32(b"verdict").to_le_bytes();
+        let frame = raw_lz4_frame(&[0x7c, 0x40, 7, 0, 0, 0, 0, 0, 0, 0], &checksum, &checksum);
+        assert_eq!(decompress(Compression::Lz4, &frame, 7), Ok(b"verdict".to_vec()));
+    }
+
+    #[test]
+    fn frame_that_stops_a_consumer_is_readable_only_if_it_is_already_stored() {
+        let mut header_checksum = raw_lz4_frame(&[0x60, 0x40], &[], &[]);
+        header_checksum[6] = 0x1a;
+        for (fault, frame) in [
+            ("header checksum", header_checksum),
+            ("block checksum", raw_lz4_frame(&[0x70, 0x40], &[1; 4], &[])),
+            ("no content checksum", raw_lz4_frame(&[0x64, 0x40], &[], &[])),
+            ("reserved flag", raw_lz4_frame(&[0x62, 0x40], &[], &[])),
+            ("reserved size bit", raw_lz4_frame(&[0x60, 0x41], &[], &[])),
+            ("empty block", raw_lz4_frame(&[0x60, 0x40], &[0, 0, 0, 0x80], &[])),
+        ] {
+            assert_eq!(
+                decompress(Compression::Lz4, &frame, 7),
+                Err(DecompressError::Corrupt),
+                "{fault}"
+            );
+            let stored = super::decompress(Compression::Lz4, &frame, 7, Framing::Lenient);
+            assert_eq!(stored, Ok(b"verdict".to_vec()), "{fault}");
+        }
     }
 
     #[test]
@@ -415,7 +514,7 @@ mod tests {
             framed.extend_from_slice(&bytes);
             let _ = decompress(Compression::Snappy, &framed, 1 << 20);
             let mut framed = LZ4_MAGIC.to_le_bytes().to_vec();
-            framed.extend_from_slice(&[0x60, 0x40, 0]);
+            framed.extend_from_slice(&[0x60, 0x40, 0x82]);
             framed.extend_from_slice(&bytes);
             let _ = decompress(Compression::Lz4, &framed, 1 << 20);
         }

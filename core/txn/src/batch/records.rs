@@ -5,7 +5,7 @@ use core::ops::Range;
 
 use bytes::Bytes;
 
-use super::decompress::DecompressError;
+use super::decompress::{DecompressError, Framing};
 use super::view::{RecordCursor, can_hold};
 use super::{
     BatchError, BatchErrorReason, BatchHeader, CheckedBatch, Compression, RecordSummary,
@@ -70,7 +70,7 @@ pub fn records(batch: &impl RecordSource) -> RecordIter {
     let limit = ValidationLimits::STORED_BATCH_BYTES;
     RecordIter {
         header: *header,
-        decompressed: decompress_payload(header, &payload, limit),
+        decompressed: decompress_payload(header, &payload, limit, Framing::Lenient),
         position: 0,
         index: 0,
         remaining: header.record_count,
@@ -134,11 +134,12 @@ fn decompress_payload(
     header: &BatchHeader,
     payload: &Bytes,
     limit: usize,
+    framing: Framing,
 ) -> Result<Bytes, BatchErrorReason> {
     match header.compression() {
         None => Err(BatchErrorReason::UnknownCodec(header.attributes.codec())),
         Some(Compression::None) => Ok(payload.clone()),
-        Some(codec) => match decompress::decompress(codec, payload, limit) {
+        Some(codec) => match decompress::decompress(codec, payload, limit, framing) {
             Ok(bytes) => Ok(bytes.into()),
             Err(DecompressError::Corrupt) => Err(BatchErrorReason::Undecodable),
             Err(DecompressError::TooLarge) => Err(BatchErrorReason::DecompressedTooLarge),
@@ -156,7 +157,8 @@ pub(super) fn validate_records(
     payload: &Bytes,
     limits: &ValidationLimits,
 ) -> Result<RecordSummary, BatchErrorReason> {
-    let all = decompress_payload(header, payload, limits.max_decompressed_batch_bytes)?;
+    let all =
+        decompress_payload(header, payload, limits.max_decompressed_batch_bytes, Framing::Strict)?;
     let count = u32::try_from(header.record_count).unwrap_or(0);
     if !can_hold(all.len(), count as usize) {
         return Err(BatchErrorReason::BadRecord(count.saturating_sub(1)));

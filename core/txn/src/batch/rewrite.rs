@@ -69,7 +69,13 @@ pub fn recompressed(
 ) -> Option<CheckedBatch> {
     let mut header = *batch.header();
     let limit = ValidationLimits::STORED_BATCH_BYTES;
-    let plain = decompress::decompress(header.compression()?, &batch.payload(), limit).ok()?;
+    let plain = decompress::decompress(
+        header.compression()?,
+        &batch.payload(),
+        limit,
+        decompress::Framing::Lenient,
+    )
+    .ok()?;
     let compressed = compress::compress(codec, level, &plain)?;
     header.attributes =
         BatchAttributes(header.attributes.0 & RETAINED_ATTRIBUTES).with_codec(codec);

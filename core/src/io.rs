@@ -56,7 +56,8 @@ pub enum Input {
         /// The request body.
         request: Request,
     },
-    /// A connection was accepted. If the driver does not send this, the client's host is unknown.
+    /// A connection was accepted. If the driver does not send this, the client's host is unknown, and
+    /// the node cannot recognize stale requests on the connection. That relies on the order of these inputs.
     ConnectionOpened {
         /// The connection.
         conn: ConnId,

@@ -66,7 +66,7 @@ pub use verdict_store::{clean, damage};
 #[cfg(test)]
 use verdict_txn::testing;
 pub use verdict_txn::{batch, codec, mark, marks, partition, time, txn, types};
-use verdict_txn::{invariants, outstanding, pattern};
+use verdict_txn::{invariants, outstanding, pattern, stale};
 #[doc(inline)]
 pub use verdict_wire as wire;
 

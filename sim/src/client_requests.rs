@@ -407,6 +407,24 @@ pub(crate) fn is_safe_when_late(request: &Request, version: i16) -> bool {
     }
 }
 
+/// Returns whether a broker with `verdict.protections.enable` relies on the order of connections, or on
+/// the origin of a marker, to make a request safe when it is late.
+pub(crate) fn needs_protection(request: &Request, version: i16) -> bool {
+    match request {
+        Request::Produce(produce) => version < 12 && produce.transactional_id.is_some(),
+        Request::OffsetCommit(commit) => !commit.member_id.is_empty(),
+        Request::ConsumerGroupHeartbeat(heartbeat) => !heartbeat.member_id.is_empty(),
+        // An operator's request has no origin.
+        Request::WriteTxnMarkers(markers) if markers._unknown_tagged_fields.is_empty() => false,
+        Request::WriteTxnMarkers(_)
+        | Request::EndTxn(_)
+        | Request::TxnOffsetCommit(_)
+        | Request::AddPartitionsToTxn(_)
+        | Request::AddOffsetsToTxn(_) => !is_safe_when_late(request, version),
+        _ => false,
+    }
+}
+
 /// Kafka's UpdateFeatures upgrade types: upgrade and unsafe downgrade.
 pub(crate) const UPGRADE: i8 = 1;
 pub(crate) const DOWNGRADE: i8 = 3;

@@ -30,6 +30,12 @@ pub const fn reached_by(mark: Mark) -> ReachedBy {
         Mark::LeadershipMovedAway | Mark::LeadOutdated | Mark::MarkersFellBack => {
             ReachedBy::Scenario("it needs a cluster without a bucket")
         }
+        Mark::SequenceConflict => {
+            ReachedBy::Scenario("it needs a late batch just after the next AddPartitionsToTxn")
+        }
+        Mark::StaleMarkerRejected => {
+            ReachedBy::Scenario("it needs a classic marker that outlasts its timeout")
+        }
         Mark::BucketPiecesMerged => {
             ReachedBy::Scenario("most worlds end before a partition has enough remote segments")
         }

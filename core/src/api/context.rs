@@ -4,6 +4,9 @@ use alloc::sync::Arc;
 
 use crate::io::{ConnId, RequestId};
 
+/// The first Produce version that implicitly adds its partitions to the transaction.
+pub(super) const IMPLICIT_ADD_VERSION: i16 = 12;
+
 /// The origin, API version and processing state of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RequestContext {

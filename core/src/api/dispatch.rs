@@ -21,6 +21,7 @@ use super::produce;
 use super::queries;
 use super::quotas;
 use super::share;
+use super::stale_requests;
 use super::state::ApiBroker;
 use super::state_admission::admit_state;
 use super::topics;
@@ -72,6 +73,9 @@ const fn is_stateless(request: &Request) -> bool {
 /// Authorizes a new or resumed request, applies quotas and runs its handler.
 pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, request: Request) {
     let Some(request) = authorization::authorize(broker, &mut context, request) else { return };
+    if stale_requests::reject(broker, &context, &request) {
+        return;
+    }
     let Some(request) = quotas::admit(broker, &mut context, request) else { return };
     if let Some(code) = precheck::check(context.version, &request) {
         return reject(broker, &context, &request, code);

@@ -41,6 +41,8 @@ mod reported_controller;
 mod respond;
 mod security;
 mod share;
+mod stale_request_state;
+mod stale_requests;
 mod state;
 mod state_admission;
 mod topic_stats;
@@ -53,5 +55,7 @@ pub(crate) use self::fetch::follower_events::on_object_read;
 pub(crate) use self::fetch::follower_state::is_follower_id;
 pub(crate) use self::produce::on_recompressed;
 pub use self::share::{ShareCounters, ShareMetrics, SharePartitionMetrics};
+#[doc(hidden)]
+pub use self::stale_request_state::StaleRequestCount;
 pub(crate) use self::state::{ApiBroker, ApiState};
 pub use self::topic_stats::TopicTraffic;

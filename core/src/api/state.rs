@@ -11,6 +11,7 @@ use super::pending_authorization::PendingAuthorization;
 use super::produce::expected_batches::ExpectedBatches;
 use super::purgatory::Purgatory;
 use super::share::ShareApiState;
+use super::stale_request_state::StaleRequests;
 use super::topic_stats::BrokerTopicStats;
 use crate::access::{Authorizer, Principal, RequestPrincipal};
 use crate::broker;
@@ -34,6 +35,10 @@ struct ConnectionInfo {
     /// Whether the client authenticated with a delegation token.
     uses_token: bool,
     is_librdkafka: bool,
+    /// Its position in the order in which the driver reported connections, from 1.
+    number: Option<u64>,
+    /// A hash of its latest OffsetCommit without a member.
+    last_commit: Option<u64>,
 }
 
 impl Default for ConnectionInfo {
@@ -44,6 +49,8 @@ impl Default for ConnectionInfo {
             host,
             uses_token: false,
             is_librdkafka: false,
+            number: None,
+            last_commit: None,
         }
     }
 }
@@ -61,6 +68,7 @@ pub(crate) struct MeteredRequest {
 pub(crate) struct ApiState {
     pub(super) purgatory: Purgatory,
     pub(super) expected_batches: ExpectedBatches,
+    pub(crate) stale_requests: StaleRequests,
     pub(super) fetch_sessions: FetchSessionCache,
     pub(super) followers: FollowerFetchState,
     pub(super) share: ShareApiState,
@@ -92,6 +100,7 @@ impl ApiState {
         Self {
             purgatory: Purgatory::default(),
             expected_batches: ExpectedBatches::default(),
+            stale_requests: StaleRequests::new(config.entropy),
             fetch_sessions: FetchSessionCache::new(config.entropy),
             followers: FollowerFetchState::default(),
             share: ShareApiState::default(),
@@ -110,10 +119,19 @@ impl ApiState {
     }
 
     /// Records a newly accepted connection.
-    pub(crate) fn connected(&mut self, conn: ConnId, host: Arc<str>) {
+    pub(crate) fn connected(&mut self, conn: ConnId, host: Arc<str>, number: u64) {
         let connection = self.connections.entry(conn).or_default();
+        connection.number = Some(number);
         connection.requester.host = Arc::from(host.trim_start_matches('/'));
         connection.host = host;
+    }
+
+    pub(super) fn connection_number(&self, conn: ConnId) -> Option<u64> {
+        self.connections.get(&conn)?.number
+    }
+
+    pub(super) fn replace_last_commit(&mut self, conn: ConnId, commit: u64) -> Option<u64> {
+        self.connections.get_mut(&conn)?.last_commit.replace(commit)
     }
 
     /// Records the principal of a connection that has authenticated.

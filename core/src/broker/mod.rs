@@ -41,10 +41,13 @@ mod turn_queue;
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
+use core::ops::Range;
 
 pub(crate) use self::append_error::AppendRejection;
 use self::cleaning::CleaningScheduler;
-pub(crate) use self::cluster::inter_broker_requests::names_another_topic;
+pub(crate) use self::cluster::inter_broker_requests::{
+    MarkerOrigin, marker_leader_epoch, names_another_topic,
+};
 pub(crate) use self::cluster::replicas::ReplicaSet;
 use self::cluster::state::BrokerClusterState;
 use self::deleted_logs::DeletedLogProducers;
@@ -69,7 +72,7 @@ use crate::share::ShareCoordinator;
 use crate::store::Store;
 use crate::time::{Now, Timestamp};
 use crate::txn::TxnCoordinator;
-use crate::types::Offset;
+use crate::types::{Offset, ProducerId};
 
 /// The state machines, the open turn and the actions that wait for persistence.
 #[derive(Clone, Debug)]
@@ -108,6 +111,10 @@ pub(crate) struct Broker<A> {
     snapshot: SnapshotState,
     /// Whether a test has suspended `shares_txn_syncs`.
     has_separate_syncs: bool,
+    /// The number of connections that the driver has reported, which is the number of the newest.
+    pub(crate) opened_connections: u64,
+    /// From the first to the last producer id that this process has reserved.
+    pub(crate) reserved_producer_ids: Range<ProducerId>,
 }
 
 impl<A> Broker<A> {
@@ -115,6 +122,7 @@ impl<A> Broker<A> {
     pub(crate) fn new(config: BrokerConfig, api: A) -> Self {
         let mut meta =
             MetadataImage::new(component_configs::meta(&config), IdGenerator::new(config.entropy));
+        meta.skip_producer_ids(config.skipped_producer_ids());
         if !config.verdict_dynamic_settings {
             meta.ignore_dynamic_configs();
         }
@@ -148,10 +156,14 @@ impl<A> Broker<A> {
             metadata_end: 0,
             snapshot: SnapshotState::default(),
             has_separate_syncs: false,
+            opened_connections: 0,
+            reserved_producer_ids: 0..0,
             change_in_flight: false,
             static_config: config.clone(),
             config,
         };
+        let process = IdGenerator::new(broker.config.entropy.rotate_left(64)).next_id().0 as u64;
+        broker.cluster.peers.process = process ^ u64::from(broker.config.node_id.cast_unsigned());
         broker.update_log_order();
         broker
     }

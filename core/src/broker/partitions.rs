@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 use core::ops::Deref;
 
-use verdict_collections::{ChunkSet, IndexedMap};
+use verdict_collections::{ChunkMap, ChunkSet, IndexedMap};
 
 use super::OnPersisted;
 use super::component_configs::segment_bytes;
@@ -18,8 +18,9 @@ use crate::types::{Offset, PartitionId, ProducerId};
 pub(crate) struct OpenPartitions {
     all: IndexedMap<PartitionId, Partition>,
     compacted: ChunkSet<PartitionId>,
-    /// The partitions that another process or an earlier leader epoch has served.
-    inherited: ChunkSet<PartitionId>,
+    /// The partitions that another process or an earlier leader epoch has served, each with the number
+    /// of connections that were opened before this leader took over from another broker.
+    inherited: ChunkMap<PartitionId, u64>,
     /// Whether any partition has had a `compression.type` other than `producer` since startup.
     may_recompress: bool,
     /// The sum of [`Partition::producer_count`].
@@ -91,12 +92,17 @@ impl OpenPartitions {
         self.all.remove(id).inspect(|old| self.uncount(old))
     }
 
-    pub(super) fn set_inherited(&mut self, id: PartitionId) {
-        self.inherited.insert(id);
+    pub(super) fn set_inherited(&mut self, id: PartitionId, earlier_connections: u64) {
+        self.inherited.insert(id, earlier_connections);
+    }
+
+    /// Returns whether another broker may have led a partition since a connection was opened.
+    pub(crate) fn has_moved_since(&self, id: PartitionId, connection: u64) -> bool {
+        self.inherited.get(&id).is_some_and(|earlier| connection <= *earlier)
     }
 
     pub(crate) fn had_earlier_leader(&self, id: PartitionId) -> bool {
-        self.inherited.contains(&id)
+        self.inherited.contains_key(&id)
     }
 
     /// Sets the configuration of a partition if it is open. All config changes must go through this

@@ -116,6 +116,9 @@ impl<A> Broker<A> {
                 config.segment_ms,
             );
             let mut partition = Partition::recover(log.id, topic, config, epoch, &log, now_ms);
+            if self.config.has_protections() {
+                partition.enable_protections(now_ms, &log.tail);
+            }
             // Add the entries that the on-disk transaction index lacks. This must precede the next
             // checkpoint, because recovery does not scan the log before a checkpoint's snapshot.
             for aborted in partition.drain_new_aborted() {
@@ -321,10 +324,13 @@ impl<A> Broker<A> {
         // Discard reads that are pending from an earlier leader epoch, so that they do not affect
         // this one.
         self.replays.cancel(id);
+        // Only another broker can have served a client since one of these connections was opened.
+        let was_served_elsewhere = self.mode.is_clustered() && partition.log_end() > 0;
+        let earlier_connections = if was_served_elsewhere { self.opened_connections } else { 0 };
         self.partitions.insert(id, partition);
         // In a cluster, the first leader of a new partition also loads its log.
         if epoch > 0 || self.mode.is_standalone() {
-            self.partitions.set_inherited(id);
+            self.partitions.set_inherited(id, earlier_connections);
         }
         self.deleted_logs.set_initial_sequences(id, &self.meta, &mut self.partitions);
         self.partitions.set_segment_limits(id, &self.config, &mut self.store);

@@ -13,8 +13,8 @@ use crate::mark;
 use crate::metadata::{MetadataChange, MetadataError, TRANSACTION_VERSION, TopicPlan};
 use crate::partition::{AppendOrigin, Partition};
 use crate::types::{
-    CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, Offset, PartitionId, SHARE_GROUP_STATE_TOPIC,
-    TRANSACTION_STATE_TOPIC, TopicId, TopicName, TopicPartition,
+    CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, Offset, PartitionId, ProducerId,
+    SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC, TopicId, TopicName, TopicPartition,
 };
 
 impl<A> Broker<A> {
@@ -158,7 +158,7 @@ impl<A> Broker<A> {
                 self.topic_deleted(id, &name, partitions);
             }
             MetadataChange::ProducerIds { first, count } => {
-                self.txn.producer_ids_allocated(first, count);
+                self.on_producer_ids_reserved(first, count);
             }
             MetadataChange::Booted { .. } => self.booted(),
             MetadataChange::Feature { name, level } if *name == *TRANSACTION_VERSION => {
@@ -200,7 +200,11 @@ impl<A> Broker<A> {
         self.turns.when_persisted(OnPersisted::LogCreated { partition: id });
         let partition = topic.partition;
         let name = topic.topic.clone();
-        self.partitions.insert(id, Partition::new(id, topic, config, epoch));
+        let mut log = Partition::new(id, topic, config, epoch);
+        if self.config.has_protections() {
+            log.enable_protections(self.now.wall_ms, &[]);
+        }
+        self.partitions.insert(id, log);
         self.deleted_logs.set_initial_sequences(id, &self.meta, &mut self.partitions);
         match name.as_str() {
             TRANSACTION_STATE_TOPIC => {
@@ -274,6 +278,13 @@ impl<A> Broker<A> {
         // On rejection the plan has been rolled back and the waiting requests have been notified.
         let _ = self.append_topic_creation(&plan);
         Ok(())
+    }
+
+    pub(super) fn on_producer_ids_reserved(&mut self, first: ProducerId, count: i64) {
+        let reserved = &mut self.reserved_producer_ids;
+        let start = if reserved.is_empty() { first } else { reserved.start };
+        *reserved = start..first.saturating_add(count);
+        self.txn.producer_ids_allocated(first, count);
     }
 
     pub(super) fn allocate_producer_ids(&mut self) {

@@ -146,8 +146,8 @@ pub struct ConfigWarning {
 }
 
 impl BrokerConfig {
-    /// Enables the behaviour that `verdict serve` always has, and that no property controls. The
-    /// default lacks it, because released drivers rely on Kafka's order of syncs and responses.
+    /// Enables the behaviour of `verdict serve`, including `verdict.protections.enable` unless that is
+    /// set. The default lacks it, because released drivers rely on Kafka's order of syncs and responses.
     ///
     /// The driver must handle [`Output::Recompress`](crate::io::Output::Recompress).
     #[must_use]
@@ -156,8 +156,22 @@ impl BrokerConfig {
             offloads_recompression: true,
             shares_txn_syncs: true,
             holds_txn_requests: true,
+            verdict_protections_enable: self.verdict_protections_enable.or(Some(true)),
             ..self
         }
+    }
+
+    /// Returns how many producer ids this process skips before its first block.
+    ///
+    /// Producers can outlive the data that records their ids, if a broker is recreated empty or restored
+    /// from a backup. A new producer with the same id would have its batches taken for duplicates.
+    pub(crate) fn skipped_producer_ids(&self) -> i64 {
+        let random = crate::id_generator::IdGenerator::new(!self.entropy).next_id().0 as u32;
+        if self.has_protections() { i64::from(random) } else { 0 }
+    }
+
+    pub(crate) const fn has_protections(&self) -> bool {
+        matches!(self.verdict_protections_enable, Some(true))
     }
 
     /// Sets one property. A Kafka property that the core does not use ([`is_ignored`]) is only

@@ -460,6 +460,9 @@ properties! {
     /// Durability of acknowledged writes: `fsync` (synced to disk) or `os` (in the page cache, as
     /// in Apache Kafka). A clustered broker ignores it, and acknowledges a write once it is in the bucket.
     verdict_durability: Durability = Durability::Fsync, "fsync", "verdict.durability", [MIN, MAX];
+    /// Whether the broker rejects stale requests, and applies the other protections that Apache Kafka
+    /// lacks. If not set, a server does, and a test broker or a scenario does not.
+    verdict_protections_enable: Option<bool> = None, "", "verdict.protections.enable", [MIN, MAX];
     /// Size of the journal (the write-ahead log of all partitions), in bytes. A standalone broker
     /// has two journal files of this size. A clustered broker writes a checkpoint at the latest when it
     /// has added this much data to its journal in the bucket.

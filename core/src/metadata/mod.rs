@@ -239,6 +239,7 @@ pub struct MetadataImage {
     /// The directory id of the last registration.
     directory_id: Option<u128>,
     next_producer_id: ProducerId,
+    skipped_producer_ids: i64,
     /// Topics whose creation is planned but not yet persisted.
     creating: ChunkMap<TopicName, TopicId>,
     /// Topics whose deletion is planned but not yet persisted.
@@ -294,6 +295,7 @@ impl MetadataImage {
             broker_epoch: 0,
             directory_id: None,
             next_producer_id: 0,
+            skipped_producer_ids: 0,
             creating: ChunkMap::new(),
             deleting: ChunkSet::new(),
             reserving: ChunkMap::new(),
@@ -473,13 +475,19 @@ impl MetadataImage {
         })
     }
 
+    /// Leaves this many ids unused before the next block.
+    pub(crate) const fn skip_producer_ids(&mut self, count: i64) {
+        self.skipped_producer_ids = count;
+    }
+
     /// Reserves the next producer id block. [`MetadataChange::ProducerIds`] hands it out once the
     /// record is persisted. A failed write only leaves a gap in the ids.
     ///
     /// # Errors
     /// Fails if the producer ids are exhausted.
     pub fn plan_producer_ids(&mut self) -> Result<Vec<Bytes>, MetadataError> {
-        let first = self.next_producer_id.max(self.next_planned_producer_id);
+        let unused = self.next_producer_id.max(self.next_planned_producer_id);
+        let first = unused.saturating_add(core::mem::take(&mut self.skipped_producer_ids));
         let next =
             first.checked_add(PRODUCER_ID_BLOCK).ok_or(MetadataError::ProducerIdsExhausted)?;
         self.next_planned_producer_id = next;

@@ -203,7 +203,10 @@ fn route_input(broker: &mut ApiBroker, input: Input) {
             };
             api::dispatch(broker, context, request);
         }
-        Input::ConnectionOpened { conn, host } => broker.api.connected(conn, host),
+        Input::ConnectionOpened { conn, host } => {
+            broker.opened_connections += 1;
+            broker.api.connected(conn, host, broker.opened_connections);
+        }
         Input::LoggedIn { conn, principal } => broker.api.authenticated(conn, principal),
         Input::TokenAuthenticated { conn, owner } => {
             broker.api.token_authenticated(conn, owner);
@@ -338,6 +341,13 @@ impl<'a> NodeView<'a> {
     #[must_use]
     pub fn total_traffic(&self) -> TopicTraffic {
         self.broker.api.topic_stats.total()
+    }
+
+    /// Returns how many connections were closed because of a stale request.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stale_requests(&self) -> Vec<api::StaleRequestCount> {
+        self.broker.api.stale_requests.counts()
     }
 
     /// Returns the log levels that the driver should apply.

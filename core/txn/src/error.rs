@@ -3,7 +3,7 @@
 pub use kacrab_protocol::generated::ErrorCode;
 
 use crate::batch::{BatchError, BatchErrorReason};
-use crate::partition::AppendError;
+use crate::partition::{AppendError, SequenceConflict};
 use crate::txn::TxnError;
 
 impl From<&BatchError> for ErrorCode {
@@ -25,6 +25,13 @@ impl From<&BatchError> for ErrorCode {
             BatchErrorReason::Undecodable => Self::InvalidRecord,
             _ => Self::InvalidRecord,
         }
+    }
+}
+
+impl From<SequenceConflict> for ErrorCode {
+    fn from(_: SequenceConflict) -> Self {
+        // librdkafka treats OUT_OF_ORDER_SEQUENCE_NUMBER as fatal, and keeps its epoch after other errors.
+        Self::UnknownProducerId
     }
 }
 

@@ -50,6 +50,25 @@
 //! # Ok::<(), verdict_txn::partition::AppendError>(())
 //! ```
 //!
+//! # Duties beyond Kafka's
+//!
+//! With only the duties above, a correct client can lose or repeat records after a network fault, as it
+//! can on Apache Kafka. To prevent that:
+//!
+//! 1. Close the connection of a [stale request](stale). Check each request of a classic transaction,
+//!    and each OffsetCommit of a group member, with [`SenderConnections`](stale::SenderConnections).
+//!    Check it again if it has waited. After a partition has moved to this node, also close the
+//!    connections that are older than the move.
+//! 2. Call [`enable_protections`](partition::Partition::enable_protections) on each new or recovered
+//!    partition, and [`check_reused_sequence`](partition::Partition::check_reused_sequence) before you
+//!    append a batch of a classic transaction.
+//! 3. Keep a producer's first batches in order. A partition with records accepts any sequence from a
+//!    producer that it does not know. If you reject such a batch with a retriable error, reject the
+//!    later ones until its retry arrives. After a restart or a leader change you cannot know of such a
+//!    rejection, so reject a first sequence above 0 with a retriable error for a few seconds.
+//! 4. Start the producer ids of each process at a random distance from the last ones. A producer can
+//!    outlive the data that records its id, and a new one with that id would be taken for it.
+//!
 //! # Duties for the coordinator
 //!
 //! 1. State the [`Deployment`](txn::Deployment). A coordinator that another node can replace must
@@ -121,6 +140,7 @@ pub mod codec;
 pub mod error;
 pub mod marks;
 pub mod partition;
+pub mod stale;
 pub mod time;
 pub mod txn;
 pub mod types;

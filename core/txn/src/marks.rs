@@ -637,6 +637,16 @@ marks! {
     SnapshotExtended = "store.checkpoint.snapshot_extended",
     /// The scan of a long log applied batches to the producer state, instead of collecting them.
     RecoveryScanApplied = "store.recovery.scan_applied",
+    /// A connection was closed, because the sender of its request had used a newer one.
+    StaleRequestRejected = "api.stale.superseded",
+    /// A connection was closed, because its sender may have used a newer one that the broker does not know.
+    UnverifiableRequestRejected = "api.stale.unverifiable",
+    /// A classic marker was rejected, because its coordinator had given up the request.
+    StaleMarkerRejected = "api.stale.marker",
+    /// A batch that reused a sequence of an ended transaction was stored.
+    SequenceReused = "partition.sequence.reused",
+    /// A batch was rejected, because a late batch of an aborted transaction had taken its sequence.
+    SequenceConflict = "partition.sequence.conflict",
 }
 
 impl Mark {

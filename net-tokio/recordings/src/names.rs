@@ -14,8 +14,9 @@ use crate::args::StepError;
 #[doc(hidden)]
 pub use crate::compat::names::*;
 
-/// The smallest literal producer id that a recording may use. Brokers never allocate ids this high.
-const MIN_LITERAL_PRODUCER_ID: i64 = 900_000_000;
+/// The literal producer ids that a recording may use. Kafka does not get this far, and Verdict's random
+/// first id is almost never one of these few.
+const LITERAL_PRODUCER_IDS: std::ops::Range<i64> = 900_000_000..900_000_010;
 
 /// The level of detail at which fetched batches are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -92,7 +93,7 @@ impl SymbolTable {
 
     /// Returns the symbolic name of a producer id, assigning one if necessary.
     pub fn producer(&mut self, id: i64) -> String {
-        if !(0..MIN_LITERAL_PRODUCER_ID).contains(&id) {
+        if id < 0 || LITERAL_PRODUCER_IDS.contains(&id) {
             return if id == -1 { "none".to_owned() } else { id.to_string() };
         }
         let at = self.producers.iter().position(|known| *known == id).unwrap_or_else(|| {
@@ -117,10 +118,10 @@ impl SymbolTable {
                 .ok_or_else(|| format!("{word} has not appeared in a response yet"));
         }
         match word.parse() {
-            Ok(id) if !(0..MIN_LITERAL_PRODUCER_ID).contains(&id) => Ok(id),
-            Ok(_) => Err(format!(
-                "{word}: literal producer ids must be at least {MIN_LITERAL_PRODUCER_ID}"
-            )),
+            Ok(id) if id < 0 || LITERAL_PRODUCER_IDS.contains(&id) => Ok(id),
+            Ok(_) => {
+                Err(format!("{word}: literal producer ids must be in {LITERAL_PRODUCER_IDS:?}"))
+            }
             Err(_) => Err(format!("invalid producer id {word}")),
         }
     }

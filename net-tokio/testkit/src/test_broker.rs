@@ -88,6 +88,7 @@ impl TestBroker {
 
     fn start_with_hooks(properties: &[(&str, &str)], hooks: Option<Arc<dyn Hooks>>) -> Self {
         let mut settings = settings(properties);
+        default_to_kafka(&mut settings);
         let port =
             ReservedPort::replace_zero(&mut settings.listen).expect("failed to reserve a port");
         let data = tempfile::tempdir().expect("failed to create a temporary data directory");
@@ -175,6 +176,11 @@ pub(crate) fn settings(properties: &[(&str, &str)]) -> ServerConfig {
     }
     settings.finish().expect("invalid broker configuration");
     settings
+}
+
+/// Turns the protections off unless the test sets them, because its application may run on Kafka.
+pub(crate) fn default_to_kafka(settings: &mut ServerConfig) {
+    settings.broker.verdict_protections_enable.get_or_insert(false);
 }
 
 impl BrokerThread {

@@ -20,7 +20,7 @@ fn version() -> &'static str {
 
 /// The arguments of a search on a scenario. clap waives a required argument if one that conflicts
 /// with it is present, so a conflict with the scenario must name all of them.
-const SEARCH_ARGS: [&str; 4] = ["scenario", "faults", "kinds", "unreduced"];
+const SEARCH_ARGS: [&str; 5] = ["scenario", "faults", "kinds", "unreduced", "protections"];
 
 /// The exit codes, with the descriptions that `--help` and the manual show.
 const EXIT_CODES: [(u8, &str); 7] = [
@@ -218,6 +218,9 @@ pub(super) struct SearchArgs {
     /// Also inject faults at fetches, heartbeats, reads and lease renewals.
     #[arg(long, requires = "scenario")]
     pub(super) unreduced: bool,
+    /// Search a broker with the protections of `verdict serve`, instead of Apache Kafka's behaviour.
+    #[arg(long, requires = "scenario")]
+    pub(super) protections: bool,
 }
 
 /// The flags of `explore`.

@@ -61,6 +61,9 @@ impl SearchCommand<'_> {
         bounds.faults = self.args.faults;
         bounds.kinds.clone_from(&self.args.kinds);
         let mut search = Search::new(&verdict_sim::scenario::read_file(self.file)?, bounds)?;
+        if self.args.protections {
+            search = search.with_protections()?;
+        }
         search.jobs = self.jobs;
         search.is_unreduced = self.args.unreduced;
         let is_random = matches!(self.strategy, Strategy::Random { .. });
@@ -142,6 +145,11 @@ impl SearchCommand<'_> {
         );
         for fault in &found.faults {
             say!("  {fault}");
+        }
+        if found.is_prevented_by_protections() {
+            say!(
+                "This is Apache Kafka's behaviour. `verdict serve` prevents it by default; add --protections to search that."
+            );
         }
         match page {
             Ok(page) => {

@@ -19,6 +19,8 @@ struct NetworkLink {
     broker: usize,
     /// Whether requests still in flight are discarded on arrival.
     reset: bool,
+    /// Whether the network holds a request, and behind it the closing of the client's end.
+    is_held: bool,
 }
 
 /// The connections of all clients.
@@ -49,6 +51,7 @@ impl ClientNetwork {
             client_open: true,
             broker,
             reset: false,
+            is_held: false,
         };
         self.links.insert(conn, link);
         conn
@@ -58,8 +61,35 @@ impl ClientNetwork {
     pub(super) fn close(&mut self, queue: &mut EventQueue, now_us: u64, conn: ConnId) {
         let Some(link) = self.links.get_mut(&conn) else { return };
         link.client_open = false;
+        if link.is_held {
+            return;
+        }
         let at = link.to_broker_us.max(now_us) + 1;
         queue.push(at, ScheduledEvent::ConnClosed { conn });
+    }
+
+    /// Keeps the broker from noticing that a connection is closed, or ends that.
+    pub(super) fn set_held(&mut self, conn: ConnId, is_held: bool) {
+        if let Some(link) = self.links.get_mut(&conn) {
+            link.is_held = is_held;
+        }
+    }
+
+    /// Returns the id that the next connection will have.
+    pub(crate) const fn next_conn(&self) -> ConnId {
+        ConnId(self.next_conn)
+    }
+
+    /// Returns the connections to a broker from this id on, oldest first.
+    pub(crate) fn opened_since(
+        &self,
+        first: ConnId,
+        broker: usize,
+    ) -> impl Iterator<Item = ConnId> {
+        self.links
+            .range(first..)
+            .filter(move |(_, link)| link.broker == broker)
+            .map(|(conn, _)| *conn)
     }
 
     pub(super) fn reset(&mut self, conn: ConnId) {

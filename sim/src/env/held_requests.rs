@@ -41,6 +41,8 @@ impl HeldRequests {
 impl Env {
     /// Keeps a request and closes its connection, so that the sender retries or gives up.
     pub(super) fn hold(&mut self, held: HeldRequest) {
+        // The protections judge a request by its connection, so the broker's end must stay open.
+        self.network.set_held(held.key.conn, self.has_protections);
         self.break_link(held.key.conn);
         self.held_requests.push(held);
     }
@@ -50,9 +52,22 @@ impl Env {
         let held = self.held_requests.take(number);
         let HeldRequest { route, key, version, request } =
             held.ok_or("no such request was held")?;
+        if let HeldRoute::Client { client, .. } = route {
+            self.trace_line(client, || format!("  the held {} arrives", api_name(&request)));
+        }
         let conn = match route {
+            HeldRoute::Client { client, .. } if self.has_protections => {
+                let RequestKey { conn, corr } = key;
+                self.note_request(client, key, version, &request, true);
+                self.held_requests.on_release(conn);
+                let at_us = self.network.order_request(conn, self.now_us).unwrap_or(self.now_us);
+                self.queue
+                    .push(at_us, ScheduledEvent::RequestArrives { conn, corr, version, request });
+                self.network.set_held(conn, false);
+                self.close(conn);
+                return Ok(());
+            }
             HeldRoute::Client { client, broker } => {
-                self.trace_line(client, || format!("  the held {} arrives", api_name(&request)));
                 let conn = self.connect(client, broker);
                 self.note_request(client, RequestKey { conn, corr: 0 }, version, &request, true);
                 conn

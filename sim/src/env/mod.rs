@@ -42,7 +42,7 @@ use self::txn_requests::TxnRequests;
 use self::workload::{IdAllocator, PipelinedBatches, PrivatePartitions};
 use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
 use crate::client_requests::RequestKey;
-use crate::client_requests::is_safe_when_late;
+use crate::client_requests::{is_safe_when_late, needs_protection};
 use crate::history::{ClientId, Event, Exemption, History, PartitionNumber, TxnNumber};
 use crate::timeline::ApiResponse;
 use crate::timeline::display::api_name;
@@ -109,6 +109,8 @@ pub struct Env {
     pub(crate) pipelines_requests: bool,
     /// Whether requests and responses pass through the wire format.
     pub(crate) encodes_messages: bool,
+    /// Whether each connection is reported to its broker, which must reject its stale requests.
+    pub(crate) has_protections: bool,
     /// The checks and exemptions that the history already has.
     noted_once: Vec<Event>,
     /// The time by which all wall clocks have been advanced together.
@@ -171,6 +173,7 @@ impl Env {
             batches_requests: false,
             pipelines_requests: false,
             encodes_messages: false,
+            has_protections: false,
             noted_once: Vec::new(),
             paused: ChunkMap::new(),
             topic_created: false,
@@ -292,10 +295,9 @@ impl Env {
     }
 
     pub(crate) fn was_reset(&self, conn: ConnId) -> bool {
-        if let Some(peer) = self.peer(conn) {
-            return peer.given_up && !self.held_requests.is_released(conn);
-        }
-        self.network.was_reset(conn)
+        let was_reset =
+            self.peer(conn).map_or_else(|| self.network.was_reset(conn), |it| it.given_up);
+        was_reset && !self.held_requests.is_released(conn)
     }
 
     /// Decides whether a fault fires for a client or for one of its messages.
@@ -351,13 +353,32 @@ impl Env {
         }
         self.note_request(client, RequestKey { conn, corr }, version, &request, false);
         let repeated = self.maybe_duplicate(client, version, &request, latency_us);
+        // The client's own retry is the copy, and this request becomes the stale one.
+        let is_abandoned = self.is_protected(&request, version)
+            && self.fires(client, Label::RequestRepeated, Fault::RequestRepeated);
+        if is_abandoned {
+            let most_us = [5_000, 100_000, 2_000_000]
+                [self.choices.of(client).below(Label::LongDelay, 3) as usize];
+            latency_us += self.choices.of(client).between(Label::LongDelay, 1, most_us);
+            self.trace_line(client, || {
+                format!("  the connection closes, and {api} arrives in {latency_us} us")
+            });
+        }
         let Some(at) = self.network.order_request(conn, self.now_us + latency_us) else {
             return repeated;
         };
         self.add_request_to_timeline(client, RequestKey { conn, corr }, &request, Some(at));
         let request = Box::new(request);
         self.queue.push(at, ScheduledEvent::RequestArrives { conn, corr, version, request });
+        if is_abandoned {
+            self.break_link(conn);
+        }
         repeated
+    }
+
+    /// Returns whether the brokers of this world must reject the request if it is stale.
+    pub(crate) fn is_protected(&self, request: &Request, version: i16) -> bool {
+        self.has_protections && needs_protection(request, version)
     }
 
     /// May deliver a duplicate of a request on another connection, possibly before the original.
@@ -383,6 +404,8 @@ impl Env {
     /// Returns whether the protocol makes a request safe to repeat.
     pub(crate) fn is_repeatable(&self, client: ClientId, version: i16, request: &Request) -> bool {
         match request {
+            // A copy on a newer connection would pass for the client's own retry.
+            _ if self.is_protected(request, version) => false,
             // Without a producer id, a duplicate would be appended again.
             Request::Produce(_) if self.settings.restricted_client == Some(client) => false,
             Request::Produce(_) if self.settings.model_client == Some(client) => false,

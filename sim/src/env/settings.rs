@@ -9,6 +9,7 @@ use super::reads::ReadModel;
 use crate::choices::{Choices, Label};
 use crate::client_requests::TOPIC;
 use crate::history::{ClientId, Event, Exemption, History, PartitionNumber};
+use crate::oracles::assess_history;
 
 /// The size of the largest batch with one record that a simulated client writes to the main topic.
 const BYTES_PER_OFFSET_MAX: i64 = 90;
@@ -173,6 +174,22 @@ impl Env {
             self.history.entries.iter().any(|it| it.event == Event::Damaged { records: true });
         if !self.exempts(Exemption::DataDestroyed, is_destroyed) {
             self.note(client, Event::Misanswered { what: format!("{check}: {what}") });
+        }
+    }
+
+    /// Fails a world with protections that needs an exemption for what only Apache Kafka does. A history
+    /// does not say which broker it is about.
+    pub(crate) fn check_exemptions_of_kafka(&mut self) {
+        let mut entries = self.history.entries.iter();
+        if self.has_protections
+            && entries.any(|it| matches!(it.event, Event::Refused { batch: Some(_), .. }))
+            && assess_history(&self.history)
+                .account
+                .exemptions
+                .contains_key(&Exemption::LateClassicRetry)
+        {
+            let what = "a stale retry made the broker reject the first batch of a transaction";
+            self.judge(0, "model of requests", Err(what.to_owned()));
         }
     }
 

@@ -323,6 +323,13 @@ fn with_settings(
     if let Some(ms) = settings.number("produce_timeout_ms", 1..=60_000)? {
         producer = producer.with_produce_timeout(ms);
     }
+    // Only a classic producer keeps its epoch after an abort, so the key is unknown for others.
+    if producer.kind() == ProducerKind::Classic && settings.flag("reuses_sequences")? {
+        producer.reuse_sequences();
+    }
+    if settings.flag("old_timestamps")? {
+        producer.use_old_timestamps();
+    }
     Ok(producer
         .with_own_partition(settings.number("own_partition", 1..=cluster.partitions - 1)?)
         .with_high_sequences(settings.flag("high_sequences")?)

@@ -241,6 +241,8 @@ fn producer(producer: &Producer, id: Option<String>) -> Keys {
         .number("own_partition", own.own_partition.map_or(-1, i64::from), -1)
         .flag("high_sequences", own.high_sequences)
         .flag("old_produce", own.uses_old_produce)
+        .flag("reuses_sequences", own.reuses_sequences)
+        .flag("old_timestamps", own.has_old_timestamps)
         .flag("unsupported_version", producer.unsupported_version);
     if !own.uses_defaults {
         settings = settings

@@ -76,6 +76,19 @@ pub struct Counterexample {
 }
 
 impl Counterexample {
+    /// Returns whether the same faults do no harm to a broker with the protections of `verdict serve`.
+    #[must_use]
+    pub fn is_prevented_by_protections(&self) -> bool {
+        let Ok(mut file) = self.scenario.parse::<Table>() else { return false };
+        // The other keys describe the failing run.
+        file.retain(|key, _| !super::KEYS_OF_ONE_RUN.contains(&key));
+        let protected = Scenario::parse(&super::with_protections(file).to_string());
+        // A fault that no longer fires proves nothing.
+        protected
+            .map(|it| it.run(Trace::quiet()))
+            .is_ok_and(|it| it.failure.is_none() && it.unused_pins.is_empty())
+    }
+
     pub(super) fn of(
         search: &Search,
         mut seed: Option<u64>,

@@ -28,6 +28,11 @@ use crate::oracles::Account;
 pub use crate::scenario::bounds::{Bounds, FAULTS_MAX, FaultKind};
 use crate::scenario::{Scenario, ScenarioError};
 use crate::trace::Trace;
+use crate::world::plan::properties::PROTECTIONS;
+
+/// The keys of a scenario that describe one particular run.
+const KEYS_OF_ONE_RUN: [&str; 7] =
+    ["check", "marks", "counts", "expect", "oracle", "runs", "min_reached"];
 
 /// The reason why a search cannot start, or cannot report its result.
 #[derive(Debug, thiserror::Error)]
@@ -158,8 +163,7 @@ impl Search {
             return Err(SearchError::Bounds);
         }
         let mut table: toml::Table = text.parse().expect("a scenario is a TOML table");
-        let mut ignored =
-            vec!["check", "marks", "counts", "expect", "oracle", "runs", "min_reached"];
+        let mut ignored = KEYS_OF_ONE_RUN.to_vec();
         ignored.retain(|key| table.remove(*key).is_some());
         table.entry("search").or_insert_with(|| toml::Table::new().into());
         // Search what the server does, unless the file's faults were written for separate syncs.
@@ -177,6 +181,17 @@ impl Search {
             return Err(SearchError::Stale(problems.first().unwrap_or(problem).clone()));
         }
         Ok(Self { table, scenario, faults, kinds, ignored, jobs: 1, is_unreduced: false })
+    }
+
+    /// Searches a broker that has the protections of `verdict serve`, whatever the file says.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::new`].
+    pub fn with_protections(self) -> Result<Self, SearchError> {
+        let text = with_protections(self.table).to_string();
+        let protected = Self::new(&text, Bounds::default())?;
+        Ok(Self { table: protected.table, scenario: protected.scenario, ..self })
     }
 
     /// Returns the number of the scenario's own invariants.
@@ -275,6 +290,17 @@ impl Search {
         let is_complete = end.into_inner() == tasks && coverage.unfinished == 0;
         Ok(SearchReport { coverage, is_complete, counterexample })
     }
+}
+
+/// Turns the protections on in a valid scenario file.
+fn with_protections(mut file: toml::Table) -> toml::Table {
+    let mut table = &mut file;
+    for key in ["cluster", "properties"] {
+        let inner = table.entry(key).or_insert_with(|| toml::Table::new().into());
+        table = inner.as_table_mut().expect("the file has been parsed as a scenario");
+    }
+    table.insert(PROTECTIONS.to_owned(), true.into());
+    file
 }
 
 impl Worker<'_> {

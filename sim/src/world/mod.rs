@@ -167,6 +167,7 @@ impl World {
     ) -> Result<Self, String> {
         let configs = plan.prepare_reconfiguration();
         let model_client = plan.model_client();
+        let has_protections = plan.has_protections();
         let config = broker_config(&plan.properties)?;
         let forgets_ids = config.transactional_id_expiration_ms < 60_000;
         let auditor = Auditor::new(0, plan.parts, plan.groups)
@@ -197,6 +198,7 @@ impl World {
         env.epochs_to_age = plan.ages_epochs;
         env.checkpoint_loss_rate_with_hole = plan.holes_rot;
         env.configs = configs;
+        env.has_protections = has_protections;
         env.set_up_oracles(&config);
         Ok(Self {
             env,
@@ -264,6 +266,9 @@ impl World {
         while self.step() {}
         self.env.encodes_messages = false;
         self.env.batches_requests = false;
+        self.env.check_exemptions_of_kafka();
+        // The checks that follow send the requests of one producer on any idle connection.
+        self.env.has_protections = false;
         match core::mem::take(&mut self.env.reads).finish(&self.env.history) {
             Ok(exemptions) => {
                 exemptions.into_iter().for_each(|it| _ = self.env.exempts(it, true));

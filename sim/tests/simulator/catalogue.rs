@@ -89,7 +89,7 @@ fn readme_commands_print_what_it_shows() {
     assert!(!examples.is_empty());
     for example in examples {
         let (line, shown) = example.split("```").next().unwrap().split_once('\n').unwrap();
-        let (_, file) = line.split_once(' ').unwrap();
+        let file = line.split(' ').nth(1).unwrap();
         std::fs::create_dir_all(directory.join(file).parent().unwrap()).unwrap();
         std::fs::copy(catalogue().join("../..").join(file), directory.join(file)).unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_verdict-sim"));

@@ -4,7 +4,7 @@ use super::expected_batches::ProducedBatch;
 use super::first_batches;
 use super::partition_state::{AppendedBatch, DelayedProduce, ProducePartitionStatus};
 use super::result::ProducePartitionResult;
-use crate::api::context::RequestContext;
+use crate::api::context::{IMPLICIT_ADD_VERSION, RequestContext};
 use crate::api::state::ApiBroker;
 use crate::api::topic_stats::TopicTraffic;
 use crate::batch::{BatchError, BatchErrorScope, CheckedBatch, CopyBuffer, is_stored_shared};
@@ -60,6 +60,8 @@ pub(super) fn append_all(
             Err(result) => {
                 produce.set_result(index, result);
                 first_batches::record_result(broker, &mut produce.parts[index]);
+                let deferred_until = first_batches::deferred_until(broker, &produce.parts[index]);
+                produce.respond_from = produce.respond_from.max(deferred_until.unwrap_or_default());
                 wait_for_addition(broker, context.id, produce, index);
             }
         }
@@ -162,6 +164,14 @@ fn append_partition(
     }
     let producers = broker.partitions.producer_count();
     first_batches::check(broker, context, produced)?;
+    if context.version < IMPLICIT_ADD_VERSION
+        && batch.header().is_transactional()
+        && let Some(log) = broker.partitions.get(&partition)
+        && let Err(conflict) = log.check_reused_sequence(batch)
+    {
+        tracing::warn!(client = %context.client_id, topic = %log.topic(), %conflict, "rejected a batch");
+        return Err(ProducePartitionResult::message(conflict.into(), alloc::format!("{conflict}")));
+    }
     let recompressed = part.recompressed.as_deref();
     let appended = match broker.append_produced(
         partition,

@@ -63,14 +63,18 @@ struct ExpectedBatch {
     /// The time from which it is accepted, or `None` if it is accepted like any first batch.
     accepted_from: Option<Timestamp>,
     rejected_at: Timestamp,
+    /// Whether only this rule has rejected it, so that the client has no reason to expect other errors.
+    is_deferred: bool,
 }
 
 impl ExpectedBatch {
     /// Returns whether `header` must wait, because the producer is still retrying this batch.
-    const fn precedes(&self, header: &BatchHeader, now: Timestamp) -> bool {
+    fn precedes(&self, header: &BatchHeader, now: Timestamp) -> bool {
+        // The client learns of a deferral only when it ends.
+        let deferred_until = self.accepted_from.filter(|_| self.is_deferred).unwrap_or_default();
         self.is_retried
             && is_sequence_after(header.base_sequence, self.sequence)
-            && now.ms_since(self.rejected_at) < DEFERRAL_MS
+            && now < self.rejected_at.max(deferred_until).after_ms(DEFERRAL_MS)
     }
 }
 
@@ -155,8 +159,9 @@ impl ExpectedBatches {
     ) -> Admission {
         let header = batch.header;
         let expected = self.in_epoch_of(batch);
-        if expected.is_some_and(|it| it.precedes(header, now)) {
-            return Admission::OutOfOrder;
+        if let Some(earlier) = expected.filter(|it| it.precedes(header, now)) {
+            // librdkafka aborts its transaction on OUT_OF_ORDER_SEQUENCE_NUMBER.
+            return if earlier.is_deferred { Admission::Deferred } else { Admission::OutOfOrder };
         }
         let same = expected.filter(|it| it.sequence == header.base_sequence);
         let is_unexpected = expected.is_some() && same.is_none();
@@ -174,9 +179,17 @@ impl ExpectedBatches {
             is_retried: true,
             accepted_from: Some(accepted_from),
             rejected_at: now,
+            is_deferred: true,
         };
         self.insert(batch, deferred);
         Admission::Deferred
+    }
+
+    /// Returns the time from which this batch is accepted, if it was deferred.
+    pub(super) fn deferred_until(&self, batch: ProducedBatch<'_>) -> Option<Timestamp> {
+        let expected = self.in_epoch_of(batch)?;
+        let is_same = expected.sequence == batch.header.base_sequence;
+        expected.accepted_from.filter(|_| is_same && expected.is_deferred)
     }
 
     /// Records a rejection. `defers_next` applies to a permanent one, after which the client may
@@ -208,6 +221,8 @@ impl ExpectedBatches {
             is_retried: is_retriable(code),
             accepted_from,
             rejected_at: now,
+            is_deferred: code == ErrorCode::NotEnoughReplicas
+                && expected.is_some_and(|it| it.is_deferred && it.sequence == header.base_sequence),
         };
         if !entry.is_retried {
             entry.sequence = header.last_sequence().wrapping_add(1) & i32::MAX;

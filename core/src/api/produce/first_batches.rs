@@ -6,21 +6,23 @@
 //!
 //! * The broker remembers each rejected batch, and rejects later ones until its retry arrives.
 //! * An earlier leader's rejections are unknown. In a log that had one, a producer that the log has
-//!   never had must start at sequence 0.
+//!   never had must start at sequence 0. So must a producer in a log that has never held a record.
 //!
 //! A client may also skip a batch for good, and cannot recover from OUT_OF_ORDER_SEQUENCE_NUMBER
 //! then. If the broker is not sure that an earlier batch will be retried, it therefore *defers* the
 //! later one with a retriable error. Clients retry in order, so a batch that is still retried after
-//! 3 s, with no earlier one in between, has no predecessor and is accepted.
+//! 3 s, with no earlier one in between, has no predecessor and is accepted. The response waits
+//! for those 3 s, because Sarama would use up its retries in a tenth of that time.
 
 use super::expected_batches::{Admission, ProducedBatch};
 use super::partition_state::ProducePartitionStatus;
 use super::result::ProducePartitionResult;
-use crate::api::context::RequestContext;
+use crate::api::context::{IMPLICIT_ADD_VERSION, RequestContext};
 use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::mark;
 use crate::partition::ProducerHistory;
+use crate::time::Timestamp;
 use crate::types::PartitionId;
 use crate::wire::ProduceRequest;
 
@@ -32,8 +34,7 @@ pub(super) fn check(
 ) -> Result<(), ProducePartitionResult> {
     let header = batch.header;
     // Each transaction of version 2 starts at sequence 0, which the log enforces.
-    let is_enforced =
-        header.is_transactional() && context.version >= super::verify::IMPLICIT_ADD_VERSION;
+    let is_enforced = header.is_transactional() && context.version >= IMPLICIT_ADD_VERSION;
     if header.base_sequence == 0 || !header.has_producer() || is_enforced {
         return Ok(());
     }
@@ -43,9 +44,14 @@ pub(super) fn check(
         return Ok(());
     }
     let log_start = log.log_start();
-    let is_suspect = history == ProducerHistory::Absent
+    let follows_earlier_leader = history == ProducerHistory::Absent
         && broker.partitions.had_earlier_leader(batch.id)
         && !broker.meta.is_successor(batch.id.topic_id);
+    // The producer's earlier batches may be in the data of a broker that this one has replaced. An empty
+    // log would reject it for good.
+    let may_be_survivor = !log.accepts_first_batch(header)
+        && !broker.reserved_producer_ids.contains(&header.producer_id);
+    let is_suspect = follows_earlier_leader || may_be_survivor;
     match broker.api.expected_batches.admit(broker.now.at, batch, is_suspect) {
         Admission::Unrestricted => Ok(()),
         Admission::First => {
@@ -70,6 +76,15 @@ pub(super) fn check(
             Err(ProducePartitionResult::message(ErrorCode::NotEnoughReplicas, message))
         }
     }
+}
+
+/// Returns the time until which the response to a rejected batch should wait, if it was deferred.
+pub(super) fn deferred_until(
+    broker: &ApiBroker,
+    part: &ProducePartitionStatus,
+) -> Option<Timestamp> {
+    let batch = part.produced().filter(|_| broker.config.holds_txn_requests)?;
+    broker.api.expected_batches.deferred_until(batch)
 }
 
 /// Forgets the rejections of a producer whose batch is now in the log.

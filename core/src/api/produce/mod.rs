@@ -21,6 +21,7 @@ use self::partition_state::ProducePartitionStatus;
 use self::result::ProducePartitionResult;
 use super::context::RequestContext;
 use super::delayed_request_state::DelayedRequest;
+use super::stale_requests::{self, ClassicProducer};
 use super::state::ApiBroker;
 use crate::access::{AclResource, Operation};
 use crate::batch::{BatchErrorScope, ValidatedRecords};
@@ -130,6 +131,7 @@ fn prepare(
         retry_at: None,
         is_queued: false,
         is_recompressing: false,
+        respond_from: Timestamp::default(),
     }
 }
 
@@ -278,12 +280,28 @@ fn resume(broker: &mut ApiBroker, id: RequestId) {
         return;
     };
     (produce.is_queued, produce.is_recompressing) = (false, false);
+    if is_stale(broker, &context, &produce) {
+        return;
+    }
     if broker.is_serving() {
         reject_unauthorized(broker, &context, &mut produce);
         verify_and_append(broker, context, produce);
     } else {
         response::fail(broker, &context, produce, ErrorCode::NotLeaderOrFollower);
     }
+}
+
+/// Closes the connection of a request whose producer has moved on while it was queued.
+fn is_stale(broker: &mut ApiBroker, context: &RequestContext, produce: &DelayedProduce) -> bool {
+    let Some(transactional_id) = &produce.transactional_id else { return false };
+    let mut headers = produce.parts.iter().filter_map(ProducePartitionStatus::header);
+    let Some(header) = headers.find(|header| header.is_transactional()) else { return false };
+    let producer = ClassicProducer {
+        transactional_id: transactional_id.as_bytes(),
+        id: header.producer_id,
+        epoch: header.producer_epoch,
+    };
+    stale_requests::reject_batches(broker, context, producer)
 }
 
 /// Retries verification after the backoff has elapsed or the transaction has changed state.
@@ -308,8 +326,8 @@ pub(super) fn on_timeout(
     context: RequestContext,
     mut produce: DelayedProduce,
 ) {
-    mark!(ProduceTimedOut);
     for part in produce.pending_parts() {
+        mark!(ProduceTimedOut);
         produce.set_result(part, ProducePartitionResult::code(ErrorCode::RequestTimedOut));
     }
     respond_or_wait(broker, context, produce);
@@ -344,6 +362,11 @@ pub(super) fn respond_or_wait(
         return broker.api.purgatory.insert(context, DelayedRequest::Produce(produce));
     }
     release(broker, context.id, &produce);
+    if broker.now.at < produce.respond_from.min(produce.deadline) && produce.acks != 0 {
+        produce.deadline = produce.deadline.min(produce.respond_from);
+        broker.timers.set(produce.deadline, BrokerTimer::Deadline(context.id));
+        return broker.api.purgatory.insert(context, DelayedRequest::Produce(produce));
+    }
     response::respond(broker, &context, produce);
 }
 

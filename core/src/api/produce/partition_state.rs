@@ -35,6 +35,8 @@ pub(crate) struct DelayedProduce {
     pub(super) is_queued: bool,
     /// Whether the driver is recompressing its batches. It is queued in the meantime.
     pub(super) is_recompressing: bool,
+    /// The time at which the retry of a deferred batch would be accepted. The response waits for it.
+    pub(super) respond_from: Timestamp,
 }
 
 /// One partition of a Produce request.

@@ -11,7 +11,7 @@ use verdict_collections::ChunkMap;
 
 use super::partition_state::DelayedProduce;
 use super::result::ProducePartitionResult;
-use crate::api::context::RequestContext;
+use crate::api::context::{IMPLICIT_ADD_VERSION, RequestContext};
 use crate::api::held;
 use crate::api::state::ApiBroker;
 use crate::broker::{AppendRejection, BrokerTimer, Message, VerifyRequest};
@@ -22,8 +22,6 @@ use crate::mark;
 use crate::partition::VerificationRequirement;
 use crate::types::TopicPartition;
 
-/// The first Produce version that implicitly adds its partitions to the transaction.
-pub(super) const IMPLICIT_ADD_VERSION: i16 = 12;
 /// The first version whose clients support `TRANSACTION_ABORTABLE`.
 const ABORTABLE_ERROR_VERSION: i16 = 11;
 

@@ -186,6 +186,9 @@ impl<A> Broker<A> {
         let config = self.log_config(&topic.topic);
         let now_ms = self.now.wall_ms;
         let mut partition = Partition::recover(id, topic, config, lead.epoch, &log, now_ms);
+        if self.config.has_protections() {
+            partition.enable_protections(now_ms, &log.tail);
+        }
         for aborted in partition.drain_new_aborted() {
             self.store.record_aborted(id, &aborted);
         }

@@ -26,12 +26,50 @@ pub(super) const MARKERS_V1: i16 = 1;
 /// has only the name, so Kafka and earlier releases ignore the field.
 const TOPIC_ID_TAG: u32 = 10_000;
 
+/// The tagged field of WriteTxnMarkers that has a [`MarkerOrigin`].
+const ORIGIN_TAG: u32 = 10_000;
+/// The tagged field of a marker that has the leader epoch of its partition, as the coordinator knew it.
+const LEADER_EPOCH_TAG: u32 = 10_000;
+
+/// Lets a leader recognize a marker request that its sender has given up. The order of connections
+/// does not show that, because a broker uses many at once.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MarkerOrigin {
+    /// A random number that identifies the sending process.
+    pub(crate) process: u64,
+    /// Increases whenever that process gives up a marker request to this leader.
+    pub(crate) generation: u64,
+}
+
+impl MarkerOrigin {
+    /// Returns `None` for a request of an operator or of an earlier release.
+    pub(crate) fn of(request: &WriteTxnMarkersRequestData) -> Option<Self> {
+        let both = u128::from_be_bytes(tagged(&request._unknown_tagged_fields, ORIGIN_TAG)?);
+        Some(Self { process: (both >> 64) as u64, generation: both as u64 })
+    }
+
+    fn field(self) -> RawTaggedField {
+        let data = [self.process.to_be_bytes(), self.generation.to_be_bytes()].concat();
+        RawTaggedField { tag: ORIGIN_TAG, data: data.into() }
+    }
+}
+
+/// Returns the leader epoch for which a coordinator has sent a marker.
+pub(crate) fn marker_leader_epoch(marker: &WritableTxnMarker) -> Option<i32> {
+    tagged(&marker._unknown_tagged_fields, LEADER_EPOCH_TAG).map(i32::from_be_bytes)
+}
+
+fn tagged<const N: usize>(fields: &[RawTaggedField], tag: u32) -> Option<[u8; N]> {
+    fields.iter().find(|field| field.tag == tag)?.data[..].try_into().ok()
+}
+
 /// A marker for a partition that another broker leads.
 #[derive(Clone, Debug)]
 pub(super) struct PeerMarker {
     pub(super) token: MarkerToken,
     pub(super) to: TopicPartition,
     pub(super) marker: TxnMarker,
+    pub(super) leader_epoch: i32,
 }
 
 fn topic_id_field(id: TopicId) -> RawTaggedField {
@@ -73,21 +111,32 @@ pub(super) fn transaction(
     }
 }
 
-pub(super) fn markers_request(markers: &[PeerMarker], version: i16) -> WriteTxnMarkersRequestData {
-    let markers = markers.iter().map(|PeerMarker { to, marker, .. }| WritableTxnMarker {
-        producer_id: marker.producer_id,
-        producer_epoch: marker.producer_epoch,
-        transaction_result: marker.decision == TxnDecision::Commit,
-        coordinator_epoch: marker.coordinator_epoch,
-        transaction_version: if version >= MARKERS_V2 { marker.transaction_version } else { 0 },
-        topics: alloc::vec![WritableTxnMarkerTopic {
-            name: to.topic.to_kafka(),
-            partition_indexes: alloc::vec![to.partition],
-            ..Default::default()
-        }],
-        ..Default::default()
-    });
-    WriteTxnMarkersRequestData { markers: markers.collect(), ..Default::default() }
+pub(super) fn markers_request(
+    markers: &[PeerMarker],
+    version: i16,
+    origin: MarkerOrigin,
+) -> WriteTxnMarkersRequestData {
+    let markers =
+        markers.iter().map(|PeerMarker { to, marker, leader_epoch, .. }| WritableTxnMarker {
+            producer_id: marker.producer_id,
+            producer_epoch: marker.producer_epoch,
+            transaction_result: marker.decision == TxnDecision::Commit,
+            coordinator_epoch: marker.coordinator_epoch,
+            transaction_version: if version >= MARKERS_V2 { marker.transaction_version } else { 0 },
+            topics: alloc::vec![WritableTxnMarkerTopic {
+                name: to.topic.to_kafka(),
+                partition_indexes: alloc::vec![to.partition],
+                ..Default::default()
+            }],
+            _unknown_tagged_fields: alloc::vec![RawTaggedField {
+                tag: LEADER_EPOCH_TAG,
+                data: leader_epoch.to_be_bytes().to_vec().into(),
+            }],
+        });
+    WriteTxnMarkersRequestData {
+        markers: markers.collect(),
+        _unknown_tagged_fields: alloc::vec![origin.field()],
+    }
 }
 
 fn by_topic(partitions: &[TopicPartition]) -> Vec<(KafkaString, Vec<i32>)> {
@@ -117,9 +166,10 @@ mod tests {
             token: MarkerToken(1),
             to: TopicPartition::new("t", 4),
             marker,
+            leader_epoch: 1,
         });
         for (version, transaction_version) in [(MARKERS_V2, 2), (MARKERS_V1, 0)] {
-            let request = markers_request(&markers, version);
+            let request = markers_request(&markers, version, MarkerOrigin::default());
             for (one, commits) in request.markers.iter().zip([true, false]) {
                 assert_eq!((one.producer_id, one.producer_epoch), (7, 3));
                 assert_eq!((one.coordinator_epoch, one.transaction_result), (5, commits));

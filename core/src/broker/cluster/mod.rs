@@ -129,7 +129,7 @@ impl<A> Broker<A> {
             ClusterInput::Confirmed { id, fenced } => self.confirmed(id, fenced),
             ClusterInput::Answer { id, result } => self.on_peer_response(id, result),
             ClusterInput::ProducerIds { first, count } if count > 0 => {
-                self.txn.producer_ids_allocated(first, count);
+                self.on_producer_ids_reserved(first, count);
             }
             ClusterInput::ProducerIds { .. } => self.txn.producer_ids_not_allocated(),
         }

@@ -14,7 +14,7 @@ use kacrab_protocol::generated::{
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::inter_broker_requests::{
-    MARKERS_V1, MARKERS_V2, PeerMarker, markers_request, transaction,
+    MARKERS_V1, MARKERS_V2, MarkerOrigin, PeerMarker, markers_request, transaction,
 };
 use crate::broker::message::MessageQueue;
 use crate::broker::{Broker, MarkerReply, Message, VerifyRequest};
@@ -53,12 +53,17 @@ impl<A> Broker<A> {
             Some(to) if to == self.config.node_id => Some(message),
             Some(to) if placement.is_reachable(to) => {
                 let destination = |other: &Message| placement.destination(other, &self.txn);
+                let leader_epoch = |to: &TopicPartition| {
+                    let leader = self.meta.partition_id(to).and_then(|id| placement.leader_of(id));
+                    leader.map_or(-1, |leader| leader.epoch)
+                };
                 let request = self.cluster.peers.send(
                     to,
                     message,
                     &mut self.messages,
                     &self.meta,
                     destination,
+                    leader_epoch,
                 );
                 self.outputs.extend(request.map(Output::Cluster));
                 None
@@ -114,12 +119,16 @@ pub(crate) struct PeerRequests {
     /// Brokers that do not support WriteTxnMarkers v2. An entry is removed when the connection is
     /// lost.
     without_markers_v2: ChunkSet<NodeId>,
+    /// See [`MarkerOrigin::process`].
+    pub(in crate::broker) process: u64,
+    /// The [`MarkerOrigin::generation`] for each broker, if it is not 0.
+    marker_generations: ChunkMap<NodeId, u64>,
 }
 
 /// The contents of an in-flight inter-broker request.
 #[derive(Clone, Debug)]
 enum PeerRequest {
-    Markers { to: NodeId, version: i16, markers: Vec<PeerMarker> },
+    Markers { to: NodeId, version: i16, generation: u64, markers: Vec<PeerMarker> },
     Verifications { to: NodeId, ids: Vec<(VerifyId, KafkaString)> },
     Call { to: NodeId, id: RequestId },
     Follower { to: NodeId, id: RequestId },
@@ -187,6 +196,7 @@ impl PeerRequests {
         messages: &mut MessageQueue,
         meta: &MetadataImage,
         destination: impl Fn(&Message) -> Option<NodeId>,
+        leader_epoch: impl Fn(&TopicPartition) -> i32,
     ) -> Option<ClusterOutput> {
         let marker = matches!(message, Message::WriteMarker { .. });
         let kind = match message {
@@ -220,7 +230,7 @@ impl PeerRequests {
             }
         }
         if marker {
-            let markers = batch.into_iter().filter_map(marker_of).collect();
+            let markers = batch.into_iter().filter_map(|it| marker_of(it, &leader_epoch)).collect();
             Some(self.send_markers(to, markers))
         } else {
             let verifications = batch.into_iter().filter_map(verification_of).collect();
@@ -231,8 +241,15 @@ impl PeerRequests {
     fn send_markers(&mut self, to: NodeId, markers: Vec<PeerMarker>) -> ClusterOutput {
         let old = self.without_markers_v2.contains(&to);
         let version = if old { MARKERS_V1 } else { MARKERS_V2 };
-        let request = Request::WriteTxnMarkers(markers_request(&markers, version));
-        self.send_request(to, version, request, PeerRequest::Markers { to, version, markers })
+        let generation = self.marker_generations.get(&to).copied().unwrap_or(0);
+        let origin = MarkerOrigin { process: self.process, generation };
+        let request = Request::WriteTxnMarkers(markers_request(&markers, version, origin));
+        self.send_request(
+            to,
+            version,
+            request,
+            PeerRequest::Markers { to, version, generation, markers },
+        )
     }
 
     fn send_verifications(
@@ -289,7 +306,7 @@ impl PeerRequests {
         }
         match (request, result) {
             (
-                Some(PeerRequest::Markers { to, version: MARKERS_V2, markers }),
+                Some(PeerRequest::Markers { to, version: MARKERS_V2, markers, .. }),
                 Err(PeerError::UnsupportedVersion),
             ) => {
                 self.without_markers_v2.insert(to);
@@ -299,7 +316,10 @@ impl PeerRequests {
             (Some(PeerRequest::Markers { markers, .. }), Ok(Response::WriteTxnMarkers(data))) => {
                 on_markers_response(messages, markers, &data);
             }
-            (Some(PeerRequest::Markers { to, markers, .. }), _) => {
+            (Some(PeerRequest::Markers { to, generation, markers, .. }), _) => {
+                // The failure of an older request must not make the current ones stale too.
+                let current = self.marker_generations.entry(to).or_default();
+                *current = (generation + 1).max(*current);
                 self.without_markers_v2.remove(&to);
                 mark!(MarkersUnanswered);
                 for one in markers {
@@ -360,7 +380,7 @@ fn on_markers_response(
             }
         }
     }
-    for PeerMarker { token, to, marker } in markers {
+    for PeerMarker { token, to, marker, .. } in markers {
         // A partition that is missing from the response is retried.
         let code = codes.get(&(marker.producer_id, to)).copied();
         let result = match code.unwrap_or(ErrorCode::UnknownServerError) {
@@ -398,10 +418,13 @@ fn on_verifications_response(
     }
 }
 
-fn marker_of(message: Message) -> Option<PeerMarker> {
+fn marker_of(
+    message: Message,
+    leader_epoch: impl Fn(&TopicPartition) -> i32,
+) -> Option<PeerMarker> {
     match message {
         Message::WriteMarker { to, marker, reply: MarkerReply::Coordinator(token) } => {
-            Some(PeerMarker { token, to, marker })
+            Some(PeerMarker { token, leader_epoch: leader_epoch(&to), to, marker })
         }
         _ => None,
     }

@@ -97,7 +97,10 @@ impl LogStateSnapshot {
         let config = LogConfig { producer_id_expiration_ms: expiration_ms, ..LogConfig::default() };
         let epoch = batches.last().map(|last| last.header().partition_leader_epoch);
         let epoch = epoch.or(self.leader_epochs.last().map(|(epoch, _)| *epoch)).unwrap_or(0);
-        Partition::recover(id, log.topic.clone(), config, epoch, &log, now_ms)
+        let mut partition = Partition::recover(id, log.topic.clone(), config, epoch, &log, now_ms);
+        // A producer with old timestamps must not expire in the snapshot earlier than on its leader.
+        partition.enable_protections(now_ms, &log.tail);
+        partition
     }
 
     /// Returns the approximate encoded size, in bytes.

@@ -14,6 +14,8 @@ use crate::config::BrokerConfig;
 /// The configuration of the membership state machine.
 #[derive(Clone, Debug)]
 pub(crate) struct MembershipConfig {
+    /// The producer ids to leave unused before the next block.
+    pub(super) skipped_producer_ids: i64,
     /// This broker's id and endpoints.
     pub(super) member: BrokerRegistration,
     pub(super) properties: BrokerProperties,
@@ -60,6 +62,7 @@ impl MembershipConfig {
                 rack: config.rack().map(Into::into),
             },
             locks,
+            skipped_producer_ids: config.skipped_producer_ids(),
             format: config.verdict_bucket_format,
             lease_ms,
             linger_ms: config.verdict_bucket_linger_ms,

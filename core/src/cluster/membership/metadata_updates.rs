@@ -232,9 +232,10 @@ impl Membership {
                     self.out.notify_broker(MembershipEvent::Assigned(id, nodes));
                 }
                 MetadataDelta::ProducerIds { first, count } if is_own => {
+                    let skipped = count.saturating_sub(super::PRODUCER_IDS).max(0);
                     self.out.notify_broker(MembershipEvent::Input(ClusterInput::ProducerIds {
-                        first,
-                        count,
+                        first: first.saturating_add(skipped),
+                        count: count - skipped,
                     }));
                 }
                 MetadataDelta::ProducerIds { .. } => {}

@@ -246,7 +246,9 @@ impl Membership {
         match output {
             ClusterOutput::Confirm { id, changes } => self.confirm(now, id, changes),
             ClusterOutput::WantProducerIds => {
-                self.out.metadata.submit(MetadataEntry::ProducerIds { count: PRODUCER_IDS });
+                let count =
+                    PRODUCER_IDS + core::mem::take(&mut self.view.config.skipped_producer_ids);
+                self.out.metadata.submit(MetadataEntry::ProducerIds { count });
             }
             ClusterOutput::Resigned { partition, epoch } => self.view.resigned(partition, epoch),
             output @ (ClusterOutput::Request { .. } | ClusterOutput::Bucket { .. }) => {

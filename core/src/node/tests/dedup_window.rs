@@ -333,3 +333,32 @@ fn older_snapshot_is_used_if_only_the_journal_has_the_deletion() {
     node.files.truncate_last_byte("t-0/00000000000000000002.snapshot");
     assert_eq!(node.crash().write("t-0", p, 0, 1), Ok(0));
 }
+
+/// Returns a node on which a producer has just written a record that is two days old.
+fn after_old_record() -> (TestNode, TestProducer) {
+    let mut node = TestNode::open();
+    node.now.wall_ms += 2 * 86_400_000;
+    node.topic("t", 1);
+    let p = node.idempotent();
+    assert_eq!(node.write("t-0", p, 0, 1), Ok(0));
+    (node, p)
+}
+
+#[test]
+fn retry_of_a_batch_with_old_timestamps_is_deduplicated() {
+    let restarts: [fn(TestNode) -> TestNode; 3] = [|node| node, TestNode::crash, TestNode::restart];
+    for restart in restarts {
+        let (node, p) = after_old_record();
+        let mut node = restart(node);
+        node.pass_ms(700_000);
+        assert_eq!(node.write("t-0", p, 0, 1), Ok(0));
+    }
+}
+
+#[test]
+fn producer_with_old_timestamps_expires_a_day_after_its_append() {
+    let (mut node, _) = after_old_record();
+    node.now.wall_ms += 86_400_000;
+    node.pass_ms(700_000);
+    assert_eq!(node.producers("t-0").len(), 0);
+}

@@ -47,3 +47,4 @@ error_codes! {
     TRANSACTIONAL_ID_NOT_FOUND = 105 => TransactionalIdNotFound,
     TRANSACTION_ABORTABLE = 120 => TransactionAbortable,
 }
+pub(super) const UNKNOWN_PRODUCER_ID: i16 = 59;

@@ -4,7 +4,7 @@ use super::error_codes::{
     KAFKA_STORAGE_ERROR, MESSAGE_TOO_LARGE, NOT_ENOUGH_REPLICAS, OUT_OF_ORDER_SEQUENCE_NUMBER,
     UNKNOWN_TOPIC_OR_PARTITION,
 };
-use super::requests::TestProducer;
+use super::requests::{TestProducer, batch, produce, produced};
 use crate::io::FileError;
 use crate::node::testing::{FailingOps, TestNode};
 
@@ -62,10 +62,45 @@ fn producer_that_gives_up_its_first_batch_continues_after_a_delay() {
     let (mut node, p) = used_log();
     fail_first_batch(&mut node, p);
     node.pass_ms(DEFERRAL_MS);
-    assert_eq!(node.write("t-0", p, 1, 1), Err(NOT_ENOUGH_REPLICAS));
-    assert_eq!(node.write("t-0", p, 2, 1), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
-    node.pass_ms(DEFERRAL_MS);
+    // Clients abort on other errors, and some retry only a few times.
+    let in_flight = [1, 2]
+        .map(|sequence| node.send(12, produce(12, None, "t-0", batch(p, sequence, 1, false))));
+    for id in in_flight {
+        assert_eq!(produced(node.await_response(id)), Err(NOT_ENOUGH_REPLICAS));
+    }
     assert_eq!(node.write("t-0", p, 1, 1), Ok(1));
+    assert_eq!(node.write("t-0", p, 2, 1), Ok(2));
+}
+
+/// Returns an empty broker, and a producer that has written to its predecessor.
+fn recreated_broker() -> (TestNode, TestProducer) {
+    let survivor = TestNode::open_with(|config| config.entropy = 1).idempotent();
+    let mut node = TestNode::open_with(|config| config.entropy = 2);
+    node.topic("t", 1);
+    (node, survivor)
+}
+
+#[test]
+fn producer_continues_on_a_broker_that_was_recreated_empty() {
+    let (mut node, survivor) = recreated_broker();
+    assert_eq!(node.write("t-0", survivor, 7, 1), Err(NOT_ENOUGH_REPLICAS));
+    assert_eq!(node.write("t-0", survivor, 7, 1), Ok(0));
+}
+
+#[test]
+fn second_batch_of_a_survivor_waits_for_its_first() {
+    let (mut node, survivor) = recreated_broker();
+    assert_eq!(node.write("t-0", survivor, 1, 1), Err(NOT_ENOUGH_REPLICAS));
+    assert_eq!(node.write("t-0", survivor, 0, 1), Ok(0));
+    assert_eq!(node.write("t-0", survivor, 1, 1), Ok(1));
+}
+
+#[test]
+fn new_producer_is_not_taken_for_a_survivor() {
+    let (mut node, survivor) = recreated_broker();
+    assert_eq!(node.write("t-0", survivor, 0, 1), Ok(0));
+    let new = node.idempotent();
+    assert_eq!(node.write("t-0", new, 0, 1), Ok(1));
 }
 
 #[test]

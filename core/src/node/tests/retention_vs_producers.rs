@@ -28,7 +28,8 @@ fn expired_producer_can_continue_with_its_next_sequence() {
         node.pass_ms(3_000);
         if crash {
             node = node.crash();
-            node.pass_ms(1_000);
+            // Recovery cannot tell when a batch with an old timestamp was appended.
+            node.pass_ms(3_000);
         }
         assert_eq!(node.producers("t-0").len(), 0, "the producer has expired, crash {crash}");
         assert_eq!(node.write("t-0", p, 5, 2), Ok(5));

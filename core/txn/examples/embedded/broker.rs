@@ -9,6 +9,7 @@ use verdict_txn::partition::{
     AppendOrigin, AppendOutcome, BatchSummary, LogConfig, NewBatch, Partition, RecoveredLog,
     VerificationRequirement,
 };
+use verdict_txn::stale::SenderConnections;
 use verdict_txn::time::{Now, Timestamp};
 use verdict_txn::txn::{
     AppendId, Deployment, InitProducerId, MarkerOutcome, MarkerToken, TxnConfig, TxnCoordinator,
@@ -42,6 +43,9 @@ pub(crate) struct Broker {
     pub(crate) disk: Disk,
     pub(crate) partitions: Vec<Partition>,
     pub(crate) syncs: u32,
+    /// The connection of the next request. A newer connection has a higher number.
+    pub(crate) connection: u64,
+    senders: SenderConnections,
     coordinator: TxnCoordinator,
     pending: VecDeque<PendingWrite>,
     response: Option<TxnReply>,
@@ -67,6 +71,9 @@ impl Broker {
             disk,
             partitions,
             syncs: 0,
+            connection: 1,
+            // A real broker needs a random number here.
+            senders: SenderConnections::new(0),
             coordinator,
             pending: VecDeque::new(),
             response: None,
@@ -94,6 +101,11 @@ impl Broker {
         index: usize,
         batch: &CheckedBatch,
     ) -> Result<i64> {
+        let is_classic = producer.protocol != TxnProtocol::V2;
+        if is_classic {
+            self.senders.admit(&("batches", producer.id, producer.epoch), self.connection)?;
+            self.partitions[index].check_reused_sequence(batch)?;
+        }
         let partition = &mut self.partitions[index];
         let sequence = batch.header().base_sequence;
         let guard = match partition.begin_verification(
@@ -101,10 +113,11 @@ impl Broker {
             producer.id,
             producer.epoch,
             sequence,
-            true,
+            !is_classic,
         )? {
             VerificationRequirement::NotNeeded => None,
             VerificationRequirement::Needed(guard) => {
+                // This stands for a classic producer's own AddPartitionsToTxn too.
                 let added = vec![partition.topic().clone()];
                 self.coordinator.add(NOW, TxnReplyTo::Verify(VerifyId(0)), producer, added);
                 // With an ordered log, this needs no sync.
@@ -122,12 +135,15 @@ impl Broker {
         Ok(outcome?.base_offset())
     }
 
-    /// Commits or aborts a transaction, and gives the producer its next epoch.
+    /// Commits or aborts a transaction, and gives a version 2 producer its next epoch.
     pub(crate) fn end(
         &mut self,
         producer: &mut TxnProducer<'_>,
         decision: TxnDecision,
     ) -> Result<()> {
+        if producer.protocol != TxnProtocol::V2 {
+            self.senders.admit(&("transaction", producer.id, producer.epoch), self.connection)?;
+        }
         self.coordinator.end(NOW, REQUEST, *producer, decision);
         let TxnReply::EndTxn(result) = self.await_response() else { unreachable!() };
         self.sync_until_idle();
@@ -237,12 +253,14 @@ fn recover(index: i32, batches: &[StoredBatch], leader_epoch: i32) -> Partition 
         aborted: Vec::new(),
         leader_epochs: Vec::new(),
     };
-    Partition::recover(
+    let mut partition = Partition::recover(
         log.id,
         log.topic.clone(),
         LogConfig::default(),
         leader_epoch,
         &log,
         NOW.wall_ms,
-    )
+    );
+    partition.enable_protections(NOW.wall_ms, &log.tail);
+    partition
 }

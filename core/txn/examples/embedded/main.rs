@@ -1,10 +1,11 @@
 //! Shows a duplicate batch, an abort, a fenced zombie and the recovery from PrepareCommit on the
-//! broker in `broker.rs`, in Kafka's order of writes and with an ordered log.
+//! broker in `broker.rs`, in Kafka's order of writes and with an ordered log. A classic producer
+//! then meets the protections that Kafka lacks.
 
 mod broker;
 
 use verdict_txn::batch::{BatchBuilder, CheckedBatch, parse_marker};
-use verdict_txn::txn::TxnProducer;
+use verdict_txn::txn::{TxnProducer, TxnProtocol};
 use verdict_txn::types::TxnDecision;
 
 use crate::broker::{Broker, Disk, Result};
@@ -13,7 +14,34 @@ fn main() -> Result<()> {
     println!("In Kafka's order:");
     run(false)?;
     println!("\nWith an ordered log:");
-    run(true)
+    run(true)?;
+    println!("\nWith a classic producer:");
+    run_classic()
+}
+
+fn run_classic() -> Result<()> {
+    let mut broker = Broker::start(Disk::default(), false)?;
+    let mut producer = broker.init("billing")?;
+    producer.protocol = TxnProtocol::Classic;
+
+    let aborted = broker.produce(producer, 0, &batch(producer))?;
+    broker.connection = 2;
+    broker.end(&mut producer, TxnDecision::Abort)?;
+    let offset = broker.produce(producer, 0, &batch(producer))?;
+    println!(
+        "the record at offset {aborted} is aborted, and the next with its sequence gets offset {offset}"
+    );
+
+    broker.connection = 1;
+    let error = broker
+        .end(&mut producer, TxnDecision::Abort)
+        .err()
+        .ok_or("the stale abort was accepted")?;
+    println!("the first attempt of that abort arrives late: {error}");
+    broker.connection = 2;
+    broker.end(&mut producer, TxnDecision::Commit)?;
+    assert_eq!(committed_offsets(&broker), [offset]);
+    Ok(())
 }
 
 fn run(is_ordered: bool) -> Result<()> {

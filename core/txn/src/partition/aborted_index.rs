@@ -116,6 +116,13 @@ impl AbortedIndex {
         found
     }
 
+    /// Returns whether an aborted transaction of a producer includes an offset.
+    pub(super) fn contains(&self, producer_id: ProducerId, offset: Offset) -> bool {
+        self.overlapping(offset, offset.saturating_add(1))
+            .iter()
+            .any(|it| it.producer_id == producer_id)
+    }
+
     pub(super) fn check_invariants(&self, log_end: Offset) {
         let mut next_marker = log_end;
         for entry in self.entries.iter().rev() {

@@ -124,7 +124,9 @@ impl Partition {
         }
         self.check_segment_bytes(batch.size())?;
         let entry = self.producers.get(&header.producer_id).filter(|_| header.has_producer());
-        if let Some(known) = entry.filter(|_| origin == AppendOrigin::Client)
+        let is_client = origin == AppendOrigin::Client;
+        let reuses_sequence = is_client && entry.is_some_and(|it| self.reuses_sequence(header, it));
+        if let Some(known) = entry.filter(|_| is_client && !reuses_sequence)
             && let Some(same) = known.duplicate_of(header)
         {
             mark!(DedupHit);
@@ -137,11 +139,15 @@ impl Partition {
         if header.has_producer() {
             let entry = entry.unwrap_or(&ProducerStateEntry::UNKNOWN);
             self.check_transaction(header, entry, guard)?;
-            self.check_sequence(header, entry, origin)?;
+            if reuses_sequence {
+                self.check_reuse_order(header)?;
+            } else {
+                self.check_sequence(header, entry, origin)?;
+            }
         }
         let converted = self.maybe_recompress(batch, recompressed)?;
         let new = self.assign_offsets(now_ms, converted.as_ref().unwrap_or(batch), copies)?;
-        self.update_producer_state(new.batch.header());
+        self.update_producer_state(now_ms, new.batch.header());
         Ok(AppendOutcome::New(new))
     }
 
@@ -176,6 +182,9 @@ impl Partition {
         self.complete_transaction(marker.producer_id, first, base_offset, marker.decision);
         self.producers.insert(marker.producer_id, entry);
         self.note_change(marker.producer_id, base_offset);
+        if let Some(protections) = &mut self.protections {
+            protections.on_marker(marker.producer_id, marker.decision);
+        }
         let producer = Some(ProducerUndo {
             producer_id: marker.producer_id,
             entry: known,
@@ -230,7 +239,7 @@ impl Partition {
 
     /// Returns the batch with the topic's codec, if it has another. A result that was computed in
     /// advance is used unless the topic's configuration has changed since.
-    fn maybe_recompress(
+    pub(super) fn maybe_recompress(
         &self,
         batch: &CheckedBatch,
         recompressed: Option<&RecompressedBatch>,
@@ -306,6 +315,18 @@ impl Partition {
         Ok(())
     }
 
+    /// Checks that a batch with a reused sequence has not overtaken another one.
+    fn check_reuse_order(&self, header: &BatchHeader) -> Result<(), AppendError> {
+        let producer_id = header.producer_id;
+        let sequence = header.base_sequence;
+        let lowest = self.verifications.get(producer_id).map(|it| it.lowest_sequence);
+        if let Some(expected) = lowest.filter(|lowest| *lowest < sequence) {
+            return Err(AppendError::OutOfOrderSequence { producer_id, sequence, expected });
+        }
+        mark!(SequenceReused);
+        Ok(())
+    }
+
     /// Returns the timestamp to assign if the topic uses LogAppendTime.
     fn append_time(&self, now_ms: i64) -> Option<i64> {
         (self.config.timestamp_type == TimestampType::LogAppendTime).then_some(now_ms)
@@ -333,7 +354,7 @@ impl Partition {
         })
     }
 
-    fn update_producer_state(&mut self, stored: &BatchHeader) {
+    fn update_producer_state(&mut self, now_ms: i64, stored: &BatchHeader) {
         let undo = self
             .undo
             .push_back_mut(AppendUndo { last_offset: stored.last_offset(), producer: None });
@@ -356,6 +377,12 @@ impl Partition {
             Entry::Vacant(slot) => slot.insert(ProducerStateEntry::UNKNOWN),
         };
         undo.transaction = Self::add_data(&mut self.transactions, entry, stored);
+        if let Some(protections) = &mut self.protections {
+            entry.postpone_expiry(now_ms, self.config.producer_id_expiration_ms);
+            if undo.transaction != TxnChange::None {
+                protections.on_transaction_opened(stored);
+            }
+        }
         if stored.is_transactional() {
             undo.verification = self.verifications.remove(producer_id);
         }

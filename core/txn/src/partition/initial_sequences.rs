@@ -156,10 +156,17 @@ impl Partition {
         }
     }
 
+    /// Returns whether a producer that the log does not know may start with this batch.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn accepts_first_batch(&self, batch: &BatchHeader) -> bool {
+        self.log_end > 0 || self.initial_sequences.accept(batch)
+    }
+
     /// Lets a producer start with this batch, even in a log that has never held a record. The
     /// caller has established that the producer will not send an earlier one.
     pub fn allow_first_batch(&mut self, now_ms: i64, batch: &BatchHeader) {
-        if self.log_end == 0 && !self.initial_sequences.accept(batch) {
+        if !self.accepts_first_batch(batch) {
             self.initial_sequences.expect(now_ms, batch, batch.base_sequence);
         }
     }

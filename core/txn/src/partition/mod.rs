@@ -25,6 +25,7 @@ mod leader_epochs;
 mod log_validator;
 mod markers;
 mod producers;
+mod protections;
 mod recompression;
 mod recover;
 mod recovered;
@@ -53,6 +54,8 @@ use self::leader_epochs::LeaderEpochCache;
 pub use self::producers::{
     BatchMeta, ProducerStateEntry, RETAINED_BATCHES_MAX, RetainedBatches, is_sequence_after,
 };
+use self::protections::Protections;
+pub use self::protections::SequenceConflict;
 #[doc(hidden)]
 pub use self::recompression::{RecompressedBatch, RecompressionTarget};
 pub use self::recompression::{RecompressionJob, RecompressionResult};
@@ -95,6 +98,8 @@ pub struct Partition {
     undo: VecDeque<AppendUndo>,
     /// The sequences that producers may start at while the log has never held a record.
     initial_sequences: InitialSequences,
+    /// `None` if the partition follows Kafka's rules.
+    protections: Option<Box<Protections>>,
 }
 
 impl Partition {
@@ -126,6 +131,7 @@ impl Partition {
             aborted: AbortedIndex::default(),
             undo: VecDeque::new(),
             initial_sequences: InitialSequences::NONE,
+            protections: None,
         }
     }
 

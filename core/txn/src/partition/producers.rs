@@ -83,6 +83,16 @@ impl RetainedBatches {
         }
     }
 
+    /// Removes the batches that have this sequence or a later one.
+    #[cold]
+    fn remove_from(&mut self, sequence: i32) {
+        let all = core::mem::take(self);
+        for batch in all.batches().iter().filter(|it| is_sequence_after(sequence, it.last_sequence))
+        {
+            self.push(*batch);
+        }
+    }
+
     /// Returns the retained batch with exactly this sequence range.
     #[must_use]
     pub fn find(&self, first_sequence: i32, last_sequence: i32) -> Option<&BatchMeta> {
@@ -216,6 +226,14 @@ impl ProducerStateEntry {
         if self.producer_epoch != stored.producer_epoch {
             self.producer_epoch = stored.producer_epoch;
             self.window = RetainedBatches::default();
+        }
+        // The batches that follow a reused sequence must not be taken for retries of the earlier ones.
+        if stored.is_transactional()
+            && self.current_txn_first_offset.is_none()
+            && stored.base_sequence >= 0
+            && is_sequence_after(self.next_sequence(), stored.base_sequence)
+        {
+            self.window.remove_from(stored.base_sequence);
         }
         self.window.push(BatchMeta {
             last_sequence: stored.last_sequence(),

@@ -62,6 +62,7 @@ impl Partition {
             aborted: AbortedIndex::recovered(kept.copied(), log.log_end),
             undo: VecDeque::new(),
             initial_sequences: InitialSequences::NONE,
+            protections: None,
         };
         partition.producers.retain(|&producer_id, entry| {
             if *entry == ProducerStateEntry::UNKNOWN

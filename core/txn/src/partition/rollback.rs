@@ -172,6 +172,9 @@ impl Partition {
         self.highest_expired_id = self.highest_expired_id.max(highest);
         for id in expired {
             self.note_change(id, self.log_end);
+            if let Some(protections) = &mut self.protections {
+                protections.forget(id);
+            }
         }
         if next.is_none() {
             self.verifications.expire(now_ms, expiration_ms);

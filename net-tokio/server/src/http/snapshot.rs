@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::timeout;
 use verdict_collections::{ChunkMap, IndirectSort};
+use verdict_core::api::StaleRequestCount;
 use verdict_core::node::PartitionMetrics;
 use verdict_core::node::TopicTraffic;
 use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics, SharePartitionMetrics};
@@ -90,6 +91,7 @@ pub(super) struct BrokerSnapshot {
     pub(super) broker_metrics: BrokerMetrics,
     /// The traffic of all topics, including deleted ones.
     pub(super) total_traffic: TopicTraffic,
+    pub(super) stale_requests: Vec<StaleRequestCount>,
     /// The wall-clock time at which the scan finished.
     pub(super) wall_ms: i64,
     /// The lag of each group, in the same order as the groups.
@@ -108,7 +110,9 @@ impl BrokerSnapshot {
             timeout(NODE_TIMEOUT, shared.scan_metrics()).await.ok()??;
         let total_traffic =
             timeout(NODE_TIMEOUT, shared.inspect(|view| view.total_traffic())).await.ok()??;
-        Some(Arc::new(Self::new(broker_metrics, total_traffic, wall_ms)))
+        let stale_requests =
+            timeout(NODE_TIMEOUT, shared.inspect(|view| view.stale_requests())).await.ok()??;
+        Some(Arc::new(Self { stale_requests, ..Self::new(broker_metrics, total_traffic, wall_ms) }))
     }
 
     pub(super) fn new(
@@ -130,6 +134,7 @@ impl BrokerSnapshot {
         Self {
             broker_metrics,
             total_traffic,
+            stale_requests: Vec::new(),
             wall_ms,
             group_lags,
             remote_offsets,

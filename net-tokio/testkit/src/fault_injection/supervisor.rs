@@ -23,6 +23,7 @@ pub async fn supervise(
     injector: Arc<FaultInjector>,
     on_ready: impl FnOnce(SocketAddr) + Send + 'static,
 ) -> Result<(), ServeError> {
+    crate::test_broker::default_to_kafka(&mut settings);
     let (local, _port) = reserve_port(&settings.listen).await?;
     settings.listen = local.to_string();
     let mut further_ports = Vec::new();

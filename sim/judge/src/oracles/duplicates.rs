@@ -4,12 +4,14 @@
 use verdict_collections::ChunkMap;
 
 use super::{HistoryIndex, Invariant, Report, Violations};
-use crate::history::{Event, ObservedBatch};
+use crate::history::{BatchKind, Event, ObservedBatch};
 
 const RECORD_IS_STORED_ONCE: Invariant =
     Invariant::new(2, "A record is stored once, however often its producer retries.");
-const SEQUENCE_IS_STORED_ONCE: Invariant =
-    Invariant::new(2, "A partition stores each sequence number of a producer epoch once.");
+const SEQUENCE_IS_STORED_ONCE: Invariant = Invariant::new(
+    2,
+    "A partition stores each sequence number of a producer epoch once, or again after its abort.",
+);
 const RECORD_IS_DELIVERED_ONCE: Invariant =
     Invariant::new(2, "A read_committed consumer receives each record once.");
 const RECORD_HAS_ONE_OFFSET: Invariant =
@@ -19,7 +21,15 @@ pub(super) fn check(facts: &HistoryIndex<'_>, violations: &mut Violations) {
     let mut locations: ChunkMap<u64, (u16, i64)> = ChunkMap::new();
     for (&part, log) in &facts.logs {
         let mut sequences = ChunkMap::new();
+        // The sequences of each producer's open transaction.
+        let mut open: ChunkMap<i64, Vec<_>> = ChunkMap::new();
         for batch in &log.batches {
+            if batch.kind.is_marker() {
+                let ended = open.remove(&batch.pid).into_iter().flatten();
+                for key in ended.filter(|_| batch.kind == BatchKind::AbortMarker) {
+                    sequences.remove(&key);
+                }
+            }
             for (at, app) in batch.records() {
                 let delta = at - batch.base;
                 if let Some((other, before)) = locations.insert(app, (part, at)) {
@@ -39,6 +49,9 @@ pub(super) fn check(facts: &HistoryIndex<'_>, violations: &mut Violations) {
                 }
                 let sequence = (i64::from(batch.sequence) + delta) & i64::from(i32::MAX);
                 let key = (batch.pid, batch.epoch, sequence);
+                if batch.kind == BatchKind::Transactional {
+                    open.entry(batch.pid).or_default().push(key);
+                }
                 if let Some(before) = sequences.insert(key, at) {
                     violations.add(SEQUENCE_IS_STORED_ONCE, || {
                         Report::new(format!(

@@ -1,9 +1,9 @@
 //! O3: a producer's records appear in each partition in send order, without gaps.
 
-use verdict_collections::ChunkMap;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::{HistoryIndex, Invariant, Report, Violations};
-use crate::history::Exemption;
+use crate::history::{BatchKind, Exemption};
 
 const SEQUENCES_ARE_CONSECUTIVE: Invariant =
     Invariant::new(3, "A producer's records appear in each partition in send order, without gaps.");
@@ -12,7 +12,16 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for (part, log) in &index.logs {
         let mut next: ChunkMap<(i64, i16), i32> = ChunkMap::new();
         let mut sent: ChunkMap<i64, u64> = ChunkMap::new();
+        // The producers whose last batch was aborted. They may give its sequence to the next one.
+        let mut aborted = ChunkSet::new();
+        let mut open = ChunkSet::new();
         for batch in &log.batches {
+            if batch.kind.is_marker()
+                && open.remove(&batch.pid)
+                && batch.kind == BatchKind::AbortMarker
+            {
+                aborted.insert(batch.pid);
+            }
             if batch.kind.is_marker() || batch.pid < 0 || batch.sequence < 0 {
                 continue;
             }
@@ -37,7 +46,12 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                     || index
                         .exempts(Exemption::ProducerExpired, idle_us > index.producer_expiration_us)
             };
-            let fits = ahead == 0 || (ahead < i32::MAX / 2 && may_have_gap());
+            let follows_abort = aborted.remove(&batch.pid);
+            if batch.kind == BatchKind::Transactional {
+                open.insert(batch.pid);
+            }
+            let fits =
+                ahead == 0 || if ahead < i32::MAX / 2 { may_have_gap() } else { follows_abort };
             if !fits {
                 violations.add(SEQUENCES_ARE_CONSECUTIVE, || {
                     Report::new(format!(

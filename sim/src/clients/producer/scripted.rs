@@ -1,4 +1,4 @@
-//! The settings and operations of a producer that only scenarios use.
+//! The optional settings of a producer, and the operations that only scenarios use.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +21,10 @@ pub(super) struct ScriptState {
     pub(super) is_plain: bool,
     /// Whether a second batch may follow before the partition has accepted the first.
     pub(super) pipelines_first_batch: bool,
+    /// Whether an abort gives up the unacknowledged batches, and their sequences go to the next ones.
+    pub(super) reuses_sequences: bool,
+    /// The age of a record's timestamp when it is sent.
+    pub(super) record_age_ms: i64,
     /// The time for which an offset commit is retried, if it differs from the default.
     pub(super) give_up_us: Option<u64>,
     /// The chosen keys and offsets, and the uses of `anyway`, by the length of the queue at their operation.
@@ -41,6 +45,8 @@ pub(crate) struct ProducerSettings {
     pub(crate) backoff_us: u64,
     pub(crate) produce_timeout_ms: i32,
     pub(crate) uses_defaults: bool,
+    pub(crate) reuses_sequences: bool,
+    pub(crate) has_old_timestamps: bool,
 }
 
 impl Producer {
@@ -53,7 +59,19 @@ impl Producer {
             backoff_us: self.session.backoff_us(),
             produce_timeout_ms: self.produce_timeout_ms,
             uses_defaults: self.timeout_ms == Self::DEFAULT_TIMEOUT_MS,
+            reuses_sequences: self.script.reuses_sequences,
+            has_old_timestamps: self.script.record_age_ms > 0,
         }
+    }
+
+    /// Makes a classic producer abort as librdkafka and KafkaJS do.
+    pub(crate) const fn reuse_sequences(&mut self) {
+        self.script.reuses_sequences = true;
+    }
+
+    /// Makes the records two days old, which exceeds the default `producer.id.expiration.ms`.
+    pub(crate) const fn use_old_timestamps(&mut self) {
+        self.script.record_age_ms = 2 * 86_400_000;
     }
 
     pub(crate) const fn disable_idempotence(&mut self) {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use verdict_core::wire::Request;
+
 use super::responses::NO_COORDINATOR_EPOCH;
 use super::{LivenessCheck, OpenTransaction, Producer, ProducerCall, ProducerKind};
 use crate::client_requests as ask;
@@ -12,7 +14,7 @@ use crate::clients::producer_ops::MAX_BATCH_RECORDS;
 use crate::clients::records::{BatchProducer, batch, validated};
 use crate::env::Env;
 use crate::env::observations::OpKey;
-use crate::history::{Event, PartitionNumber};
+use crate::history::{Event, OpOutcome, PartitionNumber};
 
 /// Longer than the producer ID expiration in worlds where producers expire during a run.
 const LONG_SLEEP_US: u64 = 16_000_000;
@@ -320,7 +322,12 @@ impl Producer {
         }
         let writer = BatchProducer { pid, epoch, sequence, transactional };
         let version = if self.uses_old_produce { 9 } else { self.kind.produce_version() };
-        let records = validated(batch(writer, env.wall_ms(), &apps), version);
+        let age_ms = self.script.record_age_ms;
+        env.reads
+            .record_ages_ms
+            .extend(apps.iter().filter(|_| age_ms > 0).map(|app| (*app, age_ms)));
+        let timestamp_ms = env.wall_ms() - age_ms;
+        let records = validated(batch(writer, timestamp_ms, &apps), version);
         let id = id.filter(|_| transactional);
         let request = ask::produce(id, part, records, self.produce_timeout_ms);
         let kind = ProducerCall::Produce { part, apps };
@@ -525,7 +532,27 @@ impl Producer {
         OpProgress::Next
     }
 
+    /// Gives up the unacknowledged batches and their connections, and keeps the epoch.
+    fn abandon_batches(&mut self, env: &mut Env) {
+        // The last assignment for a partition is that of its first batch.
+        for call in self.session.abandon(env).into_iter().rev() {
+            if let (ProducerCall::Produce { part, .. }, Request::Produce(produce)) =
+                (&call.kind, &call.request)
+            {
+                let header =
+                    produce.topics[0].partitions[0].1.header().expect("the batch is valid");
+                self.sequences.insert(*part, header.base_sequence);
+            }
+            let outcome = if call.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed };
+            self.record_outcome(env, &call, outcome);
+        }
+    }
+
     fn end(&mut self, env: &mut Env, commit: bool) -> OpProgress {
+        let only_batches = self.session.calls().all(|call| !call.kind.blocks());
+        if !commit && self.script.reuses_sequences && only_batches && !self.session.is_idle() {
+            self.abandon_batches(env);
+        }
         if !self.session.is_idle() {
             return OpProgress::Wait;
         }

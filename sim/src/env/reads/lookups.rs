@@ -32,6 +32,7 @@ struct FinalRecord {
     partition: i32,
     offset: i64,
     sent_us: u64,
+    age_ms: i64,
     log_end: i64,
 }
 
@@ -119,6 +120,7 @@ impl ReadModel {
                             partition: fetch.part.into(),
                             offset,
                             sent_us,
+                            age_ms: self.record_ages_ms.get(&app).copied().unwrap_or(0),
                             log_end: fetch.high_watermark,
                         };
                         exemptions.extend(self.check_record(history, record)?);
@@ -135,9 +137,9 @@ impl ReadModel {
         history: &History,
         record: FinalRecord,
     ) -> Result<Vec<Exemption>, String> {
-        let FinalRecord { partition, offset, sent_us, .. } = record;
+        let FinalRecord { partition, offset, sent_us, age_ms, .. } = record;
         // A simulated client stamps a record with the time at which it first sends it.
-        let timestamp = EPOCH_MS + (sent_us / 1_000) as i64;
+        let timestamp = EPOCH_MS + (sent_us / 1_000) as i64 - age_ms;
         let differing = self
             .lookups
             .iter()
@@ -174,7 +176,7 @@ mod tests {
         });
         model.check_record(
             &history,
-            FinalRecord { partition: 0, offset: 5, sent_us: 20, log_end: 6 },
+            FinalRecord { partition: 0, offset: 5, sent_us: 20, age_ms: 0, log_end: 6 },
         )
     }
 

@@ -71,6 +71,8 @@ pub(crate) struct ReadModel {
     lookups: Vec<Lookup>,
     /// Whether the final read has begun. A later lookup may miss records that it returns.
     pub(crate) is_audited: bool,
+    /// The age of each record whose timestamp is not the time of sending.
+    pub(crate) record_ages_ms: ChunkMap<u64, i64>,
 }
 
 impl ReadModel {
@@ -80,7 +82,8 @@ impl ReadModel {
 
     /// Discards what a power loss may have undone.
     pub(crate) fn lose_power(&mut self) {
-        *self = Self::new(self.known.len(), self.is_compacted);
+        let record_ages_ms = core::mem::take(&mut self.record_ages_ms);
+        *self = Self { record_ages_ms, ..Self::new(self.known.len(), self.is_compacted) };
     }
 
     /// Returns what is needed to check the response, if the request concerns the main topic.

@@ -118,6 +118,8 @@ pub(super) struct Broker {
     ticks_in_a_row: (u64, u32),
     paused_until_us: u64,
     conns: ChunkMap<ConnId, BrokerConnection>,
+    /// The first connection that this process may yet accept, or `None` if it was replaced.
+    next_accepted: Option<ConnId>,
     /// The number of queued requests on all connections.
     queued_requests: usize,
     requests: ChunkMap<RequestId, ActiveRequest>,
@@ -192,6 +194,7 @@ impl Broker {
             ticks_in_a_row: (0, 0),
             paused_until_us: 0,
             conns: ChunkMap::new(),
+            next_accepted: None,
             queued_requests: 0,
             requests: ChunkMap::new(),
             handles_tick: false,
@@ -310,6 +313,7 @@ impl Broker {
             BrokerMode::Clustered => Node::member(config),
             BrokerMode::InBucket => Node::in_bucket_with_locks(config, self.locks()),
         });
+        self.next_accepted = Some(env.network.next_conn());
         self.schedule_repeat_crash(env);
         self.trace_heading(env, StepKind::Note, || "starts".to_owned());
         self.handle(env, Input::Start);
@@ -317,10 +321,17 @@ impl Broker {
 
     /// Returns the configuration of the current incarnation.
     fn incarnation_config(&self) -> BrokerConfig {
-        // The world decides these two, so that it also covers the library and a test broker.
-        let BrokerConfig { shares_txn_syncs, holds_txn_requests, .. } = self.config;
+        // The world decides these, so that it also covers the library and a test broker.
+        let BrokerConfig {
+            shares_txn_syncs, holds_txn_requests, verdict_protections_enable, ..
+        } = self.config;
         let served = self.config.clone().with_server_behavior();
-        let mut config = BrokerConfig { shares_txn_syncs, holds_txn_requests, ..served };
+        let mut config = BrokerConfig {
+            shares_txn_syncs,
+            holds_txn_requests,
+            verdict_protections_enable,
+            ..served
+        };
         for (key, value) in
             self.restart_overrides.iter().filter(|_| self.incarnation.is_multiple_of(2))
         {
@@ -505,6 +516,7 @@ impl Broker {
             return;
         }
         self.clock_faults(env);
+        self.accept_connections(env);
         let stops = env.choices.chance(Label::Stop, env.profile.rate(Fault::Stopped));
         self.inputs += 1;
         if self.is_clustered()

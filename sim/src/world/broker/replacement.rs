@@ -32,6 +32,8 @@ impl Broker {
         successor.highest_jump_ms = self.highest_jump_ms;
         let mut replaced = core::mem::replace(self, successor);
         replaced.stays_down = true;
+        replaced.accept_connections(env);
+        replaced.next_accepted = None;
         self.start(env);
         replaced
     }

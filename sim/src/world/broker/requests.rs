@@ -30,6 +30,8 @@ pub(super) struct BrokerConnection {
     in_flight: VecDeque<(RequestId, Option<Box<Response>>)>,
     pipeline: Pipeline,
     queued: VecDeque<QueuedRequest>,
+    /// Whether the node has received `ConnectionOpened`.
+    is_reported: bool,
 }
 
 impl BrokerConnection {
@@ -79,10 +81,31 @@ fn note_late_share_fetch(env: &mut Env, conn: ConnId, request: &Request) {
     }
 }
 
+/// Returns whether the network delivers a request after its sender has given up the connection.
+fn may_be_late(env: &Env, request: &Request, version: i16) -> bool {
+    is_safe_when_late(request, version) || env.is_protected(request, version)
+}
+
 impl Broker {
     /// Returns whether the node has yet to respond to a request that writes records or changes a transaction.
     pub(in crate::world) fn is_handling_a_write(&self) -> bool {
         self.requests.values().any(|request| is_write_api(request.api))
+    }
+
+    /// Reports to the node the connections that clients have opened since its last input.
+    pub(super) fn accept_connections(&mut self, env: &Env) {
+        let next = env.network.next_conn();
+        let Some(first) = self.next_accepted.filter(|first| env.has_protections && *first < next)
+        else {
+            return;
+        };
+        self.next_accepted = Some(next);
+        let now = self.now(env);
+        let Some(node) = &mut self.node else { return };
+        for conn in env.network.opened_since(first, self.index) {
+            self.conns.entry(conn).or_default().is_reported = true;
+            node.handle(now, Input::ConnectionOpened { conn, host: "/127.0.0.1".into() });
+        }
     }
 
     pub(in crate::world) fn arrive(
@@ -98,10 +121,15 @@ impl Broker {
         if env.network.is_dead(conn) {
             return env.note_lost(conn, corr);
         }
-        if env.was_reset(conn) && (late_produce || !is_safe_when_late(&request, version)) {
+        if env.was_reset(conn) && (late_produce || !may_be_late(env, &request, version)) {
             return env.note_lost(conn, corr);
         }
-        if self.node.is_none() {
+        self.accept_connections(env);
+        // No connection outlives a process. Other requests are delivered nevertheless, as a proxy might.
+        let is_for_earlier_process = env.is_protected(&request, version)
+            && env.peer(conn).is_none()
+            && !self.conns.get(&conn).is_some_and(|it| it.is_reported);
+        if self.node.is_none() || is_for_earlier_process {
             env.note_lost(conn, corr);
             return env.break_link(conn);
         }
@@ -293,7 +321,7 @@ impl Broker {
         if let Some((conn, waiting)) = next {
             self.queued_requests -= 1;
             // The client may have abandoned the request while it was queued.
-            if env.was_reset(conn) && !is_safe_when_late(&waiting.2, waiting.1) {
+            if env.was_reset(conn) && !may_be_late(env, &waiting.2, waiting.1) {
                 env.note_lost(conn, waiting.0);
                 return self.next_requests(env);
             }

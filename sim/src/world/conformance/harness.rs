@@ -126,6 +126,10 @@ impl<'w> BrokerHarness<'w> {
         self.world.brokers[0].configure(name, value);
     }
 
+    pub(super) fn has_protections(&self) -> bool {
+        self.world.brokers[0].config().verdict_protections_enable == Some(true)
+    }
+
     pub(super) fn begin(&mut self, name: &str) {
         self.check_count += 1;
         self.changes.clear();

@@ -1,5 +1,8 @@
 //! The broker properties that a feature needs, in generated worlds and in scenarios alike.
 
+/// Turns on the rejection of stale requests, and the other protections that Apache Kafka lacks.
+pub(crate) const PROTECTIONS: &str = "verdict.protections.enable";
+
 /// Retention is checked often enough to happen within a run.
 pub(crate) const RETENTION_CHECKS: [(&str, &str); 3] = [
     ("offsets.retention.check.interval.ms", "400"),

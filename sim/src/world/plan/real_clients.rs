@@ -2,6 +2,7 @@
 //! changes the configuration while they run. The choice 0 leaves a plan unchanged.
 
 use super::Plan;
+use super::properties::PROTECTIONS;
 use crate::choices::{ChoiceSource, Choices, Fault, Label};
 use crate::clients::modelled::ModelledWorkload;
 use crate::clients::modelled::reconfiguration::{AllowedChanges, OVERRIDDEN, Reconfiguration};
@@ -14,8 +15,8 @@ use crate::world::conformance::uses_broker;
 
 impl Plan {
     /// `version` is the initial level of `transaction.version`.
-    pub(super) fn with_real_clients(mut self, choices: &mut ChoiceSource, version: i16) -> Self {
-        let choices = &mut choices.of(2);
+    pub(super) fn with_real_clients(mut self, source: &mut ChoiceSource, version: i16) -> Self {
+        let choices = &mut source.of(2);
         let checks_dead_letters = choices.below(Label::Later, 8) > 0;
         // Retries for two minutes would outlast the state of their producer.
         let uses_defaults = choices.below(Label::Later, 8) == 7 && !self.forgets_producers;
@@ -33,7 +34,36 @@ impl Plan {
         if self.may_reconfigure() && choices.below(Label::Later, 2) == 1 {
             self.add_reconfiguration(choices, version);
         }
+        self.with_protections(source)
+    }
+
+    /// Turns the protections on in three of four worlds. Their producers then do what Apache Kafka would
+    /// not survive.
+    fn with_protections(mut self, choices: &mut ChoiceSource) -> Self {
+        let choices = &mut choices.of(3);
+        if choices.below(Label::Later, 4) == 0 {
+            return self;
+        }
+        self.set(&[(PROTECTIONS, "true")]);
+        // The oracles take the time of sending for the age of a record.
+        let may_be_old =
+            self.forgets_producers && self.properties.iter().all(|it| it.0 != "log.retention.ms");
+        for client in &mut self.clients {
+            let Client::Producer(producer) = client else { continue };
+            if producer.kind() == ProducerKind::Classic && choices.below(Label::Later, 2) == 1 {
+                producer.reuse_sequences();
+            }
+            if may_be_old && choices.below(Label::Later, 2) == 1 {
+                producer.use_old_timestamps();
+            }
+        }
         self
+    }
+
+    /// Returns whether any broker has the protections at any time.
+    pub(in crate::world) fn has_protections(&self) -> bool {
+        let is_on = |value: &str| value.trim().eq_ignore_ascii_case("true");
+        self.properties.iter().any(|(key, value)| key.ends_with(PROTECTIONS) && is_on(value))
     }
 
     /// The other checks rely on the static settings, and a power loss would undo a confirmed change.

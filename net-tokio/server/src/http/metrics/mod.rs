@@ -47,6 +47,7 @@ pub(super) fn render(
     groups::write(&mut out, snapshot);
     share_groups::write(&mut out, &snapshot.broker_metrics.share);
     transactions::write(&mut out, &snapshot.broker_metrics, snapshot.wall_ms);
+    transactions::write_stale_requests(&mut out, &snapshot.stale_requests);
     requests::write(&mut out, &server_metrics.requests);
     server::write(&mut out, server_metrics, rates);
     security::write(&mut out, server_metrics, listeners);

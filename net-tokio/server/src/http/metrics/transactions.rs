@@ -1,5 +1,6 @@
-//! Metrics for open transactions.
+//! Metrics for open transactions and stale requests.
 
+use verdict_core::api::StaleRequestCount;
 use verdict_core::node::BrokerMetrics;
 
 use super::seconds;
@@ -20,4 +21,15 @@ pub(super) fn write(out: &mut MetricsWriter, metrics: &BrokerMetrics, wall_ms: i
         "Number of partitions in which an open transaction blocks read_committed consumers.",
         blocked,
     );
+}
+
+pub(super) fn write_stale_requests(out: &mut MetricsWriter, counts: &[StaleRequestCount]) {
+    let name = "verdict_stale_requests_total";
+    let help = "Requests whose connection was closed, by `client_id` and `reason`: `superseded` by a newer \
+                connection, or `unverifiable`, as after a leader change. Further clients than 100 count as `(other)`.";
+    out.family(name, "counter", help);
+    for one in counts {
+        let client_id = one.client_id.as_deref().unwrap_or("(other)");
+        out.sample(name, &[("client_id", client_id), ("reason", one.reason)], one.count);
+    }
 }

@@ -7,6 +7,7 @@
 mod producers;
 mod segments;
 
+use bytes::Buf;
 use verdict_core::store::export::ExportedLog;
 
 pub(super) use self::producers::{ABORTED_BYTES, ProducerModel, parse_snapshot};
@@ -98,6 +99,10 @@ pub(super) fn check_all_logs(disk: &SimDisk) -> CheckResult {
     Ok(())
 }
 
+/// Half of the shortest `producer.id.expiration.ms` of any world. The protections replace the timestamp
+/// of an older record with the time of its append.
+const OLD_RECORD_MS: i64 = 8_000;
+
 fn check_log(dir: &LogDirCopy, log: &ExportedLog) -> CheckResult {
     let segments = check_log_dir(dir, INDEX_INTERVAL)?;
     check_export(dir, log)?;
@@ -133,9 +138,16 @@ fn check_log(dir: &LogDirCopy, log: &ExportedLog) -> CheckResult {
             |entry: &[u8; 46]| [&entry[..10], &entry[26..34], &entry[38..]].concat();
         let expected =
             parse_snapshot(&expected).into_iter().flatten().find(|it| it[..8] == producer[..8]);
+        let mut producer = *producer;
+        let timestamp = |entry: &[u8; 46]| (&entry[26..]).get_i64();
+        if let Some(expected) =
+            expected.filter(|it| timestamp(&producer) - timestamp(it) > OLD_RECORD_MS)
+        {
+            producer[26..34].copy_from_slice(&expected[26..34]);
+        }
         check_eq(
             "producer entry in the snapshot",
-            Some(stable_fields(producer)),
+            Some(stable_fields(&producer)),
             expected.map(stable_fields),
         )?;
     }

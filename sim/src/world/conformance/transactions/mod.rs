@@ -466,7 +466,11 @@ pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
     )?;
     harness.restart(2 * HOUR_MS)?;
     harness.sleep(1_500)?;
-    check_eq("producer state after it expired", describe_producer(harness, at, pid)?, None)?;
+    let actual = describe_producer(harness, at, pid)?;
+    // With the protections, a recovery that replays an old batch counts as the time of its append.
+    if !harness.has_protections() {
+        check_eq("producer state after it expired", actual, None)?;
+    }
     txn_producer.expect_state(harness, "Empty", -1, &[])?;
     harness.restart(10 * HOUR_MS)?;
     harness.sleep(1_500)?;

@@ -1,0 +1,66 @@
+//! The state behind the rejection of [stale requests](crate::stale), and its counters.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use verdict_collections::ChunkMap;
+
+use crate::stale::{SenderConnections, StaleRequest};
+
+/// Clients choose their ids, so further ones are counted together.
+const COUNTED_CLIENTS_MAX: usize = 100;
+const COUNTED_ID_BYTES_MAX: usize = 200;
+
+/// The number of connections that were closed for one client id and one reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct StaleRequestCount {
+    /// `None` stands for all clients that exceed the limit on counters.
+    pub client_id: Option<Arc<str>>,
+    /// `superseded` or `unverifiable`.
+    pub reason: &'static str,
+    /// The number since the start.
+    pub count: u64,
+}
+
+/// What the broker knows about the connections of its senders.
+#[derive(Clone, Debug)]
+pub(crate) struct StaleRequests {
+    pub(super) senders: SenderConnections,
+    /// The commits without a member that a connection has replaced with a later one. They are many, and
+    /// must not displace the senders.
+    pub(super) replaced_commits: SenderConnections,
+    pub(super) coordinators: SenderConnections,
+    counts: ChunkMap<(Option<Arc<str>>, StaleRequest), u64>,
+}
+
+impl StaleRequests {
+    pub(super) fn new(entropy: u128) -> Self {
+        let empty = SenderConnections::new(entropy);
+        Self {
+            senders: empty.clone(),
+            replaced_commits: empty.clone(),
+            coordinators: empty,
+            counts: ChunkMap::new(),
+        }
+    }
+
+    pub(crate) fn counts(&self) -> Vec<StaleRequestCount> {
+        let counts = self.counts.iter().map(|((client_id, reason), count)| StaleRequestCount {
+            client_id: client_id.clone(),
+            reason: if *reason == StaleRequest::Superseded { "superseded" } else { "unverifiable" },
+            count: *count,
+        });
+        counts.collect()
+    }
+
+    pub(super) fn count(&mut self, client_id: &Arc<str>, reason: StaleRequest) {
+        let mut key = (Some(client_id.clone()), reason);
+        let is_full = self.counts.len() >= COUNTED_CLIENTS_MAX && !self.counts.contains_key(&key);
+        if is_full || client_id.len() > COUNTED_ID_BYTES_MAX {
+            key.0 = None;
+        }
+        *self.counts.entry(key).or_default() += 1;
+    }
+}

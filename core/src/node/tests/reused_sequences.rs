@@ -1,0 +1,73 @@
+//! Tests classic producers that give the sequence of an aborted batch to a new one.
+
+use super::error_codes::UNKNOWN_PRODUCER_ID;
+use super::requests::{ABORT, CLASSIC, COMMIT, TestProducer, produce, produced};
+use crate::batch::{BatchBuilder, ValidatedRecords};
+use crate::node::testing::TestNode;
+
+/// Writes one record. All have the same timestamp, so only their values differ.
+fn write(node: &mut TestNode, p: TestProducer, sequence: i32, value: &str) -> Result<i64, i16> {
+    let mut batch = BatchBuilder::new(1_000_000).producer(p.0, p.1, sequence).transactional();
+    batch.push(None, Some(value.as_bytes()), &[]);
+    assert_eq!(node.add(CLASSIC.add, "a", p, &["t-0"]), [0]);
+    let request = produce(11, Some("a"), "t-0", ValidatedRecords::Batch(batch.build()));
+    produced(node.call(11, request))
+}
+
+/// Commits sequence 0 at offset 0, and aborts this many further batches.
+fn after_abort(stored: i32) -> (TestNode, TestProducer) {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    let p = node.init("a").unwrap();
+    write(&mut node, p, 0, "committed").unwrap();
+    node.end(4, "a", p, COMMIT).unwrap();
+    assert_eq!(node.add(CLASSIC.add, "a", p, &["t-0"]), [0]);
+    for sequence in 1..=stored {
+        write(&mut node, p, sequence, "aborted").unwrap();
+    }
+    node.end(4, "a", p, ABORT).unwrap();
+    (node, p)
+}
+
+#[test]
+fn batches_with_the_sequences_of_aborted_ones_are_stored() {
+    let restarts: [fn(TestNode) -> TestNode; 3] = [|node| node, TestNode::crash, TestNode::restart];
+    for restart in restarts {
+        let (node, p) = after_abort(2);
+        let mut node = restart(node);
+        assert_eq!(write(&mut node, p, 1, "aborted"), Ok(5));
+        let mut node = restart(node);
+        assert_eq!(write(&mut node, p, 2, "new"), Ok(6));
+        node.end(4, "a", p, COMMIT).unwrap();
+        assert_eq!(node.visible("t-0"), [0, 5, 6]);
+    }
+}
+
+#[test]
+fn retry_of_a_batch_with_a_reused_sequence_is_deduplicated() {
+    let (mut node, p) = after_abort(1);
+    assert_eq!(write(&mut node, p, 1, "new"), Ok(4));
+    assert_eq!(write(&mut node, p, 1, "new"), Ok(4));
+    assert_eq!(write(&mut node.crash(), p, 1, "new"), Ok(4));
+}
+
+#[test]
+fn copy_of_a_committed_batch_is_deduplicated() {
+    let (mut node, p) = after_abort(1);
+    assert_eq!(write(&mut node, p, 0, "committed"), Ok(0));
+}
+
+#[test]
+fn batch_is_not_acknowledged_as_a_late_one_with_its_sequence() {
+    let (mut node, p) = after_abort(0);
+    assert_eq!(write(&mut node, p, 1, "late"), Ok(3));
+    assert_eq!(write(&mut node.clone().crash(), p, 1, "new"), Err(UNKNOWN_PRODUCER_ID));
+    assert_eq!(write(&mut node, p, 1, "new"), Err(UNKNOWN_PRODUCER_ID));
+}
+
+#[test]
+fn batch_is_not_acknowledged_as_an_aborted_one_behind_a_late_batch() {
+    let (mut node, p) = after_abort(1);
+    assert_eq!(write(&mut node, p, 2, "late"), Ok(4));
+    assert_eq!(write(&mut node, p, 1, "new"), Err(UNKNOWN_PRODUCER_ID));
+}

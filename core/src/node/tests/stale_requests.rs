@@ -1,0 +1,158 @@
+//! Tests requests that arrive after their sender has moved to a newer connection. Scenarios cover
+//! clusters.
+
+use alloc::vec;
+
+use kacrab_protocol::generated::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kacrab_protocol::generated::{ConsumerGroupHeartbeatRequestData, OffsetCommitRequestData};
+
+use super::requests::{
+    ABORT, COMMIT, LONG_MS, TestProducer, add, add_offsets, batch, end, init, produce, text,
+    txn_offset,
+};
+use crate::io::{ConnId, Input};
+use crate::node::testing::TestNode;
+use crate::wire::{Request, code_of};
+
+const OLD: u64 = 2;
+const NEW: u64 = 3;
+
+fn start(has_protections: bool) -> (TestNode, TestProducer) {
+    let mut node =
+        TestNode::open_with(|config| config.verdict_protections_enable = Some(has_protections));
+    node.topic("t", 2);
+    let producer = node.init("a").unwrap();
+    for conn in [OLD, NEW] {
+        node.connect(conn);
+    }
+    (node, producer)
+}
+
+impl TestNode {
+    fn connect(&mut self, conn: u64) {
+        self.input(Input::ConnectionOpened { conn: ConnId(conn), host: "/10.0.0.1".into() });
+    }
+
+    /// Returns the error code, or `None` if the connection was closed.
+    fn call_over(&mut self, conn: u64, version: i16, request: Request) -> Option<i16> {
+        let id = self.send_over(conn, version, request);
+        if self.was_disconnected(id) {
+            return None;
+        }
+        Some(code_of(&self.await_response(id)))
+    }
+}
+
+fn commit(member_id: &str, epoch: i32, offset: i64) -> Request {
+    let partition = OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
+    let topic = OffsetCommitRequestTopic {
+        name: text("t"),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    Request::OffsetCommit(OffsetCommitRequestData {
+        group_id: text("g"),
+        member_id: text(member_id),
+        generation_id_or_member_epoch: epoch,
+        topics: vec![topic],
+        ..Default::default()
+    })
+}
+
+fn join(member_id: &str) -> Request {
+    Request::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequestData {
+        group_id: text("g"),
+        member_id: text(member_id),
+        rebalance_timeout_ms: LONG_MS,
+        subscribed_topic_names: Some(vec![text("t")]),
+        topic_partitions: Some(vec![]),
+        ..Default::default()
+    })
+}
+
+/// Lets an abort arrive in the middle of the next transaction, and returns the visible debits.
+fn debits_after_late_abort(has_protections: bool) -> usize {
+    let (mut node, p) = start(has_protections);
+    let record = |to| produce(11, Some("a"), to, batch(p, 0, 1, true));
+    assert_eq!(node.call_over(OLD, 3, add("a", p, &["t-0"])), Some(0));
+    assert_eq!(node.call_over(NEW, 3, end("a", p, ABORT)), Some(0));
+    assert_eq!(node.call_over(NEW, 3, add("a", p, &["t-0"])), Some(0));
+    assert_eq!(node.call_over(NEW, 11, record("t-0")), Some(0));
+    node.call_over(OLD, 3, end("a", p, ABORT));
+    assert_eq!(node.call_over(NEW, 3, add("a", p, &["t-1"])), Some(0));
+    assert_eq!(node.call_over(NEW, 11, record("t-1")), Some(0));
+    assert_eq!(node.call_over(NEW, 3, end("a", p, COMMIT)), Some(0));
+    node.visible("t-0").len()
+}
+
+#[test]
+fn late_abort_does_not_tear_the_next_transaction() {
+    assert_eq!(debits_after_late_abort(true), 1);
+}
+
+#[test]
+fn late_abort_tears_the_next_transaction_without_protections() {
+    assert_eq!(debits_after_late_abort(false), 0);
+}
+
+#[test]
+fn each_kind_of_request_is_rejected_on_an_older_connection() {
+    let (mut node, p) = start(true);
+    let requests = [
+        (3, add("a", p, &["t-0"])),
+        (3, add_offsets("a", p, "other")),
+        (11, produce(11, Some("a"), "t-0", batch(p, 0, 1, true))),
+        (3, txn_offset("a", p, "other", "t-0", 1, "")),
+        (4, end("a", p, COMMIT)),
+        (4, init(Some("a"), LONG_MS, TestProducer::NONE)),
+        (1, join("m")),
+        (9, commit("m", 2, 5)),
+    ];
+    for (version, request) in requests {
+        assert!(node.call_over(NEW, version, request.clone()).is_some(), "{request:?}");
+        assert_eq!(node.call_over(OLD, version, request.clone()), None, "{request:?}");
+    }
+    let counts = node.inner.view().stale_requests();
+    assert_eq!(counts.len(), 1);
+    assert_eq!((counts[0].client_id.as_deref(), counts[0].count), (Some("test"), 8));
+}
+
+#[test]
+fn producer_may_send_batches_on_an_older_connection_than_its_coordinator_requests() {
+    let (mut node, p) = start(true);
+    assert_eq!(node.call_over(NEW, 3, add("a", p, &["t-0"])), Some(0));
+    assert_eq!(
+        node.call_over(OLD, 11, produce(11, Some("a"), "t-0", batch(p, 0, 1, true))),
+        Some(0)
+    );
+    assert_eq!(node.call_over(NEW, 3, add_offsets("a", p, "g")), Some(0));
+    assert_eq!(node.call_over(OLD, 3, txn_offset("a", p, "g", "t-0", 1, "")), Some(0));
+}
+
+#[test]
+fn live_client_on_an_older_connection_succeeds_after_one_reconnect() {
+    let (mut node, p) = start(true);
+    assert_eq!(node.call_over(NEW, 3, add("a", p, &["t-0"])), Some(0));
+    assert_eq!(node.call_over(OLD, 3, end("a", p, COMMIT)), None);
+    node.connect(NEW + 1);
+    assert_eq!(node.call_over(NEW + 1, 3, end("a", p, COMMIT)), Some(0));
+}
+
+#[test]
+fn late_commit_without_a_member_does_not_move_the_offset_back() {
+    let (mut node, _) = start(true);
+    assert_eq!(node.call_over(NEW, 9, commit("", -1, 5)), Some(0));
+    assert_eq!(node.call_over(NEW, 9, commit("", -1, 6)), Some(0));
+    assert_eq!(node.call_over(OLD, 9, commit("", -1, 5)), None);
+    assert_eq!(node.group_offset("g", "t-0", false), Ok(6));
+}
+
+#[test]
+fn clients_without_a_member_may_commit_in_turns() {
+    let (mut node, _) = start(true);
+    for (conn, offset) in [(OLD, 1), (NEW, 2), (OLD, 3), (NEW, 4), (OLD, 0)] {
+        assert_eq!(node.call_over(conn, 9, commit("", -1, offset)), Some(0));
+    }
+}

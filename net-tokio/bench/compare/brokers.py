@@ -49,6 +49,7 @@ def free_port() -> int:
 class Launcher:
     cleanup: contextlib.ExitStack
     directory: Path
+    kafka_format_options: tuple[str, ...] = ()
 
     def start(self, command: list[str], port: int) -> Broker:
         log = self.directory / f"{port}.log"
@@ -102,7 +103,7 @@ class Launcher:
         ]
         properties.write_text("\n".join(lines))
         tool = [*java, "kafka.tools.StorageTool", "format", "--cluster-id", "compare", "--config", str(properties)]
-        subprocess.run(tool, check=True, stdout=subprocess.DEVNULL)
+        subprocess.run([*tool, *self.kafka_format_options], check=True, stdout=subprocess.DEVNULL)
         return self.start([*java, "-Xmx1g", "kafka.Kafka", str(properties)], port)
 
 

@@ -8,7 +8,9 @@ use clap::{Args, value_parser};
 use verdict_client::history_recorder::HistoryRecorder;
 use verdict_torture::cluster::{ClusterOptions, Nemesis};
 use verdict_torture::local_cluster::{BROKER_COUNT_RANGE, unless_interrupted};
-use verdict_torture::{self, ExternalBroker, KillCommands, Torture, TortureError, cluster};
+use verdict_torture::{
+    self, ExternalBroker, KillCommands, Torture, TortureError, cluster, third_party,
+};
 
 use super::{CliError, EXIT_CONFIG, EXIT_FAILURE, EXIT_VIOLATION};
 
@@ -60,16 +62,19 @@ pub(super) struct Options {
     /// Write the client history to this file as JSON Lines
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
+    /// Instead of killing the broker, inject a network fault at each request of a third-party producer.
+    /// The command starts a driver for that client
+    #[arg(long, value_name = "COMMAND")]
+    #[arg(conflicts_with_all = ["rounds", "uptime_ms", "brokers", "kill", "history"])]
+    client: Option<String>,
 }
 
 pub(super) fn run(args: Options) -> Result<(), CliError> {
     if args.brokers.is_some() && args.producers == 0 {
         return Err(CliError::new(EXIT_CONFIG, "--brokers requires --producers to be at least 1"));
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| CliError::new(EXIT_FAILURE, error))?;
+    let runtime =
+        tokio::runtime::Runtime::new().map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     let program = std::env::current_exe().map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     let torture = Torture {
         program,
@@ -78,6 +83,10 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
         life_ms: args.uptime_ms,
         settings: args.set,
     };
+    if let Some(driver) = &args.client {
+        let test = third_party::run(&torture, args.bootstrap.as_deref(), driver);
+        return conclude_client_test(runtime.block_on(test));
+    }
     let kill_commands = args.kill.zip(args.start).map(|(kill, start)| KillCommands { kill, start });
     let kills = if args.bootstrap.is_some() && kill_commands.is_none() { 0 } else { args.rounds };
     let write_error = |error: std::io::Error| {
@@ -135,6 +144,21 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
             }
         }
     }
+}
+
+fn conclude_client_test(
+    result: Result<third_party::ClientReport, TortureError>,
+) -> Result<(), CliError> {
+    let report = result.map_err(|error| CliError::new(EXIT_FAILURE, error))?;
+    // A closed stdout must not change the exit code.
+    let _ = writeln!(std::io::stdout(), "{report}");
+    if !report.violations.is_empty() {
+        return Err(CliError::new(EXIT_VIOLATION, "a network fault broke a transaction"));
+    }
+    if !report.stuck.is_empty() {
+        return Err(CliError::new(EXIT_FAILURE, "the client did not recover from a network fault"));
+    }
+    Ok(())
 }
 
 /// Prints what the oracles checked, and fails if that is too little.

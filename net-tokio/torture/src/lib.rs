@@ -4,13 +4,15 @@
 //! ([`managed_broker`]), or an existing broker with shell commands that kill and start it
 //! ([`external_broker`]). Its uptime varies from round to round. After the last restart, the log is
 //! read back and the simulator's oracles check the history. Clusters are subjected to more kinds of
-//! faults ([`cluster`]).
+//! faults ([`cluster`]), and third-party clients to network faults ([`third_party`]).
 
 pub mod cluster;
 mod external_broker;
 #[cfg(not(madsim))]
 pub mod local_cluster;
 mod managed_broker;
+#[cfg(not(madsim))]
+pub mod third_party;
 
 use std::io;
 use std::path::PathBuf;

@@ -140,9 +140,11 @@ pub(super) async fn read_final_offsets(
     target: &WorkloadTarget,
     recorder: &HistoryRecorder,
 ) -> Result<(), RunError> {
-    let mut has_outputs = false;
-    recorder.each_from(0, |entry| has_outputs |= matches!(entry.event, Event::Derived { .. }));
-    if !has_outputs {
+    let mut has_group = false;
+    recorder.each_from(0, |entry| {
+        has_group |= matches!(entry.event, Event::Derived { .. } | Event::OffsetAsked { .. });
+    });
+    if !has_group {
         return Ok(());
     }
     for part in 0..target.partitions - 1 {

@@ -70,9 +70,8 @@ fn decode_body(
         (Some(key), _) => key,
         (None, _) => return Err(WireError::UnknownApi { api_key }),
     };
-    if matches!(key, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit) {
-        body = schema::with_text_metadata(api_key, version, &body).unwrap_or(body);
-    }
+    let commit =
+        matches!(key, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit).then(|| body.clone());
 
     macro_rules! read {
         ($($name:ident $request:ident $response:ident,)*) => {
@@ -102,5 +101,12 @@ fn decode_body(
             }
         };
     }
-    generated_messages!(read).map_err(bad_body)
+    let request = generated_messages!(read);
+    if request.is_err()
+        && let Some(commit) = commit
+        && let Some(text) = schema::with_text_metadata(api_key, version, &commit)
+    {
+        return decode_body(api_key, version, text, limits);
+    }
+    request.map_err(bad_body)
 }

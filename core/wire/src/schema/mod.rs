@@ -120,10 +120,10 @@ pub(super) fn with_text_metadata(key: i16, version: i16, body: &[u8]) -> Option<
     let mut copied = 0;
     for BinaryMetadata { from_length, bytes, after } in invalid {
         out.extend_from_slice(&body[copied..body.len() - from_length]);
-        // A shortened value is still too large to be stored.
         let mut text = String::from_utf8_lossy(bytes).into_owned();
         if text.len() > STRING_BYTES_MAX {
-            text = "?".repeat(STRING_BYTES_MAX);
+            // No string can be this long. A question mark takes no more bytes than it replaces.
+            text = text.replace(char::REPLACEMENT_CHARACTER, "?");
         }
         let write = if flexible { write_compact_string } else { write_string };
         write(&mut out, &text.into()).ok()?;

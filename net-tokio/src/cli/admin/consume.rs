@@ -342,7 +342,7 @@ impl Consumer<'_> {
             self.options.topics.iter().map(|topic| topic.len() + 3).max().unwrap_or(0).max(9);
         writeln!(
             self.out,
-            "{partition:width$}  {offset:6}  {status:13}  {producer:8}  {key:8}  {value}"
+            "{partition:width$}  {offset:6}  {status:13}  {producer:14}  {key:8}  {value}"
         )
     }
 }

@@ -4,7 +4,8 @@
 //! group ids and transactional ids get a suffix, so that runs against the same broker do not
 //! collide. Times are relative to the start of the run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kacrab_protocol::KafkaString;
 use verdict_core::types::TopicId;
@@ -14,9 +15,9 @@ use crate::args::StepError;
 #[doc(hidden)]
 pub use crate::compat::names::*;
 
-/// The literal producer ids that a recording may use. Kafka does not get this far, and Verdict's random
-/// first id is almost never one of these few.
-const LITERAL_PRODUCER_IDS: std::ops::Range<i64> = 900_000_000..900_000_010;
+/// The smallest literal producer id that a recording may use. Kafka does not get this far, and Verdict's
+/// random ids are almost never one of the few that a recording has.
+const MIN_LITERAL_PRODUCER_ID: i64 = 900_000_000;
 
 /// The level of detail at which fetched batches are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,6 +37,8 @@ pub struct SymbolTable {
     suffix: String,
     start_ms: i64,
     producers: Vec<i64>,
+    /// The literal producer ids that have been parsed, which takes only a shared reference.
+    literals: Arc<Mutex<BTreeSet<i64>>>,
     members: Vec<String>,
     topic_ids: BTreeMap<String, TopicId>,
     /// Whether requests default to the versions that clients used before KIP-890 part 2.
@@ -91,9 +94,13 @@ impl SymbolTable {
         time_ms.saturating_sub(self.start_ms)
     }
 
+    fn literals(&self) -> MutexGuard<'_, BTreeSet<i64>> {
+        self.literals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Returns the symbolic name of a producer id, assigning one if necessary.
     pub fn producer(&mut self, id: i64) -> String {
-        if id < 0 || LITERAL_PRODUCER_IDS.contains(&id) {
+        if id < 0 || self.literals().contains(&id) {
             return if id == -1 { "none".to_owned() } else { id.to_string() };
         }
         let at = self.producers.iter().position(|known| *known == id).unwrap_or_else(|| {
@@ -118,10 +125,13 @@ impl SymbolTable {
                 .ok_or_else(|| format!("{word} has not appeared in a response yet"));
         }
         match word.parse() {
-            Ok(id) if id < 0 || LITERAL_PRODUCER_IDS.contains(&id) => Ok(id),
-            Ok(_) => {
-                Err(format!("{word}: literal producer ids must be in {LITERAL_PRODUCER_IDS:?}"))
+            Ok(id) if !(0..MIN_LITERAL_PRODUCER_ID).contains(&id) => {
+                self.literals().insert(id);
+                Ok(id)
             }
+            Ok(_) => Err(format!(
+                "{word}: literal producer ids must be at least {MIN_LITERAL_PRODUCER_ID}"
+            )),
             Err(_) => Err(format!("invalid producer id {word}")),
         }
     }
@@ -200,6 +210,14 @@ mod tests {
         assert_eq!(names.writer("900000007/3"), Ok((900_000_007, 3)));
         assert_eq!(names.member("x-1"), "M1");
         assert_eq!(names.member_id("M1"), Ok(wire("x-1")));
+    }
+
+    #[test]
+    fn large_producer_id_is_a_literal_only_if_the_recording_has_it() {
+        let mut names = SymbolTable::default();
+        assert_eq!(names.producer_id("987654321"), Ok(987_654_321));
+        assert_eq!(names.producer(987_654_321), "987654321");
+        assert_eq!(names.producer(987_654_322), "P1");
     }
 
     #[test]

@@ -206,4 +206,14 @@ exemptions! {
                 marker without records.",
         reason: "The coordinator adds it in advance, unless it has restarted since."
     }
+    ReusedSequence = "reused-sequence" {
+        scope: "A producer sends new records with the sequences of aborted ones, and both are \
+                stored. A committed sequence is never stored again.",
+        reason: "librdkafka and KafkaJS do so after they abort with an unacknowledged batch."
+    }
+    PostponedExpiry = "postponed-expiry" {
+        scope: "With the protections, the timestamp of a producer is later than that of its last \
+                record by over half of `producer.id.expiration.ms`, and it expires that much later.",
+        reason: "The time of the append or of the recovery replaces an old timestamp."
+    }
 }

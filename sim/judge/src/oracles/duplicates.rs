@@ -1,7 +1,7 @@
 //! O2: no record appears twice, either in the final log or across fetches of records that were
 //! deleted later.
 
-use verdict_collections::ChunkMap;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{BatchKind, Event, ObservedBatch};
@@ -23,12 +23,13 @@ pub(super) fn check(facts: &HistoryIndex<'_>, violations: &mut Violations) {
         let mut sequences = ChunkMap::new();
         // The sequences of each producer's open transaction.
         let mut open: ChunkMap<i64, Vec<_>> = ChunkMap::new();
+        let mut aborted = ChunkSet::new();
         for batch in &log.batches {
-            if batch.kind.is_marker() {
-                let ended = open.remove(&batch.pid).into_iter().flatten();
-                for key in ended.filter(|_| batch.kind == BatchKind::AbortMarker) {
-                    sequences.remove(&key);
-                }
+            if batch.kind.is_marker()
+                && let Some(ended) = open.remove(&batch.pid)
+                && batch.kind == BatchKind::AbortMarker
+            {
+                aborted.extend(ended);
             }
             for (at, app) in batch.records() {
                 let delta = at - batch.base;
@@ -52,7 +53,9 @@ pub(super) fn check(facts: &HistoryIndex<'_>, violations: &mut Violations) {
                 if batch.kind == BatchKind::Transactional {
                     open.entry(batch.pid).or_default().push(key);
                 }
-                if let Some(before) = sequences.insert(key, at) {
+                if let Some(before) = sequences.insert(key, at)
+                    && !(aborted.remove(&key) && facts.may_reuse_sequence(app, sequence))
+                {
                     violations.add(SEQUENCE_IS_STORED_ONCE, || {
                         Report::new(format!(
                             "producer {} epoch {} sequence {sequence} is in partition \

@@ -18,6 +18,8 @@ pub(super) struct RecordInfo {
     pub(super) txn: Option<TxnNumber>,
     pub(super) pid: i64,
     pub(super) epoch: i16,
+    /// Negative if the client does not reveal it.
+    sequence: i32,
     pub(super) sent_us: u64,
     pub(super) outcome: OpOutcome,
     pub(super) offset: Option<i64>,
@@ -300,6 +302,15 @@ impl<'h> HistoryIndex<'h> {
         !self.is_intact_at(at_us) && self.checkpoints_lost && self.may_be_destroyed(part)
     }
 
+    /// Returns whether a record may have this sequence, which an aborted record has had before.
+    pub(super) fn may_reuse_sequence(&self, app: u64, sequence: i64) -> bool {
+        let sent = self.apps.get(&app).map(|record| i64::from(record.sequence));
+        self.exempts(
+            Exemption::ReusedSequence,
+            sent.is_some_and(|sent| sent < 0 || sent == sequence),
+        )
+    }
+
     /// Returns whether the final logs are available.
     pub(super) fn has_logs(&self) -> bool {
         !self.logs.is_empty()
@@ -315,6 +326,7 @@ impl<'h> HistoryIndex<'h> {
                     txn,
                     pid,
                     epoch,
+                    sequence,
                     sent_us: at_us,
                     outcome,
                     offset: None,

@@ -14,13 +14,18 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
         let mut sent: ChunkMap<i64, u64> = ChunkMap::new();
         // The producers whose last batch was aborted. They may give its sequence to the next one.
         let mut aborted = ChunkSet::new();
-        let mut open = ChunkSet::new();
+        let mut open = ChunkMap::new();
+        // The sequence after each producer's last committed batch.
+        let mut committed = ChunkMap::new();
         for batch in &log.batches {
             if batch.kind.is_marker()
-                && open.remove(&batch.pid)
-                && batch.kind == BatchKind::AbortMarker
+                && let Some(key) = open.remove(&batch.pid)
             {
-                aborted.insert(batch.pid);
+                if batch.kind == BatchKind::AbortMarker {
+                    aborted.insert(batch.pid);
+                } else {
+                    committed.insert(key, next[&key]);
+                }
             }
             if batch.kind.is_marker() || batch.pid < 0 || batch.sequence < 0 {
                 continue;
@@ -34,7 +39,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 // accepts that.
                 None => index.first_sequence(batch.pid, batch.epoch, *part),
             };
-            let ahead = batch.sequence.wrapping_sub(expected) & i32::MAX;
+
             let sent_us =
                 batch.apps.first().and_then(|app| index.apps.get(app)).map(|app| app.sent_us);
             let before_us = sent_us.and_then(|sent_us| sent.insert(batch.pid, sent_us));
@@ -48,10 +53,21 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             };
             let follows_abort = aborted.remove(&batch.pid);
             if batch.kind == BatchKind::Transactional {
-                open.insert(batch.pid);
+                open.insert(batch.pid, key);
             }
-            let fits =
-                ahead == 0 || if ahead < i32::MAX / 2 { may_have_gap() } else { follows_abort };
+            let may_go_back = || {
+                follows_abort
+                    && committed.get(&key).is_none_or(|end| !precedes(batch.sequence, *end))
+                    && batch.records().all(|(offset, app)| {
+                        let sequence = i64::from(batch.sequence) + offset - batch.base;
+                        index.may_reuse_sequence(app, sequence & i64::from(i32::MAX))
+                    })
+            };
+            let fits = if precedes(batch.sequence, expected) {
+                may_go_back()
+            } else {
+                batch.sequence == expected || may_have_gap()
+            };
             if !fits {
                 violations.add(SEQUENCES_ARE_CONSECUTIVE, || {
                     Report::new(format!(
@@ -70,4 +86,9 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             next.insert(key, batch.sequence.wrapping_add(count) & i32::MAX);
         }
     }
+}
+
+/// Compares two sequences, which wrap around.
+const fn precedes(sequence: i32, other: i32) -> bool {
+    sequence.wrapping_sub(other) & i32::MAX >= i32::MAX / 2
 }

@@ -2,6 +2,7 @@
 //! broker.
 
 use kacrab_protocol::generated::ListTransactionsRequestData;
+use verdict_core::config::BrokerConfig;
 use verdict_core::io::ConnId;
 use verdict_core::node::BrokerMetrics;
 use verdict_core::txn::summary::TxnSummary;
@@ -16,6 +17,7 @@ use crate::clients::error_codes::{
 };
 use crate::clients::{Client, find_coordinator};
 use crate::disk::MigrationMethod;
+use crate::env::Env;
 use crate::env::event_queue::ScheduledEvent;
 use crate::history::{ClientId, Exemption};
 use crate::timeline::display::api_name;
@@ -103,6 +105,15 @@ fn code_of(response: &Response) -> i16 {
     }
 }
 
+/// Returns whether the timestamp of a producer may be this much later than that of its last record.
+fn may_postpone_expiry(env: &mut Env, config: &BrokerConfig, by_ms: i64) -> bool {
+    let is_old = by_ms > i64::from(config.producer_id_expiration_ms) / 2;
+    env.exempts(
+        Exemption::PostponedExpiry,
+        is_old && config.verdict_protections_enable == Some(true),
+    )
+}
+
 impl<'w> BrokerHarness<'w> {
     pub(super) fn new(world: &'w mut World, client: ClientId) -> Self {
         Self { world, client, idle: Vec::new(), next_corr: 0, check_count: 0, changes: Vec::new() }
@@ -126,8 +137,8 @@ impl<'w> BrokerHarness<'w> {
         self.world.brokers[0].configure(name, value);
     }
 
-    pub(super) fn has_protections(&self) -> bool {
-        self.world.brokers[0].config().verdict_protections_enable == Some(true)
+    pub(super) fn may_postpone_expiry(&mut self, by_ms: i64) -> bool {
+        may_postpone_expiry(&mut self.world.env, self.world.brokers[0].config(), by_ms)
     }
 
     pub(super) fn begin(&mut self, name: &str) {
@@ -196,8 +207,10 @@ impl<'w> BrokerHarness<'w> {
     pub(super) fn tear_down(&mut self) -> CheckResult {
         let metrics = self.metrics();
         self.stop_for_export()?;
+        let World { env, brokers, .. } = &mut *self.world;
+        let mut may_postpone = |by_ms| may_postpone_expiry(env, brokers[0].config(), by_ms);
+        super::files::check_all_logs(&brokers[0].disk, &mut may_postpone)?;
         let disk = &self.world.brokers[0].disk;
-        super::files::check_all_logs(disk)?;
         super::metrics::check_import_summary(self, disk, metrics)
     }
 

@@ -317,3 +317,44 @@ fn later_change_of_protocol_excuses_no_earlier_generation() {
         .then(Event::LetGo { group: 0, owner: 1, kept: vec![], protocol: GroupProtocol::Consumer })
         .assert_violates(11);
 }
+
+/// Returns a history that commits sequence 0, aborts sequence 1, and commits one more record.
+fn sequence_after_abort(sent: i32, stored: i32) -> HistoryBuilder {
+    let record = |txn: u32, sequence| Event::Sent {
+        app: txn.into(),
+        part: 0,
+        txn: Some(txn),
+        pid: 7,
+        epoch: 0,
+        sequence,
+    };
+    let log = [
+        data(0, 7, 0, 0, &[1]),
+        marker(1, 7, 0, true),
+        data(2, 7, 0, 1, &[2]),
+        marker(3, 7, 0, false),
+        data(4, 7, 0, stored, &[3]),
+        marker(5, 7, 0, true),
+    ];
+    HistoryBuilder::new()
+        .then(record(1, 0))
+        .acked(1, 0)
+        .committed(1)
+        .then(record(2, 1))
+        .aborted(2)
+        .then(record(3, sent))
+        .acked(3, 4)
+        .committed(3)
+        .final_read(0, &log, &[(7, 2)])
+}
+
+#[test]
+fn aborted_sequence_is_stored_again_only_if_the_producer_reused_it() {
+    assert_exempt(&sequence_after_abort(1, 1), Exemption::ReusedSequence);
+    assert_eq!(sequence_after_abort(2, 1).violated_oracles(), [2, 3]);
+}
+
+#[test]
+fn abort_does_not_excuse_the_reuse_of_a_committed_sequence() {
+    assert_eq!(sequence_after_abort(0, 0).violated_oracles(), [2, 3]);
+}

@@ -73,8 +73,12 @@ pub(super) fn check_export(dir: &LogDirCopy, log: &ExportedLog) -> CheckResult {
     check_eq("file missing from the export", missing, None)
 }
 
-/// Verifies all logs of a broker after a clean shutdown.
-pub(super) fn check_all_logs(disk: &SimDisk) -> CheckResult {
+/// Verifies all logs of a broker after a clean shutdown. `may_postpone` decides whether the timestamp of a
+/// producer may be this many milliseconds later than that of its last record.
+pub(super) fn check_all_logs(
+    disk: &SimDisk,
+    may_postpone: &mut dyn FnMut(i64) -> bool,
+) -> CheckResult {
     for log in disk.logs().map_err(CheckFailure)? {
         let name = log.topic.to_string();
         let mut dir = disk.copy_dir(&name);
@@ -93,17 +97,17 @@ pub(super) fn check_all_logs(disk: &SimDisk) -> CheckResult {
         }
         let is_named = |name: &String| log.files.iter().any(|file| file.source == *name);
         dir.0.retain(|name, _| !name.ends_with(".txnindex") || is_named(name));
-        check_log(&dir, &log)
+        check_log(&dir, &log, may_postpone)
             .map_err(|CheckFailure(what)| CheckFailure(format!("files of {name}: {what}")))?;
     }
     Ok(())
 }
 
-/// Half of the shortest `producer.id.expiration.ms` of any world. The protections replace the timestamp
-/// of an older record with the time of its append.
-const OLD_RECORD_MS: i64 = 8_000;
-
-fn check_log(dir: &LogDirCopy, log: &ExportedLog) -> CheckResult {
+fn check_log(
+    dir: &LogDirCopy,
+    log: &ExportedLog,
+    may_postpone: &mut dyn FnMut(i64) -> bool,
+) -> CheckResult {
     let segments = check_log_dir(dir, INDEX_INTERVAL)?;
     check_export(dir, log)?;
     let batches = || segments.iter().flat_map(|segment| &segment.batches);
@@ -141,7 +145,7 @@ fn check_log(dir: &LogDirCopy, log: &ExportedLog) -> CheckResult {
         let mut producer = *producer;
         let timestamp = |entry: &[u8; 46]| (&entry[26..]).get_i64();
         if let Some(expected) =
-            expected.filter(|it| timestamp(&producer) - timestamp(it) > OLD_RECORD_MS)
+            expected.filter(|entry| may_postpone(timestamp(&producer) - timestamp(entry)))
         {
             producer[26..34].copy_from_slice(&expected[26..34]);
         }

@@ -455,6 +455,7 @@ pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
         list_offset(harness, at, -1, false)?.offset,
         12,
     )?;
+    let written_ms = harness.wall_ms();
     harness.restart(11 * HOUR_MS)?;
     harness.sleep(1_500)?;
     send(harness, 14, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
@@ -468,7 +469,10 @@ pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
     harness.sleep(1_500)?;
     let actual = describe_producer(harness, at, pid)?;
     // With the protections, a recovery that replays an old batch counts as the time of its append.
-    if !harness.has_protections() {
+    if !actual
+        .as_ref()
+        .is_some_and(|state| harness.may_postpone_expiry(state.last_timestamp - written_ms))
+    {
         check_eq("producer state after it expired", actual, None)?;
     }
     txn_producer.expect_state(harness, "Empty", -1, &[])?;
@@ -477,6 +481,11 @@ pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
     txn_producer.expect_state(harness, "Empty", -1, &[])?;
     harness.restart(2 * HOUR_MS)?;
     harness.sleep(1_500)?;
+    check_eq(
+        "producer state 14 hours after its recovery",
+        describe_producer(harness, at, pid)?,
+        None,
+    )?;
     check_eq(
         "error code of DescribeTransactions for an expired transactional id",
         txn_producer.describe(harness)?.error_code,

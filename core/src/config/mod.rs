@@ -146,8 +146,8 @@ pub struct ConfigWarning {
 }
 
 impl BrokerConfig {
-    /// Enables the behaviour of `verdict serve`, including `verdict.protections.enable` unless that is
-    /// set. The default lacks it, because released drivers rely on Kafka's order of syncs and responses.
+    /// Enables the behaviour that `verdict serve` always has, and that no property controls. The
+    /// default lacks it, because released drivers rely on Kafka's order of syncs and responses.
     ///
     /// The driver must handle [`Output::Recompress`](crate::io::Output::Recompress).
     #[must_use]
@@ -156,9 +156,17 @@ impl BrokerConfig {
             offloads_recompression: true,
             shares_txn_syncs: true,
             holds_txn_requests: true,
-            verdict_protections_enable: self.verdict_protections_enable.or(Some(true)),
             ..self
         }
+    }
+
+    /// Like [`Self::with_server_behavior`], but also enables the protections unless their property is set.
+    /// They are safe only if the driver sends [`Input::ConnectionOpened`](crate::io::Input::ConnectionOpened).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_server_defaults(mut self) -> Self {
+        self.verdict_protections_enable.get_or_insert(true);
+        self.with_server_behavior()
     }
 
     /// Returns how many producer ids this process skips before its first block.

@@ -187,3 +187,9 @@ fn alias_sets_the_same_property_as_its_released_name() {
         assert_eq!(by_alias.get(released).as_deref(), Some("4096"));
     }
 }
+
+#[test]
+fn released_server_behavior_leaves_the_protections_off() {
+    assert!(!BrokerConfig::default().with_server_behavior().has_protections());
+    assert!(BrokerConfig::default().with_server_defaults().has_protections());
+}

@@ -33,7 +33,7 @@ const TIMEOUT_MS: u64 = 1_000;
 pub fn machine() -> InMemoryDriver {
     let now = Now { at: Timestamp(1), wall_ms: 1_000_000 };
     let mut machine =
-        InMemoryDriver::start(small().with_server_behavior(), InMemoryFiles::default(), now);
+        InMemoryDriver::start(small().with_server_defaults(), InMemoryFiles::default(), now);
     let topic = CreatableTopic::default()
         .with_name(KafkaString::from_static("t0"))
         .with_num_partitions(2)

@@ -54,7 +54,7 @@ impl TestDriver {
             offsets_topic_num_partitions: 2,
             transaction_state_log_num_partitions: 2,
             entropy: 42,
-            ..BrokerConfig::default().with_server_behavior()
+            ..BrokerConfig::default().with_server_defaults()
         };
         change(&mut config);
         let now = Now { at: Timestamp(1), wall_ms: 1_000_000 };

@@ -64,7 +64,7 @@ pub fn run(
 /// Runs one round on a new node and returns the microseconds spent in the node per operation.
 fn round(partitions: i32, id: Option<&str>, time: Duration) -> Result<f64, ConnectionError> {
     let now = Now { at: Timestamp(1), wall_ms: verdict_transport::clock::wall_ms() };
-    let config = BrokerConfig::default().with_server_behavior();
+    let config = BrokerConfig::default().with_server_defaults();
     let node = &mut InMemoryDriver::start(config, InMemoryFiles::default(), now);
     call(node, 5, topic_request("alone", partitions))?;
     if let Some(id) = id {

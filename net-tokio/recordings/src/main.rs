@@ -68,7 +68,7 @@ fn main() -> ExitCode {
         CliCommand::Check(broker) => with_broker(&broker, false),
         CliCommand::Replay { better, kafka_order, files } => {
             let config = in_memory::small();
-            replay(files, better, &if kafka_order { config } else { config.with_server_behavior() })
+            replay(files, better, &if kafka_order { config } else { config.with_server_defaults() })
         }
         CliCommand::Settings { files } => print_settings(files),
     };

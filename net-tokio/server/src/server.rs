@@ -473,7 +473,7 @@ fn new_node(
 ) -> Result<Node, ServeError> {
     let topics = settings.asked.declared_topics();
     let topics = topics.map_err(|error| ServeError::Unusable(error.to_string()))?;
-    let config = config.with_server_behavior();
+    let config = config.with_server_defaults();
     let mut node = match locks {
         Some(locks) => Node::in_bucket_with_locks(config, locks.names.clone()),
         None => Node::new(config),

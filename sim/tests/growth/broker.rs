@@ -87,7 +87,7 @@ pub(crate) struct Broker {
 
 impl Broker {
     pub(crate) fn new(sizes: Sizes, meter: StepMeter) -> Self {
-        let mut config = BrokerConfig::default().with_server_behavior();
+        let mut config = BrokerConfig::default().with_server_defaults();
         let given = PROPERTIES.split_whitespace().filter_map(|line| line.split_once('='));
         for (name, value) in
             given.map(|(name, value)| (name, value.to_owned())).chain(jobs::properties())

@@ -164,15 +164,15 @@ fn append_partition(
     }
     let producers = broker.partitions.producer_count();
     first_batches::check(broker, context, produced)?;
+    let recompressed = part.recompressed.as_deref();
     if context.version < IMPLICIT_ADD_VERSION
         && batch.header().is_transactional()
         && let Some(log) = broker.partitions.get(&partition)
-        && let Err(conflict) = log.check_reused_sequence(batch)
+        && let Err(conflict) = log.check_reused_sequence_with(batch, recompressed)
     {
         tracing::warn!(client = %context.client_id, topic = %log.topic(), %conflict, "rejected a batch");
         return Err(ProducePartitionResult::message(conflict.into(), alloc::format!("{conflict}")));
     }
-    let recompressed = part.recompressed.as_deref();
     let appended = match broker.append_produced(
         partition,
         batch,

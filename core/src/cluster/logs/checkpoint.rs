@@ -175,9 +175,8 @@ impl TailWriter<'_> {
             }
         }
         let now_ms = policy.now_ms;
-        let expiration_ms = policy.producer_id_expiration_ms;
-        let log_state =
-            prefix.log_state.after(id, *log_start, prefix.end, tail, now_ms, expiration_ms);
+        let expiry = policy.producer_expiry(now_ms);
+        let log_state = prefix.log_state.after(id, *log_start, prefix.end, tail, expiry);
         let log_state_ref = if log_state.bytes() > policy.inline_log_state_bytes_max() {
             Some(self.write_state(leadership, number, &log_state))
         } else {

@@ -27,23 +27,35 @@ pub(crate) struct LogStateSnapshot {
     pub(crate) leader_epochs: Vec<(i32, Offset)>,
 }
 
+/// Decides which producers a new state leaves out.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ProducerExpiry {
+    pub(super) now_ms: i64,
+    pub(super) expiration_ms: i64,
+    pub(super) has_protections: bool,
+}
+
+impl ProducerExpiry {
+    /// For a tool. The next leader expires the producers by its own clock.
+    pub(crate) const NEVER: Self =
+        Self { now_ms: 0, expiration_ms: i64::MAX, has_protections: false };
+}
+
 impl LogStateSnapshot {
-    /// Returns the state after applying `batches`, which start at `from`. Producers that have been
-    /// idle for longer than `expiration_ms` at `now_ms` are expired.
+    /// Returns the state after applying `batches`, which start at `from`.
     pub(crate) fn after(
         &self,
         id: PartitionId,
         log_start: Offset,
         from: Offset,
         batches: &[StoredBatch],
-        now_ms: i64,
-        expiration_ms: i64,
+        expiry: ProducerExpiry,
     ) -> Self {
         if batches.is_empty() {
             return self.clone();
         }
         let writers = batches.iter().map(|batch| batch.header().producer_id).collect();
-        let expired_ms = now_ms.saturating_sub(expiration_ms);
+        let expired_ms = expiry.now_ms.saturating_sub(expiry.expiration_ms);
         let (idle, active) = IdleProducers::split(&self.producers, &writers, expired_ms).unzip();
         let active = Self {
             producers: active.unwrap_or_else(|| self.producers.clone()),
@@ -51,7 +63,7 @@ impl LogStateSnapshot {
             aborted: self.aborted.last().copied().into_iter().collect(),
             leader_epochs: self.leader_epochs.clone(),
         };
-        let mut partition = active.at(id, log_start, from, batches, now_ms, expiration_ms);
+        let mut partition = active.at(id, log_start, from, batches, expiry);
         let mut aborted = self.aborted.clone();
         aborted.retain(|one| one.last_offset >= log_start);
         aborted.extend(partition.drain_new_aborted());
@@ -69,10 +81,9 @@ impl LogStateSnapshot {
         id: PartitionId,
         log_start: Offset,
         end: Offset,
-        now_ms: i64,
-        expiration_ms: i64,
+        expiry: ProducerExpiry,
     ) -> Partition {
-        self.at(id, log_start, end, &[], now_ms, expiration_ms)
+        self.at(id, log_start, end, &[], expiry)
     }
 
     fn at(
@@ -81,8 +92,7 @@ impl LogStateSnapshot {
         log_start: Offset,
         from: Offset,
         batches: &[StoredBatch],
-        now_ms: i64,
-        expiration_ms: i64,
+        expiry: ProducerExpiry,
     ) -> Partition {
         let log = RecoveredLog {
             id,
@@ -94,12 +104,15 @@ impl LogStateSnapshot {
             aborted: self.aborted.clone(),
             leader_epochs: self.leader_epochs.clone(),
         };
+        let ProducerExpiry { now_ms, expiration_ms, has_protections } = expiry;
         let config = LogConfig { producer_id_expiration_ms: expiration_ms, ..LogConfig::default() };
         let epoch = batches.last().map(|last| last.header().partition_leader_epoch);
         let epoch = epoch.or(self.leader_epochs.last().map(|(epoch, _)| *epoch)).unwrap_or(0);
         let mut partition = Partition::recover(id, log.topic.clone(), config, epoch, &log, now_ms);
         // A producer with old timestamps must not expire in the snapshot earlier than on its leader.
-        partition.enable_protections(now_ms, &log.tail);
+        if has_protections {
+            partition.enable_protections(now_ms, &log.tail);
+        }
         partition
     }
 
@@ -180,9 +193,33 @@ mod tests {
         all.into_iter().zip(0..).map(|(batch, at)| batch.store_at(at, 3, None)).collect()
     }
 
+    fn expiry(now_ms: i64, expiration_ms: i64) -> ProducerExpiry {
+        ProducerExpiry { now_ms, expiration_ms, has_protections: true }
+    }
+
+    #[test]
+    fn only_the_protections_keep_a_producer_with_old_timestamps() {
+        for has_protections in [false, true] {
+            let expiry = ProducerExpiry { has_protections, ..expiry(1_000, 100) };
+            let mut batch = BatchBuilder::new(5).producer(7, 1, 0);
+            batch.push(None, Some(b"x"), &[]);
+            let state = LogStateSnapshot::default().after(
+                ID,
+                0,
+                0,
+                &[batch.build().store_at(0, 3, None)],
+                expiry,
+            );
+            assert_eq!(
+                state.partition(ID, 0, 1, expiry).producer_count(),
+                usize::from(has_protections)
+            );
+        }
+    }
+
     /// Returns what `after` must return for the producers, by decoding all of them.
     fn decoded_after(state: &LogStateSnapshot, batches: &[StoredBatch], now_ms: i64) -> Bytes {
-        state.at(ID, 0, batches[0].header().base_offset, batches, now_ms, 40).snapshot()
+        state.at(ID, 0, batches[0].header().base_offset, batches, expiry(now_ms, 40)).snapshot()
     }
 
     #[test]
@@ -215,7 +252,7 @@ mod tests {
             };
             let batches = [next(2 * now_ms), next(2 * now_ms + 1)];
             let expected = decoded_after(&state, &batches, now_ms);
-            state = state.after(ID, 0, 2 * now_ms, &batches, now_ms, 40);
+            state = state.after(ID, 0, 2 * now_ms, &batches, expiry(now_ms, 40));
             assert_eq!(state.producers, expected, "at {now_ms} ms");
         }
     }
@@ -225,7 +262,7 @@ mod tests {
         let batches = batches();
         let after = |state: &LogStateSnapshot, from: usize, to: usize| {
             let from_offset = i64::try_from(from).unwrap();
-            state.after(ID, 0, from_offset, &batches[from..to], 100, 1_000)
+            state.after(ID, 0, from_offset, &batches[from..to], expiry(100, 1_000))
         };
         let whole = after(&LogStateSnapshot::default(), 0, batches.len());
         assert_eq!(whole.aborted.len(), 1);

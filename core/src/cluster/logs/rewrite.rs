@@ -263,9 +263,8 @@ fn plan_compaction(
     // A new leader starts from the log state of the flushed prefix, so the new segments must be
     // consistent with that state.
     let now_ms = policy.now_ms;
-    let expiration_ms = policy.producer_id_expiration_ms;
-    let at_prefix_end =
-        prefix.log_state.partition(log.id(), image.log_start, prefix.end, now_ms, expiration_ms);
+    let expiry = policy.producer_expiry(now_ms);
+    let at_prefix_end = prefix.log_state.partition(log.id(), image.log_start, prefix.end, expiry);
     let count = policy.segments_to_compact(image, log, at_prefix_end.last_stable_offset())?;
     let start = prefix.segments[0].base;
     let end = prefix.segments[count - 1].end;

@@ -5,6 +5,7 @@
 use core::ops::Range;
 
 use super::image::BucketLogImage;
+use super::log_state::ProducerExpiry;
 use super::remote_segment::RemoteSegment;
 use crate::cluster::metadata::entry::FORMAT_2;
 use crate::partition::Partition;
@@ -29,6 +30,7 @@ pub(crate) struct SizePolicy {
     pub(crate) segment_bytes_max: u64,
     /// The time after which idle producers expire.
     pub(crate) producer_id_expiration_ms: i64,
+    pub(crate) has_protections: bool,
     /// The wall clock time of the last input.
     pub(crate) now_ms: i64,
     /// The bucket format in which this broker writes.
@@ -36,6 +38,14 @@ pub(crate) struct SizePolicy {
 }
 
 impl SizePolicy {
+    pub(super) const fn producer_expiry(&self, now_ms: i64) -> ProducerExpiry {
+        ProducerExpiry {
+            now_ms,
+            expiration_ms: self.producer_id_expiration_ms,
+            has_protections: self.has_protections,
+        }
+    }
+
     /// Returns whether the bucket format has shared objects and indexes.
     pub(crate) const fn may_share(&self) -> bool {
         self.format > FORMAT_2

@@ -19,6 +19,7 @@ use super::transactions::{OpenTransaction, TransactionTracker, open_transactions
 use crate::batch::{BatchAttributes, BatchHeader, StoredBatch, control_batch, emptied};
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::image::{BucketLogImage, FlushedPrefix};
+use crate::cluster::logs::log_state::ProducerExpiry;
 use crate::cluster::logs::remote_segment::{DEFAULT_INDEX_INTERVAL_BYTES, RemoteSegmentBuilder};
 use crate::cluster::metadata::entry::FORMAT_2;
 use crate::cluster::{BucketOp, Leadership, LogStateSnapshot};
@@ -172,7 +173,7 @@ impl LogRebuilder {
     /// Returns the log state after more batches. No producer expires.
     fn state_after(&self, batches: &[StoredBatch]) -> LogStateSnapshot {
         let from = batches.first().map_or(0, StoredBatch::base_offset);
-        self.state.after(self.id, self.log_start.min(from), from, batches, 0, i64::MAX)
+        self.state.after(self.id, self.log_start.min(from), from, batches, ProducerExpiry::NEVER)
     }
 
     fn lose(&mut self, offsets: Range<Offset>, is_certain: bool) {

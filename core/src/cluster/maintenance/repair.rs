@@ -24,6 +24,7 @@ use crate::cluster::keys::SharedObjectId;
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
 use crate::cluster::logs::image::BucketLogImage;
+use crate::cluster::logs::log_state::ProducerExpiry;
 use crate::cluster::metadata::entry::{self, BrokerProperties, MetadataEntry};
 use crate::cluster::metadata::scan::{MetadataDamage, is_placeholder, repack};
 use crate::cluster::{BrokerRegistration, BucketOp, Incarnation, Leadership, keys};
@@ -270,7 +271,8 @@ fn unfinished_transactions(
     let id = leadership.partition;
     let prefix = &image.prefix;
     let end = image.end();
-    let state = prefix.log_state.after(id, image.log_start, prefix.end, &image.tail, 0, i64::MAX);
+    let state =
+        prefix.log_state.after(id, image.log_start, prefix.end, &image.tail, ProducerExpiry::NEVER);
     let partition = inspection.name(id);
     open_transactions(&state).into_iter().map(move |open| AffectedTransaction {
         partition: partition.clone(),

@@ -74,6 +74,7 @@ impl MembershipConfig {
                 objects => objects,
             },
             policy: SizePolicy {
+                has_protections: config.has_protections(),
                 checkpoint_bytes: config.verdict_journal_bytes,
                 map_bytes_max: config.log_cleaner_enable.then(|| config.cleaner_map_bytes()),
                 segment_bytes_max: match config.segment_bytes_max {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::batch::StoredBatch;
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::image::BucketLogImage;
+use crate::cluster::logs::log_state::ProducerExpiry;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::scan::MetadataScan;
@@ -118,7 +119,7 @@ impl BucketDownload {
                     pieces: pieces.map(|segment| (segment.read(id), segment.end)).collect(),
                     producers: prefix
                         .log_state
-                        .after(id, log_start, prefix.end, &tail, 0, i64::MAX)
+                        .after(id, log_start, prefix.end, &tail, ProducerExpiry::NEVER)
                         .producers,
                     tail,
                 }

@@ -16,6 +16,7 @@ use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::chain::envelope::ObjectHeader;
 use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
 use crate::cluster::logs::image::FlushedPrefix;
+use crate::cluster::logs::log_state::ProducerExpiry;
 use crate::cluster::logs::remote_segment::{DEFAULT_INDEX_INTERVAL_BYTES, RemoteSegmentBuilder};
 use crate::cluster::metadata::entry::{self, FORMAT, FORMAT_2, MetadataEntry};
 use crate::cluster::{BucketOp, Incarnation, Leadership, keys};
@@ -27,9 +28,6 @@ use crate::types::Offset;
 
 /// The size at which a remote segment is rolled.
 const SEGMENT_BYTES: u64 = 32 << 20;
-/// A current time and producer expiration under which no producer expires. The first leader expires
-/// them by its own clock.
-const NO_PRODUCER_EXPIRY: (i64, i64) = (0, i64::MAX);
 
 /// Returns the key of a cluster's first metadata object.
 #[must_use]
@@ -175,14 +173,12 @@ impl UploadingLog {
             builder.add(batch);
         }
         let (segment, op) = builder.roll()?;
-        let (now_ms, expiration_ms) = NO_PRODUCER_EXPIRY;
         prefix.log_state = prefix.log_state.after(
             self.leadership.partition,
             self.log_start,
             base,
             &batches,
-            now_ms,
-            expiration_ms,
+            ProducerExpiry::NEVER,
         );
         prefix.segments.push(segment);
         prefix.end = segment.end;

@@ -54,7 +54,7 @@ impl TestNode {
 
     /// Like [`TestNode::start`], with changes to the default test config.
     pub(crate) fn with(change: impl FnOnce(&mut BrokerConfig)) -> Self {
-        let mut config = crate::in_memory::small().with_server_behavior();
+        let mut config = crate::in_memory::small().with_server_defaults();
         change(&mut config);
         let now = Now { at: Timestamp(1), wall_ms: 1_000_000 };
         Self::start_on(config, TestDisk::default(), now)
@@ -77,7 +77,7 @@ impl TestNode {
             transaction_state_log_num_partitions: 1,
             verdict_journal_bytes: 1 << 20,
             entropy: 42,
-            ..BrokerConfig::default().with_server_behavior()
+            ..BrokerConfig::default().with_server_defaults()
         };
         change(&mut config);
         let now = Now { at: Timestamp(1), wall_ms: 1_000_000 };
@@ -99,7 +99,7 @@ impl TestNode {
             verdict_journal_bytes: 1 << 20,
             verdict_durability: Durability::Os,
             entropy,
-            ..BrokerConfig::default().with_server_behavior()
+            ..BrokerConfig::default().with_server_defaults()
         };
         change(&mut config);
         // The directory's name stands for the host.

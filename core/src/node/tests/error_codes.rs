@@ -41,10 +41,10 @@ error_codes! {
     TRANSACTIONAL_ID_AUTHORIZATION_FAILED = 53 => TransactionalIdAuthorizationFailed,
     OPERATION_NOT_ATTEMPTED = 55 => OperationNotAttempted,
     KAFKA_STORAGE_ERROR = 56 => KafkaStorageError,
+    UNKNOWN_PRODUCER_ID = 59 => UnknownProducerId,
     UNSTABLE_OFFSET_COMMIT = 88 => UnstableOffsetCommit,
     PRODUCER_FENCED = 90 => ProducerFenced,
     UNKNOWN_TOPIC_ID = 100 => UnknownTopicId,
     TRANSACTIONAL_ID_NOT_FOUND = 105 => TransactionalIdNotFound,
     TRANSACTION_ABORTABLE = 120 => TransactionAbortable,
 }
-pub(super) const UNKNOWN_PRODUCER_ID: i16 = 59;

@@ -71,3 +71,14 @@ fn batch_is_not_acknowledged_as_an_aborted_one_behind_a_late_batch() {
     assert_eq!(write(&mut node, p, 2, "late"), Ok(4));
     assert_eq!(write(&mut node, p, 1, "new"), Err(UNKNOWN_PRODUCER_ID));
 }
+
+#[test]
+fn copy_of_a_committed_batch_is_deduplicated_with_log_append_time() {
+    let mut node = TestNode::open();
+    node.topic_with("t", 1, &[("message.timestamp.type", "LogAppendTime")]);
+    let p = node.init("a").unwrap();
+    node.pass_ms(5);
+    write(&mut node, p, 0, "committed").unwrap();
+    node.end(4, "a", p, COMMIT).unwrap();
+    assert_eq!(write(&mut node, p, 0, "committed"), Ok(0));
+}

@@ -15,7 +15,8 @@
 use verdict_collections::ChunkMap;
 
 use super::producers::{ProducerStateEntry, is_sequence_after};
-use super::{BatchSummary, Partition};
+use super::recompression::RecompressedBatch;
+use super::{BatchSummary, Partition, TimestampType};
 use crate::batch::{BatchHeader, CheckedBatch};
 use crate::mark;
 use crate::types::{ProducerId, TxnDecision};
@@ -103,6 +104,16 @@ impl Partition {
     /// of the same sequence.
     /// Respond with UNKNOWN_PRODUCER_ID, after which clients abort and take a new epoch.
     pub fn check_reused_sequence(&self, batch: &CheckedBatch) -> Result<(), SequenceConflict> {
+        self.check_reused_sequence_with(batch, None)
+    }
+
+    /// Like [`Self::check_reused_sequence`], for a caller that has recompressed the batch in advance.
+    #[doc(hidden)]
+    pub fn check_reused_sequence_with(
+        &self,
+        batch: &CheckedBatch,
+        recompressed: Option<&RecompressedBatch>,
+    ) -> Result<(), SequenceConflict> {
         let header = batch.header();
         let producer_id = header.producer_id;
         let first = self.protections.as_ref().and_then(|it| it.after_abort.get(&producer_id));
@@ -114,7 +125,7 @@ impl Partition {
         // The late batch may have been the second of those that the client gave up.
         let is_earlier = is_sequence_after(first.base_sequence, header.base_sequence);
         let is_same = first.base_sequence == header.base_sequence;
-        if !is_earlier && (!is_same || self.has_records_of(batch, first)) {
+        if !is_earlier && (!is_same || self.has_records_of(batch, recompressed, first)) {
             return Ok(());
         }
         mark!(SequenceConflict);
@@ -123,11 +134,17 @@ impl Partition {
 
     /// Returns whether a batch has the records of a stored one. The headers may differ, because KafkaJS
     /// gives each retry new timestamps.
-    fn has_records_of(&self, batch: &CheckedBatch, stored: &BatchHeader) -> bool {
+    fn has_records_of(
+        &self,
+        batch: &CheckedBatch,
+        recompressed: Option<&RecompressedBatch>,
+        stored: &BatchHeader,
+    ) -> bool {
         let header_crc = crc32c::crc32c(&stored.bytes()[BatchHeader::CRC_START..]);
         let matches =
             |it: &CheckedBatch| crc32c::crc32c_append(header_crc, &it.payload()) == stored.crc;
-        matches(batch) || matches!(self.maybe_recompress(batch, None), Ok(Some(it)) if matches(&it))
+        matches(batch)
+            || matches!(self.maybe_recompress(batch, recompressed), Ok(Some(it)) if matches(&it))
     }
 
     /// Returns whether a batch begins a transaction with a sequence that an ended one has used.
@@ -149,7 +166,13 @@ impl Partition {
         // An exact copy of a committed batch is a duplicate, as in Kafka. So is one whose original has
         // been deleted, unless the last marker is known to be an abort.
         let Some(same) = entry.duplicate_of(header) else { return true };
-        same.timestamp_ms != header.max_timestamp
+        // With LogAppendTime, only the time of the append is known. The records of a copy are older.
+        let has_other_records = if self.config.timestamp_type == TimestampType::LogAppendTime {
+            header.max_timestamp > same.timestamp_ms
+        } else {
+            header.max_timestamp != same.timestamp_ms
+        };
+        has_other_records
             || self.aborted.contains(header.producer_id, same.last_offset)
             || (same.last_offset < self.log_start && self.has_just_aborted(header.producer_id))
     }

@@ -42,7 +42,7 @@ impl NodePeer {
     pub fn start<'a>(
         settings: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, ConfigError> {
-        Self::start_from(verdict_core::in_memory::small().with_server_behavior(), settings)
+        Self::start_from(verdict_core::in_memory::small().with_server_defaults(), settings)
     }
 
     /// Like [`Self::start`], but applies the configs to `config`.

@@ -82,7 +82,7 @@ fn recordings_are_formatted_and_start_with_a_comment() {
 #[test]
 fn in_process_node_matches_the_recordings_in_both_orders() {
     let mut all = Vec::new();
-    for config in [in_memory::small().with_server_behavior(), in_memory::small()] {
+    for config in [in_memory::small().with_server_defaults(), in_memory::small()] {
         for recording in recordings().iter().filter(|recording| !takes_too_long(recording)) {
             let peer = NodePeer::start_from(config.clone(), recording.settings());
             all.extend(differences(recording, &mut peer.expect("the config is valid")));

@@ -322,16 +322,9 @@ impl Broker {
     /// Returns the configuration of the current incarnation.
     fn incarnation_config(&self) -> BrokerConfig {
         // The world decides these, so that it also covers the library and a test broker.
-        let BrokerConfig {
-            shares_txn_syncs, holds_txn_requests, verdict_protections_enable, ..
-        } = self.config;
+        let BrokerConfig { shares_txn_syncs, holds_txn_requests, .. } = self.config;
         let served = self.config.clone().with_server_behavior();
-        let mut config = BrokerConfig {
-            shares_txn_syncs,
-            holds_txn_requests,
-            verdict_protections_enable,
-            ..served
-        };
+        let mut config = BrokerConfig { shares_txn_syncs, holds_txn_requests, ..served };
         for (key, value) in
             self.restart_overrides.iter().filter(|_| self.incarnation.is_multiple_of(2))
         {

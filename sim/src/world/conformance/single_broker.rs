@@ -77,7 +77,7 @@ impl SingleBroker {
             verdict_lease_ms: LEASE_MS,
             metadata_snapshot_interval: 8,
             entropy: u128::from(run + 1) << 64,
-            ..in_memory::small().with_server_behavior()
+            ..in_memory::small().with_server_defaults()
         };
         let now = Now { at: Timestamp(1), wall_ms: 1_000_000 + 100_000 * i64::from(run) };
         Self::start_node(Self::node_in_bucket(config), InMemoryFiles::default(), bucket, now)

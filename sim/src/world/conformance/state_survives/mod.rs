@@ -197,7 +197,7 @@ fn new_run(env: &mut Env) -> CheckResult<Run<'_>> {
         share_coordinator_snapshot_update_records_per_snapshot: if flip() { 2 } else { 500 },
         metadata_log_max_record_bytes_between_snapshots: 2_000,
         metadata_snapshot_interval: 8,
-        ..in_memory::small().with_server_behavior()
+        ..in_memory::small().with_server_defaults()
     };
     config.apply_properties(PROPERTIES).map_err(failure)?;
     let mut run = Run {

@@ -1,63 +1,37 @@
 //! A deterministic simulator for Verdict's core. Each run is generated from a seed.
 //!
-//! * [`choices`]: the source of every random decision.
-//! * [`world`]: virtual time, brokers that can crash between any two outputs, a network that drops
-//!   and delays messages, and disks that lose unsynced writes.
-//! * [`clients`]: simulated producers, consumers and admin clients that behave like real ones.
-//! * [`history`] and [`oracles`]: the events that clients observed, and the checks on them (from
-//!   the crate `verdict-judge`, which does not depend on the simulator).
-//! * [`scenario`]: scripted runs that inject faults at named points.
-//! * [`explore`]: runs many seeds in parallel; [`nightly`]: does so for hours.
-//! * [`coverage`]: the coverage marks that random worlds are not expected to hit.
-//! * [`search`]: finds the faults that break a scenario; [`event_orders`]: reorders a built-in world.
-//! * [`play`]: drives a world by hand from a local web page.
-//! * [`crate::scenario::recorded_run`] and [`shrink`]: save a failing run to a file and minimize it.
-//! * [`emit`]: converts a recorded run to a scenario.
-//! * [`stdout`]: writes to standard output and handles a closed pipe.
-//! * [`timeline`]: builds the timeline of a run; [`page`]: writes it as HTML using `verdict-page`.
-//! * [`canary`]: runs with a deliberate defect that the oracles must detect.
+//! ```no_run
+//! use verdict_sim::scenario::Scenario;
+//! use verdict_sim::trace::Trace;
 //!
-//! # Extending the simulator
-//! * To add a fault, add a row with its maximum rate to [`choices::Fault`], add a
-//!   [`choices::Label`] that draws it, and inject it in [`world`] or [`disk`].
-//! * To add an oracle, add a file to `sim/judge/src/oracles` and a row to the table there. If it
-//!   needs information that no event carries, add a [`history::Event`].
+//! let scenario = Scenario::load("scenarios/my.toml".as_ref())?;
+//! let run = scenario.run(Trace::quiet());
+//! assert_eq!(scenario.complaint(&run), None);
+//! # Ok::<(), verdict_sim::scenario::ScenarioError>(())
+//! ```
+//!
+//! Running a [`scenario`] is the supported use of this crate. Its other public items remain for
+//! programs that were written against earlier releases.
+//!
+//! To work on the simulator, start with `sim/README.md`.
 
-pub mod branching;
-pub mod canary;
-pub mod choices;
-mod client_requests;
-pub mod clients;
+mod checks;
 mod compat;
-pub mod coverage;
-pub mod disk;
-// Public only for its tests, which need the optimized build.
-#[doc(hidden)]
-pub mod emit;
 pub mod env;
-pub mod event_orders;
 pub mod exit_codes;
-pub mod explore;
+mod faults;
 pub mod marks;
-pub mod nightly;
-pub mod page;
-pub mod play;
-pub mod report;
-pub mod save;
+mod requests;
 pub mod scenario;
 pub mod search;
-pub mod shrink;
 pub mod stdout;
-pub mod timeline;
 pub mod trace;
+mod workloads;
 pub mod world;
 
 pub use verdict_judge::{history, oracles};
 
 #[deprecated]
 #[doc(hidden)]
-pub use crate::compat::root::*;
-
-// The name of earlier releases.
-#[doc(hidden)]
-pub use self::event_orders as exhaust;
+pub use crate::compat::former_names::root::*;
+pub use crate::compat::paths::*;

@@ -13,7 +13,7 @@ use verdict_core::io::{ConnId, IoQueue, RequestId, Ticket};
 use verdict_core::partition::RecompressionResult;
 use verdict_core::wire::{Request, Response};
 
-use crate::choices::Situation;
+use crate::faults::choices::Situation;
 use crate::history::ClientId;
 
 /// The simulated outcome of a bucket operation.

@@ -8,8 +8,8 @@
 
 use verdict_collections::ChunkMap;
 
-use crate::client_requests::ProducerIdAndEpoch;
 use crate::history::TxnNumber;
+use crate::requests::ProducerIdAndEpoch;
 
 /// The external databases, keyed by the number of their transactional ID.
 #[derive(Clone, Debug, Default)]

@@ -4,7 +4,7 @@ use verdict_core::io::ConnId;
 
 use super::event_queue::ScheduledEvent;
 use super::{Env, HeldRequest, HeldRoute, RequestKey};
-use crate::timeline::display::api_name;
+use crate::trace::timeline::display::api_name;
 
 /// The requests that the network has held in this run.
 #[derive(Clone, Debug, Default)]

@@ -2,7 +2,8 @@
 //! are reached.
 
 use super::scheduler::Scheduler;
-use crate::choices::{Choices, Fault, Label};
+use crate::faults::Fault;
+use crate::faults::choices::{Choices, Label};
 
 /// The shortest long outage. It exceeds the leases and the transaction and session timeouts.
 const SHORTEST_US: u64 = 5_000_000;

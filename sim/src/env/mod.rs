@@ -4,7 +4,7 @@ pub(crate) mod application;
 mod client_network;
 pub(crate) mod cluster;
 pub(crate) mod configs;
-pub(crate) mod event_log;
+pub(crate) mod disk;
 pub(crate) mod event_queue;
 pub(crate) mod external_database;
 pub(crate) mod final_read;
@@ -15,12 +15,11 @@ pub(crate) mod observations;
 pub(crate) mod reads;
 pub(crate) mod register;
 mod scheduler;
-pub mod scripted_faults;
 pub(crate) mod settings;
 pub(crate) mod share_model;
+pub(crate) mod shared_state;
 pub(crate) mod snapshot;
 pub(crate) mod txn_requests;
-mod workload;
 
 use verdict_collections::ChunkMap;
 use verdict_core::access::Principal;
@@ -36,16 +35,17 @@ use self::external_database::ExternalDatabases;
 use self::held_requests::HeldRequests;
 use self::long_outage::LongOutage;
 use self::observations::Observations;
-use self::scripted_faults::{FaultAction, ScriptedFaults};
 use self::settings::WorldSettings;
+use self::shared_state::{IdAllocator, PipelinedBatches, PrivatePartitions};
 use self::txn_requests::TxnRequests;
-use self::workload::{IdAllocator, PipelinedBatches, PrivatePartitions};
-use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
-use crate::client_requests::RequestKey;
-use crate::client_requests::{is_safe_when_late, needs_protection};
+pub use crate::compat::scripted_faults;
+use crate::faults::choices::{ChoiceSource, Choices, Label};
+use crate::faults::scripted::{FaultAction, ScriptedFaults};
+use crate::faults::{Fault, FaultProfile};
 use crate::history::{ClientId, Event, Exemption, History, PartitionNumber, TxnNumber};
-use crate::timeline::ApiResponse;
-use crate::timeline::display::api_name;
+use crate::requests::{RequestKey, is_safe_when_late, needs_protection};
+use crate::trace::timeline::ApiResponse;
+use crate::trace::timeline::display::api_name;
 use crate::trace::{Trace, TraceEventKind, mix};
 
 /// The broker whose response is being delivered to a client.
@@ -241,7 +241,7 @@ impl Env {
     pub(crate) fn principal(&self, conn: ConnId) -> Option<Principal> {
         let client = self.network.client_of(conn)?;
         (self.settings.restricted_client == Some(client))
-            .then(|| Principal::user(crate::client_requests::RESTRICTED_USER))
+            .then(|| Principal::user(crate::requests::RESTRICTED_USER))
     }
 
     /// Records the arrival of a JoinGroup that replaces a static member. The network may have held
@@ -594,7 +594,7 @@ impl Env {
             [client.into(), mix(numbers[0], numbers[1]), numbers[2], numbers[3]],
         );
         if self.trace.wants_lines() {
-            let text = crate::timeline::display::event_text(&event);
+            let text = crate::trace::timeline::display::event_text(&event);
             self.trace.line(self.now_us, &format!("c{client}"), &text);
         }
         self.trace.update_timeline(|timeline| timeline.event(self.now_us, client, &event));

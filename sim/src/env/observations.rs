@@ -5,11 +5,11 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::io::ConnId;
 use verdict_core::marks::Mark;
 
-use crate::client_requests::RequestKey;
 use crate::env::names::Names;
 use crate::env::snapshot::Snapshot;
 use crate::history::{ClientId, Event, TxnNumber};
 use crate::marks;
+use crate::requests::RequestKey;
 
 /// Identifies an operation of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -130,7 +130,7 @@ impl Observations {
 
     pub(crate) fn on_send(&mut self, api: &str, now_us: u64) {
         if let Some(linger_us) = self.linger_us
-            && super::scripted_faults::is_write_api(api)
+            && crate::faults::scripted::is_write_api(api)
         {
             self.scripts_end_us = self.scripts_end_us.max(now_us + linger_us);
         }

@@ -3,8 +3,9 @@
 use super::Env;
 use super::event_queue::EventQueue;
 use super::long_outage::LongOutage;
-use super::scripted_faults::ScriptedFaults;
-use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
+use crate::faults::choices::{ChoiceSource, Choices, Label};
+use crate::faults::scripted::ScriptedFaults;
+use crate::faults::{Fault, FaultProfile};
 use crate::trace::Trace;
 
 /// The time, the sources of faults, the event queue and the trace. It gives no access to the

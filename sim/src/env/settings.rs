@@ -6,10 +6,10 @@ use verdict_core::types::TopicPartition;
 
 use super::Env;
 use super::reads::ReadModel;
-use crate::choices::{Choices, Label};
-use crate::client_requests::TOPIC;
+use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Event, Exemption, History, PartitionNumber};
 use crate::oracles::assess_history;
+use crate::requests::TOPIC;
 
 /// The size of the largest batch with one record that a simulated client writes to the main topic.
 const BYTES_PER_OFFSET_MAX: i64 = 90;

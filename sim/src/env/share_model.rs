@@ -9,8 +9,8 @@ use super::Env;
 use super::configs::catalog::CHANGING_GROUP;
 use super::configs::described::DeliverySettings;
 use super::final_read::FinalRead;
-use crate::client_requests::TOPIC;
 use crate::history::{Exemption, PartitionNumber, is_tombstone, key_of};
+use crate::requests::TOPIC;
 
 /// The acknowledgement types of the protocol.
 pub(crate) const ACCEPT: i8 = 1;

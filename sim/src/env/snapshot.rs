@@ -7,8 +7,8 @@ use verdict_core::partition::AbortedTxn;
 use verdict_core::txn::{ListFilters, TxnState};
 use verdict_core::types::TRANSACTION_STATE_TOPIC;
 
-use crate::client_requests::TOPIC;
 use crate::history::PartitionNumber;
+use crate::requests::TOPIC;
 
 /// The state of a partition of the clients' topic on its leader.
 #[derive(Clone, Debug)]

@@ -9,13 +9,11 @@ use verdict_core::io::ConnId;
 use verdict_core::types::PartitionId;
 use verdict_core::wire::{Request, Response, code_of};
 
-use crate::client_requests::RequestKey;
-use crate::client_requests::TOPIC;
-
-use crate::disk::AgedEpochs;
+use super::disk::AgedEpochs;
 use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
 use crate::history::{ClientId, Event, History, PartitionNumber, TxnRequestKind};
+use crate::requests::{RequestKey, TOPIC};
 
 /// The number of the first transactional id of a service, well above those of other clients.
 const FIRST_SERVICE_ID: u32 = 3_000;

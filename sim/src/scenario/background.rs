@@ -5,17 +5,17 @@ use super::features::Feature;
 use super::format::ClientEntry;
 use super::settings::Settings;
 use super::source::{ParseError, ParseResult, op_error, resolve};
-use crate::clients::modelled::ModelledWorkload;
-use crate::clients::modelled::reconfiguration::{AllowedChanges, Reconfiguration};
-use crate::clients::modelled::topics::TopicWorkload;
-use crate::clients::{
-    AclAdmin, AdminClient, Client, ConformanceClient, FetchSessionConsumer, OffsetClient,
-    RestrictedClient, ShareConsumer, SimpleConsumer, share_consumer,
-};
+use crate::checks::conformance::all_checks;
 use crate::env::configs::catalog::Effect;
 use crate::history::ClientId;
+use crate::workloads::modelled::ModelledWorkload;
+use crate::workloads::modelled::reconfiguration::{AllowedChanges, Reconfiguration};
+use crate::workloads::modelled::topics::TopicWorkload;
+use crate::workloads::{
+    AclAdmin, AdminClient, Client, ConformanceClient, FetchSessionConsumer, OffsetClient,
+    RestrictedClient, ShareConsumer, SimpleConsumer, share,
+};
 use crate::world::plan::properties::{FREQUENT_COMPACTION, RETENTION_CHECKS};
-use crate::world::{all_checks, uses_broker};
 
 /// The longest idle time of a consumer between two fetches, unless the file sets it.
 pub(super) const PACE_MS: u64 = 20;
@@ -110,7 +110,7 @@ impl Entry<'_> {
         };
         let needs_standalone = match &client {
             Client::Follower(_) | Client::Guest(_) | Client::Guard(_) => true,
-            Client::Examiner(client) => uses_broker(client),
+            Client::Examiner(client) => client.uses_broker(),
             _ => false,
         };
         if needs_standalone && cluster.is_clustered() {
@@ -206,7 +206,7 @@ pub(super) fn properties(client: &Client) -> Vec<(&'static str, &'static str)> {
             properties.extend(FREQUENT_COMPACTION);
         }
         if operator.allowed.effects.contains(&Effect::Delivery) {
-            properties.extend(share_consumer::PROPERTIES);
+            properties.extend(share::PROPERTIES);
         }
     }
     properties

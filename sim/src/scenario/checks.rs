@@ -9,10 +9,10 @@ use super::clients::{NamedOp, ScenarioClients};
 use super::cluster::ClusterSettings;
 use super::format::{CheckEntry, NumberOrName, PointEntry, Text};
 use super::source::{MS_MAX, ParseError, ParseResult, line_of, mark, number, resolve};
-use crate::clients::{Client, ClientOp};
 use crate::env::observations::{CheckPoint, OpKey};
 use crate::env::snapshot::GroupPartition;
 use crate::history::{ClientId, PartitionNumber};
+use crate::workloads::{Client, ClientOp};
 
 /// The results of an operation other than an error code.
 pub(super) const OK: &str = "ok";

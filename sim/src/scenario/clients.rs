@@ -5,21 +5,21 @@ use std::collections::BTreeMap;
 use super::cluster::ClusterSettings;
 use super::features::Feature;
 use super::format::{ClientEntry, ScenarioFile, Text};
-use super::services::{self, NamedInstance};
+use super::services::NamedInstance;
 use super::settings::Settings;
 use super::source::{
     MS_MAX, ParseError, ParseResult, invalid_form, look_up, number, op_error, resolve,
 };
 use super::topics::Topology;
-use super::{ScenarioError, background, members};
-use crate::clients::admin_script::AdminOp;
-use crate::clients::share_script::ShareOp;
-use crate::clients::{
+use super::{ScenarioError, background, members, services};
+use crate::env::observations::OpKey;
+use crate::history::ClientId;
+use crate::workloads::admin::script::AdminOp;
+use crate::workloads::share::script::ShareOp;
+use crate::workloads::{
     AdminClient, Client, ClientOp, InvalidOpReason, Producer, ProducerKind, ShareConsumer,
     SimpleConsumer, TwoPhaseClient, check_ops, parse_op,
 };
-use crate::env::observations::OpKey;
-use crate::history::ClientId;
 
 const OP_FORMS: [&str; 25] = [
     "save",

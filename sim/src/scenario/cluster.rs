@@ -6,8 +6,8 @@ use super::features::Features;
 use super::format::{ClusterEntry, ScenarioFile};
 use super::source::{MS_MAX, ParseError, ParseResult, number, numbered};
 use super::{background, members};
-use crate::clients::{Client, share_consumer, streams_member};
 use crate::history::PartitionNumber;
+use crate::workloads::{Client, share, streams};
 use crate::world::plan::properties::AUTHORIZER;
 use crate::world::{BrokerPlan, Plan, base_properties, broker_config};
 
@@ -127,14 +127,12 @@ impl ClusterSettings {
             properties.extend(members::properties(self.session_ms));
         }
         if self.has_share_group {
-            properties.extend(
-                share_consumer::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())),
-            );
+            properties
+                .extend(share::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())));
         }
         if self.has_streams_group {
-            properties.extend(
-                streams_member::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())),
-            );
+            properties
+                .extend(streams::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())));
         }
         if clients.iter().any(|it| matches!(it, Client::TwoPhase(_))) {
             properties.push(("transaction.two.phase.commit.enable".to_owned(), "true".to_owned()));

@@ -8,12 +8,13 @@ use super::features::{FEATURES, Feature};
 use super::members::default_request_ms;
 use super::random::{CRASHES_IN_A_ROW, KINDS};
 use super::{Scenario, text};
-use crate::choices::{Fault, Pacing};
-use crate::clients::modelled::ModelledWorkload;
-use crate::clients::{AdminClient, Client, ClientOp, MemberPlan, Producer, ProducerKind};
+use crate::checks::conformance::all_checks;
+use crate::faults::{Fault, Pacing};
 use crate::history::{ClientId, GroupProtocol};
+use crate::workloads::modelled::ModelledWorkload;
+use crate::workloads::{AdminClient, Client, ClientOp, MemberPlan, Producer, ProducerKind};
 use crate::world::driver_features::DriverFeatures;
-use crate::world::{Plan, all_checks, broker_config};
+use crate::world::{Plan, broker_config};
 
 /// A table under construction. A key that has its default value is left out.
 #[derive(Default)]
@@ -344,7 +345,7 @@ fn op_text(op: &ClientOp) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::choices::ChoiceSource;
+    use crate::faults::choices::ChoiceSource;
     use crate::world::WorldOverrides;
 
     /// A generated setting that the format cannot express fails this test.

@@ -11,8 +11,8 @@ use super::source::{
     MS_MAX, ParseError, ParseResult, invalid_form, line_of, look_up, mark, number, numbered,
     resolve, unknown,
 };
-use crate::env::event_log::{Anchor, ProtocolEvent};
-use crate::env::scripted_faults::{
+use crate::faults::event_log::{Anchor, ProtocolEvent};
+use crate::faults::scripted::{
     ActionVariant, COMMIT, COMPACTED_SEGMENT, DiskDamage, FaultAction, FaultTrigger, MovedTopic,
     ScriptedFault,
 };

@@ -4,12 +4,12 @@ use verdict_core::config::Durability;
 
 use super::format::{ScenarioFile, Text};
 use super::source::{ParseError, ParseResult, resolve};
-use crate::choices::Fault;
-use crate::clients::modelled::ModelledWorkload;
-use crate::clients::{Client, Producer};
+use crate::faults::Fault;
+use crate::workloads::modelled::ModelledWorkload;
+use crate::workloads::{Client, Producer};
 use crate::world::driver_features::DriverFeatures;
 use crate::world::plan::properties::{DAYS_PASS, PRODUCER_EXPIRY, RETENTION_CHECKS};
-use crate::world::{Plan, broker_config, uses_broker};
+use crate::world::{Plan, broker_config};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Feature {
@@ -107,7 +107,7 @@ pub(super) fn check_combinations(file: &ScenarioFile, plan: &Plan) -> ParseResul
     let is_clustered = plan.brokers.bucket || plan.brokers.count > 1;
     let config = broker_config(&plan.properties).unwrap_or_default();
     let is_os = !is_clustered && config.verdict_durability == Durability::Os;
-    let has_broker_checks = has_client(|it| matches!(it, Client::Examiner(it) if uses_broker(it)));
+    let has_broker_checks = has_client(|it| matches!(it, Client::Examiner(it) if it.uses_broker()));
     let has_operator = has_client(
         |it| matches!(it, Client::Admin(it) if matches!(it.workload(), Some(ModelledWorkload::Settings(_)))),
     );

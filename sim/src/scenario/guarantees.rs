@@ -8,8 +8,8 @@ use super::outcome::{ScenarioOutcome, SentRecord};
 use super::services::{ServiceEntry, downstream};
 use super::source::{MS_MAX, ParseError, ParseResult, number, resolve};
 use super::topics::Topology;
-use crate::clients::{Client, ClientOp, NamedTopic};
 use crate::env::application::ApplicationLog;
+use crate::workloads::{Client, ClientOp, NamedTopic};
 
 /// One end of a chain.
 #[derive(Clone, Debug)]

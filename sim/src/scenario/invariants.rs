@@ -6,7 +6,7 @@ use super::clients::{NamedOp, ScenarioClients};
 use super::format::{InvariantEntry, Text};
 use super::outcome::ScenarioOutcome;
 use super::source::{ParseError, ParseResult};
-use crate::clients::ClientOp;
+use crate::workloads::ClientOp;
 
 /// A relation between operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

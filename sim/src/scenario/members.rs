@@ -7,10 +7,10 @@ use super::cluster::ClusterSettings;
 use super::format::{ClientEntry, Text};
 use super::settings::Settings;
 use super::source::{MS_MAX, ParseError, ParseResult, invalid_form, op_error, resolve};
-use crate::clients::{
+use crate::history::{ClientId, GroupProtocol};
+use crate::workloads::{
     Client, Member, MemberPlan, MemberScript, MemberTimeouts, ProducerKind, StreamsMember,
 };
-use crate::history::{ClientId, GroupProtocol};
 
 /// The value of `kind` for a group member.
 pub(super) const KIND: &str = "member";

@@ -18,6 +18,7 @@ mod guarantees;
 mod invariants;
 mod members;
 mod outcome;
+pub(crate) mod play;
 pub(crate) mod random;
 pub mod recorded_run;
 pub(crate) mod runs;
@@ -46,21 +47,19 @@ use self::runs::Runs;
 use self::source::{ParseError, ParseResult};
 use self::step::Step;
 use self::topics::Topology;
-use crate::clients::Client;
-use crate::clients::OpError;
 #[deprecated]
 #[doc(hidden)]
-pub use crate::compat::scenario::*;
+pub use crate::compat::former_names::scenario::*;
 use crate::env::names::Names;
-use crate::env::observations::CheckPoint;
-use crate::env::observations::Observations;
-use crate::env::scripted_faults::{FaultTrigger, ScriptedFault};
-use crate::explore::{RunFailure, RunResult, run_seed};
+use crate::env::observations::{CheckPoint, Observations};
+use crate::faults::scripted::{FaultTrigger, ScriptedFault};
 use crate::history::ClientId;
 use crate::oracles::{Subject, oracle_label};
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
+use crate::workloads::{Client, OpError};
 use crate::world::driver_features::DriverFeatures;
+use crate::world::run::{RunFailure, RunResult, run_seed};
 use crate::world::{Plan, Seed, World, WorldOverrides, WorldSize};
 
 /// The number of the oracle that reports failed checks.

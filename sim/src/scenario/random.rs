@@ -2,7 +2,8 @@
 
 use super::format::RandomEntry;
 use super::source::{ParseError, ParseResult, number, resolve};
-use crate::choices::{Fault, Label, Pacing};
+use crate::faults::choices::Label;
+use crate::faults::{Fault, Pacing};
 use crate::world::Plan;
 
 /// The number of crashes without a commit after which the clients get time to recover.

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::choices::ChoiceLog;
-use crate::explore::{RunFailure, RunResult, config_hash, plan_of, record_seed, run_recorded};
+use crate::faults::choices::ChoiceLog;
 use crate::marks::names_hit;
 use crate::scenario::{RecordedFailure, Scenario};
 use crate::trace::Trace;
+use crate::world::run::{RunFailure, RunResult, config_hash, plan_of, record_seed, run_recorded};
 use crate::world::{PlanRemovals, Seed};
 
 /// A run that can be replayed.

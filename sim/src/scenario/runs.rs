@@ -5,13 +5,13 @@ use super::format::ScenarioFile;
 use super::random::RandomKind;
 use super::source::{ParseError, ParseResult, number};
 use super::{CHECKS_ORACLE, Scenario};
-use crate::choices::ChoiceSource;
-use crate::env::event_log::EventLog;
-use crate::env::scripted_faults::ScriptedFaults;
-use crate::explore::{RunFailure, RunResult, drive_world};
+use crate::faults::choices::ChoiceSource;
+use crate::faults::event_log::EventLog;
+use crate::faults::scripted::ScriptedFaults;
 use crate::oracles::{Account, Violation};
 use crate::trace::Trace;
 use crate::world::World;
+use crate::world::run::{RunFailure, RunResult, drive_world};
 
 /// The largest number of runs of one file.
 const RUNS_MAX: u32 = 100_000;

@@ -6,17 +6,18 @@ use std::sync::Arc;
 use serde::Deserialize;
 use toml::Spanned;
 
+use super::clients::check_name;
 use super::cluster::ClusterSettings;
 use super::format::{ScenarioFile, Text};
+use super::members;
 use super::source::{ParseError, ParseResult, number};
 use super::topics::{Topology, check_own_name};
-use super::{clients::check_name, members};
-use crate::clients::service::{
+use crate::history::{ClientId, GroupProtocol};
+use crate::workloads::service::{
     AfterAbort, AfterUnknownCommit, AssignmentMode, CommittedOffset, IdScheme, Isolation,
     OffsetPolicy, OffsetReset, RebalanceTime, ServiceConfig, ServiceProducer, SideEffectConfig,
 };
-use crate::clients::{Member, MemberPlan, MemberTimeouts, ProducerKind};
-use crate::history::{ClientId, GroupProtocol};
+use crate::workloads::{Member, MemberPlan, MemberTimeouts, ProducerKind};
 
 const SERVICES_MAX: usize = 10;
 const INSTANCES_MAX: usize = 10;

@@ -6,7 +6,7 @@ use toml::Spanned;
 use verdict_core::marks::Mark;
 
 use super::ScenarioError;
-use crate::clients::OpError;
+use crate::workloads::OpError;
 
 /// The largest time or duration in a scenario: one year, in milliseconds.
 pub(super) const MS_MAX: u64 = 365 * 24 * 3_600 * 1_000;

@@ -3,13 +3,13 @@
 use core::fmt;
 use core::str::FromStr;
 
-use crate::clients::ClientOp;
-use crate::explore::RunResult;
 use crate::history::PartitionNumber;
 use crate::scenario::Scenario;
 use crate::trace::Trace;
+use crate::workloads::ClientOp;
 use crate::world::World;
 use crate::world::manual::{MemberStep, StepError};
+use crate::world::run::RunResult;
 
 /// The longest duration in a step, in milliseconds.
 const MAX_DURATION_MS: u64 = 60_000;

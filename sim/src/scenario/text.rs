@@ -2,8 +2,8 @@
 
 use toml::{Table, Value};
 
-use crate::env::event_log::{Anchor, NamedTrigger, ProtocolEvent};
-use crate::env::scripted_faults::FaultTrigger;
+use crate::faults::event_log::{Anchor, NamedTrigger, ProtocolEvent};
+use crate::faults::scripted::FaultTrigger;
 use crate::history::ClientId;
 
 const LINE_WIDTH: usize = 116;

@@ -6,9 +6,9 @@ use toml::Spanned;
 use super::clients::check_name;
 use super::format::{ClientEntry, ScenarioFile, Text};
 use super::source::{ParseError, ParseResult, number, resolve};
-use crate::clients::NamedTopic;
 use crate::env::names::Names;
 use crate::history::ClientId;
+use crate::workloads::NamedTopic;
 
 const PARTITIONS_MAX: u16 = 100;
 const TOPICS_MAX: usize = 10;

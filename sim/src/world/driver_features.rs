@@ -1,7 +1,7 @@
 //! The optional behaviour of the code that drives the brokers.
 
 use super::World;
-use crate::choices::{Choices, Label};
+use crate::faults::choices::{Choices, Label};
 
 /// One in this many paced worlds passes its messages through the wire format, which is slower.
 const WORLDS_PER_ENCODED: u32 = 8;

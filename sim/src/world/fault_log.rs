@@ -6,8 +6,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use verdict_collections::ChunkMap;
 
 use super::World;
-use crate::choices::{ChoiceLog, ChoiceStream, Label};
-use crate::env::event_log::{EventLog, LoggedEvent};
+use crate::faults::choices::{ChoiceLog, ChoiceStream, Label};
+use crate::faults::event_log::{EventLog, LoggedEvent};
 
 /// A fault of a random world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

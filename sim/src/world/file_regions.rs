@@ -9,11 +9,11 @@ use verdict_core::batch::headers;
 use verdict_core::io::FileRegion;
 use verdict_core::wire::Response;
 
-use crate::disk::SimDisk;
+use crate::env::disk::SimDisk;
 
 /// Replaces the file regions of a response with their contents. Returns an error if a region is
 /// invalid.
-pub(super) fn read_regions(response: &mut Response, disk: &SimDisk) -> Result<(), String> {
+pub(crate) fn read_regions(response: &mut Response, disk: &SimDisk) -> Result<(), String> {
     response
         .read_files(|region| {
             let contents = disk.as_read(&region.path, region.position, region.length)?;
@@ -45,7 +45,7 @@ fn is_valid_region(region: &FileRegion, contents: &Bytes) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clients::records::{BatchProducer, batch};
+    use crate::workloads::client::records::{BatchProducer, batch};
 
     #[test]
     fn file_region_must_contain_complete_valid_batches() {

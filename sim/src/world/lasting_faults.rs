@@ -4,9 +4,10 @@ use verdict_core::health::HealthProblem;
 
 use super::broker::NO_RESTART;
 use super::{RunPhase, World};
-use crate::choices::{Choices, Fault, FaultProfile, Label};
 use crate::env::cluster::bucket::SimBucket;
 use crate::env::long_outage::LongOutage;
+use crate::faults::choices::{Choices, Label};
+use crate::faults::{Fault, FaultProfile};
 use crate::history::{ClientId, Exemption};
 
 /// The time for which clients keep retrying in a long outage. It exceeds their delivery timeout.

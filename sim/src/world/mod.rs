@@ -11,23 +11,20 @@
 //! Some worlds then check their [`steady_state`] and run [`conformance`] checks. Finally the
 //! oracles check the history.
 
-mod backup;
-mod broker;
+pub(crate) mod broker;
 mod check_points;
-mod conformance;
 pub(crate) mod driver_features;
+pub(crate) mod fault_handlers;
 pub(crate) mod fault_log;
-mod file_regions;
+pub(crate) mod file_regions;
 mod lasting_faults;
 pub(crate) mod manual;
+pub(crate) mod panic_site;
 pub(crate) mod plan;
 mod power_loss;
 mod progress;
 mod replacement;
-mod scripted;
-mod shadow_damage;
-mod shadow_recovery;
-mod steady_state;
+pub(crate) mod run;
 mod stepper;
 mod stuck;
 
@@ -36,37 +33,36 @@ use verdict_core::metadata::TRANSACTION_VERSION;
 use verdict_core::wire::Response;
 
 use self::broker::{Broker, BrokerMode};
-pub(crate) use self::conformance::uses_broker;
-pub use self::conformance::{FAULT_FREE_CHECKS, STATE_SURVIVES_CHECK, all_checks};
 use self::driver_features::DriverFeatures;
 pub use self::plan::removals::PlanRemovals;
 use self::plan::restart_config::{of_broker, restart_overrides};
 pub use self::plan::size::{Seed, WorldOverrides, WorldSize};
 pub use self::plan::{BrokerPlan, Plan, SWEEP_MS, base_properties, broker_config};
 use self::replacement::Replacement;
-use self::steady_state::SteadyStateChecks;
 pub(crate) use self::stepper::CrashPoint;
-use crate::choices::{ChoiceSource, FaultProfile};
-use crate::client_requests::RequestKey;
-use crate::clients::{Auditor, Client};
 #[deprecated]
 #[doc(hidden)]
+pub use crate::compat::former_names::world::*;
 pub use crate::compat::world::*;
-use crate::disk::SimDisk;
 pub use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::cluster::bucket::ArrivedBucketOp;
+use crate::env::disk::SimDisk;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::long_outage::LongOutage;
-use crate::env::scripted_faults::ScriptedFaults;
 use crate::env::settings::WorldSettings;
+use crate::faults::choices::ChoiceSource;
+use crate::faults::scripted::ScriptedFaults;
+use crate::faults::{Fault, FaultProfile};
 use crate::history::{ClientId, Event, History};
 use crate::marks;
+use crate::requests::RequestKey;
 use crate::trace::{Trace, TraceEventKind};
+use crate::workloads::{Auditor, Client};
 
 /// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum RunPhase {
+pub(crate) enum RunPhase {
     Create,
     Work,
     WindDown,
@@ -119,24 +115,24 @@ pub struct RunOutcome {
 /// The brokers, clients, network, disks and clocks of one run.
 #[derive(Clone, Debug)]
 pub struct World {
-    env: Env,
-    brokers: Vec<Broker>,
+    pub(crate) env: Env,
+    pub(crate) brokers: Vec<Broker>,
     replacement: Replacement,
     /// Client 0 is the auditor.
-    clients: Vec<Client>,
-    phase: RunPhase,
+    pub(crate) clients: Vec<Client>,
+    pub(crate) phase: RunPhase,
     phase_began_us: u64,
     events_processed: u64,
     events_max: u64,
     /// The fault rates to restore at the end of a long outage.
     paused_profile: Option<FaultProfile>,
     permanent_fault: Option<lasting_faults::PermanentFault>,
-    steady_state: SteadyStateChecks,
+    pub(crate) steady_state: SteadyStateChecks,
     /// The channels that the exhaustive search is delaying.
     delayed_channels: Vec<stepper::EventChannel>,
     /// The state of a run that is driven by hand.
     manual: manual::ManualState,
-    progress: progress::Progress,
+    pub(crate) progress: progress::Progress,
     /// The features that a scenario has chosen. A generated world draws them.
     driver_features: Option<DriverFeatures>,
     proving: usize,
@@ -144,7 +140,7 @@ pub struct World {
     intensity: u32,
     timeout_ms: i32,
     /// Whether the run was ended because it made no progress.
-    is_stuck: bool,
+    pub(crate) is_stuck: bool,
 }
 
 /// The time allowed for each phase after the work phase, in addition to the transaction timeout.
@@ -300,7 +296,7 @@ impl World {
         self.clients[first].start(&mut self.env);
     }
 
-    fn reconfiguring_client(&mut self) -> Option<usize> {
+    pub(crate) fn reconfiguring_client(&mut self) -> Option<usize> {
         self.clients.iter_mut().position(|client| client.reconfiguration().is_some())
     }
 
@@ -500,7 +496,7 @@ impl World {
         env.responder.broker = env.broker_of(conn);
         env.trace.update_timeline(|timeline| timeline.mark_arrived(env.now_us, (conn, corr, true)));
         env.trace.event(env.now_us, TraceEventKind::Net, [client.into(), conn.0, corr.into(), 0]);
-        env.trace_line(client, || format!("< {api} code {}", crate::clients::code_of(&response)));
+        env.trace_line(client, || format!("< {api} code {}", crate::workloads::code_of(&response)));
         let is_stale = env.is_response_stale();
         env.txn_requests.on_response(
             &mut env.history,
@@ -510,7 +506,7 @@ impl World {
             &response,
             is_stale,
         );
-        env.observations.on_response_received(key, || crate::clients::code_of(&response));
+        env.observations.on_response_received(key, || crate::workloads::code_of(&response));
         self.clients[usize::from(client)].on_response(env, conn, corr, response);
         env.responder.is_stale = false;
     }
@@ -611,7 +607,7 @@ impl World {
         }
     }
 
-    fn enter(&mut self, phase: RunPhase) {
+    pub(crate) fn enter(&mut self, phase: RunPhase) {
         if phase == RunPhase::Over {
             self.env.note_checked(18);
             // The checks that follow stop and start brokers, and expect no other process.
@@ -734,5 +730,18 @@ impl World {
                 _ => {}
             }
         }
+    }
+}
+
+/// The checks that a world runs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SteadyStateChecks {
+    pub(crate) days: bool,
+    pub(crate) leaks: bool,
+}
+
+impl SteadyStateChecks {
+    pub(crate) const fn of(profile: &FaultProfile) -> Self {
+        Self { days: profile.rate(Fault::DaysPass) > 0, leaks: profile.rate(Fault::LeakCheck) > 0 }
     }
 }

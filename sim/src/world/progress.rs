@@ -6,9 +6,9 @@
 //! continue.
 
 use super::{RunPhase, World};
-use crate::clients::Client;
 use crate::env::long_outage::LongOutage;
 use crate::history::{Event, OpOutcome, ShareEvent};
+use crate::workloads::Client;
 
 /// The time without a commit after which the clients get time to recover.
 const STALLED_US: u64 = 1_500_000;
@@ -20,7 +20,7 @@ const BACKGROUND_REQUESTS: u32 = 12;
 
 /// What the clients have achieved under faults.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// The number of history entries that have been counted.
     entries: usize,
     commits: u32,
@@ -35,7 +35,7 @@ pub(super) struct Progress {
 
 impl Progress {
     /// Accounts for entries that were inserted among those already counted.
-    pub(super) const fn skip_entries(&mut self, count: usize) {
+    pub(crate) const fn skip_entries(&mut self, count: usize) {
         self.entries += count;
     }
 }

@@ -11,8 +11,8 @@ use verdict_collections::IndirectSort;
 use verdict_core::io::IoQueue;
 
 use super::{RunPhase, World};
-use crate::choices::{Choice, ChoiceLog, ChoiceSource, Label};
 use crate::env::event_queue::ScheduledEvent;
+use crate::faults::choices::{Choice, ChoiceLog, ChoiceSource, Label};
 use crate::trace::{hash_bytes, mix};
 
 /// A FIFO channel: the events in one channel are delivered in order.

@@ -10,7 +10,7 @@ mod apis;
 mod broker;
 mod jobs;
 #[allow(dead_code, reason = "the simulator uses the rest")]
-#[path = "../../src/world/conformance/state_survives/json.rs"]
+#[path = "../../src/checks/conformance/state_survives/json.rs"]
 mod json;
 
 use std::fs::File;

@@ -14,16 +14,17 @@ use verdict_core::in_memory;
 use verdict_core::types::PartitionId;
 use verdict_page::StepKind;
 
-use super::bucket_invariants::{self, BucketInvariants};
+use super::bucket_invariants::BucketInvariants;
 use super::leases::JournalPut;
 use super::listings::{ListingKind, StartedListing};
-use super::{PlacedTopic, SimCluster};
-use crate::choices::{Choices, Fault, Label};
+use super::{PlacedTopic, SimCluster, bucket_invariants};
 use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::{BucketOpFate, EventQueue, ScheduledEvent};
 use crate::env::scheduler::Scheduler;
-use crate::env::scripted_faults::FaultAction;
+use crate::faults::Fault;
+use crate::faults::choices::{Choices, Label};
+use crate::faults::scripted::FaultAction;
 use crate::history::Event;
 
 /// The longest time until a broker notices a broken connection, in microseconds.

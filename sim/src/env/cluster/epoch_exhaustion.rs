@@ -6,9 +6,9 @@ use verdict_core::batch::batches;
 use verdict_core::types::PartitionId;
 
 use super::SimCluster;
-use crate::choices::{ChoiceSource, Choices, Label};
-use crate::disk::{AgedEpochs, age_epochs_of};
 use crate::env::Env;
+use crate::env::disk::{AgedEpochs, age_epochs_of};
+use crate::faults::choices::{ChoiceSource, Choices, Label};
 
 impl SimCluster {
     /// Advances the epochs of completed transactions to near exhaustion, as a long series of

@@ -11,11 +11,12 @@ use verdict_core::wire::Request;
 use verdict_page::StepKind;
 
 use super::SimCluster;
-use crate::choices::{Choices, Fault, Label};
 use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::{EventQueue, ScheduledEvent};
 use crate::env::scheduler::Scheduler;
+use crate::faults::Fault;
+use crate::faults::choices::{Choices, Label};
 
 /// An incarnation that no broker has. Responses addressed to it are dropped.
 const NO_INCARNATION: u32 = u32::MAX;

@@ -8,12 +8,10 @@ use verdict_core::types::PartitionId;
 use verdict_core::wire::{Request, Response};
 
 use super::{GROUP, SimCluster, TRANSACTIONAL_ID};
-use crate::choices::{Choices, Label};
-use crate::client_requests::TOPIC;
-use crate::client_requests::find_coordinator;
-use crate::client_requests::metadata;
 use crate::env::Env;
+use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, PartitionNumber};
+use crate::requests::{TOPIC, find_coordinator, metadata};
 
 /// The timeout of a lookup, in microseconds.
 const LOOKUP_TIMEOUT_US: u64 = 500_000;

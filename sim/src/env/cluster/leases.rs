@@ -13,9 +13,9 @@ use verdict_core::types::PartitionId;
 use verdict_core::wire::{Request, Response, code_of};
 
 use super::{BrokerIncarnation, SimCluster};
-use crate::client_requests::{RequestKey, SIDE_TOPIC};
 use crate::env::Env;
 use crate::history::{Event, Exemption};
+use crate::requests::{RequestKey, SIDE_TOPIC};
 
 /// The machine of a broker process. A host runs one process of a broker at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -183,7 +183,7 @@ impl Env {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client_requests::TOPIC;
+    use crate::requests::TOPIC;
 
     /// Returns the violation if a broker serves a request for a partition that b1 leads. Both
     /// brokers last renewed their lease of 1 s at time 0.

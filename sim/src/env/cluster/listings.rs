@@ -6,7 +6,7 @@
 use verdict_collections::IndirectSort;
 use verdict_core::cluster::BucketOp;
 
-use crate::choices::{ChoiceSource, Choices, Label};
+use crate::faults::choices::{ChoiceSource, Choices, Label};
 
 /// How a LIST treats the keys that are created or deleted while it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -40,14 +40,13 @@ pub(super) use self::peers::PeerRequest;
 use self::stale_responses::StaleResponseTracker;
 use super::Env;
 use super::event_queue::ScheduledEvent;
-use crate::choices::{Choices, Fault, Label};
-use crate::client_requests::SIDE_PARTS;
-use crate::client_requests::SIDE_TOPIC;
-use crate::client_requests::TOPIC;
 use crate::env::scheduler::Scheduler;
-use crate::env::scripted_faults::{COMMIT, FaultAction};
+use crate::faults::Fault;
+use crate::faults::choices::{Choices, Label};
+use crate::faults::scripted::{COMMIT, FaultAction};
 use crate::history::{ClientId, PartitionNumber};
-pub(crate) use crate::timeline::BrokerIncarnation;
+use crate::requests::{SIDE_PARTS, SIDE_TOPIC, TOPIC};
+pub(crate) use crate::trace::timeline::BrokerIncarnation;
 
 /// The size of a producer id block.
 const PRODUCER_ID_BLOCK_SIZE: i64 = 20;

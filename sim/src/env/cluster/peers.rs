@@ -8,15 +8,16 @@ use verdict_core::io::ConnId;
 use verdict_core::node::NodeView;
 use verdict_core::wire::{Request, Response};
 
-use crate::choices::{Choices, Fault, Label};
-use crate::client_requests::RequestKey;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::scheduler::Scheduler;
-use crate::env::{Env, HeldRequest, HeldRoute, scripted_faults};
+use crate::env::{Env, HeldRequest, HeldRoute};
+use crate::faults::choices::{Choices, Label};
+use crate::faults::{Fault, scripted};
 use crate::history::ClientId;
-use crate::timeline::ApiResponse;
-use crate::timeline::display::api_name;
+use crate::requests::RequestKey;
+use crate::trace::timeline::ApiResponse;
+use crate::trace::timeline::display::api_name;
 
 /// The time after which a lost message breaks its connection, in microseconds.
 const PEER_TIMEOUT_US: u64 = 1_000_000;
@@ -126,11 +127,10 @@ impl PeerNetwork {
         scheduler.queue.push(scheduler.now_us + timeout_us, ScheduledEvent::PeerTimeout { conn });
         let api = api_name(&request);
         let scripted = scheduler.scripted_faults.request(&format!("peer {api}"), from as ClientId);
-        let mut delay =
-            if let Some(scripted_faults::FaultAction::Delay(us)) = scripted { us } else { 0 };
-        let is_held = scripted == Some(scripted_faults::FaultAction::Hold);
+        let mut delay = if let Some(scripted::FaultAction::Delay(us)) = scripted { us } else { 0 };
+        let is_held = scripted == Some(scripted::FaultAction::Hold);
         if is_held
-            || scripted == Some(scripted_faults::FaultAction::Drop)
+            || scripted == Some(scripted::FaultAction::Drop)
             || is_dead
             || self.unreachable_until_us.get(&(from, to)).is_some_and(|it| *it > scheduler.now_us)
             || self.is_cut(scheduler, from, to)
@@ -235,10 +235,10 @@ impl PeerNetwork {
         let scripted =
             scheduler.scripted_faults.response(&format!("peer {api}"), peer.from as ClientId);
         let delay_us = match scripted {
-            Some(scripted_faults::FaultAction::Delay(us)) => us,
+            Some(scripted::FaultAction::Delay(us)) => us,
             _ => 0,
         };
-        let lost = scripted == Some(scripted_faults::FaultAction::Drop)
+        let lost = scripted == Some(scripted::FaultAction::Drop)
             || delay_us >= PEER_TIMEOUT_US
             || self.is_cut(scheduler, peer.to, peer.from);
         let mut arrives_us = None;

@@ -10,7 +10,7 @@ use verdict_core::types::PartitionId;
 use verdict_core::wire::Request;
 
 use super::{BrokerIncarnation, SimCluster, TRANSACTIONAL_ID};
-use crate::client_requests::RequestKey;
+use crate::requests::RequestKey;
 
 /// The leaderships that a response depends on.
 #[derive(Clone, Copy, Debug)]

@@ -5,9 +5,9 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::partition::LogConfig;
 
 use super::ConfigModel;
-use crate::client_requests::TOPIC;
 use crate::env::final_read::FinalRead;
 use crate::history::{Event, History, OpOutcome, is_tombstone, key_of};
+use crate::requests::TOPIC;
 
 /// Record timestamps and the broker's clock are each rounded to a millisecond.
 const ROUNDING_MS: u64 = 2;

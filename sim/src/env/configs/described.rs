@@ -11,7 +11,7 @@ use verdict_core::partition::LogConfig;
 
 use super::Resource;
 use super::catalog::{CHANGING_GROUP, MODEL_TOPICS, SETTINGS};
-use crate::client_requests::TOPIC;
+use crate::requests::TOPIC;
 
 /// The description of one topic or group.
 pub(super) struct Description(pub(super) Vec<DescribedConfig>);

@@ -19,8 +19,8 @@ use super::Env;
 use super::cluster::BrokerIncarnation;
 use super::register::Register;
 use super::settings::RetentionLimits;
-use crate::client_requests::TOPIC;
 use crate::history::{OpOutcome, PartitionNumber};
+use crate::requests::TOPIC;
 
 /// Something that has dynamic settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -15,7 +15,7 @@ use verdict_core::wire::{Request, Response};
 
 use self::fetch::FetchSession;
 use self::lookups::Lookup;
-use crate::client_requests::TOPIC;
+use crate::requests::TOPIC;
 
 /// The description of a read that disagrees with the model.
 type ReadResult = Result<(), String>;

@@ -1,8 +1,8 @@
 use verdict_core::wire::FetchResponse;
 
 use super::*;
-use crate::clients::fetch;
-use crate::clients::records::{BatchProducer, batch};
+use crate::workloads::client::records::{BatchProducer, batch};
+use crate::workloads::fetch;
 
 /// Checks the response to a Fetch from offset 0 of a log that is known to have one record.
 fn check(high_watermark: i64, has_record: bool, is_timeout: bool) -> ReadResult {

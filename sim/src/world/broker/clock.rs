@@ -4,8 +4,9 @@ use verdict_core::time::{Now, Timestamp};
 use verdict_page::StepKind;
 
 use super::Broker;
-use crate::choices::{Choices, Fault, Label};
 use crate::env::Env;
+use crate::faults::Fault;
+use crate::faults::choices::{Choices, Label};
 use crate::history::Event;
 use crate::trace::TraceEventKind;
 
@@ -63,15 +64,15 @@ impl MonotonicClock {
 
 impl Broker {
     /// Returns the broker's wall-clock time in ms.
-    pub(in crate::world) fn wall_ms(&self, env: &Env) -> i64 {
+    pub(crate) fn wall_ms(&self, env: &Env) -> i64 {
         env.wall_ms() + self.wall_jump_ms
     }
 
-    pub(in crate::world) const fn paused_until_us(&self) -> u64 {
+    pub(crate) const fn paused_until_us(&self) -> u64 {
         self.paused_until_us
     }
 
-    pub(super) fn now(&self, env: &Env) -> Now {
+    pub(crate) fn now(&self, env: &Env) -> Now {
         Now { at: self.clock.read(env.now_us), wall_ms: self.wall_ms(env) }
     }
 
@@ -108,7 +109,7 @@ impl Broker {
         self.paused_until_us = env.now_us + us;
     }
 
-    pub(in crate::world) fn jump(&mut self, env: &mut Env, by_ms: i64) {
+    pub(crate) fn jump(&mut self, env: &mut Env, by_ms: i64) {
         self.trace_heading(env, StepKind::Fault, || format!("wall clock jumps by {by_ms} ms"));
         env.trace.event(env.now_us, TraceEventKind::Clock, [by_ms.cast_unsigned(), 0, 0, 0]);
         self.wall_jump_ms += by_ms;

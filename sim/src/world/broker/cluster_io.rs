@@ -4,19 +4,17 @@ use bytes::Bytes;
 use verdict_core::cluster::{
     BucketAction, BucketTicket, ClusterInput, ClusterOutput, ObjectVersion,
 };
-use verdict_core::config::BrokerConfig;
 use verdict_core::io::Input;
 use verdict_core::time::Timestamp;
 
 use super::Broker;
-use crate::choices::{Choices, Fault, Label};
 use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::ScheduledEvent;
-use crate::history::Event;
-use crate::timeline::display::api_name;
+use crate::faults::Fault;
+use crate::faults::choices::{Choices, Label};
 use crate::trace::TraceEventKind;
-use crate::world::shadow_recovery;
+use crate::trace::timeline::display::api_name;
 
 /// Returns the time of the bucket queues, which do not depend on accurate clocks.
 const fn queue_time(env: &Env) -> Timestamp {
@@ -36,27 +34,6 @@ impl Broker {
                 return self.drive_bucket_queue(env);
             }
             self.handle(env, Input::Cluster(Box::new(input)));
-        }
-    }
-
-    /// Checks that garbage collection removes all unreferenced objects from the bucket, if there is
-    /// one. If records were deleted, also checks that the next leader can serve the rest.
-    pub(in crate::world) fn check_bucket_garbage(&self, env: &mut Env) {
-        let Some(bucket) = env.bucket() else { return };
-        let wall_ms = self.wall_ms(env);
-        let bucket = bucket.clone();
-        let bucket = shadow_recovery::check_garbage_collection(env, &self.config, bucket, wall_ms);
-        if env.records_deleted {
-            // The new broker needs other ids than the one that has just left.
-            let config = BrokerConfig {
-                entropy: self.config.entropy.rotate_left(64),
-                ..self.config.clone()
-            };
-            let events = shadow_recovery::take_over(&config, bucket, wall_ms, env.settings.parts)
-                .into_iter();
-            for event in events.filter(|event| matches!(event, Event::Unrecovered { .. })) {
-                env.history.push(env.now_us, 0, event);
-            }
         }
     }
 

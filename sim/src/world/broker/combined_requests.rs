@@ -11,8 +11,8 @@ use verdict_core::wire::{
     TxnOffsetCommitRequest,
 };
 
-use crate::choices::{Choices, Label};
-use crate::client_requests::SIDE_TOPIC;
+use crate::faults::choices::{Choices, Label};
+use crate::requests::SIDE_TOPIC;
 
 const UNKNOWN_PARTITION: i32 = 9_999;
 

@@ -6,10 +6,11 @@ use verdict_core::wire::Response;
 use verdict_page::StepKind;
 
 use super::Broker;
-use crate::choices::{Choices, Fault, Label};
-use crate::disk::SimDisk;
 use crate::env::Env;
-use crate::env::scripted_faults::FaultAction;
+use crate::env::disk::SimDisk;
+use crate::faults::Fault;
+use crate::faults::choices::{Choices, Label};
+use crate::faults::scripted::FaultAction;
 use crate::history::Event;
 use crate::marks;
 

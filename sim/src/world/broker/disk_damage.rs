@@ -5,36 +5,14 @@ use verdict_core::types::TRANSACTION_STATE_TOPIC;
 use verdict_page::StepKind;
 
 use super::{Broker, ShutdownState};
-use crate::choices::{Choices, Fault, Label};
-use crate::clients::TOPIC;
 use crate::env::Env;
-use crate::env::settings::{has_lasting_damage, has_lost_checkpoints, only_corrupt_partition};
-
-use crate::env::scripted_faults::{COMPACTED_SEGMENT, DiskDamage, FaultAction};
+use crate::env::settings::{has_lasting_damage, has_lost_checkpoints};
+use crate::faults::Fault;
+use crate::faults::choices::{Choices, Label};
+use crate::faults::scripted::{COMPACTED_SEGMENT, DiskDamage, FaultAction};
 use crate::history::Event;
 use crate::marks;
-use crate::trace::mix;
-use crate::world::shadow_damage;
-
-/// The maximum number of shadow damage checks per broker.
-const SHADOW_DAMAGES_MAX: u32 = 3;
-
-/// Checks that a corrupt partition has not kept a shadow node from serving the others. `events` has
-/// the result for each partition, which O12 cannot tell apart.
-pub(super) fn check_intact_partitions(env: &mut Env, events: &[Event]) {
-    let Some(corrupt) = only_corrupt_partition(&env.history) else { return };
-    for (part, event) in (0..).zip(events) {
-        if let Event::Unrecovered { reason } = event
-            && part != corrupt
-        {
-            env.judge(
-                0,
-                "damage",
-                Err(format!("only partition {corrupt} is corrupt, but {reason}")),
-            );
-        }
-    }
-}
+use crate::requests::TOPIC;
 
 impl Broker {
     /// Applies scripted and random changes to the disk after the node has stopped.
@@ -111,7 +89,7 @@ impl Broker {
 
     /// Recovery without a checkpoint may fail if batches were written directly or a compaction was
     /// interrupted (`docs/fault-model.md`).
-    pub(super) fn may_fail_to_recover(&self, env: &Env) -> bool {
+    pub(crate) fn may_fail_to_recover(&self, env: &Env) -> bool {
         if self.ready || self.disk.has_checkpoint() || !has_lost_checkpoints(&env.history) {
             return false;
         }
@@ -136,23 +114,6 @@ impl Broker {
                         .any(|it| it.last_offset() >= next_base)
                 })
         })
-    }
-
-    /// Checks the rules for damage on a copy of the disk, a few times in each world. The fault is
-    /// derived from the state of the world, so it needs no recorded choices.
-    pub(super) fn run_shadow_damage(&mut self, env: &mut Env) {
-        let seed = mix(env.now_us, self.inputs);
-        let is_due = seed >> 62 == 0 && self.shadow_damages < SHADOW_DAMAGES_MAX;
-        if !is_due || self.is_clustered() || !self.ready || self.disk.has_failed_sync() {
-            return;
-        }
-        self.shadow_damages += 1;
-        match shadow_damage::check(&self.incarnation_config(), &self.disk, self.wall_ms(env), seed)
-        {
-            Ok(None) => env.note_checked(21),
-            Ok(Some(exemption)) => _ = env.exempts(exemption, true),
-            Err(what) => env.history.push(env.now_us, 0, Event::Misanswered { what }),
-        }
     }
 
     /// Returns whether the file to damage existed.

@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use verdict_core::node::NodeView;
 use verdict_core::wire::{self, DecodeLimits, Request, Response, SIZE_BYTES, client};
 
-use crate::clients::TOPIC;
+use crate::requests::TOPIC;
 
 /// The first version of Fetch and of Produce that identifies topics by id (KIP-516).
 const TOPIC_ID_VERSION: i16 = 13;

@@ -1,17 +1,15 @@
 //! Submits the node's file operations to the simulated disk and applies the faults that are aimed at them.
 
-use verdict_core::io::Input;
-use verdict_core::io::{FileOp, IoQueue, Ticket};
-
+use verdict_core::io::{FileOp, Input, IoQueue, Ticket};
 use verdict_core::store::export::{JOURNAL_FILES, JOURNAL_STATE_FILE};
 
 use super::Broker;
 use super::crashes::CrashWindow;
-use crate::choices::{Choices, Label};
-use crate::disk::{DiskFault, op_name, op_path};
 use crate::env::Env;
+use crate::env::disk::{DiskFault, op_name, op_path};
 use crate::env::event_queue::ScheduledEvent;
-use crate::env::scripted_faults::FaultAction;
+use crate::faults::choices::{Choices, Label};
+use crate::faults::scripted::FaultAction;
 use crate::trace::{TraceEventKind, hash_bytes, mix};
 
 static ZERO_BLOCK: [u8; 4096] = [0; _];

@@ -9,11 +9,12 @@ use verdict_core::time::Now;
 use verdict_core::wire::Response;
 
 use super::Broker;
-use crate::choices::{ChoiceSource, FaultProfile};
-use crate::clients::{fetch, read_fetch};
-use crate::disk::SimDisk;
 use crate::env::Env;
+use crate::env::disk::SimDisk;
+use crate::faults::FaultProfile;
+use crate::faults::choices::ChoiceSource;
 use crate::history::{ObservedBatch, PartitionNumber};
+use crate::workloads::{fetch, read_fetch};
 use crate::world::file_regions;
 
 /// An upper bound on the inputs that one fetch causes.
@@ -88,7 +89,7 @@ impl BrokerCopy<'_> {
                         self.response = read.ok().map(|()| response);
                     }
                     Output::Cluster(ClusterOutput::Bucket { ticket, op })
-                        if !crate::timeline::bucket::is_write(&op) =>
+                        if !crate::trace::timeline::bucket::is_write(&op) =>
                     {
                         inputs.extend(self.env.bucket().map(|bucket| {
                             let result = Ok(bucket.memory.peek(&op));

@@ -29,17 +29,17 @@ use self::crashes::{CrashWindow, MarkCounts};
 use self::requests::{ActiveRequest, BrokerConnection};
 use super::plan::set_property;
 use super::power_loss::TurnTracker;
-use super::shadow_recovery;
-use crate::choices::{Choices, Fault, Label};
-use crate::disk::{SimDisk, op_name, op_path};
 use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::cluster::racks::rack_name;
 use crate::env::configs::ObservedNode;
+use crate::env::disk::{SimDisk, op_name, op_path};
 use crate::env::event_queue::ScheduledEvent;
-use crate::env::scripted_faults::{FaultAction, FiredFault};
 use crate::env::settings::may_have_lost_marker;
 use crate::env::snapshot::Snapshot;
+use crate::faults::Fault;
+use crate::faults::choices::{Choices, Label};
+use crate::faults::scripted::{FaultAction, FiredFault};
 use crate::history::{Event, Exemption};
 use crate::marks;
 use crate::trace::TraceEventKind;
@@ -69,16 +69,16 @@ pub(super) enum BrokerMode {
 
 /// A simulated broker.
 #[derive(Clone, Debug)]
-pub(super) struct Broker {
-    pub(super) index: usize,
-    pub(super) node: Option<Node>,
-    pub(super) disk: SimDisk,
-    pub(super) incarnation: u32,
+pub(crate) struct Broker {
+    pub(crate) index: usize,
+    pub(crate) node: Option<Node>,
+    pub(crate) disk: SimDisk,
+    pub(crate) incarnation: u32,
     /// The number of times that the broker has moved to another host.
     host: u32,
-    pub(super) ready: bool,
+    pub(crate) ready: bool,
     /// Whether the broker is not restarted after a crash.
-    pub(super) stays_down: bool,
+    pub(crate) stays_down: bool,
     pub(super) fatal_error: Option<String>,
     /// Tracks when turns were created, in worlds with power loss.
     turn_tracker: TurnTracker,
@@ -87,8 +87,8 @@ pub(super) struct Broker {
     journal_failed: bool,
     /// Whether the disk has injected an error in this incarnation.
     has_io_error: bool,
-    pub(super) inputs: u64,
-    config: BrokerConfig,
+    pub(crate) inputs: u64,
+    pub(crate) config: BrokerConfig,
     /// The client id of all requests.
     client_id: Arc<str>,
     role: BrokerMode,
@@ -96,7 +96,7 @@ pub(super) struct Broker {
     /// copy.
     has_rot: bool,
     /// The number of shadow damage checks so far.
-    shadow_damages: u32,
+    pub(crate) shadow_damages: u32,
     /// `group.max.size` from the second incarnation on.
     restart_group_size: Option<i32>,
     /// Property overrides for every second incarnation.
@@ -141,7 +141,7 @@ pub(super) struct Broker {
     /// Disk damage that a scenario applies before the next start.
     pub(super) pending_damage: Vec<FiredFault>,
     /// Set by a conformance check to fail the next journal write with a disk-full error.
-    pub(super) fails_next_turn: bool,
+    pub(crate) fails_next_turn: bool,
     /// Whether an EndTxn request has arrived since the last journal write.
     has_new_decision: bool,
 }
@@ -225,12 +225,12 @@ impl Broker {
         self
     }
 
-    pub(super) const fn config(&self) -> &BrokerConfig {
+    pub(crate) const fn config(&self) -> &BrokerConfig {
         &self.config
     }
 
     /// Returns whether the node has recovered and none of its journal writes has failed since.
-    pub(super) const fn is_healthy(&self) -> bool {
+    pub(crate) const fn is_healthy(&self) -> bool {
         self.ready && self.fatal_error.is_none() && !self.journal_failed
     }
 
@@ -238,12 +238,12 @@ impl Broker {
         BrokerIncarnation { broker: self.index, incarnation: self.incarnation }
     }
 
-    fn is_clustered(&self) -> bool {
+    pub(crate) fn is_clustered(&self) -> bool {
         self.role != BrokerMode::Standalone
     }
 
     /// Sets a property for all subsequent incarnations.
-    pub(super) fn configure(&mut self, name: &str, value: &str) {
+    pub(crate) fn configure(&mut self, name: &str, value: &str) {
         set_property(&mut self.config, name, value)
             .expect("conformance checks use valid properties");
         self.restart_overrides.retain(|(key, _)| key != name);
@@ -251,7 +251,7 @@ impl Broker {
     }
 
     /// Requests a clean shutdown. The broker restarts afterwards.
-    pub(super) fn stop(&mut self, env: &mut Env) {
+    pub(crate) fn stop(&mut self, env: &mut Env) {
         self.stopping = ShutdownState::Requested;
         self.handle(env, Input::Stop);
     }
@@ -320,7 +320,7 @@ impl Broker {
     }
 
     /// Returns the configuration of the current incarnation.
-    fn incarnation_config(&self) -> BrokerConfig {
+    pub(crate) fn incarnation_config(&self) -> BrokerConfig {
         // The world decides these, so that it also covers the library and a test broker.
         let BrokerConfig { shares_txn_syncs, holds_txn_requests, .. } = self.config;
         let served = self.config.clone().with_server_behavior();
@@ -398,7 +398,7 @@ impl Broker {
     }
 
     /// Crashes the node and schedules its restart after `back_after_us`.
-    pub(super) fn crash(&mut self, env: &mut Env, restart_after_us: u64) {
+    pub(crate) fn crash(&mut self, env: &mut Env, restart_after_us: u64) {
         self.track_turns(env);
         self.assert_no_hanging_transaction(env);
         self.observe_settings(env);
@@ -604,38 +604,6 @@ impl Broker {
             self.stopping = ShutdownState::Requested;
             self.trace_line(env, || "begins a clean shutdown".to_owned());
             self.handle(env, Input::Stop);
-        }
-    }
-
-    /// Records what a second node would serve if this one lost power now. In a cluster, records
-    /// what a new leader would serve.
-    fn run_shadow_recovery(&self, env: &mut Env) {
-        let wall_ms = self.now(env).wall_ms;
-        let events = match (env.bucket(), &env.cluster) {
-            (Some(bucket), _) => shadow_recovery::take_over(
-                &self.config,
-                bucket.clone(),
-                wall_ms,
-                env.settings.parts,
-            ),
-            (_, Some(cluster)) => shadow_recovery::lead(
-                &self.config,
-                cluster.committed(),
-                wall_ms,
-                env.settings.parts,
-            ),
-            _ => shadow_recovery::recover(&self.config, &self.disk, wall_ms, env.settings.parts),
-        };
-        let has_failed = events.iter().any(|event| matches!(event, Event::Unrecovered { .. }));
-        let is_expected = has_failed && !self.is_clustered() && self.may_fail_to_recover(env);
-        if env.exempts(Exemption::DataDestroyed, is_expected) {
-            return;
-        }
-        if has_failed {
-            disk_damage::check_intact_partitions(env, &events);
-        }
-        for event in events {
-            env.history.push(env.now_us, 0, event);
         }
     }
 

@@ -10,15 +10,14 @@ use verdict_core::wire::{Request, Response};
 
 use super::combined_requests::{Layout, may_combine, single_batch};
 use super::{Broker, encoding};
-use crate::client_requests::{RequestKey, TOPIC, is_safe_when_late};
-use crate::clients::share_consumer::GROUP as SHARE_GROUP;
 use crate::env::Env;
 use crate::env::reads::{PendingRead, ResponseContext};
-use crate::env::scripted_faults::is_write_api;
-use crate::history::Exemption;
-use crate::history::{Event, PartitionNumber, ShareEvent};
-use crate::timeline::display::{api_name, response_hash_inputs};
+use crate::faults::scripted::is_write_api;
+use crate::history::{Event, Exemption, PartitionNumber, ShareEvent};
+use crate::requests::{RequestKey, TOPIC, is_safe_when_late};
+use crate::trace::timeline::display::{api_name, response_hash_inputs};
 use crate::trace::{TraceEventKind, hash_bytes};
+use crate::workloads::share::GROUP as SHARE_GROUP;
 use crate::world::file_regions;
 
 /// A queued request (correlation id, version, body).
@@ -88,7 +87,7 @@ fn may_be_late(env: &Env, request: &Request, version: i16) -> bool {
 
 impl Broker {
     /// Returns whether the node has yet to respond to a request that writes records or changes a transaction.
-    pub(in crate::world) fn is_handling_a_write(&self) -> bool {
+    pub(crate) fn is_handling_a_write(&self) -> bool {
         self.requests.values().any(|request| is_write_api(request.api))
     }
 
@@ -273,7 +272,7 @@ impl Broker {
         connection.pipeline.begin(active.class);
         self.requests.insert(id, ActiveRequest { version, ..active });
         self.trace_line(env, || {
-            let details = crate::timeline::display::request_text(&request);
+            let details = crate::trace::timeline::display::request_text(&request);
             format!("< {api} v{version} from connection {}{details}", conn.0)
         });
         env.trace.event(
@@ -366,7 +365,7 @@ impl Broker {
             response = encoding::transmit_response(&response, request.api_key, request.version);
         }
         self.trace_line(env, || {
-            let details = crate::timeline::display::response_text(&response);
+            let details = crate::trace::timeline::display::response_text(&response);
             format!("> {api} code {code} to connection {}{details}", conn.0)
         });
         if matches!(response, Response::EndTxn(_)) && code == 0 {

@@ -7,10 +7,10 @@ use verdict_core::cluster::{BucketOp, ClusterInput, PeerError, UnknownOutcome};
 use verdict_page::StepKind;
 
 use super::{MemberStep, StepError, UNTIL_RESUMED_US, fifo_channel};
-use crate::clients::{Client, ClientOp};
 use crate::env::cluster::{BrokerIncarnation, bucket};
 use crate::env::event_queue::{BucketOpFate, QueuePosition, ScheduledEvent};
 use crate::history::ClientId;
+use crate::workloads::{Client, ClientOp};
 use crate::world::World;
 use crate::world::broker::NO_RESTART;
 

@@ -4,7 +4,7 @@ use serde::Serialize;
 use verdict_core::group::GroupProgress;
 use verdict_core::types::TopicPartition;
 
-use crate::clients::Client;
+use crate::workloads::Client;
 use crate::world::World;
 
 #[derive(Debug, Serialize)]

@@ -13,14 +13,14 @@ use verdict_core::wire::Response;
 use verdict_page::StepKind;
 
 use super::StepError;
-use crate::clients::Client;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::{QueuePosition, ScheduledEvent};
 use crate::env::names::Names;
 use crate::history::ClientId;
-use crate::timeline::bucket::{is_write, method, outcome_text};
-use crate::timeline::display::api_name;
-use crate::timeline::labels::{MessageLabel, is_minor, plain_request_label, response_label};
+use crate::trace::timeline::bucket::{is_write, method, outcome_text};
+use crate::trace::timeline::display::api_name;
+use crate::trace::timeline::labels::{MessageLabel, is_minor, plain_request_label, response_label};
+use crate::workloads::Client;
 use crate::world::World;
 use crate::world::stepper::EventChannel;
 

@@ -18,9 +18,9 @@ use verdict_core::cluster::BucketTicket;
 use self::messages::Message;
 use super::stepper::{EventChannel, channel};
 use super::{MAX_EVENTS, World};
-use crate::clients::{Client, ClientOp};
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::{QueuePosition, ScheduledEvent};
+use crate::workloads::{Client, ClientOp};
 
 /// An upper bound on the latency of a message that is not delayed, in microseconds.
 const LATENCY_US: u64 = 10_000;

@@ -12,11 +12,11 @@ use verdict_page::Timeline;
 use super::groups::GroupView;
 use super::messages::Message;
 use super::{LATENCY_US, StepError};
-use crate::client_requests::TOPIC;
-use crate::clients::{Client, MemberView, ProducerView};
 use crate::env::event_queue::ScheduledEvent;
 use crate::history::{BatchKind, Event, ObservedBatch, PartitionNumber, deliver};
 use crate::marks;
+use crate::requests::TOPIC;
+use crate::workloads::{Client, MemberView, ProducerView};
 use crate::world::World;
 use crate::world::broker::Broker;
 

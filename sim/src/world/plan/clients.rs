@@ -2,12 +2,12 @@
 
 use super::WorldParams;
 use super::size::draw_in_range;
-use crate::choices::{ChoiceSource, Choices, Label};
-use crate::clients::{
+use crate::faults::choices::{ChoiceSource, Choices, Label};
+use crate::history::{ClientId, PartitionNumber};
+use crate::workloads::{
     AdminClient, Client, FetchSessionConsumer, OffsetClient, Producer, ProducerKind,
     SimpleConsumer, TxnWorkload, draw_sends, draw_transactions,
 };
-use crate::history::{ClientId, PartitionNumber};
 
 /// Returns the clients and the total number of partitions, including those private to one client.
 pub(super) fn draw_clients(

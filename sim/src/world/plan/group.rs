@@ -2,9 +2,9 @@
 //! group protocols and the members.
 
 use super::WorldParams;
-use crate::choices::{ChoiceSource, Choices, Label};
-use crate::clients::{Client, Member, MemberPlan, MemberTimeouts, ProducerKind};
+use crate::faults::choices::{ChoiceSource, Choices, Label};
 use crate::history::{ClientId, GroupProtocol, PartitionNumber};
+use crate::workloads::{Client, Member, MemberPlan, MemberTimeouts, ProducerKind};
 
 /// The parameters of the group that are chosen before its members.
 #[derive(Clone, Debug)]

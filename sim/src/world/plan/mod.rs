@@ -19,14 +19,14 @@ use self::properties::{AUTHORIZER, DAYS_PASS, PRODUCER_EXPIRY, RETENTION_CHECKS}
 use self::restart_config::{draw_restart_overrides, is_override};
 use self::size::{SizeRanges, WorldOverrides, WorldSize, draw_in_range};
 use self::two_phase::{draw_levels, draw_two_phase};
-use super::conformance;
-use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label, Pacing};
-use crate::clients::{
-    AclAdmin, Client, ClientOp, RestrictedClient, ShareConsumer, StreamsMember, insert_sleep,
-    share_consumer, streams_member,
-};
 use crate::env::cluster::SimCluster;
+use crate::faults::choices::{ChoiceSource, Choices, Label};
+use crate::faults::{Fault, FaultProfile, Pacing};
 use crate::history::{ClientId, PartitionNumber};
+use crate::workloads::{
+    AclAdmin, Client, ClientOp, ConformanceClient, RestrictedClient, ShareConsumer, StreamsMember,
+    insert_sleep, share, streams,
+};
 
 /// The parameters of a world that are fixed before it starts.
 #[derive(Clone, Debug)]
@@ -196,7 +196,7 @@ impl BrokerPlan {
 /// The interval between checks for timed-out transactions in every world, in ms.
 pub const SWEEP_MS: u64 = 200;
 /// The interval between checks for expired state in a world in which days pass, in ms.
-pub(super) const EXPIRATION_CHECK_MS: u64 = 500;
+pub(crate) const EXPIRATION_CHECK_MS: u64 = 500;
 
 /// Returns the base properties of every world: few internal partitions, a small journal and
 /// frequent checks for timed-out transactions.
@@ -473,7 +473,8 @@ fn draw_newest_features(
     draw_restricted_client(choices, params, properties, clients);
     draw_restart_overrides(choices, params.standalone, properties);
     clients.extend(
-        conformance::draw(choices, params.standalone && !params.loses_power).map(Client::Examiner),
+        ConformanceClient::draw(choices, params.standalone && !params.loses_power)
+            .map(Client::Examiner),
     );
     if params.standalone && choices.below(Label::Property, 3) == 2 {
         let key = "metadata.log.max.record.bytes.between.snapshots";
@@ -490,9 +491,7 @@ fn draw_share_group(
 ) {
     let first = clients.len() as ClientId + 1;
     if choices.of(first).below(Label::ClientKind, 6) == 5 {
-        properties.extend(
-            share_consumer::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())),
-        );
+        properties.extend(share::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())));
         clients.extend(
             [first, first + 1].map(|id| Client::Share(ShareConsumer::new(id, parts).into())),
         );
@@ -511,8 +510,7 @@ fn draw_streams_group(
         15 => 4,
         _ => return,
     };
-    properties
-        .extend(streams_member::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    properties.extend(streams::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())));
     clients.extend((0..members).map(|index| {
         Client::Streams(StreamsMember::new(first + ClientId::from(index), index).into())
     }));

@@ -1,10 +1,11 @@
 //! Worlds whose broker runs with `durability=os`, where an acknowledged write may only be in the
 //! page cache.
 //!
-//! This applies to standalone brokers only. [`crate::disk`] models what a crash loses, and
+//! This applies to standalone brokers only. [`crate::env::disk`] models what a crash loses, and
 //! `docs/fault-model.md` states the guarantees.
 
-use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
+use crate::faults::choices::{ChoiceSource, Choices, Label};
+use crate::faults::{Fault, FaultProfile};
 
 /// Chooses `durability=os` for one world in five, unless `given` decides it. Bit rot is disabled,
 /// because in batches that the journal only references this mode cannot distinguish it from a power

@@ -3,15 +3,15 @@
 
 use super::Plan;
 use super::properties::PROTECTIONS;
-use crate::choices::{ChoiceSource, Choices, Fault, Label};
-use crate::clients::modelled::ModelledWorkload;
-use crate::clients::modelled::reconfiguration::{AllowedChanges, OVERRIDDEN, Reconfiguration};
-use crate::clients::modelled::topics::TopicWorkload;
-use crate::clients::{AdminClient, Client, Producer, ProducerKind, ShareConsumer, share_consumer};
 use crate::env::configs::ConfigModel;
 use crate::env::configs::catalog::Effect;
+use crate::faults::Fault;
+use crate::faults::choices::{ChoiceSource, Choices, Label};
 use crate::history::{ClientId, PartitionNumber};
-use crate::world::conformance::uses_broker;
+use crate::workloads::modelled::ModelledWorkload;
+use crate::workloads::modelled::reconfiguration::{AllowedChanges, OVERRIDDEN, Reconfiguration};
+use crate::workloads::modelled::topics::TopicWorkload;
+use crate::workloads::{AdminClient, Client, Producer, ProducerKind, ShareConsumer, share};
 
 impl Plan {
     /// `version` is the initial level of `transaction.version`.
@@ -69,7 +69,7 @@ impl Plan {
     /// The other checks rely on the static settings, and a power loss would undo a confirmed change.
     fn may_reconfigure(&self) -> bool {
         let has_checks =
-            self.clients.iter().any(|it| matches!(it, Client::Examiner(it) if uses_broker(it)));
+            self.clients.iter().any(|it| matches!(it, Client::Examiner(it) if it.uses_broker()));
         !has_checks
             && !self.loses_power
             && !self.forgets_producers
@@ -94,7 +94,7 @@ impl Plan {
         }
         if choices.below(Label::Later, 3) == 2 {
             effects.push(Effect::Delivery);
-            self.set(&share_consumer::PROPERTIES);
+            self.set(&share::PROPERTIES);
             let consumer = ShareConsumer::with_changing_settings(self.next_client(), self.parts);
             self.clients.push(Client::Share(consumer.into()));
         }

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::clients::{Client, ClientOp, InvalidOp, check_ops};
 use crate::history::ClientId;
+use crate::workloads::{Client, ClientOp, InvalidOp, check_ops};
 use crate::world::Plan;
 
 /// The parts removed from a plan.

@@ -2,7 +2,7 @@
 //! overrides. They are stored among the world's properties, with a prefix. Another prefix limits a
 //! property to one broker.
 
-use crate::choices::{ChoiceSource, Choices, Label};
+use crate::faults::choices::{ChoiceSource, Choices, Label};
 
 /// The prefix of properties that apply only to every second incarnation.
 const OVERRIDE_PREFIX: &str = "later.";

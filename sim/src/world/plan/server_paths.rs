@@ -2,7 +2,7 @@
 //!
 //! `docs/worlds.md` lists what still differs from the server.
 
-use crate::choices::{ChoiceSource, Choices, Label};
+use crate::faults::choices::{ChoiceSource, Choices, Label};
 
 /// Chooses the properties. They override earlier ones, and the choice 0 leaves each unchanged.
 pub(super) fn draw(

@@ -4,7 +4,7 @@
 //! some bugs need a long run. Smaller worlds have less background activity, and higher fault rates
 //! to make up for the shorter run.
 
-use crate::choices::{ChoiceSource, Choices, Label};
+use crate::faults::choices::{ChoiceSource, Choices, Label};
 
 /// The size of a world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -210,8 +210,8 @@ pub(super) fn draw_in_range(choices: &mut impl Choices, label: Label, range: Dra
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explore::config_hash;
     use crate::world::Plan;
+    use crate::world::run::config_hash;
 
     fn size_of(seed: u64) -> WorldSize {
         WorldSize::draw(&mut ChoiceSource::seeded(seed), None)

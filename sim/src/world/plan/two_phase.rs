@@ -2,9 +2,9 @@
 //! that changes `transaction.version` during the run.
 
 use super::WorldParams;
-use crate::choices::{ChoiceSource, Choices, Label};
-use crate::clients::{AdminClient, Client, TwoPhaseClient};
+use crate::faults::choices::{ChoiceSource, Choices, Label};
 use crate::history::ClientId;
+use crate::workloads::{AdminClient, Client, TwoPhaseClient};
 
 /// The number of the first transactional id, chosen not to collide with those of producers and
 /// group members.

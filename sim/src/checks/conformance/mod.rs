@@ -1,0 +1,251 @@
+//! Conformance checks: scripted requests with exactly one correct response, run at the end of a
+//! world.
+//!
+//! The conformance client runs in isolation. No other client uses its topics, groups or
+//! transactional ids, no random faults are injected, and its requests are sequential. Apache
+//! Kafka's response is therefore known exactly, and is written next to each request. The only
+//! faults are routine ones: the broker crashes between two requests, stays down for days, or
+//! restarts with a different configuration. Its logs, coordinators and checkpoints are the ones
+//! that the run left behind. At the end the broker is shut down and its [`files`] are verified.
+//!
+//! The checks of the [`storage_model`] engine and of [`imports`] do not need a broker.
+
+mod bucket_damage;
+mod classic_group;
+mod classic_rebalances;
+mod consumer_churn;
+mod consumer_group;
+mod consumer_heartbeats;
+mod dynamic_config;
+mod files;
+mod group_migration;
+mod harness;
+mod imports;
+mod logs;
+mod metrics;
+mod offsets;
+mod record_validation;
+mod report;
+mod request_helpers;
+mod single_broker;
+mod state_survives;
+mod storage_model;
+mod transactions;
+
+use self::harness::BrokerHarness;
+use crate::env::Env;
+use crate::env::settings::has_lasting_damage;
+use crate::faults::choices::{Choices, Label};
+use crate::history::{ClientId, Event};
+use crate::workloads::{Client, ConformanceClient};
+use crate::world::{RunPhase, World};
+
+/// The description of a failed check.
+#[derive(Clone, Debug)]
+pub(super) struct CheckFailure(String);
+
+/// The result of a check, which stops at the first failure.
+type CheckResult<T = ()> = Result<T, CheckFailure>;
+
+/// A conformance check that runs against the broker.
+type BrokerCheck = fn(&mut BrokerHarness<'_>) -> CheckResult;
+
+/// All broker checks. Scenarios refer to them by name.
+const BROKER_CHECKS: [(&str, BrokerCheck); 22] = [
+    ("classic group lifecycle", classic_group::lifecycle),
+    ("classic group static membership", classic_group::static_membership),
+    ("consumer group lifecycle", consumer_group::lifecycle),
+    (
+        "consumer group regex subscriptions and static membership",
+        consumer_group::regex_and_static_members,
+    ),
+    ("committed offset lifecycle", offsets::lifecycle),
+    ("transaction lifecycle", transactions::lifecycle),
+    ("producer id and transactional id expiration", transactions::expiration),
+    ("Fetch and ListOffsets", logs::fetch_and_list_offsets),
+    ("DeleteRecords and retention", logs::deletion_and_retention),
+    ("group protocol migration", group_migration::upgrade_and_downgrade),
+    ("dynamic group configuration", dynamic_config::group_config),
+    ("consumer group offset commits", offsets::consumer_group_offsets),
+    ("producer sequences in a recreated topic", logs::recreated_topic),
+    ("consumer group membership churn", consumer_churn::random_changes),
+    ("consumer group heartbeat handling", consumer_heartbeats::heartbeat_handling),
+    ("regex subscription refresh", consumer_heartbeats::regex_refresh),
+    ("classic group rebalances", classic_rebalances::rebalances),
+    (
+        "group protocol migration of static members",
+        group_migration::static_members::rolling_migration,
+    ),
+    ("record validation", record_validation::validation),
+    ("log compaction scheduling", record_validation::compaction_schedule),
+    ("producer epoch exhaustion", transactions::epoch_exhaustion::epoch_exhaustion),
+    ("expiration during a write", offsets::expiration_during_write),
+];
+
+/// The index of the first short check. A world runs one long check followed by one short check.
+const FIRST_SHORT_CHECK: u32 = 13;
+
+/// The checks that inject no fault, by number: "producer sequences in a recreated topic", "regex
+/// subscription refresh", "log compaction scheduling", "storage model without faults" and "import
+/// of an Apache Kafka log". `tests/conformance.rs` runs them, and random worlds do not.
+pub const FAULT_FREE_CHECKS: [u32; 5] =
+    [12, 15, 19, FIRST_COMPONENT_CHECK, FIRST_COMPONENT_CHECK + 4];
+
+/// A check of one component of the core, which needs no broker.
+type ComponentCheck = fn(&mut Env) -> CheckResult;
+
+/// The number of the first component check.
+const FIRST_COMPONENT_CHECK: u32 = 1_000;
+
+/// The number of the check "state survives".
+pub const STATE_SURVIVES_CHECK: u32 = FIRST_COMPONENT_CHECK + 6;
+
+/// All component checks, with their weights for random selection.
+const COMPONENT_CHECKS: [(&str, ComponentCheck, usize); 8] = [
+    ("storage model without faults", storage_model::without_faults, 0),
+    ("storage model with faults", storage_model::with_faults, 3),
+    ("storage recovery without checkpoints", storage_model::without_checkpoints, 3),
+    ("storage recovery with lost journal frames", storage_model::lost_frames, 1),
+    ("import of an Apache Kafka log", imports::import_log, 0),
+    ("damage in a bucket", bucket_damage::damage_one_object, 1),
+    ("state survives", state_survives::random_sequence, 4),
+    ("model of one feature", state_survives::feature_model, 3),
+];
+
+/// Returns the number and the name of every check.
+#[doc(hidden)]
+pub fn all_checks() -> impl Iterator<Item = (u32, &'static str)> {
+    let components = (FIRST_COMPONENT_CHECK..).zip(COMPONENT_CHECKS.map(|(name, ..)| name));
+    (0..).zip(BROKER_CHECKS.map(|(name, _)| name)).chain(components)
+}
+
+/// The broker's configuration during checks: low limits, and expiration times of up to a day.
+pub(super) const CHECK_CONFIG: [(&str, &str); 23] = [
+    ("sim.first.producer.epoch", "0"),
+    ("group.initial.rebalance.delay.ms", "200"),
+    ("group.min.session.timeout.ms", "300"),
+    ("group.max.session.timeout.ms", "60000"),
+    ("group.max.size", "3"),
+    ("group.consumer.max.size", "3"),
+    ("group.consumer.min.session.timeout.ms", "300"),
+    ("group.consumer.max.session.timeout.ms", "60000"),
+    ("group.consumer.session.timeout.ms", "3000"),
+    ("group.consumer.min.heartbeat.interval.ms", "40"),
+    ("group.consumer.heartbeat.interval.ms", "500"),
+    ("group.consumer.assignment.interval.ms", "0"),
+    ("group.consumer.migration.policy", "bidirectional"),
+    ("offsets.retention.minutes", "1440"),
+    ("offsets.retention.check.interval.ms", "600"),
+    ("transactional.id.expiration.ms", "86400000"),
+    ("transaction.remove.expired.transaction.cleanup.interval.ms", "600"),
+    ("producer.id.expiration.ms", "43200000"),
+    ("producer.id.expiration.check.interval.ms", "600"),
+    // Large enough for the largest batch of tombstones, as is every journal size that a real
+    // configuration allows.
+    ("sim.journal.bytes", "65536"),
+    ("log.cleaner.backoff.ms", "600"),
+    ("log.initial.task.delay.ms", "300"),
+    ("log.retention.check.interval.ms", "600"),
+];
+
+/// One hour in ms.
+const HOUR_MS: u64 = 3_600_000;
+
+impl World {
+    /// Runs the conformance checks of this world, if it has any and the run completed.
+    pub(crate) fn run_conformance_checks(&mut self) {
+        let checker = self.clients.iter().enumerate().find_map(|(at, client)| match client {
+            Client::Examiner(checker) => Some((at as ClientId, checker.checks().to_vec())),
+            _ => None,
+        });
+        let Some((client, checks)) = checker.filter(|_| self.phase == RunPhase::Over) else {
+            return;
+        };
+        if self.is_stuck {
+            return;
+        }
+        self.enter(RunPhase::Conformance);
+        // Stop damaging the disk on restarts.
+        self.env.checkpoint_loss_rate_with_hole = 0;
+        self.env.epochs_to_age = false;
+        // Drop the other clients' messages, so that the oracles do not check responses that arrive
+        // days later.
+        self.env.network.drop_in_flight();
+        let (component_checks, checks): (Vec<u32>, _) =
+            checks.iter().partition(|check| **check >= FIRST_COMPONENT_CHECK);
+        let result = self
+            .run_broker_checks(client, &checks)
+            .and_then(|()| self.run_component_checks(client, &component_checks));
+        if let Err(CheckFailure(what)) = result {
+            self.env.note(client, Event::Misanswered { what });
+        }
+        self.enter(RunPhase::Over);
+    }
+
+    fn run_broker_checks(&mut self, client: ClientId, checks: &[u32]) -> CheckResult {
+        // A broker whose records were destroyed keeps a partition or a coordinator offline.
+
+        if checks.is_empty() {
+            return Ok(());
+        }
+        if has_lasting_damage(&self.env.history) {
+            let text =
+                || "conformance checks are skipped, because records were destroyed".to_owned();
+            self.env.trace_line(0, text);
+            return Ok(());
+        }
+        self.env.note_checked(20);
+        let mut harness = BrokerHarness::new(self, client);
+        harness.set_up()?;
+        for check in checks {
+            let (name, check) = BROKER_CHECKS[*check as usize % BROKER_CHECKS.len()];
+            harness.begin(name);
+            if let Err(CheckFailure(what)) = check(&mut harness) {
+                let requests: Vec<_> = harness.changes.iter().map(|it| format!("{it:?}")).collect();
+                return Err(CheckFailure(format!("{name}: {what}")).after_requests(&requests));
+            }
+        }
+        harness.tear_down()
+    }
+
+    fn run_component_checks(&mut self, client: ClientId, component_checks: &[u32]) -> CheckResult {
+        component_checks.iter().try_for_each(|check| {
+            let (name, check, _) =
+                COMPONENT_CHECKS[(check - FIRST_COMPONENT_CHECK) as usize % COMPONENT_CHECKS.len()];
+            self.env.trace_line(client, || format!("conformance check: {name}"));
+            self.env.note_checked(crate::oracles::oracle_of_check(name));
+            crate::marks::without_counting(|| check(&mut self.env))
+                .map_err(|CheckFailure(what)| CheckFailure(format!("{name}: {what}")))
+        })
+    }
+}
+
+/// The weight of running no component check, next to the weights in [`COMPONENT_CHECKS`].
+const NO_CHECK_WEIGHT: u32 = 10;
+
+impl ConformanceClient {
+    /// Returns whether some of the checks run against the world's broker.
+    pub(crate) fn uses_broker(&self) -> bool {
+        self.checks().iter().any(|check| *check < FIRST_COMPONENT_CHECK)
+    }
+
+    /// Chooses the checks of a world. Three in eight worlds run broker checks, if that is allowed. Some
+    /// of the others run a component check.
+    pub(crate) fn draw(choices: &mut impl Choices, allow_broker_checks: bool) -> Option<Self> {
+        if allow_broker_checks && choices.below(Label::Exam, 8) >= 5 {
+            let ranges = [0..FIRST_SHORT_CHECK, FIRST_SHORT_CHECK..BROKER_CHECKS.len() as u32];
+            let checks = ranges.map(|range| {
+                let eligible: Vec<u32> =
+                    range.filter(|it| !FAULT_FREE_CHECKS.contains(it)).collect();
+                eligible[choices.below(Label::Exam, eligible.len() as u32) as usize]
+            });
+            return Some(Self::new(checks.into()));
+        }
+        let weights = (FIRST_COMPONENT_CHECK..)
+            .zip(COMPONENT_CHECKS)
+            .flat_map(|(at, (.., weights))| vec![at; weights]);
+        let weights: Vec<u32> = weights.collect();
+        let drawn = choices.below(Label::Exam, NO_CHECK_WEIGHT + weights.len() as u32);
+        Some(Self::new(vec![weights[drawn.checked_sub(NO_CHECK_WEIGHT)? as usize]]))
+    }
+}

@@ -1,0 +1,97 @@
+//! Requests that several checks send.
+
+use kacrab_protocol::generated as k;
+use kacrab_protocol::uuid::KafkaUuid;
+use verdict_core::types::TopicId;
+use verdict_core::wire::{ProduceRequest, ProduceTopic, Request};
+
+use super::harness::request;
+use super::{BrokerHarness, CheckResult};
+pub(super) use crate::requests::text;
+use crate::workloads::client::error_codes::NONE;
+use crate::workloads::client::records::{BatchProducer, padded, validated};
+
+/// A partition of a topic, with a borrowed topic name.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TopicPartitionRef<'a> {
+    /// The topic name.
+    pub(super) topic: &'a str,
+    /// The partition index.
+    pub(super) partition: i32,
+}
+
+impl<'a> TopicPartitionRef<'a> {
+    /// Pairs a topic name with a partition index.
+    pub(super) const fn new(topic: &'a str, partition: i32) -> Self {
+        Self { topic, partition }
+    }
+}
+
+/// Creates a topic with the given configuration and returns its id.
+pub(super) fn create(
+    harness: &mut BrokerHarness<'_>,
+    name: &str,
+    partitions: i32,
+    overrides: &[(&str, &str)],
+) -> CheckResult<KafkaUuid> {
+    let configs =
+        overrides.iter().map(|(name, value)| k::create_topics_request::CreatableTopicConfig {
+            name: text(name),
+            value: Some(text(value)),
+            ..Default::default()
+        });
+    let topic = k::create_topics_request::CreatableTopic {
+        name: text(name),
+        num_partitions: partitions,
+        replication_factor: 1,
+        configs: configs.collect(),
+        ..Default::default()
+    };
+    let request =
+        k::CreateTopicsRequestData { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
+    let response = request!(harness, 7, CreateTopics(request));
+    super::harness::check_eq("error code of CreateTopics", response.topics[0].error_code, 0)?;
+    Ok(response.topics[0].topic_id)
+}
+
+pub(super) fn delete(harness: &mut BrokerHarness<'_>, name: &str) -> CheckResult {
+    let request = k::DeleteTopicsRequestData {
+        topic_names: vec![text(name)],
+        timeout_ms: 5_000,
+        ..Default::default()
+    };
+    harness.expect_code(5, Request::DeleteTopics(request), NONE)
+}
+
+/// Builds a Produce request with one batch of records with the given ids, each padded by `pad`
+/// bytes.
+pub(super) fn produce(
+    id: Option<&str>,
+    at: TopicPartitionRef<'_>,
+    writer: BatchProducer,
+    at_ms: i64,
+    apps: &[u64],
+    pad: usize,
+) -> Request {
+    produce_bytes(id, at, padded(writer, at_ms, apps, pad))
+}
+
+/// Builds a Produce request for an encoded batch.
+pub(super) fn produce_bytes(
+    id: Option<&str>,
+    at: TopicPartitionRef<'_>,
+    batch: bytes::Bytes,
+) -> Request {
+    let TopicPartitionRef { topic, partition } = at;
+    let records = validated(batch, 11);
+    Request::Produce(ProduceRequest {
+        transactional_id: id.map(text),
+        acks: -1,
+        timeout_ms: 5_000,
+        topics: vec![ProduceTopic {
+            name: topic.into(),
+            topic_id: TopicId(0),
+            partitions: vec![(partition, records)],
+        }],
+    })
+}

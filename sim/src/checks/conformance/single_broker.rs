@@ -1,0 +1,305 @@
+//! A single broker on an in-memory bucket or directory, with I/O that completes immediately.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use kacrab_protocol::generated as k;
+use verdict_collections::{ChunkMap, ChunkSet};
+use verdict_core::batch::{self, parse_marker};
+use verdict_core::cluster::{BucketOp, ClusterInput, ClusterOutput, UnknownOutcome};
+use verdict_core::config::{BrokerConfig, Durability};
+use verdict_core::damage::Damage;
+use verdict_core::in_memory::{self, InMemoryBucket, InMemoryFiles};
+use verdict_core::io::{ConnId, FileError, FileOp, Input, IoQueue, Output, RequestId};
+use verdict_core::node::Node;
+use verdict_core::partition::Partition;
+use verdict_core::time::{Now, Timestamp};
+use verdict_core::types::{Offset, TopicPartition, TxnDecision};
+use verdict_core::wire::{Request, Response};
+
+use super::harness::check_that;
+use super::{CheckFailure, CheckResult};
+use crate::requests::text;
+
+pub(super) const TOPIC: &str = "damaged";
+pub(super) const LEASE_MS: u64 = 600;
+/// The maximum time that a start, a stop or a request may take.
+const TIMEOUT_MS: u64 = 10_000;
+
+/// The result of reading a partition from its start with `read_committed`.
+#[derive(Debug, Default)]
+pub(super) struct PartitionRead {
+    /// The payload of every visible batch, by offset.
+    pub(super) visible: ChunkMap<Offset, bytes::Bytes>,
+    /// The high watermark; `None` if the read ended with an error.
+    pub(super) end: Option<Offset>,
+}
+
+/// What happens to the writes of the journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WriteFault {
+    None,
+    /// No write or PUT completes.
+    Stalls,
+    /// The writes of a standalone broker fail for lack of space.
+    Fails,
+}
+
+/// A broker process and its bucket.
+#[derive(Clone)]
+pub(super) struct SingleBroker {
+    pub(super) bucket: InMemoryBucket,
+    /// A key whose DELETE always fails.
+    pub(super) undeletable: Option<String>,
+    /// Journal writes that contain these bytes fail for lack of space.
+    pub(super) unwritable: Option<&'static [u8]>,
+    pub(super) write_fault: WriteFault,
+    pub(super) faulted_writes: usize,
+    pub(super) node: Node,
+    pub(super) files: InMemoryFiles,
+    pub(super) now: Now,
+    faults: Vec<String>,
+    is_ready: bool,
+    is_stopped: bool,
+    pub(super) response: Option<Response>,
+    requests: u64,
+}
+
+impl SingleBroker {
+    /// Starts a broker with an empty data directory. `run` must differ between starts.
+    pub(super) fn start(bucket: InMemoryBucket, run: u32) -> CheckResult<Self> {
+        let config = BrokerConfig {
+            offsets_topic_num_partitions: 1,
+            transaction_state_log_num_partitions: 1,
+            verdict_journal_bytes: 16_384,
+            verdict_lease_ms: LEASE_MS,
+            metadata_snapshot_interval: 8,
+            entropy: u128::from(run + 1) << 64,
+            ..in_memory::small().with_server_defaults()
+        };
+        let now = Now { at: Timestamp(1), wall_ms: 1_000_000 + 100_000 * i64::from(run) };
+        Self::start_node(Self::node_in_bucket(config), InMemoryFiles::default(), bucket, now)
+    }
+
+    /// Creates a clustered node on the same host as the previous one.
+    pub(super) fn node_in_bucket(config: BrokerConfig) -> Node {
+        let config = BrokerConfig { verdict_durability: Durability::Os, ..config };
+        Node::in_bucket_with_locks(config, vec!["the only host".to_owned()])
+    }
+
+    /// Starts a standalone or clustered node.
+    pub(super) fn start_node(
+        node: Node,
+        files: InMemoryFiles,
+        bucket: InMemoryBucket,
+        now: Now,
+    ) -> CheckResult<Self> {
+        let mut broker = Self {
+            bucket,
+            node,
+            files,
+            now,
+            faults: Vec::new(),
+            undeletable: None,
+            unwritable: None,
+            write_fault: WriteFault::None,
+            faulted_writes: 0,
+            is_ready: false,
+            is_stopped: false,
+            response: None,
+            requests: 0,
+        };
+        broker.input(Input::Start);
+        broker.run_until(TIMEOUT_MS, |broker| broker.is_ready)?;
+        check_that("the broker starts", broker.is_ready)?;
+        broker.pass_ms(LEASE_MS / 3)?;
+        Ok(broker)
+    }
+
+    /// Stops the broker cleanly and returns its bucket.
+    pub(super) fn stop(mut self) -> CheckResult<InMemoryBucket> {
+        self.shut_down()?;
+        Ok(self.bucket)
+    }
+
+    pub(super) fn shut_down(&mut self) -> CheckResult {
+        self.input(Input::Stop);
+        self.run_until(TIMEOUT_MS, |broker| broker.is_stopped)?;
+        check_that("the broker stops", self.is_stopped)
+    }
+
+    /// Kills the broker and returns its bucket. It writes a heartbeat first, because the loss of
+    /// the last object before a crash cannot be detected.
+    pub(super) fn kill(mut self) -> CheckResult<InMemoryBucket> {
+        self.pass_ms(LEASE_MS / 2)?;
+        Ok(self.bucket)
+    }
+
+    pub(super) fn damage(&self) -> impl Iterator<Item = &Damage> {
+        self.node.view().damage().since(0)
+    }
+
+    pub(super) fn input(&mut self, input: Input) {
+        let mut inputs = VecDeque::from([input]);
+        while let Some(input) = inputs.pop_front() {
+            self.node.handle(self.now, input);
+            while let Some(output) = self.node.poll_output(self.now) {
+                inputs.extend(self.perform(output));
+            }
+        }
+    }
+
+    fn perform(&mut self, output: Output) -> Option<Input> {
+        match output {
+            Output::Cluster(ClusterOutput::Bucket { op, .. })
+                if self.write_fault == WriteFault::Stalls =>
+            {
+                self.faulted_writes += usize::from(matches!(op, BucketOp::Create { .. }));
+            }
+            Output::File { ticket, op: FileOp::Write { lane: IoQueue::Journal, .. } }
+                if self.write_fault != WriteFault::None && !self.node.view().is_in_bucket() =>
+            {
+                self.faulted_writes += 1;
+                if self.write_fault == WriteFault::Fails {
+                    return Some(Input::FileDone { ticket, result: Err(FileError::NoSpace) });
+                }
+            }
+            Output::File { ticket, op } => {
+                if let Some(part) = self.unwritable
+                    && let FileOp::Write { data, lane: IoQueue::Journal, .. } = &op
+                    && data.concat().windows(part.len()).any(|it| it == part)
+                {
+                    return Some(Input::FileDone { ticket, result: Err(FileError::NoSpace) });
+                }
+                return Some(Input::FileDone { ticket, result: self.files.perform(op) });
+            }
+            Output::Job { ticket, job } => return Some(Input::JobDone { ticket, done: job.run() }),
+            Output::Cluster(ClusterOutput::Bucket { ticket, op }) => {
+                let fails = matches!(&op, BucketOp::Delete { key } if Some(key) == self.undeletable.as_ref());
+                let result = if fails { Err(UnknownOutcome) } else { Ok(self.bucket.perform(op)) };
+                return Some(Input::Cluster(Box::new(ClusterInput::Bucket { ticket, result })));
+            }
+            Output::Respond { mut response, .. } => {
+                let read = response.read_files(|region| self.files.read(region));
+                read.expect("the file regions of a response exist");
+                self.response = Some(response);
+            }
+            Output::Fault { reason } => self.faults.push(reason),
+            Output::Recompress { id, job } => {
+                return Some(Input::Recompressed { id, done: job.run() });
+            }
+            Output::Ready => self.is_ready = true,
+            Output::Stopped => self.is_stopped = true,
+            Output::Cluster(_) | Output::Silent { .. } | Output::Disconnect { .. } => {}
+        }
+        None
+    }
+
+    /// Delivers timers until the condition holds or the time has passed. Fails on a fatal error,
+    /// which one damaged object must never cause.
+    fn run_until(&mut self, ms: u64, is_done: impl Fn(&Self) -> bool) -> CheckResult {
+        let end = self.now.at.after_ms(ms);
+        while !is_done(self) && self.now.at < end && self.faults.is_empty() {
+            let at = self.node.next_timeout().map_or(end, |at| at.min(end));
+            let ms = at.ms_since(self.now.at) + 1;
+            self.now = Now { at: self.now.at.after_ms(ms), wall_ms: self.now.wall_ms + ms as i64 };
+            self.input(Input::Tick);
+        }
+        self.faults.first().map_or(Ok(()), |it| Err(CheckFailure(format!("fatal error: {it}"))))
+    }
+
+    pub(super) fn pass_ms(&mut self, ms: u64) -> CheckResult {
+        self.run_until(ms, |_| false)
+    }
+
+    pub(super) fn request(&mut self, version: i16, request: Request) -> CheckResult<Response> {
+        self.request_from(ConnId(1), "damage".into(), version, request)
+    }
+
+    /// Passes a request to the node, without waiting for the response.
+    pub(super) fn submit(
+        &mut self,
+        conn: ConnId,
+        client_id: Arc<str>,
+        version: i16,
+        request: Request,
+    ) {
+        self.requests += 1;
+        let id = RequestId(self.requests);
+        self.input(Input::Request { id, conn, version, client_id, request });
+    }
+
+    pub(super) fn request_from(
+        &mut self,
+        conn: ConnId,
+        client_id: Arc<str>,
+        version: i16,
+        request: Request,
+    ) -> CheckResult<Response> {
+        self.submit(conn, client_id, version, request);
+        self.run_until(TIMEOUT_MS, |broker| broker.response.is_some())?;
+        self.response.take().ok_or_else(|| CheckFailure("a request got no response".into()))
+    }
+
+    /// Reads a partition as a `read_committed` consumer does, up to its end or the first error.
+    pub(super) fn read(&mut self, partition: i32) -> CheckResult<PartitionRead> {
+        let name = TopicPartition::new(TOPIC, partition);
+        let view = self.node.view();
+        let log_start = view.partitions().find(|it| *it.topic() == name).map(Partition::log_start);
+        let mut read = PartitionRead::default();
+        let mut next = log_start.unwrap_or(0);
+        loop {
+            let Response::Fetch(response) = self.request(12, fetch(partition, next))? else {
+                return Err(CheckFailure("unexpected response to Fetch".into()));
+            };
+            let result = &response.data.responses[0].partitions[0];
+            if result.error_code != 0 {
+                return Ok(read);
+            }
+            if next == result.high_watermark {
+                return Ok(PartitionRead { end: Some(next), ..read });
+            }
+            let mut pending = result.aborted_transactions.clone().unwrap_or_default();
+            let mut aborted = ChunkSet::new();
+            let from = next;
+            for batch in batch::batches(batch::join(&response.records[0][0])) {
+                let batch = batch.map_err(|it| CheckFailure(format!("invalid batch: {it:?}")))?;
+                let header = batch.header();
+                let begun = pending.extract_if(.., |it| it.first_offset <= header.last_offset());
+                aborted.extend(begun.map(|it| it.producer_id));
+                if let Some((decision, _)) = parse_marker(&batch) {
+                    aborted
+                        .retain(|id| *id != header.producer_id || decision == TxnDecision::Commit);
+                } else if header.record_count > 0 && !aborted.contains(&header.producer_id) {
+                    read.visible.insert(header.base_offset, batch.payload());
+                }
+                next = header.last_offset() + 1;
+            }
+            check_that(&format!("a Fetch at offset {from} makes progress"), next > from)?;
+        }
+    }
+}
+
+fn fetch(partition: i32, fetch_offset: Offset) -> Request {
+    let partition = k::fetch_request::FetchPartition {
+        partition,
+        fetch_offset,
+        current_leader_epoch: -1,
+        last_fetched_epoch: -1,
+        partition_max_bytes: 1 << 20,
+        ..Default::default()
+    };
+    let topic = k::fetch_request::FetchTopic {
+        topic: text(TOPIC),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    Request::Fetch(k::FetchRequestData {
+        replica_id: -1,
+        max_bytes: 1 << 20,
+        isolation_level: 1,
+        session_epoch: -1,
+        topics: vec![topic],
+        ..Default::default()
+    })
+}

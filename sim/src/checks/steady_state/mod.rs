@@ -1,0 +1,114 @@
+//! Checks what the brokers keep after the final read, without a restart or a takeover that would
+//! clean up first: state expires when [`days`] pass, changed [`settings`] take effect, and an idle
+//! broker has no [`leaks`].
+
+mod days;
+mod leaks;
+mod settings;
+
+use verdict_core::node::{Node, NodeView};
+
+use crate::env::event_queue::ScheduledEvent;
+use crate::env::settings::has_lasting_damage;
+use crate::history::Event;
+use crate::workloads::Client;
+use crate::world::{RunPhase, SteadyStateChecks, World};
+
+/// The time within which a state must be reached. It exceeds all timeouts of a random world, and
+/// thirty leases.
+const TIMEOUT_US: u64 = 120_000_000;
+/// The interval between two looks at the brokers. It is no multiple of any of their timers.
+const POLL_US: u64 = 173_000;
+
+/// The result of a check. The error describes what was observed.
+type CheckResult = Result<(), String>;
+
+impl World {
+    /// Runs this world's checks, unless the run is stuck or durable data was destroyed.
+    pub(crate) fn check_steady_state(&mut self) {
+        let SteadyStateChecks { days, leaks } = self.steady_state;
+        let operator = self.reconfiguring_client();
+        if !(days || leaks || operator.is_some())
+            || self.is_stuck
+            || has_lasting_damage(&self.env.history)
+        {
+            return;
+        }
+        self.enter(RunPhase::SteadyState);
+        self.env.checkpoint_loss_rate_with_hole = 0;
+        self.env.epochs_to_age = false;
+        let began_at = self.env.history.entries.len();
+        let mut result = Ok(());
+        if days {
+            self.env.note_checked(24);
+            result = self.let_days_pass().map_err(|what| format!("expiration: {what}"));
+        }
+        if let Some(operator) = operator
+            && result.is_ok()
+        {
+            result =
+                self.check_settings(operator).map_err(|what| format!("reconfiguration: {what}"));
+        }
+        self.stop_clients(|_| false);
+        if leaks && result.is_ok() {
+            self.env.note_checked(23);
+            result = self.check_leaks().map_err(|what| format!("leak: {what}"));
+        }
+        // The other oracles compare the history with the final read, which is out of date now.
+        let later = self.env.history.entries.split_off(began_at).into_iter();
+        self.env.history.entries.extend(later.filter(|entry| {
+            matches!(
+                entry.event,
+                Event::Stuck { .. }
+                    | Event::Checked { .. }
+                    | Event::Exempted { .. }
+                    | Event::Misnamed { .. }
+                    | Event::Misanswered { .. }
+            )
+        }));
+        if let Err(what) = result {
+            self.env.note(0, Event::Misanswered { what });
+        }
+        self.enter(RunPhase::Over);
+    }
+
+    /// Closes all connections and removes the clients of the workload, except for those that
+    /// `keep` selects by their index.
+    fn stop_clients(&mut self, keep: impl Fn(usize) -> bool) {
+        self.env.disconnect_clients();
+        for (index, client) in self.clients.iter_mut().enumerate() {
+            if !keep(index) && !matches!(client, Client::Examiner(_)) {
+                *client = Client::Gone;
+            }
+        }
+    }
+
+    /// Returns the nodes that are running and have no permanent fault, with their indexes.
+    pub(crate) fn working_nodes(&self) -> impl Iterator<Item = (usize, NodeView<'_>)> {
+        let failed = self.env.cluster.as_ref().and_then(|cluster| cluster.failed_broker);
+        let brokers = self.brokers.iter().filter(move |broker| Some(broker.index) != failed);
+        brokers.filter_map(|broker| Some((broker.index, broker.node.as_ref().map(Node::view)?)))
+    }
+
+    /// Runs the world for `us` microseconds, and calls `observe` after each event.
+    fn run_for(&mut self, us: u64, mut observe: impl FnMut(&Self)) {
+        let until_us = self.env.now_us + us;
+        self.env.queue.push(until_us, ScheduledEvent::Wake { client: 0 });
+        while self.env.now_us < until_us && self.step() {
+            observe(self);
+        }
+    }
+
+    /// Runs the world until `check` passes. Returns its last error after the timeout.
+    fn eventually(&mut self, mut check: impl FnMut(&Self) -> CheckResult) -> CheckResult {
+        let until_us = self.env.now_us + TIMEOUT_US;
+        loop {
+            match check(self) {
+                Err(_) if self.env.now_us < until_us && !self.is_stuck => {
+                    self.run_for(POLL_US, |_| {});
+                }
+                result => return result,
+            }
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! The paths and types that releases have published, as a layer over the simulator's own.
+//!
+//! A released type cannot grow, so no code outside this directory uses one that is defined here.
+
+pub(crate) mod former_names;
+pub(crate) mod paths;
+pub mod scripted_faults;
+
+/// The released items of `verdict_sim::world` that are defined elsewhere.
+pub(crate) mod world {
+    pub use crate::checks::conformance::{FAULT_FREE_CHECKS, STATE_SURVIVES_CHECK, all_checks};
+}

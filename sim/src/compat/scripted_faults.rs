@@ -1,0 +1,3 @@
+//! Faults that a program injects at named points.
+
+pub use crate::faults::scripted::*;

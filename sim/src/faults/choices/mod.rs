@@ -1,0 +1,35 @@
+//! The single source of all random decisions in a simulated world.
+//!
+//! `below(label, n)` picks a number below `n`, and **0 is always the default choice**: no fault, no
+//! delay, first in the queue. The engines differ only in how they produce the numbers, so shrinking
+//! (setting choices to 0, removing spans) works the same for all of them. Each combination of label
+//! and owner has its own stream of choices.
+
+mod choice_log;
+mod label;
+mod source;
+mod timed_faults;
+
+pub(crate) use self::choice_log::DrawPoints;
+pub use self::choice_log::{ChoiceLog, ChoiceLogError};
+pub use self::label::Label;
+pub(crate) use self::source::BranchPoint;
+pub use self::source::{Choice, ChoiceSource, ChoiceStream, OwnerChoices};
+pub(crate) use self::timed_faults::{DrawPoint, Situation, TimedFault};
+
+/// A source of decisions.
+pub trait Choices {
+    /// Returns a number below `n`, or 0 if `n` is 0 or 1.
+    fn below(&mut self, label: Label, n: u32) -> u32;
+
+    /// Returns true with a probability of `rate` in 10,000. Draws nothing if the rate is 0.
+    fn chance(&mut self, label: Label, rate: u32) -> bool {
+        rate > 0 && self.below(label, 10_000) >= 10_000 - rate.min(10_000)
+    }
+
+    /// Returns a number from `low` to `high` inclusive. `low` is the default.
+    fn between(&mut self, label: Label, low: u64, high: u64) -> u64 {
+        let span = u32::try_from(high.saturating_sub(low)).unwrap_or(u32::MAX - 1);
+        low + u64::from(self.below(label, span + 1))
+    }
+}

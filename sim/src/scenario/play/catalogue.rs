@@ -1,0 +1,63 @@
+//! The known failures in the menu of `play`, from `scenarios/catalogue`.
+
+/// A known failure and the setting that prevents it.
+pub(super) struct Entry {
+    pub(super) name: &'static str,
+    pub(super) protection: &'static str,
+    counterexample: &'static str,
+    protected: &'static str,
+}
+
+macro_rules! entry {
+    ($name:literal, $protection:literal) => {
+        Entry {
+            name: $name,
+            protection: $protection,
+            counterexample: include_str!(concat!(
+                "../../../../scenarios/catalogue/",
+                $name,
+                ".found.toml"
+            )),
+            protected: include_str!(concat!(
+                "../../../../scenarios/catalogue/",
+                $name,
+                ".protected.toml"
+            )),
+        }
+    };
+}
+
+pub(super) const ENTRIES: [Entry; 16] = [
+    entry!("duplicate", "idempotence"),
+    entry!("partial-write", "a transaction"),
+    entry!("hanging-transaction", "partition verification"),
+    entry!("late-offset-commit", "partition verification"),
+    entry!("torn-transaction", "transaction version 2"),
+    entry!("aborted-read", "transaction version 2"),
+    entry!("late-marker", "WriteTxnMarkers v2"),
+    entry!("zombie-consumer", "group metadata in the commit"),
+    entry!("unstable-offset", "require_stable"),
+    entry!("commit-after-timeout", "two-phase commit"),
+    entry!("offsets-outside-transaction", "offsets in the transaction"),
+    entry!("uncommitted-second-stage", "read_committed"),
+    entry!("no-rewind-after-abort", "a rewind after the abort"),
+    entry!("new-id-at-each-start", "a stable transactional ID"),
+    entry!("retry-after-unknown-commit", "a retry of only the commit"),
+    entry!("side-effect-in-transaction", "an idempotency key"),
+];
+
+impl Entry {
+    /// Returns the counterexample, or the protected workload with the same faults.
+    pub(super) fn scenario(&self, is_protected: bool) -> String {
+        if !is_protected {
+            return self.counterexample.to_owned();
+        }
+        let faults = self.counterexample.find("[[fault]]").expect("a counterexample has a fault");
+        format!("{}\n[search]\n\n{}", self.protected, &self.counterexample[faults..])
+    }
+
+    /// Returns the sentences that describe the faults.
+    pub(super) fn faults(&self) -> Vec<&'static str> {
+        self.counterexample.lines().filter_map(|line| line.strip_prefix("# ")).collect()
+    }
+}

@@ -1,0 +1,201 @@
+//! A world that the user is driving, and the steps that led to its current state.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use serde_json::{Value, json};
+
+use super::catalogue::ENTRIES;
+use super::{BUILT_IN, PlayError, save};
+use crate::marks;
+use crate::scenario::step::Step;
+use crate::scenario::{Scenario, step};
+use crate::trace::Trace;
+use crate::world::World;
+use crate::world::run::{RunFailure, panic_message};
+
+/// The maximum number of steps. Each step replays all earlier ones for the oracles.
+const MAX_STEPS: usize = 2_000;
+
+/// A session. Coverage marks are counted per thread, so a thread can have only one at a time.
+pub(super) struct Session {
+    /// The text of the scenario, or `None` for the built-in one.
+    source: Option<String>,
+    scenario: Scenario,
+    steps: Vec<Step>,
+    /// The indexes of the steps that the session took by itself.
+    automatic: Vec<usize>,
+    /// The menu entry that is open, in the form that [`Self::of_menu`] takes.
+    selection: String,
+    /// The state after all steps, or before the last one if that one panicked.
+    world: World,
+    last_step_panicked: bool,
+    /// The result of the oracles if the run is completed without further steps.
+    failure: Option<RunFailure>,
+}
+
+/// Builds the world after the given steps.
+fn replay(scenario: &Scenario, steps: &[Step]) -> Result<World, PlayError> {
+    let _ = marks::take();
+    let mut world = scenario.world(Trace::quiet().with_timeline()).map_err(PlayError::Scenario)?;
+    catch_unwind(AssertUnwindSafe(|| step::start(&mut world, steps)))
+        .map_err(|panic| PlayError::Step(RunFailure::Panic(panic_message(&*panic)).to_string()))?
+        .map_err(|stale| PlayError::Step(format!("stale: {stale}")))?;
+    if !world.is_working() {
+        return Err(PlayError::Scenario("the brokers failed to create the topic".to_owned()));
+    }
+    Ok(world)
+}
+
+impl Session {
+    /// Starts a session at the end of the scenario's steps, if it has any.
+    pub(super) fn new(source: Option<String>) -> Result<Self, PlayError> {
+        let scenario = Scenario::parse(source.as_deref().unwrap_or(BUILT_IN))
+            .map_err(|error| PlayError::Scenario(error.to_string()))?;
+        if scenario.is_explored() || scenario.recorded.is_some() {
+            return Err(PlayError::Generated);
+        }
+        let steps = scenario.steps().to_vec();
+        let world = replay(&scenario, &steps)?;
+        let mut session = Self {
+            source,
+            scenario,
+            steps,
+            world,
+            automatic: Vec::new(),
+            selection: String::new(),
+            last_step_panicked: false,
+            failure: None,
+        };
+        session.check();
+        Ok(session)
+    }
+
+    /// Opens `NAME` or `NAME protected` from the catalogue, or the built-in world for no name.
+    pub(super) fn of_menu(selection: &str) -> Result<Self, PlayError> {
+        let name = selection.trim_end_matches(" protected");
+        let entry = ENTRIES.iter().find(|entry| entry.name == name);
+        if entry.is_none() && !selection.is_empty() {
+            return Err(PlayError::Scenario(format!("the catalogue has no entry {name:?}")));
+        }
+        let mut session = Self::new(entry.map(|entry| entry.scenario(name != selection)))?;
+        selection.clone_into(&mut session.selection);
+        session.run_housekeeping();
+        Ok(session)
+    }
+
+    /// Completes the writes that hold no records. Before the first step, it also waits until the
+    /// brokers serve. These are ordinary steps in a saved scenario.
+    pub(super) fn run_housekeeping(&mut self) {
+        const STEPS_MAX: usize = 300;
+        let before = self.steps.len();
+        while self.steps.len() < before + STEPS_MAX && !self.last_step_panicked {
+            let is_starting = before == 0 && !self.world.serves_every_partition();
+            let step = match self.world.next_housekeeping(is_starting) {
+                Some(message) => Step::Deliver(message),
+                None if is_starting => Step::Advance { ms: 5 },
+                None => break,
+            };
+            if self.apply(step).is_err() {
+                break;
+            }
+        }
+        if self.steps.len() > before {
+            self.automatic.extend(before..self.steps.len());
+            self.check();
+        }
+    }
+
+    /// Returns the indexes of the user's steps.
+    fn chosen_steps(&self) -> impl Iterator<Item = usize> {
+        (0..self.steps.len()).filter(|index| self.automatic.binary_search(index).is_err())
+    }
+
+    /// Applies a step. A step that makes the core panic is kept, so that the run can be saved.
+    pub(super) fn step(&mut self, text: &str) -> Result<(), PlayError> {
+        let step = text.parse::<Step>().map_err(|error| PlayError::Step(error.to_string()))?;
+        self.apply(step)?;
+        self.check();
+        Ok(())
+    }
+
+    fn apply(&mut self, step: Step) -> Result<(), PlayError> {
+        if self.last_step_panicked {
+            return Err(PlayError::Step("the last step broke an invariant; undo it".to_owned()));
+        }
+        if self.steps.len() >= MAX_STEPS {
+            return Err(PlayError::Step(format!("a run is limited to {MAX_STEPS} steps")));
+        }
+        match catch_unwind(AssertUnwindSafe(|| step.apply(&mut self.world))) {
+            Ok(result) => result.map_err(|error| PlayError::Step(error.to_string()))?,
+            Err(_) => {
+                // `check` reproduces the panic and reports its message.
+                self.world = replay(&self.scenario, &self.steps)?;
+                self.last_step_panicked = true;
+            }
+        }
+        self.steps.push(step);
+        Ok(())
+    }
+
+    /// Undoes all steps after the first `count`.
+    pub(super) fn rewind(&mut self, count: usize) -> Result<(), PlayError> {
+        let Some(count) = self.chosen_steps().nth(count) else {
+            return Err(PlayError::Step(format!("there is no step after step {count}")));
+        };
+        self.automatic.retain(|index| *index < count);
+        self.world = replay(&self.scenario, &self.steps[..count])?;
+        self.steps.truncate(count);
+        self.last_step_panicked = false;
+        self.check();
+        Ok(())
+    }
+
+    /// Runs the oracles. Most of them need the final logs, so a second world repeats the steps and
+    /// runs to the end.
+    fn check(&mut self) {
+        let mut stale = None;
+        let run = marks::without_counting(|| {
+            self.scenario.without_checks().run_with(Trace::quiet(), |world| {
+                stale = step::run(world, &self.steps).err();
+            })
+        });
+        let diverged = stale.map(|stale| RunFailure::Setup(format!("the replay differs: {stale}")));
+        self.failure = diverged.or(run.failure);
+    }
+
+    /// Returns the state that the page shows.
+    pub(super) fn state(&self) -> Value {
+        let failures: Vec<String> = match &self.failure {
+            Some(RunFailure::Violations(all)) => all.iter().map(ToString::to_string).collect(),
+            other => other.iter().map(ToString::to_string).collect(),
+        };
+        let menu = ENTRIES.map(
+            |it| json!({ "name": it.name, "protection": it.protection, "faults": it.faults() }),
+        );
+        json!({
+            "menu": menu,
+            "selection": self.selection,
+            "title": self.scenario.title,
+            "is_built_in": self.source.is_none(),
+            "steps": self.chosen_steps().map(|at| self.steps[at].to_string()).collect::<Vec<_>>(),
+            "failures": failures,
+            "world": self.world.view(),
+        })
+    }
+
+    /// Returns the timeline page of the run so far.
+    pub(super) fn timeline_page(&self, is_condensed: bool) -> String {
+        let mut timeline = self.world.timeline_so_far(is_condensed);
+        timeline.title.clone_from(&self.scenario.title);
+        if let Some(failure) = &self.failure {
+            timeline.add_violation(failure.found_by(), failure.to_string());
+        }
+        verdict_page::render(&timeline)
+    }
+
+    /// Returns a scenario that replays the session.
+    pub(super) fn save(&self) -> Result<String, PlayError> {
+        let source = self.source.as_deref().unwrap_or(BUILT_IN);
+        marks::without_counting(|| save::scenario_text(source, &self.steps, self.failure.as_ref()))
+    }
+}

@@ -1,0 +1,312 @@
+//! Minimizes a failing schedule, and writes it as a scenario.
+
+use toml::Table;
+
+use super::candidates::{Candidate, RESTART_US};
+use super::cursor::Cursor;
+use super::{Search, SearchError};
+use crate::faults::event_log::{Anchor, NamedTrigger, ProtocolEvent};
+use crate::faults::scripted::{ActionVariant, FaultAction, FaultTrigger};
+use crate::history::ClientId;
+use crate::scenario::{Scenario, text};
+use crate::search::emit::Goal;
+use crate::search::emit::situation::{PassingRuns, Situation};
+use crate::trace::Trace;
+use crate::world::run::RunFailure;
+
+/// The number of runs with other latencies in which a counterexample is measured, at most.
+const MEASURED_RUNS_MAX: usize = 200;
+
+/// A fault that the search has added.
+struct AddedFault {
+    trigger: NamedTrigger,
+    action: FaultAction,
+    variant: ActionVariant,
+}
+
+impl AddedFault {
+    /// Returns the fault with its occurrences counted from the start of the run.
+    fn counted(fault: &Candidate) -> Self {
+        let at = fault.trigger.clone();
+        let trigger = NamedTrigger { at, after: None, nth: fault.nth, is_approximate: false };
+        Self { trigger, action: fault.action, variant: fault.variant }
+    }
+
+    fn sentence(&self, search: &Search) -> String {
+        let words = self.texts(search).1;
+        search.scenario.names().apply(&format!("At {}, {words}.", trigger_words(&self.trigger)))
+    }
+
+    /// Returns the action in the syntax of a scenario, and in words.
+    fn texts(&self, search: &Search) -> (String, String) {
+        let names = &search.scenario.names().clients;
+        let name =
+            |client: ClientId| names.get(&client).cloned().unwrap_or_else(|| client.to_string());
+        match (self.variant, self.action) {
+            (ActionVariant::FailBatch, FaultAction::CrashClient(n)) => {
+                (format!("fail {}", name(n)), format!("client {n} fails to process its batch"))
+            }
+            (ActionVariant::SlowBatch, FaultAction::PauseClient(n, us)) => (
+                format!("slow {} {}", name(n), us / 1_000),
+                format!("the batch of client {n} takes another {} ms", us / 1_000),
+            ),
+            (ActionVariant::BetweenBrokers(one, other), FaultAction::Cut(us)) => (
+                format!("cut b{one} b{other} {}", us / 1_000),
+                format!("b{one} and b{other} cannot reach each other for {} ms", us / 1_000),
+            ),
+            (_, FaultAction::NewInstance(n)) if search.scenario.is_instance(n) => (
+                format!("new-instance {}", name(n)),
+                format!("a replacement starts while client {n} still runs"),
+            ),
+            (_, action) => action_texts(action, &name),
+        }
+    }
+}
+
+/// A schedule that violates an oracle or an invariant.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Counterexample {
+    /// The text of a scenario that replays it.
+    pub scenario: String,
+    /// One sentence for each fault that the search added.
+    pub faults: Vec<String>,
+    /// The result of that replay.
+    pub failure: RunFailure,
+}
+
+impl Counterexample {
+    /// Returns whether the same faults do no harm to a broker with the protections of `verdict serve`.
+    #[must_use]
+    pub fn is_prevented_by_protections(&self) -> bool {
+        let Ok(mut file) = self.scenario.parse::<Table>() else { return false };
+        // The other keys describe the failing run.
+        file.retain(|key, _| !super::KEYS_OF_ONE_RUN.contains(&key));
+        let protected = Scenario::parse(&super::with_protections(file).to_string());
+        // A fault that no longer fires proves nothing.
+        protected
+            .map(|it| it.run(Trace::quiet()))
+            .is_ok_and(|it| it.failure.is_none() && it.unused_pins.is_empty())
+    }
+
+    pub(super) fn of(
+        search: &Search,
+        mut seed: Option<u64>,
+        schedule: &[Candidate],
+    ) -> Result<Self, SearchError> {
+        let mut script = Cursor::script(search, seed, schedule);
+        let Some((mut found, unused)) = Self::replay(search, seed, &script) else {
+            return Err(SearchError::NotReproduced(scenario_text(search, seed, &script)));
+        };
+        // Each attempt removes the seed, one fault, or two, such as a hold and its release.
+        'minimize: loop {
+            let mut attempts = Vec::new();
+            for first in 0..script.len() {
+                for second in first..script.len() {
+                    let mut fewer = script.clone();
+                    remove(&mut fewer, second);
+                    if first < second {
+                        remove(&mut fewer, first);
+                    }
+                    attempts.extend(with_fewer_retries(&fewer).into_iter().map(|it| (seed, it)));
+                }
+            }
+            if seed.is_some() {
+                attempts.push((None, script.clone()));
+            }
+            for attempt in attempts {
+                if let Some((other, other_unused)) = Self::replay(search, attempt.0, &attempt.1)
+                    && other.failure.kind() == found.failure.kind()
+                    && other_unused <= unused
+                {
+                    (seed, script) = attempt;
+                    found = other;
+                    continue 'minimize;
+                }
+            }
+            return Ok(found.with_protocol_events(search, seed, &script));
+        }
+    }
+
+    /// Names the triggers after protocol events, and states the situation. The counts of I/O
+    /// operations stay only if the failure does not reproduce otherwise.
+    fn with_protocol_events(
+        self,
+        search: &Search,
+        seed: Option<u64>,
+        script: &[Candidate],
+    ) -> Self {
+        let scenario = Scenario::parse(&self.scenario).expect("this text has been replayed");
+        let log = scenario.first_log();
+        let own = search.table.get("fault").and_then(|it| it.as_array()).map_or(0, Vec::len);
+        let named = (own..).zip(script).map(|(index, fault)| {
+            let trigger = log.names(log.trigger_of(index)?, index).into_iter().next()?;
+            Some(AddedFault { trigger, ..AddedFault::counted(fault) })
+        });
+        let counted = Some(script.iter().map(AddedFault::counted).collect());
+        let with_situation = |faults: Vec<AddedFault>| {
+            let mut file = file_of(search, seed, &faults);
+            let goal = Goal::Failure(&self.failure);
+            file.extend(
+                Situation::of(&file, goal, MEASURED_RUNS_MAX, PassingRuns::default())?.keys,
+            );
+            let faults: Vec<String> = faults.iter().map(|it| it.sentence(search)).collect();
+            let scenario = text::of_file(&file, &faults);
+            let failure = Scenario::parse(&scenario).ok()?.run(Trace::quiet()).failure?;
+            (failure.kind() == self.failure.kind()).then_some(Self { scenario, faults, failure })
+        };
+        let found = [named.collect(), counted].into_iter().flatten().find_map(with_situation);
+        found.unwrap_or(self)
+    }
+
+    /// Returns the counterexample and the number of its faults without effect, if the run fails.
+    fn replay(search: &Search, seed: Option<u64>, script: &[Candidate]) -> Option<(Self, usize)> {
+        let scenario = scenario_text(search, seed, script);
+        let run = Scenario::parse(&scenario).ok()?.run(Trace::quiet());
+        let faults = script.iter().map(|it| AddedFault::counted(it).sentence(search)).collect();
+        Some((Self { scenario, faults, failure: run.failure? }, run.unused_pins.len()))
+    }
+}
+
+/// Removes a fault, and renumbers the held requests after it.
+fn remove(script: &mut Vec<Candidate>, index: usize) {
+    if script.remove(index).action != FaultAction::Hold {
+        return;
+    }
+    let earlier = script[..index].iter().filter(|it| it.action == FaultAction::Hold).count();
+    for fault in script {
+        if let FaultAction::Release(number) = &mut fault.action
+            && *number > earlier + 1
+        {
+            *number -= 1;
+        }
+    }
+}
+
+/// Returns a script and its variants in which a trigger occurs earlier, because a fault that was
+/// removed no longer causes retries.
+fn with_fewer_retries(script: &[Candidate]) -> Vec<Vec<Candidate>> {
+    let mut variants = vec![script.to_vec()];
+    for (index, fault) in script.iter().enumerate() {
+        for nth in (1..fault.nth).rev().take(4) {
+            let mut variant = script.to_vec();
+            variant[index].nth = nth;
+            variants.push(variant);
+        }
+    }
+    variants
+}
+
+pub(super) fn scenario_text(search: &Search, seed: Option<u64>, script: &[Candidate]) -> String {
+    let faults: Vec<_> = script.iter().map(AddedFault::counted).collect();
+    text::of_file(&file_of(search, seed, &faults), &[])
+}
+
+fn file_of(search: &Search, seed: Option<u64>, faults: &[AddedFault]) -> Table {
+    let mut file = search.table.clone();
+    file.remove("seed");
+    file.extend(seed.map(|seed| ("seed".to_owned(), (seed as i64).into())));
+    let names = &search.scenario.names().clients;
+    let name = |client: ClientId| {
+        names.get(&client).map_or_else(|| i64::from(client).into(), |name| name.as_str().into())
+    };
+    let added = faults.iter().map(|it| text::fault_keys(&it.trigger, &it.texts(search).0, &name));
+    let all = file.entry("fault").or_insert_with(|| Vec::<Table>::new().into());
+    all.as_array_mut().expect("the faults are a list").extend(added.map(Into::into));
+    file
+}
+
+fn message_words(kind: &str, api: &str, nth: &str, sender: Option<ClientId>) -> String {
+    let relation = if kind == "request" { "from" } else { "to" };
+    let name = api.trim_start_matches("peer ");
+    let role = if name == api { "client" } else { "broker" };
+    format!("{name} {kind}{nth} {relation} {role} {}", sender.unwrap_or(0))
+}
+
+fn anchor_words(Anchor { event, nth }: &Anchor) -> String {
+    match event {
+        ProtocolEvent::Arrival { api, client } => {
+            message_words("request", api, &format!(" {nth}"), *client)
+        }
+        ProtocolEvent::Response { api, client } => {
+            message_words("response", api, &format!(" {nth}"), *client)
+        }
+        ProtocolEvent::Mark(mark) => format!("hit {nth} of {}", mark.name()),
+        ProtocolEvent::PreviousFault => "the previous fault".to_owned(),
+    }
+}
+
+fn trigger_words(trigger: &NamedTrigger) -> String {
+    let is_counted = trigger.after.is_none() && !trigger.is_approximate;
+    let nth = if is_counted { format!(" {}", trigger.nth) } else { String::new() };
+    let event = match &trigger.at {
+        FaultTrigger::Request { api, client } => message_words("request", api, &nth, *client),
+        FaultTrigger::Response { api, client } => message_words("response", api, &nth, *client),
+        FaultTrigger::Disk { op, path }
+            if path.starts_with("journal-") && op.starts_with("Write") =>
+        {
+            format!("journal write{nth}")
+        }
+        FaultTrigger::Disk { op, path } => format!("{op}{nth} of \"{path}\""),
+        FaultTrigger::Bucket { op, path, member: Some(broker) } => {
+            let op = if op == "create" { "put" } else { op };
+            format!("{}{nth} of \"{path}\" by broker {broker}", op.to_uppercase())
+        }
+        other => unreachable!("{other:?} is not a point"),
+    };
+    let after = trigger.after.as_ref().map(|it| format!(" after {}", anchor_words(it)));
+    let after = after.unwrap_or_default();
+    if is_counted {
+        event
+    } else if trigger.is_approximate {
+        format!("a {event} among the first {}{after}", text::window(trigger))
+    } else {
+        format!("the first {event}{after}")
+    }
+}
+
+fn action_texts(action: FaultAction, name: &dyn Fn(ClientId) -> String) -> (String, String) {
+    let fixed = |syntax: &str, words: &str| (syntax.to_owned(), words.to_owned());
+    let timed = |syntax: &str, words: &str, us: u64| match us {
+        0 | RESTART_US => fixed(syntax, words),
+        _ => (format!("{syntax} {}", us / 1_000), format!("{words} for {} ms", us / 1_000)),
+    };
+    match action {
+        FaultAction::Drop => fixed("drop", "the message is lost"),
+        FaultAction::Hold => {
+            fixed("hold", "the connection closes and the network holds the request")
+        }
+        FaultAction::Release(1) => fixed("release", "the first held request arrives"),
+        FaultAction::Release(n) => (format!("release {n}"), format!("held request {n} arrives")),
+        FaultAction::Crash(us) => {
+            timed("crash", "the operation completes and the broker loses power", us)
+        }
+        FaultAction::PowerOff(us) => timed("power-off", "the broker loses power", us),
+        FaultAction::Kill(us) => timed("kill", "the broker's process is killed", us),
+        FaultAction::Tear(turns, _) => (
+            format!("tear {turns}"),
+            format!("the broker loses power after turn {turns} of the write"),
+        ),
+        FaultAction::Delay(us) => timed("stall", "the write stalls", us),
+        FaultAction::DiskIo => fixed("io", "the write fails with an I/O error"),
+        FaultAction::DiskNoSpace => fixed("no-space", "the disk is full"),
+        FaultAction::Unheard(0) => fixed("lose-response", "the response is lost"),
+        FaultAction::Unheard(us) => {
+            timed("lose-response", "the request fails but stays in flight", us)
+        }
+        FaultAction::Cut(us) => timed("cut", "the bucket is unreachable", us),
+        FaultAction::PauseClient(n, us) => {
+            timed(&format!("pause {}", name(n)), &format!("client {n} pauses"), us)
+        }
+        FaultAction::ResumeClient(n) => {
+            (format!("resume {}", name(n)), format!("client {n} resumes early"))
+        }
+        FaultAction::CrashClient(n) => {
+            (format!("crash-client {}", name(n)), format!("client {n} crashes"))
+        }
+        FaultAction::NewInstance(n) => {
+            (format!("new-instance {}", name(n)), format!("a second instance of client {n} starts"))
+        }
+        other => unreachable!("a search does not try {other:?}"),
+    }
+}

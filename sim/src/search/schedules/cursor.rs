@@ -1,0 +1,200 @@
+//! A world that has stopped before the event in which the last fault of its schedule fires.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use super::candidates::{Candidate, Choice, Position};
+use super::{Coverage, Halt, Search, candidates};
+use crate::faults::scripted::{FaultAction, FaultTrigger, ScriptedFault};
+use crate::history::{BatchKind, Event, History, OpOutcome};
+use crate::marks::SavedCounts;
+use crate::oracles::assess_history;
+use crate::trace::{Trace, mix};
+use crate::world::World;
+
+/// A world, and the faults that the search has added to it.
+#[derive(Clone)]
+pub(super) struct Cursor {
+    world: World,
+    /// Marks are counted for each thread, but scripted faults need those of their own world.
+    marks: SavedCounts,
+    seed: Option<u64>,
+    schedule: Vec<Candidate>,
+}
+
+impl Cursor {
+    /// Returns a world whose brokers have not handled a client's request yet.
+    pub(super) fn start(search: &Search, seed: Option<u64>) -> Result<Self, Halt> {
+        let world = search.scenario.world_with_seed(seed, Trace::quiet());
+        let world = world.map_err(|_| Halt::Failed { seed, schedule: Vec::new() })?;
+        let mut cursor = Self { world, marks: SavedCounts::default(), seed, schedule: Vec::new() };
+        cursor.run(World::start)?;
+        Ok(cursor)
+    }
+
+    fn failed(&self) -> Halt {
+        Halt::Failed { seed: self.seed, schedule: self.schedule.clone() }
+    }
+
+    fn run<T>(&mut self, work: impl FnOnce(&mut World) -> T) -> Result<T, Halt> {
+        self.marks.restore();
+        let result = catch_unwind(AssertUnwindSafe(|| work(&mut self.world)));
+        self.marks.save();
+        result.map_err(|_| self.failed())
+    }
+
+    /// Returns whether [`Self::branch`] can no longer reach a candidate.
+    pub(super) const fn has_passed(&self, candidate: &Candidate) -> bool {
+        self.world.events_processed() >= candidate.position.event
+    }
+
+    /// Advances to a candidate from [`Self::look_ahead`], and returns a copy that has its fault.
+    pub(super) fn branch(&mut self, candidate: &Candidate) -> Self {
+        let event = candidate.position.event;
+        let advanced =
+            self.run(|world| while world.events_processed() + 1 < event && world.step() {});
+        assert!(advanced.is_ok(), "a copy of this world has processed the same events");
+        let mut copy = self.clone();
+        let fault = ScriptedFault::new(candidate.trigger.clone(), candidate.nth, candidate.action);
+        copy.world.scripted_faults().add(fault.with_variant(candidate.variant));
+        copy.schedule.push(candidate.clone());
+        copy
+    }
+
+    /// Returns whether a request may be released or a client resumed, which costs no fault.
+    pub(super) fn may_have_endings(&self) -> bool {
+        let mut open = 0;
+        for fault in &self.schedule {
+            open +=
+                i32::from(matches!(fault.action, FaultAction::Hold | FaultAction::PauseClient(..)));
+            open -= i32::from(fault.kind.is_none());
+        }
+        open > 0
+    }
+
+    /// Processes the event of the last fault, and returns whether all added faults had an effect.
+    pub(super) fn fires(&mut self) -> Result<bool, Halt> {
+        let event = self.schedule.last().map_or(0, |last| last.position.event);
+        let count = self.schedule.len();
+        self.run(|world| {
+            while world.events_processed() < event && world.step() {}
+            world.scripted_faults().last_have_fired(count)
+        })
+    }
+
+    /// Runs a copy to the end of the scenario. Returns the ways to extend the schedule, in the order
+    /// of their points, and that copy.
+    pub(super) fn look_ahead(
+        &self,
+        search: &Search,
+        adds_faults: bool,
+    ) -> Result<(Vec<Candidate>, Self), Halt> {
+        let last = self.schedule.last().map(|last| last.position);
+        let mut ahead = self.clone();
+        let mut found = Vec::new();
+        ahead.run(|world| {
+            world.scripted_faults().log_events();
+            while world.accepts_faults() && world.step() {
+                if !world.scripted_faults().last_have_fired(self.schedule.len()) {
+                    break;
+                }
+                let triggers = world.scripted_faults().take_events();
+                for (index, trigger) in triggers.iter().enumerate() {
+                    let position = Position { event: world.events_processed(), index, option: 0 };
+                    let nth = occurrences(trigger, &triggers[..=index]);
+                    let options = candidates::at(search, world, &self.schedule, trigger);
+                    for Choice { option, kind, action, variant } in options {
+                        let position = Position { option, ..position };
+                        if Some(position) > last && (adds_faults || kind.is_none()) {
+                            let trigger = trigger.clone();
+                            found.push(Candidate { position, trigger, nth, kind, action, variant });
+                        }
+                    }
+                }
+            }
+            world.scripted_faults().stop_logging();
+        })?;
+        Ok((found, ahead))
+    }
+
+    /// Runs to the end, and applies the oracles and the invariants.
+    pub(super) fn check(mut self, search: &Search, coverage: &mut Coverage) -> Result<(), Halt> {
+        if !self.fires()? {
+            return Ok(());
+        }
+        let (assessment, violated) = self.run(|world| {
+            world.run_to_end();
+            let violated = search.scenario.failed_expectations(world);
+            (assess_history(world.observed_history()), violated)
+        })?;
+        let shared = self.schedule.last().map_or(0, |last| last.position.event);
+        coverage.events += self.world.events_processed() - shared;
+        coverage.account.add(&assessment.account);
+        coverage.unfinished += u64::from(self.world.observations().is_cut_short);
+        coverage.with_records += u64::from(has_records(self.world.observed_history()));
+        coverage.outcomes.insert(outcome_hash(self.world.observed_history()));
+        if assessment.violations.is_empty() && violated.is_empty() {
+            Ok(())
+        } else {
+            Err(self.failed())
+        }
+    }
+
+    /// Returns a schedule's faults, with their occurrences counted from the start of the run.
+    pub(super) fn script(
+        search: &Search,
+        seed: Option<u64>,
+        schedule: &[Candidate],
+    ) -> Vec<Candidate> {
+        let Ok(mut world) = search.scenario.world_with_seed(seed, Trace::quiet()) else {
+            return Vec::new();
+        };
+        world.scripted_faults().log_events();
+        let mut cursor = Self { world, marks: SavedCounts::default(), seed, schedule: Vec::new() };
+        // If this fails, the schedule is empty.
+        let _ = cursor.run(World::start);
+        let mut triggers = Vec::new();
+        let mut script = Vec::new();
+        for fault in schedule {
+            cursor = cursor.branch(fault);
+            triggers.extend(cursor.world.scripted_faults().take_events());
+            let nth = occurrences(&fault.trigger, &triggers) + fault.nth;
+            script.push(Candidate { nth, ..fault.clone() });
+        }
+        script
+    }
+
+    #[cfg(test)]
+    pub(super) fn final_hash(mut self) -> u64 {
+        assert!(self.run(World::run_to_end).is_ok());
+        self.world.outcome().trace.hash()
+    }
+}
+
+/// Returns how often a fault with this trigger counts an occurrence among `events`.
+fn occurrences(trigger: &FaultTrigger, events: &[FaultTrigger]) -> u64 {
+    events.iter().filter(|event| trigger.matches(event)).count() as u64
+}
+
+/// Returns whether a record was acknowledged before the simulator's own final writes.
+fn has_records(history: &History) -> bool {
+    let mut workload = history.entries.iter().take_while(|it| it.event != Event::Healed);
+    workload.any(|it| matches!(it.event, Event::SendEnded { outcome: OpOutcome::Ok, .. }))
+}
+
+/// Hashes the records and markers of the final logs.
+fn outcome_hash(history: &History) -> u64 {
+    let mut hash = 0;
+    for entry in &history.entries {
+        if let Event::Fetched(fetch) = &entry.event
+            && fetch.is_final
+            && !fetch.committed
+        {
+            for batch in &fetch.batches {
+                let is_commit = batch.kind == BatchKind::CommitMarker;
+                hash = mix(mix(hash, fetch.part.into()), is_commit.into());
+                hash = batch.apps.iter().fold(hash, |hash, app| mix(hash, *app));
+            }
+        }
+    }
+    hash
+}

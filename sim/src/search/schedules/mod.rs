@@ -1,0 +1,352 @@
+//! Searches for the faults that break a scenario.
+//!
+//! A *schedule* is a list of scripted faults that are added to the scenario, so every counterexample
+//! is itself a scenario. The search runs a world, notes the *points* at which a fault can fire, and
+//! continues from a copy of the world with a fault at such a point. [`Search::exhaust`] does this for
+//! every point and fault. [`Search::explore`] picks some at random, and also draws the latencies.
+
+mod candidates;
+mod counterexample;
+mod cursor;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Mutex;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use clap::ValueEnum as _;
+use rand::{RngExt as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+
+use self::candidates::Candidate;
+pub use self::counterexample::Counterexample;
+use self::cursor::Cursor;
+use crate::oracles::Account;
+pub use crate::scenario::bounds::{Bounds, FAULTS_MAX, FaultKind};
+use crate::scenario::{Scenario, ScenarioError};
+use crate::trace::Trace;
+use crate::world::plan::properties::PROTECTIONS;
+
+/// The keys of a scenario that describe one particular run.
+const KEYS_OF_ONE_RUN: [&str; 7] =
+    ["check", "marks", "counts", "expect", "oracle", "runs", "min_reached"];
+
+/// The reason why a search cannot start, or cannot report its result.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SearchError {
+    /// The scenario is invalid.
+    #[error(transparent)]
+    Invalid(#[from] ScenarioError),
+    /// The file describes one run and no workload.
+    #[error(
+        "a search needs [[client]] tables, and cannot follow steps, a saved seed or a recorded run"
+    )]
+    NoWorkload,
+    /// The file is a search of its own.
+    #[error("a search adds its own faults, and cannot vary those of `[random]` or `within`")]
+    VaryingFaults,
+    /// No oracle judges what a service does, so the search would always succeed.
+    #[error("a search around services needs an [[invariant]], such as exactly_once")]
+    NoInvariant,
+    /// The bounds allow no search.
+    #[error("a search needs at least one kind of fault, and at most {FAULTS_MAX} faults")]
+    Bounds,
+    /// The scenario does not run as it is written.
+    #[error("without added faults, {0}")]
+    Stale(String),
+    /// A schedule failed, but its scenario does not. This is a bug in the simulator.
+    #[error("a schedule failed, but the failure does not reproduce from this scenario:\n{0}")]
+    NotReproduced(String),
+}
+
+/// What a search has covered.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Coverage {
+    /// What the schedules exercised. Each schedule is one run.
+    pub account: Account,
+    /// The number of simulated events.
+    pub events: u64,
+    /// The schedules whose clients did not finish within `cluster.work_ms`.
+    pub unfinished: u64,
+    /// The schedules in which a record of the workload was acknowledged.
+    pub with_records: u64,
+    /// One hash for each distinct content of the logs at the end of a schedule.
+    pub outcomes: BTreeSet<u64>,
+}
+
+impl Coverage {
+    /// Adds what another search has covered.
+    pub fn add(&mut self, other: Self) {
+        self.account.add(&other.account);
+        self.events += other.events;
+        self.unfinished += other.unfinished;
+        self.with_records += other.with_records;
+        self.outcomes.extend(other.outcomes);
+    }
+}
+
+/// The result of a search.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct SearchReport {
+    /// The schedules that were checked.
+    pub coverage: Coverage,
+    /// Whether every schedule was checked. [`Coverage::with_records`] says how many wrote a record.
+    pub is_complete: bool,
+    /// The first failing schedule. It does not depend on the number of threads.
+    pub counterexample: Option<Counterexample>,
+}
+
+/// Is called before each schedule with the fraction of the tasks that have started, and returns
+/// whether the search continues.
+pub type Observer<'a> = &'a (dyn Fn(f64) -> bool + Sync);
+
+/// A workload and the faults to try on it.
+#[derive(Debug)]
+pub struct Search {
+    /// The file without its expectations for one particular run.
+    table: toml::Table,
+    scenario: Scenario,
+    /// The bound on the number of faults, if the file or the caller has set one.
+    pub faults: Option<u8>,
+    /// The kinds of fault.
+    pub kinds: Vec<FaultKind>,
+    /// The keys of the file that describe one run, and do not apply.
+    pub ignored: Vec<&'static str>,
+    /// The number of threads.
+    pub jobs: usize,
+    /// Whether polls, reads and lease renewals are points too.
+    pub is_unreduced: bool,
+}
+
+/// The reason why a task ended early.
+enum Halt {
+    Stopped,
+    Failed { seed: Option<u64>, schedule: Vec<Candidate> },
+}
+
+/// The state of one task.
+struct Worker<'a> {
+    search: &'a Search,
+    /// A world without added faults, which the thread keeps from task to task.
+    fault_free: &'a mut Option<Cursor>,
+    coverage: Coverage,
+    may_continue: &'a dyn Fn() -> bool,
+}
+
+impl Search {
+    /// Prepares a search around the scenario in `text`. `bounds` overrides its `[search]` table.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the scenario is invalid, has no workload, or is stale without added faults.
+    pub fn new(text: &str, bounds: Bounds) -> Result<Self, SearchError> {
+        let original = Scenario::parse(text)?;
+        if !original.is_workload() {
+            return Err(SearchError::NoWorkload);
+        }
+        if original.has_varying_faults() {
+            return Err(SearchError::VaryingFaults);
+        }
+        if original.has_services() && original.invariant_count() == 0 {
+            return Err(SearchError::NoInvariant);
+        }
+        let faults = bounds.faults.or(original.bounds().faults);
+        let kinds = bounds.kinds.or(original.bounds().kinds);
+        let kinds = kinds.unwrap_or_else(|| FaultKind::value_variants().to_vec());
+        if kinds.is_empty() || faults > Some(FAULTS_MAX) {
+            return Err(SearchError::Bounds);
+        }
+        let mut table: toml::Table = text.parse().expect("a scenario is a TOML table");
+        let mut ignored = KEYS_OF_ONE_RUN.to_vec();
+        ignored.retain(|key| table.remove(*key).is_some());
+        table.entry("search").or_insert_with(|| toml::Table::new().into());
+        // Search what the server does, unless the file's faults were written for separate syncs.
+        if !table.contains_key("fault") {
+            let cluster = table.entry("cluster").or_insert_with(|| toml::Table::new().into());
+            if let Some(cluster) = cluster.as_table_mut() {
+                cluster.entry("low_latency").or_insert(true.into());
+            }
+        }
+        let scenario = Scenario::parse(&table.to_string())?;
+        let run = scenario.run(Trace::quiet());
+        if let (None, Some(problem)) = (&run.failure, run.unused_pins.first()) {
+            // Only the original has the user's line numbers.
+            let problems = original.run(Trace::quiet()).unused_pins;
+            return Err(SearchError::Stale(problems.first().unwrap_or(problem).clone()));
+        }
+        Ok(Self { table, scenario, faults, kinds, ignored, jobs: 1, is_unreduced: false })
+    }
+
+    /// Searches a broker that has the protections of `verdict serve`, whatever the file says.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::new`].
+    pub fn with_protections(self) -> Result<Self, SearchError> {
+        let text = with_protections(self.table).to_string();
+        let protected = Self::new(&text, Bounds::default())?;
+        Ok(Self { table: protected.table, scenario: protected.scenario, ..self })
+    }
+
+    /// Returns the number of the scenario's own invariants.
+    #[must_use]
+    pub const fn invariants(&self) -> usize {
+        self.scenario.invariant_count()
+    }
+
+    /// Checks every schedule with exactly this number of faults.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a counterexample does not reproduce.
+    pub fn exhaust(&self, faults: u8, observer: Observer<'_>) -> Result<SearchReport, SearchError> {
+        let start = || Cursor::start(self, self.scenario.seed().map(|seed| seed.number));
+        let Ok((mut first_faults, _)) = start().and_then(|root| root.look_ahead(self, faults > 0))
+        else {
+            // The task fails in the same way, and reports that.
+            return self.run_tasks(1, observer, &|worker, _| worker.visit(start()?, 0));
+        };
+        if faults == 0 {
+            return self.run_tasks(1, observer, &|worker, _| worker.visit(start()?, 0));
+        }
+        // The simplest kinds come first, because their counterexamples are easier to follow.
+        // For a service, that is a fault of its own process.
+        let own = [FaultKind::Instance, FaultKind::Exception, FaultKind::Replacement].map(Some);
+        let is_simplest = |kind| self.scenario.has_services() && own.contains(&kind);
+        first_faults.sort_by_key(|fault| (!is_simplest(fault.kind), fault.kind));
+        self.run_tasks(first_faults.len() as u64, observer, &|worker, task| {
+            let fault = &first_faults[task as usize];
+            // The faults of one kind are in the order of their points.
+            let root = worker.fault_free.take().filter(|root| !root.has_passed(fault));
+            let branch = worker.fault_free.insert(root.map_or_else(start, Ok)?).branch(fault);
+            worker.visit(branch, faults - 1)
+        })
+    }
+
+    /// Checks one random schedule for each seed, with up to this number of faults.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a counterexample does not reproduce.
+    pub fn explore(
+        &self,
+        seeds: Range<u64>,
+        faults: u8,
+        observer: Observer<'_>,
+    ) -> Result<SearchReport, SearchError> {
+        self.run_tasks(seeds.end.saturating_sub(seeds.start), observer, &|worker, task| {
+            // A TOML integer is signed.
+            worker.walk((seeds.start + task) & i64::MAX as u64, faults)
+        })
+    }
+
+    /// Runs numbered tasks in parallel, up to the first that fails.
+    fn run_tasks(
+        &self,
+        tasks: u64,
+        observer: Observer<'_>,
+        run: &(dyn Fn(&mut Worker<'_>, u64) -> Result<(), Halt> + Sync),
+    ) -> Result<SearchReport, SearchError> {
+        let next = AtomicU64::new(0);
+        // Tasks before a halted one continue, so that the same failure is always the first.
+        let end = AtomicU64::new(tasks);
+        let results = Mutex::new((Coverage::default(), Vec::new()));
+        let work = |fault_free: &mut Option<Cursor>| loop {
+            let task = next.fetch_add(1, Relaxed);
+            if task >= end.load(Relaxed) {
+                return;
+            }
+            let may_continue = || task < end.load(Relaxed) && observer(task as f64 / tasks as f64);
+            let coverage = Coverage::default();
+            let mut worker =
+                Worker { search: self, fault_free, coverage, may_continue: &may_continue };
+            let result = run(&mut worker, task);
+            let (coverage, failures) =
+                &mut *results.lock().expect("no thread panics with the lock");
+            coverage.add(worker.coverage);
+            if result.is_err() {
+                end.fetch_min(task, Relaxed);
+            }
+            if let Err(Halt::Failed { seed, schedule }) = result {
+                failures.push((task, seed, schedule));
+            }
+        };
+        std::thread::scope(|scope| {
+            for _ in 0..self.jobs.clamp(1, 1_024) {
+                scope.spawn(|| work(&mut None));
+            }
+        });
+        let (coverage, failures) = results.into_inner().expect("no thread panics with the lock");
+        let counterexample = match failures.into_iter().min_by_key(|(task, ..)| *task) {
+            Some((_, seed, schedule)) => Some(Counterexample::of(self, seed, &schedule)?),
+            None => None,
+        };
+        let is_complete = end.into_inner() == tasks && coverage.unfinished == 0;
+        Ok(SearchReport { coverage, is_complete, counterexample })
+    }
+}
+
+/// Turns the protections on in a valid scenario file.
+fn with_protections(mut file: toml::Table) -> toml::Table {
+    let mut table = &mut file;
+    for key in ["cluster", "properties"] {
+        let inner = table.entry(key).or_insert_with(|| toml::Table::new().into());
+        table = inner.as_table_mut().expect("the file has been parsed as a scenario");
+    }
+    table.insert(PROTECTIONS.to_owned(), true.into());
+    file
+}
+
+impl Worker<'_> {
+    /// Checks every schedule that extends the cursor's by exactly `faults` faults.
+    fn visit(&mut self, mut cursor: Cursor, faults: u8) -> Result<(), Halt> {
+        if !(self.may_continue)() {
+            return Err(Halt::Stopped);
+        }
+        if faults == 0 && !cursor.may_have_endings() {
+            return cursor.check(self.search, &mut self.coverage);
+        }
+        let (candidates, ahead) = cursor.look_ahead(self.search, faults > 0)?;
+        if faults == 0 {
+            ahead.check(self.search, &mut self.coverage)?;
+        }
+        for candidate in &candidates {
+            self.visit(cursor.branch(candidate), faults - u8::from(candidate.kind.is_some()))?;
+        }
+        Ok(())
+    }
+
+    /// Checks one random schedule.
+    fn walk(&mut self, seed: u64, faults_max: u8) -> Result<(), Halt> {
+        if !(self.may_continue)() {
+            return Err(Halt::Stopped);
+        }
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let mut faults = random.random_range(faults_max.min(1)..=faults_max);
+        let mut cursor = Cursor::start(self.search, Some(seed))?;
+        loop {
+            let (mut candidates, ahead) = cursor.look_ahead(self.search, faults > 0)?;
+            // The kind is drawn first, because crashes have far more points than the others.
+            let kinds: BTreeSet<_> = candidates.iter().map(|candidate| candidate.kind).collect();
+            if kinds.is_empty() || (faults == 0 && random.random_ratio(1, 5)) {
+                return ahead.check(self.search, &mut self.coverage);
+            }
+            let kind = kinds.iter().nth(random.random_range(0..kinds.len() as u32) as usize);
+            candidates.retain(|candidate| Some(&candidate.kind) == kind);
+            // The earliest of several draws leaves room for the remaining faults.
+            let draws = (0..faults.max(1)).map(|_| random.random_range(0..candidates.len() as u32));
+            let candidate = &candidates[draws.min().expect("there is a draw") as usize];
+            faults -= u8::from(candidate.kind.is_some());
+            let branch = cursor.clone().branch(candidate);
+            if branch.clone().fires()? {
+                cursor = branch;
+            }
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Builds Fetch requests and parses their responses.
+
+use bytes::{Bytes, BytesMut};
+use kacrab_protocol::generated as k;
+use verdict_core::wire::{Request, Response};
+
+use crate::history::{Event, ObservedFetch, PartitionNumber, parse_batches};
+use crate::requests::topic_name;
+
+/// Builds a Fetch request for one partition, without a session.
+pub(crate) fn fetch(
+    part: PartitionNumber,
+    from: i64,
+    committed: bool,
+    wait_ms: i32,
+    max: i32,
+) -> Request {
+    fetch_in_session(0, -1, &[(part, from, -1)], &[], committed, wait_ms, max)
+}
+
+/// Builds a Fetch request in a session. Each entry of `wanted` is a partition, a fetch offset and
+/// the last fetched leader epoch (-1 if unknown). `forgotten` lists the partitions to remove from
+/// the session. A session ID and epoch (KIP-227) of 0 and -1 mean no session, and 0 and 0 request a
+/// new one.
+pub(crate) fn fetch_in_session(
+    session_id: i32,
+    session_epoch: i32,
+    wanted: &[(PartitionNumber, i64, i32)],
+    forgotten: &[PartitionNumber],
+    committed: bool,
+    wait_ms: i32,
+    max: i32,
+) -> Request {
+    let partition = |&(part, from, last_fetched_epoch): &(PartitionNumber, i64, i32)| {
+        k::fetch_request::FetchPartition {
+            partition: i32::from(part),
+            current_leader_epoch: -1,
+            fetch_offset: from,
+            last_fetched_epoch,
+            log_start_offset: -1,
+            partition_max_bytes: max,
+            ..Default::default()
+        }
+    };
+    let topic = k::fetch_request::FetchTopic {
+        topic: topic_name(),
+        partitions: wanted.iter().map(partition).collect(),
+        ..Default::default()
+    };
+    let left = k::fetch_request::ForgottenTopic {
+        topic: topic_name(),
+        partitions: forgotten.iter().map(|&part| i32::from(part)).collect(),
+        ..Default::default()
+    };
+    Request::Fetch(k::FetchRequestData {
+        replica_id: -1,
+        max_wait_ms: wait_ms,
+        min_bytes: 1,
+        max_bytes: max,
+        isolation_level: i8::from(committed),
+        session_id,
+        session_epoch,
+        topics: if wanted.is_empty() { Vec::new() } else { vec![topic] },
+        forgotten_topics_data: if forgotten.is_empty() { Vec::new() } else { vec![left] },
+        ..Default::default()
+    })
+}
+
+/// One partition of a response: its index, its error code and its data. The data is `None` if the
+/// batches are malformed.
+pub(super) type FetchedPartition = (PartitionNumber, i16, Option<ObservedFetch>);
+
+/// Converts all partitions of a Fetch response to their form in the history. `from` returns the
+/// fetch offset of a partition.
+pub(crate) fn read_fetches(
+    response: &Response,
+    from: impl Fn(PartitionNumber) -> i64,
+    committed: bool,
+    asked_us: u64,
+) -> Vec<FetchedPartition> {
+    let Response::Fetch(fetch_response) = response else { return Vec::new() };
+    let mut all = Vec::new();
+    for (topic, topic_records) in fetch_response.data.responses.iter().zip(&fetch_response.records)
+    {
+        for (data, parts) in topic.partitions.iter().zip(topic_records) {
+            let bytes = match parts.as_slice() {
+                [one] => one.clone(),
+                parts => {
+                    let mut all = BytesMut::with_capacity(parts.iter().map(Bytes::len).sum());
+                    parts.iter().for_each(|part| all.extend_from_slice(part));
+                    all.freeze()
+                }
+            };
+            let part = data.partition_index as PartitionNumber;
+            let aborted = data.aborted_transactions.as_deref().unwrap_or(&[]);
+            let fetched = parse_batches(bytes).map(|batches| ObservedFetch {
+                part,
+                committed,
+                from: from(part),
+                asked_us,
+                high_watermark: data.high_watermark,
+                last_stable: data.last_stable_offset,
+                log_start: data.log_start_offset,
+                aborted: aborted.iter().map(|txn| (txn.producer_id, txn.first_offset)).collect(),
+                batches,
+                is_final: false,
+                broker: 0,
+            });
+            all.push((part, data.error_code, fetched));
+        }
+    }
+    all
+}
+
+/// Returns the violation for a response that a consumer cannot parse. No corruption excuses it.
+pub(crate) fn malformed_batches(part: PartitionNumber) -> Event {
+    Event::Misanswered {
+        what: format!("read: a Fetch returned malformed batches of partition {part}"),
+    }
+}
+
+/// Converts a single-partition Fetch response to its form in the history. Returns `Err` if the
+/// batches are malformed.
+pub(crate) fn read_fetch(
+    response: &Response,
+    from: i64,
+    committed: bool,
+    asked_us: u64,
+) -> Result<Option<ObservedFetch>, ()> {
+    match read_fetches(response, |_| from, committed, asked_us).pop() {
+        None => Ok(None),
+        Some((_, _, fetched)) => fetched.map(Some).ok_or(()),
+    }
+}
+
+/// Returns the broker to which a single-partition Fetch response sends the consumer.
+pub(crate) fn preferred_read_replica(response: &Response) -> Option<i32> {
+    let Response::Fetch(response) = response else { return None };
+    let partition = response.data.responses.first()?.partitions.first()?;
+    Some(partition.preferred_read_replica).filter(|node| *node >= 0)
+}

@@ -1,0 +1,198 @@
+//! Builds the requests of classic group members and extracts values from the responses.
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kacrab_protocol::generated as k;
+use verdict_core::wire::{
+    Request, TxnOffsetCommitPartition, TxnOffsetCommitRequest, TxnOffsetCommitTopic,
+};
+
+use crate::history::PartitionNumber;
+use crate::requests::{ProducerIdAndEpoch, TOPIC, text};
+
+/// The name of the only assignor.
+const PROTOCOL: &str = "spread";
+
+/// A member's view of its identity in the group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct MemberIdentity {
+    pub(super) group: String,
+    /// The member ID, empty until the coordinator assigns one.
+    pub(super) member: String,
+    pub(super) instance: Option<String>,
+    pub(super) generation: i32,
+}
+
+/// A member's session and rebalance timeouts, in milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemberTimeouts {
+    /// `session.timeout.ms`.
+    pub session_ms: i32,
+    /// `max.poll.interval.ms`, which is the rebalance timeout.
+    pub rebalance_ms: i32,
+}
+
+/// Builds a JoinGroup request. `variant` goes into the user data, so the coordinator sees each
+/// value as a different subscription.
+pub(super) fn join(membership: &MemberIdentity, timeouts: MemberTimeouts, variant: i32) -> Request {
+    let mut metadata = BytesMut::new();
+    metadata.put_i16(0);
+    metadata.put_i32(1);
+    metadata.put_i16(TOPIC.len() as i16);
+    metadata.put_slice(TOPIC.as_bytes());
+    metadata.put_i32(4);
+    metadata.put_i32(variant);
+    let protocol = k::join_group_request::JoinGroupRequestProtocol {
+        name: text(PROTOCOL),
+        metadata: metadata.freeze(),
+        ..Default::default()
+    };
+    Request::JoinGroup(k::JoinGroupRequestData {
+        group_id: text(&membership.group),
+        session_timeout_ms: timeouts.session_ms,
+        rebalance_timeout_ms: timeouts.rebalance_ms,
+        member_id: text(&membership.member),
+        group_instance_id: membership.instance.as_deref().map(text),
+        protocol_type: text("consumer"),
+        protocols: vec![protocol],
+        ..Default::default()
+    })
+}
+
+/// Builds a SyncGroup request. `plan` is the leader's assignment for each member.
+pub(super) fn sync(
+    membership: &MemberIdentity,
+    plan: &[(String, Vec<PartitionNumber>)],
+) -> Request {
+    let assignments =
+        plan.iter().map(|(member, parts)| k::sync_group_request::SyncGroupRequestAssignment {
+            member_id: text(member),
+            assignment: assignment(parts),
+            ..Default::default()
+        });
+    Request::SyncGroup(k::SyncGroupRequestData {
+        group_id: text(&membership.group),
+        generation_id: membership.generation,
+        member_id: text(&membership.member),
+        group_instance_id: membership.instance.as_deref().map(text),
+        protocol_type: Some(text("consumer")),
+        protocol_name: Some(text(PROTOCOL)),
+        assignments: assignments.collect(),
+        ..Default::default()
+    })
+}
+
+pub(super) fn heartbeat(membership: &MemberIdentity) -> Request {
+    Request::Heartbeat(k::HeartbeatRequestData {
+        group_id: text(&membership.group),
+        generation_id: membership.generation,
+        member_id: text(&membership.member),
+        group_instance_id: membership.instance.as_deref().map(text),
+        ..Default::default()
+    })
+}
+
+pub(super) fn leave(membership: &MemberIdentity) -> Request {
+    let member = k::leave_group_request::MemberIdentity {
+        member_id: text(&membership.member),
+        group_instance_id: membership.instance.as_deref().map(text),
+        ..Default::default()
+    };
+    Request::LeaveGroup(k::LeaveGroupRequestData {
+        group_id: text(&membership.group),
+        members: vec![member],
+        ..Default::default()
+    })
+}
+
+/// Builds a TxnOffsetCommit request that includes the member ID and generation.
+pub(super) fn txn_offset_commit(
+    id: &str,
+    identity: ProducerIdAndEpoch,
+    membership: &MemberIdentity,
+    part: PartitionNumber,
+    offset: i64,
+) -> Request {
+    let ProducerIdAndEpoch { pid, epoch } = identity;
+    Request::TxnOffsetCommit(TxnOffsetCommitRequest {
+        transactional_id: text(id),
+        group_id: text(&membership.group),
+        producer_id: pid,
+        producer_epoch: epoch,
+        generation_id: membership.generation,
+        member_id: text(&membership.member),
+        group_instance_id: membership.instance.as_deref().map(text),
+        topics: vec![TxnOffsetCommitTopic {
+            name: TOPIC.into(),
+            topic_id: verdict_core::types::TopicId(0),
+            partitions: vec![TxnOffsetCommitPartition {
+                partition: i32::from(part),
+                committed_offset: offset,
+                committed_leader_epoch: -1,
+                committed_metadata: None,
+            }],
+        }],
+    })
+}
+
+/// Encodes a `ConsumerProtocolAssignment` of version 0, which the coordinator parses when it
+/// converts a group to the consumer protocol.
+fn assignment(parts: &[PartitionNumber]) -> Bytes {
+    let mut bytes = BytesMut::with_capacity(20 + parts.len() * 4);
+    bytes.put_i16(0);
+    bytes.put_i32(1);
+    bytes.put_i16(TOPIC.len() as i16);
+    bytes.put_slice(TOPIC.as_bytes());
+    bytes.put_i32(parts.len() as i32);
+    parts.iter().for_each(|&part| bytes.put_i32(i32::from(part)));
+    bytes.put_i32(-1);
+    bytes.freeze()
+}
+
+/// Decodes the main topic's partitions from an assignment. An empty assignment has none.
+pub(super) fn decode_assignment(mut bytes: Bytes) -> Vec<PartitionNumber> {
+    let mut parts = Vec::new();
+    let Ok(_version) = bytes.try_get_i16() else { return parts };
+    for _ in 0..bytes.try_get_i32().unwrap_or(0) {
+        let length = usize::from(bytes.try_get_u16().unwrap_or(0)).min(bytes.len());
+        let topic = bytes.split_to(length);
+        for _ in 0..bytes.try_get_i32().unwrap_or(0) {
+            let Ok(part) = bytes.try_get_i32() else { return parts };
+            if topic == TOPIC.as_bytes() {
+                parts.push(part as PartitionNumber);
+            }
+        }
+    }
+    parts
+}
+
+/// Assigns the partitions to the members round-robin.
+pub(super) fn assign_round_robin(
+    mut members: Vec<String>,
+    parts: &[PartitionNumber],
+) -> Vec<(String, Vec<PartitionNumber>)> {
+    members.sort();
+    let count = members.len();
+    let parts_of = |at: usize| parts.iter().copied().skip(at).step_by(count).collect();
+    members.into_iter().enumerate().map(|(at, member)| (member, parts_of(at))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_partition_is_assigned_to_one_member() {
+        let plan = assign_round_robin(vec!["b".to_owned(), "a".to_owned()], &[0, 1, 2]);
+        assert_eq!(plan, [("a".to_owned(), vec![0, 2]), ("b".to_owned(), vec![1])]);
+    }
+
+    #[test]
+    fn assignment_round_trips() {
+        let membership = MemberIdentity::default();
+        let Request::SyncGroup(request) = sync(&membership, &[("a".to_owned(), vec![0, 258])])
+        else {
+            panic!("expected a SyncGroup request");
+        };
+        assert_eq!(decode_assignment(request.assignments[0].assignment.clone()), [0, 258]);
+    }
+}

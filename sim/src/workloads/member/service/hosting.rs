@@ -1,0 +1,257 @@
+//! Runs a service in a group member, and restarts it as a supervisor would.
+
+use std::sync::Arc;
+
+use verdict_core::io::ConnId;
+use verdict_core::wire::Response;
+use verdict_page::StepKind;
+
+use super::batch::Step;
+use super::config::{AssignmentMode, ServiceConfig};
+use super::{Assignment, MemberAction, Process, Service, ServiceCall};
+use crate::env::Env;
+use crate::history::{ClientId, PartitionNumber};
+use crate::workloads::client::connections::ClientSession;
+use crate::workloads::client::error_codes::UNRELEASED_INSTANCE_ID;
+use crate::workloads::member::view::{MemberView, PositionView};
+use crate::workloads::member::{JoinStage, Member, MemberPlan};
+
+impl Service {
+    /// Returns whether it takes part in its group's rebalances now.
+    pub(in crate::workloads::member) fn may_poll_group(&self, stage: JoinStage) -> bool {
+        self.config.assignment == AssignmentMode::Group
+            && (stage != JoinStage::Unjoined || self.held_partition().is_none())
+    }
+
+    pub(in crate::workloads::member) fn reads(&self) -> &[PartitionNumber] {
+        &self.config.inputs
+    }
+
+    pub(in crate::workloads::member) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
+    }
+
+    pub(in crate::workloads::member) fn add_to_view(&self, view: &mut MemberView) {
+        view.is_service = true;
+        view.is_manual = self.config.assignment == AssignmentMode::Manual;
+        view.transaction = self.process.batch.as_ref().and_then(|batch| batch.txn);
+        view.can_fail = self.can_fail();
+        let positions = self.process.positions.iter();
+        for (owned, position) in positions {
+            let entry = view.positions.iter_mut().find(|it| it.partition == owned.part);
+            if let Some(PositionView { offset, .. }) = entry {
+                *offset = Some(*position);
+            }
+        }
+        let producers = self.process.producers.values();
+        let known =
+            producers.filter_map(|it| Some((it.id.as_ref()?.0.clone(), it.identity?.epoch)));
+        view.producers = known.collect();
+    }
+
+    /// Returns whether application code has yet to run for the current batch.
+    fn can_fail(&self) -> bool {
+        let Some(batch) = &self.process.batch else { return false };
+        let is_left =
+            |step: &Step| matches!(step, Step::Commit | Step::SideEffect | Step::CommitOffset);
+        batch.steps.iter().any(is_left) && !batch.is_commit_unknown
+    }
+}
+
+impl Member {
+    /// Creates the instance of a service with this index, which starts at `start_us`.
+    pub(crate) fn of_service(
+        client: ClientId,
+        plan: MemberPlan,
+        config: Arc<ServiceConfig>,
+        index: usize,
+        start_us: u64,
+    ) -> Self {
+        let session = ClientSession::new(client, 1);
+        let process = Process::default();
+        let service =
+            Service { client, config, index, session, process, start: None, is_replaced: false };
+        Self {
+            service: Some(Box::new(service)),
+            asleep_until_us: start_us,
+            ..Self::new(client, plan)
+        }
+    }
+
+    pub(crate) const fn is_service(&self) -> bool {
+        self.service.is_some()
+    }
+
+    /// Sets whether the next poll of a service revokes all partitions and joins the group again.
+    pub(in crate::workloads::member) fn set_must_rejoin(&mut self, must_rejoin: bool) {
+        if let Some(service) = &mut self.service {
+            service.process.must_rejoin = must_rejoin;
+        }
+    }
+
+    /// Returns a new process that takes the place of this instance. This one keeps running until it exits.
+    pub(crate) fn replacement(&mut self, env: &Env, client: ClientId) -> Option<Self> {
+        let service = self.service.as_mut().filter(|it| !it.is_replaced)?;
+        service.is_replaced = true;
+        // One that is down is not started again.
+        self.done |= service.start.is_some();
+        let config = service.config.clone();
+        let mut new =
+            Self::of_service(client, self.plan.clone(), config, service.index, env.now_us);
+        new.service.as_mut()?.start =
+            Some(format!("started as a replacement for c{}", self.client));
+        Some(new)
+    }
+
+    fn processing_service(&mut self) -> Result<&mut Service, &'static str> {
+        let service = self.service.as_mut().ok_or("the client is not an instance of a service")?;
+        if service.can_fail() {
+            Ok(service)
+        } else {
+            Err("the instance was not processing a record")
+        }
+    }
+
+    /// Makes the processing of the current batch fail, as an exception would.
+    pub(crate) fn fail_batch(&mut self, env: &mut Env) -> Result<(), &'static str> {
+        self.processing_service()?.fail_batch();
+        env.mark(self.client, StepKind::Fault, || "fails to process its batch".to_owned());
+        Ok(())
+    }
+
+    /// Delays the rest of the current batch, while the heartbeats continue.
+    pub(crate) fn slow_batch(&mut self, env: &mut Env, us: u64) -> Result<(), &'static str> {
+        let service = self.processing_service()?;
+        service.process.busy_until_us = service.process.busy_until_us.max(env.now_us + us);
+        service.tell_about_batch(env, format!("was slow for {} ms", us / 1_000));
+        env.wake(self.client, env.now_us + us);
+        env.mark(self.client, StepKind::Fault, || format!("is slow for {} ms", us / 1_000));
+        Ok(())
+    }
+
+    /// Returns whether an instance has read a partition of a group to the end, after the last write.
+    fn has_drained(&self, env: &Env, group: u16, part: PartitionNumber) -> bool {
+        let Some(service) = self.service.as_ref().filter(|it| it.config.group == group) else {
+            return false;
+        };
+        service.process.drained_us.iter().any(|(owned, at_us)| {
+            owned.part == part
+                && self.is_assigned(part, owned.assignment)
+                && *at_us > env.application.last_write_us
+        })
+    }
+
+    /// Returns whether an instance has nothing left to do. `all` are the members of the world.
+    pub(crate) fn has_caught_up<'a>(
+        &self,
+        env: &Env,
+        all: &(impl Iterator<Item = &'a Self> + Clone),
+    ) -> bool {
+        let Some(service) = self.service.as_ref().filter(|_| !self.done) else { return true };
+        // With the consumer protocol, the replacement of a static member waits for as long as that runs.
+        let is_joined = (self.stage == JoinStage::Member && !service.process.must_rejoin)
+            || self.last_code == UNRELEASED_INSTANCE_ID;
+        let is_drained =
+            |part| all.clone().any(|it| it.has_drained(env, service.config.group, part));
+        env.now_us >= self.asleep_until_us
+            && env.paused.get(&self.client).is_none_or(|until_us| *until_us < env.now_us)
+            && service.busy_partition().is_none()
+            && service.session.calls().all(|call| matches!(call.kind, ServiceCall::Fetch(_)))
+            && (is_joined || service.config.assignment == AssignmentMode::Manual)
+            && service.inputs().all(is_drained)
+    }
+
+    pub(in crate::workloads::member) fn wake_service(&mut self, env: &mut Env) {
+        let Some(service) = &mut self.service else { return };
+        let action = service.session.wake(env).and_then(|call| service.on_deadline(env, &call));
+        if env.now_us < self.asleep_until_us {
+            env.wake(self.client, self.asleep_until_us);
+        }
+        self.perform(env, action);
+    }
+
+    pub(in crate::workloads::member) fn on_service_response(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        corr: u32,
+        response: &Response,
+    ) {
+        let Some(service) = &mut self.service else { return };
+        let Some((index, call)) = service.session.take(conn, corr) else { return };
+        let group = Assignment { identity: &self.membership, parts: &self.parts };
+        let action = service.on_response(env, group, index, call, response);
+        self.perform(env, action);
+    }
+
+    pub(in crate::workloads::member) fn poll_service(&mut self, env: &mut Env) {
+        let service = self.service.as_ref().expect("the member runs a service");
+        let is_between_steps = service.process.batch.is_some() && service.session.is_idle();
+        if service.config.assignment == AssignmentMode::Manual && self.parts.is_empty() {
+            let own: Vec<_> = service.inputs().collect();
+            own.into_iter().for_each(|part| self.assign_partition(part));
+        }
+        if is_between_steps && self.maybe_crash(env) {
+            return;
+        }
+        let service = self.service.as_mut().expect("the member runs a service");
+        let action =
+            service.poll(env, Assignment { identity: &self.membership, parts: &self.parts });
+        self.perform(env, action);
+    }
+
+    fn perform(&mut self, env: &mut Env, action: Option<MemberAction>) {
+        match action {
+            None => return,
+            Some(MemberAction::Exit) => {
+                env.mark(self.client, StepKind::Crash, || "exits".to_owned());
+                return self.end_service(env, "exited");
+            }
+            // A static member only stops its heartbeats.
+            Some(MemberAction::Leave) if self.plan.instance.is_some() => self.drop_membership(env),
+            Some(MemberAction::Leave) => {
+                self.coordinator.abandon(env);
+                self.leave(env);
+            }
+            Some(MemberAction::Rejoin) => {
+                self.lose_assignment();
+                self.stage = JoinStage::Unjoined;
+            }
+        }
+        env.wake(self.client, env.now_us);
+    }
+
+    /// Ends the process of an instance, and schedules its restart. `verb` says how it has ended.
+    pub(in crate::workloads::member) fn end_service(&mut self, env: &mut Env, verb: &str) {
+        self.stop_service(env);
+        self.restarts += 1;
+        let service = self.service.as_mut().expect("the member runs a service");
+        let gives_up = self.restarts > service.config.restarts;
+        let suffix = if gives_up { " without another restart" } else { "" };
+        service.tell(env, &[], format!("{verb}{suffix}"));
+        *env.application.exits.entry(self.client).or_default() += 1;
+        service.start = Some("restarted".to_owned());
+        self.done |= gives_up || service.is_replaced;
+        let restart_ms = service.config.restart_ms;
+        self.sleep(env, restart_ms);
+    }
+
+    pub(in crate::workloads::member) fn stop_service(&mut self, env: &mut Env) {
+        self.drop_membership(env);
+        let service = self.service.as_mut().expect("the member runs a service");
+        // A crash at a request thus comes just before it, and one at a response just after it.
+        service.session.drop_in_flight(env);
+        for call in service.session.abandon(env) {
+            match call.kind {
+                ServiceCall::End { commit: true, .. } => service.tell_unknown(env, "called commit"),
+                ServiceCall::Produce { topic, .. } => {
+                    let text = format!("sent a record to {}", service.config.outputs[topic].name);
+                    service.tell_unknown(env, &text);
+                }
+                _ => {}
+            }
+            service.record_failure(env, &call);
+        }
+        service.process = Process::default();
+    }
+}

@@ -1,0 +1,614 @@
+//! Executes a producer's operations.
+
+use std::collections::BTreeSet;
+
+use verdict_core::wire::Request;
+
+use super::ops::{ClientOp, MAX_BATCH_RECORDS};
+use super::responses::NO_COORDINATOR_EPOCH;
+use super::{LivenessCheck, OpenTransaction, Producer, ProducerCall, ProducerKind};
+use crate::env::Env;
+use crate::env::observations::OpKey;
+use crate::history::{Event, OpOutcome, PartitionNumber};
+use crate::requests as ask;
+use crate::requests::{ProducerIdAndEpoch, SIDE_TOPIC};
+use crate::workloads::client::records::{BatchProducer, batch, validated};
+
+/// Longer than the producer ID expiration in worlds where producers expire during a run.
+const LONG_SLEEP_US: u64 = 16_000_000;
+
+/// Converts a delay to microseconds. It is limited to a century, so that times do not overflow.
+fn delay_us(ms: u64) -> u64 {
+    ms.min(100 * 365 * 86_400_000) * 1_000
+}
+
+/// The result of executing an operation.
+pub(super) enum OpProgress {
+    Next,
+    /// The operation must wait, usually for a response, and is executed again afterwards.
+    Wait,
+}
+
+impl Producer {
+    pub(super) fn step(&mut self, env: &mut Env) {
+        self.run_ops(env);
+        env.observations.leave_op();
+        // A response may have made room for a batch that the limit of requests in flight held back.
+        self.session.send_ready(env);
+    }
+
+    fn run_ops(&mut self, env: &mut Env) {
+        loop {
+            if env.now_us < self.asleep_until_us || self.blocked(env) {
+                return;
+            }
+            env.observations.enter_op(OpKey { client: self.client, remaining: self.ops.len() });
+            let Some(op) = self.ops.front().cloned() else {
+                if !self.session.is_idle() || !self.advance_liveness_check(env) {
+                    return;
+                }
+                continue;
+            };
+            if self.skip && op != ClientOp::Resume {
+                self.skip = !matches!(op, ClientOp::Commit | ClientOp::Abort);
+                self.ops.pop_front();
+                continue;
+            }
+            if self.liveness == LivenessCheck::NotRequested && self.maybe_crash(env) {
+                return;
+            }
+            match self.execute(env, &op) {
+                OpProgress::Next => {
+                    self.ops.pop_front();
+                }
+                OpProgress::Wait => return,
+            }
+        }
+    }
+
+    fn blocked(&self, env: &Env) -> bool {
+        let may_pass_offsets =
+            self.overlaps_requests(env) && matches!(self.ops.front(), Some(ClientOp::Send { .. }));
+        self.session.calls().any(|call| match call.kind {
+            ProducerCall::Offsets { .. } => !may_pass_offsets,
+            ref kind => kind.blocks(),
+        })
+    }
+
+    /// Returns whether the producer behaves like librdkafka, whose records do not wait for its offsets
+    /// or the reverse.
+    fn overlaps_requests(&self, env: &Env) -> bool {
+        self.kind == ProducerKind::Classic && env.batches_requests && env.pipelines_requests
+    }
+
+    /// Advances the liveness check after the last operation. Returns whether it queued more
+    /// operations.
+    fn advance_liveness_check(&mut self, _env: &mut Env) -> bool {
+        match self.liveness {
+            LivenessCheck::NotRequested | LivenessCheck::Passed => {
+                self.done = true;
+                false
+            }
+            LivenessCheck::Running => {
+                self.liveness = LivenessCheck::Passed;
+                self.done = true;
+                false
+            }
+            LivenessCheck::Waiting if self.restarts > Self::MAX_RESTARTS + 2 => false,
+            LivenessCheck::Waiting => {
+                self.liveness = LivenessCheck::Running;
+                // A restart in the last transaction must not skip this one.
+                self.skip = false;
+                if self.open.is_some() {
+                    // The operations left a transaction open. A new instance aborts it, whereas
+                    // the commit below would include its records.
+                    self.ops.push_back(ClientOp::Init);
+                }
+                let send = ClientOp::Send { part: 0, count: 1 };
+                if self.kind == ProducerKind::Idempotent {
+                    self.ops.extend([send, ClientOp::Flush]);
+                } else {
+                    self.ops.extend([ClientOp::Begin, send, ClientOp::Commit]);
+                }
+                true
+            }
+        }
+    }
+
+    fn execute(&mut self, env: &mut Env, op: &ClientOp) -> OpProgress {
+        match *op {
+            ClientOp::Sleep { ms } => return self.sleep(env, env.now_us + delay_us(ms)),
+            ClientOp::Until { ms } => return self.sleep(env, delay_us(ms)),
+            ClientOp::Die => {
+                self.ops.pop_front();
+                self.crash(env);
+                self.skip = false;
+                return OpProgress::Wait;
+            }
+            ClientOp::Init => {
+                self.ops.pop_front();
+                self.identity = None;
+                self.open = None;
+                self.ops.push_front(ClientOp::Flush);
+                return OpProgress::Wait.also(|| self.init_producer(env));
+            }
+            ClientOp::Save => return self.save(env),
+            ClientOp::Resume => return self.resume(),
+            ClientOp::Flush => {
+                return if self.session.is_idle() { OpProgress::Next } else { OpProgress::Wait };
+            }
+            _ => {}
+        }
+        if self.identity.is_none() || (self.bump && self.open.is_none()) {
+            if self.session.is_idle() {
+                env.observations.resume_op(self.client);
+                self.init_producer(env);
+            }
+            return OpProgress::Wait;
+        }
+        let failed = self.open.as_ref().is_some_and(|open| open.failed);
+        match *op {
+            _ if !self.allows(op) => {
+                env.trace_line(self.client, || format!("skips {op:?}, which is invalid here"));
+                OpProgress::Next
+            }
+            ClientOp::Begin => self.begin_transaction(env),
+            ClientOp::Send { .. } | ClientOp::Offsets { .. } | ClientOp::Straggler { .. }
+                if failed =>
+            {
+                OpProgress::Next
+            }
+            ClientOp::Send { part, count } => self.send(env, part, count),
+            ClientOp::Offsets { group, part } => self.offsets(env, group, part),
+            ClientOp::Commit => self.end(env, !failed),
+            ClientOp::Abort => self.end(env, false),
+            ClientOp::Describe => self.describe(env),
+            ClientOp::Bump if self.kind == ProducerKind::Idempotent => self.bump_locally(),
+            ClientOp::Bump => {
+                self.bump |= self.open.is_none();
+                env.observations.defer_op();
+                OpProgress::Next
+            }
+            ClientOp::Contradict => self.commit_aborted(env),
+            ClientOp::Plain { part } => self.send_non_transactional(env, part),
+            ClientOp::Side { part } => self.send_to_side_topic(env, part),
+            ClientOp::AddBad { part } => self.add_bad(env, part),
+            ClientOp::Straggler { part, us } => self.send_straggler(env, part, us),
+            ClientOp::LateMarker { part, ms, epoch_delta, older } => {
+                self.late_marker(env, part, ms, epoch_delta, older)
+            }
+            ClientOp::Marker { part, commit, epoch_delta, version } => {
+                self.marker(env, part, commit, epoch_delta, version)
+            }
+            _ => OpProgress::Next,
+        }
+    }
+
+    /// Returns `false` for an operation that a Kafka producer rejects without sending a request.
+    /// Executing it would make the history disagree with what the broker was asked to do.
+    fn allows(&self, op: &ClientOp) -> bool {
+        let is_transactional = self.kind != ProducerKind::Idempotent && self.id.is_some();
+        match op {
+            ClientOp::Begin | ClientOp::Contradict => is_transactional && self.open.is_none(),
+            ClientOp::Send { count, .. } => {
+                (1..=MAX_BATCH_RECORDS).contains(count) && is_transactional == self.open.is_some()
+            }
+            _ => true,
+        }
+    }
+
+    fn sleep(&mut self, env: &mut Env, mut until_us: u64) -> OpProgress {
+        if let (Some(left_us), false) = (&mut self.sleep_budget_us, self.slept) {
+            until_us = until_us.min(env.now_us + *left_us);
+            *left_us -= until_us.saturating_sub(env.now_us);
+        }
+        if core::mem::take(&mut self.slept) || until_us <= env.now_us {
+            if env.forgets_producers() && until_us > env.now_us + LONG_SLEEP_US {
+                // The producer has expired, so the logs accept any first sequence number again.
+                self.accepted_parts.clear();
+            }
+            return OpProgress::Next;
+        }
+        self.slept = true;
+        self.asleep_until_us = until_us;
+        env.wake(self.client, until_us);
+        OpProgress::Wait
+    }
+
+    /// Finds the transaction coordinator, then sends InitProducerId.
+    fn init_producer(&mut self, env: &mut Env) {
+        if self.script.is_plain {
+            self.identity = Some(ProducerIdAndEpoch::NONE);
+            return env.wake(self.client, env.now_us);
+        }
+        let id = self.id.as_ref().map(|(id, _)| id.as_str());
+        if let Some(id) = id
+            && !self.coordinator_found
+        {
+            return self.session.call(env, ProducerCall::Find, 4, ask::find_coordinator(id, 1));
+        }
+        let known = if self.bump {
+            self.identity.unwrap_or(ProducerIdAndEpoch::NONE)
+        } else {
+            ProducerIdAndEpoch::NONE
+        };
+        let request = ask::init_producer_id(id, self.timeout_ms, known);
+        self.session.call(env, ProducerCall::Init, 4, request);
+    }
+
+    /// Starts the next epoch without a request, as an idempotent producer does (KIP-360).
+    fn bump_locally(&mut self) -> OpProgress {
+        if !self.session.is_idle() {
+            return OpProgress::Wait;
+        }
+        let ProducerIdAndEpoch { pid, epoch } = self.identity.expect("the producer is initialized");
+        self.identity = epoch.checked_add(1).map(|epoch| ProducerIdAndEpoch::new(pid, epoch));
+        self.sequences.clear();
+        self.accepted_parts.clear();
+        OpProgress::Next
+    }
+
+    fn begin_transaction(&mut self, env: &mut Env) -> OpProgress {
+        let Some(&(_, id)) = self.id.as_ref() else { return OpProgress::Next };
+        let txn = env.next_txn();
+        env.note(self.client, Event::Begun { txn, id });
+        self.open = Some(OpenTransaction {
+            txn,
+            parts: BTreeSet::new(),
+            groups: BTreeSet::new(),
+            touched: false,
+            failed: false,
+        });
+        OpProgress::Next
+    }
+
+    fn send(&mut self, env: &mut Env, part: PartitionNumber, count: u32) -> OpProgress {
+        let Some(ProducerIdAndEpoch { pid, epoch }) = self.identity else {
+            return OpProgress::Wait;
+        };
+        let overlaps = self.overlaps_requests(env);
+        let id = self.id.as_ref().map(|(id, _)| id.as_str());
+        if let (Some(open), Some(id)) = (&mut self.open, id) {
+            open.touched = true;
+            if self.kind == ProducerKind::Classic && !open.parts.contains(&part) {
+                let mut parts = vec![part];
+                // A real producer adds the partitions of all records that it has queued.
+                for op in self.ops.iter().filter(|_| env.batches_requests) {
+                    let &ClientOp::Send { part, .. } = op else { break };
+                    if !parts.contains(&part) {
+                        parts.push(part);
+                    }
+                }
+                let identity = ProducerIdAndEpoch::new(pid, epoch);
+                let request = ask::add_partitions(id, identity, &parts);
+                self.session.call(env, ProducerCall::Add(parts), 3, request);
+                let next = self.ops.iter().find(|op| !matches!(op, ClientOp::Send { .. }));
+                if let Some(&ClientOp::Offsets { group, .. }) = next
+                    && overlaps
+                    && !open.groups.contains(&group)
+                {
+                    let request = ask::add_offsets(id, identity, &format!("g{group}"));
+                    self.session.call(env, ProducerCall::AddOffsets(group), 3, request);
+                }
+                return OpProgress::Wait;
+            }
+        }
+        // Some clients wait for the response to a partition's first batch, and others do not.
+        let overtakes = self.own_partition == Some(part) && env.is_first_producer(part, pid);
+        let first =
+            self.kind != ProducerKind::V2 && !self.accepted_parts.contains(&part) && !overtakes;
+        if first && !self.session.is_idle() {
+            if !self.script.pipelines_first_batch {
+                return OpProgress::Wait;
+            }
+            env.pipelined_batches.on_send(self.client, part);
+        }
+        let transactional = self.open.is_some();
+        let first = if self.high_sequences && self.written_parts.contains(&part) {
+            i32::MAX - 3
+        } else {
+            0
+        };
+        let next = self.sequences.entry(part).or_insert(first);
+        let sequence = if self.script.is_plain { -1 } else { *next };
+        *next = sequence.wrapping_add(count as i32) & i32::MAX;
+        let apps: Vec<u64> = (0..count).map(|_| self.next_record(env)).collect();
+        let txn = self.open.as_ref().map(|open| open.txn);
+        for (index, &app) in (0_i32..).zip(&apps) {
+            let sequence = if sequence < 0 { -1 } else { sequence.wrapping_add(index) & i32::MAX };
+            env.note(self.client, Event::Sent { app, part, txn, pid, epoch, sequence });
+        }
+        let writer = BatchProducer { pid, epoch, sequence, transactional };
+        let version = if self.uses_old_produce { 9 } else { self.kind.produce_version() };
+        let age_ms = self.script.record_age_ms;
+        env.reads
+            .record_ages_ms
+            .extend(apps.iter().filter(|_| age_ms > 0).map(|app| (*app, age_ms)));
+        let timestamp_ms = env.wall_ms() - age_ms;
+        let records = validated(batch(writer, timestamp_ms, &apps), version);
+        let id = id.filter(|_| transactional);
+        let request = ask::produce(id, part, records, self.produce_timeout_ms);
+        let kind = ProducerCall::Produce { part, apps };
+        self.session.call_within(env, kind, version, request, self.delivery_us);
+        OpProgress::Next
+    }
+
+    /// Sends a batch and abandons it immediately. The transaction must then be aborted and the
+    /// epoch bumped. Waits for all earlier responses first, so that the batch overtakes nothing.
+    fn send_straggler(&mut self, env: &mut Env, part: PartitionNumber, us: u64) -> OpProgress {
+        let (Some(ProducerIdAndEpoch { pid, epoch }), Some((id, _)), Some(open)) =
+            (self.identity, &self.id, &mut self.open)
+        else {
+            return OpProgress::Next;
+        };
+        if self.kind != ProducerKind::Classic {
+            return OpProgress::Next;
+        }
+        if !self.session.is_idle() {
+            return OpProgress::Wait;
+        }
+        open.touched = true;
+        if !open.parts.contains(&part) {
+            let request = ask::add_partition(id, ProducerIdAndEpoch::new(pid, epoch), part);
+            self.session.call(env, ProducerCall::Add(vec![part]), 3, request);
+            return OpProgress::Wait;
+        }
+        open.failed = true;
+        self.bump = true;
+        let app = env.next_app();
+        let txn = Some(open.txn);
+        let sequence = self.sequences.get(&part).copied().unwrap_or(0);
+        env.note(self.client, Event::Sent { app, part, txn, pid, epoch, sequence });
+        let writer = BatchProducer { pid, epoch, sequence, transactional: true };
+        let version = self.kind.produce_version();
+        let records = validated(batch(writer, env.wall_ms(), &[app]), version);
+        let request = ask::produce(Some(id), part, records, self.produce_timeout_ms);
+        env.send_detached(self.client, version, request, us.min(delay_us(u64::MAX)));
+        OpProgress::Next
+    }
+
+    /// Sends a non-transactional batch to a partition in which this producer has an open
+    /// transaction. Only for transaction version 2, where the next epoch rejects the batch if it
+    /// arrives late.
+    fn send_non_transactional(&mut self, env: &mut Env, part: PartitionNumber) -> OpProgress {
+        let Some(ProducerIdAndEpoch { pid, epoch }) = self.identity else {
+            return OpProgress::Wait;
+        };
+        if !self.session.is_idle() {
+            return OpProgress::Wait;
+        }
+        let open = self.open.as_ref().is_some_and(|open| !open.failed);
+        // A partition accepts the batch once the producer's state has expired.
+        let is_known = self.accepted_parts.contains(&part) && !env.forgets_producers();
+        if self.kind != ProducerKind::V2 || !open || !is_known {
+            return OpProgress::Next;
+        }
+        let sequence = self.sequences.get(&part).copied().unwrap_or(0);
+        let app = env.next_app();
+        env.note(self.client, Event::Sent { app, part, txn: None, pid, epoch, sequence });
+        let writer = BatchProducer { pid, epoch, sequence, transactional: false };
+        let records = validated(batch(writer, env.wall_ms(), &[app]), 12);
+        let request = ask::produce(None, part, records, self.produce_timeout_ms);
+        self.session.call(env, ProducerCall::Plain { app }, 12, request);
+        OpProgress::Next
+    }
+
+    /// Tries to commit the transaction that was just aborted.
+    fn commit_aborted(&mut self, env: &mut Env) -> OpProgress {
+        let (Some(identity), Some((id, _)), Some((txn, false))) =
+            (self.identity, &self.id, self.last_txn.take())
+        else {
+            return OpProgress::Next;
+        };
+        if self.kind == ProducerKind::Classic {
+            let request = ask::end_txn(id, identity, true);
+            self.session.call(env, ProducerCall::Contradict { txn }, 4, request);
+        }
+        OpProgress::Next
+    }
+
+    /// Sends AddPartitionsToTxn with one existing and one nonexistent partition.
+    fn add_bad(&mut self, env: &mut Env, part: PartitionNumber) -> OpProgress {
+        let (Some(identity), Some((id, _)), Some(_)) = (self.identity, &self.id, &self.open) else {
+            return OpProgress::Next;
+        };
+        if self.kind == ProducerKind::Classic {
+            let request = ask::add_partitions(id, identity, &[part, 9_999]);
+            self.session.call(env, ProducerCall::Other, 3, request);
+        }
+        OpProgress::Next
+    }
+
+    fn send_to_side_topic(&mut self, env: &mut Env, part: PartitionNumber) -> OpProgress {
+        let (Some(ProducerIdAndEpoch { pid, epoch }), Some((id, _)), Some(open)) =
+            (self.identity, &self.id, &mut self.open)
+        else {
+            return OpProgress::Next;
+        };
+        if self.kind != ProducerKind::V2 {
+            return OpProgress::Next;
+        }
+        open.touched = true;
+        let next = self.side_sequences.entry(part).or_insert(0);
+        let sequence = *next;
+        *next += 1;
+        let writer = BatchProducer { pid, epoch, sequence, transactional: true };
+        let records = validated(batch(writer, env.wall_ms(), &[0]), 12);
+        let request = ask::produce_to(SIDE_TOPIC, Some(id), part, records, self.produce_timeout_ms);
+        self.session.call(env, ProducerCall::Other, 12, request);
+        OpProgress::Next
+    }
+
+    /// Sends a delayed duplicate marker. Only for transaction version 2, because a classic marker
+    /// cannot be distinguished from that of the next transaction.
+    fn late_marker(
+        &mut self,
+        env: &mut Env,
+        part: PartitionNumber,
+        ms: u64,
+        epoch_delta: i16,
+        older: i32,
+    ) -> OpProgress {
+        let [Some((mut commit, ProducerIdAndEpoch { pid, mut epoch })), before] = self.last_ends
+        else {
+            return OpProgress::Next;
+        };
+        if epoch_delta < 0 {
+            // Use the marker of the previous transaction, with that transaction's decision.
+            let Some((other, identity)) = before else { return OpProgress::Next };
+            if identity != ProducerIdAndEpoch::new(pid, epoch - 1) {
+                return OpProgress::Next;
+            }
+            (commit, epoch) = (other, epoch - 1);
+        }
+        // When a producer expires, so does its coordinator epoch, and the log would accept an epoch
+        // from before a restart.
+        if self.kind != ProducerKind::V2 || env.forgets_producers() {
+            return OpProgress::Next;
+        }
+        // If producers expire, a cached coordinator epoch may be older than any that the log knows.
+        let cached = self.coordinator_epoch;
+        if env.forgets_producers() {
+            self.coordinator_epoch = None;
+        }
+        let Some(coordinator_epoch) = cached else {
+            self.session.call(
+                env,
+                ProducerCall::CoordinatorEpoch,
+                0,
+                ask::describe_producers(part),
+            );
+            return OpProgress::Wait;
+        };
+        let identity = ProducerIdAndEpoch::new(pid, epoch);
+        if coordinator_epoch == NO_COORDINATOR_EPOCH {
+            self.coordinator_epoch = None;
+            return OpProgress::Next;
+        }
+        let coordinator_epoch = (coordinator_epoch - older).max(0);
+        env.note(self.client, Event::MarkerAsked { part, pid });
+        let request = ask::write_marker(identity, commit, coordinator_epoch, 2, part);
+        env.send_detached(self.client, 2, request, delay_us(ms));
+        OpProgress::Next
+    }
+
+    fn offsets(&mut self, env: &mut Env, group: u16, part: PartitionNumber) -> OpProgress {
+        let (Some(identity), Some((id, _)), Some(open)) = (self.identity, &self.id, &mut self.open)
+        else {
+            return OpProgress::Next;
+        };
+        open.touched = true;
+        let name = format!("g{group}");
+        if self.kind == ProducerKind::Classic && !open.groups.contains(&group) {
+            let request = ask::add_offsets(id, identity, &name);
+            self.session.call(env, ProducerCall::AddOffsets(group), 3, request);
+            return OpProgress::Wait;
+        }
+        if env.finds_groups() && !self.groups_found.contains(&group) {
+            let request = ask::find_coordinator(&name, 0);
+            self.session.call(env, ProducerCall::FindGroup(group), 4, request);
+            return OpProgress::Wait;
+        }
+        let chosen = self.script.values.get(&self.ops.len());
+        let offset = chosen.map_or_else(|| env.next_offset(), |offset| (*offset).into());
+        let txn = Some(open.txn);
+        let mut offsets = vec![(part, offset)];
+        if env.draws_batch(self.client) {
+            offsets.extend((0..part).map(|other| (other, env.next_offset())));
+        }
+        for &(part, offset) in &offsets {
+            env.note(self.client, Event::OffsetAsked { group, part, offset, txn, owner: None });
+        }
+        let mut request = ask::txn_offset_commit(id, identity, &name, part, offset);
+        ask::add_txn_offsets(&mut request, &offsets[1..]);
+        let version = if self.kind == ProducerKind::V2 { 5 } else { 3 };
+        let call = ProducerCall::Offsets { group, offsets };
+        match self.script.give_up_us {
+            Some(us) => self.session.call_within(env, call, version, request, us),
+            None => self.session.call(env, call, version, request),
+        }
+        OpProgress::Next
+    }
+
+    /// Gives up the unacknowledged batches and their connections, and keeps the epoch.
+    fn abandon_batches(&mut self, env: &mut Env) {
+        // The last assignment for a partition is that of its first batch.
+        for call in self.session.abandon(env).into_iter().rev() {
+            if let (ProducerCall::Produce { part, .. }, Request::Produce(produce)) =
+                (&call.kind, &call.request)
+            {
+                let header =
+                    produce.topics[0].partitions[0].1.header().expect("the batch is valid");
+                self.sequences.insert(*part, header.base_sequence);
+            }
+            let outcome = if call.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed };
+            self.record_outcome(env, &call, outcome);
+        }
+    }
+
+    fn end(&mut self, env: &mut Env, commit: bool) -> OpProgress {
+        let only_batches = self.session.calls().all(|call| !call.kind.blocks());
+        if !commit && self.script.reuses_sequences && only_batches && !self.session.is_idle() {
+            self.abandon_batches(env);
+        }
+        if !self.session.is_idle() {
+            return OpProgress::Wait;
+        }
+        let (Some(identity), Some((id, _)), Some(open)) = (self.identity, &self.id, &self.open)
+        else {
+            return OpProgress::Next;
+        };
+        if !open.touched && !self.script.values.contains_key(&self.ops.len()) {
+            self.open = None;
+            return OpProgress::Next;
+        }
+        let txn = open.txn;
+        env.note(self.client, Event::EndAsked { txn, commit });
+        let version = if self.kind == ProducerKind::V2 { 5 } else { 4 };
+        let request = ask::end_txn(id, identity, commit);
+        self.session.call(env, ProducerCall::End { txn, commit }, version, request);
+        OpProgress::Next
+    }
+
+    fn describe(&mut self, env: &mut Env) -> OpProgress {
+        if let Some((id, _)) = &self.id {
+            self.session.call(env, ProducerCall::Other, 0, ask::describe_transaction(id));
+        }
+        OpProgress::Next
+    }
+
+    fn marker(
+        &mut self,
+        env: &mut Env,
+        part: PartitionNumber,
+        commit: bool,
+        epoch_delta: i16,
+        version: i8,
+    ) -> OpProgress {
+        let Some(ProducerIdAndEpoch { pid, epoch }) = self.identity else {
+            return OpProgress::Wait;
+        };
+        let Some(coordinator_epoch) = self.coordinator_epoch.take() else {
+            self.session.call(
+                env,
+                ProducerCall::CoordinatorEpoch,
+                0,
+                ask::describe_producers(part),
+            );
+            return OpProgress::Wait;
+        };
+        let identity = ProducerIdAndEpoch::new(pid, epoch.saturating_add(epoch_delta));
+        env.note(self.client, Event::MarkerAsked { part, pid });
+        let request = ask::write_marker(identity, commit, coordinator_epoch, version, part);
+        let api_version = if version >= 2 { 2 } else { 1 };
+        self.session.call(env, ProducerCall::Other, api_version, request);
+        OpProgress::Next
+    }
+}
+
+impl OpProgress {
+    fn also(self, act: impl FnOnce()) -> Self {
+        act();
+        self
+    }
+}

@@ -1,0 +1,385 @@
+//! A two-phase commit client (KIP-939). A Kafka transaction and a transaction in an external
+//! database commit atomically.
+//!
+//! The client produces records, waits for all responses, records the decision in the database
+//! ([`crate::env::external_database`]), and ends the transaction accordingly. It may crash between any two steps.
+//! The next instance takes over the database, keeps the open transaction (`keepPreparedTxn`), and
+//! commits it if the database has a commit decision or aborts it otherwise. Two clients may share a
+//! transactional ID and a database; each fences the other when it restarts.
+//!
+//! O15 compares the decisions with the log.
+
+use std::collections::VecDeque;
+
+use kacrab_protocol::generated::InitProducerIdRequestData;
+use verdict_collections::ChunkMap;
+use verdict_core::io::ConnId;
+use verdict_core::wire::{Request, Response};
+
+use super::client::connections::{ClientCall, ClientSession};
+use super::client::error_codes::{ErrorReaction, ProducerApi, is_outcome_unknown, react};
+use super::client::records::{BatchProducer, batch, validated};
+use super::code_of;
+use crate::env::Env;
+use crate::faults::choices::{Choices, Label};
+use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
+use crate::requests as ask;
+use crate::requests::{ProducerIdAndEpoch, base_offset, text};
+
+/// The purpose of a request.
+#[derive(Clone, Debug)]
+enum TwoPhaseCall {
+    Find,
+    Init,
+    Produce(u64),
+    End,
+}
+
+/// The client's next step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TwoPhaseStage {
+    /// The client has just started. It must take over the database and find the coordinator.
+    Starting,
+    /// The client must send InitProducerId.
+    InitProducerId,
+    /// No transaction is open.
+    Idle,
+    /// A transaction is open, with `left` records still to send.
+    Open { txn: TxnNumber, left: u32 },
+    /// The transaction is waiting for the database's decision.
+    Prepared { txn: TxnNumber },
+    /// The database has decided.
+    Decided { txn: TxnNumber, commit: bool },
+    /// EndTxn is in flight.
+    Ending { txn: TxnNumber, commit: bool },
+}
+
+/// The maximum number of restarts during fault injection.
+const MAX_RESTARTS: u32 = 8;
+
+/// A two-phase commit client.
+#[derive(Clone, Debug)]
+pub struct TwoPhaseClient {
+    client: ClientId,
+    /// The transactional ID and its number in the history.
+    id: (String, u32),
+    parts: PartitionNumber,
+    session: ClientSession<TwoPhaseCall>,
+    stage: TwoPhaseStage,
+    instance: u32,
+    identity: ProducerIdAndEpoch,
+    sequences: ChunkMap<PartitionNumber, i32>,
+    /// Whether a record of the current transaction is, or may be, missing from the log.
+    failed: bool,
+    /// The planned decision for each future transaction; `true` commits unless a write fails.
+    pub(crate) planned_commits: VecDeque<bool>,
+    /// The planned decision for the current transaction.
+    plans_commit: bool,
+    asleep_until_us: u64,
+    restarts: u32,
+    healed: bool,
+    checking_liveness: bool,
+    done: bool,
+    last_code: i16,
+}
+
+impl TwoPhaseClient {
+    /// Creates a client that runs one transaction for each planned decision, on the first `parts`
+    /// partitions.
+    #[must_use]
+    pub fn new(
+        client: ClientId,
+        id: (String, u32),
+        parts: PartitionNumber,
+        planned_commits: Vec<bool>,
+    ) -> Self {
+        Self {
+            client,
+            id,
+            parts,
+            session: ClientSession::new(client, 5),
+            stage: TwoPhaseStage::Starting,
+            instance: 0,
+            identity: ProducerIdAndEpoch::NONE,
+            sequences: ChunkMap::new(),
+            failed: false,
+            planned_commits: planned_commits.into(),
+            plans_commit: false,
+            asleep_until_us: 0,
+            restarts: 0,
+            healed: false,
+            checking_liveness: false,
+            done: false,
+            last_code: 0,
+        }
+    }
+
+    /// Sets the time at which the client starts, in microseconds.
+    #[must_use]
+    pub const fn starting_at(mut self, us: u64) -> Self {
+        self.asleep_until_us = us;
+        self
+    }
+
+    pub(super) fn transactional_id(&self) -> (String, u32) {
+        self.id.clone()
+    }
+
+    pub(super) const fn is_done(&self) -> bool {
+        self.done
+    }
+
+    pub(super) fn waits_for(&self) -> String {
+        let request = self.session.waits_for().unwrap_or_else(|| "has no request in flight".into());
+        let response = super::client::error_codes::last_response(self.last_code);
+        format!("{request} in stage {:?}, and {response}", self.stage)
+    }
+
+    /// Called when fault injection ends. The client ends its open transaction and starts no new
+    /// one.
+    pub(super) fn heal(&mut self, env: &mut Env) {
+        (self.healed, self.done) = (true, false);
+        self.restarts = 0;
+        self.planned_commits.clear();
+        self.asleep_until_us = self.asleep_until_us.min(env.now_us);
+        env.wake(self.client, env.now_us);
+    }
+
+    /// Starts the liveness check, in which one more transaction must commit.
+    pub fn start_liveness_check(&mut self, env: &mut Env) {
+        (self.checking_liveness, self.done) = (true, false);
+        env.wake(self.client, env.now_us);
+    }
+
+    pub(super) fn wake(&mut self, env: &mut Env) {
+        if let Some(call) = self.session.wake(env) {
+            self.on_failure(env, &call);
+        }
+        if env.now_us < self.asleep_until_us {
+            env.wake(self.client, self.asleep_until_us);
+        }
+        self.step(env);
+    }
+
+    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
+    }
+
+    pub(super) fn on_response(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        corr: u32,
+        response: Response,
+    ) {
+        let Some((index, mut call)) = self.session.take(conn, corr) else { return };
+        let code = code_of(&response);
+        call.maybe_applied |= is_outcome_unknown(env, code);
+        self.last_code = code;
+        let api = match call.kind {
+            TwoPhaseCall::Find => ProducerApi::Other,
+            TwoPhaseCall::Init => ProducerApi::InitProducerId,
+            TwoPhaseCall::Produce(_) => ProducerApi::Produce,
+            TwoPhaseCall::End => ProducerApi::EndTxn,
+        };
+        match react(api, code) {
+            ErrorReaction::Retry => self.session.retry(env, index, call),
+            ErrorReaction::Done => self.on_success(env, &call, &response),
+            ErrorReaction::Abort | ErrorReaction::Fatal => self.on_failure(env, &call),
+        }
+        self.step(env);
+    }
+
+    fn on_success(&mut self, env: &mut Env, call: &ClientCall<TwoPhaseCall>, response: &Response) {
+        match call.kind {
+            TwoPhaseCall::Find => self.stage = TwoPhaseStage::InitProducerId,
+            TwoPhaseCall::Init => self.initialized(env, call.asked_us, response),
+            TwoPhaseCall::Produce(app) => {
+                let offset = base_offset(response).filter(|&base| base >= 0);
+                env.note(self.client, Event::SendEnded { app, outcome: OpOutcome::Ok, offset });
+            }
+            TwoPhaseCall::End => self.on_txn_ended(env, response),
+        }
+    }
+
+    fn initialized(&mut self, env: &mut Env, asked_us: u64, response: &Response) {
+        let Response::InitProducerId(data) = response else { return };
+        let pid = data.producer_id;
+        let epoch = data.producer_epoch;
+        self.set_producer(ProducerIdAndEpoch::new(pid, epoch));
+        env.trace_line(self.client, || format!("is initialized as producer {pid} epoch {epoch}"));
+        let found =
+            ProducerIdAndEpoch::new(data.ongoing_txn_producer_id, data.ongoing_txn_producer_epoch);
+        let id = self.id.1;
+        if found.pid < 0 {
+            // All markers have been written, so the partition leaders know about the fencing too.
+            env.note(self.client, Event::Initialized { id, pid, epoch });
+            self.stage = TwoPhaseStage::Idle;
+            return;
+        }
+        let txn = env.outside.txn_of(id, found);
+        let ProducerIdAndEpoch { pid, epoch } = found;
+        env.note(self.client, Event::Kept { id, pid, epoch, txn, asked_us });
+        let Some(txn) = txn else { return self.restart(env) };
+        self.decide(env, txn, found, false);
+    }
+
+    /// Records a decision in the database, unless it already has one.
+    fn decide(&mut self, env: &mut Env, txn: TxnNumber, of: ProducerIdAndEpoch, commit: bool) {
+        match env.outside.decide(self.id.1, self.instance, of, commit) {
+            Some(commit) => {
+                env.note(self.client, Event::Decided { txn, commit });
+                self.stage = TwoPhaseStage::Decided { txn, commit };
+            }
+            None => self.restart(env),
+        }
+    }
+
+    fn on_txn_ended(&mut self, env: &mut Env, response: &Response) {
+        let (Response::EndTxn(data), TwoPhaseStage::Ending { txn, commit }) =
+            (response, self.stage)
+        else {
+            return;
+        };
+        env.note(self.client, Event::Ended { txn, commit, outcome: OpOutcome::Ok });
+        self.set_producer(ProducerIdAndEpoch::new(data.producer_id, data.producer_epoch));
+        self.stage = TwoPhaseStage::Idle;
+        self.checking_liveness &= !commit;
+    }
+
+    fn set_producer(&mut self, identity: ProducerIdAndEpoch) {
+        self.identity = identity;
+        self.sequences.clear();
+        self.failed = false;
+    }
+
+    /// Handles a call that failed permanently.
+    fn on_failure(&mut self, env: &mut Env, call: &ClientCall<TwoPhaseCall>) {
+        env.trace_line(self.client, || format!("gives up on {:?}", call.kind));
+        if let TwoPhaseCall::Produce(app) = call.kind {
+            self.record_send_failure(env, app, call.maybe_applied);
+            self.failed = true;
+        } else {
+            self.restart(env);
+        }
+    }
+
+    fn record_send_failure(&self, env: &mut Env, app: u64, maybe_applied: bool) {
+        let outcome = if maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed };
+        env.note(self.client, Event::SendEnded { app, outcome, offset: None });
+    }
+
+    /// Discards all client state. Only the database survives.
+    fn restart(&mut self, env: &mut Env) {
+        for call in self.session.abandon(env) {
+            if let TwoPhaseCall::Produce(app) = call.kind {
+                self.record_send_failure(env, app, call.maybe_applied);
+            }
+        }
+        self.restarts += 1;
+        self.done = self.restarts >= MAX_RESTARTS && !self.healed;
+        self.stage = TwoPhaseStage::Starting;
+        // Without a delay, two clients would fence each other and never finish a transaction. Even
+        // the client that the database has fenced may have opened the last transaction.
+        let delay_ms = if self.healed {
+            20 * u64::from(self.client)
+        } else {
+            env.choices.of(self.client).between(Label::Think, 5, 500)
+        };
+        self.asleep_until_us = env.now_us + delay_ms * 1_000;
+        env.wake(self.client, self.asleep_until_us);
+    }
+
+    pub(super) fn crash(&mut self, env: &mut Env) {
+        env.note_client_crash(self.client);
+        let downtime_ms = env.choices.of(self.client).between(Label::Away, 20, 3_000);
+        self.restart(env);
+        self.asleep_until_us = env.now_us + downtime_ms * 1_000;
+        env.wake(self.client, self.asleep_until_us);
+    }
+
+    fn step(&mut self, env: &mut Env) {
+        while !self.done && env.now_us >= self.asleep_until_us {
+            let sending = matches!(self.stage, TwoPhaseStage::Open { left: 1.., .. });
+            if !sending && !self.session.is_idle() {
+                return;
+            }
+            if !self.healed && env.client_faults(self.client) {
+                return self.crash(env);
+            }
+            match self.stage {
+                TwoPhaseStage::Starting => {
+                    self.instance = env.outside.take_over(self.id.1);
+                    let find = ask::find_coordinator(&self.id.0, 1);
+                    return self.session.call(env, TwoPhaseCall::Find, 4, find);
+                }
+                TwoPhaseStage::InitProducerId => {
+                    let request = keep_prepared(&self.id.0);
+                    return self.session.call(env, TwoPhaseCall::Init, 6, request);
+                }
+                TwoPhaseStage::Idle => self.begin(env),
+                TwoPhaseStage::Open { txn, left: 0 } => {
+                    self.stage = TwoPhaseStage::Prepared { txn }
+                }
+                TwoPhaseStage::Open { txn, left } => {
+                    self.stage = TwoPhaseStage::Open { txn, left: left - 1 };
+                    self.send(env, txn);
+                }
+                TwoPhaseStage::Prepared { txn } => {
+                    self.decide(env, txn, self.identity, self.plans_commit && !self.failed);
+                }
+                TwoPhaseStage::Decided { txn, commit } => {
+                    self.stage = TwoPhaseStage::Ending { txn, commit };
+                    env.note(self.client, Event::EndAsked { txn, commit });
+                    let request = ask::end_txn(&self.id.0, self.identity, commit);
+                    return self.session.call(env, TwoPhaseCall::End, 5, request);
+                }
+                TwoPhaseStage::Ending { .. } => return,
+            }
+        }
+    }
+
+    fn begin(&mut self, env: &mut Env) {
+        let Some(plans_commit) =
+            self.planned_commits.pop_front().or(self.checking_liveness.then_some(true))
+        else {
+            self.done = true;
+            return;
+        };
+        self.plans_commit = plans_commit;
+        let txn = env.next_txn();
+        let id = self.id.1;
+        env.note(self.client, Event::Begun { txn, id });
+        env.outside.begin(id, self.identity, txn);
+        let left = 1 + env.choices.of(self.client).below(Label::Count, 5);
+        self.stage = TwoPhaseStage::Open { txn, left };
+    }
+
+    fn send(&mut self, env: &mut Env, txn: TxnNumber) {
+        let part = env.choices.of(self.client).below(Label::Target, u32::from(self.parts))
+            as PartitionNumber;
+        let ProducerIdAndEpoch { pid, epoch } = self.identity;
+        let next = self.sequences.entry(part).or_insert(0);
+        let sequence = *next;
+        *next += 1;
+        let app = env.next_app();
+        env.note(self.client, Event::Sent { app, part, txn: Some(txn), pid, epoch, sequence });
+        let writer = BatchProducer { pid, epoch, sequence, transactional: true };
+        let records = validated(batch(writer, env.wall_ms(), &[app]), 12);
+        let request = ask::produce(Some(&self.id.0), part, records, 5_000);
+        self.session.call(env, TwoPhaseCall::Produce(app), 12, request);
+    }
+}
+
+/// Builds the InitProducerId request of a new instance, with `keepPreparedTxn` set.
+fn keep_prepared(id: &str) -> Request {
+    Request::InitProducerId(InitProducerIdRequestData {
+        transactional_id: Some(text(id)),
+        transaction_timeout_ms: 1_000,
+        producer_id: -1,
+        producer_epoch: -1,
+        enable2_pc: true,
+        keep_prepared_txn: true,
+        ..Default::default()
+    })
+}

@@ -1,0 +1,223 @@
+//! Applies scripted faults to a world, and lets a search add them while the world runs.
+
+use verdict_page::StepKind;
+
+use super::{RunPhase, World};
+use crate::env::event_queue::ScheduledEvent;
+use crate::faults::choices::Label;
+use crate::faults::scripted::{ActionVariant, FaultAction, FiredFault, ScriptedFaults};
+use crate::history::ClientId;
+use crate::workloads::{Client, ClientOp};
+
+/// The result of a fault. The error is the reason why it had no effect.
+type Effect = Result<(), &'static str>;
+
+const NOT_AN_INSTANCE: &str = "the client is not an instance of a service";
+
+impl World {
+    pub(super) fn apply_scripted_fault(&mut self, fired: FiredFault) -> Effect {
+        match (fired.variant, fired.action) {
+            (ActionVariant::FailBatch, FaultAction::CrashClient(client)) => {
+                return self.fail_batch(client);
+            }
+            (ActionVariant::SlowBatch, FaultAction::PauseClient(client, us)) => {
+                return match self.clients.get_mut(usize::from(client)) {
+                    Some(Client::Member(member)) => member.slow_batch(&mut self.env, us),
+                    _ => Err(NOT_AN_INSTANCE),
+                };
+            }
+            (ActionVariant::BetweenBrokers(one, other), FaultAction::Cut(us)) => {
+                return self.cut_brokers(one, other, us);
+            }
+            _ => {}
+        }
+        let env = &mut self.env;
+        let broker = self.brokers.get_mut(fired.broker).ok_or("the broker does not exist")?;
+        match fired.action {
+            FaultAction::Crash(_) | FaultAction::PowerOff(_) | FaultAction::Kill(_) => {
+                if broker.node.is_none() {
+                    return Err("the broker was down");
+                }
+                match (fired.variant, fired.action) {
+                    (ActionVariant::Shutdown, _) => broker.begin_shutdown(env),
+                    (ActionVariant::Pause, FaultAction::Crash(us)) => broker.pause_for(env, us),
+                    _ => broker.crash_as_scripted(env, fired.action),
+                }
+            }
+            FaultAction::ClockJump(by_ms) => broker.jump(env, by_ms),
+            FaultAction::Move(topic, partition, to, late_us) => {
+                env.move_leader_by_name(topic.name(), partition, to, late_us)?;
+            }
+            FaultAction::Harm(_) => {
+                broker.pending_damage.push(fired);
+                // The broker replaces this result when it applies the damage.
+                return Err("the broker did not restart afterwards");
+            }
+            FaultAction::Release(number) => env.release(number)?,
+            FaultAction::PauseClient(client, us) => {
+                self.require_working(client)?;
+                self.env
+                    .mark(client, StepKind::Fault, || format!("is paused for {} ms", us / 1_000));
+                self.env.pause(client, self.env.now_us + us);
+                if self.env.application.instances.contains(&client) {
+                    self.env.application.add_action(client, &[], "was paused".to_owned());
+                }
+            }
+            FaultAction::ResumeClient(client) => self.resume_client(client)?,
+            FaultAction::CrashClient(client) => self.crash_client(client)?,
+            FaultAction::NewInstance(client) => self.add_instance(client)?,
+            _ => return Err("the action does not apply to this trigger"),
+        }
+        Ok(())
+    }
+
+    fn cut_brokers(&mut self, one: usize, other: usize, us: u64) -> Effect {
+        if !self.is_working() {
+            return Err("the workload was not running");
+        }
+        let env = &mut self.env;
+        let peers = &mut env.cluster.as_mut().expect("two brokers form a cluster").peers;
+        peers.cut_direction(one, other, env.now_us + us);
+        peers.cut_direction(other, one, env.now_us + us);
+        let text = format!("is cut off from b{other} for {} ms", us / 1_000);
+        if env.trace.wants_lines() {
+            env.trace.line(env.now_us, &format!("b{one}"), &text);
+        }
+        env.trace.update_timeline(|page| page.broker(env.now_us, one, StepKind::Fault, &text));
+        Ok(())
+    }
+
+    pub(super) fn fail_batch(&mut self, client: ClientId) -> Effect {
+        match self.clients.get_mut(usize::from(client)) {
+            Some(Client::Member(member)) => member.fail_batch(&mut self.env),
+            _ => Err(NOT_AN_INSTANCE),
+        }
+    }
+
+    /// Starts a new process in the place of an instance of a service.
+    pub(super) fn replace_instance(&mut self, of: ClientId) -> Effect {
+        let id = self.clients.len() as ClientId;
+        let Client::Member(member) = &mut self.clients[usize::from(of)] else {
+            unreachable!("the client is an instance of a service");
+        };
+        let new = member.replacement(&self.env, id).ok_or("the instance was already replaced")?;
+        let name = format!("{}-new", self.env.observations.names.clients[&of]);
+        self.env.observations.names.clients.insert(id, name.clone());
+        self.env.application.instances.insert(id);
+        self.add_client(Client::Member(Box::new(new)), name);
+        self.env.mark(id, StepKind::Fault, || format!("starts as a replacement for c{of}"));
+        self.env.wake(id, self.env.now_us);
+        Ok(())
+    }
+
+    fn require_working(&self, client: ClientId) -> Effect {
+        match self.clients.get(usize::from(client)).ok_or("the client does not exist")? {
+            Client::Producer(it) if it.has_finished_ops() || self.phase > RunPhase::Work => {
+                Err("the client had finished its operations")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn resume_client(&mut self, client: ClientId) -> Effect {
+        if !self.paused_clients().any(|paused| paused == client) {
+            return Err("the client was not paused");
+        }
+        let env = &mut self.env;
+        let until_us = env.paused.insert(client, env.now_us);
+        let mut deferred = Vec::new();
+        for (position, event) in env.queue.entries() {
+            if let ScheduledEvent::Wake { client: to }
+            | ScheduledEvent::ClientDisconnected { client: to, .. }
+            | ScheduledEvent::ResponseArrives { client: to, .. } = *event
+                && to == client
+                && Some(position.at_us) == until_us
+            {
+                deferred.push(position);
+            }
+        }
+        for position in deferred {
+            env.queue.reschedule(position, env.now_us);
+        }
+        // One of those events may have been a timer that is really due at that time.
+        env.wake(client, until_us.expect("the client was paused"));
+        env.mark(client, StepKind::Note, || "resumes".to_owned());
+        Ok(())
+    }
+
+    pub(super) fn crash_client(&mut self, client: ClientId) -> Effect {
+        self.require_working(client)?;
+        if !self.is_working() {
+            return Err("the workload was not running");
+        }
+        self.clients[usize::from(client)].crash(&mut self.env)
+    }
+
+    /// Starts a producer with the same transactional ID, which commits a record to each partition.
+    fn add_instance(&mut self, of: ClientId) -> Effect {
+        const NOT_TRANSACTIONAL: &str = "the client is not a transactional producer";
+        if !self.is_working() {
+            return Err("the workload was not running");
+        }
+        if self.env.application.instances.contains(&of) {
+            return self.replace_instance(of);
+        }
+        let Some(Client::Producer(original)) = self.clients.get(usize::from(of)) else {
+            return Err(NOT_TRANSACTIONAL);
+        };
+        let id = self.clients.len() as ClientId;
+        let mut instance = original.new_instance(id).ok_or(NOT_TRANSACTIONAL)?;
+        let has_output =
+            self.clients.iter().any(|it| matches!(it, Client::Member(it) if !it.is_service()));
+        for part in 0..self.env.settings.parts - u16::from(has_output) {
+            instance.enqueue(&mut self.env, ClientOp::Send { part, count: 1 })?;
+        }
+        instance.enqueue(&mut self.env, ClientOp::Commit)?;
+        self.add_client(Client::Producer(Box::new(instance)), format!("c{id}"));
+        self.env.mark(id, StepKind::Fault, || format!("starts as a new instance of c{of}"));
+        Ok(())
+    }
+
+    pub(crate) const fn scripted_faults(&mut self) -> &mut ScriptedFaults {
+        &mut self.env.scripted_faults
+    }
+
+    pub(crate) const fn has_fired(&self, label: Label) -> bool {
+        self.env.choices.has_fired(label)
+    }
+
+    /// Returns whether the scenario is still running, as opposed to the simulator's final checks.
+    pub(crate) fn accepts_faults(&self) -> bool {
+        self.phase <= RunPhase::WindDown
+    }
+
+    pub(crate) fn paused_clients(&self) -> impl Iterator<Item = ClientId> {
+        let paused = self.env.paused.iter().filter(|(_, until_us)| **until_us > self.env.now_us);
+        paused.map(|(client, _)| *client)
+    }
+
+    pub(crate) fn held_requests(&self) -> impl Iterator<Item = usize> {
+        self.env.held_requests.numbers()
+    }
+
+    /// Returns whether a broker has changes that are not durable yet.
+    pub(crate) fn is_writing(&self, broker: usize) -> bool {
+        let Some(node) = &self.brokers[broker].node else { return false };
+        let (created, persisted) = node.view().turns();
+        // A turn is on the local disk before its PUT begins.
+        created > persisted || node.view().lag().bytes > 0
+    }
+
+    /// Returns whether a broker has just sent records to an instance of a service.
+    pub(crate) fn is_delivering(&self, client: ClientId) -> bool {
+        self.env.application.is_delivering(self.env.now_us, client)
+    }
+
+    pub(crate) const fn broker_count(&self) -> usize {
+        self.brokers.len()
+    }
+
+    pub(crate) const fn events_processed(&self) -> u64 {
+        self.events_processed
+    }
+}

@@ -1,6 +1,7 @@
 //! The in-memory driver. Feeds inputs to a node, performs its file operations and stores responses
 //! until they are taken.
 
+use crate::in_memory::NodeHost;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -8,7 +9,7 @@ use alloc::vec::Vec;
 
 use super::InMemoryFiles;
 use crate::config::BrokerConfig;
-use crate::io::{ConnId, Input, Output, RequestId};
+use crate::io::{ConnId, FileOp, FileResult, Input, Output, RequestId, Ticket};
 use crate::node::Node;
 use crate::time::{Now, Timestamp};
 use crate::wire::{Request, Response};
@@ -84,61 +85,7 @@ impl InMemoryDriver {
 
     /// Handles an input and all resulting outputs, including file operations.
     pub fn input(&mut self, input: Input) {
-        let mut inputs = VecDeque::from([input]);
-        while let Some(input) = inputs.pop_front() {
-            self.step(input);
-            let mut outputs = core::mem::take(&mut self.outputs);
-            inputs.extend(outputs.drain(..).filter_map(|output| self.perform_output(output)));
-            self.outputs = outputs;
-        }
-    }
-
-    fn step(&mut self, input: Input) {
-        let node = &mut self.node;
-        let now = self.now;
-        let outputs = &mut self.outputs;
-        let mut input = Some(input);
-        let mut work = || {
-            if let Some(input) = input.take() {
-                node.handle(now, input);
-            }
-            while let Some(output) = node.poll_output(now) {
-                outputs.push(output);
-            }
-        };
-        match self.meter {
-            Some(meter) => self.counted += meter(&mut work),
-            None => work(),
-        }
-    }
-
-    /// Performs an output. Returns the input that reports its completion, if any.
-    fn perform_output(&mut self, output: Output) -> Option<Input> {
-        match output {
-            Output::File { ticket, op } => {
-                return Some(Input::FileDone { ticket, result: self.files.perform(op) });
-            }
-            Output::Job { ticket, job } => {
-                return Some(Input::JobDone { ticket, done: job.run() });
-            }
-            Output::Recompress { id, job } => {
-                return Some(Input::Recompressed { id, done: job.run() });
-            }
-            Output::Respond { id, mut response } => {
-                let whole = response.read_files(|run| self.files.read(run));
-                whole.expect("the file regions of a response exist");
-                self.outcomes.insert(id, RequestOutcome::Answer(response));
-            }
-            Output::Silent { id } => {
-                self.outcomes.insert(id, RequestOutcome::Silent);
-            }
-            Output::Disconnect { id, .. } => {
-                self.outcomes.insert(id, RequestOutcome::Disconnect);
-            }
-            Output::Fault { reason } => self.faults.push(reason),
-            Output::Ready | Output::Stopped | Output::Cluster(_) => {}
-        }
-        None
+        self.run_until_idle([input]);
     }
 
     /// Advances the clock by `ms`, delivering the ticks that become due.
@@ -196,6 +143,61 @@ impl InMemoryDriver {
             if !self.tick_until(end) {
                 return None;
             }
+        }
+    }
+}
+
+impl NodeHost for InMemoryDriver {
+    fn node(&mut self) -> &mut Node {
+        &mut self.node
+    }
+
+    fn now(&self) -> Now {
+        self.now
+    }
+
+    fn file(&mut self, _: Ticket, op: FileOp) -> Option<FileResult> {
+        Some(self.files.perform(op))
+    }
+
+    /// Collects the outputs first, so that the meter measures only the node.
+    fn step(&mut self, input: Input, results: &mut VecDeque<Input>) {
+        let node = &mut self.node;
+        let now = self.now;
+        let outputs = &mut self.outputs;
+        let mut input = Some(input);
+        let mut work = || {
+            if let Some(input) = input.take() {
+                node.handle(now, input);
+            }
+            while let Some(output) = node.poll_output(now) {
+                outputs.push(output);
+            }
+        };
+        match self.meter {
+            Some(meter) => self.counted += meter(&mut work),
+            None => work(),
+        }
+        let mut outputs = core::mem::take(&mut self.outputs);
+        results.extend(outputs.drain(..).filter_map(|output| self.perform(output)));
+        self.outputs = outputs;
+    }
+
+    fn observe(&mut self, output: Output) {
+        match output {
+            Output::Respond { id, mut response } => {
+                let whole = response.read_files(|run| self.files.read(run));
+                whole.expect("the file regions of a response exist");
+                self.outcomes.insert(id, RequestOutcome::Answer(response));
+            }
+            Output::Silent { id } => {
+                self.outcomes.insert(id, RequestOutcome::Silent);
+            }
+            Output::Disconnect { id, .. } => {
+                self.outcomes.insert(id, RequestOutcome::Disconnect);
+            }
+            Output::Fault { reason } => self.faults.push(reason),
+            _ => {}
         }
     }
 }

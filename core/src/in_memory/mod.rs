@@ -10,11 +10,16 @@ use crate::config::BrokerConfig;
 mod bucket;
 mod driver;
 pub mod fuzz;
+mod host;
+#[doc(hidden)]
+pub mod requests;
 
 pub use self::bucket::InMemoryBucket;
 pub use verdict_io::{InMemoryDisk, InMemoryFiles};
 
 pub use self::driver::{InMemoryDriver, RequestOutcome, StepMeter};
+#[doc(hidden)]
+pub use self::host::NodeHost;
 
 /// Returns the configuration of a small node that generates the same ids in every run.
 #[must_use]

@@ -343,6 +343,14 @@ impl<'a> NodeView<'a> {
         self.broker.api.topic_stats.total()
     }
 
+    /// Returns the logs from which a coordinator is loading its state.
+    #[doc(hidden)]
+    pub fn loading_logs(&self) -> impl Iterator<Item = &'a TopicPartition> {
+        self.partitions()
+            .filter(|log| self.broker.replays.is_replaying(log.id()))
+            .map(Partition::topic)
+    }
+
     /// Returns how many connections were closed because of a stale request.
     #[doc(hidden)]
     #[must_use]

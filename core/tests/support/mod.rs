@@ -5,19 +5,17 @@
 
 use std::ops::{Deref, DerefMut};
 
-use kacrab_protocol::KafkaString;
-use kacrab_protocol::generated::create_topics_request::CreatableTopic;
-use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchTopic};
-use kacrab_protocol::generated::{
-    CreateTopicsRequestData, EndTxnRequestData, FetchRequestData, FindCoordinatorRequestData,
-    InitProducerIdRequestData,
-};
-use verdict_core::batch::{BatchBuilder, ValidationLimits, validate};
+use verdict_core::batch::BatchBuilder;
+use verdict_core::batch::ValidationLimits;
+use verdict_core::batch::validate;
 use verdict_core::config::BrokerConfig;
+use verdict_core::in_memory::requests as build;
+use verdict_core::in_memory::requests::ProducerIdAndEpoch;
 use verdict_core::in_memory::{InMemoryDriver, InMemoryFiles};
-use verdict_core::time::{Now, Timestamp};
-use verdict_core::types::{TopicId, TopicName};
-use verdict_core::wire::{ProduceRequest, ProduceTopic, Request, Response};
+use verdict_core::time::Now;
+use verdict_core::time::Timestamp;
+use verdict_core::wire::Request;
+use verdict_core::wire::Response;
 
 /// The Produce version that adds partitions to a transaction implicitly and still identifies topics
 /// by name.
@@ -78,12 +76,8 @@ impl TestDriver {
 
     /// Creates a topic and returns its id.
     pub(crate) fn create_topic(&mut self, name: &str, partitions: i32) -> [u8; 16] {
-        let topic = CreatableTopic::default()
-            .with_name(KafkaString::from(name.to_owned()))
-            .with_num_partitions(partitions)
-            .with_replication_factor(1);
-        let data = CreateTopicsRequestData::default().with_topics(vec![topic]);
-        let Response::CreateTopics(reply) = self.call(7, Request::CreateTopics(data)) else {
+        let request = build::create_topics(vec![build::creatable_topic(name, partitions, &[])]);
+        let Response::CreateTopics(reply) = self.call(7, request) else {
             panic!("expected a CreateTopics response")
         };
         assert_eq!(reply.topics[0].error_code, 0, "{reply:?}");
@@ -93,15 +87,10 @@ impl TestDriver {
     /// Sends InitProducerId and returns the producer id and epoch.
     pub(crate) fn init(&mut self, transactional_id: Option<&str>) -> (i64, i16) {
         if let Some(id) = transactional_id {
-            let find = FindCoordinatorRequestData::default()
-                .with_key_type(1)
-                .with_coordinator_keys(vec![KafkaString::from(id.to_owned())]);
-            self.call(4, Request::FindCoordinator(find));
+            self.call(4, build::find_coordinator(id, 1));
         }
-        let data = InitProducerIdRequestData::default()
-            .with_transactional_id(transactional_id.map(|id| KafkaString::from(id.to_owned())))
-            .with_transaction_timeout_ms(60_000);
-        let response = self.call(INIT_PRODUCER_ID, Request::InitProducerId(data));
+        let request = build::init_producer_id(transactional_id, 60_000, ProducerIdAndEpoch::NONE);
+        let response = self.call(INIT_PRODUCER_ID, request);
         let Response::InitProducerId(reply) = response else {
             panic!("expected an InitProducerId response")
         };
@@ -147,26 +136,19 @@ pub(crate) fn produce_value(
     batch.push(None, Some(value), &[]);
     let bytes = batch.build().bytes().clone();
     let set = || validate(Some(bytes.clone()), PRODUCE, &ValidationLimits::default());
-    Request::Produce(ProduceRequest {
-        transactional_id: transactional_id.map(|id| KafkaString::from(id.to_owned())),
-        acks: -1,
-        timeout_ms: 1_000,
-        topics: vec![ProduceTopic {
-            name: TopicName::from(topic),
-            topic_id: TopicId::default(),
-            partitions: partitions.map(|index| (index, set())).collect(),
-        }],
-    })
+    Request::Produce(build::produce_request(
+        transactional_id,
+        1_000,
+        [(topic, partitions.map(|index| (index, set())).collect())],
+    ))
 }
 
 /// Builds an EndTxn that commits.
 pub(crate) fn end_txn(transactional_id: &str, writer: TestProducer) -> Request {
-    Request::EndTxn(
-        EndTxnRequestData::default()
-            .with_transactional_id(KafkaString::from(transactional_id.to_owned()))
-            .with_producer_id(writer.producer_id)
-            .with_producer_epoch(writer.producer_epoch)
-            .with_committed(true),
+    build::end_txn(
+        transactional_id,
+        ProducerIdAndEpoch::new(writer.producer_id, writer.producer_epoch),
+        true,
     )
 }
 
@@ -177,24 +159,9 @@ pub(crate) fn fetch(
     offset: i64,
     wait_ms: i32,
 ) -> Request {
-    let partitions = partitions.map(|index| {
-        FetchPartition::default()
-            .with_partition(index)
-            .with_current_leader_epoch(-1)
-            .with_fetch_offset(offset)
-            .with_partition_max_bytes(1 << 20)
-    });
-    let topic = FetchTopic::default()
-        .with_topic(KafkaString::from(topic.to_owned()))
-        .with_partitions(partitions.collect());
-    let data = FetchRequestData::default()
-        .with_replica_id(-1)
-        .with_max_wait_ms(wait_ms)
-        .with_min_bytes(1)
-        .with_max_bytes(50 << 20)
-        .with_isolation_level(1)
-        .with_topics(vec![topic]);
-    Request::Fetch(data)
+    let partitions = partitions.map(|index| build::fetch_partition(index, offset, 1 << 20));
+    let data = build::fetch_data(1, 50 << 20, [(build::text(topic), partitions.collect())]);
+    Request::Fetch(data.with_max_wait_ms(wait_ms).with_min_bytes(1))
 }
 
 /// Asserts that a Produce succeeded for every partition.

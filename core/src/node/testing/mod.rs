@@ -3,6 +3,7 @@
 
 mod disk;
 
+use crate::in_memory::NodeHost;
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -13,9 +14,9 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 pub(crate) use self::disk::{FailingOps, TestDisk};
 use super::Node;
-use crate::cluster::ClusterOutput;
+use crate::cluster::{ClusterInput, ClusterOutput};
 use crate::config::{BrokerConfig, Durability};
-use crate::io::{ConnId, Input, Output, RequestId};
+use crate::io::{ConnId, FileOp, FileResult, Input, Output, RequestId, Ticket};
 use crate::time::{Now, Timestamp};
 use crate::wire::{Request, Response, encode_response};
 
@@ -184,56 +185,11 @@ impl TestNode {
 
     /// Handles an input and everything it causes, including file operations.
     pub(crate) fn input(&mut self, input: Input) {
-        self.run_until_idle(VecDeque::from([input]));
+        self.settle(VecDeque::from([input]));
     }
 
-    fn run_until_idle(&mut self, mut inputs: VecDeque<Input>) {
-        let mut steps = 0;
-        while let Some(input) = inputs.pop_front() {
-            steps += 1;
-            assert!(steps < 1_000_000, "the node never becomes idle");
-            self.inner.handle(self.now, input);
-            while let Some(output) = self.inner.poll_output(self.now) {
-                match output {
-                    Output::File { ticket, op } => {
-                        if let Some(result) = self.files.submit(ticket, op) {
-                            inputs.push_back(Input::FileDone { ticket, result });
-                        }
-                    }
-                    Output::Job { ticket, job } => {
-                        self.complete_job(Input::JobDone { ticket, done: job.run() }, &mut inputs);
-                    }
-                    Output::Recompress { id, job } => {
-                        self.complete_job(Input::Recompressed { id, done: job.run() }, &mut inputs);
-                    }
-                    Output::Respond { id, mut response } => {
-                        self.zero_copy_responses += usize::from(!response.files().is_empty());
-                        let whole = response.read_files(|run| self.files.read_region(run));
-                        assert_eq!(whole, Ok(()), "failed to read a file region of the response");
-                        let version = self.versions.remove(&id).expect("the request is in flight");
-                        let encoded = encode_response(version, 0, &response, &mut BytesMut::new());
-                        assert!(
-                            encoded.is_ok(),
-                            "failed to encode at version {version}: {response:?}"
-                        );
-                        assert!(
-                            self.responses.insert(id, response).is_none(),
-                            "duplicate response"
-                        );
-                    }
-                    Output::Ready => self.ready = true,
-                    Output::Stopped => self.stopped = true,
-                    Output::Fault { reason } => self.faults.push(reason),
-                    Output::Silent { id } => {
-                        self.silent.insert(id);
-                    }
-                    Output::Disconnect { id, .. } => {
-                        self.disconnected.insert(id);
-                    }
-                    Output::Cluster(output) => self.cluster_outputs.push(output),
-                }
-            }
-        }
+    fn settle(&mut self, inputs: VecDeque<Input>) {
+        self.run_until_idle(inputs);
         // Long tests have large states, which are too slow to check every time.
         self.idle_count += 1;
         if self.idle_count <= 100 || self.idle_count.is_multiple_of(100) {
@@ -241,18 +197,11 @@ impl TestNode {
         }
     }
 
-    fn complete_job(&mut self, done: Input, inputs: &mut VecDeque<Input>) {
-        match &mut self.held_jobs {
-            Some(held) => held.push(done),
-            None => inputs.push_back(done),
-        }
-    }
-
     /// Completes the held jobs in reverse order, and returns their number.
     pub(crate) fn release_jobs(&mut self) -> usize {
         let held = self.held_jobs.take().unwrap_or_default();
         let count = held.len();
-        self.run_until_idle(held.into_iter().rev().collect());
+        self.settle(held.into_iter().rev().collect());
         count
     }
 
@@ -264,7 +213,7 @@ impl TestNode {
                 self.files.submit(ticket, op).expect("no operation is held after the release");
             inputs.push_back(Input::FileDone { ticket, result });
         }
-        self.run_until_idle(inputs);
+        self.settle(inputs);
     }
 
     /// Returns the wall-clock time in milliseconds.
@@ -325,7 +274,7 @@ impl TestNode {
             .into_iter()
             .map(|(version, request)| self.request_input(1, version, request))
             .unzip();
-        self.run_until_idle(inputs);
+        self.settle(inputs);
         ids
     }
 
@@ -368,5 +317,54 @@ impl TestNode {
     pub(crate) fn call(&mut self, version: i16, request: Request) -> Response {
         let id = self.send(version, request);
         self.await_response(id)
+    }
+}
+
+impl NodeHost for TestNode {
+    fn node(&mut self) -> &mut Node {
+        &mut self.inner
+    }
+
+    fn now(&self) -> Now {
+        self.now
+    }
+
+    fn file(&mut self, ticket: Ticket, op: FileOp) -> Option<FileResult> {
+        self.files.submit(ticket, op)
+    }
+
+    fn cluster(&mut self, output: ClusterOutput) -> Option<ClusterInput> {
+        self.cluster_outputs.push(output);
+        None
+    }
+
+    fn job(&mut self, run: impl FnOnce() -> Input) -> Option<Input> {
+        let Some(held) = &mut self.held_jobs else { return Some(run()) };
+        held.push(run());
+        None
+    }
+
+    fn observe(&mut self, output: Output) {
+        match output {
+            Output::Respond { id, mut response } => {
+                self.zero_copy_responses += usize::from(!response.files().is_empty());
+                let whole = response.read_files(|run| self.files.read_region(run));
+                assert_eq!(whole, Ok(()), "failed to read a file region of the response");
+                let version = self.versions.remove(&id).expect("the request is in flight");
+                let encoded = encode_response(version, 0, &response, &mut BytesMut::new());
+                assert!(encoded.is_ok(), "failed to encode at version {version}: {response:?}");
+                assert!(self.responses.insert(id, response).is_none(), "duplicate response");
+            }
+            Output::Ready => self.ready = true,
+            Output::Stopped => self.stopped = true,
+            Output::Fault { reason } => self.faults.push(reason),
+            Output::Silent { id } => {
+                self.silent.insert(id);
+            }
+            Output::Disconnect { id, .. } => {
+                self.disconnected.insert(id);
+            }
+            _ => {}
+        }
     }
 }

@@ -28,9 +28,11 @@ use super::error_codes::{INVALID_PRODUCER_ID_MAPPING, UNKNOWN_TOPIC_OR_PARTITION
 use super::queries::{UNCOMMITTED, fetch_request, fetched};
 use super::requests::{TestProducer, add, added, batch, create_topics, produce, text};
 use crate::error::ErrorCode;
+use crate::in_memory::requests::produce_request;
 use crate::node::testing::TestNode;
-use crate::types::{TopicId, TopicName};
-use crate::wire::{ProduceRequest, ProduceTopic, Request, Response};
+use crate::types::TopicId;
+use crate::wire::Request;
+use crate::wire::Response;
 
 fn one_node() -> TestNode {
     let mut node = TestNode::open();
@@ -238,17 +240,8 @@ fn topic_without_partitions_is_returned_only_if_unknown() {
         response.topics.iter().map(|one| one.name.as_str().to_string()).collect();
     assert_eq!(results, ["nope"]);
 
-    let topic = |name| ProduceTopic {
-        name: TopicName::from(name),
-        topic_id: TopicId::default(),
-        partitions: Vec::new(),
-    };
-    let request = Request::Produce(ProduceRequest {
-        transactional_id: None,
-        acks: -1,
-        timeout_ms: 1_000,
-        topics: vec![topic("t"), topic("nope")],
-    });
+    let request =
+        Request::Produce(produce_request(None, 1_000, [("t", Vec::new()), ("nope", Vec::new())]));
     let Response::Produce(response) = node.call(9, request) else {
         panic!("expected a Produce response")
     };

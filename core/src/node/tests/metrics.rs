@@ -9,11 +9,13 @@ use kacrab_protocol::generated::offset_commit_request::{
 };
 
 use super::requests::{COMMIT, TV2, TestProducer, batch, text};
+use crate::in_memory::requests::produce_request;
 use crate::node::testing::TestNode;
 use crate::node::{BrokerMetrics, CommittedOffset, MetricsScan};
 use crate::txn::TxnState;
-use crate::types::{TopicId, TopicPartition};
-use crate::wire::{ProduceRequest, ProduceTopic, Request, Response};
+use crate::types::TopicPartition;
+use crate::wire::Request;
+use crate::wire::Response;
 
 impl TestNode {
     /// Runs a scan, calling `between` between steps. Returns the metrics and the number of steps.
@@ -144,18 +146,9 @@ fn traffic_of_one_request_is_counted_for_each_of_its_topics() {
     let topics = [("t", 2), ("u", 3)].map(|(name, count)| {
         node.topic(name, count);
         let partitions = (0..count).map(|index| (index, batch(TestProducer::NONE, -1, 5, false)));
-        ProduceTopic {
-            name: name.into(),
-            topic_id: TopicId::default(),
-            partitions: partitions.collect(),
-        }
+        (name, partitions.collect())
     });
-    let request = ProduceRequest {
-        transactional_id: None,
-        acks: -1,
-        timeout_ms: 1_000,
-        topics: topics.into(),
-    };
+    let request = produce_request(None, 1_000, topics);
     node.call(9, Request::Produce(request));
     let mut counted: Vec<_> =
         node.inner.view().topic_traffic().map(|(_, it)| (it.produces, it.messages_in)).collect();

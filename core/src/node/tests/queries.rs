@@ -7,7 +7,6 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use kacrab_protocol::generated::describe_producers_request::TopicRequest;
 use kacrab_protocol::generated::describe_producers_response::ProducerState;
-use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchTopic};
 use kacrab_protocol::generated::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kacrab_protocol::generated::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
@@ -20,6 +19,7 @@ use verdict_collections::ChunkSet;
 
 use super::requests::{TestProducer, ok, split, text};
 use crate::batch::{self, CheckedBatch, parse_marker};
+use crate::in_memory::requests::{fetch_data, fetch_partition};
 use crate::node::testing::TestNode;
 use crate::types::TxnDecision;
 use crate::wire::{Request, Response};
@@ -56,32 +56,11 @@ pub(super) struct PartitionFetchResult {
 }
 
 pub(super) fn fetch_request(isolation: i8, from: &[(&str, i64)]) -> FetchRequestData {
-    FetchRequestData {
-        replica_id: -1,
-        max_wait_ms: 0,
-        min_bytes: 1,
-        max_bytes: 50 << 20,
-        isolation_level: isolation,
-        session_id: 0,
-        session_epoch: -1,
-        topics: from
-            .iter()
-            .map(|(to, offset)| FetchTopic {
-                topic: text(split(to).0),
-                partitions: vec![FetchPartition {
-                    partition: split(to).1,
-                    current_leader_epoch: -1,
-                    fetch_offset: *offset,
-                    last_fetched_epoch: -1,
-                    log_start_offset: -1,
-                    partition_max_bytes: 50 << 20,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            })
-            .collect(),
-        ..Default::default()
-    }
+    let topics = from.iter().map(|&(to, offset)| {
+        let (topic, partition) = split(to);
+        (text(topic), vec![fetch_partition(partition, offset, 50 << 20)])
+    });
+    FetchRequestData { min_bytes: 1, ..fetch_data(isolation, 50 << 20, topics) }
 }
 
 /// Returns every partition of a Fetch response, in order.

@@ -1,25 +1,18 @@
 //! Test helpers that each send one request and return plain values. Partitions are written as
 //! "t-0", and a rejected request is returned as its error code.
 
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::AddPartitionsToTxnRequestData;
+use kacrab_protocol::generated::FindCoordinatorRequestData;
+use kacrab_protocol::generated::WriteTxnMarkersRequestData;
 use kacrab_protocol::generated::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
-use kacrab_protocol::generated::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kacrab_protocol::generated::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
 use kacrab_protocol::generated::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
-};
-use kacrab_protocol::generated::{
-    AddOffsetsToTxnRequestData, AddPartitionsToTxnRequestData, CreateTopicsRequestData,
-    DeleteRecordsRequestData, DeleteTopicsRequestData, EndTxnRequestData,
-    FindCoordinatorRequestData, InitProducerIdRequestData, WriteTxnMarkersRequestData,
 };
 
 use super::error_codes::{
@@ -28,12 +21,13 @@ use super::error_codes::{
 };
 use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::config::BrokerConfig;
+use crate::in_memory::requests::{self as build, ProducerIdAndEpoch};
+pub(super) use crate::in_memory::requests::{delete_topic as delete_topics, text};
 use crate::node::testing::TestNode;
-use crate::types::{TopicId, TopicName, TxnDecision};
-use crate::wire::{
-    ProduceRequest, ProduceTopic, Request, Response, TxnOffsetCommitPartition,
-    TxnOffsetCommitRequest, TxnOffsetCommitTopic,
-};
+use crate::types::TxnDecision;
+use crate::wire::Request;
+use crate::wire::Response;
+use crate::wire::TxnOffsetCommitPartition;
 
 /// A producer id and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +35,10 @@ pub(super) struct TestProducer(pub(super) i64, pub(super) i16);
 
 impl TestProducer {
     pub(super) const NONE: Self = Self(-1, -1);
+
+    const fn identity(self) -> ProducerIdAndEpoch {
+        ProducerIdAndEpoch::new(self.0, self.1)
+    }
 
     pub(super) const fn epoch(self, epoch: i16) -> Self {
         Self(self.0, epoch)
@@ -76,10 +74,6 @@ impl TxnFlavour {
     }
 }
 
-pub(super) fn text(text: &str) -> KafkaString {
-    KafkaString::from(text.to_string())
-}
-
 pub(super) fn split(to: &str) -> (&str, i32) {
     let (topic, partition) = to.rsplit_once('-').unwrap();
     (topic, partition.parse().unwrap())
@@ -112,36 +106,15 @@ pub(super) fn produce(
 ) -> Request {
     let (topic, partition) = split(to);
     assert!(version < 13, "this helper identifies topics by name");
-    Request::Produce(ProduceRequest {
-        transactional_id: id.map(text),
-        acks: -1,
-        timeout_ms: 30_000,
-        topics: vec![ProduceTopic {
-            name: TopicName::from(topic),
-            topic_id: TopicId::default(),
-            partitions: vec![(partition, batch)],
-        }],
-    })
+    Request::Produce(build::produce_request(id, 30_000, [(topic, vec![(partition, batch)])]))
 }
 
 pub(super) fn init(id: Option<&str>, timeout_ms: i32, producer: TestProducer) -> Request {
-    Request::InitProducerId(InitProducerIdRequestData {
-        transactional_id: id.map(text),
-        transaction_timeout_ms: timeout_ms,
-        producer_id: producer.0,
-        producer_epoch: producer.1,
-        ..Default::default()
-    })
+    build::init_producer_id(id, timeout_ms, producer.identity())
 }
 
 pub(super) fn end(id: &str, producer: TestProducer, decision: TxnDecision) -> Request {
-    Request::EndTxn(EndTxnRequestData {
-        transactional_id: text(id),
-        producer_id: producer.0,
-        producer_epoch: producer.1,
-        committed: decision == COMMIT,
-        ..Default::default()
-    })
+    build::end_txn(id, producer.identity(), decision == COMMIT)
 }
 
 fn topics_of(partitions: &[&str]) -> Vec<AddPartitionsToTxnTopic> {
@@ -184,13 +157,7 @@ pub(super) fn batched(
 }
 
 pub(super) fn add_offsets(id: &str, producer: TestProducer, group: &str) -> Request {
-    Request::AddOffsetsToTxn(AddOffsetsToTxnRequestData {
-        transactional_id: text(id),
-        producer_id: producer.0,
-        producer_epoch: producer.1,
-        group_id: text(group),
-        ..Default::default()
-    })
+    build::add_offsets(id, producer.identity(), group)
 }
 
 pub(super) fn txn_offset(
@@ -202,43 +169,19 @@ pub(super) fn txn_offset(
     metadata: &str,
 ) -> Request {
     let (topic, partition) = split(to);
-    Request::TxnOffsetCommit(TxnOffsetCommitRequest {
-        transactional_id: text(id),
-        group_id: text(group),
-        producer_id: producer.0,
-        producer_epoch: producer.1,
-        generation_id: -1,
-        member_id: KafkaString::default(),
-        group_instance_id: None,
-        topics: vec![TxnOffsetCommitTopic {
-            name: TopicName::from(topic),
-            topic_id: TopicId::default(),
-            partitions: vec![TxnOffsetCommitPartition {
-                partition,
-                committed_offset: offset,
-                committed_leader_epoch: -1,
-                committed_metadata: Some(text(metadata)),
-            }],
-        }],
-    })
+    let offset = TxnOffsetCommitPartition {
+        partition,
+        committed_offset: offset,
+        committed_leader_epoch: -1,
+        committed_metadata: Some(text(metadata)),
+    };
+    build::txn_offsets_request(id, producer.identity(), group, topic, vec![offset])
 }
 
 /// Builds DeleteRecords up to `offset`, or up to the high watermark if it is -1.
 pub(super) fn delete_records(to: &str, offset: i64) -> Request {
     let (topic, partition) = split(to);
-    Request::DeleteRecords(DeleteRecordsRequestData {
-        topics: vec![DeleteRecordsTopic {
-            name: text(topic),
-            partitions: vec![DeleteRecordsPartition {
-                partition_index: partition,
-                offset,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        timeout_ms: 1_000,
-        ..Default::default()
-    })
+    build::delete_records(topic, partition, offset)
 }
 
 /// Converts an error code to a `Result`.
@@ -289,33 +232,7 @@ pub(super) fn txn_offsets(response: Response) -> i16 {
 }
 
 pub(super) fn create_topics(name: &str, partitions: i32, configs: &[(&str, &str)]) -> Request {
-    let configs = configs
-        .iter()
-        .map(|(name, value)| CreatableTopicConfig {
-            name: text(name),
-            value: Some(text(value)),
-            ..Default::default()
-        })
-        .collect();
-    Request::CreateTopics(CreateTopicsRequestData {
-        topics: vec![CreatableTopic {
-            name: text(name),
-            num_partitions: partitions,
-            replication_factor: 1,
-            configs,
-            ..Default::default()
-        }],
-        timeout_ms: 1_000,
-        ..Default::default()
-    })
-}
-
-pub(super) fn delete_topics(name: &str) -> Request {
-    Request::DeleteTopics(DeleteTopicsRequestData {
-        topic_names: vec![text(name)],
-        timeout_ms: 1_000,
-        ..Default::default()
-    })
+    build::create_topics(vec![build::creatable_topic(name, partitions, configs)])
 }
 
 pub(super) fn find_coordinator(key: &str, key_type: i8) -> Request {

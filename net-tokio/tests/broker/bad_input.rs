@@ -11,10 +11,13 @@ mod support;
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::ErrorKind;
+use std::io::Read;
+use std::io::Write;
 use std::net::{Shutdown, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
+use std::process::Stdio;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,6 +30,7 @@ use kacrab_protocol::generated::{
 use support::{FETCH, PRODUCE, TestProducer, assert_produced, fetch, produce};
 use verdict_core::wire::malformed::{KnownResources, RequestFuzzer};
 use verdict_core::wire::{APIS, ApiRange, DecodeLimits, Request, Response, client, decode_request};
+use verdict_torture::serve_process::ServeProcess;
 
 const REQUESTS: u64 = 20;
 /// The number of sender threads.
@@ -56,7 +60,7 @@ fn number(name: &str, default: u64) -> u64 {
 
 /// A broker process, which is killed on drop.
 struct Broker {
-    process: Child,
+    process: ServeProcess,
     address: String,
 }
 
@@ -66,7 +70,8 @@ impl Broker {
         let errors = OpenOptions::new().create(true).append(true).open(dir.join("errors"));
         let program = from_environment("VERDICT_BAD_PROGRAM");
         let program = program.unwrap_or_else(|| env!("CARGO_BIN_EXE_verdict").to_owned());
-        let mut process = Command::new(program)
+        let mut command = Command::new(program);
+        command
             .args(["serve", "--log", "error", "--listen", "127.0.0.1:0", "--durability", "os"])
             // Disable retention, because the valid records have timestamps in 1970.
             .args(["-o", "log.retention.ms=-1"])
@@ -74,13 +79,9 @@ impl Broker {
             .arg(dir.join("data"))
             .stdin(Stdio::null())
             .stderr(errors.expect("a file"))
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("a process");
-        let out = process.stdout.take().expect("its output is piped");
-        let mut line = String::new();
-        BufReader::new(out).read_line(&mut line).expect("a line");
-        let address = line.split(' ').nth(3).expect("verdict listens on ADDRESS …").to_owned();
+            .stdout(Stdio::piped());
+        let mut process = ServeProcess::spawn(&mut command).unwrap();
+        let address = process.read_address().unwrap();
         Self { process, address }
     }
 
@@ -98,13 +99,6 @@ impl Broker {
         stream.set_read_timeout(Some(VALID_TIMEOUT)).expect("a timeout");
         stream.set_nodelay(true).expect("an option");
         stream
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        self.process.kill().unwrap_or(());
-        self.process.wait().map(drop).unwrap_or(());
     }
 }
 

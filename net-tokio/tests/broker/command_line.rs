@@ -4,23 +4,21 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::process::ChildStdout;
+use std::process::Command;
+use std::process::Output;
+use std::process::Stdio;
 use std::time::Duration;
+
+use verdict_torture::serve_process::ServeProcess;
 
 use crate::support::TIMEOUT;
 
 struct Broker {
-    child: Child,
+    child: ServeProcess,
     stdout: BufReader<ChildStdout>,
     /// The line that the broker prints when it is ready.
     line: String,
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        self.child.kill().unwrap_or(());
-        self.child.wait().map(drop).unwrap_or(());
-    }
 }
 
 fn verdict(args: &[&str]) -> Command {
@@ -34,10 +32,9 @@ fn start_broker(args: &[&str]) -> Broker {
 }
 
 fn spawn_broker(command: &mut Command) -> Broker {
-    let mut child = command.spawn().expect("the broker runs");
-    let mut stdout = BufReader::new(child.stdout.take().expect("piped"));
-    let mut line = String::new();
-    stdout.read_line(&mut line).expect("a line");
+    let mut child = ServeProcess::spawn(command).expect("the broker runs");
+    let line = child.read_line().expect("a line");
+    let stdout = BufReader::new(child.stdout.take().expect("piped"));
     Broker { child, stdout, line }
 }
 
@@ -177,17 +174,13 @@ fn kafka_log_directory_is_rejected_unchanged_with_an_import_hint() {
 #[test]
 fn connection_limit_reserves_file_descriptors_for_data() {
     let script = "ulimit -n 300 && exec \"$0\" --listen 127.0.0.1:0 --ephemeral";
-    let mut child = Command::new("sh")
-        .args(["-c", script, env!("CARGO_BIN_EXE_verdict")])
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .expect("a shell");
-    let mut stdout = BufReader::new(child.stdout.take().expect("piped"));
-    let mut line = String::new();
-    stdout.read_line(&mut line).expect("a line");
-    let broker = Broker { child, stdout, line };
+    let broker = spawn_broker(
+        Command::new("sh")
+            .args(["-c", script, env!("CARGO_BIN_EXE_verdict")])
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null()),
+    );
     let address = broker.line.split_whitespace().nth(3).expect("an address");
     let is_served = |stream: &mut TcpStream, timeout| {
         stream.set_read_timeout(Some(timeout)).expect("a timeout");

@@ -1,7 +1,7 @@
 //! Tests the control API as the language kits use it: over HTTP, against a separate broker process.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
+use std::process::Stdio;
 
 use fastrand::Rng;
 use serde_json::{Value, json};
@@ -9,10 +9,11 @@ use tokio::sync::watch;
 use verdict_client::history_recorder::HistoryRecorder;
 use verdict_client::workload::{self, WorkloadTarget};
 use verdict_manual_tables::{check, former_name};
+use verdict_torture::serve_process::ServeProcess;
 
 /// A broker process with the control API, which is killed on drop.
 struct ControlledBroker {
-    process: Child,
+    _process: ServeProcess,
     bootstrap: String,
     control: String,
 }
@@ -23,20 +24,17 @@ impl ControlledBroker {
     }
 
     fn start_with(options: &[&str]) -> Self {
-        let mut process = Command::new(env!("CARGO_BIN_EXE_verdict"))
+        let mut command = Command::new(env!("CARGO_BIN_EXE_verdict"));
+        command
             .args(["serve", "--ephemeral", "--listen", "127.0.0.1:0", "--log", "off"])
             .args(["--control", "127.0.0.1:0", "--until-stdin-closes"])
             .args(options)
             .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("it starts");
-        let stdout = process.stdout.take().expect("it has a stdout");
-        let lines: Vec<String> =
-            BufReader::new(stdout).lines().take(2).map(|line| line.expect("UTF-8")).collect();
-        let word = |line: &str, at| line.split(' ').nth(at).expect("a word").to_owned();
-        let (bootstrap, control) = (word(&lines[0], 3), word(&lines[1], 2));
-        Self { process, bootstrap, control }
+            .stdout(Stdio::piped());
+        let mut process = ServeProcess::spawn(&mut command).unwrap();
+        let bootstrap = process.read_address().unwrap();
+        let control = process.read_line().unwrap().split(' ').nth(2).unwrap().trim().to_owned();
+        Self { _process: process, bootstrap, control }
     }
 
     /// Sends a request. Returns the status and the response body, which is null if it is not JSON.
@@ -51,14 +49,6 @@ impl ControlledBroker {
         let mut response = agent.run(request).expect("the broker responds");
         let text = response.body_mut().read_to_string().unwrap_or_default();
         (response.status().as_u16(), serde_json::from_str(&text).unwrap_or_default())
-    }
-}
-
-impl Drop for ControlledBroker {
-    fn drop(&mut self) {
-        // These calls fail if the process has already exited.
-        self.process.kill().unwrap_or(());
-        self.process.wait().map(drop).unwrap_or(());
     }
 }
 

@@ -11,6 +11,8 @@ mod external_broker;
 #[cfg(not(madsim))]
 pub mod local_cluster;
 mod managed_broker;
+#[doc(hidden)]
+pub mod serve_process;
 #[cfg(not(madsim))]
 pub mod third_party;
 

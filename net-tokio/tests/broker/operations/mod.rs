@@ -6,8 +6,11 @@ mod memory;
 mod monitoring;
 
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, Command, Stdio};
+use std::io::Write;
+use std::process::Command;
+use std::process::Stdio;
+
+use verdict_torture::serve_process::ServeProcess;
 
 const VERDICT: &str = env!("CARGO_BIN_EXE_verdict");
 
@@ -15,7 +18,7 @@ const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginMod
 
 /// A broker process.
 struct Broker {
-    child: Child,
+    child: ServeProcess,
     dir: tempfile::TempDir,
     address: String,
     http: String,
@@ -35,7 +38,8 @@ impl Broker {
     fn start(variables: &[(&str, &str)]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let http = crate::support::reserved_address();
-        let mut child = Command::new(VERDICT)
+        let mut command = Command::new(VERDICT);
+        command
             .args(["serve", "--config-from-env"])
             .env_clear()
             .env("KAFKA_LOG_DIRS", dir.path().join("data"))
@@ -44,12 +48,10 @@ impl Broker {
             .env("KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS", "0")
             .envs(variables.iter().copied())
             .stdout(Stdio::piped())
-            .stderr(File::create(dir.path().join("log")).unwrap())
-            .spawn()
-            .unwrap();
-        let mut line = String::new();
-        BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
-        let port = line.split_whitespace().nth(3).and_then(|it| it.rsplit(':').next());
+            .stderr(File::create(dir.path().join("log")).unwrap());
+        let mut child = ServeProcess::spawn(&mut command).unwrap();
+        let printed = child.read_address();
+        let port = printed.as_deref().ok().and_then(|address| address.rsplit(':').next());
         let address = format!("localhost:{}", port.unwrap_or_default());
         let broker = Self { child, dir, address, http, client: String::new() };
         assert!(port.is_some(), "{}", broker.log());
@@ -141,13 +143,6 @@ impl Broker {
             "<third>\n",
             "topic produce orders --transaction open --transactional-id open -H trace=7",
         );
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        self.child.kill().unwrap_or(());
-        self.child.wait().map(drop).unwrap_or(());
     }
 }
 

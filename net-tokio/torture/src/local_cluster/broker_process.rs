@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
+use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -15,6 +16,7 @@ use verdict_transport::reserved_port::ReservedPort;
 
 use super::proxy::TcpProxy;
 use super::{LocalClusterConfig, endpoint};
+use crate::serve_process::ServeProcess;
 
 /// The timeout for starting or stopping the broker.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -35,7 +37,7 @@ pub struct BrokerProcess {
     _ports: [ReservedPort; 3],
     command: Command,
     log: PathBuf,
-    process: Option<Child>,
+    process: Option<ServeProcess>,
 }
 
 impl BrokerProcess {
@@ -90,7 +92,7 @@ impl BrokerProcess {
     /// Starts the process unless it has already been started.
     pub(crate) fn start(&mut self) -> io::Result<()> {
         if self.process.is_none() {
-            self.process = Some(self.command.spawn()?);
+            self.process = Some(ServeProcess::spawn(&mut self.command)?);
         }
         Ok(())
     }
@@ -167,12 +169,5 @@ impl BrokerProcess {
         let log = std::fs::read_to_string(&self.log).unwrap_or_default();
         let last = log.lines().next_back().unwrap_or("(empty log)");
         io::Error::other(format!("broker {} {problem}; its last log line was: {last}", self.id))
-    }
-}
-
-impl Drop for BrokerProcess {
-    fn drop(&mut self) {
-        // This fails if the process is not running any more.
-        let _ = self.kill();
     }
 }

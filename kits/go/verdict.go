@@ -238,7 +238,7 @@ func (b *Broker) HoldAt(mark string) *Fault {
 	return b.Inject("hold", map[string]any{"mark": mark}, 1)
 }
 
-// Inject injects any fault that the control API supports, such as "no-space" at {"disk": "WriteSync"}.
+// Inject injects any fault that the control API supports, such as "disk-full" at {"disk": "WriteSync"}.
 func (b *Broker) Inject(action string, at map[string]any, nth int) *Fault {
 	b.t.Helper()
 	fault := &Fault{broker: b, spec: map[string]any{"at": at, "nth": max(nth, 1), "do": action}}

@@ -173,7 +173,7 @@ export class VerdictBroker {
   }
 
   /**
-   * Injects any fault that the control API supports, such as `inject("no-space", { disk: "WriteSync" })`.
+   * Injects any fault that the control API supports, such as `inject("disk-full", { disk: "WriteSync" })`.
    * @param {string} action
    * @param {Record<string, string | boolean | undefined>} at the trigger
    * @param {number} nth

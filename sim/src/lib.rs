@@ -35,3 +35,4 @@ pub use verdict_judge::{history, oracles};
 #[doc(hidden)]
 pub use crate::compat::former_names::root::*;
 pub use crate::compat::paths::*;
+pub use crate::compat::{choices, clients};

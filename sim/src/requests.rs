@@ -1,15 +1,10 @@
-//! Builds the requests of simulated clients and extracts values from the responses.
-
-use std::fmt;
+//! The requests of simulated clients for the main topic, and which of them are safe when they are late.
 
 use kacrab_protocol::generated as k;
 use verdict_core::batch::ValidatedRecords;
+pub(crate) use verdict_core::in_memory::requests::*;
 use verdict_core::io::ConnId;
-use verdict_core::types::TopicId;
-use verdict_core::wire::{
-    ProduceRequest, ProduceTopic, Request, Response, TxnOffsetCommitPartition,
-    TxnOffsetCommitRequest, TxnOffsetCommitTopic,
-};
+use verdict_core::wire::{Request, TxnOffsetCommitPartition};
 
 use crate::history::PartitionNumber;
 
@@ -27,32 +22,6 @@ pub(crate) const MODEL_GROUPS: [&str; 3] = ["model-0", "model-1", "model-2"];
 
 type Text = kacrab_protocol::KafkaString;
 
-/// A producer ID with one of its epochs.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ProducerIdAndEpoch {
-    /// The producer ID.
-    pub(crate) pid: i64,
-    /// The producer epoch.
-    pub(crate) epoch: i16,
-}
-
-/// Formats as a tuple, because recorded runs store a hash of the plan's `Debug` output.
-impl fmt::Debug for ProducerIdAndEpoch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&(self.pid, self.epoch), f)
-    }
-}
-
-impl ProducerIdAndEpoch {
-    /// The value that a client sends when it has no producer ID.
-    pub(crate) const NONE: Self = Self::new(-1, -1);
-
-    /// Pairs a producer ID with an epoch.
-    pub(crate) const fn new(pid: i64, epoch: i16) -> Self {
-        Self { pid, epoch }
-    }
-}
-
 /// Identifies a request and its response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestKey {
@@ -62,42 +31,9 @@ pub(crate) struct RequestKey {
     pub(crate) corr: u32,
 }
 
-pub(crate) fn text(value: &str) -> Text {
-    Text::from(value.to_owned())
-}
-
 /// Returns the name of the main topic without allocating.
 pub(crate) const fn topic_name() -> Text {
     Text::from_static(TOPIC)
-}
-
-/// Builds one topic of a CreateTopics request.
-pub(crate) fn creatable_topic(
-    name: &str,
-    num_partitions: i32,
-    configs: &[(&str, &str)],
-) -> k::create_topics_request::CreatableTopic {
-    let configs =
-        configs.iter().map(|(name, value)| k::create_topics_request::CreatableTopicConfig {
-            name: text(name),
-            value: Some(text(value)),
-            ..Default::default()
-        });
-    k::create_topics_request::CreatableTopic {
-        name: text(name),
-        num_partitions,
-        replication_factor: 1,
-        configs: configs.collect(),
-        ..Default::default()
-    }
-}
-
-pub(crate) fn create_topics(topics: Vec<k::create_topics_request::CreatableTopic>) -> Request {
-    Request::CreateTopics(k::CreateTopicsRequestData {
-        topics,
-        timeout_ms: 5_000,
-        ..Default::default()
-    })
 }
 
 /// Builds a Metadata request for one topic.
@@ -106,30 +42,6 @@ pub(crate) fn metadata(topic: &str) -> Request {
     let topic =
         k::metadata_request::MetadataRequestTopic { name: Some(name), ..Default::default() };
     Request::Metadata(k::MetadataRequestData { topics: Some(vec![topic]), ..Default::default() })
-}
-
-/// Builds a FindCoordinator request. `kind` is 0 for a group and 1 for a transactional ID.
-pub(crate) fn find_coordinator(key: &str, kind: i8) -> Request {
-    Request::FindCoordinator(k::FindCoordinatorRequestData {
-        key_type: kind,
-        coordinator_keys: vec![text(key)],
-        ..Default::default()
-    })
-}
-
-pub(crate) fn init_producer_id(
-    id: Option<&str>,
-    timeout_ms: i32,
-    identity: ProducerIdAndEpoch,
-) -> Request {
-    let ProducerIdAndEpoch { pid, epoch } = identity;
-    Request::InitProducerId(k::InitProducerIdRequestData {
-        transactional_id: id.map(text),
-        transaction_timeout_ms: timeout_ms,
-        producer_id: pid,
-        producer_epoch: epoch,
-        ..Default::default()
-    })
 }
 
 pub(crate) fn produce(
@@ -148,16 +60,7 @@ pub(crate) fn produce_to(
     records: ValidatedRecords,
     timeout_ms: i32,
 ) -> Request {
-    Request::Produce(ProduceRequest {
-        transactional_id: id.map(text),
-        acks: -1,
-        timeout_ms,
-        topics: vec![ProduceTopic {
-            name: topic.into(),
-            topic_id: TopicId(0),
-            partitions: vec![(i32::from(part), records)],
-        }],
-    })
+    Request::Produce(produce_request(id, timeout_ms, [(topic, vec![(part.into(), records)])]))
 }
 
 pub(crate) fn add_partition(
@@ -188,17 +91,6 @@ pub(crate) fn add_partitions(
     })
 }
 
-pub(crate) fn add_offsets(id: &str, identity: ProducerIdAndEpoch, group: &str) -> Request {
-    let ProducerIdAndEpoch { pid, epoch } = identity;
-    Request::AddOffsetsToTxn(k::AddOffsetsToTxnRequestData {
-        transactional_id: text(id),
-        producer_id: pid,
-        producer_epoch: epoch,
-        group_id: text(group),
-        ..Default::default()
-    })
-}
-
 pub(crate) fn txn_offset_commit(
     id: &str,
     identity: ProducerIdAndEpoch,
@@ -206,21 +98,7 @@ pub(crate) fn txn_offset_commit(
     part: PartitionNumber,
     offset: i64,
 ) -> Request {
-    let ProducerIdAndEpoch { pid, epoch } = identity;
-    let mut request = Request::TxnOffsetCommit(TxnOffsetCommitRequest {
-        transactional_id: text(id),
-        group_id: text(group),
-        producer_id: pid,
-        producer_epoch: epoch,
-        generation_id: -1,
-        member_id: text(""),
-        group_instance_id: None,
-        topics: vec![TxnOffsetCommitTopic {
-            name: TOPIC.into(),
-            topic_id: TopicId(0),
-            partitions: Vec::new(),
-        }],
-    });
+    let mut request = txn_offsets_request(id, identity, group, TOPIC, Vec::new());
     add_txn_offsets(&mut request, &[(part, offset)]);
     request
 }
@@ -236,17 +114,6 @@ pub(crate) fn add_txn_offsets(request: &mut Request, offsets: &[(PartitionNumber
             committed_metadata: None,
         }
     }));
-}
-
-pub(crate) fn end_txn(id: &str, identity: ProducerIdAndEpoch, commit: bool) -> Request {
-    let ProducerIdAndEpoch { pid, epoch } = identity;
-    Request::EndTxn(k::EndTxnRequestData {
-        transactional_id: text(id),
-        producer_id: pid,
-        producer_epoch: epoch,
-        committed: commit,
-        ..Default::default()
-    })
 }
 
 /// Builds a WriteTxnMarkers request, as sent by `kafka-transactions abort` or a faulty coordinator.
@@ -302,37 +169,6 @@ pub(crate) fn offset_fetch(group: &str, part: PartitionNumber, require_stable: b
     offset_fetch_of(TOPIC, group, part, require_stable)
 }
 
-pub(crate) fn offset_fetch_of(
-    topic: &str,
-    group: &str,
-    part: PartitionNumber,
-    require_stable: bool,
-) -> Request {
-    let topic = k::offset_fetch_request::OffsetFetchRequestTopics {
-        name: text(topic),
-        partition_indexes: vec![i32::from(part)],
-        ..Default::default()
-    };
-    let group = k::offset_fetch_request::OffsetFetchRequestGroup {
-        group_id: text(group),
-        member_epoch: -1,
-        topics: Some(vec![topic]),
-        ..Default::default()
-    };
-    Request::OffsetFetch(k::OffsetFetchRequestData {
-        groups: vec![group],
-        require_stable,
-        ..Default::default()
-    })
-}
-
-pub(crate) fn delete_groups(names: &[&str]) -> Request {
-    Request::DeleteGroups(k::DeleteGroupsRequestData {
-        groups_names: names.iter().map(|name| text(name)).collect(),
-        ..Default::default()
-    })
-}
-
 pub(crate) fn describe_producers(part: PartitionNumber) -> Request {
     let topic = k::describe_producers_request::TopicRequest {
         name: topic_name(),
@@ -343,40 +179,6 @@ pub(crate) fn describe_producers(part: PartitionNumber) -> Request {
         topics: vec![topic],
         ..Default::default()
     })
-}
-
-pub(crate) fn describe_transaction(id: &str) -> Request {
-    Request::DescribeTransactions(k::DescribeTransactionsRequestData {
-        transactional_ids: vec![text(id)],
-        ..Default::default()
-    })
-}
-
-/// Returns the base offset from a single-partition Produce response.
-pub(crate) fn base_offset(response: &Response) -> Option<i64> {
-    let Response::Produce(data) = response else { return None };
-    Some(data.responses.first()?.partition_responses.first()?.base_offset)
-}
-
-/// Returns the offset from a single-partition OffsetFetch response.
-pub(crate) fn fetched_offset(response: &Response) -> Option<i64> {
-    let Response::OffsetFetch(data) = response else { return None };
-    Some(data.groups.first()?.topics.first()?.partitions.first()?.committed_offset)
-}
-
-/// Returns the offset from a single-partition ListOffsets response.
-pub(crate) fn listed_offset(response: &Response) -> Option<i64> {
-    let Response::ListOffsets(data) = response else { return None };
-    Some(data.topics.first()?.partitions.first()?.offset)
-}
-
-/// Returns a producer's coordinator epoch from a DescribeProducers response, or 0 if it has none
-/// yet.
-pub(crate) fn coordinator_epoch(response: &Response, pid: i64) -> Option<i32> {
-    let Response::DescribeProducers(data) = response else { return None };
-    let partition = data.topics.first()?.partitions.first()?;
-    let of = partition.active_producers.iter().find(|producer| producer.producer_id == pid)?;
-    Some(of.coordinator_epoch.max(0))
 }
 
 /// Returns whether the protocol makes a request safe to deliver after its sender has moved on.
@@ -429,18 +231,13 @@ pub(crate) fn needs_protection(request: &Request, version: i16) -> bool {
 pub(crate) const UPGRADE: i8 = 1;
 pub(crate) const DOWNGRADE: i8 = 3;
 
-/// Builds a request that sets `transaction.version`. The broker rejects it if `upgrade_type` does
-/// not match the direction of the change.
-pub(crate) fn update_level(level: i16, upgrade_type: i8) -> Request {
-    let update = k::update_features_request::FeatureUpdateKey {
-        feature: text("transaction.version"),
-        max_version_level: level,
-        upgrade_type,
-        ..Default::default()
-    };
-    Request::UpdateFeatures(k::UpdateFeaturesRequestData {
-        timeout_ms: 5_000,
-        feature_updates: vec![update],
-        ..Default::default()
-    })
+/// Builds a `read_uncommitted` ListOffsets request. A `timestamp_ms` of -2 requests the earliest
+/// offset.
+pub(crate) fn list_offsets(topic: &str, part: PartitionNumber, timestamp_ms: i64) -> Request {
+    list(topic, part, timestamp_ms, false)
+}
+
+/// Builds a ListOffsets request for the latest offset at the given isolation level.
+pub(crate) fn list_end(topic: &str, part: PartitionNumber, committed: bool) -> Request {
+    list(topic, part, -1, committed)
 }

@@ -18,7 +18,7 @@ use verdict_core::marks::Mark;
 use super::shadow_recovery;
 use crate::env::cluster::bucket::SimBucket;
 use crate::env::disk::SimDisk;
-use crate::faults::choices::{Choices, Label};
+use crate::faults::choices::{Choices, Label, owners};
 use crate::history::{
     BatchKind, Event, Exemption, HistoryEntry, ObservedBatch, OpOutcome, TxnNumber, is_tombstone,
     key_of,
@@ -270,8 +270,9 @@ impl World {
         options.piece_bytes = 128 << self.env.choices.below(Label::Backup, 8);
         let events_per_op_max = 1 << self.env.choices.below(Label::Backup, 6);
         let has_bucket = self.env.has_bucket();
-        let ops_until_stall =
-            &Cell::new(self.env.choices.of(1).below(Label::Backup, STALL_POSITIONS));
+        let ops_until_stall = &Cell::new(
+            self.env.choices.of(owners::BACKUP_STALL).below(Label::Backup, STALL_POSITIONS),
+        );
         let world = RefCell::new(self);
         let live = LiveWorld { world: &world, events_per_op_max, ops_until_stall };
         let mut files = |op| live.file_op(&op);

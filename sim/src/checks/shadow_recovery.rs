@@ -7,11 +7,10 @@
 //! seen or had acknowledged may differ. In a cluster the second node starts with an empty disk and
 //! becomes the leader of all partitions of the clients' topic, using the data committed so far.
 
-use std::collections::VecDeque;
-
 use verdict_core::cluster::{ClusterInput, ClusterOutput, PeerError};
 use verdict_core::config::{BrokerConfig, Durability};
-use verdict_core::io::{ConnId, Input, IoQueue, Output, RequestId};
+use verdict_core::in_memory::NodeHost;
+use verdict_core::io::{ConnId, FileOp, FileResult, Input, IoQueue, Output, RequestId, Ticket};
 use verdict_core::node::Node;
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::wire::{Request, Response};
@@ -24,11 +23,12 @@ use crate::env::settings::only_corrupt_partition;
 use crate::faults::FaultProfile;
 use crate::faults::choices::ChoiceSource;
 use crate::history::{BatchKind, Event, Exemption, ObservedBatch, ObservedFetch, PartitionNumber};
-use crate::requests::{TOPIC, listed_offset};
+use crate::oracles::HarnessCheck;
+use crate::requests::{TOPIC, list_offsets, listed_offset};
 use crate::workloads::client::error_codes::{
     NONE, OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_OR_PARTITION,
 };
-use crate::workloads::{code_of, fetch, list_offsets, read_fetch};
+use crate::workloads::{code_of, fetch, read_fetch};
 use crate::world::broker::Broker;
 use crate::world::file_regions;
 
@@ -53,9 +53,8 @@ struct ShadowNode {
     requests_sent: u64,
     /// Whether the node is clustered, with leaders assigned by the world.
     is_clustered: bool,
-    /// The bucket with the logs of a clustered node, and the node's pending cluster inputs.
+    /// The bucket with the logs of a clustered node.
     bucket: SimBucket,
-    cluster_inputs: VecDeque<ClusterInput>,
 }
 
 /// Returns what a node serves from each partition after recovering from a power loss on this disk.
@@ -100,7 +99,7 @@ pub(super) fn start_and_stop(
 ) -> (SimDisk, bool) {
     let mut shadow = ShadowNode::new(Node::new(config.clone()), disk, wall_ms);
     shadow.start_despite_errors();
-    shadow.handle(Input::Stop);
+    shadow.run_until_idle([Input::Stop]);
     shadow.run_until(|shadow| shadow.in_flight.is_empty());
     shadow.disk.kill(&mut shadow.choices);
     (shadow.disk, shadow.ready)
@@ -116,9 +115,9 @@ pub(crate) fn lead(
     let config = BrokerConfig { node_id: 1, ..config.clone() };
     let mut shadow = ShadowNode::new(Node::member(config), SimDisk::default(), wall_ms);
     shadow.is_clustered = true;
-    shadow.handle(Input::Start);
+    shadow.run_until_idle([Input::Start]);
     for input in inputs {
-        shadow.handle(Input::Cluster(Box::new(input)));
+        shadow.run_until_idle([Input::Cluster(Box::new(input))]);
     }
     shadow.run_until(|shadow| shadow.ready);
     shadow.read_all(parts)
@@ -185,7 +184,7 @@ fn collect_garbage(config: &BrokerConfig, bucket: SimBucket, wall_ms: i64) -> Si
             break;
         }
     }
-    shadow.handle(Input::Stop);
+    shadow.run_until_idle([Input::Stop]);
     // A turn may still be waiting for its PUT.
     shadow.sleep(1_000 * lease_ms);
 
@@ -213,18 +212,17 @@ impl ShadowNode {
             requests_sent: 0,
             is_clustered: false,
             bucket: SimBucket::default(),
-            cluster_inputs: VecDeque::new(),
         }
     }
 
     fn start(&mut self) {
-        self.handle(Input::Start);
+        self.run_until_idle([Input::Start]);
         self.run_until(|shadow| shadow.ready);
     }
 
     /// A node reports an offline log as a fatal error, and still serves the others.
     fn start_despite_errors(&mut self) {
-        self.handle(Input::Start);
+        self.run_until_idle([Input::Start]);
         while !self.ready && !self.in_flight.is_empty() {
             self.fatal_error = None;
             self.run_until(|shadow| shadow.ready || shadow.in_flight.is_empty());
@@ -321,7 +319,7 @@ impl ShadowNode {
         self.requests_sent += 1;
         let id = RequestId(self.requests_sent);
         let client_id = "shadow".into();
-        self.handle(Input::Request { id, conn: ConnId(1), version, client_id, request });
+        self.run_until_idle([Input::Request { id, conn: ConnId(1), version, client_id, request }]);
         self.run_until(|shadow| shadow.response.is_some());
         self.response.take()
     }
@@ -331,11 +329,6 @@ impl ShadowNode {
         let until_us = self.now_us + us;
         self.run_until(|shadow| shadow.now_us >= until_us);
         self.now_us = self.now_us.max(until_us);
-    }
-
-    fn now(&self) -> Now {
-        let past_ms = i64::try_from(self.now_us / 1_000).unwrap_or(i64::MAX);
-        Now { at: Timestamp(self.now_us), wall_ms: self.wall_ms.saturating_add(past_ms) }
     }
 
     /// Runs the node until the condition holds or no event is left.
@@ -355,7 +348,7 @@ impl ShadowNode {
                 }
                 (_, Some(due_us)) => {
                     self.now_us = self.now_us.max(due_us);
-                    self.handle(Input::Tick);
+                    self.run_until_idle([Input::Tick]);
                 }
                 (_, None) => return,
             }
@@ -365,52 +358,7 @@ impl ShadowNode {
     fn file_done(&mut self, lane: IoQueue) {
         let done = self.disk.complete(self.now_us, lane, &self.profile, &mut self.choices);
         if let Some((ticket, _, result)) = done {
-            self.handle(Input::FileDone { ticket, result });
-        }
-    }
-
-    fn handle(&mut self, input: Input) {
-        self.handle_one(input);
-        while let Some(cluster_input) = self.cluster_inputs.pop_front() {
-            self.handle_one(Input::Cluster(Box::new(cluster_input)));
-        }
-    }
-
-    fn handle_one(&mut self, input: Input) {
-        let now = self.now();
-        self.node.handle(now, input);
-        while let Some(output) = self.node.poll_output(now) {
-            match output {
-                Output::File { ticket, op } => {
-                    let (lane, end_us) =
-                        self.disk.submit(self.now_us, ticket, op, &self.profile, &mut self.choices);
-                    self.in_flight.push((end_us, lane));
-                }
-                Output::Respond { mut response, .. } => {
-                    match file_regions::read_regions(&mut response, &self.disk) {
-                        Ok(()) => self.response = Some(response),
-                        Err(what) => self.fatal_error = Some(what),
-                    }
-                }
-                Output::Ready => self.ready = true,
-                Output::Fault { reason } => self.fatal_error = Some(reason),
-                Output::Cluster(ClusterOutput::Bucket { ticket, op }) => {
-                    let result = Ok(self.bucket.perform(op));
-                    self.cluster_inputs.push_back(ClusterInput::Bucket { ticket, result });
-                }
-                // All other brokers are down.
-                Output::Cluster(ClusterOutput::Request { id, .. }) => {
-                    let result = Err(PeerError::Disconnected);
-                    self.cluster_inputs.push_back(ClusterInput::Answer { id, result });
-                }
-                // Compaction jobs that the shadow node starts are never run.
-                Output::Job { .. }
-                | Output::Recompress { .. }
-                | Output::Cluster(_)
-                | Output::Silent { .. }
-                | Output::Disconnect { .. }
-                | Output::Stopped => {}
-            }
+            self.run_until_idle([Input::FileDone { ticket, result }]);
         }
     }
 }
@@ -473,13 +421,61 @@ fn check_intact_partitions(env: &mut Env, events: &[Event]) {
         {
             env.judge(
                 0,
-                "damage",
+                HarnessCheck::DAMAGE,
                 Err(format!("only partition {corrupt} is corrupt, but {reason}")),
             );
         }
     }
 }
 
+impl NodeHost for ShadowNode {
+    fn node(&mut self) -> &mut Node {
+        &mut self.node
+    }
+
+    fn now(&self) -> Now {
+        let past_ms = i64::try_from(self.now_us / 1_000).unwrap_or(i64::MAX);
+        Now { at: Timestamp(self.now_us), wall_ms: self.wall_ms.saturating_add(past_ms) }
+    }
+
+    fn file(&mut self, ticket: Ticket, op: FileOp) -> Option<FileResult> {
+        let (lane, end_us) =
+            self.disk.submit(self.now_us, ticket, op, &self.profile, &mut self.choices);
+        self.in_flight.push((end_us, lane));
+        None
+    }
+
+    fn job(&mut self, _: impl FnOnce() -> Input) -> Option<Input> {
+        None
+    }
+
+    fn cluster(&mut self, output: ClusterOutput) -> Option<ClusterInput> {
+        match output {
+            ClusterOutput::Bucket { ticket, op } => {
+                Some(ClusterInput::Bucket { ticket, result: Ok(self.bucket.perform(op)) })
+            }
+            // All other brokers are down.
+            ClusterOutput::Request { id, .. } => {
+                Some(ClusterInput::Answer { id, result: Err(PeerError::Disconnected) })
+            }
+            _ => None,
+        }
+    }
+
+    fn observe(&mut self, output: Output) {
+        match output {
+            Output::Respond { mut response, .. } => {
+                match file_regions::read_regions(&mut response, &self.disk) {
+                    Ok(()) => self.response = Some(response),
+                    Err(what) => self.fatal_error = Some(what),
+                }
+            }
+            Output::Ready => self.ready = true,
+            Output::Fault { reason } => self.fatal_error = Some(reason),
+            _ => {}
+        }
+    }
+}
 #[cfg(test)]
 mod tests {
     use super::*;

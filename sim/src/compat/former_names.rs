@@ -5,11 +5,12 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 use verdict_judge::history::{ClientId, PartitionNumber};
 
+use super::clients::{AdminClient, Client};
 use crate::env::Env;
 use crate::faults::FaultProfile;
 use crate::faults::choices::{ChoiceLog, ChoiceSource};
 use crate::trace::Trace;
-use crate::workloads::{AdminClient, Client, Member, Producer, TwoPhaseClient};
+use crate::workloads::{Member, Producer, TwoPhaseClient};
 
 /// Released names in `verdict_sim`.
 pub(crate) mod root {
@@ -49,7 +50,7 @@ pub(crate) mod choices {
 /// Released names in `verdict_sim::clients`.
 pub(crate) mod clients {
     pub use crate::clients::{
-        AclAdmin as Guard, AdminClient as Admin, ClientOp as Op, ConformanceClient as Examiner,
+        AclAdmin as Guard, ClientOp as Op, ConformanceClient as Examiner,
         ExternalDatabases as Outside, FetchSessionConsumer as Follower, MemberScript as Script,
         MemberTimeouts as Timeouts, OffsetClient as OffsetKeeper, RestrictedClient as Guest,
         SimpleConsumer as Reader, TwoPhaseClient as TwoPhase,

@@ -13,25 +13,6 @@ pub mod canary {
     pub use crate::search::canary::*;
 }
 
-/// The source of all random decisions.
-pub mod choices {
-    #[deprecated]
-    #[doc(hidden)]
-    pub use crate::compat::former_names::choices::*;
-    pub use crate::faults::choices::*;
-    pub use crate::faults::{Fault, FaultProfile};
-}
-
-/// The simulated clients.
-pub mod clients {
-    #[deprecated]
-    #[doc(hidden)]
-    pub use crate::compat::former_names::clients::*;
-    pub use crate::env::external_database::ExternalDatabases;
-    pub use crate::requests::{SIDE_TOPIC, TOPIC};
-    pub use crate::workloads::*;
-}
-
 /// The coverage marks that random worlds are not expected to hit.
 pub mod coverage {
     pub use crate::search::coverage::*;
@@ -55,6 +36,7 @@ pub mod explore {
     #[deprecated]
     #[doc(hidden)]
     pub use crate::compat::former_names::explore::*;
+    pub use crate::compat::plan::{config_hash, plan_of};
     pub use crate::search::explore::*;
     pub use crate::world::run::*;
 }

@@ -23,9 +23,7 @@ pub(crate) enum LongOutage {
 impl Scheduler<'_> {
     /// Decides whether the outage that begins now is the long one, and returns its duration.
     pub(crate) fn draw_long_outage(&mut self) -> Option<u64> {
-        if *self.long_outage != LongOutage::Allowed
-            || !self.fires(Label::LongOutage, Fault::LongOutage)
-        {
+        if *self.long_outage != LongOutage::Allowed || !self.fires(Fault::LongOutage) {
             return None;
         }
         // Brokers poll a bucket even when they are idle, which makes time expensive to simulate.

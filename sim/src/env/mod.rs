@@ -16,7 +16,6 @@ pub(crate) mod reads;
 pub(crate) mod register;
 mod scheduler;
 pub(crate) mod settings;
-pub(crate) mod share_model;
 pub(crate) mod shared_state;
 pub(crate) mod snapshot;
 pub(crate) mod txn_requests;
@@ -39,9 +38,10 @@ use self::settings::WorldSettings;
 use self::shared_state::{IdAllocator, PipelinedBatches, PrivatePartitions};
 use self::txn_requests::TxnRequests;
 pub use crate::compat::scripted_faults;
+use crate::faults::action::is_fault;
 use crate::faults::choices::{ChoiceSource, Choices, Label};
-use crate::faults::scripted::{FaultAction, ScriptedFaults};
-use crate::faults::{Fault, FaultProfile};
+use crate::faults::scripted::ScriptedFaults;
+use crate::faults::{Action, Fault, FaultProfile};
 use crate::history::{ClientId, Event, Exemption, History, PartitionNumber, TxnNumber};
 use crate::requests::{RequestKey, is_safe_when_late, needs_protection};
 use crate::trace::timeline::ApiResponse;
@@ -102,7 +102,7 @@ pub struct Env {
     pub(crate) long_outage: LongOutage,
     pub(crate) reads: reads::ReadModel,
     pub(crate) configs: Option<configs::ConfigModel>,
-    pub(crate) shares: share_model::ShareModel,
+    pub(crate) models: shared_state::SharedModels,
     /// Whether clients put several partitions into one request.
     pub(crate) batches_requests: bool,
     /// Whether a connection passes consecutive Produce requests to the node at once, as the server's do.
@@ -115,6 +115,8 @@ pub struct Env {
     noted_once: Vec<Event>,
     /// The time by which all wall clocks have been advanced together.
     pub(crate) skipped_ms: i64,
+    /// The producer id whose requests the report of a panic lists.
+    pub(crate) suspect_producer: Option<i64>,
     operations: u64,
 }
 
@@ -167,9 +169,10 @@ impl Env {
             clocks_differ: false,
             long_outage: LongOutage::default(),
             skipped_ms: 0,
+            suspect_producer: None,
             reads: reads::ReadModel::default(),
             configs: None,
-            shares: share_model::ShareModel::default(),
+            models: shared_state::SharedModels::default(),
             batches_requests: false,
             pipelines_requests: false,
             encodes_messages: false,
@@ -301,18 +304,18 @@ impl Env {
     }
 
     /// Decides whether a fault fires for a client or for one of its messages.
-    fn fires(&mut self, client: ClientId, label: Label, fault: Fault) -> bool {
-        self.choices.of(client).chance(label, self.profile.rate(fault))
+    fn fires(&mut self, client: ClientId, fault: Fault) -> bool {
+        self.profile.fires(fault, &mut self.choices.of(client))
     }
 
     /// Injects client faults: may pause the client, and returns whether it crashes.
     pub fn client_faults(&mut self, client: ClientId) -> bool {
-        if self.fires(client, Label::ClientPaused, Fault::ClientPaused) {
+        if self.fires(client, Fault::PauseClient) {
             let ms = self.choices.of(client).between(Label::ClientPause, 100, 8_000);
             self.mark(client, StepKind::Fault, || format!("is paused for {ms} ms"));
             self.pause(client, self.now_us + ms * 1_000);
         }
-        self.fires(client, Label::ClientDies, Fault::ClientDies)
+        self.fires(client, Fault::CrashClient)
     }
 
     /// Sends a request, which the network may drop, delay or duplicate. A broken connection
@@ -327,7 +330,7 @@ impl Env {
         self.trace_line(client, || format!("> {api} v{version}"));
         let scripted = self.scripted_faults.request(api, client);
         self.observations.on_send(api, self.now_us);
-        if scripted == Some(FaultAction::Hold) {
+        if is_fault(scripted, Fault::HoldRequest) {
             let key = RequestKey { conn, corr };
             self.trace_line(client, || format!("  {api} is held by the network"));
             self.add_request_to_timeline(client, key, &request, None);
@@ -335,27 +338,25 @@ impl Env {
             self.hold(HeldRequest { route, key, version, request: Box::new(request) });
             return false;
         }
-        if scripted == Some(FaultAction::Drop)
-            || self.fires(client, Label::RequestLost, Fault::RequestLost)
-        {
+        if is_fault(scripted, Fault::LoseRequest) || self.fires(client, Fault::LoseRequest) {
             self.trace_line(client, || format!("  {api} is lost"));
             self.add_request_to_timeline(client, RequestKey { conn, corr }, &request, None);
             self.break_link(conn);
             return false;
         }
         let mut latency_us = self.choices.of(client).between(Label::Latency, 50, 1_000);
-        if let Some(FaultAction::Delay(us)) = scripted {
+        if let Some(Action { fault: Fault::DelayRequest, us, .. }) = scripted {
             latency_us += us;
         }
-        if self.fires(client, Label::RequestDelayed, Fault::RequestDelayed) {
+        if self.fires(client, Fault::DelayRequest) {
             latency_us += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
             self.trace_line(client, || format!("  {api} is delayed by {latency_us} us"));
         }
         self.note_request(client, RequestKey { conn, corr }, version, &request, false);
         let repeated = self.maybe_duplicate(client, version, &request, latency_us);
         // The client's own retry is the copy, and this request becomes the stale one.
-        let is_abandoned = self.is_protected(&request, version)
-            && self.fires(client, Label::RequestRepeated, Fault::RequestRepeated);
+        let is_abandoned =
+            self.is_protected(&request, version) && self.fires(client, Fault::DuplicateRequest);
         if is_abandoned {
             let most_us = [5_000, 100_000, 2_000_000]
                 [self.choices.of(client).below(Label::LongDelay, 3) as usize];
@@ -392,7 +393,7 @@ impl Env {
         latency_us: u64,
     ) -> bool {
         if !self.is_repeatable(client, version, request)
-            || !self.fires(client, Label::RequestRepeated, Fault::RequestRepeated)
+            || !self.fires(client, Fault::DuplicateRequest)
         {
             return false;
         }
@@ -491,18 +492,16 @@ impl Env {
         }
         self.application.on_response(self.now_us, client, &response);
         let scripted = self.scripted_faults.response(api, client);
-        if scripted == Some(FaultAction::Drop)
-            || self.fires(client, Label::ResponseLost, Fault::ResponseLost)
-        {
+        if is_fault(scripted, Fault::LoseResponse) || self.fires(client, Fault::LoseResponse) {
             self.trace_line(client, || format!("  {api} response is lost"));
             self.add_response_to_timeline(client, RequestKey { conn, corr }, api, &response, None);
             return self.break_link(conn);
         }
         let mut latency_us = self.choices.of(client).between(Label::Latency, 50, 1_000);
-        if let Some(FaultAction::Delay(us)) = scripted {
+        if let Some(Action { fault: Fault::DelayResponse, us, .. }) = scripted {
             latency_us += us;
         }
-        if self.fires(client, Label::ResponseDelayed, Fault::ResponseDelayed) {
+        if self.fires(client, Fault::DelayResponse) {
             latency_us += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
             self.trace_line(client, || format!("  {api} response is delayed by {latency_us} us"));
         }

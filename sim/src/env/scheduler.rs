@@ -3,7 +3,7 @@
 use super::Env;
 use super::event_queue::EventQueue;
 use super::long_outage::LongOutage;
-use crate::faults::choices::{ChoiceSource, Choices, Label};
+use crate::faults::choices::ChoiceSource;
 use crate::faults::scripted::ScriptedFaults;
 use crate::faults::{Fault, FaultProfile};
 use crate::trace::Trace;
@@ -23,8 +23,8 @@ pub(crate) struct Scheduler<'a> {
 
 impl Scheduler<'_> {
     /// Decides whether a random fault fires.
-    pub(super) fn fires(&mut self, label: Label, fault: Fault) -> bool {
-        self.choices.chance(label, self.profile.rate(fault))
+    pub(super) fn fires(&mut self, fault: Fault) -> bool {
+        self.profile.fires(fault, self.choices)
     }
 }
 

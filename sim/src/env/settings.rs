@@ -8,7 +8,7 @@ use super::Env;
 use super::reads::ReadModel;
 use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Event, Exemption, History, PartitionNumber};
-use crate::oracles::assess_history;
+use crate::oracles::{HarnessCheck, Oracle, assess_history};
 use crate::requests::TOPIC;
 
 /// The size of the largest batch with one record that a simulated client writes to the main topic.
@@ -166,14 +166,19 @@ impl Env {
         }
     }
 
-    /// Records the result of a model's check. The first word of `check` selects the oracle.
-    pub(crate) fn judge(&mut self, client: ClientId, check: &str, result: Result<(), String>) {
-        self.note_checked(crate::oracles::oracle_of_check(check));
+    /// Records the result of a model's check.
+    pub(crate) fn judge(
+        &mut self,
+        client: ClientId,
+        check: HarnessCheck,
+        result: Result<(), String>,
+    ) {
+        self.note_checked(check.oracle());
         let Err(what) = result else { return };
         let is_destroyed =
             self.history.entries.iter().any(|it| it.event == Event::Damaged { records: true });
         if !self.exempts(Exemption::DataDestroyed, is_destroyed) {
-            self.note(client, Event::Misanswered { what: format!("{check}: {what}") });
+            self.note(client, check.failed(&what));
         }
     }
 
@@ -189,7 +194,7 @@ impl Env {
                 .contains_key(&Exemption::LateClassicRetry)
         {
             let what = "a stale retry made the broker reject the first batch of a transaction";
-            self.judge(0, "model of requests", Err(what.to_owned()));
+            self.judge(0, HarnessCheck::RESPONSES, Err(what.to_owned()));
         }
     }
 
@@ -199,8 +204,8 @@ impl Env {
     }
 
     /// Records that the simulator has evaluated an oracle in this run.
-    pub(crate) fn note_checked(&mut self, oracle: u8) {
-        self.note_once(Event::Checked { oracle });
+    pub(crate) fn note_checked(&mut self, oracle: Oracle) {
+        self.note_once(Event::Checked { oracle: oracle.number() });
     }
 
     /// Counts an exemption if it applies, and returns whether it does.

@@ -1,5 +1,8 @@
 //! The state that the clients share, so that the oracles can tell their writes apart.
 
+use core::any::Any;
+use core::fmt::Debug;
+
 use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::wire::ProduceRequest;
 
@@ -72,5 +75,36 @@ impl PipelinedBatches {
     pub(super) fn is_target_of(&self, client: ClientId, request: &ProduceRequest) -> bool {
         let mut parts = request.topics.iter().flat_map(|topic| &topic.partitions);
         parts.any(|(part, _)| self.0.contains(&(client, *part as PartitionNumber)))
+    }
+}
+
+/// A model that the clients of one workload share.
+pub(crate) trait SharedModel: Any + Debug + Send + Sync {
+    fn boxed(&self) -> Box<dyn SharedModel>;
+}
+
+/// The shared models, by type, so that each can be defined beside its workload.
+#[derive(Debug, Default)]
+pub(crate) struct SharedModels(Vec<Box<dyn SharedModel>>);
+
+impl SharedModels {
+    pub(crate) fn get<M: SharedModel>(&self) -> Option<&M> {
+        self.0.iter().find_map(|model| <dyn Any>::downcast_ref(&**model))
+    }
+
+    pub(crate) fn get_or_default<M: SharedModel + Default>(&mut self) -> &mut M {
+        if self.get::<M>().is_none() {
+            self.0.push(Box::<M>::default());
+        }
+        self.0
+            .iter_mut()
+            .find_map(|model| <dyn Any>::downcast_mut(&mut **model))
+            .expect("the model exists")
+    }
+}
+
+impl Clone for SharedModels {
+    fn clone(&self) -> Self {
+        Self(self.0.iter().map(|model| model.boxed()).collect())
     }
 }

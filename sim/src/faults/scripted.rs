@@ -3,9 +3,11 @@
 use std::collections::VecDeque;
 
 use verdict_core::marks::Mark;
+use verdict_faults::Site;
 
 use super::event_log::{Anchor, EventLog, LoggedEvent, ProtocolEvent};
-use crate::history::{ClientId, PartitionNumber};
+use crate::faults::{Action, Fault};
+use crate::history::ClientId;
 use crate::marks;
 
 /// The name of the bucket operation that stands for a commit to the simulator's store, in a cluster
@@ -67,7 +69,44 @@ pub enum FaultTrigger {
     Time(u64),
 }
 
+/// The prefix of an API name that selects the requests between brokers.
+pub(crate) const PEER: &str = "peer ";
+/// The core's name for a conditional PUT, which scenarios call `put`.
+pub(crate) const PUT: &str = "create";
+
 impl FaultTrigger {
+    /// Returns whether this trigger belongs to a site, as far as that does not depend on the world.
+    pub(crate) fn is_at(&self, site: Site) -> bool {
+        match (site, self) {
+            (Site::Observable, Self::Disk { path, .. }) => path.starts_with("journal"),
+            (Site::Anywhere | Site::Observable, _)
+            | (Site::Request, Self::Request { .. })
+            | (Site::Response, Self::Response { .. })
+            | (Site::Disk, Self::Disk { .. })
+            | (
+                Site::BrokerOutput | Site::StandaloneOutput,
+                Self::Response { .. } | Self::Disk { .. } | Self::Bucket { .. },
+            ) => true,
+            (Site::JournalWrite, Self::Disk { op, path }) => {
+                op.starts_with("Write") && path.starts_with("journal")
+            }
+            (Site::Bucket, Self::Bucket { op, .. }) => op != COMMIT,
+            (Site::Commit, Self::Bucket { op, .. }) => op == COMMIT,
+            (Site::Put, Self::Bucket { op, .. }) => op == PUT,
+            (Site::BrokerOutput | Site::PeerRequest, Self::Request { api, .. }) => {
+                api.starts_with(PEER)
+            }
+            (Site::WriteRequest, Self::Request { api, .. }) => {
+                is_write_api(api.trim_start_matches(PEER))
+            }
+            (Site::ClientRequest, Self::Request { api, .. })
+            | (Site::ClientResponse | Site::InstanceResponse, Self::Response { api, .. }) => {
+                !api.starts_with(PEER)
+            }
+            _ => false,
+        }
+    }
+
     /// Returns whether a logged event is an occurrence of this trigger.
     pub(crate) fn matches(&self, event: &Self) -> bool {
         match (self, event) {
@@ -83,137 +122,26 @@ impl FaultTrigger {
     }
 }
 
-/// The effect of a scripted fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FaultAction {
-    /// The node crashes and restarts after the given number of microseconds.
-    Crash(u64),
-    /// A torn journal write: only the given number of frames (turns) become durable. The node then
-    /// crashes and restarts after the given number of microseconds.
-    Tear(u64, u64),
-    /// The message is lost and its connection is closed.
-    Drop,
-    /// The message or the file operation is delayed by the given number of microseconds.
-    Delay(u64),
-    /// The file operation fails with an I/O error.
-    DiskIo,
-    /// The file operation fails because the disk is full.
-    DiskNoSpace,
-    /// The bucket applies the operation after the given number of microseconds, and the response is
-    /// lost.
-    Unheard(u64),
-    /// The bucket neither applies the operation nor responds.
-    Hang,
-    /// The bucket applies the operation, but its response stops halfway.
-    HangResponse,
-    /// The bucket applies the conditional PUT but reports that the object already exists.
-    Repeated,
-    /// The bucket does not apply the conditional PUT and reports that the object already exists.
-    Conflict,
-    /// The requesting broker cannot reach the bucket for the given number of microseconds.
-    Cut(u64),
-    /// The client is paused for the given number of microseconds.
-    PauseClient(ClientId, u64),
-    /// The wall clock jumps by the given number of milliseconds.
-    ClockJump(i64),
-    /// A partition changes leader. The fields are the topic, the partition, the new leader, and the
-    /// delay in microseconds until the other brokers are notified.
-    Move(MovedTopic, i32, usize, u64),
-    /// The node's disk is damaged before its next start.
-    Harm(DiskDamage),
-    /// The node loses power before its next output, and restarts after this many microseconds.
-    PowerOff(u64),
-    /// Like `PowerOff`, but only the process ends, so unsynced data survives.
-    Kill(u64),
-    /// The request's connection is closed, and the network keeps the request.
-    Hold,
-    /// A held request arrives. The first to be held has number 1.
-    Release(usize),
-    /// The pause of this client ends early.
-    ResumeClient(ClientId),
-    /// The client crashes and restarts.
-    CrashClient(ClientId),
-    /// A second producer with this client's transactional ID starts.
-    NewInstance(ClientId),
-}
-
-/// Damage to the disk of a node that is down.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DiskDamage {
-    /// The checkpoint file and its copy are deleted.
-    LoseCheckpoints,
-    /// A segment of a partition is deleted. The oldest segment has index 0. The index `usize::MAX`
-    /// selects the first result of a compaction that has not been renamed yet.
-    LoseSegment(PartitionNumber, usize),
-    /// A bit is flipped in the oldest segment of a partition.
-    Rot(PartitionNumber),
-}
-
-/// The index in [`DiskDamage::LoseSegment`] that selects the result of a compaction.
-pub(crate) const COMPACTED_SEGMENT: usize = usize::MAX;
-
-/// A topic whose partition leaders a scenario can change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MovedTopic {
-    /// The topic that the clients use.
-    Records,
-    /// `__transaction_state`.
-    Transactions,
-    /// `__consumer_offsets`.
-    Offsets,
-}
-
-impl MovedTopic {
-    /// Returns the topic name.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Records => crate::requests::TOPIC,
-            Self::Transactions => verdict_core::types::TRANSACTION_STATE_TOPIC,
-            Self::Offsets => verdict_core::types::CONSUMER_OFFSETS_TOPIC,
-        }
-    }
-}
-
 /// A fault that a scenario injects at a specific point.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ScriptedFault {
+pub(crate) struct ScriptedFault {
     /// The trigger.
-    pub at: FaultTrigger,
+    pub(crate) at: FaultTrigger,
     /// The occurrence of the trigger on which the fault fires, starting at 1.
-    pub nth: u64,
+    pub(crate) nth: u64,
     /// The effect.
-    pub act: FaultAction,
+    pub(crate) action: Action,
     /// If set, occurrences are counted only after this coverage mark has been hit.
     after: Option<Mark>,
     /// If set, occurrences are counted only after this protocol event.
     anchor: Option<Anchor>,
     /// The number of occurrences of that event, unless it is a mark.
     anchor_seen: u64,
-    /// The broker to which the action applies, if the scenario names one.
-    broker: Option<usize>,
-    variant: ActionVariant,
     /// The description of the fault in messages.
     label: String,
     /// The number of counted occurrences. For a mark, the number of hits that do not count.
     seen: u64,
     progress: FaultProgress,
-}
-
-/// Another meaning of a [`FaultAction`]. That enum is released, so it gains no members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ActionVariant {
-    Plain,
-    /// Instead of crashing, the broker shuts down cleanly.
-    Shutdown,
-    /// Instead of crashing, the broker is paused.
-    Pause,
-    /// Instead of crashing, the instance of a service fails to process its batch.
-    FailBatch,
-    /// Instead of a pause of the whole process, only the batch of a service is delayed.
-    SlowBatch,
-    /// The cut separates these two brokers, and not a broker and the bucket.
-    BetweenBrokers(usize, usize),
 }
 
 /// Whether a scripted fault has had its effect.
@@ -228,18 +156,17 @@ enum FaultProgress {
 impl ScriptedFault {
     /// Creates a fault that fires on the `nth` occurrence of a trigger.
     #[must_use]
-    pub const fn new(at: FaultTrigger, nth: u64, act: FaultAction) -> Self {
+    pub(crate) const fn new(at: FaultTrigger, nth: u64, action: Action) -> Self {
         let label = String::new();
         let progress = FaultProgress::Waiting;
         Self {
             at,
             nth,
-            act,
+            action,
             after: None,
             anchor: None,
             anchor_seen: 0,
-            broker: None,
-            variant: ActionVariant::Plain,
+
             label,
             seen: 0,
             progress,
@@ -248,7 +175,7 @@ impl ScriptedFault {
 
     /// Counts occurrences only after the first hit of `mark`.
     #[must_use]
-    pub const fn after(mut self, mark: Option<Mark>) -> Self {
+    pub(crate) const fn after(mut self, mark: Option<Mark>) -> Self {
         self.after = mark;
         self
     }
@@ -271,40 +198,18 @@ impl ScriptedFault {
         self.anchor_seen += u64::from(self.anchor.as_ref().is_some_and(|it| is_match(&it.event)));
     }
 
-    pub(crate) const fn on_broker(mut self, broker: Option<usize>) -> Self {
-        self.broker = broker;
-        self
-    }
-
-    pub(crate) const fn with_variant(mut self, variant: ActionVariant) -> Self {
-        self.variant = variant;
-        self
-    }
-
     pub(crate) fn with_label(self, label: String) -> Self {
         Self { label, ..self }
     }
 
     /// Returns whether the code at the trigger applies the action. The world applies all others
     /// after the current event.
-    const fn is_applied_at_trigger(&self) -> bool {
-        use FaultAction::{ClockJump, Crash, Harm, Move, PauseClient};
+    fn is_applied_at_trigger(&self) -> bool {
         use FaultTrigger::{Disk, Mark, Ready};
-        match self.act {
-            _ if !matches!(self.variant, ActionVariant::Plain) => false,
-            Crash(_) => self.broker.is_none() && matches!(self.at, Mark(_) | Disk { .. } | Ready),
-            PauseClient(..)
-            | ClockJump(_)
-            | Move(..)
-            | Harm(_)
-            | FaultAction::PowerOff(_)
-            | FaultAction::Kill(_)
-            | FaultAction::Release(_)
-            | FaultAction::ResumeClient(_)
-            | FaultAction::CrashClient(_)
-            | FaultAction::NewInstance(_) => false,
-            _ => true,
-        }
+        let crashes_trigger = self.action.fault == Fault::CrashBroker
+            && self.action.broker.is_none()
+            && matches!(self.at, Mark(_) | Disk { .. } | Ready);
+        crashes_trigger || self.action.fault.row().intercepts()
     }
 }
 
@@ -313,20 +218,18 @@ impl ScriptedFault {
 pub(crate) struct FiredFault {
     /// Its position among the scripted faults.
     pub(crate) index: usize,
-    pub(crate) action: FaultAction,
-    pub(crate) broker: usize,
-    pub(crate) variant: ActionVariant,
+    pub(crate) action: Action,
 }
 
 impl FiredFault {
     const fn is_immediate_crash(&self) -> bool {
-        matches!(self.action, FaultAction::PowerOff(_) | FaultAction::Kill(_))
+        matches!(self.action.fault, Fault::PowerOff | Fault::KillBroker)
     }
 }
 
 /// The scripted faults of a world.
 #[derive(Clone, Debug, Default)]
-pub struct ScriptedFaults {
+pub(crate) struct ScriptedFaults {
     faults: Vec<ScriptedFault>,
     /// The faults that the world must apply after the current event.
     due: VecDeque<FiredFault>,
@@ -341,20 +244,14 @@ pub struct ScriptedFaults {
 impl ScriptedFaults {
     /// Creates a set of scripted faults.
     #[must_use]
-    pub const fn new(faults: Vec<ScriptedFault>) -> Self {
+    pub(crate) const fn new(faults: Vec<ScriptedFault>) -> Self {
         Self { faults, due: VecDeque::new(), events: None, event_log: None, is_over: false }
     }
 
     /// Returns whether there are no scripted faults.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.faults.is_empty()
-    }
-
-    /// Returns the triggers of the faults that never fired or had no effect.
-    pub fn unused(&self) -> impl Iterator<Item = &FaultTrigger> {
-        let unused = self.faults.iter().filter(|fault| fault.progress != FaultProgress::Fired);
-        unused.map(|fault| &fault.at)
     }
 
     /// Describes each fault that never fired or had no effect.
@@ -418,12 +315,7 @@ impl ScriptedFaults {
             if self.is_over || fault.progress != FaultProgress::Waiting || !is_due(fault) {
                 continue;
             }
-            let fired = FiredFault {
-                index,
-                action: fault.act,
-                broker: fault.broker.unwrap_or(0),
-                variant: fault.variant,
-            };
+            let fired = FiredFault { index, action: fault.action };
             if !fault.is_applied_at_trigger() {
                 self.due.push_back(fired);
             } else if found.is_none() {
@@ -454,7 +346,7 @@ impl ScriptedFaults {
     }
 
     /// Returns a crash that the broker whose output has just fired it must apply immediately.
-    pub(crate) fn take_immediate_crash(&mut self) -> Option<FaultAction> {
+    pub(crate) fn take_immediate_crash(&mut self) -> Option<Action> {
         let index = self.due.iter().position(FiredFault::is_immediate_crash)?;
         self.due.remove(index).map(|fired| fired.action)
     }
@@ -462,7 +354,7 @@ impl ScriptedFaults {
     /// Directs the immediate crashes that have fired since `before` faults were due to a broker.
     fn direct_crashes(&mut self, before: usize, broker: usize) {
         for fired in self.due.iter_mut().skip(before).filter(|fired| fired.is_immediate_crash()) {
-            fired.broker = broker;
+            fired.action.broker = Some(broker);
         }
     }
 
@@ -497,7 +389,7 @@ impl ScriptedFaults {
         })
     }
 
-    pub(crate) fn request(&mut self, api: &str, client: ClientId) -> Option<FaultAction> {
+    pub(crate) fn request(&mut self, api: &str, client: ClientId) -> Option<Action> {
         self.log(|| FaultTrigger::Request { api: api.to_owned(), client: Some(client) });
         let fired = self.hit(|at| {
             matches!(at, FaultTrigger::Request { api: name, client: of }
@@ -517,7 +409,7 @@ impl ScriptedFaults {
         }
     }
 
-    pub(crate) fn response(&mut self, api: &str, client: ClientId) -> Option<FaultAction> {
+    pub(crate) fn response(&mut self, api: &str, client: ClientId) -> Option<Action> {
         self.log(|| FaultTrigger::Response { api: api.to_owned(), client: Some(client) });
         let fired = self.hit(|at| {
             matches!(at, FaultTrigger::Response { api: name, client: of }
@@ -540,7 +432,7 @@ impl ScriptedFaults {
         })
     }
 
-    pub(crate) fn bucket(&mut self, op: &str, key: &str, broker: usize) -> Option<FaultAction> {
+    pub(crate) fn bucket(&mut self, op: &str, key: &str, broker: usize) -> Option<Action> {
         self.log(|| FaultTrigger::Bucket { op: op.into(), path: key.into(), member: Some(broker) });
         let before = self.due.len();
         let fired = self.hit(|at| {
@@ -552,7 +444,7 @@ impl ScriptedFaults {
         fired.map(|fired| fired.action)
     }
 
-    pub(crate) fn ready(&mut self) -> Option<FaultAction> {
+    pub(crate) fn ready(&mut self) -> Option<Action> {
         self.hit(|at| matches!(at, FaultTrigger::Ready)).map(|fired| fired.action)
     }
 
@@ -561,7 +453,7 @@ impl ScriptedFaults {
     }
 
     /// Fires the faults whose coverage mark has been hit often enough.
-    pub(crate) fn marks(&mut self) -> Option<FaultAction> {
+    pub(crate) fn marks(&mut self) -> Option<Action> {
         let fired = self.fire(|fault| {
             let FaultTrigger::Mark(mark) = fault.at else { return false };
             if !fault.is_counting() {

@@ -12,7 +12,7 @@ use super::source::{MS_MAX, ParseError, ParseResult, line_of, mark, number, reso
 use crate::env::observations::{CheckPoint, OpKey};
 use crate::env::snapshot::GroupPartition;
 use crate::history::{ClientId, PartitionNumber};
-use crate::workloads::{Client, ClientOp};
+use crate::workloads::{Client, ClientOp, ShareConsumer, StreamsMember};
 
 /// The results of an operation other than an error code.
 pub(super) const OK: &str = "ok";
@@ -228,7 +228,7 @@ impl CheckParser<'_> {
                 ));
             }
             let clients =
-                self.clients_of(consumers, "share consumer", |it| matches!(it, Client::Share(_)))?;
+                self.clients_of(consumers, "share consumer", |it| it.is::<ShareConsumer>())?;
             self.add(name, Expected::Deliveries(self.records(name)?, clients));
         }
         for (task, members) in &entry.task_owners {
@@ -236,7 +236,7 @@ impl CheckParser<'_> {
                 return Err(ParseError::at(task, "name at least one streams member"));
             }
             let clients =
-                self.clients_of(members, "streams member", |it| matches!(it, Client::Streams(_)))?;
+                self.clients_of(members, "streams member", |it| it.is::<StreamsMember>())?;
             self.add(task, Expected::TaskOwners(clients));
         }
         Ok(())

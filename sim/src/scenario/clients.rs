@@ -14,10 +14,11 @@ use super::topics::Topology;
 use super::{ScenarioError, background, members, services};
 use crate::env::observations::OpKey;
 use crate::history::ClientId;
+use crate::workloads;
 use crate::workloads::admin::script::AdminOp;
 use crate::workloads::share::script::ShareOp;
 use crate::workloads::{
-    AdminClient, Client, ClientOp, InvalidOpReason, Producer, ProducerKind, ShareConsumer,
+    AdminClient, Client, ClientOp, InvalidOpReason, Member, Producer, ProducerKind, ShareConsumer,
     SimpleConsumer, TwoPhaseClient, check_ops, parse_op,
 };
 
@@ -64,7 +65,8 @@ enum ClientKind {
     Admin,
     Share,
     Streams,
-    Background(background::Kind),
+    /// An index into [`workloads::KINDS`].
+    Background(usize),
 }
 
 const KINDS: [(&str, ClientKind); 9] = [
@@ -129,7 +131,7 @@ impl ScenarioClients {
             if all.names.insert(name, all.next_id()).is_some() {
                 return Err(ParseError::at(service, "a client has the name of an instance"));
             }
-            all.clients.push(Client::Member(Box::new(member)));
+            all.clients.push(Client::new(member));
             all.listed += 1;
         }
         if cluster.features.has(Feature::NoReaders) {
@@ -138,7 +140,7 @@ impl ScenarioClients {
         for committed in [true, false] {
             let reader =
                 SimpleConsumer::new(all.next_id(), committed, cluster.all_partitions(), 20);
-            all.clients.push(Client::Reader(if committed && cluster.is_searched {
+            all.clients.push(Client::new(if committed && cluster.is_searched {
                 reader.dedicated_to(0)
             } else {
                 reader
@@ -147,7 +149,7 @@ impl ScenarioClients {
         if cluster.is_searched {
             for part in 1..cluster.all_partitions() {
                 let reader = SimpleConsumer::new(all.next_id(), true, cluster.all_partitions(), 20);
-                all.clients.push(Client::Reader(reader.dedicated_to(part)));
+                all.clients.push(Client::new(reader.dedicated_to(part)));
             }
         }
         Ok(all)
@@ -184,7 +186,8 @@ impl ScenarioClients {
     }
 
     fn add(&mut self, entry: &ClientEntry, cluster: ClusterSettings) -> ParseResult<()> {
-        let others = background::KINDS.map(|(name, kind)| (name, ClientKind::Background(kind)));
+        let others =
+            (0..).zip(workloads::KINDS).map(|(at, (name, _))| (*name, ClientKind::Background(at)));
         let kind = resolve("client kind", &entry.kind, KINDS.into_iter().chain(others))?;
         let settings = &mut Settings::of(entry);
         let id = self.next_id();
@@ -198,7 +201,7 @@ impl ScenarioClients {
         let client = match kind {
             ClientKind::Producer(kind) => {
                 let producer = self.producer(kind, entry, cluster)?;
-                Client::Producer(Box::new(with_settings(producer, settings, cluster)?))
+                Client::new(with_settings(producer, settings, cluster)?)
             }
             ClientKind::TwoPhase => two_phase(id, &self.clients, entry, cluster)?,
             ClientKind::Admin if settings.is_random(entry)? => {
@@ -210,11 +213,12 @@ impl ScenarioClients {
                 members::streams_member(id, &self.clients, entry, settings, cluster)?
             }
             ClientKind::Member => {
-                let before = self.clients.iter().filter(|it| matches!(it, Client::Member(_)));
+                let before = self.clients.iter().filter(|it| it.is::<Member>());
                 members::member(id, before.count() as u32, entry, settings, cluster)?
             }
-            ClientKind::Background(kind) => {
-                background::Entry { id, entry, cluster }.client(kind, settings, &self.clients)?
+            ClientKind::Background(at) => {
+                let (_, parse) = workloads::KINDS[at];
+                background::client(parse, &self.clients, entry, settings, cluster)?
             }
         };
         settings.reject_unknown()?;
@@ -479,7 +483,7 @@ fn admin(client: ClientId, entry: &ClientEntry, cluster: ClusterSettings) -> Par
         checked.map_err(|message| op_error(text, message))
     });
     let ops = ops.collect::<ParseResult<_>>()?;
-    Ok(Client::Admin(AdminClient::new(client, partitions, false).with_script(ops)))
+    Ok(Client::new(AdminClient::new(client, partitions, false).with_script(ops)))
 }
 
 fn share_consumer(
@@ -515,7 +519,7 @@ fn share_consumer(
         checked.map_err(|message| op_error(text, message))
     });
     let consumer = ShareConsumer::new(client, cluster.all_partitions());
-    Ok(Client::Share(Box::new(consumer.with_script(ops.collect::<ParseResult<_>>()?))))
+    Ok(Client::new(consumer.with_script(ops.collect::<ParseResult<_>>()?)))
 }
 
 /// Builds a two-phase commit client. Each `commit` or `abort` is one transaction with that
@@ -543,10 +547,11 @@ fn two_phase(
         }
     }
     let id = entry.id.as_ref().map(|id| id.get_ref().clone()).unwrap_or_default();
-    let others = others.iter().filter(|it| matches!(it, Client::TwoPhase(_)));
-    let known: BTreeMap<String, u32> = others.filter_map(Client::transactional_id).collect();
+    let others = others.iter().filter(|it| it.is::<TwoPhaseClient>());
+    let known: BTreeMap<String, u32> =
+        others.filter_map(|client| client.transactional_id()).collect();
     let number = known.get(&id).copied().unwrap_or(FIRST_TWO_PHASE_ID + known.len() as u32);
     let client =
         TwoPhaseClient::new(client, (id, number), cluster.shared_partitions, planned_commits);
-    Ok(Client::TwoPhase(Box::new(client.starting_at(from_us))))
+    Ok(Client::new(client.starting_at(from_us)))
 }

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use super::features::Features;
 use super::format::{ClusterEntry, ScenarioFile};
+use super::members;
 use super::source::{MS_MAX, ParseError, ParseResult, number, numbered};
-use super::{background, members};
 use crate::history::PartitionNumber;
-use crate::workloads::{Client, share, streams};
-use crate::world::plan::properties::AUTHORIZER;
-use crate::world::{BrokerPlan, Plan, base_properties, broker_config};
+use crate::workloads::Client;
+use crate::world::{BrokerPlan, WorldPlan, base_properties, broker_config};
 
 const PARTITIONS_MAX: u16 = 1_000;
 const GROUPS_MAX: u16 = 100;
@@ -38,7 +37,6 @@ pub(super) struct ClusterSettings {
     pub(super) has_members: bool,
     has_services: bool,
     pub(super) has_share_group: bool,
-    has_streams_group: bool,
     /// Whether the file has a `[search]` table.
     pub(super) is_searched: bool,
     work_ms: u64,
@@ -74,10 +72,6 @@ impl ClusterSettings {
             has_members: file.clients.iter().any(|client| client.kind.get_ref() == members::KIND),
             has_services: !file.services.is_empty(),
             has_share_group: file.clients.iter().any(|it| it.kind.get_ref() == members::SHARE_KIND),
-            has_streams_group: file
-                .clients
-                .iter()
-                .any(|it| it.kind.get_ref() == members::STREAMS_KIND),
         })
     }
 
@@ -92,7 +86,7 @@ impl ClusterSettings {
     }
 
     /// Returns a duration after which transactions, sessions and leases have all expired.
-    pub(super) fn longest_timeout_us(self, plan: &Plan) -> u64 {
+    pub(super) fn longest_timeout_us(self, plan: &WorldPlan) -> u64 {
         let config = broker_config(&plan.properties).unwrap_or_default();
         let mut ms = u64::from(self.longest_txn_ms.unsigned_abs()) + 2 * crate::world::SWEEP_MS;
         if self.has_members || self.has_services {
@@ -121,27 +115,13 @@ impl ClusterSettings {
         numbered("group", 'g', name, self.all_groups())
     }
 
-    pub(super) fn plan(self, entry: &ClusterEntry, clients: Vec<Client>) -> ParseResult<Plan> {
+    pub(super) fn plan(self, entry: &ClusterEntry, clients: Vec<Client>) -> ParseResult<WorldPlan> {
         let mut properties = base_properties();
         if self.has_members || self.has_services {
             properties.extend(members::properties(self.session_ms));
         }
-        if self.has_share_group {
-            properties
-                .extend(share::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        }
-        if self.has_streams_group {
-            properties
-                .extend(streams::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        }
-        if clients.iter().any(|it| matches!(it, Client::TwoPhase(_))) {
-            properties.push(("transaction.two.phase.commit.enable".to_owned(), "true".to_owned()));
-        }
         let mut needed = self.features.properties();
-        needed.extend(clients.iter().flat_map(background::properties));
-        if clients.iter().any(|it| matches!(it, Client::Guest(_) | Client::Guard(_))) {
-            needed.extend(AUTHORIZER);
-        }
+        needed.extend(clients.iter().flat_map(|client| client.properties()));
         properties
             .extend(needed.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
         if entry.low_latency.unwrap_or(self.has_services) {
@@ -156,7 +136,7 @@ impl ClusterSettings {
         let legacy = legacy.map(|it| number(Some(it), 0, 0..=self.brokers - 1).map(usize::from));
         let later_group_size = entry.later_group_size.as_ref();
         let later_group_size = later_group_size.map(|it| number(Some(it), 1, 1..=i32::MAX));
-        let mut plan = Plan {
+        let mut plan = WorldPlan {
             properties,
             parts: self.all_partitions(),
             groups: self.all_groups(),
@@ -173,7 +153,7 @@ impl ClusterSettings {
                 bucket: self.has_bucket,
             },
             later_group_size: later_group_size.transpose()?,
-            ..Plan::dull()
+            ..WorldPlan::empty()
         };
         self.features.apply(&mut plan);
         Ok(plan)

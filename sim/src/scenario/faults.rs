@@ -1,55 +1,19 @@
-//! Parses the `[[fault]]` tables of a scenario, and rejects a fault that cannot apply at its trigger.
+//! Parses the `[[fault]]` tables of a scenario and their triggers.
 
 use toml::Spanned;
 use verdict_core::wire::APIS;
 
 use super::ScenarioError;
+use super::actions::ActionParser;
 use super::clients::ScenarioClients;
 use super::cluster::ClusterSettings;
 use super::format::{AnchorEntry, FaultEntry, NumberOrName, Text, TriggerEntry};
 use super::source::{
-    MS_MAX, ParseError, ParseResult, invalid_form, line_of, look_up, mark, number, numbered,
-    resolve, unknown,
+    MS_MAX, ParseError, ParseResult, line_of, mark, number, numbered, resolve, unknown,
 };
 use crate::faults::event_log::{Anchor, ProtocolEvent};
-use crate::faults::scripted::{
-    ActionVariant, COMMIT, COMPACTED_SEGMENT, DiskDamage, FaultAction, FaultTrigger, MovedTopic,
-    ScriptedFault,
-};
+use crate::faults::scripted::{COMMIT, FaultTrigger, PEER, PUT, ScriptedFault};
 use crate::history::ClientId;
-
-const ACTION_FORMS: [&str; 30] = [
-    "power-off [MS]",
-    "kill [MS]",
-    "hold",
-    "release [N]",
-    "resume CLIENT",
-    "crash-client CLIENT",
-    "new-instance CLIENT",
-    "fail INSTANCE",
-    "slow INSTANCE MS",
-    "crash [bN] [MS]",
-    "shutdown [bN]",
-    "tear TURNS",
-    "drop",
-    "delay MS",
-    "stall MS",
-    "io",
-    "no-space",
-    "lose-response [MS]",
-    "repeated",
-    "conflict",
-    "hang",
-    "hang-response",
-    "cut MS",
-    "cut bN bN MS",
-    "pause CLIENT|bN MS",
-    "jump [bN] MS",
-    "move records|transactions|offsets PARTITION BROKER [late MS]",
-    "lose checkpoints",
-    "lose segment PARTITION INDEX|compacted",
-    "corrupt PARTITION",
-];
 
 const FILE_OPS: [&str; 14] = [
     "List",
@@ -67,12 +31,6 @@ const FILE_OPS: [&str; 14] = [
     "CreateFolder",
     "RemoveFolder",
 ];
-
-/// The core's name for a conditional PUT, which scenarios call `put`.
-const PUT: &str = "create";
-/// The prefix of an API name that selects the requests between brokers.
-const PEER: &str = "peer ";
-const RESTART_US: u64 = 50_000;
 
 /// Parses the faults. `text` is the whole file.
 pub(super) fn parse(
@@ -104,61 +62,15 @@ impl FaultParser<'_> {
     fn fault(&self, entry: &FaultEntry) -> ParseResult<ScriptedFault> {
         let trigger = self.trigger(entry)?;
         check_filters(entry, &trigger)?;
-        let mut words: Vec<&str> = entry.action.get_ref().split_whitespace().collect();
-        let at_action = |message| ParseError::at(&entry.action, message);
-        let variant = match words[..] {
-            ["shutdown", ..] => ActionVariant::Shutdown,
-            // A client may have the name of a broker.
-            ["pause", name, _] if is_broker(name) && self.clients.find(name).is_err() => {
-                ActionVariant::Pause
-            }
-            ["slow", _, _] => ActionVariant::SlowBatch,
-            ["fail", _] => ActionVariant::FailBatch,
-            ["cut", one, other, _] => {
-                words.drain(1..3);
-                self.brokers_of_cut(one, other).map_err(at_action)?
-            }
-            _ => ActionVariant::Plain,
-        };
-        let may_name_broker = matches!(variant, ActionVariant::Shutdown | ActionVariant::Pause)
-            || matches!(words[..], ["crash" | "jump", ..]);
-        let broker = match words[..] {
-            [_, word, ..] if may_name_broker && word.starts_with('b') => Some(
-                numbered("broker", 'b', words.remove(1), self.cluster.brokers)
-                    .map_err(at_action)?,
-            ),
-            _ => None,
-        };
-        let invalid = || invalid_form("action", entry.action.get_ref(), &ACTION_FORMS);
-        if variant == ActionVariant::Pause {
-            words[0] = "crash";
-        }
-        let action = self.action(&words).map_err(|it| at_action(it.unwrap_or_else(invalid)))?;
-        let unmet = match (variant, action) {
-            (ActionVariant::BetweenBrokers(..), FaultAction::Cut(1..)) => None,
-            (ActionVariant::FailBatch, FaultAction::CrashClient(client))
-            | (ActionVariant::SlowBatch, FaultAction::PauseClient(client, 1..)) => {
-                (!self.clients.may_be_instance(client)).then_some("an instance of a service")
-            }
-            _ => self.unmet_requirement(words[0], action, &trigger),
-        };
-        if let Some(needed) = unmet {
-            return Err(at_action(format!("{:?} cannot apply here; it needs {needed}", words[0])));
-        }
+        let parser =
+            ActionParser { cluster: self.cluster, clients: self.clients, trigger: &trigger };
+        let action = parser
+            .parse(entry.action.get_ref())
+            .map_err(|message| ParseError::at(&entry.action, message))?;
         let nth = number(entry.nth.as_ref(), 1, 1..=u64::from(u32::MAX))?;
         let after = entry.at.get_ref().after.as_ref().map(mark).transpose()?;
         let anchor = entry.after.as_ref().map(|anchor| self.anchor(anchor)).transpose()?;
-        let fault = ScriptedFault::new(trigger, nth, action).after(after).with_anchor(anchor);
-        Ok(fault.on_broker(broker.map(usize::from)).with_variant(variant))
-    }
-
-    fn brokers_of_cut(&self, one: &str, other: &str) -> Result<ActionVariant, String> {
-        let one = numbered("broker", 'b', one, self.cluster.brokers)?;
-        let other = numbered("broker", 'b', other, self.cluster.brokers)?;
-        if one == other {
-            return Err("a cut needs two different brokers".to_owned());
-        }
-        Ok(ActionVariant::BetweenBrokers(one.into(), other.into()))
+        Ok(ScriptedFault::new(trigger, nth, action).after(after).with_anchor(anchor))
     }
 
     fn anchor(&self, entry: &Spanned<AnchorEntry>) -> ParseResult<Anchor> {
@@ -285,161 +197,6 @@ impl FaultParser<'_> {
             false => self.clients.find(&word),
         };
         found.map(Some).map_err(|message| ParseError::at(client, message))
-    }
-
-    /// Parses an action. The error has no message if the words have none of the valid forms.
-    fn action(&self, words: &[&str]) -> Result<FaultAction, Option<String>> {
-        let count = |word: &str| word.parse::<u64>().ok().filter(|it| *it <= MS_MAX).ok_or(None);
-        let us = |word: &str| count(word).map(|ms| ms * 1_000);
-        let partition =
-            |word: &str| self.cluster.partition(&format!("p{}", word.trim_start_matches('p')));
-        Ok(match *words {
-            ["crash" | "shutdown"] => FaultAction::Crash(RESTART_US),
-            ["crash", ms] => FaultAction::Crash(us(ms)?),
-            ["tear", frames] => FaultAction::Tear(count(frames)?, RESTART_US),
-            ["drop"] => FaultAction::Drop,
-            ["power-off"] => FaultAction::PowerOff(RESTART_US),
-            ["power-off", ms] => FaultAction::PowerOff(us(ms)?),
-            ["kill"] => FaultAction::Kill(RESTART_US),
-            ["kill", ms] => FaultAction::Kill(us(ms)?),
-            ["hold"] => FaultAction::Hold,
-            ["release"] => FaultAction::Release(1),
-            ["release", number] => FaultAction::Release(count(number)? as usize),
-            ["resume", client] => FaultAction::ResumeClient(self.clients.find(client)?),
-            ["crash-client" | "fail", client] => {
-                FaultAction::CrashClient(self.clients.find(client)?)
-            }
-            ["new-instance", client] => FaultAction::NewInstance(self.clients.find(client)?),
-            ["delay" | "stall", ms] => FaultAction::Delay(us(ms)?),
-            ["io"] => FaultAction::DiskIo,
-            ["no-space"] => FaultAction::DiskNoSpace,
-            ["lose-response" | "unheard"] => FaultAction::Unheard(0),
-            ["lose-response" | "unheard", ms] => FaultAction::Unheard(us(ms)?),
-            ["repeated"] => FaultAction::Repeated,
-            ["conflict"] => FaultAction::Conflict,
-            ["hang"] => FaultAction::Hang,
-            ["hang-response"] => FaultAction::HangResponse,
-            ["cut", ms] => FaultAction::Cut(us(ms)?),
-            ["pause" | "slow", client, ms] => {
-                FaultAction::PauseClient(self.clients.find(client)?, us(ms)?)
-            }
-            ["move", topic, index, to, ref rest @ ..] => {
-                let late_us = match *rest {
-                    [] => 0,
-                    ["late", ms] => us(ms)?,
-                    _ => return Err(None),
-                };
-                let topics = [
-                    ("records", MovedTopic::Records),
-                    ("transactions", MovedTopic::Transactions),
-                    ("offsets", MovedTopic::Offsets),
-                ];
-                let (topic, index) = match look_up("topic", topic, topics)? {
-                    MovedTopic::Records => (MovedTopic::Records, partition(index)?),
-                    internal => (internal, index.parse().map_err(|_| None)?),
-                };
-                let to = format!("b{}", to.trim_start_matches('b'));
-                let to = numbered("broker", 'b', &to, self.cluster.brokers)?;
-                FaultAction::Move(topic, index.into(), to.into(), late_us)
-            }
-            ["lose", "checkpoints"] => FaultAction::Harm(DiskDamage::LoseCheckpoints),
-            ["lose", "segment", part, "compacted"] => {
-                FaultAction::Harm(DiskDamage::LoseSegment(partition(part)?, COMPACTED_SEGMENT))
-            }
-            ["lose", "segment", part, nth] => {
-                FaultAction::Harm(DiskDamage::LoseSegment(partition(part)?, count(nth)? as usize))
-            }
-            ["corrupt" | "rot", part] => FaultAction::Harm(DiskDamage::Rot(partition(part)?)),
-            ["jump", ms] => {
-                let ms = ms.parse::<i64>().ok().filter(|ms| ms.unsigned_abs() <= MS_MAX);
-                FaultAction::ClockJump(ms.ok_or(None)?)
-            }
-            _ => return Err(None),
-        })
-    }
-
-    /// Returns what an action needs, if the trigger or the cluster does not provide it.
-    fn unmet_requirement(
-        &self,
-        word: &str,
-        action: FaultAction,
-        trigger: &FaultTrigger,
-    ) -> Option<&'static str> {
-        use FaultTrigger::{Bucket, Disk, Request, Response};
-        let (is_met, needed) = match action {
-            FaultAction::Delay(0)
-            | FaultAction::Cut(0)
-            | FaultAction::PauseClient(_, 0)
-            | FaultAction::ClockJump(0) => (false, "a time other than 0"),
-            FaultAction::Crash(_)
-            | FaultAction::PauseClient(..)
-            | FaultAction::ClockJump(_)
-            | FaultAction::Release(_)
-            | FaultAction::ResumeClient(_)
-            | FaultAction::CrashClient(_)
-            | FaultAction::NewInstance(_) => return None,
-            FaultAction::Delay(_) if matches!(trigger, Bucket { .. }) => return None,
-            FaultAction::Hold => (matches!(trigger, Request { .. }), "a request trigger"),
-            FaultAction::PowerOff(_) | FaultAction::Kill(_) => {
-                (is_broker_output(trigger), "a response, disk, bucket or peer trigger")
-            }
-            FaultAction::Drop
-            | FaultAction::Unheard(_)
-            | FaultAction::Cut(_)
-            | FaultAction::Hang
-            | FaultAction::HangResponse
-                if matches!(trigger, Bucket { op, .. } if op == COMMIT) =>
-            {
-                (false, "another trigger; a commit can only be delayed")
-            }
-            FaultAction::Drop | FaultAction::Delay(_) if word != "stall" => (
-                matches!(trigger, Request { .. } | Response { .. } | Bucket { .. }),
-                "a request, response or bucket trigger, such as at = { response = \"EndTxn\" }",
-            ),
-            FaultAction::Drop
-            | FaultAction::Delay(_)
-            | FaultAction::DiskIo
-            | FaultAction::DiskNoSpace => (
-                matches!(trigger, Disk { .. }),
-                "a disk trigger, such as at = { disk = \"WriteSync\" }",
-            ),
-            FaultAction::Tear(..) => (
-                matches!(trigger, Disk { op, path } if op.starts_with("Write") && path.starts_with("journal")),
-                "a journal write, such as at = { disk = \"WriteSync\", path = \"journal\" }",
-            ),
-            FaultAction::Unheard(_)
-            | FaultAction::Cut(_)
-            | FaultAction::Hang
-            | FaultAction::HangResponse => (
-                matches!(trigger, Bucket { .. }),
-                "a bucket trigger, such as at = { bucket = \"put\" }",
-            ),
-            FaultAction::Repeated | FaultAction::Conflict => (
-                matches!(trigger, Bucket { op, .. } if op == PUT),
-                "the trigger at = { bucket = \"put\" }",
-            ),
-            FaultAction::Move(..) => {
-                (self.cluster.brokers > 1, "several brokers; set cluster.brokers")
-            }
-            FaultAction::Harm(_) => {
-                (!self.cluster.is_clustered(), "a single broker without a bucket")
-            }
-        };
-        (!is_met).then_some(needed)
-    }
-}
-
-fn is_broker(name: &str) -> bool {
-    name.strip_prefix('b').is_some_and(|number| number.parse::<u16>().is_ok())
-}
-
-fn is_broker_output(trigger: &FaultTrigger) -> bool {
-    match trigger {
-        FaultTrigger::Request { api, .. } => api.starts_with(PEER),
-        FaultTrigger::Response { .. } | FaultTrigger::Disk { .. } | FaultTrigger::Bucket { .. } => {
-            true
-        }
-        FaultTrigger::Mark(_) | FaultTrigger::Ready | FaultTrigger::Time(_) => false,
     }
 }
 

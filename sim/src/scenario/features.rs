@@ -5,11 +5,11 @@ use verdict_core::config::Durability;
 use super::format::{ScenarioFile, Text};
 use super::source::{ParseError, ParseResult, resolve};
 use crate::faults::Fault;
-use crate::workloads::modelled::ModelledWorkload;
-use crate::workloads::{Client, Producer};
+use crate::workloads::modelled::RETENTION_CHECKS;
+use crate::workloads::{Client, ConformanceClient, Operator, Producer};
 use crate::world::driver_features::DriverFeatures;
-use crate::world::plan::properties::{DAYS_PASS, PRODUCER_EXPIRY, RETENTION_CHECKS};
-use crate::world::{Plan, broker_config};
+use crate::world::plan::properties::{DAYS_PASS, PRODUCER_EXPIRY};
+use crate::world::{WorldPlan, broker_config};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Feature {
@@ -73,14 +73,14 @@ impl Features {
         needs.into_iter().filter(|it| self.has(it.0)).flat_map(|it| it.1).copied().collect()
     }
 
-    pub(super) fn apply(self, plan: &mut Plan) {
+    pub(super) fn apply(self, plan: &mut WorldPlan) {
         plan.loses_power = self.has(Feature::PowerLoss);
         plan.lying_disk = self.has(Feature::IgnoredSyncs);
-        plan.has_bystander = self.has(Feature::UnknownDirectory);
+        plan.has_unknown_dir = self.has(Feature::UnknownDirectory);
         plan.forgets_producers = self.has(Feature::ProducerExpiry);
         plan.ages_epochs = self.has(Feature::AgedEpochs);
-        plan.profile.set(Fault::DaysPass, self.has(Feature::DaysPass).into());
-        plan.profile.set(Fault::LeakCheck, self.has(Feature::LeakCheck).into());
+        plan.profile.set_rate(Fault::DaysPass, self.has(Feature::DaysPass).into());
+        plan.profile.set_rate(Fault::LeakCheck, self.has(Feature::LeakCheck).into());
         if self.has(Feature::JavaDefaults) {
             plan.timeout_ms = plan.timeout_ms.max(Producer::DEFAULT_TIMEOUT_MS);
         }
@@ -100,28 +100,20 @@ impl Features {
 
 /// Rejects the combinations that the fault model excludes, because the oracles would blame a correct
 /// broker for them, and those in which a feature would do nothing.
-pub(super) fn check_combinations(file: &ScenarioFile, plan: &Plan) -> ParseResult<()> {
+pub(super) fn check_combinations(file: &ScenarioFile, plan: &WorldPlan) -> ParseResult<()> {
     let features = Features::parse(&file.cluster.features)?;
-    let has_fault = |faults: &[Fault]| faults.iter().any(|it| plan.profile.rate(*it) > 0);
+    let has_fault = |faults: &[Fault]| faults.iter().any(|fault| plan.profile.rate_of(*fault) > 0);
     let has_client = |is_wanted: fn(&Client) -> bool| plan.clients.iter().any(is_wanted);
     let is_clustered = plan.brokers.bucket || plan.brokers.count > 1;
     let config = broker_config(&plan.properties).unwrap_or_default();
     let is_os = !is_clustered && config.verdict_durability == Durability::Os;
-    let has_broker_checks = has_client(|it| matches!(it, Client::Examiner(it) if it.uses_broker()));
-    let has_operator = has_client(
-        |it| matches!(it, Client::Admin(it) if matches!(it.workload(), Some(ModelledWorkload::Settings(_)))),
-    );
-    let needs_durability = has_broker_checks
-        || has_operator
-        || has_client(|it| {
-            matches!(
-                it,
-                Client::TwoPhase(_) | Client::Share(_) | Client::Streams(_) | Client::Guest(_)
-            )
-        });
-    let edits_files = has_fault(&[Fault::CheckpointLost, Fault::NewerRecord]) || plan.holes_rot > 0;
-    let delays =
-        [Fault::RequestDelayed, Fault::ResponseDelayed, Fault::ClockJump, Fault::LongOutage];
+    let has_broker_checks =
+        has_client(|it| it.get::<ConformanceClient>().is_some_and(|it| it.uses_broker()));
+    let has_operator = has_client(Client::is::<Operator>);
+    let needs_durability = has_client(|client| client.role().needs_durability);
+    let edits_files = has_fault(&[Fault::LoseCheckpoints, Fault::NewerRecord])
+        || plan.checkpoint_loss_with_gap > 0;
+    let delays = [Fault::DelayRequest, Fault::DelayResponse, Fault::JumpClock, Fault::LongOutage];
     let days_pass = features.has(Feature::DaysPass);
     let rules = [
         (plan.loses_power && !is_os, "power-loss needs a standalone broker with os durability"),
@@ -137,7 +129,7 @@ pub(super) fn check_combinations(file: &ScenarioFile, plan: &Plan) -> ParseResul
             (plan.loses_power || is_clustered) && edits_files,
             "lost checkpoints and newer records need a standalone broker without power-loss",
         ),
-        (is_os && has_fault(&[Fault::Rot]), "corruption needs fsync durability"),
+        (is_os && has_fault(&[Fault::Corrupt]), "corruption needs fsync durability"),
         (
             is_os && !plan.loses_power && has_fault(&[Fault::SyncFails]),
             "with os durability, sync-fails needs power-loss",

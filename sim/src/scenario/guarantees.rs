@@ -9,7 +9,7 @@ use super::services::{ServiceEntry, downstream};
 use super::source::{MS_MAX, ParseError, ParseResult, number, resolve};
 use super::topics::Topology;
 use crate::env::application::ApplicationLog;
-use crate::workloads::{Client, ClientOp, NamedTopic};
+use crate::workloads::{Client, ClientOp, NamedTopic, Producer, TwoPhaseClient};
 
 /// One end of a chain.
 #[derive(Clone, Debug)]
@@ -97,9 +97,9 @@ pub(super) fn parse(
 fn has_writer(file: &ScenarioFile, clients: &ScenarioClients, topic: &NamedTopic) -> bool {
     let is_send =
         |op: &ClientOp| matches!(op, ClientOp::Send { part, .. } if topic.parts.contains(part));
-    let is_writer = |client: &Client| match client {
-        Client::Producer(producer) => producer.ops().any(is_send),
-        other => matches!(other, Client::TwoPhase(_)),
+    let is_writer = |client: &Client| match client.get::<Producer>() {
+        Some(producer) => producer.ops().any(is_send),
+        None => client.is::<TwoPhaseClient>(),
     };
     clients.clients.iter().any(is_writer)
         || file.services.iter().flat_map(|it| &it.writes).any(|it| *it.get_ref() == topic.name)

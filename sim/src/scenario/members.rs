@@ -8,6 +8,7 @@ use super::format::{ClientEntry, Text};
 use super::settings::Settings;
 use super::source::{MS_MAX, ParseError, ParseResult, invalid_form, op_error, resolve};
 use crate::history::{ClientId, GroupProtocol};
+use crate::workloads::member::default_request_ms;
 use crate::workloads::{
     Client, Member, MemberPlan, MemberScript, MemberTimeouts, ProducerKind, StreamsMember,
 };
@@ -86,12 +87,7 @@ pub(super) fn member(
     let mut member = Member::new(client, plan);
     member.requires_stable = entry.require_stable.as_ref().is_none_or(|it| *it.get_ref());
     member.sends_group_metadata = entry.group_metadata.as_ref().is_none_or(|it| *it.get_ref());
-    Ok(Client::Member(Box::new(member)))
-}
-
-/// Returns a request timeout that outlasts a rebalance.
-pub(super) fn default_request_ms(rebalance_ms: i32) -> u64 {
-    u64::from(rebalance_ms.unsigned_abs()) + 2_000
+    Ok(Client::new(member))
 }
 
 /// Returns the time of the last operation of any member. One that starts then gets a session timeout
@@ -137,7 +133,7 @@ pub(super) fn streams_member(
             "a streams member needs a single broker or a bucket",
         ));
     }
-    let index_of = |it: &Client| if let Client::Streams(it) = it { Some(it.index) } else { None };
+    let index_of = |client: &Client| Some(client.get::<StreamsMember>()?.index);
     let taken: Vec<u8> = others.iter().filter_map(index_of).collect();
     let index = settings.number("index", 0..=u8::MAX)?.or(u8::try_from(2 * taken.len() + 1).ok());
     let index = index.filter(|index| !taken.contains(index)).ok_or_else(|| {
@@ -160,5 +156,5 @@ pub(super) fn streams_member(
             }
         }
     }
-    Ok(Client::Streams(Box::new(member)))
+    Ok(Client::new(member))
 }

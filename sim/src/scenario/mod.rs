@@ -5,6 +5,7 @@
 //! scripted fault has no effect, it is *stale* and fails. Otherwise it would keep passing without testing
 //! the behaviour that it is named after. Its checks state the outcome.
 
+mod actions;
 mod background;
 pub(crate) mod bounds;
 mod checks;
@@ -54,18 +55,16 @@ use crate::env::names::Names;
 use crate::env::observations::{CheckPoint, Observations};
 use crate::faults::scripted::{FaultTrigger, ScriptedFault};
 use crate::history::ClientId;
-use crate::oracles::{Subject, oracle_label};
+use crate::oracles::{Oracle, Subject, oracle_label};
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
-use crate::workloads::{Client, OpError};
+use crate::workloads::{ConformanceClient, OpError, Producer};
 use crate::world::driver_features::DriverFeatures;
 use crate::world::run::{RunFailure, RunResult, run_seed};
-use crate::world::{Plan, Seed, World, WorldOverrides, WorldSize};
+use crate::world::{Seed, World, WorldOverrides, WorldPlan, WorldSize};
 
 /// The number of the oracle that reports failed checks.
-pub(crate) const CHECKS_ORACLE: u8 = 22;
-/// The highest number of an oracle.
-const LAST_ORACLE: u8 = 29;
+pub(crate) const CHECKS_ORACLE: u8 = Oracle::Expectations.number();
 
 /// An error in loading a scenario. Each variant holds the whole message, which begins with the line
 /// and the column if they are known.
@@ -83,7 +82,7 @@ pub enum ScenarioError {
     Fault(String),
     /// An invalid client operation.
     Op(OpError),
-    /// An invalid check, or `expect` is neither `pass` nor `violates On`.
+    /// An invalid check, or `expect` is neither `pass` nor `violates ORACLE`.
     Expect(String),
 }
 
@@ -131,7 +130,7 @@ pub struct Scenario {
     /// The recorded run, if the file contains one.
     pub recorded: Option<RecordedRun>,
     file: ScenarioFile,
-    plan: Plan,
+    plan: WorldPlan,
     driver_features: DriverFeatures,
     /// The oracle that must have something to check.
     oracle: Option<u8>,
@@ -193,6 +192,7 @@ impl Scenario {
             }
         }
         let mut plan = cluster.plan(&file.cluster, clients.clients)?;
+        plan.read_replacement_property().map_err(|message| ParseError::at(&file.title, message))?;
         file.random.as_ref().map(|entry| random::apply(entry, &mut plan)).transpose()?;
         features::check_combinations(&file, &plan)?;
         let longest_timeout_us = cluster.longest_timeout_us(&plan);
@@ -208,7 +208,7 @@ impl Scenario {
             recorded: recorded.map_err(|message| ParseError::at(&file.title, message))?,
             observations,
             driver_features: cluster.features.of_driver(&file),
-            oracle: file.oracle.as_ref().map(oracle).transpose()?,
+            oracle: file.oracle.as_ref().map(|name| oracle(name, name.get_ref())).transpose()?,
             runs: Runs::parse(&file)?,
             plan,
             invariants,
@@ -302,7 +302,9 @@ impl Scenario {
     pub(crate) fn transactional_producers(&self) -> impl Iterator<Item = ClientId> {
         let mut first = std::collections::BTreeMap::new();
         for (number, client) in (1..).zip(&self.plan.clients) {
-            if let (Client::Producer(_), Some((_, id))) = (client, client.transactional_id()) {
+            if client.is::<Producer>()
+                && let Some((_, id)) = client.transactional_id()
+            {
                 first.entry(id).or_insert(number);
             }
         }
@@ -314,7 +316,7 @@ impl Scenario {
         if self.checks.is_empty() && self.invariant_count() == 0 {
             return Vec::new();
         }
-        world.note_checked(CHECKS_ORACLE);
+        world.note_checked(Oracle::Expectations);
         let outcome = ScenarioOutcome::of(world);
         let mut failed = outcome.failures(&self.checks);
         if outcome.is_read() {
@@ -488,7 +490,7 @@ impl Scenario {
         }
         let has_records = run.account.judged.get(&Subject::Records).is_some_and(|it| it.total > 0);
         let has_checks = !self.checks.is_empty()
-            || self.plan.clients.iter().any(|it| matches!(it, Client::Examiner(_)));
+            || self.plan.clients.iter().any(|it| it.is::<ConformanceClient>());
         (!has_records && !has_checks).then(|| {
             "the run checked nothing: no record was written, and the file has no marks or checks"
                 .to_owned()
@@ -506,24 +508,22 @@ pub fn read_file(path: &Path) -> Result<String, ScenarioError> {
         .map_err(|error| ScenarioError::File(format!("cannot read the file: {error}")))
 }
 
-fn oracle(text: &Text) -> ParseResult<u8> {
-    let oracle = text.get_ref().strip_prefix('O').and_then(|number| number.parse().ok());
-    oracle
-        .filter(|oracle| (1..=LAST_ORACLE).contains(oracle))
-        .ok_or_else(|| ParseError::at(text, format!("expected \"O1\" to \"O{LAST_ORACLE}\"")))
+fn oracle(place: &Text, name: &str) -> ParseResult<u8> {
+    let known = Oracle::ALL.iter().map(|oracle| oracle.name());
+    let oracle = Oracle::from_name(name).map(Oracle::number);
+    oracle.ok_or_else(|| ParseError::at(place, source::unknown("oracle", name, known)))
 }
 
 fn expected_result(text: &Text) -> ParseResult<ExpectedResult> {
-    let oracle = text.get_ref().strip_prefix("violates O").and_then(|number| number.parse().ok());
-    match oracle {
-        Some(oracle @ 1..=LAST_ORACLE) => Ok(ExpectedResult::Violates(oracle)),
-        _ if text.get_ref() == "pass" => Ok(ExpectedResult::Pass),
-        _ => {
-            let message =
-                format!("expected \"pass\", or \"violates O1\" to \"violates O{LAST_ORACLE}\"");
-            Err(ParseError::at(text, message).of_kind(ScenarioError::Expect))
-        }
-    }
+    let result = match text.get_ref().strip_prefix("violates ") {
+        Some(name) => oracle(text, name).map(ExpectedResult::Violates),
+        None if text.get_ref() == "pass" => Ok(ExpectedResult::Pass),
+        None => Err(ParseError::at(
+            text,
+            "expected \"pass\", or a violation such as \"violates atomicity\"",
+        )),
+    };
+    result.map_err(|error| error.of_kind(ScenarioError::Expect))
 }
 
 /// Rejects the keys that a run of this file would ignore. A file either describes its world, or has

@@ -11,7 +11,9 @@ use crate::faults::choices::ChoiceLog;
 use crate::marks::names_hit;
 use crate::scenario::{RecordedFailure, Scenario};
 use crate::trace::Trace;
-use crate::world::run::{RunFailure, RunResult, config_hash, plan_of, record_seed, run_recorded};
+use crate::world::run::{
+    RunFailure, RunResult, plan_hash, record_seed, recorded_plan, run_recorded,
+};
 use crate::world::{PlanRemovals, Seed};
 
 /// A run that can be replayed.
@@ -73,13 +75,13 @@ impl RecordedRun {
     /// that fired.
     #[must_use]
     pub fn steps(&self) -> usize {
-        plan_of(&self.choices, &self.cuts).size() + self.choices.faults()
+        recorded_plan(&self.choices, &self.cuts).size() + self.choices.faults()
     }
 
     /// Returns the hash of the run's plan.
     #[must_use]
     pub fn config(&self) -> String {
-        format!("{:016x}", config_hash(&plan_of(&self.choices, &self.cuts)))
+        format!("{:016x}", plan_hash(&recorded_plan(&self.choices, &self.cuts)))
     }
 
     /// Builds a recorded run from a `[recorded]` table.
@@ -121,8 +123,8 @@ impl RecordedRun {
         let by = failure.found_by();
         let origin =
             seed.map_or_else(|| "a recorded run".to_owned(), |seed| format!("seed {seed}"));
-        let plan = plan_of(&self.choices, &self.cuts);
-        let faults = plan.profile.on().map(|(fault, rate)| format!("{} {rate}", fault.name()));
+        let plan = recorded_plan(&self.choices, &self.cuts);
+        let faults = plan.profile.enabled().map(|(fault, rate)| format!("{} {rate}", fault.name()));
         toml::to_string_pretty(&RecordedFile {
             title: format!("{origin}: found by {}", failure.source()),
             marks: Vec::new(),

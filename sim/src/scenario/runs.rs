@@ -2,9 +2,10 @@
 //! faults and neighbouring triggers.
 
 use super::format::ScenarioFile;
-use super::random::RandomKind;
+use super::random::fault_named;
 use super::source::{ParseError, ParseResult, number};
 use super::{CHECKS_ORACLE, Scenario};
+use crate::faults::Fault;
 use crate::faults::choices::ChoiceSource;
 use crate::faults::event_log::EventLog;
 use crate::faults::scripted::ScriptedFaults;
@@ -95,7 +96,7 @@ impl Scenario {
             fault.nth += variant % window;
             variant /= window;
         }
-        let world = World::new(self.plan.clone(), choices, trace, ScriptedFaults::new(faults))?;
+        let world = World::of_plan(self.plan.clone(), choices, trace, ScriptedFaults::new(faults))?;
         let world = world.with_driver_features(self.driver_features);
         Ok(world.with_observations(self.observations.clone()))
     }
@@ -118,9 +119,9 @@ impl Scenario {
         self.log_of(RunId { seed: self.file.seed, variant: 0 })
     }
 
-    fn random_kinds(&self) -> impl Iterator<Item = RandomKind> {
+    fn random_kinds(&self) -> impl Iterator<Item = Fault> {
         let names = self.file.random.iter().flat_map(|entry| entry.faults.keys());
-        names.filter_map(|name| RandomKind::named(name.get_ref()))
+        names.filter_map(|name| fault_named(name.get_ref()).ok())
     }
 
     fn run_one(&self, id: RunId, trace: Trace, drive: impl FnOnce(&mut World)) -> FinishedRun {
@@ -136,8 +137,10 @@ impl Scenario {
                 names.clone_from(&world.observations().names);
                 let story = || world.application().story(None, &|_| false);
                 unfinished = world.observations().is_cut_short.then(story);
-                let is_idle = |kind: &RandomKind| kind.label.is_some_and(|it| !world.has_fired(it));
-                idle_faults.extend(self.random_kinds().filter(is_idle).map(|kind| kind.name));
+                let is_idle = |fault: &Fault| {
+                    fault.row().rate.label.is_some_and(|label| !world.has_fired(label))
+                };
+                idle_faults.extend(self.random_kinds().filter(is_idle).map(Fault::name));
             },
         );
         let has_all_faults = result.unused_pins.is_empty();
@@ -171,7 +174,7 @@ impl Scenario {
     }
 
     pub(super) fn run_all(&self, trace: Trace) -> RunResult {
-        let mut idle_faults: Vec<_> = self.random_kinds().map(|kind| kind.name).collect();
+        let mut idle_faults: Vec<_> = self.random_kinds().map(Fault::name).collect();
         if self.runs.seeds == 1 && self.runs.variants() == 1 && idle_faults.is_empty() {
             return self.run_with(trace, World::run);
         }

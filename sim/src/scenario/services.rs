@@ -9,10 +9,10 @@ use toml::Spanned;
 use super::clients::check_name;
 use super::cluster::ClusterSettings;
 use super::format::{ScenarioFile, Text};
-use super::members;
 use super::source::{ParseError, ParseResult, number};
 use super::topics::{Topology, check_own_name};
 use crate::history::{ClientId, GroupProtocol};
+use crate::workloads::member::default_request_ms;
 use crate::workloads::service::{
     AfterAbort, AfterUnknownCommit, AssignmentMode, CommittedOffset, IdScheme, Isolation,
     OffsetPolicy, OffsetReset, RebalanceTime, ServiceConfig, ServiceProducer, SideEffectConfig,
@@ -311,7 +311,7 @@ impl ServiceEntry {
             timeouts: MemberTimeouts { session_ms: cluster.session_ms, rebalance_ms },
             consumer_session_ms: cluster.session_ms,
             join_version: 9,
-            request_us: members::default_request_ms(rebalance_ms) * 1_000,
+            request_us: default_request_ms(rebalance_ms) * 1_000,
             survives: false,
             script: None,
         }

@@ -3,12 +3,15 @@
 use core::fmt;
 use core::str::FromStr;
 
+use verdict_faults::{Message, NameError, Tool};
+
+use crate::faults::{Action, Fault};
 use crate::history::PartitionNumber;
 use crate::scenario::Scenario;
 use crate::trace::Trace;
 use crate::workloads::ClientOp;
 use crate::world::World;
-use crate::world::manual::{MemberStep, StepError};
+use crate::world::manual::StepError;
 use crate::world::run::RunResult;
 
 /// The longest duration in a step, in milliseconds.
@@ -23,27 +26,13 @@ const WAIT_US: u64 = 15_000_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Deliver(String),
-    Drop(String),
-    Duplicate(String),
-    Delay {
-        message: String,
-        ms: u64,
-    },
-    Advance {
-        ms: u64,
-    },
     /// Advances the clock until a message is in flight.
     Wait,
-    Crash {
-        broker: usize,
+    /// `target` is the name of the message or the client, if the fault has one.
+    Fault {
+        action: Action,
+        target: String,
     },
-    Restart {
-        broker: usize,
-    },
-    /// Starts another instance of the named producer, or replaces an instance of a service.
-    NewInstance(String),
-    /// Acts on the named member of a group.
-    Member(MemberStep, String),
     Call {
         producer: String,
         call: ProducerCall,
@@ -61,10 +50,10 @@ pub(crate) enum ProducerCall {
 
 /// Text that is not a step.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid step \"{text}\": expected {expected}")]
+#[error("invalid step \"{text}\": {problem}")]
 pub(crate) struct InvalidStep {
     text: String,
-    expected: &'static str,
+    problem: String,
 }
 
 /// A step of a scenario that no longer applies.
@@ -76,47 +65,77 @@ pub(crate) struct StaleStep {
     cause: StepError,
 }
 
-fn parse_words(words: &[&str]) -> Result<Step, &'static str> {
-    let message = |words: &[&str]| match words {
+fn message(words: &[&str]) -> Result<String, &'static str> {
+    match words {
         [_, _, _, nth] if nth.strip_prefix('#').is_some_and(|n| n.parse::<u32>().is_ok()) => {
             Ok(words.join(" "))
         }
-        _ => Err("a message such as \"t1 Produce request #2\""),
-    };
-    let duration = |word: &str| {
-        let ms = word.parse().ok().filter(|ms| (1..=MAX_DURATION_MS).contains(ms));
-        ms.ok_or("a duration from 1 to 60000 milliseconds")
-    };
-    let broker = |word: &str| {
-        word.strip_prefix('b').and_then(|n| n.parse().ok()).ok_or("a broker such as b0")
-    };
-    Ok(match *words {
-        ["deliver", ref name @ ..] => Step::Deliver(message(name)?),
-        ["drop", ref name @ ..] => Step::Drop(message(name)?),
-        ["duplicate", ref name @ ..] => Step::Duplicate(message(name)?),
-        ["delay", ref name @ .., "by", ms] => {
-            Step::Delay { message: message(name)?, ms: duration(ms)? }
-        }
-        ["delay", ..] => return Err("\"delay MESSAGE by MILLISECONDS\""),
-        ["advance", ms] => Step::Advance { ms: duration(ms)? },
+        _ => Err("expected a message such as \"t1 Produce request #2\""),
+    }
+}
+
+fn duration_us(word: &str) -> Result<u64, &'static str> {
+    let ms = word.parse().ok().filter(|ms| (1..=MAX_DURATION_MS).contains(ms));
+    Ok(ms.ok_or("expected a duration from 1 to 60000 milliseconds")? * 1_000)
+}
+
+fn parse_words(words: &[&str]) -> Result<Step, String> {
+    Ok(match words {
+        ["deliver", name @ ..] => Step::Deliver(message(name)?),
         ["wait"] => Step::Wait,
-        ["crash", name] => Step::Crash { broker: broker(name)? },
-        ["restart", name] => Step::Restart { broker: broker(name)? },
-        ["new-instance", name] => Step::NewInstance(name.to_owned()),
-        ["pause", name] => Step::Member(MemberStep::Pause, name.to_owned()),
-        ["resume", name] => Step::Member(MemberStep::Resume, name.to_owned()),
-        ["crash-client", name] => Step::Member(MemberStep::Crash, name.to_owned()),
-        ["fail", name] => Step::Member(MemberStep::Fail, name.to_owned()),
-        [name, ref call @ ..] if name.ends_with(':') => Step::Call {
+        [name, call @ ..] if name.ends_with(':') => Step::Call {
             producer: name.trim_end_matches(':').to_owned(),
-            call: parse_call(call).ok_or("begin, send p0, commit or abort after the colon")?,
+            call: parse_call(call)
+                .ok_or("expected begin, send p0, commit or abort after the colon")?,
         },
-        _ => {
-            return Err("deliver, drop, duplicate or delay MESSAGE, advance MILLISECONDS, wait, \
-                        crash or restart BROKER, new-instance CLIENT, pause, resume, crash-client or \
-                        fail MEMBER, or PRODUCER: CALL");
-        }
+        _ => parse_fault(words)?,
     })
+}
+
+fn parse_fault(words: &[&str]) -> Result<Step, String> {
+    let (name, arguments) = words.split_first().unwrap_or((&"", &[]));
+    let direction = match arguments.get(2) {
+        Some(&"request") => Some(Message::Request),
+        Some(&"response") => Some(Message::Response),
+        _ => None,
+    };
+    let fault = match Tool::Play.resolve(name, direction) {
+        Ok(spelled) => spelled.fault,
+        Err(NameError::Unknown(tool)) => {
+            let faults = tool.names().collect::<Vec<_>>().join(", ");
+            return Err(format!(
+                "expected deliver MESSAGE, wait, PRODUCER: CALL or a fault: {faults}"
+            ));
+        }
+        Err(NameError::WrongMessage(_)) if direction.is_none() => {
+            return Err(
+                "expected a request or a response, such as \"t1 Produce request #2\"".into()
+            );
+        }
+        Err(error) => return Err(error.to_string()),
+    };
+    let mut action = Action::of(fault);
+    let mut target = arguments.join(" ");
+    match fault {
+        Fault::LoseRequest | Fault::LoseResponse | Fault::DuplicateRequest => {
+            target = message(arguments)?
+        }
+        Fault::DelayRequest | Fault::DelayResponse | Fault::Stall => {
+            let [name @ .., "by", ms] = arguments else {
+                return Err("expected MESSAGE by MILLISECONDS".into());
+            };
+            target = message(name)?;
+            action.us = duration_us(ms)?;
+        }
+        Fault::AdvanceClock => action.us = duration_us(&core::mem::take(&mut target))?,
+        Fault::CrashBroker | Fault::StartBroker => {
+            let broker = target.strip_prefix('b').and_then(|number| number.parse().ok());
+            action.broker = Some(broker.ok_or("expected a broker such as b0")?);
+        }
+        _ if arguments.len() != 1 => return Err("expected the name of a client".into()),
+        _ => {}
+    }
+    Ok(Step::Fault { action, target })
 }
 
 fn parse_call(words: &[&str]) -> Option<ProducerCall> {
@@ -134,7 +153,7 @@ impl FromStr for Step {
 
     fn from_str(text: &str) -> Result<Self, InvalidStep> {
         let words: Vec<&str> = text.split_whitespace().collect();
-        parse_words(&words).map_err(|expected| InvalidStep { text: text.to_owned(), expected })
+        parse_words(&words).map_err(|problem| InvalidStep { text: text.to_owned(), problem })
     }
 }
 
@@ -142,18 +161,17 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Deliver(message) => write!(f, "deliver {message}"),
-            Self::Drop(message) => write!(f, "drop {message}"),
-            Self::Duplicate(message) => write!(f, "duplicate {message}"),
-            Self::Delay { message, ms } => write!(f, "delay {message} by {ms}"),
-            Self::Advance { ms } => write!(f, "advance {ms}"),
             Self::Wait => write!(f, "wait"),
-            Self::Crash { broker } => write!(f, "crash b{broker}"),
-            Self::Restart { broker } => write!(f, "restart b{broker}"),
-            Self::NewInstance(producer) => write!(f, "new-instance {producer}"),
-            Self::Member(MemberStep::Pause, name) => write!(f, "pause {name}"),
-            Self::Member(MemberStep::Resume, name) => write!(f, "resume {name}"),
-            Self::Member(MemberStep::Crash, name) => write!(f, "crash-client {name}"),
-            Self::Member(MemberStep::Fail, name) => write!(f, "fail {name}"),
+            Self::Fault { action, target } => {
+                let name = action.fault.name();
+                let ms = action.us / 1_000;
+                match action.broker {
+                    Some(broker) => write!(f, "{name} b{broker}"),
+                    None if target.is_empty() => write!(f, "{name} {ms}"),
+                    None if ms > 0 => write!(f, "{name} {target} by {ms}"),
+                    None => write!(f, "{name} {target}"),
+                }
+            }
             Self::Call { producer, call } => match call {
                 ProducerCall::Begin => write!(f, "{producer}: begin"),
                 ProducerCall::Send(part) => write!(f, "{producer}: send p{part}"),
@@ -168,16 +186,20 @@ impl Step {
     /// Applies the step. After an error the world is unchanged.
     pub(crate) fn apply(&self, world: &mut World) -> Result<(), StepError> {
         match self {
-            Self::Advance { ms } => return world.advance_clock(ms * 1_000),
             Self::Wait => return world.wait_for_message(WAIT_US),
             Self::Deliver(message) => world.deliver_message(message)?,
-            Self::Drop(message) => world.drop_message(message)?,
-            Self::Duplicate(message) => world.duplicate_message(message)?,
-            Self::Delay { message, ms } => world.delay_message(message, ms * 1_000)?,
-            Self::Crash { broker } => world.crash_broker(*broker)?,
-            Self::Restart { broker } => world.restart_broker(*broker)?,
-            Self::NewInstance(producer) => world.start_instance(producer)?,
-            Self::Member(step, name) => world.act_on_member(name, *step)?,
+            Self::Fault { action, target } => match action.fault {
+                Fault::AdvanceClock => return world.advance_clock(action.us),
+                Fault::LoseRequest | Fault::LoseResponse => world.drop_message(target)?,
+                Fault::DuplicateRequest => world.duplicate_message(target)?,
+                Fault::DelayRequest | Fault::DelayResponse | Fault::Stall => {
+                    world.delay_message(target, action.us)?
+                }
+                Fault::CrashBroker => world.crash_broker(action.broker.unwrap_or(0))?,
+                Fault::StartBroker => world.restart_broker(action.broker.unwrap_or(0))?,
+                Fault::NewInstance => world.start_instance(target)?,
+                fault => world.act_on_member(target, fault)?,
+            },
             Self::Call { producer, call } => {
                 let op = match *call {
                     ProducerCall::Begin => ClientOp::Begin,

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{LAST_ORACLE, Scenario, ScenarioError};
-use crate::oracles::Violation;
+use super::{Scenario, ScenarioError};
 use crate::trace::Trace;
 
 /// Six lines, so that what follows begins in line 7.
@@ -41,9 +40,9 @@ fn assert_contains(text: &str, part: &str) {
 fn action_that_cannot_apply_at_its_trigger_is_a_parse_error() {
     for (at, action, needed) in [
         (r#"mark = "txn.prepare.persisted""#, "cut 100", "a bucket trigger"),
-        (r#"mark = "txn.prepare.persisted""#, "drop", "a request, response or bucket trigger"),
+        (r#"mark = "txn.prepare.persisted""#, "drop", "a request trigger or"),
         (r#"request = "EndTxn""#, "no-space", "a disk trigger"),
-        (r#"disk = "WriteSync""#, "delay 5", "a request, response or bucket trigger"),
+        (r#"disk = "WriteSync""#, "delay 5", "a request trigger or"),
         (r#"disk = "Rename", path = "journal""#, "tear 1", "a journal write"),
         ("ms = 5", "move records 0 0", "several brokers"),
     ] {
@@ -359,6 +358,99 @@ fn schema_has_exactly_the_keys_that_the_parser_accepts() {
 }
 
 #[test]
+fn schema_and_manual_lists_have_the_faults_and_oracles_of_the_tables() {
+    use verdict_faults::{Fault, Tool};
+    let scripted = Fault::ALL.iter().filter(|fault| fault.is_in(Tool::Scenario));
+    let forms: Vec<_> = scripted.map(|fault| fault.row().form()).collect();
+    let random: Vec<_> =
+        Fault::ALL.iter().flat_map(|fault| fault.spellings(Tool::Random)).collect();
+    let oracles: Vec<_> = crate::oracles::Oracle::ALL.iter().map(|oracle| oracle.name()).collect();
+    let oracles = format!("({}|O[0-9]+)", oracles.join("|"));
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../scenarios/schema.json");
+    let current = std::fs::read_to_string(path).unwrap();
+    let mut generated = current.clone();
+    for (before, value) in [
+        (r#"The action.", "type": "string", "examples": "#, format!("{forms:?}")),
+        (r#"10,000.", "type": "object", "propertyNames": {"enum": "#, format!("{random:?}")),
+        (r#""default": "pass", "pattern": "#, format!(r#""^(pass|violates {oracles})$""#)),
+        (r#"to check.", "type": "string", "pattern": "#, format!(r#""^{oracles}$""#)),
+    ] {
+        let start = generated.find(before).unwrap() + before.len();
+        let end = start + generated[start..].find('}').unwrap();
+        generated.replace_range(start..end, &value);
+    }
+    if std::env::var_os("VERDICT_BLESS").is_some() {
+        return std::fs::write(path, generated).unwrap();
+    }
+    assert!(
+        generated == current,
+        "schema.json is stale: VERDICT_BLESS=1 cargo test --workspace manual_lists"
+    );
+}
+
+#[test]
+fn fault_without_a_duration_is_a_parse_error() {
+    for action in ["pause b0 0", "pause-broker b0 0", "pause-client 1 0", "jump-clock 0"] {
+        assert_contains(&error(&fault("ms = 5", action)), "a time other than 0");
+    }
+}
+
+#[test]
+fn former_name_of_a_fault_means_the_same_as_the_current_one() {
+    let put = r#"bucket = "put""#;
+    let request = r#"request = "EndTxn""#;
+    let response = r#"response = "EndTxn""#;
+    let disk = r#"disk = "Write""#;
+    for (at, former, current) in [
+        (request, "drop", "lose-request"),
+        (response, "drop", "lose-response"),
+        (put, "drop", "lose-request"),
+        (put, "unheard 5", "lose-response 5"),
+        (put, "delay 5", "delay-request 5"),
+        (response, "delay 5", "delay-response 5"),
+        (put, "cut 5", "cut-bucket 5"),
+        (put, "cut b0 b1 5", "cut-brokers b0 b1 5"),
+        (put, "pause b1 5", "pause-broker b1 5"),
+        (put, "pause 1 5", "pause-client 1 5"),
+        (put, "move offsets 1 0 late 5", "move-leader offsets 1 b0 late 5"),
+        (put, "repeated", "duplicate-request"),
+        (put, "hang", "hang-request"),
+        (disk, "kill 9", "kill-broker 9"),
+        (disk, "crash b1 9", "crash-broker b1 9"),
+        (disk, "io", "disk-error"),
+        (disk, "no-space", "disk-full"),
+        (disk, "jump -5", "jump-clock -5"),
+        (request, "hold", "hold-request"),
+        (request, "release 2", "release-request 2"),
+    ] {
+        for name in [former, current] {
+            let text = fault(at, name) + "[cluster]\nbrokers = 2\nbucket = true";
+            assert_eq!(
+                Scenario::parse(&text).unwrap().scripted_faults[0].action.text("1"),
+                current
+            );
+        }
+    }
+}
+
+#[test]
+fn oracle_has_a_name_and_a_number() {
+    for name in ["atomicity", "O5"] {
+        let scenario = Scenario::parse(&format!("expect = 'violates {name}'\n{HEAD}")).unwrap();
+        assert_eq!(scenario.expect, super::ExpectedResult::Violates(5));
+    }
+}
+
+#[test]
+fn broker_is_replaced_at_a_trigger() {
+    let text = fault(r#"response = "EndTxn""#, "replace-broker b0")
+        + "[cluster]\nbrokers = 2\nbucket = true";
+    let run = Scenario::parse(&text).unwrap().run(Trace::kept());
+    assert_eq!((run.failure, run.unused_pins), (None, Vec::new()));
+    assert!(run.lives > 2, "a third process starts");
+}
+
+#[test]
 fn admin_or_consumer_that_cannot_run_as_written_is_a_parse_error() {
     for (client, expected) in [
         ("kind = 'admin'\nops = ['create-topc']", "create-topic"),
@@ -424,13 +516,6 @@ fn two_phase_client_needs_no_property() {
         client = [{ kind = "two-phase", id = "t", ops = ["commit"] }]
         check = [{ transactions = { t = "CompleteCommit" } }]"#;
     assert_eq!(complaint(text), None);
-}
-
-#[test]
-fn expect_accepts_every_oracle() {
-    let name = |oracle| Violation { oracle, what: String::new() }.oracle_name();
-    assert_ne!(name(LAST_ORACLE), name(0));
-    assert_eq!(name(LAST_ORACLE + 1), name(0));
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::marks;
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::{Trace, mix};
 use crate::world::run::{RunFailure, RunResult, run_world};
-use crate::world::{Plan, PlanRemovals, Seed, World};
+use crate::world::{PlanRemovals, Seed, World, WorldPlan};
 
 /// The number of new seeds in a round. A round has up to as many branches.
 const SEEDS_PER_ROUND: u64 = 50;
@@ -39,8 +39,8 @@ impl BranchedRun {
             if is_recorded {
                 choices.record();
             }
-            let plan = Plan::draw(&mut choices, self.seed.given);
-            World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())
+            let plan = WorldPlan::draw(&mut choices, self.seed.given);
+            World::of_plan(plan, choices, Trace::quiet(), ScriptedFaults::default())
         })
     }
 

@@ -7,10 +7,10 @@
 //! crashes and loses it.
 
 use crate::history::{Event, History, ObservedFetch, OpOutcome};
-use crate::oracles::check_history;
+use crate::oracles::{Oracle, check_history};
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
-use crate::world::run::{RunResult, plan_of};
+use crate::world::run::{RunResult, recorded_plan};
 use crate::world::{Seed, WorldOverrides};
 
 /// The number of seeds within which the lying disk must be detected. Detection needs a crash, which
@@ -67,11 +67,15 @@ fn find(given: WorldOverrides) -> Option<(RecordedRun, RunResult)> {
         recorded.cuts.lying_disk = true;
         // The canary should name the lost record. Worlds with power loss report lost data as a
         // whole, and oracles that may report before O1 do not name a record either, so skip both.
-        if plan_of(&recorded.choices, &recorded.cuts).loses_power {
+        if recorded_plan(&recorded.choices, &recorded.cuts).loses_power {
             return None;
         }
         let mut run = recorded.run(Trace::quiet());
-        if run.failure.as_ref().is_none_or(|failure| failure.found_by() != "O1") {
+        if run
+            .failure
+            .as_ref()
+            .is_none_or(|failure| failure.oracle() != Some(Oracle::Durability.number()))
+        {
             return None;
         }
         recorded.choices = run.recording.take().unwrap_or_default();

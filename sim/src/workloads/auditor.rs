@@ -8,7 +8,6 @@
 use verdict_core::io::ConnId;
 use verdict_core::wire::{Response, code_name};
 
-use super::admin::list_offsets;
 use super::client::connections::ClientSession;
 use super::client::error_codes::{NONE, NOT_CONTROLLER, OFFSET_OUT_OF_RANGE, TOPIC_ALREADY_EXISTS};
 use super::client::fetching::{fetch, read_fetch};
@@ -19,8 +18,10 @@ use crate::env::configs::catalog::KEEPS_FORMAT;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
 use crate::requests::{
     SIDE_PARTS, SIDE_TOPIC, TOPIC, creatable_topic, create_topics, fetched_offset,
-    find_coordinator, listed_offset, offset_commit, offset_fetch,
+    find_coordinator, list_offsets, listed_offset, offset_commit, offset_fetch,
 };
+use crate::workloads::spec::Keys;
+use crate::workloads::{Role, Workload};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AuditStage {
@@ -143,38 +144,74 @@ impl Auditor {
         &self.ends
     }
 
-    pub(super) fn is_done(&self) -> bool {
-        self.stage == AuditStage::Done
-    }
-
-    pub(super) fn waits_for(&self) -> String {
-        let task = match self.stage {
-            AuditStage::Create => "create the topic".to_owned(),
-            AuditStage::Find { group }
-            | AuditStage::CommitFirstOffset { group }
-            | AuditStage::Offsets { group, .. } => format!("access the offsets of group g{group}"),
-            AuditStage::Earliest { part, .. }
-            | AuditStage::Read { part, .. }
-            | AuditStage::Epochs { part }
-            | AuditStage::Start { part } => format!("read partition {part}"),
-            AuditStage::Idle | AuditStage::Done => return "is idle".to_owned(),
+    fn read(
+        &mut self,
+        env: &mut Env,
+        response: &Response,
+        key: (PartitionNumber, i64, bool),
+        asked_us: u64,
+    ) {
+        let (part, from, committed) = key;
+        let Ok(Some(mut fetched)) = read_fetch(response, from, committed, asked_us) else {
+            self.status = "malformed Fetch response".to_owned();
+            self.next_us = env.now_us + 500_000;
+            return env.wake(self.client, self.next_us);
         };
-        let request = self.session.waits_for().map(|request| format!(" and {request}"));
-        let status = if self.status.is_empty() { "no error" } else { &self.status };
-        format!("cannot {task}{} (last result: {status})", request.unwrap_or_default())
-    }
-
-    /// Resends the current request after a power loss. Setup starts over, because the topic may
-    /// have been lost.
-    pub(super) fn lose_power(&mut self, env: &mut Env) {
-        self.session.abandon(env);
-        if let AuditStage::Find { .. } | AuditStage::CommitFirstOffset { .. } = self.stage {
-            self.stage = AuditStage::Create;
+        let stable = fetched.last_stable;
+        let watermark = fetched.high_watermark;
+        if stable < watermark {
+            self.status = format!(
+                "partition {part} has an open transaction: LSO {stable}, high watermark {watermark}"
+            );
+            self.next_us = env.now_us + 250_000;
+            return env.wake(self.client, self.next_us);
         }
-        env.wake(self.client, env.now_us.max(self.next_us));
+        let end = fetched.batches.last().map_or(from, |batch| batch.last + 1);
+        self.status = format!("partition {part} read up to offset {end} of {watermark}");
+        fetched.is_final = true;
+        let epochs = &mut self.epochs[usize::from(part)];
+        epochs.extend(fetched.batches.iter().map(|batch| batch.leader_epoch));
+        epochs.dedup();
+        if let Some(known) = self.ends.get_mut(usize::from(part)) {
+            *known = end;
+        }
+        env.note(self.client, Event::Fetched(Box::new(fetched)));
+        self.stage = if end < watermark {
+            AuditStage::Read { part, committed, from: end }
+        } else if committed {
+            AuditStage::Earliest { part, committed: false }
+        } else if part + 1 < self.parts {
+            AuditStage::Earliest { part: part + 1, committed: true }
+        } else if self.groups > 0 && self.late_groups {
+            AuditStage::Find { group: 0 }
+        } else if self.groups > 0 {
+            AuditStage::Offsets { group: 0, part: 0 }
+        } else {
+            self.epochs_from(0)
+        };
     }
 
-    pub(super) fn wake(&mut self, env: &mut Env) {
+    /// Returns the stage that queries the next partition with leader epochs, starting at `part`.
+    fn epochs_from(&self, part: PartitionNumber) -> AuditStage {
+        let mut parts = (part..).zip(self.epochs.iter().skip(usize::from(part)));
+        let next = parts.find(|(_, epochs)| !epochs.is_empty());
+        next.map_or(AuditStage::Done, |(part, _)| AuditStage::Epochs { part })
+    }
+}
+
+impl Workload for Auditor {
+    fn role(&self) -> Role {
+        Role {
+            stem: None,
+            ..Role::new("auditor", "creates the topic at the start and reads everything at the end")
+        }
+    }
+
+    fn describe(&self) -> Option<Keys> {
+        None
+    }
+
+    fn wake(&mut self, env: &mut Env) {
         let _ = self.session.wake(env);
         if !self.session.is_idle() || env.now_us < self.next_us {
             return;
@@ -219,17 +256,7 @@ impl Auditor {
         }
     }
 
-    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.on_disconnect(env, conn);
-    }
-
-    pub(super) fn on_response(
-        &mut self,
-        env: &mut Env,
-        conn: ConnId,
-        corr: u32,
-        response: Response,
-    ) {
+    fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
         let Some((index, call)) = self.session.take(conn, corr) else { return };
         let code = code_of(&response);
         if let (AuditStage::Read { part, committed, .. }, OFFSET_OUT_OF_RANGE) = (call.kind, code) {
@@ -301,57 +328,42 @@ impl Auditor {
         self.wake(env);
     }
 
-    fn read(
-        &mut self,
-        env: &mut Env,
-        response: &Response,
-        key: (PartitionNumber, i64, bool),
-        asked_us: u64,
-    ) {
-        let (part, from, committed) = key;
-        let Ok(Some(mut fetched)) = read_fetch(response, from, committed, asked_us) else {
-            self.status = "malformed Fetch response".to_owned();
-            self.next_us = env.now_us + 500_000;
-            return env.wake(self.client, self.next_us);
-        };
-        let stable = fetched.last_stable;
-        let watermark = fetched.high_watermark;
-        if stable < watermark {
-            self.status = format!(
-                "partition {part} has an open transaction: LSO {stable}, high watermark {watermark}"
-            );
-            self.next_us = env.now_us + 250_000;
-            return env.wake(self.client, self.next_us);
-        }
-        let end = fetched.batches.last().map_or(from, |batch| batch.last + 1);
-        self.status = format!("partition {part} read up to offset {end} of {watermark}");
-        fetched.is_final = true;
-        let epochs = &mut self.epochs[usize::from(part)];
-        epochs.extend(fetched.batches.iter().map(|batch| batch.leader_epoch));
-        epochs.dedup();
-        if let Some(known) = self.ends.get_mut(usize::from(part)) {
-            *known = end;
-        }
-        env.note(self.client, Event::Fetched(Box::new(fetched)));
-        self.stage = if end < watermark {
-            AuditStage::Read { part, committed, from: end }
-        } else if committed {
-            AuditStage::Earliest { part, committed: false }
-        } else if part + 1 < self.parts {
-            AuditStage::Earliest { part: part + 1, committed: true }
-        } else if self.groups > 0 && self.late_groups {
-            AuditStage::Find { group: 0 }
-        } else if self.groups > 0 {
-            AuditStage::Offsets { group: 0, part: 0 }
-        } else {
-            self.epochs_from(0)
-        };
+    fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
     }
 
-    /// Returns the stage that queries the next partition with leader epochs, starting at `part`.
-    fn epochs_from(&self, part: PartitionNumber) -> AuditStage {
-        let mut parts = (part..).zip(self.epochs.iter().skip(usize::from(part)));
-        let next = parts.find(|(_, epochs)| !epochs.is_empty());
-        next.map_or(AuditStage::Done, |(part, _)| AuditStage::Epochs { part })
+    /// Resends the current request after a power loss. Setup starts over, because the topic may
+    /// have been lost.
+    fn lose_power(&mut self, env: &mut Env) {
+        self.session.abandon(env);
+        if let AuditStage::Find { .. } | AuditStage::CommitFirstOffset { .. } = self.stage {
+            self.stage = AuditStage::Create;
+        }
+        env.wake(self.client, env.now_us.max(self.next_us));
+    }
+
+    fn is_done(&self) -> bool {
+        self.stage == AuditStage::Done
+    }
+
+    fn waits_for(&self) -> String {
+        let task = match self.stage {
+            AuditStage::Create => "create the topic".to_owned(),
+            AuditStage::Find { group }
+            | AuditStage::CommitFirstOffset { group }
+            | AuditStage::Offsets { group, .. } => format!("access the offsets of group g{group}"),
+            AuditStage::Earliest { part, .. }
+            | AuditStage::Read { part, .. }
+            | AuditStage::Epochs { part }
+            | AuditStage::Start { part } => format!("read partition {part}"),
+            AuditStage::Idle | AuditStage::Done => return "is idle".to_owned(),
+        };
+        let request = self.session.waits_for().map(|request| format!(" and {request}"));
+        let status = if self.status.is_empty() { "no error" } else { &self.status };
+        format!("cannot {task}{} (last result: {status})", request.unwrap_or_default())
+    }
+
+    fn size(&self) -> usize {
+        0
     }
 }

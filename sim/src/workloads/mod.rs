@@ -1,5 +1,8 @@
 //! The simulated clients. Each is a state machine that sends typed requests over its own
 //! connections, retries like a real client, and records its observations in the history.
+//!
+//! A [`Workload`] keeps its client, its model and its checks in one module. [`acl`] is a small example.
+//! List a new one in [`KINDS`] for scenarios, and in [`OPTIONAL`] for generated worlds.
 
 pub(crate) mod acl;
 pub(crate) mod admin;
@@ -7,14 +10,18 @@ mod auditor;
 pub(crate) mod client;
 pub(crate) mod conformance;
 pub(crate) mod consumer;
-mod member;
+pub(crate) mod member;
 pub(crate) mod modelled;
 mod offsets;
 mod producer;
 pub(crate) mod share;
+pub(crate) mod spec;
 pub(crate) mod streams;
-mod timeline_labels;
 mod two_phase;
+
+use core::any::Any;
+use core::fmt::Debug;
+use core::ops::{Deref, DerefMut};
 
 use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
@@ -22,8 +29,7 @@ pub(crate) use verdict_core::wire::code_of;
 
 pub use self::acl::admin::AclAdmin;
 pub use self::acl::restricted::RestrictedClient;
-pub use self::admin::AdminClient;
-pub(crate) use self::admin::{delete_records, list, list_offsets};
+pub(crate) use self::admin::AdminClient;
 pub use self::auditor::Auditor;
 pub(crate) use self::client::fetching::{fetch, read_fetch};
 pub use self::conformance::ConformanceClient;
@@ -33,6 +39,7 @@ pub(crate) use self::member::service::config as service;
 pub(crate) use self::member::service::config::NamedTopic;
 pub(crate) use self::member::view::MemberView;
 pub use self::member::{Member, MemberPlan, MemberScript, MemberTimeouts};
+pub(crate) use self::modelled::{ModelTopics, Operator};
 pub use self::offsets::OffsetClient;
 pub(crate) use self::producer::ProducerView;
 pub use self::producer::op_sequences::{InvalidOp, InvalidOpReason, check_ops};
@@ -40,225 +47,228 @@ pub use self::producer::ops::{ClientOp, OpError, parse_op};
 pub(crate) use self::producer::ops::{TxnWorkload, draw_sends, draw_transactions, insert_sleep};
 pub use self::producer::{Producer, ProducerKind};
 pub use self::share::ShareConsumer;
+use self::spec::{Keys, Setup, Spec};
 pub use self::streams::StreamsMember;
 pub use self::two_phase::TwoPhaseClient;
 use crate::env::Env;
+use crate::env::names::Names;
+use crate::faults::choices::ChoiceSource;
+use crate::history::ClientId;
+use crate::trace::timeline::ClientRole;
 
-/// A simulated client.
-#[derive(Clone, Debug)]
-pub enum Client {
-    /// An idempotent or transactional producer.
-    Producer(Box<Producer>),
-    /// A consumer with either isolation level and no fetch session.
-    Reader(SimpleConsumer),
-    /// A consumer with either isolation level that uses a fetch session.
-    Follower(Box<FetchSessionConsumer>),
-    /// Commits and fetches group offsets.
-    Offsets(OffsetClient),
-    /// A group member that consumes, transforms and produces.
-    Member(Box<Member>),
-    /// A producer that runs two-phase commit with an external database.
-    TwoPhase(Box<TwoPhaseClient>),
-    /// Sends admin and invalid requests alongside the checked workload.
-    Admin(AdminClient),
-    /// A client whose ACLs change during the run.
-    Guest(RestrictedClient),
-    /// Grants and revokes that client's ACLs.
-    Guard(AclAdmin),
-    /// Creates the topic at the start and reads everything at the end.
-    Auditor(Auditor),
-    /// Runs the conformance checks after the workload has finished.
-    Examiner(ConformanceClient),
-    /// A member of a share group.
-    Share(Box<ShareConsumer>),
-    /// A member of a streams group.
-    Streams(Box<StreamsMember>),
-    /// A placeholder for a client that shrinking removed. It keeps the client IDs stable.
-    Gone,
+/// Builds a client from its `[[client]]` table.
+pub(crate) type Parse = fn(Setup, &mut dyn Spec) -> Client;
+/// Decides whether a generated world has a workload, and returns its clients.
+pub(crate) type Draw = fn(Setup, &mut ChoiceSource) -> Vec<Client>;
+
+/// The values of `kind` in a scenario, apart from those whose operations have their own syntax.
+pub(crate) const KINDS: &[(&str, Parse)] = &[
+    ("consumer", FetchSessionConsumer::parse),
+    ("reader", SimpleConsumer::parse),
+    ("offsets", OffsetClient::parse),
+    ("restricted", RestrictedClient::parse),
+    ("acl-admin", AclAdmin::parse),
+    ("operator", Operator::parse),
+    ("model-topics", ModelTopics::parse),
+    ("conformance", ConformanceClient::parse),
+];
+
+/// The workloads that some generated worlds add to their producers and consumers.
+pub(crate) const OPTIONAL: &[Draw] = &[share::draw, streams::draw];
+
+/// What the world and the scenario format know about a workload.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Role {
+    /// The name of its lane in a timeline.
+    pub(crate) name: &'static str,
+    pub(crate) description: &'static str,
+    /// The start of its name in a saved scenario, if a fault can refer to it.
+    pub(crate) stem: Option<&'static str>,
+    pub(crate) needs_standalone: bool,
+    /// Whether its checks assume that no power loss undoes an acknowledged change.
+    pub(crate) needs_durability: bool,
+    /// Set if its checks assume that no other client of its type has the same value.
+    pub(crate) exclusive: Option<u16>,
 }
 
+impl Role {
+    const fn new(name: &'static str, description: &'static str) -> Self {
+        Self {
+            name,
+            description,
+            stem: Some("client"),
+            needs_standalone: false,
+            needs_durability: false,
+            exclusive: None,
+        }
+    }
+}
+
+/// A simulated client with its model and its checks.
+///
+/// The world starts it with [`wake`](Self::wake). After the faults it calls [`heal`](Self::heal),
+/// [`prove`](Self::prove) and [`check`](Self::check), and then waits until it [is done](Self::is_done).
+pub(crate) trait Workload: Any + Debug + Send + Sync + CloneClient {
+    fn role(&self) -> Role;
+
+    /// Returns the `[[client]]` table from which a scenario builds the same client.
+    fn describe(&self) -> Option<Keys>;
+
+    /// Returns the broker properties on which its checks rely.
+    fn properties(&self) -> Vec<(&'static str, &'static str)> {
+        Vec::new()
+    }
+
+    /// Returns the number of steps that shrinking counts for it.
+    fn size(&self) -> usize {
+        1
+    }
+
+    /// Returns its transactional ID and the ID's number in the history.
+    fn transactional_id(&self) -> Option<(String, u32)> {
+        None
+    }
+
+    fn wake(&mut self, env: &mut Env);
+
+    fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response);
+
+    fn on_disconnect(&mut self, env: &mut Env, conn: ConnId);
+
+    /// Crashes and restarts the client. Returns `false` if it cannot do that.
+    fn try_crash(&mut self, _: &mut Env) -> bool {
+        false
+    }
+
+    /// Discards its state after a power loss, because the broker may have lost what the client saw.
+    fn lose_power(&mut self, _: &mut Env) {}
+
+    /// Returns whether the faults, or after them the liveness check, must wait until it is done.
+    fn holds_up(&self, _has_healed: bool) -> bool {
+        false
+    }
+
+    /// Finishes the work in progress, because the faults have stopped.
+    fn heal(&mut self, _: &mut Env) {}
+
+    /// Starts work that shows liveness, while no other client does. Returns whether there is any.
+    fn prove(&mut self, _: &mut Env) -> bool {
+        false
+    }
+
+    /// Notes that the final read begins.
+    fn on_final_read(&mut self) {}
+
+    /// Starts its last checks. The final read is in the history, and has found these end offsets.
+    fn check(&mut self, _: &mut Env, _ends: &[i64]) {}
+
+    fn is_done(&self) -> bool;
+
+    /// Describes what it is waiting for, as a clause without its subject.
+    fn waits_for(&self) -> String {
+        "is waiting for its last request".to_owned()
+    }
+}
+
+/// Lets a search copy a world.
+pub(crate) trait CloneClient {
+    fn clone_client(&self) -> Client;
+}
+
+impl<W: Workload + Clone> CloneClient for W {
+    fn clone_client(&self) -> Client {
+        Client::new(self.clone())
+    }
+}
+
+/// A workload of any type.
+#[derive(Debug)]
+pub(crate) struct Client(Box<dyn Workload>);
+
 impl Client {
-    /// Starts the client.
-    pub fn start(&mut self, env: &mut Env) {
-        self.wake(env);
+    pub(crate) fn new(workload: impl Workload) -> Self {
+        Self(Box::new(workload))
     }
 
-    /// Handles a scheduled wake-up.
-    pub fn wake(&mut self, env: &mut Env) {
-        match self {
-            Self::Producer(client) => client.wake(env),
-            Self::Reader(client) => client.wake(env),
-            Self::Follower(client) => client.wake(env),
-            Self::Offsets(client) => client.wake(env),
-            Self::Auditor(client) => client.wake(env),
-            Self::Admin(client) => client.wake(env),
-            Self::Guest(client) => client.wake(env),
-            Self::Guard(client) => client.wake(env),
-            Self::Share(client) => client.wake(env),
-            Self::Streams(client) => client.wake(env),
-            Self::Member(client) => client.wake(env),
-            Self::TwoPhase(client) => client.wake(env),
-            Self::Examiner(_) | Self::Gone => {}
-        }
+    pub(crate) fn is<W: Workload>(&self) -> bool {
+        self.get::<W>().is_some()
     }
 
-    /// Handles a response.
-    pub fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
-        match self {
-            Self::Producer(client) => client.on_response(env, conn, corr, response),
-            Self::Reader(client) => client.on_response(env, conn, corr, response),
-            Self::Follower(client) => client.on_response(env, conn, corr, response),
-            Self::Offsets(client) => client.on_response(env, conn, corr, response),
-            Self::Auditor(client) => client.on_response(env, conn, corr, response),
-            Self::Admin(client) => client.on_response(env, conn, corr, response),
-            Self::Guest(client) => client.on_response(env, conn, corr, response),
-            Self::Guard(client) => client.on_response(env, conn, corr, response),
-            Self::Share(client) => client.on_response(env, conn, corr, response),
-            Self::Streams(client) => client.on_response(env, conn, corr, response),
-            Self::Member(client) => client.on_response(env, conn, corr, response),
-            Self::TwoPhase(client) => client.on_response(env, conn, corr, response),
-            Self::Examiner(client) => client.on_response(conn, corr, response),
-            Self::Gone => {}
-        }
+    pub(crate) fn get<W: Workload>(&self) -> Option<&W> {
+        <dyn Any>::downcast_ref(&*self.0)
     }
 
-    /// Handles a closed connection.
-    pub fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
-        match self {
-            Self::Producer(client) => client.on_disconnect(env, conn),
-            Self::Reader(client) => client.on_disconnect(env, conn),
-            Self::Follower(client) => client.on_disconnect(env, conn),
-            Self::Offsets(client) => client.on_disconnect(env, conn),
-            Self::Auditor(client) => client.on_disconnect(env, conn),
-            Self::Admin(client) => client.on_disconnect(env, conn),
-            Self::Guest(client) => client.on_disconnect(env, conn),
-            Self::Guard(client) => client.on_disconnect(env, conn),
-            Self::Share(client) => client.on_disconnect(env, conn),
-            Self::Streams(client) => client.on_disconnect(env, conn),
-            Self::Member(client) => client.on_disconnect(env, conn),
-            Self::TwoPhase(client) => client.on_disconnect(env, conn),
-            Self::Examiner(client) => client.on_disconnect(conn),
-            Self::Gone => {}
-        }
-    }
-
-    /// Returns whether the client has finished its work.
-    #[must_use]
-    pub fn is_done(&self) -> bool {
-        match self {
-            Self::Producer(client) => client.is_done(),
-            Self::Reader(client) => client.is_done(),
-            Self::Follower(client) => client.is_done(),
-            Self::Offsets(client) => client.is_done(),
-            Self::Auditor(client) => client.is_done(),
-            Self::Admin(client) => client.is_done(),
-            Self::Guest(client) => client.is_done(),
-            Self::Guard(client) => client.is_done(),
-            Self::Share(client) => client.is_done(),
-            Self::Streams(client) => client.is_done(),
-            Self::Member(client) => client.is_done(),
-            Self::TwoPhase(client) => client.is_done(),
-            Self::Examiner(_) | Self::Gone => true,
-        }
-    }
-
-    /// Crashes the client together with the broker. The client discards its state, because the
-    /// broker may have lost data that the client saw.
-    pub fn lose_power(&mut self, env: &mut Env) {
-        match self {
-            Self::Producer(client) => client.lose_power(env),
-            Self::Reader(client) => client.lose_power(env),
-            Self::Follower(client) => client.lose_power(env),
-            Self::Offsets(client) => client.lose_power(env),
-            Self::Admin(client) => client.lose_power(env),
-            Self::Auditor(client) => client.lose_power(env),
-            Self::Member(client) => client.crash(env),
-            // Worlds with power loss do not have these clients. An external database would keep
-            // what the broker may lose, and ACLs cannot be checked if they may be lost.
-            Self::TwoPhase(_)
-            | Self::Guest(_)
-            | Self::Guard(_)
-            | Self::Share(_)
-            | Self::Streams(_) => {}
-            Self::Examiner(_) | Self::Gone => {}
-        }
-    }
-
-    /// Crashes the client, which then restarts.
-    pub(crate) fn crash(&mut self, env: &mut Env) -> Result<(), &'static str> {
-        match self {
-            Self::Producer(client) => client.crash(env),
-            Self::Member(client) => client.crash(env),
-            Self::TwoPhase(client) => client.crash(env),
-            _ => return Err("only a producer or a group member can crash"),
-        }
-        Ok(())
+    pub(crate) fn get_mut<W: Workload>(&mut self) -> Option<&mut W> {
+        <dyn Any>::downcast_mut(&mut *self.0)
     }
 
     /// Returns the member, if the client is an instance of a service.
     pub(crate) fn as_service(&self) -> Option<&Member> {
-        match self {
-            Self::Member(member) if member.is_service() => Some(member),
-            _ => None,
-        }
+        self.get::<Member>().filter(|member| member.is_service())
     }
 
-    /// Returns the workload of the client that changes the settings.
-    pub(crate) fn reconfiguration(
-        &mut self,
-    ) -> Option<&mut modelled::reconfiguration::Reconfiguration> {
-        if let Self::Admin(admin) = self { admin.reconfiguration() } else { None }
+    /// Returns whether the checks of this client assume that the other does not exist.
+    pub(crate) fn excludes(&self, other: &Self) -> bool {
+        let task = |client: &Self| Some((<dyn Any>::type_id(&*client.0), client.role().exclusive?));
+        task(self).is_some() && task(self) == task(other)
     }
 
-    /// Returns the client's transactional ID and the ID's number in the history.
-    #[must_use]
-    pub fn transactional_id(&self) -> Option<(String, u32)> {
-        match self {
-            Self::Producer(client) => client.transactional_id(),
-            Self::Member(client) => client.transactional_id(),
-            Self::TwoPhase(client) => Some(client.transactional_id()),
-            _ => None,
-        }
+    /// Returns the lanes of a world's clients, with the names that its scenario gives them.
+    pub(crate) fn lanes(clients: &[Self], names: &Names) -> Vec<ClientRole> {
+        let lane = |(number, client): (ClientId, &Self)| {
+            let Role { name, description, .. } = client.role();
+            let id = client.transactional_id();
+            let given = names.clients.get(&number).or(id.as_ref().map(|(id, _)| id));
+            ClientRole { name: given.map_or(name, String::as_str).to_owned(), description, id }
+        };
+        (0..).zip(clients).map(lane).collect()
+    }
+}
+
+impl Clone for Client {
+    fn clone(&self) -> Self {
+        self.0.clone_client()
+    }
+}
+
+impl Deref for Client {
+    type Target = dyn Workload;
+
+    fn deref(&self) -> &Self::Target {
+        &*self.0
+    }
+}
+
+impl DerefMut for Client {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut *self.0
+    }
+}
+
+/// Takes the place of a removed client, so that the others keep their ids.
+#[derive(Clone, Debug)]
+pub(crate) struct Removed;
+
+impl Workload for Removed {
+    fn role(&self) -> Role {
+        Role { stem: None, ..Role::new("removed", "a client that shrinking removed") }
     }
 
-    /// Notifies the client that fault injection has ended, so that it finishes its work in
-    /// progress.
-    pub fn heal(&mut self, env: &mut Env) {
-        match self {
-            Self::Producer(client) => client.heal(env),
-            Self::Reader(client) => client.heal(),
-            Self::Offsets(client) => client.heal(),
-            Self::Admin(client) => client.heal(env),
-            Self::Guest(client) => client.heal(env),
-            Self::Guard(client) => client.heal(env),
-            Self::Member(client) => client.heal(env),
-            Self::TwoPhase(client) => client.heal(env),
-            Self::Streams(client) => client.heal(),
-            Self::Follower(_)
-            | Self::Share(_)
-            | Self::Auditor(_)
-            | Self::Examiner(_)
-            | Self::Gone => {}
-        }
+    fn describe(&self) -> Option<Keys> {
+        None
     }
 
-    /// Describes what the client is waiting for, as a clause without its subject, for the report of
-    /// a stuck run.
-    #[must_use]
-    pub fn waits_for(&self) -> String {
-        match self {
-            Self::Producer(client) => client.waits_for(),
-            Self::Follower(client) => client.waits_for(),
-            Self::Reader(_) => "is waiting for its last fetch".to_owned(),
-            Self::Offsets(_) => "is waiting for its last offset request".to_owned(),
-            Self::Guest(_) | Self::Guard(_) => "is waiting for its last request".to_owned(),
-            Self::Streams(_) => "is waiting for its streams group to have all its tasks".to_owned(),
-            Self::Share(client) => client.waits_for(),
-            Self::Admin(client) => client.waits_for(),
-            Self::Auditor(client) => client.waits_for(),
-            Self::Member(client) => client.waits_for(),
-            Self::TwoPhase(client) => client.waits_for(),
-            Self::Examiner(_) | Self::Gone => "is idle".to_owned(),
-        }
+    fn size(&self) -> usize {
+        0
+    }
+
+    fn wake(&mut self, _: &mut Env) {}
+
+    fn on_response(&mut self, _: &mut Env, _: ConnId, _: u32, _: Response) {}
+
+    fn on_disconnect(&mut self, _: &mut Env, _: ConnId) {}
+
+    fn is_done(&self) -> bool {
+        true
     }
 }

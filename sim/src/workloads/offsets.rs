@@ -11,6 +11,8 @@ use crate::env::Env;
 use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
 use crate::requests::{find_coordinator, offset_commit, offset_fetch, topic_name};
+use crate::workloads::spec::{Keys, Setup, Spec};
+use crate::workloads::{Client, Role, Workload};
 
 #[derive(Clone, Copy, Debug)]
 enum OffsetCall {
@@ -44,6 +46,14 @@ pub struct OffsetClient {
 }
 
 impl OffsetClient {
+    pub(crate) fn parse(setup: Setup, spec: &mut dyn Spec) -> Client {
+        if setup.groups == 0 {
+            spec.reject("this client needs a group");
+        }
+        let group = spec.number("group", 0..=setup.groups.saturating_sub(1)).unwrap_or(0);
+        Client::new(Self::new(setup.id, group, spec.flag("commits"), setup.shared_parts))
+    }
+
     /// Creates a client for the offsets of `group`.
     #[must_use]
     pub fn new(client: ClientId, group: u16, commits: bool, parts: PartitionNumber) -> Self {
@@ -57,56 +67,6 @@ impl OffsetClient {
             coordinator_found: None,
             next_us: 0,
             done: false,
-        }
-    }
-
-    pub(super) fn is_done(&self) -> bool {
-        self.done
-    }
-
-    pub(super) fn heal(&mut self) {
-        self.done = true;
-    }
-
-    /// Simulates a crash. The coordinator is looked up again, because the broker may have lost the
-    /// offsets topic.
-    pub(super) fn lose_power(&mut self, env: &mut Env) {
-        for call in self.session.abandon(env) {
-            self.record_outcome(env, &call, OpOutcome::Maybe);
-        }
-        self.coordinator_found = self.coordinator_found.and(Some(false));
-        env.wake(self.client, env.now_us.max(self.next_us));
-    }
-
-    pub(super) fn wake(&mut self, env: &mut Env) {
-        if let Some(call) = self.session.wake(env) {
-            let outcome = if call.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed };
-            self.record_outcome(env, &call, outcome);
-        }
-        if self.done || !self.session.is_idle() || env.now_us < self.next_us {
-            return;
-        }
-        if env.finds_groups() && self.coordinator_found != Some(true) {
-            return self.find(env);
-        }
-        let part = env.choices.of(self.client).below(Label::Target, u32::from(self.parts))
-            as PartitionNumber;
-        let group = format!("g{}", self.group);
-        if self.commits && env.choices.of(self.client).below(Label::Operation, 2) == 1 {
-            let offset = env.next_offset();
-            let event =
-                Event::OffsetAsked { group: self.group, part, offset, txn: None, owner: None };
-            env.note(self.client, event);
-            let request = offset_commit(&group, part, offset);
-            self.session.call(env, OffsetCall::Commit { part, offset }, 8, request);
-        } else {
-            let stable = env.choices.of(self.client).below(Label::Operation, 2) == 0;
-            if env.draws_batch(self.client) {
-                let request = self.fetch_all(env, stable);
-                return self.session.call(env, OffsetCall::FetchAll { stable }, 8, request);
-            }
-            let request = offset_fetch(&group, part, stable);
-            self.session.call(env, OffsetCall::Fetch { stable }, 8, request);
         }
     }
 
@@ -175,17 +135,60 @@ impl OffsetClient {
         self.session.call(env, OffsetCall::Find, 4, request);
     }
 
-    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.on_disconnect(env, conn);
+    fn record_outcome(&self, env: &mut Env, call: &ClientCall<OffsetCall>, outcome: OpOutcome) {
+        if let OffsetCall::Commit { part, offset } = call.kind {
+            let group = self.group;
+            env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
+        }
+    }
+}
+
+impl Workload for OffsetClient {
+    fn role(&self) -> Role {
+        Role {
+            exclusive: Some(self.group),
+            ..Role::new("offsets", "commits and fetches a group's offsets")
+        }
     }
 
-    pub(super) fn on_response(
-        &mut self,
-        env: &mut Env,
-        conn: ConnId,
-        corr: u32,
-        response: Response,
-    ) {
+    fn describe(&self) -> Option<Keys> {
+        let settings = Keys::default().number("group", self.group, 0).flag("commits", self.commits);
+        Some(Keys::of_kind("offsets").table("settings", settings))
+    }
+
+    fn wake(&mut self, env: &mut Env) {
+        if let Some(call) = self.session.wake(env) {
+            let outcome = call.failure();
+            self.record_outcome(env, &call, outcome);
+        }
+        if self.done || !self.session.is_idle() || env.now_us < self.next_us {
+            return;
+        }
+        if env.finds_groups() && self.coordinator_found != Some(true) {
+            return self.find(env);
+        }
+        let part = env.choices.of(self.client).below(Label::Target, u32::from(self.parts))
+            as PartitionNumber;
+        let group = format!("g{}", self.group);
+        if self.commits && env.choices.of(self.client).below(Label::Operation, 2) == 1 {
+            let offset = env.next_offset();
+            let event =
+                Event::OffsetAsked { group: self.group, part, offset, txn: None, owner: None };
+            env.note(self.client, event);
+            let request = offset_commit(&group, part, offset);
+            self.session.call(env, OffsetCall::Commit { part, offset }, 8, request);
+        } else {
+            let stable = env.choices.of(self.client).below(Label::Operation, 2) == 0;
+            if env.draws_batch(self.client) {
+                let request = self.fetch_all(env, stable);
+                return self.session.call(env, OffsetCall::FetchAll { stable }, 8, request);
+            }
+            let request = offset_fetch(&group, part, stable);
+            self.session.call(env, OffsetCall::Fetch { stable }, 8, request);
+        }
+    }
+
+    fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
         let Some((index, mut call)) = self.session.take(conn, corr) else { return };
         call.maybe_applied |= is_outcome_unknown(env, code_of(&response));
         if code_of(&response) != NONE && !matches!(call.kind, OffsetCall::FetchAll { .. }) {
@@ -203,10 +206,29 @@ impl OffsetClient {
         env.wake(self.client, self.next_us);
     }
 
-    fn record_outcome(&self, env: &mut Env, call: &ClientCall<OffsetCall>, outcome: OpOutcome) {
-        if let OffsetCall::Commit { part, offset } = call.kind {
-            let group = self.group;
-            env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
+    fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
+    }
+
+    /// Simulates a crash. The coordinator is looked up again, because the broker may have lost the
+    /// offsets topic.
+    fn lose_power(&mut self, env: &mut Env) {
+        for call in self.session.abandon(env) {
+            self.record_outcome(env, &call, OpOutcome::Maybe);
         }
+        self.coordinator_found = self.coordinator_found.and(Some(false));
+        env.wake(self.client, env.now_us.max(self.next_us));
+    }
+
+    fn heal(&mut self, _: &mut Env) {
+        self.done = true;
+    }
+
+    fn is_done(&self) -> bool {
+        self.done
+    }
+
+    fn waits_for(&self) -> String {
+        "is waiting for its last offset request".to_owned()
     }
 }

@@ -16,9 +16,11 @@ use super::client::error_codes::{
     FENCED_INSTANCE_ID, FENCED_MEMBER_EPOCH, GROUP_ID_NOT_FOUND, NONE, UNKNOWN_MEMBER_ID,
 };
 use crate::env::Env;
-use crate::faults::choices::{Choices, Label};
+use crate::faults::choices::{ChoiceSource, Choices, Label};
 use crate::history::{ClientId, Event, RunningTask, StreamsHeartbeat};
 use crate::requests::{TOPIC, find_coordinator};
+use crate::workloads::spec::{Keys, Setup};
+use crate::workloads::{Client, Role, Workload};
 
 const GROUP: &str = "application";
 /// The number of stateful tasks.
@@ -90,52 +92,10 @@ impl StreamsMember {
         self.hold_until_us = ms * 1_000;
     }
 
-    pub(super) const fn is_done(&self) -> bool {
-        self.done
-    }
-
-    pub(super) const fn heal(&mut self) {
-        self.healed = true;
-    }
-
     fn restart(&mut self) {
         (self.epoch, self.assigned, self.next) = (0, None, StreamsCall::Heartbeat);
         self.incarnation += 1;
         self.running.clear();
-    }
-
-    pub(super) fn wake(&mut self, env: &mut Env) {
-        self.session.wake(env);
-        if self.done || !self.session.is_idle() {
-            return;
-        }
-        if env.now_us < self.next_us {
-            if matches!(self.next, StreamsCall::FindCoordinator) {
-                env.wake(self.client, self.next_us);
-            }
-            return;
-        }
-        if !self.running.is_empty() && env.client_faults(self.client) {
-            env.note_client_crash(self.client);
-            self.session.abandon(env);
-            self.restart();
-        }
-        let (version, request) = match self.next {
-            StreamsCall::FindCoordinator => (4, find_coordinator(GROUP, 0)),
-            StreamsCall::Heartbeat => (1, self.heartbeat(self.epoch)),
-            StreamsCall::Leave => {
-                self.running.clear();
-                (0, self.heartbeat(if self.index == 0 && !self.healed { -2 } else { -1 }))
-            }
-            StreamsCall::Describe => (
-                1,
-                Request::StreamsGroupDescribe(DescribeRequest {
-                    group_ids: vec![GROUP.into()],
-                    ..Default::default()
-                }),
-            ),
-        };
-        self.session.call_within(env, self.next, version, request, 0);
     }
 
     fn heartbeat(&self, member_epoch: i32) -> Request {
@@ -163,56 +123,6 @@ impl StreamsMember {
             process_id: Some(format!("p{}", self.index / 2).into()),
             ..Default::default()
         }))
-    }
-
-    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.on_disconnect(env, conn);
-    }
-
-    pub(super) fn on_response(
-        &mut self,
-        env: &mut Env,
-        conn: ConnId,
-        corr: u32,
-        response: Response,
-    ) {
-        let Some((_, call)) = self.session.take(conn, corr) else { return };
-        let code = code_of(&response);
-        if code != NONE {
-            self.session.invalidate_route(env, &call);
-        }
-        let is_out =
-            [FENCED_INSTANCE_ID, FENCED_MEMBER_EPOCH, GROUP_ID_NOT_FOUND, UNKNOWN_MEMBER_ID]
-                .contains(&code);
-        match (call.kind, response) {
-            (StreamsCall::FindCoordinator, _) if code == NONE => self.next = StreamsCall::Heartbeat,
-            (StreamsCall::Heartbeat, _) if is_out => self.restart(),
-            (StreamsCall::Heartbeat, Response::StreamsGroupHeartbeat(data)) if code == NONE => {
-                let beat = StreamsHeartbeat {
-                    process: self.index / 2,
-                    tasks: self.running.clone(),
-                    asked_us: call.asked_us,
-                };
-                env.note(self.client, Event::Streams(beat));
-                self.on_heartbeat(env, &data);
-            }
-            (StreamsCall::Leave, _) if code == NONE || is_out => {
-                self.done = self.healed;
-                self.restart();
-            }
-            (StreamsCall::Describe, Response::StreamsGroupDescribe(data)) => {
-                self.next =
-                    if data.groups.iter().all(|it| is_complete(it, env.settings.parts.into())) {
-                        StreamsCall::Leave
-                    } else {
-                        StreamsCall::Heartbeat
-                    };
-            }
-            _ => {}
-        }
-        self.next_us =
-            env.now_us + env.choices.of(self.client).between(Label::Think, 20, 300) * 1_000;
-        env.wake(self.client, self.next_us);
     }
 
     fn on_heartbeat(&mut self, env: &mut Env, data: &HeartbeatResponse) {
@@ -254,6 +164,117 @@ impl StreamsMember {
     }
 }
 
+impl Workload for StreamsMember {
+    fn role(&self) -> Role {
+        Role {
+            stem: Some("member"),
+            needs_durability: true,
+            ..Role::new("stream thread", "a member of a streams group")
+        }
+    }
+
+    fn describe(&self) -> Option<Keys> {
+        Some(
+            Keys::of_kind("streams")
+                .table("settings", Keys::default().number("index", self.index, -1)),
+        )
+    }
+
+    fn wake(&mut self, env: &mut Env) {
+        self.session.wake(env);
+        if self.done || !self.session.is_idle() {
+            return;
+        }
+        if env.now_us < self.next_us {
+            if matches!(self.next, StreamsCall::FindCoordinator) {
+                env.wake(self.client, self.next_us);
+            }
+            return;
+        }
+        if !self.running.is_empty() && env.client_faults(self.client) {
+            env.note_client_crash(self.client);
+            self.session.abandon(env);
+            self.restart();
+        }
+        let (version, request) = match self.next {
+            StreamsCall::FindCoordinator => (4, find_coordinator(GROUP, 0)),
+            StreamsCall::Heartbeat => (1, self.heartbeat(self.epoch)),
+            StreamsCall::Leave => {
+                self.running.clear();
+                (0, self.heartbeat(if self.index == 0 && !self.healed { -2 } else { -1 }))
+            }
+            StreamsCall::Describe => (
+                1,
+                Request::StreamsGroupDescribe(DescribeRequest {
+                    group_ids: vec![GROUP.into()],
+                    ..Default::default()
+                }),
+            ),
+        };
+        self.session.call_within(env, self.next, version, request, 0);
+    }
+
+    fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
+        let Some((_, call)) = self.session.take(conn, corr) else { return };
+        let code = code_of(&response);
+        if code != NONE {
+            self.session.invalidate_route(env, &call);
+        }
+        let is_out =
+            [FENCED_INSTANCE_ID, FENCED_MEMBER_EPOCH, GROUP_ID_NOT_FOUND, UNKNOWN_MEMBER_ID]
+                .contains(&code);
+        match (call.kind, response) {
+            (StreamsCall::FindCoordinator, _) if code == NONE => self.next = StreamsCall::Heartbeat,
+            (StreamsCall::Heartbeat, _) if is_out => self.restart(),
+            (StreamsCall::Heartbeat, Response::StreamsGroupHeartbeat(data)) if code == NONE => {
+                let beat = StreamsHeartbeat {
+                    process: self.index / 2,
+                    tasks: self.running.clone(),
+                    asked_us: call.asked_us,
+                };
+                env.note(self.client, Event::Streams(beat));
+                self.on_heartbeat(env, &data);
+            }
+            (StreamsCall::Leave, _) if code == NONE || is_out => {
+                self.done = self.healed;
+                self.restart();
+            }
+            (StreamsCall::Describe, Response::StreamsGroupDescribe(data)) => {
+                self.next =
+                    if data.groups.iter().all(|it| is_complete(it, env.settings.parts.into())) {
+                        StreamsCall::Leave
+                    } else {
+                        StreamsCall::Heartbeat
+                    };
+            }
+            _ => {}
+        }
+        self.next_us =
+            env.now_us + env.choices.of(self.client).between(Label::Think, 20, 300) * 1_000;
+        env.wake(self.client, self.next_us);
+    }
+
+    fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
+    }
+
+    fn heal(&mut self, _: &mut Env) {
+        self.healed = true;
+    }
+
+    fn is_done(&self) -> bool {
+        self.done
+    }
+
+    fn properties(&self) -> Vec<(&'static str, &'static str)> {
+        PROPERTIES.into()
+    }
+
+    fn waits_for(&self) -> String {
+        "is waiting for its streams group to have all its tasks".to_owned()
+    }
+}
+
 /// Returns whether the group is stable, every task is active, and every stateful one has its standby.
 fn is_complete(group: &DescribedGroup, partitions: usize) -> bool {
     let count = |list: &[TaskIds], id: &str| -> usize {
@@ -289,4 +310,12 @@ fn topology() -> Topology {
         ..Default::default()
     };
     Topology { epoch: 0, subtopologies: vec![reader, counter] }
+}
+
+/// Adds three or four members to one world in eight.
+pub(crate) fn draw(setup: Setup, choices: &mut ChoiceSource) -> Vec<Client> {
+    let members = choices.of(setup.id).weighted(Label::ClientKind, &[(14, 0), (1, 3), (1, 4)]);
+    (0..members)
+        .map(|index| Client::new(StreamsMember::new(setup.id + ClientId::from(index), index)))
+        .collect()
 }

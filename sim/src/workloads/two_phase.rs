@@ -12,19 +12,20 @@
 use std::collections::VecDeque;
 
 use kacrab_protocol::generated::InitProducerIdRequestData;
-use verdict_collections::ChunkMap;
 use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 
 use super::client::connections::{ClientCall, ClientSession};
 use super::client::error_codes::{ErrorReaction, ProducerApi, is_outcome_unknown, react};
-use super::client::records::{BatchProducer, batch, validated};
 use super::code_of;
 use crate::env::Env;
 use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
 use crate::requests as ask;
 use crate::requests::{ProducerIdAndEpoch, base_offset, text};
+use crate::workloads::client::transaction::{NewBatch, ProducerSession, note_outcome};
+use crate::workloads::spec::Keys;
+use crate::workloads::{Role, Workload};
 
 /// The purpose of a request.
 #[derive(Clone, Debug)]
@@ -67,8 +68,7 @@ pub struct TwoPhaseClient {
     session: ClientSession<TwoPhaseCall>,
     stage: TwoPhaseStage,
     instance: u32,
-    identity: ProducerIdAndEpoch,
-    sequences: ChunkMap<PartitionNumber, i32>,
+    writer: ProducerSession,
     /// Whether a record of the current transaction is, or may be, missing from the log.
     failed: bool,
     /// The planned decision for each future transaction; `true` commits unless a write fails.
@@ -100,8 +100,7 @@ impl TwoPhaseClient {
             session: ClientSession::new(client, 5),
             stage: TwoPhaseStage::Starting,
             instance: 0,
-            identity: ProducerIdAndEpoch::NONE,
-            sequences: ChunkMap::new(),
+            writer: ProducerSession::default(),
             failed: false,
             planned_commits: planned_commits.into(),
             plans_commit: false,
@@ -121,73 +120,10 @@ impl TwoPhaseClient {
         self
     }
 
-    pub(super) fn transactional_id(&self) -> (String, u32) {
-        self.id.clone()
-    }
-
-    pub(super) const fn is_done(&self) -> bool {
-        self.done
-    }
-
-    pub(super) fn waits_for(&self) -> String {
-        let request = self.session.waits_for().unwrap_or_else(|| "has no request in flight".into());
-        let response = super::client::error_codes::last_response(self.last_code);
-        format!("{request} in stage {:?}, and {response}", self.stage)
-    }
-
-    /// Called when fault injection ends. The client ends its open transaction and starts no new
-    /// one.
-    pub(super) fn heal(&mut self, env: &mut Env) {
-        (self.healed, self.done) = (true, false);
-        self.restarts = 0;
-        self.planned_commits.clear();
-        self.asleep_until_us = self.asleep_until_us.min(env.now_us);
-        env.wake(self.client, env.now_us);
-    }
-
     /// Starts the liveness check, in which one more transaction must commit.
     pub fn start_liveness_check(&mut self, env: &mut Env) {
         (self.checking_liveness, self.done) = (true, false);
         env.wake(self.client, env.now_us);
-    }
-
-    pub(super) fn wake(&mut self, env: &mut Env) {
-        if let Some(call) = self.session.wake(env) {
-            self.on_failure(env, &call);
-        }
-        if env.now_us < self.asleep_until_us {
-            env.wake(self.client, self.asleep_until_us);
-        }
-        self.step(env);
-    }
-
-    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.on_disconnect(env, conn);
-    }
-
-    pub(super) fn on_response(
-        &mut self,
-        env: &mut Env,
-        conn: ConnId,
-        corr: u32,
-        response: Response,
-    ) {
-        let Some((index, mut call)) = self.session.take(conn, corr) else { return };
-        let code = code_of(&response);
-        call.maybe_applied |= is_outcome_unknown(env, code);
-        self.last_code = code;
-        let api = match call.kind {
-            TwoPhaseCall::Find => ProducerApi::Other,
-            TwoPhaseCall::Init => ProducerApi::InitProducerId,
-            TwoPhaseCall::Produce(_) => ProducerApi::Produce,
-            TwoPhaseCall::End => ProducerApi::EndTxn,
-        };
-        match react(api, code) {
-            ErrorReaction::Retry => self.session.retry(env, index, call),
-            ErrorReaction::Done => self.on_success(env, &call, &response),
-            ErrorReaction::Abort | ErrorReaction::Fatal => self.on_failure(env, &call),
-        }
-        self.step(env);
     }
 
     fn on_success(&mut self, env: &mut Env, call: &ClientCall<TwoPhaseCall>, response: &Response) {
@@ -195,8 +131,7 @@ impl TwoPhaseClient {
             TwoPhaseCall::Find => self.stage = TwoPhaseStage::InitProducerId,
             TwoPhaseCall::Init => self.initialized(env, call.asked_us, response),
             TwoPhaseCall::Produce(app) => {
-                let offset = base_offset(response).filter(|&base| base >= 0);
-                env.note(self.client, Event::SendEnded { app, outcome: OpOutcome::Ok, offset });
+                note_outcome(env, self.client, [app], OpOutcome::Ok, base_offset(response));
             }
             TwoPhaseCall::End => self.on_txn_ended(env, response),
         }
@@ -206,7 +141,8 @@ impl TwoPhaseClient {
         let Response::InitProducerId(data) = response else { return };
         let pid = data.producer_id;
         let epoch = data.producer_epoch;
-        self.set_producer(ProducerIdAndEpoch::new(pid, epoch));
+        self.writer.begin_epoch(pid, epoch);
+        self.failed = false;
         env.trace_line(self.client, || format!("is initialized as producer {pid} epoch {epoch}"));
         let found =
             ProducerIdAndEpoch::new(data.ongoing_txn_producer_id, data.ongoing_txn_producer_epoch);
@@ -242,38 +178,32 @@ impl TwoPhaseClient {
             return;
         };
         env.note(self.client, Event::Ended { txn, commit, outcome: OpOutcome::Ok });
-        self.set_producer(ProducerIdAndEpoch::new(data.producer_id, data.producer_epoch));
+        self.writer.begin_epoch(data.producer_id, data.producer_epoch);
+        self.failed = false;
         self.stage = TwoPhaseStage::Idle;
         self.checking_liveness &= !commit;
     }
 
-    fn set_producer(&mut self, identity: ProducerIdAndEpoch) {
-        self.identity = identity;
-        self.sequences.clear();
-        self.failed = false;
+    fn identity(&self) -> ProducerIdAndEpoch {
+        self.writer.identity.expect("the producer is initialized")
     }
 
     /// Handles a call that failed permanently.
     fn on_failure(&mut self, env: &mut Env, call: &ClientCall<TwoPhaseCall>) {
         env.trace_line(self.client, || format!("gives up on {:?}", call.kind));
         if let TwoPhaseCall::Produce(app) = call.kind {
-            self.record_send_failure(env, app, call.maybe_applied);
+            note_outcome(env, self.client, [app], call.failure(), None);
             self.failed = true;
         } else {
             self.restart(env);
         }
     }
 
-    fn record_send_failure(&self, env: &mut Env, app: u64, maybe_applied: bool) {
-        let outcome = if maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed };
-        env.note(self.client, Event::SendEnded { app, outcome, offset: None });
-    }
-
     /// Discards all client state. Only the database survives.
     fn restart(&mut self, env: &mut Env) {
         for call in self.session.abandon(env) {
             if let TwoPhaseCall::Produce(app) = call.kind {
-                self.record_send_failure(env, app, call.maybe_applied);
+                note_outcome(env, self.client, [app], call.failure(), None);
             }
         }
         self.restarts += 1;
@@ -326,12 +256,12 @@ impl TwoPhaseClient {
                     self.send(env, txn);
                 }
                 TwoPhaseStage::Prepared { txn } => {
-                    self.decide(env, txn, self.identity, self.plans_commit && !self.failed);
+                    self.decide(env, txn, self.identity(), self.plans_commit && !self.failed);
                 }
                 TwoPhaseStage::Decided { txn, commit } => {
                     self.stage = TwoPhaseStage::Ending { txn, commit };
                     env.note(self.client, Event::EndAsked { txn, commit });
-                    let request = ask::end_txn(&self.id.0, self.identity, commit);
+                    let request = ask::end_txn(&self.id.0, self.identity(), commit);
                     return self.session.call(env, TwoPhaseCall::End, 5, request);
                 }
                 TwoPhaseStage::Ending { .. } => return,
@@ -350,7 +280,7 @@ impl TwoPhaseClient {
         let txn = env.next_txn();
         let id = self.id.1;
         env.note(self.client, Event::Begun { txn, id });
-        env.outside.begin(id, self.identity, txn);
+        env.outside.begin(id, self.identity(), txn);
         let left = 1 + env.choices.of(self.client).below(Label::Count, 5);
         self.stage = TwoPhaseStage::Open { txn, left };
     }
@@ -358,16 +288,104 @@ impl TwoPhaseClient {
     fn send(&mut self, env: &mut Env, txn: TxnNumber) {
         let part = env.choices.of(self.client).below(Label::Target, u32::from(self.parts))
             as PartitionNumber;
-        let ProducerIdAndEpoch { pid, epoch } = self.identity;
-        let next = self.sequences.entry(part).or_insert(0);
-        let sequence = *next;
-        *next += 1;
-        let app = env.next_app();
-        env.note(self.client, Event::Sent { app, part, txn: Some(txn), pid, epoch, sequence });
-        let writer = BatchProducer { pid, epoch, sequence, transactional: true };
-        let records = validated(batch(writer, env.wall_ms(), &[app]), 12);
-        let request = ask::produce(Some(&self.id.0), part, records, 5_000);
-        self.session.call(env, TwoPhaseCall::Produce(app), 12, request);
+        let records = [env.next_app()];
+        let batch =
+            NewBatch::new(self.client, part, &records, 12).within(Some(&self.id.0), Some(txn));
+        let request = self.writer.produce(env, batch, |_, _| {});
+        self.session.call(env, TwoPhaseCall::Produce(records[0]), 12, request);
+    }
+}
+
+impl Workload for TwoPhaseClient {
+    fn role(&self) -> Role {
+        Role {
+            needs_durability: true,
+            ..Role::new(
+                "producer",
+                "a producer that runs two-phase commit with an external database",
+            )
+        }
+    }
+
+    fn describe(&self) -> Option<Keys> {
+        let ops =
+            self.planned_commits.iter().map(|&commits| if commits { "commit" } else { "abort" });
+        Some(Keys::of_kind("two-phase").with("id", self.id.0.clone()).list("ops", ops))
+    }
+
+    fn transactional_id(&self) -> Option<(String, u32)> {
+        Some(self.id.clone())
+    }
+
+    fn wake(&mut self, env: &mut Env) {
+        if let Some(call) = self.session.wake(env) {
+            self.on_failure(env, &call);
+        }
+        if env.now_us < self.asleep_until_us {
+            env.wake(self.client, self.asleep_until_us);
+        }
+        self.step(env);
+    }
+
+    fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
+        let Some((index, mut call)) = self.session.take(conn, corr) else { return };
+        let code = code_of(&response);
+        call.maybe_applied |= is_outcome_unknown(env, code);
+        self.last_code = code;
+        let api = match call.kind {
+            TwoPhaseCall::Find => ProducerApi::Other,
+            TwoPhaseCall::Init => ProducerApi::InitProducerId,
+            TwoPhaseCall::Produce(_) => ProducerApi::Produce,
+            TwoPhaseCall::End => ProducerApi::EndTxn,
+        };
+        match react(api, code) {
+            ErrorReaction::Retry => self.session.retry(env, index, call),
+            ErrorReaction::Done => self.on_success(env, &call, &response),
+            ErrorReaction::Abort | ErrorReaction::Fatal => self.on_failure(env, &call),
+        }
+        self.step(env);
+    }
+
+    fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
+    }
+
+    /// Called when fault injection ends. The client ends its open transaction and starts no new
+    /// one.
+    fn heal(&mut self, env: &mut Env) {
+        (self.healed, self.done) = (true, false);
+        self.restarts = 0;
+        self.planned_commits.clear();
+        self.asleep_until_us = self.asleep_until_us.min(env.now_us);
+        env.wake(self.client, env.now_us);
+    }
+
+    fn is_done(&self) -> bool {
+        self.done
+    }
+
+    fn waits_for(&self) -> String {
+        let request = self.session.waits_for().unwrap_or_else(|| "has no request in flight".into());
+        let response = super::client::error_codes::last_response(self.last_code);
+        format!("{request} in stage {:?}, and {response}", self.stage)
+    }
+
+    fn try_crash(&mut self, env: &mut Env) -> bool {
+        self.crash(env);
+        true
+    }
+
+    fn holds_up(&self, _: bool) -> bool {
+        true
+    }
+
+    fn prove(&mut self, env: &mut Env) -> bool {
+        self.start_liveness_check(env);
+        true
+    }
+
+    fn properties(&self) -> Vec<(&'static str, &'static str)> {
+        vec![("transaction.two.phase.commit.enable", "true")]
     }
 }
 

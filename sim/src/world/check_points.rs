@@ -5,6 +5,7 @@ use crate::env::application::ApplicationLog;
 use crate::env::observations::{CheckPoint, Observations};
 use crate::env::snapshot::Snapshot;
 use crate::history::History;
+use crate::oracles::Oracle;
 
 /// The time for which the end of a scenario waits in addition to the transaction timeout. It is
 /// shorter than the time after which the run counts as stuck.
@@ -25,7 +26,7 @@ impl World {
         &self.env.application
     }
 
-    pub(crate) fn note_checked(&mut self, oracle: u8) {
+    pub(crate) fn note_checked(&mut self, oracle: Oracle) {
         self.env.note_checked(oracle);
     }
 

@@ -5,68 +5,69 @@ use verdict_page::StepKind;
 use super::{RunPhase, World};
 use crate::env::event_queue::ScheduledEvent;
 use crate::faults::choices::Label;
-use crate::faults::scripted::{ActionVariant, FaultAction, FiredFault, ScriptedFaults};
+use crate::faults::scripted::{FiredFault, ScriptedFaults};
+use crate::faults::{Action, Fault};
 use crate::history::ClientId;
-use crate::workloads::{Client, ClientOp};
+use crate::workloads::{Client, ClientOp, Member, Producer};
+use crate::world::broker::Broker;
 
 /// The result of a fault. The error is the reason why it had no effect.
 type Effect = Result<(), &'static str>;
 
-const NOT_AN_INSTANCE: &str = "the client is not an instance of a service";
+fn running(broker: &mut Broker) -> Result<&mut Broker, &'static str> {
+    if broker.node.is_some() { Ok(broker) } else { Err("the broker was down") }
+}
+
+fn member(clients: &mut [Client], client: ClientId) -> Result<&mut Member, &'static str> {
+    clients
+        .get_mut(usize::from(client))
+        .and_then(Client::get_mut)
+        .ok_or("the client is not an instance of a service")
+}
 
 impl World {
+    /// Has the handler of each fault that does not change the message or operation of its trigger.
     pub(super) fn apply_scripted_fault(&mut self, fired: FiredFault) -> Effect {
-        match (fired.variant, fired.action) {
-            (ActionVariant::FailBatch, FaultAction::CrashClient(client)) => {
-                return self.fail_batch(client);
-            }
-            (ActionVariant::SlowBatch, FaultAction::PauseClient(client, us)) => {
-                return match self.clients.get_mut(usize::from(client)) {
-                    Some(Client::Member(member)) => member.slow_batch(&mut self.env, us),
-                    _ => Err(NOT_AN_INSTANCE),
-                };
-            }
-            (ActionVariant::BetweenBrokers(one, other), FaultAction::Cut(us)) => {
-                return self.cut_brokers(one, other, us);
-            }
-            _ => {}
-        }
+        let Action { fault, peer, client, us, .. } = fired.action;
+        let index = fired.action.broker.unwrap_or(0);
         let env = &mut self.env;
-        let broker = self.brokers.get_mut(fired.broker).ok_or("the broker does not exist")?;
-        match fired.action {
-            FaultAction::Crash(_) | FaultAction::PowerOff(_) | FaultAction::Kill(_) => {
-                if broker.node.is_none() {
-                    return Err("the broker was down");
-                }
-                match (fired.variant, fired.action) {
-                    (ActionVariant::Shutdown, _) => broker.begin_shutdown(env),
-                    (ActionVariant::Pause, FaultAction::Crash(us)) => broker.pause_for(env, us),
-                    _ => broker.crash_as_scripted(env, fired.action),
-                }
+        let broker = self.brokers.get_mut(index).ok_or("the broker does not exist")?;
+        match fault {
+            Fault::CrashBroker | Fault::PowerOff | Fault::KillBroker => {
+                running(broker)?.crash_as_scripted(env, fired.action)
             }
-            FaultAction::ClockJump(by_ms) => broker.jump(env, by_ms),
-            FaultAction::Move(topic, partition, to, late_us) => {
-                env.move_leader_by_name(topic.name(), partition, to, late_us)?;
+            Fault::Shutdown => running(broker)?.begin_shutdown(env),
+            Fault::PauseBroker => running(broker)?.pause_for(env, us),
+            Fault::ReplaceBroker => self.replace_broker(index)?,
+            Fault::JumpClock => broker.jump(env, fired.action.shift_ms),
+            Fault::CutBrokers => self.cut_brokers(index, peer, us)?,
+            Fault::MoveLeader => {
+                let Action { topic, partition, .. } = fired.action;
+                env.move_leader_by_name(topic.name(), partition.into(), peer, us)?;
             }
-            FaultAction::Harm(_) => {
+            Fault::LoseCheckpoints | Fault::LoseSegment | Fault::Corrupt => {
                 broker.pending_damage.push(fired);
                 // The broker replaces this result when it applies the damage.
                 return Err("the broker did not restart afterwards");
             }
-            FaultAction::Release(number) => env.release(number)?,
-            FaultAction::PauseClient(client, us) => {
-                self.require_working(client)?;
-                self.env
-                    .mark(client, StepKind::Fault, || format!("is paused for {} ms", us / 1_000));
-                self.env.pause(client, self.env.now_us + us);
-                if self.env.application.instances.contains(&client) {
-                    self.env.application.add_action(client, &[], "was paused".to_owned());
-                }
-            }
-            FaultAction::ResumeClient(client) => self.resume_client(client)?,
-            FaultAction::CrashClient(client) => self.crash_client(client)?,
-            FaultAction::NewInstance(client) => self.add_instance(client)?,
-            _ => return Err("the action does not apply to this trigger"),
+            Fault::ReleaseRequest => env.release(fired.action.number)?,
+            Fault::PauseClient => self.pause_client(client, us)?,
+            Fault::ResumeClient => self.resume_client(client)?,
+            Fault::CrashClient => self.crash_client(client)?,
+            Fault::NewInstance => self.add_instance(client)?,
+            Fault::FailBatch => self.fail_batch(client)?,
+            Fault::SlowBatch => member(&mut self.clients, client)?.slow_batch(env, us)?,
+            _ => unreachable!("{fault:?} has no handler"),
+        }
+        Ok(())
+    }
+
+    fn pause_client(&mut self, client: ClientId, us: u64) -> Effect {
+        self.require_working(client)?;
+        self.env.mark(client, StepKind::Fault, || format!("is paused for {} ms", us / 1_000));
+        self.env.pause(client, self.env.now_us + us);
+        if self.env.application.instances.contains(&client) {
+            self.env.application.add_action(client, &[], "was paused".to_owned());
         }
         Ok(())
     }
@@ -88,31 +89,33 @@ impl World {
     }
 
     pub(super) fn fail_batch(&mut self, client: ClientId) -> Effect {
-        match self.clients.get_mut(usize::from(client)) {
-            Some(Client::Member(member)) => member.fail_batch(&mut self.env),
-            _ => Err(NOT_AN_INSTANCE),
-        }
+        member(&mut self.clients, client)?.fail_batch(&mut self.env)
     }
 
     /// Starts a new process in the place of an instance of a service.
     pub(super) fn replace_instance(&mut self, of: ClientId) -> Effect {
         let id = self.clients.len() as ClientId;
-        let Client::Member(member) = &mut self.clients[usize::from(of)] else {
+        let Some(member) = self.clients[usize::from(of)].get_mut::<Member>() else {
             unreachable!("the client is an instance of a service");
         };
         let new = member.replacement(&self.env, id).ok_or("the instance was already replaced")?;
         let name = format!("{}-new", self.env.observations.names.clients[&of]);
         self.env.observations.names.clients.insert(id, name.clone());
         self.env.application.instances.insert(id);
-        self.add_client(Client::Member(Box::new(new)), name);
+        self.add_client(Client::new(new), name);
         self.env.mark(id, StepKind::Fault, || format!("starts as a replacement for c{of}"));
         self.env.wake(id, self.env.now_us);
         Ok(())
     }
 
     fn require_working(&self, client: ClientId) -> Effect {
-        match self.clients.get(usize::from(client)).ok_or("the client does not exist")? {
-            Client::Producer(it) if it.has_finished_ops() || self.phase > RunPhase::Work => {
+        match self
+            .clients
+            .get(usize::from(client))
+            .ok_or("the client does not exist")?
+            .get::<Producer>()
+        {
+            Some(producer) if producer.has_finished_ops() || self.phase > RunPhase::Work => {
                 Err("the client had finished its operations")
             }
             _ => Ok(()),
@@ -150,7 +153,10 @@ impl World {
         if !self.is_working() {
             return Err("the workload was not running");
         }
-        self.clients[usize::from(client)].crash(&mut self.env)
+        if !self.clients[usize::from(client)].try_crash(&mut self.env) {
+            return Err("only a producer or a group member can crash");
+        }
+        Ok(())
     }
 
     /// Starts a producer with the same transactional ID, which commits a record to each partition.
@@ -162,18 +168,19 @@ impl World {
         if self.env.application.instances.contains(&of) {
             return self.replace_instance(of);
         }
-        let Some(Client::Producer(original)) = self.clients.get(usize::from(of)) else {
+        let Some(original) = self.clients.get(usize::from(of)).and_then(Client::get::<Producer>)
+        else {
             return Err(NOT_TRANSACTIONAL);
         };
         let id = self.clients.len() as ClientId;
         let mut instance = original.new_instance(id).ok_or(NOT_TRANSACTIONAL)?;
         let has_output =
-            self.clients.iter().any(|it| matches!(it, Client::Member(it) if !it.is_service()));
+            self.clients.iter().any(|it| it.get::<Member>().is_some_and(|it| !it.is_service()));
         for part in 0..self.env.settings.parts - u16::from(has_output) {
             instance.enqueue(&mut self.env, ClientOp::Send { part, count: 1 })?;
         }
         instance.enqueue(&mut self.env, ClientOp::Commit)?;
-        self.add_client(Client::Producer(Box::new(instance)), format!("c{id}"));
+        self.add_client(Client::new(instance), format!("c{id}"));
         self.env.mark(id, StepKind::Fault, || format!("starts as a new instance of c{of}"));
         Ok(())
     }

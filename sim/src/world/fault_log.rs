@@ -60,7 +60,7 @@ impl World {
 
     fn drawn_faults(&self, seen: &mut ChunkMap<ChoiceStream, usize>) -> Vec<RandomFault> {
         let mut faults = Vec::new();
-        let streams = self.env.choices.recording().into_iter().flat_map(ChoiceLog::lanes);
+        let streams = self.env.choices.recording().into_iter().flat_map(ChoiceLog::streams);
         for (stream, choices) in streams {
             let is_crash =
                 matches!(stream.0, Label::Crash | Label::CrashAgain | Label::CrashAtMark);

@@ -70,9 +70,7 @@ impl World {
     pub(super) fn draw_permanent_fault(&mut self, profile: &FaultProfile) {
         let env = &mut self.env;
         let count = self.brokers.len();
-        if count < 2
-            || !env.has_bucket()
-            || !env.choices.chance(Label::Permanent, profile.rate(Fault::Permanent))
+        if count < 2 || !env.has_bucket() || !profile.fires(Fault::PermanentFault, &mut env.choices)
         {
             return;
         }

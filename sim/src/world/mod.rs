@@ -34,10 +34,11 @@ use verdict_core::wire::Response;
 
 use self::broker::{Broker, BrokerMode};
 use self::driver_features::DriverFeatures;
+pub(crate) use self::plan::WorldPlan;
 pub use self::plan::removals::PlanRemovals;
 use self::plan::restart_config::{of_broker, restart_overrides};
 pub use self::plan::size::{Seed, WorldOverrides, WorldSize};
-pub use self::plan::{BrokerPlan, Plan, SWEEP_MS, base_properties, broker_config};
+pub use self::plan::{BrokerPlan, SWEEP_MS, base_properties, broker_config};
 use self::replacement::Replacement;
 pub(crate) use self::stepper::CrashPoint;
 #[deprecated]
@@ -56,9 +57,10 @@ use crate::faults::scripted::ScriptedFaults;
 use crate::faults::{Fault, FaultProfile};
 use crate::history::{ClientId, Event, History};
 use crate::marks;
+use crate::oracles::{HarnessCheck, Oracle};
 use crate::requests::RequestKey;
 use crate::trace::{Trace, TraceEventKind};
-use crate::workloads::{Auditor, Client};
+use crate::workloads::{Auditor, Client, Operator, Producer, RestrictedClient};
 
 /// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -155,8 +157,8 @@ impl World {
     /// # Errors
     ///
     /// Returns an error if the core rejects one of the plan's properties.
-    pub fn new(
-        mut plan: Plan,
+    pub(crate) fn of_plan(
+        mut plan: WorldPlan,
         choices: ChoiceSource,
         trace: Trace,
         scripted_faults: ScriptedFaults,
@@ -171,28 +173,27 @@ impl World {
             .with_late_groups(plan.late_groups);
         let brokers = Self::brokers_of(&plan)?;
         let cluster = plan.cluster(&config);
-        let replacement = Replacement::of(&plan)?;
+        let replacement = plan.replacement.map_or(Replacement::None, Replacement::Planned);
         let steady_state = SteadyStateChecks::of(&plan.profile);
-        let mut clients = vec![Client::Auditor(auditor)];
+        let mut clients = vec![Client::new(auditor)];
         clients.extend(plan.clients);
-        let restricted_client =
-            clients.iter().position(|client| matches!(client, Client::Guest(_)));
+        let restricted_client = clients.iter().position(|client| client.is::<RestrictedClient>());
         let settings = WorldSettings {
             parts: plan.parts,
             forgets_producers: plan.forgets_producers,
             forgets_ids,
             finds_groups: plan.late_groups,
             loses_power: plan.loses_power,
-            idle_factor: plan.leisure,
+            idle_factor: plan.idle_factor,
             restricted_client: restricted_client.map(|at| at as ClientId),
             model_client,
         };
         let mut env = Env::new(settings, cluster, choices, plan.profile, trace, scripted_faults);
-        env.txn_requests.set_ids(clients.iter().filter_map(Client::transactional_id));
+        env.txn_requests.set_ids(clients.iter().filter_map(|client| client.transactional_id()));
         let instances = (0..).zip(&clients).filter(|(_, client)| client.as_service().is_some());
         env.application.instances = instances.map(|(id, _)| id).collect();
         env.epochs_to_age = plan.ages_epochs;
-        env.checkpoint_loss_rate_with_hole = plan.holes_rot;
+        env.checkpoint_loss_rate_with_hole = plan.checkpoint_loss_with_gap;
         env.configs = configs;
         env.has_protections = has_protections;
         env.set_up_oracles(&config);
@@ -220,7 +221,7 @@ impl World {
         })
     }
 
-    fn brokers_of(plan: &Plan) -> Result<Vec<Broker>, String> {
+    fn brokers_of(plan: &WorldPlan) -> Result<Vec<Broker>, String> {
         let count = plan.brokers.count.max(1);
         let properties = restart_overrides(&plan.properties);
         let role = match (plan.brokers.bucket, count) {
@@ -239,7 +240,7 @@ impl World {
                     .with_restart_overrides(overrides),
             );
         }
-        if plan.has_bystander {
+        if plan.has_unknown_dir {
             brokers.iter_mut().for_each(|broker| broker.disk = SimDisk::with_unknown_dir());
         }
         if plan.lying_disk {
@@ -269,7 +270,7 @@ impl World {
             Ok(exemptions) => {
                 exemptions.into_iter().for_each(|it| _ = self.env.exempts(it, true));
             }
-            Err(what) => self.env.note(0, Event::Misanswered { what: format!("read: {what}") }),
+            Err(what) => self.env.note(0, HarnessCheck::READS.failed(&what)),
         }
         self.check_steady_state();
         self.run_conformance_checks();
@@ -282,7 +283,7 @@ impl World {
         self.apply_driver_features();
         self.pace_faults();
         self.env.trace.update_timeline(|timeline| {
-            let roles = Client::roles(&self.clients, &self.env.observations.names);
+            let roles = Client::lanes(&self.clients, &self.env.observations.names);
             timeline.begin(&roles, self.brokers.len(), self.env.settings.parts);
         });
         for broker in &mut self.brokers {
@@ -293,11 +294,11 @@ impl World {
         }
         // That client wakes the auditor after its first change.
         let first = self.reconfiguring_client().unwrap_or(0);
-        self.clients[first].start(&mut self.env);
+        self.clients[first].wake(&mut self.env);
     }
 
-    pub(crate) fn reconfiguring_client(&mut self) -> Option<usize> {
-        self.clients.iter_mut().position(|client| client.reconfiguration().is_some())
+    pub(crate) fn reconfiguring_client(&self) -> Option<usize> {
+        self.clients.iter().position(Client::is::<Operator>)
     }
 
     /// Processes the next event. Returns `false` when the run is over.
@@ -330,7 +331,7 @@ impl World {
     fn check_unknown_dirs(&mut self) {
         for broker in &self.brokers {
             if broker.disk.has_unknown_dir {
-                self.env.note_checked(17);
+                self.env.note_checked(Oracle::UnknownFiles);
             }
             if let Some(damage) = broker.disk.unknown_dir_damage() {
                 let what = format!("b{}: {damage}", broker.index);
@@ -560,7 +561,7 @@ impl World {
                     self.brokers[0].write_back();
                 }
                 for client in &mut self.clients[1..] {
-                    client.start(&mut self.env);
+                    client.wake(&mut self.env);
                 }
                 if self.env.observations.linger_us.is_some() {
                     self.apply_due_faults();
@@ -584,7 +585,7 @@ impl World {
             }
             RunPhase::Prove if self.clients[self.proving].is_done() => self.prove_next(),
             RunPhase::Audit if self.clients[0].is_done() => self.follow(),
-            RunPhase::Follow if self.clients.iter().all(Client::is_done) => {
+            RunPhase::Follow if self.clients.iter().all(|client| client.is_done()) => {
                 self.enter(RunPhase::Over);
             }
             RunPhase::WindDown | RunPhase::Prove | RunPhase::Audit | RunPhase::Follow => {
@@ -609,7 +610,7 @@ impl World {
 
     pub(crate) fn enter(&mut self, phase: RunPhase) {
         if phase == RunPhase::Over {
-            self.env.note_checked(18);
+            self.env.note_checked(Oracle::InternalRecords);
             // The checks that follow stop and start brokers, and expect no other process.
             self.kill_replaced();
             self.end_storage_faults();
@@ -648,16 +649,7 @@ impl World {
 
     /// Returns whether the liveness check has to wait until this client is done.
     fn holds_up_wind_down(&self, client: &Client) -> bool {
-        match client {
-            Client::Producer(_) | Client::TwoPhase(_) => true,
-            Client::Admin(admin) => {
-                admin.has_scripted_work()
-                    || (self.phase > RunPhase::Work
-                        && (admin.changes_txn_version() || admin.workload().is_some()))
-            }
-            Client::Share(consumer) => consumer.has_scripted_work(),
-            _ => false,
-        }
+        client.holds_up(self.phase > RunPhase::Work)
     }
 
     fn wind_down(&mut self) {
@@ -690,29 +682,20 @@ impl World {
         let supports_all = levels.min() == Some(2);
         while self.proving + 1 < self.clients.len() {
             self.proving += 1;
-            match &mut self.clients[self.proving] {
-                Client::Producer(producer) => {
-                    producer.unsupported_version &= !supports_all;
-                    return producer.start_liveness_check(&mut self.env);
-                }
-                Client::TwoPhase(client) => return client.start_liveness_check(&mut self.env),
-                Client::Member(member) if member.survives() => {
-                    return member.start_liveness_check(&mut self.env);
-                }
-                // Otherwise compaction or retention could remove a record after the final read has
-                // seen it, but before the share group has received it.
-                Client::Share(consumer) => return consumer.drain(&mut self.env),
-                _ => {}
+            let client = &mut self.clients[self.proving];
+            if let Some(producer) = client.get_mut::<Producer>() {
+                producer.unsupported_version &= !supports_all;
+            }
+            if client.prove(&mut self.env) {
+                return;
             }
         }
         self.enter(RunPhase::Audit);
         self.env.reads.is_audited = true;
         for client in &mut self.clients {
-            if let Client::Follower(follower) = client {
-                follower.hold();
-            }
+            client.on_final_read();
         }
-        if let Client::Auditor(auditor) = &mut self.clients[0] {
+        if let Some(auditor) = self.clients[0].get_mut::<Auditor>() {
             auditor.audit(&mut self.env);
         }
     }
@@ -721,14 +704,10 @@ impl World {
     /// the end offsets.
     fn follow(&mut self) {
         self.enter(RunPhase::Follow);
-        let Client::Auditor(auditor) = &self.clients[0] else { return };
+        let Some(auditor) = self.clients[0].get::<Auditor>() else { return };
         let ends = auditor.ends().to_vec();
         for client in &mut self.clients {
-            match client {
-                Client::Follower(follower) => follower.catch_up(&mut self.env, &ends),
-                Client::Share(consumer) => consumer.drain(&mut self.env),
-                _ => {}
-            }
+            client.check(&mut self.env, &ends);
         }
     }
 }
@@ -742,6 +721,9 @@ pub(crate) struct SteadyStateChecks {
 
 impl SteadyStateChecks {
     pub(crate) const fn of(profile: &FaultProfile) -> Self {
-        Self { days: profile.rate(Fault::DaysPass) > 0, leaks: profile.rate(Fault::LeakCheck) > 0 }
+        Self {
+            days: profile.rate_of(Fault::DaysPass) > 0,
+            leaks: profile.rate_of(Fault::LeakCheck) > 0,
+        }
     }
 }

@@ -8,7 +8,7 @@
 use super::{RunPhase, World};
 use crate::env::long_outage::LongOutage;
 use crate::history::{Event, OpOutcome, ShareEvent};
-use crate::workloads::Client;
+use crate::workloads::{Client, Member, RestrictedClient, ShareConsumer, StreamsMember};
 
 /// The time without a commit after which the clients get time to recover.
 const STALLED_US: u64 = 1_500_000;
@@ -54,7 +54,7 @@ impl World {
                     let client = &self.clients[usize::from(entry.client)];
                     progress.commits += 1;
                     progress.events_to_commit.get_or_insert(self.events_processed);
-                    progress.member_commits += u32::from(matches!(client, Client::Member(_)));
+                    progress.member_commits += u32::from(client.is::<Member>());
                     progress.crashes_since_commit = 0;
                     progress.last_commit_us = entry.at_us;
                 }
@@ -84,15 +84,17 @@ impl World {
             return is_late || self.producers_done();
         }
         let progress = &self.progress;
-        let needs_time = |client: &Client| match client {
-            Client::Member(_) => {
+        let needs_time = |client: &Client| {
+            if client.is::<Member>() {
                 let awaits_zombie = pacing.member_stalls > 0 && progress.fenced_members == 0;
                 progress.member_commits == 0 || (!is_late && awaits_zombie)
+            } else {
+                !is_late
+                    && progress.background_requests < BACKGROUND_REQUESTS
+                    && (client.is::<ShareConsumer>()
+                        || client.is::<StreamsMember>()
+                        || client.is::<RestrictedClient>())
             }
-            Client::Share(_) | Client::Streams(_) | Client::Guest(_) => {
-                !is_late && progress.background_requests < BACKGROUND_REQUESTS
-            }
-            _ => false,
         };
         // Producer state expires only after a long sleep.
         let has_enough = (progress.commits >= pacing.commits

@@ -2,56 +2,44 @@
 //! that it cannot reach.
 
 use super::broker::{Broker, NO_RESTART};
-use super::plan::restart_config::{REPLACED_MS, of_broker};
-use super::{Plan, RunPhase, World};
+use super::{RunPhase, World};
 use crate::env::event_queue::ScheduledEvent;
+use crate::world::plan::replacement::PlannedReplacement;
 
 /// The replacement of a broker. A world has at most one.
 #[derive(Clone, Debug, Default)]
 pub(super) enum Replacement {
     #[default]
     None,
-    Planned {
-        broker: usize,
-        at_us: u64,
-    },
+    Planned(PlannedReplacement),
     /// The process that was replaced.
     Running(Box<Broker>),
-}
-
-impl Replacement {
-    pub(super) fn of(plan: &Plan) -> Result<Self, String> {
-        let mut planned = Self::None;
-        for broker in 0..plan.brokers.count.max(1) {
-            let properties = of_broker(&plan.properties, broker);
-            let Some((_, value)) = properties.iter().rfind(|(key, _)| key == REPLACED_MS) else {
-                continue;
-            };
-            if !plan.brokers.bucket || !matches!(planned, Self::None) {
-                return Err(format!(
-                    "{REPLACED_MS} applies to one broker of a cluster with a bucket"
-                ));
-            }
-            let ms: u32 =
-                value.parse().map_err(|error| format!("{REPLACED_MS}={value}: {error}"))?;
-            planned = Self::Planned { broker, at_us: u64::from(ms) * 1_000 };
-        }
-        Ok(planned)
-    }
 }
 
 impl World {
     /// Replaces the broker once that is due and it has joined. A process that joined only after its
     /// successor would count as the newer one.
     pub(super) fn replace_if_due(&mut self) {
-        if let Replacement::Planned { broker, at_us } = self.replacement
+        if let Replacement::Planned(PlannedReplacement { broker, at_ms }) = self.replacement
             && self.phase == RunPhase::Work
-            && at_us <= self.env.now_us
+            && at_ms * 1_000 <= self.env.now_us
             && self.brokers[broker].ready
         {
             let replaced = self.brokers[broker].replace(&mut self.env);
             self.replacement = Replacement::Running(Box::new(replaced));
         }
+    }
+
+    pub(super) fn replace_broker(&mut self, broker: usize) -> Result<(), &'static str> {
+        if !matches!(self.replacement, Replacement::None) {
+            return Err("a world can replace only one broker");
+        }
+        if self.phase != RunPhase::Work || !self.brokers[broker].ready {
+            return Err("the broker was not serving the workload");
+        }
+        let replaced = self.brokers[broker].replace(&mut self.env);
+        self.replacement = Replacement::Running(Box::new(replaced));
+        Ok(())
     }
 
     pub(super) fn is_for_replaced(&self, event: &ScheduledEvent) -> bool {

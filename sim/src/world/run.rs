@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use verdict_page::Timeline;
 
-use super::{Plan, PlanRemovals, RunOutcome, Seed, World, WorldOverrides, panic_site};
+use super::{PlanRemovals, RunOutcome, Seed, World, WorldOverrides, WorldPlan, panic_site};
 use crate::faults::choices::{ChoiceLog, ChoiceSource};
 use crate::faults::scripted::ScriptedFaults;
 use crate::history::History;
-use crate::oracles::{Account, Assessment, Violation, assess_history, oracle_label};
+use crate::oracles::{Account, Assessment, Oracle, Violation, assess_history, oracle_label};
 use crate::trace::{Trace, hash_bytes};
 use crate::{exit_codes, marks};
 
@@ -48,6 +48,13 @@ impl RunFailure {
                 found.first().map_or_else(String::new, |first| format!("O{}", first.oracle))
             }
         }
+    }
+
+    /// Like [`Self::found_by`], but names an oracle as a scenario does.
+    pub(crate) fn name(&self) -> String {
+        self.oracle()
+            .and_then(Oracle::from_number)
+            .map_or_else(|| self.found_by(), |oracle| oracle.name().to_owned())
     }
 
     /// Like [`Self::found_by`], with the name of the oracle.
@@ -150,8 +157,8 @@ pub fn run_seed(seed: impl Into<Seed>, trace: Trace) -> RunResult {
     let Seed { number, given } = seed.into();
     run_world(|| {
         let mut choices = ChoiceSource::seeded(number);
-        let plan = Plan::draw(&mut choices, given);
-        World::new(plan, choices, trace, ScriptedFaults::default())
+        let plan = WorldPlan::draw(&mut choices, given);
+        World::of_plan(plan, choices, trace, ScriptedFaults::default())
     })
 }
 
@@ -159,9 +166,9 @@ pub fn run_seed(seed: impl Into<Seed>, trace: Trace) -> RunResult {
 pub(crate) fn run_without_checks(seed: Seed) -> RunResult {
     run_world(|| {
         let mut choices = ChoiceSource::seeded(seed.number);
-        let mut plan = Plan::draw(&mut choices, seed.given);
+        let mut plan = WorldPlan::draw(&mut choices, seed.given);
         plan.remove_checks();
-        World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())
+        World::of_plan(plan, choices, Trace::quiet(), ScriptedFaults::default())
     })
 }
 
@@ -171,8 +178,8 @@ pub fn record_seed(seed: Seed, trace: Trace) -> RunResult {
     run_world(|| {
         let mut choices = ChoiceSource::seeded(seed.number);
         choices.record();
-        let plan = Plan::draw(&mut choices, seed.given);
-        World::new(plan, choices, trace, ScriptedFaults::default())
+        let plan = WorldPlan::draw(&mut choices, seed.given);
+        World::of_plan(plan, choices, trace, ScriptedFaults::default())
     })
 }
 
@@ -182,28 +189,28 @@ pub fn run_recorded(recording: &ChoiceLog, cuts: &PlanRemovals, trace: Trace) ->
     run_world(|| {
         let mut choices = ChoiceSource::recorded(recording);
         choices.record();
-        let plan = Plan::draw(&mut choices, WorldOverrides::default()).without(cuts);
-        World::new(plan, choices, trace, ScriptedFaults::default())
+        let plan = WorldPlan::draw(&mut choices, WorldOverrides::default()).without(cuts);
+        World::of_plan(plan, choices, trace, ScriptedFaults::default())
     })
 }
 
 /// Returns the plan that a choice log generates, with the given parts removed.
 #[must_use]
-pub fn plan_of(recording: &ChoiceLog, cuts: &PlanRemovals) -> Plan {
-    Plan::draw(&mut ChoiceSource::recorded(recording), WorldOverrides::default()).without(cuts)
+pub(crate) fn recorded_plan(recording: &ChoiceLog, cuts: &PlanRemovals) -> WorldPlan {
+    WorldPlan::draw(&mut ChoiceSource::recorded(recording), WorldOverrides::default()).without(cuts)
 }
 
 /// Returns whether a seed generates a cluster, that is, several brokers or a bucket.
 #[must_use]
 pub fn has_several_brokers(seed: Seed) -> bool {
-    let brokers = Plan::draw(&mut ChoiceSource::seeded(seed.number), seed.given).brokers;
+    let brokers = WorldPlan::draw(&mut ChoiceSource::seeded(seed.number), seed.given).brokers;
     brokers.count > 1 || brokers.bucket
 }
 
 /// Returns a hash of a plan: its configuration, its clients and their operations, and its fault
 /// rates.
 #[must_use]
-pub fn config_hash(plan: &Plan) -> u64 {
+pub(crate) fn plan_hash(plan: &WorldPlan) -> u64 {
     hash_bytes(format!("{plan:?}").as_bytes())
 }
 
@@ -215,8 +222,8 @@ pub fn config_hash(plan: &Plan) -> u64 {
 pub fn history_of(seed: impl Into<Seed>) -> Result<History, String> {
     let Seed { number, given } = seed.into();
     let mut choices = ChoiceSource::seeded(number);
-    let plan = Plan::draw(&mut choices, given);
-    let mut world = World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())?;
+    let plan = WorldPlan::draw(&mut choices, given);
+    let mut world = World::of_plan(plan, choices, Trace::quiet(), ScriptedFaults::default())?;
     world.run();
     Ok(world.outcome().history)
 }
@@ -243,22 +250,30 @@ pub(crate) fn drive_world(
         }
     };
     let panic = catch_unwind(AssertUnwindSafe(|| drive(&mut world))).err();
+    let message = panic.map(|panic| {
+        let events = crate::oracles::last_writes(&world.env.history, world.env.suspect_producer);
+        panic_report(panic.as_ref(), &events)
+    });
     let mut run = finished(world.outcome(), marks::take());
-    if let Some(panic) = panic {
-        run.failure = Some(RunFailure::Panic(panic_message(panic.as_ref())));
+    if let Some(message) = message {
+        run.failure = Some(RunFailure::Panic(message));
     }
     run
 }
 
 /// Returns the message of a panic that this thread has just caught, and its location if known.
 pub(crate) fn panic_message(panic: &(dyn core::any::Any + Send)) -> String {
+    panic_report(panic, "")
+}
+
+fn panic_report(panic: &(dyn core::any::Any + Send), events: &str) -> String {
     let site = panic_site::take().map(|site| format!("{PANIC_SITE_LABEL}{site}"));
     let message = panic
         .downcast_ref::<String>()
         .cloned()
         .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))
         .unwrap_or_else(|| "panic with a non-string payload".to_owned());
-    message + &site.unwrap_or_default()
+    message + events + &site.unwrap_or_default()
 }
 
 fn finished(mut outcome: RunOutcome, marks: Vec<u64>) -> RunResult {
@@ -302,6 +317,19 @@ mod tests {
 
     fn panic_kind(make: impl FnOnce() -> Result<World, String>) -> String {
         run_world(make).failure.expect("a panic should fail the run").kind()
+    }
+
+    #[test]
+    fn panic_during_a_run_lists_the_last_requests() {
+        let text =
+            "title = 't'\n[[client]]\nkind = 'v2'\nid = 't'\nops = ['begin', 'send p0', 'commit']";
+        let run =
+            crate::scenario::Scenario::parse(text).unwrap().run_with(Trace::quiet(), |world| {
+                world.run();
+                panic!("planted");
+            });
+        let report = run.failure.unwrap().to_string();
+        assert!(report.contains("EndTxn"), "{report}");
     }
 
     #[test]

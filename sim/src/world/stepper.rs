@@ -73,7 +73,7 @@ impl CrashPoint {
     /// Returns the choices that cause this crash.
     fn choices(self) -> ChoiceSource {
         let mut recording = ChoiceLog::default();
-        let mut pick = |label, n, picked| recording.push((label, 0), Choice { n, picked });
+        let mut pick = |label, n, picked| recording.append((label, 0), Choice { n, picked });
         pick(Label::Crash, 2, 1);
         pick(Label::CrashOutput, 8, self.outputs);
         pick(Label::Death, 4, if self.is_power_loss { 0 } else { 3 });

@@ -14,14 +14,11 @@ const TRANSACTIONS_MAX: usize = 4;
 fn coordinator_state(view: NodeView<'_>) -> String {
     let metrics = view.metrics();
     let mut parts = Vec::new();
-    for (name, is_loaded) in
-        [("transaction", metrics.knows_transactions), ("group", metrics.knows_groups)]
-    {
-        if !is_loaded {
-            let failures = marks::count(Mark::LoadFailed);
-            parts
-                .push(format!("its {name} coordinator is still loading ({failures} failed loads)"));
-        }
+    for log in view.loading_logs() {
+        parts.push(format!(
+            "it is still loading {log} ({} failed loads)",
+            marks::count(Mark::LoadFailed)
+        ));
     }
     for open in metrics.transactions.iter().take(TRANSACTIONS_MAX) {
         let what = if open.state.is_prepared() { "outstanding markers" } else { "partitions" };
@@ -68,5 +65,22 @@ impl World {
         let reason = format!("{reason}; {}", self.describe_waiting());
         self.env.note(client, Event::Stuck { reason });
         self.enter(RunPhase::Over);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::scenario::Scenario;
+    use crate::trace::Trace;
+
+    #[test]
+    fn healthy_coordinator_of_a_cluster_is_not_reported_as_loading() {
+        let text = "title = 't'\n[cluster]\nbrokers = 2\n[[client]]\nkind = 'v2'\nid = 't'\nops = ['init']";
+        let mut report = String::new();
+        Scenario::parse(text).unwrap().run_with(Trace::quiet(), |world| {
+            world.run();
+            report = world.describe_waiting();
+        });
+        assert!(report.ends_with("b0 is ready; b1 is ready"), "{report}");
     }
 }

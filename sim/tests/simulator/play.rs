@@ -191,8 +191,8 @@ fn four_clicks_on_the_guide_fence_the_zombie() {
 fn run_saved_from_the_page_replays() {
     let script = "
         await step('t1: commit');
-        await step('drop t1 EndTxn');
-        await step('crash b0');
+        await step('lose-request t1 EndTxn');
+        await step('crash-broker b0');
         await click('#undo');
         await click('#next');
         let saved;
@@ -202,7 +202,7 @@ fn run_saved_from_the_page_replays() {
         return saved.text();";
     let Some(seen) = run_script(&Server::start(&[]), script) else { return };
     let text = seen.as_str().expect("the page saves text");
-    let steps = "\"drop t1 EndTxn request #1\",\n    \"deliver t1 EndTxn request #2\",\n]";
+    let steps = "\"lose-request t1 EndTxn request #1\",\n    \"deliver t1 EndTxn request #2\",\n]";
     assert!(text.contains(steps), "{text}");
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("play-saved.toml");
     std::fs::write(&file, text).expect("the build directory is writable");
@@ -217,7 +217,7 @@ fn scenario_text_is_not_parsed_as_markup() {
     std::fs::write(&file, text).expect("the build directory is writable");
     let script = "
         await step('c1: begin');
-        await step('advance 100');
+        await step('advance-clock 100');
         return [texts('h1'), texts('td')[0], texts('u')];";
     let Some(seen) = run_script(&Server::start(&[&file]), script) else { return };
     assert_eq!(seen, json!([["<u>title</u>"], "<u>id</u>", []]));
@@ -234,12 +234,12 @@ fn paused_member_becomes_a_zombie_beside_its_pending_offset() {
         while (!group().includes('pending: orders-0')) await click('#next');
         const seen = [texts('#groups .faint')[0], texts('#clients .faint')[1], texts('.batch b')];
         await step('pause billing-1');
-        await step('advance 1000');
-        await step('advance 1000');
+        await step('advance-clock 1000');
+        await step('advance-clock 1000');
         seen.push(texts('#clients .badge'), group());
         await step('resume billing-1');
         await step('crash-client billing-1');
-        await step('advance 10000');
+        await step('advance-clock 10000');
         return [...seen, texts('#groups p')[1], texts('#oracles .good').length];";
     let Some(seen) = run_script(&Server::start(&[&file]), script) else { return };
     let expected = json!([

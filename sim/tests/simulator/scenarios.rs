@@ -91,12 +91,10 @@ fn every_scenario_states_its_outcome() {
 }
 
 /// The text that precedes a keyword in a scenario, the keyword, and its former name.
-const FORMER_KEYWORDS: [[&str; 3]; 7] = [
+const FORMER_KEYWORDS: [[&str; 3]; 5] = [
     ["\n", "legacy_brokers", "of_old"],
     ["\n", "discover_leaders", "asked"],
     ["bucket = \"", "put", "create"],
-    ["\"", "lose-response", "unheard"],
-    ["\"", "corrupt ", "rot "],
     ["\", \"", "crash", "die"],
     ["\"", "cluster.broker.sealed", "cluster.member.sealed"],
 ];

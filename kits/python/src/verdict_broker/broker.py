@@ -91,7 +91,7 @@ class VerdictBroker(BrokerAliases, AbstractContextManager["VerdictBroker"]):
     def inject(
         self, action: str, *, nth: int = 1, transactional_id: str | None = None, **at: str | bool | None
     ) -> Fault:
-        """Injects any fault that the control API supports, such as `inject("no-space", disk="WriteSync")`."""
+        """Injects any fault that the control API supports, such as `inject("disk-full", disk="WriteSync")`."""
         trigger = {name: value for name, value in {**at, "id": transactional_id}.items() if value is not None}
         spec = {"at": trigger, "nth": nth, "do": action}
         self._faults.append(Fault(self._control, self._control.post("/faults", spec)["fault"], spec))

@@ -9,7 +9,9 @@ use std::time::Duration;
 use verdict_server::config::{RawProperties, ServerConfig};
 use verdict_testkit::exactly_once_check::ExactlyOnceCheck;
 use verdict_testkit::fault_injection::SETTINGS;
-use verdict_testkit::rehearse::{Expectation, FAULT_KINDS, RehearsalPlan, ServicePlan};
+use verdict_testkit::rehearse::{
+    Expectation, FAULT_KINDS, RehearsalPlan, ServicePlan, fault_names,
+};
 use verdict_testkit::topics::TestRecord;
 
 use super::options::{Options, config_error, parse_time};
@@ -55,11 +57,12 @@ pub(super) fn build(options: &Options, directory: PathBuf) -> Result<RehearsalPl
         has_check || !from.is_empty() || options.setup.is_some() || expectation.compares_contents(),
         "name the input topic with --from or --input",
     )?;
-    if let Some(kind) = options.skip.iter().find(|kind| !FAULT_KINDS.contains(&kind.as_str())) {
+    let is_known = |kind: &str| FAULT_KINDS.contains(&kind) || fault_names().contains(&kind);
+    if let Some(kind) = options.skip.iter().find(|kind| !is_known(kind)) {
         return Err(invalid(
             "skip",
             kind,
-            format_args!("expected one of {}", FAULT_KINDS.join(", ")),
+            format_args!("expected one of {}", fault_names().join(", ")),
         ));
     }
     require(

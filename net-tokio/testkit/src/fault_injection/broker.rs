@@ -20,7 +20,7 @@ use crate::topics::{TestRecord, test_api};
 /// use verdict_testkit::fault_injection::{Fault, FaultyBroker};
 ///
 /// let broker = FaultyBroker::start().with_strict_faults();
-/// let lost = broker.fault(&Fault::at_response("EndTxn", "drop"));
+/// let lost = broker.fault(&Fault::at_response("EndTxn", "lose-response"));
 /// // Run a program that commits a transaction on `broker.bootstrap()`.
 /// assert!(broker.wait_for(lost, Duration::from_secs(10)).struck);
 /// broker.advance(Duration::from_secs(900));

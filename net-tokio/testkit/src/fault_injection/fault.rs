@@ -1,7 +1,8 @@
-//! The specification of a fault, in the syntax of `scenarios/*.toml`.
+//! The specification of a fault. It has the name that it has in a scenario.
 
 use serde::{Deserialize, Serialize};
 use verdict_core::marks::Mark;
+use verdict_faults::{Message, NameError, Spelled, Tool};
 
 use super::parse::{FaultAction, Trigger, parse_mark};
 
@@ -10,7 +11,7 @@ use super::parse::{FaultAction, Trigger, parse_mark};
 /// ```
 /// use verdict_testkit::fault_injection::Fault;
 /// // Drop the response to this client's second commit.
-/// let fault = Fault::at_response("EndTxn", "drop").of_client("payments-1").nth(2);
+/// let fault = Fault::at_response("EndTxn", "lose-response").of_client("payments-1").nth(2);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -21,8 +22,8 @@ pub struct Fault {
     /// The occurrence of the trigger at which the fault fires, starting at 1.
     #[serde(default = "first")]
     pub nth: u64,
-    /// The action: `drop`, `silence`, `delay MS`, `reject CODE`, `hold`, `crash`, `crash MS`,
-    /// `pause CLIENT MS`, `io`, `no-space`, `advance MS` or `jump MS`.
+    /// The action: a fault and its arguments, such as `lose-response`, `delay-request 500` or
+    /// `reject NOT_COORDINATOR`. `docs/manual/test-kits.md` lists them.
     #[serde(rename = "do")]
     pub act: String,
 }
@@ -143,12 +144,26 @@ impl Fault {
     /// Parses and validates the fault. Returns its trigger, its `after` mark and its action.
     pub(super) fn parse(&self) -> Result<(Trigger, Option<Mark>, FaultAction), BadFault> {
         let (trigger, after) = self.parse_trigger()?;
-        let act: FaultAction = self.act.parse()?;
-
+        let misplaced = || BadFault(format!("action `{}` cannot be applied {trigger}", self.act));
+        let spelled = self.spelled(Tool::Kit).map_err(|error| match error {
+            NameError::WrongMessage(_) => misplaced(),
+            other => BadFault(format!("invalid action `{}`: {other}", self.act)),
+        })?;
+        let act = FaultAction::parse(spelled)?;
         if !act.is_valid_for(&trigger) {
-            return Err(BadFault(format!("action `{}` cannot be applied {trigger}", self.act)));
+            return Err(misplaced());
         }
         Ok((trigger, after, act))
+    }
+
+    /// Looks up the action in the table of faults.
+    pub(crate) fn spelled(&self, tool: Tool) -> Result<Spelled<'_>, NameError> {
+        let message = match self.at {
+            At { request: Some(_), .. } => Some(Message::Request),
+            At { response: Some(_), .. } => Some(Message::Response),
+            _ => None,
+        };
+        tool.resolve(&self.act, message)
     }
 }
 
@@ -184,9 +199,26 @@ mod tests {
         );
         assert_eq!(serde_json::to_string(&fault).expect("written"), json);
         assert_eq!(
-            "pause a b 20".parse(),
+            Fault::now("pause a b 20").parse().map(|(.., action)| action),
             Ok(FaultAction::Pause("a b".to_owned(), Duration::from_millis(20)))
         );
+    }
+
+    #[test]
+    fn test_broker_has_a_handler_for_each_of_its_faults() {
+        let disk = At { disk: Some("Write".to_owned()), ..At::default() };
+        for name in Tool::Kit.names() {
+            let actions = ["", " 5", " a 5", " NOT_COORDINATOR"]
+                .map(|arguments| format!("{name}{arguments}"));
+            let mut faults = actions.iter().flat_map(|act| {
+                [
+                    Fault::at_request("*", act),
+                    Fault::at_response("*", act),
+                    Fault::new(disk.clone(), act),
+                ]
+            });
+            assert!(faults.any(|fault| fault.check().is_ok()), "{name}");
+        }
     }
 
     #[test]

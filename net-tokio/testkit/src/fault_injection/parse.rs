@@ -1,13 +1,13 @@
 //! Parses the trigger and the action of a fault.
 
 use std::fmt;
-use std::str::FromStr;
 use std::time::Duration;
 
 use verdict_core::error::ErrorCode;
 use verdict_core::io::FileOp;
 use verdict_core::marks::Mark;
 use verdict_core::wire::{APIS, code_name};
+use verdict_faults::{Fault as Kind, Spelled};
 
 use super::JUMP_MAX;
 use super::fault::{At, BadFault};
@@ -164,17 +164,18 @@ impl FaultAction {
             Self::Crash(_) | Self::Pause(..) | Self::Advance(_) | Self::Jump(_) => true,
         }
     }
-}
 
-impl FromStr for FaultAction {
-    type Err = BadFault;
-
-    fn from_str(text: &str) -> Result<Self, BadFault> {
+    pub(super) fn parse(Spelled { fault, arguments }: Spelled<'_>) -> Result<Self, BadFault> {
         let unknown = || {
-            BadFault(format!(
-                "invalid action `{text}`; expected drop, silence, delay MS, reject CODE, hold, \
-             crash [MS], pause CLIENT MS, io, no-space, advance MS or jump MS"
-            ))
+            let form = match fault {
+                Kind::CrashBroker => " [MS]",
+                Kind::PauseClient => " CLIENT MS",
+                Kind::DelayRequest | Kind::DelayResponse | Kind::AdvanceClock | Kind::JumpClock => {
+                    " MS"
+                }
+                _ => "",
+            };
+            BadFault(format!("invalid arguments `{arguments}`; expected `{}{form}`", fault.name()))
         };
         let ms = |word: &str| {
             let time = word.parse().map(Duration::from_millis).map_err(|_| unknown())?;
@@ -184,24 +185,23 @@ impl FromStr for FaultAction {
                 Ok(time)
             }
         };
-        let (keyword, rest) = text.split_once(' ').unwrap_or((text, ""));
-        Ok(match (keyword, rest) {
-            ("drop", "") => Self::Drop,
-            ("silence", "") => Self::Silence,
-            ("hold", "") => Self::Hold,
-            ("io", "") => Self::DiskIo,
-            ("no-space", "") => Self::DiskNoSpace,
-            ("crash", "") => Self::Crash(DEFAULT_DOWNTIME),
-            ("crash", down) => Self::Crash(ms(down)?),
-            ("delay", delay) => Self::Delay(ms(delay)?),
-            ("advance", time) => Self::Advance(ms(time)?),
-            ("jump", time) => {
+        Ok(match (fault, arguments) {
+            (Kind::LoseRequest | Kind::LoseResponse, "") => Self::Drop,
+            (Kind::HangRequest | Kind::HangResponse, "") => Self::Silence,
+            (Kind::Block, "") => Self::Hold,
+            (Kind::DiskError, "") => Self::DiskIo,
+            (Kind::DiskFull, "") => Self::DiskNoSpace,
+            (Kind::CrashBroker, "") => Self::Crash(DEFAULT_DOWNTIME),
+            (Kind::CrashBroker, down) => Self::Crash(ms(down)?),
+            (Kind::DelayRequest | Kind::DelayResponse, delay) => Self::Delay(ms(delay)?),
+            (Kind::AdvanceClock, time) => Self::Advance(ms(time)?),
+            (Kind::JumpClock, time) => {
                 ms(time.strip_prefix('-').unwrap_or(time))?;
                 Self::Jump(time.parse().map_err(|_| unknown())?)
             }
-            ("reject" | "refuse", name) => Self::Reject(parse_error_code(name)?),
+            (Kind::Reject, name) => Self::Reject(parse_error_code(name)?),
             // A client id may contain spaces.
-            ("pause", rest) => {
+            (Kind::PauseClient, rest) => {
                 let (client, time) = rest.rsplit_once(' ').ok_or_else(unknown)?;
                 Self::Pause(client.to_owned(), ms(time)?)
             }

@@ -1,8 +1,10 @@
 //! The faults that only service mode can inject.
 
+use verdict_faults::{Fault as Kind, NameError, Tool};
+
 use crate::fault_injection::{BadFault, Fault};
 
-/// The kinds of faults that a rehearsal tries, by the first word of their action.
+/// The kinds of faults that a rehearsal tries, by their former names. The current ones are valid too.
 pub const FAULT_KINDS: [&str; 13] = [
     "kill",
     "restart",
@@ -20,7 +22,7 @@ pub const FAULT_KINDS: [&str; 13] = [
 ];
 
 /// The action of [`ServiceAction::LateKill`].
-pub(super) const LATE_KILL: &str = "kill late";
+pub(super) const LATE_KILL: &str = "crash-client late";
 
 /// A fault that concerns the processes or the input of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,15 +47,16 @@ pub(super) enum ServiceAction {
 
 impl ServiceAction {
     pub(super) fn of(fault: &Fault) -> Option<Self> {
-        Some(match fault.act.as_str() {
-            "kill" => Self::Kill,
-            LATE_KILL => Self::LateKill,
-            "restart" => Self::Restart,
-            "zombie" => Self::Zombie,
-            "second-instance" => Self::SecondInstance,
-            "outage" => Self::Outage,
-            "aborted-input" => Self::AbortedInput,
-            "open-input" => Self::OpenInput,
+        let spelled = fault.spelled(Tool::Rehearse).ok()?;
+        Some(match (spelled.fault, spelled.arguments) {
+            (Kind::CrashClient, "") => Self::Kill,
+            (Kind::CrashClient, "late") => Self::LateKill,
+            (Kind::RestartService, "") => Self::Restart,
+            (Kind::Zombie, "") => Self::Zombie,
+            (Kind::SecondInstance, "") => Self::SecondInstance,
+            (Kind::Outage, "") => Self::Outage,
+            (Kind::AbortedInput, "") => Self::AbortedInput,
+            (Kind::OpenInput, "") => Self::OpenInput,
             _ => return None,
         })
     }
@@ -63,9 +66,23 @@ impl ServiceAction {
     }
 }
 
-/// Returns the first word of a fault's action.
-pub(super) fn kind_of(fault: &Fault) -> &str {
-    fault.act.split(' ').next().unwrap_or_default()
+pub(super) fn kind_of(fault: &Fault) -> Option<Kind> {
+    Some(fault.spelled(Tool::Rehearse).ok()?.fault)
+}
+
+/// Returns whether one of the names is the current or a former name of this fault.
+pub(super) fn is_among(fault: &Fault, names: &[String]) -> bool {
+    let mut spellings = kind_of(fault).into_iter().flat_map(|kind| kind.spellings(Tool::Rehearse));
+    spellings.any(|spelling| names.iter().any(|name| name == spelling))
+}
+
+/// Returns the current names of the faults that a rehearsal tries.
+#[doc(hidden)]
+#[must_use]
+pub fn fault_names() -> Vec<&'static str> {
+    let faults =
+        FAULT_KINDS.iter().flat_map(|former| Tool::Rehearse.candidates(former).unwrap_or_default());
+    faults.map(|spelled| spelled.fault.name()).collect()
 }
 
 /// Precedes the name of a dependency in a trigger, in place of an API.
@@ -78,16 +95,24 @@ pub(super) fn dependency_of(fault: &Fault) -> Option<&str> {
 
 /// Validates a fault of any kind.
 pub(super) fn validate(fault: &Fault) -> Result<(), BadFault> {
+    if let Err(error) = fault.spelled(Tool::Rehearse)
+        && !matches!(error, NameError::WrongMessage(_))
+    {
+        return Err(BadFault(format!("invalid action `{}`: {error}", fault.act)));
+    }
     if let Some(name) = dependency_of(fault) {
         let trigger = format!("{DEPENDENCY_PREFIX}{name}");
-        let valid = ["kill", "drop"]
-            .into_iter()
-            .flat_map(|act| [Fault::at_request(&trigger, act), Fault::at_response(&trigger, act)]);
-        if valid.map(|it| it.nth(fault.nth.max(1))).any(|it| it == *fault) {
+        let spelled =
+            fault.spelled(Tool::Rehearse).map(|spelled| (spelled.fault, spelled.arguments));
+        let is_known =
+            matches!(spelled, Ok((Kind::CrashClient | Kind::LoseRequest | Kind::LoseResponse, "")));
+        let plain =
+            [Fault::at_request(&trigger, &fault.act), Fault::at_response(&trigger, &fault.act)];
+        if is_known && plain.map(|plain| plain.nth(fault.nth.max(1))).contains(fault) {
             return Ok(());
         }
         return Err(BadFault(format!(
-            "a fault at `{trigger}` must be `kill` or `drop`, with no other condition"
+            "a fault at `{trigger}` must be `crash-client`, or lose that message, with no other condition"
         )));
     }
     let (is_valid, requirement) = match ServiceAction::of(fault) {
@@ -106,6 +131,6 @@ pub(super) fn validate(fault: &Fault) -> Result<(), BadFault> {
     if !is_valid {
         return Err(BadFault(format!("action `{}` must have {requirement}", fault.act)));
     }
-    // `crash` is valid with any trigger.
-    Fault { act: "crash".to_owned(), ..fault.clone() }.check()
+    // A crash is valid with any trigger.
+    Fault { act: Kind::CrashBroker.name().to_owned(), ..fault.clone() }.check()
 }

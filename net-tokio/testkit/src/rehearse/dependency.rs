@@ -13,9 +13,10 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
+use verdict_faults::Fault as Kind;
 use verdict_transport::reserved_port::ReservedPort;
 
-use super::action::dependency_of;
+use super::action::{dependency_of, kind_of};
 use super::plan::Dependency;
 use super::process::ProcessNumber;
 use crate::fault_injection::{Fault, FaultInjector};
@@ -194,7 +195,7 @@ impl Proxy {
                 return to.shutdown().await;
             }
             if let Some((fault, process)) = self.record(direction, open, &buffer[..length]) {
-                if fault.act == "kill" {
+                if kind_of(&fault) == Some(Kind::CrashClient) {
                     let (done, killed) = oneshot::channel();
                     lock(&self.state).kills.push(KillRequest { process, _done: done });
                     let _ = killed.await;

@@ -1,5 +1,7 @@
 //! Describes violations and faults in sentences for the user.
 
+use verdict_faults::{Fault as Kind, Spelled, Tool};
+
 use super::action::dependency_of;
 use super::outcome::RunOutcome;
 use crate::exactly_once_check::summarize;
@@ -26,7 +28,9 @@ pub(super) fn describe_faults(faults: &[Fault]) -> String {
 /// Describes a fault in the past tense.
 pub(super) fn describe_fault(fault: &Fault) -> String {
     let Fault { at, nth, act } = fault;
-    let (keyword, argument) = act.split_once(' ').unwrap_or((act, ""));
+    let Ok(Spelled { fault: kind, arguments: argument }) = fault.spelled(Tool::Rehearse) else {
+        return act.clone();
+    };
     let seconds = argument.parse::<f64>().unwrap_or(0.0) / 1_000.0;
     let api = at.request.as_ref().or(at.response.as_ref());
     let owner = at.id.as_ref().or(at.group.as_ref()).or(at.client.as_ref());
@@ -44,32 +48,36 @@ pub(super) fn describe_fault(fault: &Fault) -> String {
         _ if at.ready => "when the broker became ready".to_owned(),
         _ => "at the start".to_owned(),
     };
-    match keyword {
-        "drop" => format!("{response_prefix}{message} was lost"),
-        "silence" => format!("{response_prefix}{message} was withheld until the client gave up"),
-        "kill" if !argument.is_empty() => {
+    match kind {
+        Kind::LoseRequest | Kind::LoseResponse => format!("{response_prefix}{message} was lost"),
+        Kind::HangRequest | Kind::HangResponse => {
+            format!("{response_prefix}{message} was withheld until the client gave up")
+        }
+        Kind::CrashClient if !argument.is_empty() => {
             format!("the process was killed after {message} had been in flight for 6 s")
         }
-        "restart" => "the service was restarted after it had finished".to_owned(),
-        "kill" => format!("the process was killed {when}"),
-        "zombie" => {
+        Kind::RestartService => "the service was restarted after it had finished".to_owned(),
+        Kind::CrashClient => format!("the process was killed {when}"),
+        Kind::Zombie => {
             format!("the process was paused {when} and resumed after another had taken over")
         }
-        "second-instance" => format!("another instance joined {when}"),
-        "outage" => format!("from {message} on, writes failed until the producer gave up"),
-        "aborted-input" => "the input had an aborted transaction".to_owned(),
-        "open-input" => "the input had an open transaction, which was later aborted".to_owned(),
-        "crash" if seconds >= 1.0 => {
+        Kind::SecondInstance => format!("another instance joined {when}"),
+        Kind::Outage => format!("from {message} on, writes failed until the producer gave up"),
+        Kind::AbortedInput => "the input had an aborted transaction".to_owned(),
+        Kind::OpenInput => "the input had an open transaction, which was later aborted".to_owned(),
+        Kind::CrashBroker if seconds >= 1.0 => {
             format!("the broker crashed {when} and was down for {seconds} s")
         }
-        "delay" => format!("{response_prefix}{message} was delayed by {seconds} s"),
-        "reject" | "refuse" if is_after => format!("{message} took effect but returned {argument}"),
-        "reject" | "refuse" => format!("{message} was rejected with {argument}"),
-        "crash" => format!("the broker crashed {when}"),
-        "advance" => format!("the broker's clock advanced by {seconds} s {when}"),
-        "jump" => format!("the broker's wall clock jumped by {seconds} s {when}"),
-        "pause" => format!("a client was paused {when}"),
-        "hold" => format!("the broker was held {when}"),
+        Kind::DelayRequest | Kind::DelayResponse => {
+            format!("{response_prefix}{message} was delayed by {seconds} s")
+        }
+        Kind::Reject if is_after => format!("{message} took effect but returned {argument}"),
+        Kind::Reject => format!("{message} was rejected with {argument}"),
+        Kind::CrashBroker => format!("the broker crashed {when}"),
+        Kind::AdvanceClock => format!("the broker's clock advanced by {seconds} s {when}"),
+        Kind::JumpClock => format!("the broker's wall clock jumped by {seconds} s {when}"),
+        Kind::PauseClient => format!("a client was paused {when}"),
+        Kind::Block => format!("the broker was held {when}"),
         _ => format!("the disk failed ({act}) {when}"),
     }
 }

@@ -2,18 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use verdict_faults::Fault as Kind;
+
 use self::FaultTiming::{After, Before};
 use self::Scope::{AnyProgram, Service, SlowInService};
 use super::action::DEPENDENCY_PREFIX;
-use super::action::{LATE_KILL, kind_of};
+use super::action::{LATE_KILL, ServiceAction, is_among, kind_of};
 use super::plan::RehearsalPlan;
 use super::traffic::{Traffic, key_of};
 use crate::fault_injection::{Event, Fault, RequestInfo, TimedEvent};
 
 /// Advances the clock past the default `transaction.max.timeout.ms`.
-const EXPIRE_TRANSACTION: &str = "advance 960000";
+const EXPIRE_TRANSACTION: &str = "advance-clock 960000";
 /// Advances the clock past the default session timeout of most clients.
-const EXPIRE_SESSION: &str = "advance 50000";
+const EXPIRE_SESSION: &str = "advance-clock 50000";
 /// Stands for the input in place of an API.
 const INPUT: &str = "";
 /// Stands for the end of the service's work in place of an API.
@@ -42,27 +44,27 @@ enum Scope {
 
 /// The faults to try for each API, starting with those most likely to expose a bug.
 const FAULT_TEMPLATES: &[(&str, FaultTiming, &str, Scope)] = &[
-    ("OffsetCommit", Before, "kill", Service),
-    ("Produce", Before, "kill", Service),
-    ("EndTxn", Before, "kill", Service),
-    ("OffsetCommit", After, "kill", Service),
-    ("ShareAcknowledge", Before, "kill", Service),
-    ("ShareFetch", Before, "kill", Service),
-    ("ShareAcknowledge", After, "kill", Service),
-    ("ShareFetch", After, "kill", Service),
+    ("OffsetCommit", Before, "crash-client", Service),
+    ("Produce", Before, "crash-client", Service),
+    ("EndTxn", Before, "crash-client", Service),
+    ("OffsetCommit", After, "crash-client", Service),
+    ("ShareAcknowledge", Before, "crash-client", Service),
+    ("ShareFetch", Before, "crash-client", Service),
+    ("ShareAcknowledge", After, "crash-client", Service),
+    ("ShareFetch", After, "crash-client", Service),
     (INPUT, Before, "aborted-input", Service),
     ("EndTxn", Before, "zombie", Service),
     ("Produce", Before, "reject MESSAGE_TOO_LARGE", Service),
-    (FINISHED, Before, "restart", Service),
-    ("EndTxn", After, "drop", AnyProgram),
-    ("EndTxn", After, "delay 3000", AnyProgram),
-    ("EndTxn", After, "crash", AnyProgram),
-    ("Produce", After, "drop", AnyProgram),
+    (FINISHED, Before, "restart-service", Service),
+    ("EndTxn", After, "lose-response", AnyProgram),
+    ("EndTxn", After, "delay-response 3000", AnyProgram),
+    ("EndTxn", After, "crash-broker", AnyProgram),
+    ("Produce", After, "lose-response", AnyProgram),
     ("EndTxn", Before, EXPIRE_TRANSACTION, AnyProgram),
-    ("EndTxn", After, "kill", Service),
-    ("Produce", After, "kill", Service),
-    ("TxnOffsetCommit", Before, "kill", Service),
-    ("TxnOffsetCommit", After, "kill", Service),
+    ("EndTxn", After, "crash-client", Service),
+    ("Produce", After, "crash-client", Service),
+    ("TxnOffsetCommit", Before, "crash-client", Service),
+    ("TxnOffsetCommit", After, "crash-client", Service),
     (INPUT, Before, "open-input", Service),
     ("Produce", Before, LATE_KILL, Service),
     ("Produce", Before, "zombie", Service),
@@ -71,48 +73,48 @@ const FAULT_TEMPLATES: &[(&str, FaultTiming, &str, Scope)] = &[
     ("Produce", Before, "second-instance", Service),
     ("OffsetCommit", Before, "second-instance", Service),
     ("EndTxn", Before, "second-instance", Service),
-    ("Produce", Before, "crash 6000", Service),
-    ("OffsetCommit", After, "drop", AnyProgram),
-    ("TxnOffsetCommit", After, "drop", AnyProgram),
+    ("Produce", Before, "crash-broker 6000", Service),
+    ("OffsetCommit", After, "lose-response", AnyProgram),
+    ("TxnOffsetCommit", After, "lose-response", AnyProgram),
     ("Produce", Before, EXPIRE_SESSION, AnyProgram),
-    ("EndTxn", Before, "drop", AnyProgram),
-    ("Produce", Before, "crash", AnyProgram),
+    ("EndTxn", Before, "lose-request", AnyProgram),
+    ("Produce", Before, "crash-broker", AnyProgram),
     ("OffsetCommit", Before, EXPIRE_SESSION, AnyProgram),
     ("TxnOffsetCommit", Before, EXPIRE_SESSION, AnyProgram),
-    ("OffsetCommit", Before, "drop", AnyProgram),
-    ("ShareAcknowledge", Before, "drop", AnyProgram),
-    ("ShareFetch", Before, "drop", AnyProgram),
-    ("ShareAcknowledge", After, "drop", AnyProgram),
-    ("ShareFetch", After, "drop", AnyProgram),
-    ("ShareAcknowledge", Before, "crash", AnyProgram),
-    ("ShareFetch", Before, "crash", AnyProgram),
+    ("OffsetCommit", Before, "lose-request", AnyProgram),
+    ("ShareAcknowledge", Before, "lose-request", AnyProgram),
+    ("ShareFetch", Before, "lose-request", AnyProgram),
+    ("ShareAcknowledge", After, "lose-response", AnyProgram),
+    ("ShareFetch", After, "lose-response", AnyProgram),
+    ("ShareAcknowledge", Before, "crash-broker", AnyProgram),
+    ("ShareFetch", Before, "crash-broker", AnyProgram),
     ("ShareAcknowledge", Before, EXPIRE_SESSION, AnyProgram),
     ("ShareFetch", Before, EXPIRE_SESSION, AnyProgram),
     ("Produce", After, "reject REQUEST_TIMED_OUT", AnyProgram),
     ("EndTxn", Before, "reject NOT_COORDINATOR", AnyProgram),
-    ("InitProducerId", After, "drop", AnyProgram),
-    ("Produce", Before, "drop", AnyProgram),
-    ("Produce", Before, "delay 3000", AnyProgram),
-    ("TxnOffsetCommit", Before, "drop", AnyProgram),
-    ("AddPartitionsToTxn", After, "drop", AnyProgram),
-    ("AddOffsetsToTxn", After, "drop", AnyProgram),
-    ("JoinGroup", After, "drop", AnyProgram),
-    ("SyncGroup", After, "drop", AnyProgram),
-    ("ConsumerGroupHeartbeat", After, "drop", AnyProgram),
-    ("ShareGroupHeartbeat", After, "drop", AnyProgram),
-    ("StreamsGroupHeartbeat", After, "drop", AnyProgram),
+    ("InitProducerId", After, "lose-response", AnyProgram),
+    ("Produce", Before, "lose-request", AnyProgram),
+    ("Produce", Before, "delay-request 3000", AnyProgram),
+    ("TxnOffsetCommit", Before, "lose-request", AnyProgram),
+    ("AddPartitionsToTxn", After, "lose-response", AnyProgram),
+    ("AddOffsetsToTxn", After, "lose-response", AnyProgram),
+    ("JoinGroup", After, "lose-response", AnyProgram),
+    ("SyncGroup", After, "lose-response", AnyProgram),
+    ("ConsumerGroupHeartbeat", After, "lose-response", AnyProgram),
+    ("ShareGroupHeartbeat", After, "lose-response", AnyProgram),
+    ("StreamsGroupHeartbeat", After, "lose-response", AnyProgram),
     ("Heartbeat", Before, EXPIRE_SESSION, AnyProgram),
     ("ConsumerGroupHeartbeat", Before, EXPIRE_SESSION, AnyProgram),
     ("StreamsGroupHeartbeat", Before, EXPIRE_SESSION, AnyProgram),
-    ("OffsetFetch", After, "drop", AnyProgram),
-    ("InitProducerId", Before, "crash", AnyProgram),
-    ("Fetch", Before, "crash", AnyProgram),
-    ("Fetch", After, "drop", AnyProgram),
-    ("FindCoordinator", After, "drop", AnyProgram),
-    ("Metadata", After, "drop", AnyProgram),
-    ("EndTxn", After, "silence", SlowInService),
-    ("Produce", After, "silence", SlowInService),
-    ("OffsetCommit", After, "silence", SlowInService),
+    ("OffsetFetch", After, "lose-response", AnyProgram),
+    ("InitProducerId", Before, "crash-broker", AnyProgram),
+    ("Fetch", Before, "crash-broker", AnyProgram),
+    ("Fetch", After, "lose-response", AnyProgram),
+    ("FindCoordinator", After, "lose-response", AnyProgram),
+    ("Metadata", After, "lose-response", AnyProgram),
+    ("EndTxn", After, "hang-response", SlowInService),
+    ("Produce", After, "hang-response", SlowInService),
+    ("OffsetCommit", After, "hang-response", SlowInService),
     ("Produce", Before, "outage", SlowInService),
 ];
 
@@ -184,9 +186,7 @@ type RequestClass = (&'static str, BTreeSet<String>);
 
 /// Returns whether a fault waits for a client's timeout.
 pub(super) fn is_slow(fault: &Fault) -> bool {
-    FAULT_TEMPLATES
-        .iter()
-        .any(|(.., action, scope)| *scope == SlowInService && *action == fault.act)
+    matches!(kind_of(fault), Some(Kind::HangRequest | Kind::HangResponse | Kind::Outage))
 }
 
 /// Returns one fault per fault point, in the order in which to try them. Every kind of fault is
@@ -215,7 +215,7 @@ pub(super) fn points(
             After => Fault::at_response(api, action),
         };
         if (scope != AnyProgram && !selection.is_service)
-            || selection.skipped_kinds.iter().any(|it| it == kind_of(&fault))
+            || is_among(&fault, selection.skipped_kinds)
         {
             continue;
         }
@@ -251,9 +251,9 @@ fn dependency_points(traffic: &Traffic, selection: PointSelection<'_>) -> Vec<Fa
     for (name, count) in counts {
         let trigger = format!("{DEPENDENCY_PREFIX}{name}");
         let faults = [
-            Fault::at_response(&trigger, "kill"),
-            Fault::at_response(&trigger, "drop"),
-            Fault::at_request(&trigger, "kill"),
+            Fault::at_response(&trigger, "crash-client"),
+            Fault::at_response(&trigger, "lose-response"),
+            Fault::at_request(&trigger, "crash-client"),
         ];
         let last: Vec<u64> = (1..=count).rev().take(EXCHANGES_PER_RECORD).collect();
         let others = bisection_order(count).into_iter().filter(|nth| !last.contains(nth));
@@ -263,7 +263,7 @@ fn dependency_points(traffic: &Traffic, selection: PointSelection<'_>) -> Vec<Fa
             }
         }
     }
-    rounds.into_values().filter(|fault| !selection.skipped_kinds.contains(&fault.act)).collect()
+    rounds.into_values().filter(|fault| !is_among(fault, selection.skipped_kinds)).collect()
 }
 
 /// Returns the class of a write, and `None` for other requests.
@@ -304,7 +304,7 @@ fn occurrences(
     for ((owner, class), numbers) in classes {
         let limit = match class {
             _ if selection.tries_all => usize::MAX,
-            Some(_) if fault.act == "kill" => KILLS_PER_CLASS,
+            Some(_) if ServiceAction::of(fault) == Some(ServiceAction::Kill) => KILLS_PER_CLASS,
             Some(_) => 2,
             None => 1,
         };
@@ -370,7 +370,7 @@ mod tests {
             &Traffic::default(),
             PointSelection { is_service: true, ..PointSelection::default() },
         );
-        assert_eq!(points[0], Fault::at_request("OffsetCommit", "kill"));
+        assert_eq!(points[0], Fault::at_request("OffsetCommit", "crash-client"));
         assert!(points.iter().skip_while(|fault| !is_slow(fault)).all(is_slow));
         assert_eq!(points.last(), Some(&Fault::at_request("Produce", "outage")));
     }
@@ -394,8 +394,8 @@ mod tests {
             .map(|api| request(api, "a"))
             .into();
         let points = points(&events);
-        assert_eq!(points[0], Fault::at_response("EndTxn", "drop"));
-        assert!(points.contains(&Fault::at_response("EndTxn", "drop").nth(2)));
+        assert_eq!(points[0], Fault::at_response("EndTxn", "lose-response"));
+        assert!(points.contains(&Fault::at_response("EndTxn", "lose-response").nth(2)));
         let distinct: BTreeSet<_> = points.iter().map(|fault| format!("{fault:?}")).collect();
         assert_eq!(distinct.len(), points.len());
     }
@@ -403,16 +403,16 @@ mod tests {
     #[test]
     fn faults_are_filtered_by_client_when_there_are_several() {
         let points = points(&[request("EndTxn", "a"), request("EndTxn", "b")]);
-        assert_eq!(points[0], Fault::at_response("EndTxn", "drop").of_client("a"));
-        assert!(points.contains(&Fault::at_response("EndTxn", "drop").of_client("b")));
+        assert_eq!(points[0], Fault::at_response("EndTxn", "lose-response").of_client("a"));
+        assert!(points.contains(&Fault::at_response("EndTxn", "lose-response").of_client("b")));
     }
 
     #[test]
     fn random_client_ids_are_not_used_as_filters() {
         let names = ["app-6f1d2c3b-9a7e-4b21", "app-0b9e8d7c-1a2b-4c3d"];
         let points = points(&names.map(|name| request("EndTxn", name)));
-        assert_eq!(points[0], Fault::at_response("EndTxn", "drop"));
-        assert!(points.contains(&Fault::at_response("EndTxn", "drop").nth(2)));
+        assert_eq!(points[0], Fault::at_response("EndTxn", "lose-response"));
+        assert!(points.contains(&Fault::at_response("EndTxn", "lose-response").nth(2)));
         assert!(!RequestOwner::Client("payments-service-1").is_random());
     }
 

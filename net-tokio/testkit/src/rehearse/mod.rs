@@ -34,7 +34,7 @@ mod traffic;
 mod violation;
 mod work_dir;
 
-pub use self::action::FAULT_KINDS;
+pub use self::action::{FAULT_KINDS, fault_names};
 pub use self::error::RunError;
 pub use self::outcome::RunOutcome;
 pub use self::plan::{Expectation, RehearsalPlan, ServicePlan};

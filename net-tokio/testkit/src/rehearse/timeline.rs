@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use verdict_faults::Fault as Kind;
 use verdict_page::{
     DeliveryStatus, LaneId, LaneKind, PartitionOffsets, StepId, StepKind, Timeline, render,
 };
@@ -173,8 +174,10 @@ impl<'a> TimelineBuilder<'a> {
         if let Some((_, fault)) = (1..).zip(at_broker).find(|(nth, _)| *nth == number) {
             text = descriptions::describe_fault(fault);
             // The broker never handled the request that triggered such a fault.
-            if matches!(kind_of(fault), "drop" | "kill" | "crash")
-                && let Some(api) = fault.at.request.as_deref()
+            if matches!(
+                kind_of(fault),
+                Some(Kind::LoseRequest | Kind::CrashClient | Kind::CrashBroker)
+            ) && let Some(api) = fault.at.request.as_deref()
                 && let Some(&request) = self.last_requests.get(api)
                 && let Some(trip) = &mut self.timeline.steps[request].trip
             {

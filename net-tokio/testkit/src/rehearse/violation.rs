@@ -82,8 +82,13 @@ impl Violation {
 
     /// Returns whether two violations are reported as one.
     pub(super) fn has_same_cause(&self, other: &Self) -> bool {
-        let kinds =
-            |of: &Self| of.faults.iter().map(|fault| kind_of(fault).to_owned()).collect::<Vec<_>>();
+        // A former name covers the same fault at a request and at a response.
+        let kinds = |of: &Self| {
+            of.faults
+                .iter()
+                .map(|fault| kind_of(fault)?.spellings(verdict_faults::Tool::Rehearse).last())
+                .collect::<Vec<_>>()
+        };
         match (self.diagnosis.cause, other.diagnosis.cause) {
             (None, None) => {
                 self.outcome.kind() == other.outcome.kind() && kinds(self) == kinds(other)

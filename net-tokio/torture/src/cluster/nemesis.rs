@@ -6,6 +6,7 @@ use std::{fmt, io};
 use clap::ValueEnum;
 use rustix::process::Signal;
 use tokio::time::sleep;
+use verdict_faults::Fault;
 
 use super::ClusterRun;
 use crate::external_broker::run_shell;
@@ -15,19 +16,22 @@ use crate::local_cluster::{BrokerProcess, ProxyMode};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Nemesis {
     /// Kill a broker (SIGKILL) and restart it immediately
+    #[value(name = Fault::KillBroker.name(), alias = "crash")]
     Crash,
     /// Kill a broker and restart it after the others have taken over
     #[value(alias = "loss")]
     LongCrash,
     /// Pause a broker (SIGSTOP) and resume it after the others have taken over
+    #[value(name = Fault::PauseBroker.name(), alias = "pause")]
     Pause,
     /// Pause a broker and resume it around the time its lease expires
     #[value(alias = "nap")]
     LeasePause,
     /// Stop a broker cleanly (SIGTERM) and restart it immediately
+    #[value(name = Fault::Shutdown.name(), alias = "restart")]
     Restart,
     /// Start a second process with a broker's node id, which replaces the broker while it is paused
-    #[value(alias = "twin")]
+    #[value(name = Fault::ReplaceBroker.name(), alias = "duplicate-id", alias = "twin")]
     DuplicateId,
     /// Kill a broker, then kill another one around the time of the takeover
     #[value(alias = "heir")]
@@ -36,7 +40,7 @@ pub enum Nemesis {
     #[value(alias = "blackout")]
     CrashAll,
     /// Cut inter-broker connections to one broker or to all, for up to 1.5 leases
-    #[value(alias = "cut-others")]
+    #[value(name = Fault::CutBrokers.name(), alias = "cut-peers", alias = "cut-others")]
     CutPeers,
     /// Cut a broker off from the bucket until the others have taken over
     CutBucket,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::HistoryIndex;
-use super::catalog::{ORACLES, oracle_label};
+use super::catalog::{Oracle, oracle_label};
 use super::tally::{self, Subject, Tally};
 use crate::history::{Event, Exemption, History, OpOutcome};
 
@@ -60,7 +60,7 @@ pub struct Account {
 impl Account {
     /// Counts one history, after the oracles have run. `whole` includes what power losses undid.
     pub(super) fn of(index: &HistoryIndex<'_>, whole: &History) -> Self {
-        let mut account = Self { runs: 1, checked: vec![0; ORACLES.len()], ..Self::default() };
+        let mut account = Self { runs: 1, checked: vec![0; Oracle::ALL.len()], ..Self::default() };
         account.count_work(index);
         for entry in index.intact {
             oracles_of(&entry.event).iter().for_each(|&oracle| account.set_checked(oracle));
@@ -136,7 +136,7 @@ impl Account {
         self.recoveries.add(other.recoveries);
         self.fenced_producers.add(other.fenced_producers);
         self.fenced_members.add(other.fenced_members);
-        self.checked.resize(ORACLES.len(), 0);
+        self.checked.resize(Oracle::ALL.len(), 0);
         self.checked.iter_mut().zip(&other.checked).for_each(|(sum, runs)| *sum += runs);
         for (&exemption, runs) in &other.exemptions {
             *self.exemptions.entry(exemption).or_default() += runs;
@@ -164,7 +164,7 @@ impl Account {
             self.recoveries.total,
             self.fenced_producers.total.saturating_add(self.fenced_members.total)
         );
-        let idle = (1..=ORACLES.len() as u8).filter(|oracle| !self.has_checked(*oracle));
+        let idle = (1..=Oracle::ALL.len() as u8).filter(|oracle| !self.has_checked(*oracle));
         let idle: Vec<String> = idle.map(oracle_label).collect();
         // Writing to a string cannot fail.
         let _ = write_list(&mut text, "nothing to check", &idle);
@@ -240,8 +240,8 @@ impl fmt::Display for Account {
         }
         let mut checked = Vec::new();
         let mut skipped = Vec::new();
-        for ((number, oracle), &runs) in (1..).zip(&ORACLES).zip(&self.checked) {
-            let name = oracle.name;
+        for ((number, oracle), &runs) in (1..).zip(Oracle::ALL).zip(&self.checked) {
+            let name = oracle.name();
             if runs == 0 {
                 skipped.push(format!("O{number} {name}"));
             } else if is_single {

@@ -5,13 +5,15 @@
 
 use verdict_collections::ChunkMap;
 
-use super::{HistoryIndex, Invariant, Report, Subject, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Subject, Violations};
 use crate::history::{Event, Exemption, OpOutcome};
 
-const ACLS_DECIDE: Invariant =
-    Invariant::new(19, "A read or write is served if and only if the ACLs allow it.");
+const ACLS_DECIDE: Invariant = Invariant::new(
+    Oracle::Authorization,
+    "A read or write is served if and only if the ACLs allow it.",
+);
 const REVOKED_READS_NOTHING: Invariant = Invariant::new(
-    19,
+    Oracle::Authorization,
     "A client whose read permission was revoked receives no record that was sent afterwards.",
 );
 

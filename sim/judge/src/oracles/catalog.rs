@@ -1,54 +1,84 @@
 //! The name and the guarantee of each oracle. The manual's table is generated from them.
 
-/// The description of an oracle.
-pub(super) struct Oracle {
-    pub(super) name: &'static str,
-    #[cfg_attr(not(test), expect(dead_code, reason = "only the manual shows it"))]
-    guarantee: &'static str,
+macro_rules! oracles {
+    ($($variant:ident $name:literal $guarantee:literal)*) => {
+        /// A guarantee that is checked. Its number, as in `O5`, is an alias of its name.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Oracle { $(#[doc = $guarantee] $variant,)* }
+
+        impl Oracle {
+            /// All oracles, starting with O1.
+            pub const ALL: &'static [Self] = &[$(Self::$variant,)*];
+            #[cfg(test)]
+            const GUARANTEES: &'static [&'static str] = &[$($guarantee,)*];
+
+            /// Returns the name, such as `atomicity`.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self { $(Self::$variant => $name,)* }
+            }
+        }
+    };
 }
 
-const fn oracle(name: &'static str, guarantee: &'static str) -> Oracle {
-    Oracle { name, guarantee }
+oracles! {
+    Durability "durability" "no acknowledged record is lost or preceded by an offset gap"
+    Duplicates "duplicates" "no record appears twice"
+    Ordering "ordering" "a producer's records appear in each partition in send order"
+    Isolation "isolation" "read_committed returns no record of an open or aborted transaction"
+    Atomicity "atomicity" "a transaction is visible in all its partitions or in none"
+    LastStableOffset "last-stable-offset" "the LSO is the first offset of the oldest open transaction or the high watermark, and never decreases"
+    AbortedTransactions "aborted-transactions" "a Fetch response lists every relevant aborted transaction and hides no other record"
+    StableDecisions "stable-decisions" "an acknowledged commit or abort is never reversed"
+    Epochs "epochs" "producer, coordinator and leader epochs never decrease, and a transaction has one outcome"
+    Fencing "fencing" "once a new epoch is acknowledged, no write from an older epoch is accepted"
+    Groups "groups" "offsets commit atomically with their transaction, each consumed record is processed once, and a partition has one owner"
+    Recovery "recovery" "a node started from only the durable data serves everything that was acknowledged or fetched"
+    CoordinatorLinearizability "coordinator-linearizability" "a sequential coordinator could have returned every response, and a correct producer is not rejected"
+    Liveness "liveness" "after faults stop, all open transactions end and all clients make progress"
+    TwoPhaseCommit "two-phase-commit" "a transaction is visible if and only if the external database committed it"
+    FileRegions "file-regions" "a file region in a response contains complete batches"
+    UnknownFiles "unknown-files" "the broker does not change files in its data directory that are not its own"
+    InternalRecords "internal-records" "the broker's internal records fit the size limits of its logs"
+    Authorization "authorization" "a read or write is served if and only if the ACLs allow it"
+    Conformance "conformance" "a client with exclusive use of its topics, groups and transactional ids gets exactly the expected responses"
+    Damage "damage" "damaged data is reported, never served and not made worse; a repair and a backup are complete"
+    Expectations "expectations" "a scenario has the outcome that its checks state (the simulator evaluates these)"
+    Leaks "leaks" "an idle broker releases its requests, timers, files and objects"
+    Expiration "expiration" "offsets, producers and transactional ids expire if and only if they are idle"
+    Leases "leases" "a broker with a bucket serves a partition only while no other broker can have taken over"
+    ShareGroups "share-groups" "a share group delivers each committed record until it is finished, to one member at a time"
+    StreamsGroups "streams-groups" "a task is active in one member at a time, and a process has one copy of it"
+    StateSurvival "state-survival" "the describe APIs return what was set, also after a restart, snapshot, takeover, restore, import or conversion"
+    Reads "reads" "every read agrees with a model of the log, and no waiting reader starves"
 }
 
-/// All oracles, starting with O1.
-#[rustfmt::skip]
-pub(super) const ORACLES: [Oracle; 29] = [
-    oracle("durability", "no acknowledged record is lost or preceded by an offset gap"),
-    oracle("duplicates", "no record appears twice"),
-    oracle("ordering", "a producer's records appear in each partition in send order"),
-    oracle("isolation", "read_committed returns no record of an open or aborted transaction"),
-    oracle("atomicity", "a transaction is visible in all its partitions or in none"),
-    oracle("last-stable-offset", "the LSO is the first offset of the oldest open transaction or the high watermark, and never decreases"),
-    oracle("aborted-transactions", "a Fetch response lists every relevant aborted transaction and hides no other record"),
-    oracle("stable-decisions", "an acknowledged commit or abort is never reversed"),
-    oracle("epochs", "producer, coordinator and leader epochs never decrease, and a transaction has one outcome"),
-    oracle("fencing", "once a new epoch is acknowledged, no write from an older epoch is accepted"),
-    oracle("groups", "offsets commit atomically with their transaction, each consumed record is processed once, and a partition has one owner"),
-    oracle("recovery", "a node started from only the durable data serves everything that was acknowledged or fetched"),
-    oracle("coordinator-linearizability", "a sequential coordinator could have returned every response, and a correct producer is not rejected"),
-    oracle("liveness", "after faults stop, all open transactions end and all clients make progress"),
-    oracle("two-phase-commit", "a transaction is visible if and only if the external database committed it"),
-    oracle("file-regions", "a file region in a response contains complete batches"),
-    oracle("unknown-files", "the broker does not change files in its data directory that are not its own"),
-    oracle("internal-records", "the broker's internal records fit the size limits of its logs"),
-    oracle("authorization", "a read or write is served if and only if the ACLs allow it"),
-    oracle("conformance", "a client with exclusive use of its topics, groups and transactional ids gets exactly the expected responses"),
-    oracle("damage", "damaged data is reported, never served and not made worse; a repair and a backup are complete"),
-    oracle("expectations", "a scenario has the outcome that its checks state (the simulator evaluates these)"),
-    oracle("leaks", "an idle broker releases its requests, timers, files and objects"),
-    oracle("expiration", "offsets, producers and transactional ids expire if and only if they are idle"),
-    oracle("leases", "a broker with a bucket serves a partition only while no other broker can have taken over"),
-    oracle("share-groups", "a share group delivers each committed record until it is finished, to one member at a time"),
-    oracle("streams-groups", "a task is active in one member at a time, and a process has one copy of it"),
-    oracle("state-survival", "the describe APIs return what was set, also after a restart, snapshot, takeover, restore, import or conversion"),
-    oracle("reads", "every read agrees with a model of the log, and no waiting reader starves"),
-];
+impl Oracle {
+    /// Returns the number that a [`Violation`](super::Violation) has.
+    #[must_use]
+    pub const fn number(self) -> u8 {
+        self as u8 + 1
+    }
 
-/// Returns the name of an oracle, such as `atomicity` for 5.
+    /// Returns the oracle with this number.
+    #[must_use]
+    pub fn from_number(number: u8) -> Option<Self> {
+        Self::ALL.get(usize::from(number).checked_sub(1)?).copied()
+    }
+
+    /// Returns the oracle with a name such as `atomicity`, or an alias such as `O5`.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        match name.strip_prefix('O') {
+            Some(number) => Self::from_number(number.parse().ok()?),
+            None => Self::ALL.iter().copied().find(|oracle| oracle.name() == name),
+        }
+    }
+}
+
 pub(super) fn name_of(oracle: u8) -> &'static str {
-    let index = usize::from(oracle).checked_sub(1);
-    index.and_then(|index| ORACLES.get(index)).map_or("unknown", |oracle| oracle.name)
+    Oracle::from_number(oracle).map_or("unknown", Oracle::name)
 }
 
 /// Returns the number and the name of an oracle, such as `O5 atomicity`.
@@ -66,9 +96,13 @@ mod tests {
 
     #[test]
     fn manual_lists_every_oracle() {
-        let rows = (1..).zip(&ORACLES).map(|(number, oracle)| {
-            [format!("O{number}"), oracle.name.to_owned(), oracle.guarantee.to_owned()]
+        let rows = Oracle::ALL.iter().zip(Oracle::GUARANTEES).map(|(oracle, guarantee)| {
+            [
+                format!("`{}`", oracle.name()),
+                format!("O{}", oracle.number()),
+                (*guarantee).to_owned(),
+            ]
         });
-        check("oracles.md", "oracles", &table(["oracle", "name", "guarantee"], rows));
+        check("oracles.md", "oracles", &table(["oracle", "alias", "guarantee"], rows));
     }
 }

@@ -5,11 +5,13 @@
 use verdict_collections::ChunkMap;
 
 use super::history_index::{FinalLog, LatestOffsets};
-use super::{HistoryIndex, Invariant, Report, Subject, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Subject, Violations};
 use crate::history::{Exemption, ObservedBatch, PartitionNumber, is_tombstone, key_of};
 
-const KEY_STAYS_DELETED: Invariant =
-    Invariant::new(1, "Compaction removes a tombstone only after the earlier values of its key.");
+const KEY_STAYS_DELETED: Invariant = Invariant::new(
+    Oracle::Durability,
+    "Compaction removes a tombstone only after the earlier values of its key.",
+);
 
 /// Returns whether one batch may be the compacted form of the other. Either order is possible,
 /// because a crash can undo a compaction.

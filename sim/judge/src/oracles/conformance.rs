@@ -6,69 +6,138 @@
 //! O23 to O25: nothing leaks, exactly the idle state expires, and leases hold. O28 and O29: state
 //! survives, and reads agree with a model.
 //!
-//! The simulator checks these rules itself and records each violation. The first word of the
-//! description selects the oracle.
+//! The simulator checks these rules itself and records each violation. Each of its checks is a
+//! [`HarnessCheck`].
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::{Event, OpOutcome};
 
 /// The number of writes that are listed before a wrong read.
 const READ_EVENTS: usize = 5;
 
 const RESPONSES_CONFORM: Invariant = Invariant::new(
-    20,
+    Oracle::Conformance,
     "A client with exclusive use of its topics, groups and transactional ids gets exactly the \
      responses that the protocol specifies.",
 );
 const DAMAGE_IS_HANDLED: Invariant = Invariant::new(
-    21,
+    Oracle::Damage,
     "Damaged data is reported, never served and not made worse, and a repair or a backup is \
      complete.",
 );
 
 pub(super) const PENDING_OFFSET_IS_UNSTABLE: Invariant = Invariant::new(
-    11,
+    Oracle::Groups,
     "OffsetFetch with require_stable returns no offset while a transactional offset is pending.",
 );
 const NOTHING_LEAKS: Invariant = Invariant::new(
-    23,
+    Oracle::Leaks,
     "Without clients and faults, a broker releases its requests, timers, files and objects.",
 );
 const IDLE_STATE_EXPIRES: Invariant = Invariant::new(
-    24,
+    Oracle::Expiration,
     "Offsets, producer state and transactional ids expire if and only if they have been idle for \
      the expiration time.",
 );
 const LEASE_HOLDS: Invariant = Invariant::new(
-    25,
+    Oracle::Leases,
     "A broker serves a partition only while it is the leader and no other broker can have taken \
      over.",
 );
 
 const STATE_SURVIVES: Invariant = Invariant::new(
-    28,
+    Oracle::StateSurvival,
     "The describe APIs return what was set, also after a restart, snapshot, takeover, restore, \
      import or conversion.",
 );
-const READS_AGREE: Invariant =
-    Invariant::new(29, "Every read agrees with a model of the log, and no waiting reader starves.");
+const READS_AGREE: Invariant = Invariant::new(
+    Oracle::Reads,
+    "Every read agrees with a model of the log, and no waiting reader starves.",
+);
 
-const SETTINGS_DECIDE: Invariant =
-    Invariant::new(28, "A broker keeps and removes data according to its current settings.");
+const SETTINGS_DECIDE: Invariant = Invariant::new(
+    Oracle::StateSurvival,
+    "A broker keeps and removes data according to its current settings.",
+);
 const DELIVERY_AGREES: Invariant = Invariant::new(
-    26,
+    Oracle::ShareGroups,
     "A share group follows its settings, and writes dead letters for exactly its failed records.",
 );
+
+const COMPONENT_AGREES: Invariant = Invariant::new(
+    Oracle::Conformance,
+    "A component of the broker, such as its store, behaves like its model.",
+);
+
+/// A rule that a harness checks itself, because a history cannot express it.
+#[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct HarnessCheck {
+    tag: &'static str,
+    invariant: Invariant,
+}
+
+macro_rules! harness_checks {
+    ($($name:ident $tag:literal $invariant:ident,)*) => {
+        impl HarnessCheck {
+            $(pub const $name: Self = Self { tag: $tag, invariant: $invariant };)*
+            const ALL: &[Self] = &[$(Self::$name,)*];
+        }
+    };
+}
+
+harness_checks! {
+    RESPONSES "responses" RESPONSES_CONFORM,
+    COMPONENT "component" COMPONENT_AGREES,
+    PENDING_OFFSETS "offsets" PENDING_OFFSET_IS_UNSTABLE,
+    DAMAGE "damage" DAMAGE_IS_HANDLED,
+    BACKUP "backup" DAMAGE_IS_HANDLED,
+    LEAKS "leak" NOTHING_LEAKS,
+    EXPIRATION "expiration" IDLE_STATE_EXPIRES,
+    LEASES "lease" LEASE_HOLDS,
+    DELIVERY "delivery" DELIVERY_AGREES,
+    STATE "state" STATE_SURVIVES,
+    RECONFIGURATION "reconfiguration" SETTINGS_DECIDE,
+    READS "read" READS_AGREE,
+}
+
+impl HarnessCheck {
+    #[must_use]
+    pub const fn oracle(self) -> Oracle {
+        self.invariant.oracle
+    }
+
+    /// Returns the event that reports a failure. The released event has one field, so a tag precedes the text.
+    #[must_use]
+    pub fn failed(self, what: &str) -> Event {
+        Event::Misanswered { what: format!("[{}] {what}", self.tag) }
+    }
+}
+
+/// Reverses [`HarnessCheck::failed`]. In a history of release 0.2.0 or earlier, the first word is the tag.
+fn decode(text: &str) -> (Invariant, &str) {
+    let find = |tag| HarnessCheck::ALL.iter().find(|check| check.tag == tag);
+    if let Some((tag, what)) = text.strip_prefix('[').and_then(|rest| rest.split_once("] "))
+        && let Some(check) = find(tag)
+    {
+        return (check.invariant, what);
+    }
+    let check = text.split([' ', ':']).next().and_then(find);
+    (check.map_or(RESPONSES_CONFORM, |check| check.invariant), text)
+}
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for entry in &index.history.entries {
         if let Event::Misanswered { what } = &entry.event {
-            let invariant = invariant_of(what);
-            let report = Report::new(what.clone());
+            let (invariant, what) = decode(what);
+            let report = Report::new(what.to_owned());
             violations.add(invariant, || match invariant.oracle {
                 // The description has the requests that matter. The workload's crashes came earlier.
-                20 | 28 => report,
-                29 => report.events(READ_EVENTS, entry.at_us, moves_offsets).entry(entry),
+                Oracle::Conformance | Oracle::StateSurvival => report,
+                Oracle::Reads => {
+                    report.events(READ_EVENTS, entry.at_us, moves_offsets).entry(entry)
+                }
                 _ => report.entry(entry),
             });
         }
@@ -83,26 +152,4 @@ const fn moves_offsets(event: &Event) -> bool {
             | Event::Ended { outcome: OpOutcome::Ok, .. }
             | Event::DeletionRequested { .. }
     )
-}
-
-/// Returns the oracle that reports an [`Event::Misanswered`] whose description starts with `name`.
-#[doc(hidden)]
-#[must_use]
-pub fn oracle_of_check(name: &str) -> u8 {
-    invariant_of(name).oracle
-}
-
-fn invariant_of(description: &str) -> Invariant {
-    match description.split([' ', ':']).next() {
-        Some("offsets") => PENDING_OFFSET_IS_UNSTABLE,
-        Some("leak") => NOTHING_LEAKS,
-        Some("expiration") => IDLE_STATE_EXPIRES,
-        Some("lease") => LEASE_HOLDS,
-        Some("state") => STATE_SURVIVES,
-        Some("reconfiguration") => SETTINGS_DECIDE,
-        Some("delivery") => DELIVERY_AGREES,
-        Some("read") => READS_AGREE,
-        Some("damage" | "backup") => DAMAGE_IS_HANDLED,
-        _ => RESPONSES_CONFORM,
-    }
 }

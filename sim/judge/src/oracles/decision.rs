@@ -1,12 +1,14 @@
 //! O8: an acknowledged commit or abort is never reversed.
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::OpOutcome;
 
-const REJECTED_COMMIT_IS_NOT_APPLIED: Invariant =
-    Invariant::new(8, "A transaction whose commit was rejected is never committed.");
+const REJECTED_COMMIT_IS_NOT_APPLIED: Invariant = Invariant::new(
+    Oracle::StableDecisions,
+    "A transaction whose commit was rejected is never committed.",
+);
 const DECISION_IS_FINAL: Invariant = Invariant::new(
-    8,
+    Oracle::StableDecisions,
     "A transaction's markers match the commit or abort that the coordinator acknowledged.",
 );
 

@@ -3,19 +3,21 @@
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::{BatchKind, Event, ObservedBatch};
 
-const RECORD_IS_STORED_ONCE: Invariant =
-    Invariant::new(2, "A record is stored once, however often its producer retries.");
+const RECORD_IS_STORED_ONCE: Invariant = Invariant::new(
+    Oracle::Duplicates,
+    "A record is stored once, however often its producer retries.",
+);
 const SEQUENCE_IS_STORED_ONCE: Invariant = Invariant::new(
-    2,
+    Oracle::Duplicates,
     "A partition stores each sequence number of a producer epoch once, or again after its abort.",
 );
 const RECORD_IS_DELIVERED_ONCE: Invariant =
-    Invariant::new(2, "A read_committed consumer receives each record once.");
+    Invariant::new(Oracle::Duplicates, "A read_committed consumer receives each record once.");
 const RECORD_HAS_ONE_OFFSET: Invariant =
-    Invariant::new(2, "Every fetch returns a record at the same offset.");
+    Invariant::new(Oracle::Duplicates, "Every fetch returns a record at the same offset.");
 
 pub(super) fn check(facts: &HistoryIndex<'_>, violations: &mut Violations) {
     let mut locations: ChunkMap<u64, (u16, i64)> = ChunkMap::new();

@@ -5,37 +5,47 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use super::compaction::match_after_compaction;
 use super::explanation::batch_text;
 use super::history_index::FinalLog;
-use super::{HistoryIndex, Invariant, Report, Subject, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Subject, Violations};
 use crate::history::{DeliveredRecord as Seen, Event, ObservedFetch, OpOutcome, deliver};
 
 const ACKNOWLEDGED_IS_STORED: Invariant = Invariant::new(
-    1,
+    Oracle::Durability,
     "An acknowledged record stays in the log until retention, deletion or compaction removes it.",
 );
-const OFFSET_IS_STABLE: Invariant =
-    Invariant::new(1, "A record is stored at the offset that its Produce response returned.");
+const OFFSET_IS_STABLE: Invariant = Invariant::new(
+    Oracle::Durability,
+    "A record is stored at the offset that its Produce response returned.",
+);
 const REJECTED_IS_NOT_STORED: Invariant =
-    Invariant::new(1, "A record that the broker rejected is not in the log.");
+    Invariant::new(Oracle::Durability, "A record that the broker rejected is not in the log.");
 const COMMITTED_IS_VISIBLE: Invariant = Invariant::new(
-    1,
+    Oracle::Durability,
     "After a commit is acknowledged, read_committed consumers see every acknowledged record of \
      the transaction.",
 );
-const FETCHED_IS_STORED: Invariant =
-    Invariant::new(1, "A batch that a consumer has fetched stays unchanged at its offset.");
+const FETCHED_IS_STORED: Invariant = Invariant::new(
+    Oracle::Durability,
+    "A batch that a consumer has fetched stays unchanged at its offset.",
+);
 const COMPACTION_ONLY_REMOVES: Invariant = Invariant::new(
-    1,
+    Oracle::Durability,
     "Compaction only removes records from a batch, and changes neither its producer nor its \
      offsets.",
 );
-const MARKER_OUTLIVES_RECORDS: Invariant =
-    Invariant::new(1, "Compaction removes a marker only after all records of its transaction.");
+const MARKER_OUTLIVES_RECORDS: Invariant = Invariant::new(
+    Oracle::Durability,
+    "Compaction removes a marker only after all records of its transaction.",
+);
 const COMPACTION_KEEPS_LATEST: Invariant =
-    Invariant::new(1, "Compaction keeps the latest committed record of each key.");
-const CHECKPOINT_SURVIVES: Invariant =
-    Invariant::new(1, "A power loss keeps everything that a checkpoint made durable.");
-const FETCH_HAS_NO_GAP: Invariant =
-    Invariant::new(1, "The batches of a Fetch response are contiguous from the fetch offset.");
+    Invariant::new(Oracle::Durability, "Compaction keeps the latest committed record of each key.");
+const CHECKPOINT_SURVIVES: Invariant = Invariant::new(
+    Oracle::Durability,
+    "A power loss keeps everything that a checkpoint made durable.",
+);
+const FETCH_HAS_NO_GAP: Invariant = Invariant::new(
+    Oracle::Durability,
+    "The batches of a Fetch response are contiguous from the fetch offset.",
+);
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     check_no_gaps(index, violations);

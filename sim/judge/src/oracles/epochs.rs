@@ -3,17 +3,17 @@
 use verdict_collections::ChunkMap;
 
 use super::explanation::batch_text;
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::{BatchKind, Exemption};
 
 const PRODUCER_EPOCH_NEVER_DECREASES: Invariant =
-    Invariant::new(9, "A producer's epoch never decreases within a partition.");
+    Invariant::new(Oracle::Epochs, "A producer's epoch never decreases within a partition.");
 const COORDINATOR_EPOCH_NEVER_DECREASES: Invariant = Invariant::new(
-    9,
+    Oracle::Epochs,
     "The coordinator epoch of a producer's markers never decreases within a partition.",
 );
 const EPOCH_HAS_ONE_DECISION: Invariant = Invariant::new(
-    9,
+    Oracle::Epochs,
     "If every transaction has its own epoch, all markers with one epoch carry the same decision.",
 );
 

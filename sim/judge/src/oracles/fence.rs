@@ -2,11 +2,11 @@
 
 use verdict_collections::ChunkMap;
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::{Event, OpOutcome};
 
 const FENCED_CANNOT_WRITE: Invariant = Invariant::new(
-    10,
+    Oracle::Fencing,
     "Once a new epoch is acknowledged, no write from an older epoch of that producer is accepted.",
 );
 

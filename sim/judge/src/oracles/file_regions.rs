@@ -1,10 +1,10 @@
 //! O16: a file region in a response contains complete batches.
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::Event;
 
 const REGION_HAS_ITS_BATCHES: Invariant =
-    Invariant::new(16, "A file region in a response contains complete batches.");
+    Invariant::new(Oracle::FileRegions, "A file region in a response contains complete batches.");
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for entry in &index.history.entries {

@@ -4,25 +4,27 @@
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::log_start::may_have_been_hidden;
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::{Event, Exemption, GroupProtocol, PartitionNumber};
 
 const ONE_OWNER_PER_GENERATION: Invariant =
-    Invariant::new(11, "A generation assigns each partition to one member.");
+    Invariant::new(Oracle::Groups, "A generation assigns each partition to one member.");
 const GENERATION_NEVER_DECREASES: Invariant =
-    Invariant::new(11, "The generation of a group never decreases.");
+    Invariant::new(Oracle::Groups, "The generation of a group never decreases.");
 const OFFSET_NEVER_DECREASES: Invariant = Invariant::new(
-    11,
+    Oracle::Groups,
     "The committed offset of a group whose members only move forward never decreases.",
 );
 const ONE_OUTPUT_PER_INPUT: Invariant = Invariant::new(
-    2,
+    Oracle::Duplicates,
     "A consume-transform-produce loop commits at most one output record for each input record.",
 );
-const INPUT_WAS_COMMITTED: Invariant =
-    Invariant::new(4, "A visible output record is derived from a visible input record.");
+const INPUT_WAS_COMMITTED: Invariant = Invariant::new(
+    Oracle::Isolation,
+    "A visible output record is derived from a visible input record.",
+);
 const OUTPUTS_MATCH_OFFSET: Invariant = Invariant::new(
-    11,
+    Oracle::Groups,
     "An input record has a visible output record if and only if it is below the group's committed \
      offset.",
 );

@@ -2,18 +2,20 @@
 
 use verdict_collections::ChunkMap;
 
-use super::{HistoryIndex, Invariant, Report, Subject, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Subject, Violations};
 use crate::history::{ClientId, Event, HistoryEntry, OpOutcome, PartitionNumber, TxnNumber};
 
 const OFFSET_WAS_COMMITTED: Invariant =
-    Invariant::new(11, "OffsetFetch returns only an offset that a client committed.");
+    Invariant::new(Oracle::Groups, "OffsetFetch returns only an offset that a client committed.");
 const OFFSET_COMMIT_SUCCEEDED: Invariant = Invariant::new(
-    11,
+    Oracle::Groups,
     "OffsetFetch returns no offset whose commit was rejected or whose transaction has not \
      committed.",
 );
-const LATEST_OFFSET_IS_KEPT: Invariant =
-    Invariant::new(11, "OffsetFetch returns no offset that an acknowledged commit has replaced.");
+const LATEST_OFFSET_IS_KEPT: Invariant = Invariant::new(
+    Oracle::Groups,
+    "OffsetFetch returns no offset that an acknowledged commit has replaced.",
+);
 
 #[derive(Clone, Copy)]
 struct OffsetCommit {

@@ -11,18 +11,18 @@
 
 use verdict_collections::ChunkMap;
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::{ClientId, Event, Exemption, GroupProtocol, OpOutcome, PartitionNumber};
 
 const MEMBER_EPOCH_NEVER_DECREASES: Invariant =
-    Invariant::new(11, "The epoch of a group member never decreases.");
+    Invariant::new(Oracle::Groups, "The epoch of a group member never decreases.");
 const PARTITION_HAS_ONE_OWNER: Invariant = Invariant::new(
-    11,
+    Oracle::Groups,
     "A partition is assigned to a member only after its previous owner has released it or timed \
      out.",
 );
 const ONLY_THE_OWNER_COMMITS: Invariant = Invariant::new(
-    11,
+    Oracle::Groups,
     "The coordinator rejects an offset commit for a partition that another member owns.",
 );
 

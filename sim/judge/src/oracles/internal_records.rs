@@ -1,11 +1,13 @@
 //! O18: the broker's internal records fit the size limits of its logs. No request waits for most of
 //! these writes, so clients would not notice a failure.
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::Event;
 
-const INTERNAL_RECORDS_FIT: Invariant =
-    Invariant::new(18, "The broker's internal records fit the size limits of its logs.");
+const INTERNAL_RECORDS_FIT: Invariant = Invariant::new(
+    Oracle::InternalRecords,
+    "The broker's internal records fit the size limits of its logs.",
+);
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for entry in &index.history.entries {

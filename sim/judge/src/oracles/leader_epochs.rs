@@ -5,13 +5,13 @@
 //! is too low, the consumer concludes that records it has read were truncated. If it is too high,
 //! the consumer misses a divergence.
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::{Event, HistoryEntry};
 
 const LEADER_EPOCH_NEVER_DECREASES: Invariant =
-    Invariant::new(9, "Leader epochs never decrease within a log.");
+    Invariant::new(Oracle::Epochs, "Leader epochs never decrease within a log.");
 const EPOCH_ENDS_AT_THE_NEXT: Invariant = Invariant::new(
-    9,
+    Oracle::Epochs,
     "OffsetForLeaderEpoch returns the offset at which the requested epoch ends in the log.",
 );
 

@@ -2,15 +2,17 @@
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::{ClientId, Event, Exemption, HistoryEntry, PartitionNumber};
 
 const CLIENTS_MAKE_PROGRESS: Invariant = Invariant::new(
-    14,
+    Oracle::Liveness,
     "After faults stop, every broker becomes ready and every client completes its requests.",
 );
-const TRANSACTIONS_END: Invariant =
-    Invariant::new(14, "After faults stop, every transaction is committed or aborted.");
+const TRANSACTIONS_END: Invariant = Invariant::new(
+    Oracle::Liveness,
+    "After faults stop, every transaction is committed or aborted.",
+);
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for entry in index.intact {

@@ -1,14 +1,16 @@
 //! O1 for the log start offset: it advances only as far as a recorded deletion or retention setting
 //! allows. The other oracles rely on this when they ignore records below it.
 
+use super::Oracle;
 use verdict_collections::ChunkMap;
 
-use super::explanation::{Invariant, Report};
+use super::explanation::Invariant;
+use super::explanation::Report;
 use super::{HistoryIndex, Violations};
 use crate::history::{Deletions, Event, HistoryEntry, OpOutcome, PartitionNumber};
 
 const ONLY_REQUESTED_DELETIONS: Invariant = Invariant::new(
-    1,
+    Oracle::Durability,
     "The log start offset passes a record only after DeleteRecords, or when retention allows it.",
 );
 

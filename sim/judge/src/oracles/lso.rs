@@ -3,32 +3,36 @@
 use verdict_collections::ChunkMap;
 
 use super::history_index::FinalLog;
-use super::{HistoryIndex, Invariant, Report, Subject, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Subject, Violations};
 use crate::history::{Event, Exemption, HistoryEntry, ObservedFetch, PartitionNumber};
 
 const LSO_NEVER_DECREASES: Invariant = Invariant::new(
-    6,
+    Oracle::LastStableOffset,
     "The last stable offset that a broker reports for a partition never decreases.",
 );
-const WATERMARK_NEVER_DECREASES: Invariant =
-    Invariant::new(6, "The high watermark that a broker reports for a partition never decreases.");
+const WATERMARK_NEVER_DECREASES: Invariant = Invariant::new(
+    Oracle::LastStableOffset,
+    "The high watermark that a broker reports for a partition never decreases.",
+);
 const LISTED_LSO_IS_STABLE: Invariant = Invariant::new(
-    6,
+    Oracle::LastStableOffset,
     "ListOffsets with read_committed does not pass the first offset of an open transaction.",
 );
 const LISTED_END_IS_CURRENT: Invariant = Invariant::new(
-    1,
+    Oracle::Durability,
     "The end offset that ListOffsets returns includes every acknowledged record.",
 );
-const LSO_IS_BELOW_WATERMARK: Invariant =
-    Invariant::new(6, "The last stable offset is never greater than the high watermark.");
+const LSO_IS_BELOW_WATERMARK: Invariant = Invariant::new(
+    Oracle::LastStableOffset,
+    "The last stable offset is never greater than the high watermark.",
+);
 const FETCH_STOPS_AT_BOUND: Invariant = Invariant::new(
-    6,
+    Oracle::LastStableOffset,
     "A fetch returns only records below the high watermark or, with read_committed, below the \
      last stable offset.",
 );
 const LSO_IS_OLDEST_OPEN: Invariant = Invariant::new(
-    6,
+    Oracle::LastStableOffset,
     "The last stable offset is the first offset of the oldest open transaction, or else the high \
      watermark.",
 );

@@ -50,13 +50,13 @@ mod visibility;
 use core::fmt;
 
 pub use self::account::{Account, Occurrences};
-pub use self::catalog::oracle_label;
-pub use self::conformance::oracle_of_check;
+pub use self::catalog::{Oracle, oracle_label};
+pub use self::conformance::HarnessCheck;
 pub use self::evidence::Incomplete;
 use self::explanation::{INVARIANT_LABEL, Invariant, OBSERVED_LABEL, Report};
 pub use self::history_index::HistoryIndex;
 pub use self::tally::{Subject, Tally};
-use crate::history::{Exemption, History};
+use crate::history::{Event, Exemption, History};
 
 /// A violated guarantee.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,7 +100,7 @@ impl Violation {
     /// Returns whether this is a liveness violation rather than a safety violation.
     #[must_use]
     pub const fn is_liveness(&self) -> bool {
-        self.oracle == 14
+        self.oracle == Oracle::Liveness.number()
     }
 }
 
@@ -156,6 +156,31 @@ pub fn assess_history(history: &History) -> Assessment {
     run_oracles(history, |invariant, report, index| report.explain(invariant, index))
 }
 
+/// Lists the last writes of a history, or those of one producer id, and the restarts among them. A harness
+/// adds these lines to a failure that no oracle has reported.
+#[doc(hidden)]
+#[must_use]
+pub fn last_writes(history: &History, producer: Option<i64>) -> String {
+    let mut requests = verdict_collections::ChunkSet::new();
+    for entry in &history.entries {
+        if let Event::TxnAsked { request, pid, .. } = entry.event
+            && producer.is_none_or(|wanted| wanted == pid)
+        {
+            requests.insert(request);
+        }
+    }
+    let report = Report::new(String::new()).events(10, u64::MAX, move |event| match event {
+        Event::TxnAsked { request, .. } | Event::TxnAnswered { request, .. } => {
+            requests.contains(request)
+        }
+        Event::Sent { pid, txn: None, .. } => producer.is_none_or(|wanted| wanted == *pid),
+        _ => false,
+    });
+    report
+        .events(2, u64::MAX, |event| *event == Event::Served)
+        .event_lines(&HistoryIndex::of(history))
+}
+
 fn run_oracles(
     history: &History,
     describe: fn(Invariant, Report, &HistoryIndex<'_>) -> String,
@@ -191,7 +216,7 @@ fn run_oracles(
     coordinator::check(&index, &mut violations);
     liveness::check(&index, &mut violations);
     let to_violation = |(invariant, report): (Invariant, Report)| Violation {
-        oracle: invariant.oracle,
+        oracle: invariant.oracle.number(),
         what: describe(invariant, report, &index),
     };
     Assessment {

@@ -2,11 +2,13 @@
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::{BatchKind, Exemption};
 
-const SEQUENCES_ARE_CONSECUTIVE: Invariant =
-    Invariant::new(3, "A producer's records appear in each partition in send order, without gaps.");
+const SEQUENCES_ARE_CONSECUTIVE: Invariant = Invariant::new(
+    Oracle::Ordering,
+    "A producer's records appear in each partition in send order, without gaps.",
+);
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for (part, log) in &index.logs {

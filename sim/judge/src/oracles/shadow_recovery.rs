@@ -6,15 +6,17 @@ use verdict_collections::ChunkMap;
 use super::compaction::match_after_compaction;
 use super::explanation::batch_text;
 use super::history_index::LatestOffsets;
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::{Event, HistoryEntry, ObservedBatch, OpOutcome, PartitionNumber};
 
 const FETCHED_IS_DURABLE: Invariant =
-    Invariant::new(12, "A batch is durable before a consumer can fetch it.");
+    Invariant::new(Oracle::Recovery, "A batch is durable before a consumer can fetch it.");
 const ACKNOWLEDGED_IS_DURABLE: Invariant =
-    Invariant::new(12, "A record is durable before it is acknowledged.");
-const RECOVERY_SUCCEEDS: Invariant =
-    Invariant::new(12, "A node that starts from only the durable data serves every partition.");
+    Invariant::new(Oracle::Recovery, "A record is durable before it is acknowledged.");
+const RECOVERY_SUCCEEDS: Invariant = Invariant::new(
+    Oracle::Recovery,
+    "A node that starts from only the durable data serves every partition.",
+);
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     let mut seen: ChunkMap<PartitionNumber, ChunkMap<i64, &ObservedBatch>> = ChunkMap::new();

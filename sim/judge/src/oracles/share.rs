@@ -2,19 +2,25 @@
 
 use verdict_collections::ChunkMap;
 
-use super::{HistoryIndex, Invariant, Report, Subject, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Subject, Violations};
 use crate::history::{ClientId, Event, Exemption, HistoryEntry, PartitionNumber, ShareEvent};
 
-const FINISHED_STAYS_FINISHED: Invariant =
-    Invariant::new(26, "A record that was accepted or rejected is never delivered again.");
-const ONE_HOLDER: Invariant = Invariant::new(26, "No record is held by two members at once.");
-const LIMIT_HOLDS: Invariant = Invariant::new(26, "A delivery count does not exceed its limit.");
+const FINISHED_STAYS_FINISHED: Invariant = Invariant::new(
+    Oracle::ShareGroups,
+    "A record that was accepted or rejected is never delivered again.",
+);
+const ONE_HOLDER: Invariant =
+    Invariant::new(Oracle::ShareGroups, "No record is held by two members at once.");
+const LIMIT_HOLDS: Invariant =
+    Invariant::new(Oracle::ShareGroups, "A delivery count does not exceed its limit.");
 const NOTHING_IS_SKIPPED: Invariant = Invariant::new(
-    26,
+    Oracle::ShareGroups,
     "Every committed record is accepted, rejected, or delivered as often as the limit allows.",
 );
-const ABORTED_IS_HIDDEN: Invariant =
-    Invariant::new(26, "With read_committed, a share group never delivers an aborted record.");
+const ABORTED_IS_HIDDEN: Invariant = Invariant::new(
+    Oracle::ShareGroups,
+    "With read_committed, a share group never delivers an aborted record.",
+);
 
 const DELIVERY_LIMIT: i16 = 5;
 

@@ -15,16 +15,16 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::explanation::error_name;
 use super::history_index::RecordInfo;
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::{ClientId, Event, Exemption, OpOutcome, PartitionNumber, TxnRequestKind};
 
 const ID_MAPS_TO_ITS_PRODUCER: Invariant = Invariant::new(
-    13,
+    Oracle::CoordinatorLinearizability,
     "A transactional id that one client uses maps to the producer id that the client last \
      received.",
 );
 const NEXT_SEQUENCE_IS_ACCEPTED: Invariant = Invariant::new(
-    13,
+    Oracle::CoordinatorLinearizability,
     "A batch whose predecessors were all acknowledged is not rejected for its sequence number.",
 );
 

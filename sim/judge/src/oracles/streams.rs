@@ -5,12 +5,13 @@
 
 use verdict_collections::ChunkMap;
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::{ClientId, Event, HistoryEntry, RunningTask};
 
-const ACTIVE_ONCE: Invariant = Invariant::new(27, "No task is active in two members at once.");
+const ACTIVE_ONCE: Invariant =
+    Invariant::new(Oracle::StreamsGroups, "No task is active in two members at once.");
 const ONE_COPY_PER_PROCESS: Invariant =
-    Invariant::new(27, "No process runs two copies of a task at once.");
+    Invariant::new(Oracle::StreamsGroups, "No process runs two copies of a task at once.");
 
 /// A period in which a member ran a task and was in the group.
 struct Run<'h> {

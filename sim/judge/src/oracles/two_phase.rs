@@ -9,15 +9,21 @@
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::{Event, OpOutcome, TxnNumber};
 
-const KEPT_IS_OPEN: Invariant =
-    Invariant::new(15, "InitProducerId keeps only a transaction that has begun and not ended.");
-const DECIDED_COMMIT_IS_VISIBLE: Invariant =
-    Invariant::new(15, "A transaction that the external database committed is visible in full.");
-const UNCOMMITTED_IS_HIDDEN: Invariant =
-    Invariant::new(15, "A transaction that the external database did not commit is not visible.");
+const KEPT_IS_OPEN: Invariant = Invariant::new(
+    Oracle::TwoPhaseCommit,
+    "InitProducerId keeps only a transaction that has begun and not ended.",
+);
+const DECIDED_COMMIT_IS_VISIBLE: Invariant = Invariant::new(
+    Oracle::TwoPhaseCommit,
+    "A transaction that the external database committed is visible in full.",
+);
+const UNCOMMITTED_IS_HIDDEN: Invariant = Invariant::new(
+    Oracle::TwoPhaseCommit,
+    "A transaction that the external database did not commit is not visible.",
+);
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     let mut decided: ChunkMap<TxnNumber, bool> = ChunkMap::new();

@@ -1,10 +1,10 @@
 //! O17: the broker does not change files in its data directory that are not its own.
 
-use super::{HistoryIndex, Invariant, Report, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
 use crate::history::Event;
 
 const UNKNOWN_FILES_ARE_KEPT: Invariant = Invariant::new(
-    17,
+    Oracle::UnknownFiles,
     "The broker does not change files in its data directory that are not its own.",
 );
 

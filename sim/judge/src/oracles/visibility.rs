@@ -4,41 +4,45 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::explanation::batch_text;
 use super::history_index::{FinalLog, RecordInfo, TxnSpan};
-use super::{HistoryIndex, Invariant, Report, Subject, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Report, Subject, Violations};
 use crate::history::{
     BatchKind, Event, ObservedBatch, ObservedFetch, OpOutcome, TxnNumber, deliver,
 };
 
-const ABORTED_IS_HIDDEN: Invariant =
-    Invariant::new(4, "A read_committed consumer receives no record of an aborted transaction.");
+const ABORTED_IS_HIDDEN: Invariant = Invariant::new(
+    Oracle::Isolation,
+    "A read_committed consumer receives no record of an aborted transaction.",
+);
 const ABORTED_IS_LISTED: Invariant = Invariant::new(
-    7,
+    Oracle::AbortedTransactions,
     "A read_committed Fetch response lists every aborted transaction whose records it contains.",
 );
 const FETCHED_WAS_SENT: Invariant =
-    Invariant::new(4, "A fetch returns only records that a client sent.");
+    Invariant::new(Oracle::Isolation, "A fetch returns only records that a client sent.");
 const VISIBLE_AFTER_COMMIT_REQUEST: Invariant = Invariant::new(
-    4,
+    Oracle::Isolation,
     "read_committed returns a transactional record only after its producer has requested the \
      commit.",
 );
 const OPEN_IS_HIDDEN: Invariant = Invariant::new(
-    4,
+    Oracle::Isolation,
     "read_committed returns no record of a transaction whose marker is not below the high \
      watermark.",
 );
 const COMMITTED_IS_NOT_LISTED: Invariant = Invariant::new(
-    7,
+    Oracle::AbortedTransactions,
     "The list of aborted transactions in a Fetch response hides no committed record.",
 );
-const PLAIN_IS_VISIBLE: Invariant =
-    Invariant::new(7, "read_committed hides no non-transactional record.");
+const PLAIN_IS_VISIBLE: Invariant = Invariant::new(
+    Oracle::AbortedTransactions,
+    "read_committed hides no non-transactional record.",
+);
 const ALL_OR_NOTHING: Invariant = Invariant::new(
-    5,
+    Oracle::Atomicity,
     "read_committed consumers see either all acknowledged records of a transaction or none.",
 );
 const MARKERS_AGREE: Invariant =
-    Invariant::new(5, "All markers of a transaction carry the same decision.");
+    Invariant::new(Oracle::Atomicity, "All markers of a transaction carry the same decision.");
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for (at_us, fetch) in index.fetches().filter(|(_, fetch)| fetch.committed) {

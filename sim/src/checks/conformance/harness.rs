@@ -17,7 +17,7 @@ use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Exemption};
 use crate::requests::find_coordinator;
 use crate::trace::timeline::display::api_name;
-use crate::workloads::Client;
+use crate::workloads::ConformanceClient;
 use crate::workloads::client::error_codes::{
     CONCURRENT_TRANSACTIONS, COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NONE,
     NOT_COORDINATOR, NOT_LEADER_OR_FOLLOWER,
@@ -322,9 +322,7 @@ impl<'w> BrokerHarness<'w> {
 
     /// Takes the response to a request, if it has arrived.
     pub(super) fn try_response(&mut self, sent: RequestHandle) -> Option<Response> {
-        let Client::Examiner(client) = &mut self.world.clients[usize::from(self.client)] else {
-            return None;
-        };
+        let client = self.world.clients[usize::from(self.client)].get_mut::<ConformanceClient>()?;
         let response = client.take(sent.conn, sent.corr)?;
         if !client.is_closed(sent.conn) {
             self.idle.push(sent.conn);

@@ -8,8 +8,8 @@ use super::harness::{check_eq, check_that, request};
 use super::request_helpers::{TopicPartitionRef, create, produce, text};
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::env::disk::BYSTANDER;
-use crate::history::{ObservedFetch, PartitionNumber};
-use crate::workloads;
+use crate::history::ObservedFetch;
+use crate::requests::{fetch_data, fetch_partition};
 use crate::workloads::client::error_codes::{
     INVALID_TIMESTAMP, NONE, NOT_ENOUGH_REPLICAS, OFFSET_OUT_OF_RANGE, OUT_OF_ORDER_SEQUENCE_NUMBER,
 };
@@ -35,29 +35,11 @@ impl ProducedBatch {
 
 fn fetch(at: TopicPartitionRef<'_>, from: i64, max: i32, committed: bool) -> Request {
     let TopicPartitionRef { topic, partition } = at;
-    let partition = k::fetch_request::FetchPartition {
-        partition,
-        current_leader_epoch: -1,
-        fetch_offset: from,
-        last_fetched_epoch: -1,
-        log_start_offset: -1,
-        partition_max_bytes: max,
-        ..Default::default()
-    };
-    let topic = k::fetch_request::FetchTopic {
-        topic: text(topic),
-        partitions: vec![partition],
-        ..Default::default()
-    };
-    Request::Fetch(k::FetchRequestData {
-        replica_id: -1,
-        min_bytes: 0,
-        max_bytes: max,
-        isolation_level: i8::from(committed),
-        session_epoch: -1,
-        topics: vec![topic],
-        ..Default::default()
-    })
+    Request::Fetch(fetch_data(
+        committed.into(),
+        max,
+        [(text(topic), vec![fetch_partition(partition, from, max)])],
+    ))
 }
 
 /// Fetches from the given offset.
@@ -85,7 +67,7 @@ pub(super) fn list_offset(
     committed: bool,
 ) -> CheckResult<k::list_offsets_response::ListOffsetsPartitionResponse> {
     let TopicPartitionRef { topic, partition } = at;
-    let request = workloads::list(topic, partition as PartitionNumber, timestamp, committed);
+    let request = crate::requests::list(topic, partition, timestamp, committed);
     let Response::ListOffsets(mut actual) = harness.request(7, request)? else {
         return Err(CheckFailure("expected a ListOffsets response".to_owned()));
     };
@@ -287,7 +269,7 @@ pub(super) fn deletion_and_retention(harness: &mut BrokerHarness<'_>) -> CheckRe
 
 fn delete_records_request(at: TopicPartitionRef<'_>, offset: i64) -> Request {
     let TopicPartitionRef { topic, partition } = at;
-    workloads::delete_records(topic, partition as PartitionNumber, offset)
+    crate::requests::delete_records(topic, partition, offset)
 }
 
 fn delete_to(

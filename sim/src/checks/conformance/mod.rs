@@ -37,6 +37,8 @@ use crate::env::Env;
 use crate::env::settings::has_lasting_damage;
 use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Event};
+use crate::oracles::{HarnessCheck, Oracle};
+use crate::workloads::spec::{Setup, Spec};
 use crate::workloads::{Client, ConformanceClient};
 use crate::world::{RunPhase, World};
 
@@ -92,7 +94,22 @@ pub const FAULT_FREE_CHECKS: [u32; 5] =
     [12, 15, 19, FIRST_COMPONENT_CHECK, FIRST_COMPONENT_CHECK + 4];
 
 /// A check of one component of the core, which needs no broker.
-type ComponentCheck = fn(&mut Env) -> CheckResult;
+#[derive(Clone, Copy)]
+struct ComponentCheck {
+    name: &'static str,
+    run: fn(&mut Env) -> CheckResult,
+    rule: HarnessCheck,
+    weight: usize,
+}
+
+const fn component(
+    name: &'static str,
+    run: fn(&mut Env) -> CheckResult,
+    rule: HarnessCheck,
+    weight: usize,
+) -> ComponentCheck {
+    ComponentCheck { name, run, rule, weight }
+}
 
 /// The number of the first component check.
 const FIRST_COMPONENT_CHECK: u32 = 1_000;
@@ -101,21 +118,36 @@ const FIRST_COMPONENT_CHECK: u32 = 1_000;
 pub const STATE_SURVIVES_CHECK: u32 = FIRST_COMPONENT_CHECK + 6;
 
 /// All component checks, with their weights for random selection.
-const COMPONENT_CHECKS: [(&str, ComponentCheck, usize); 8] = [
-    ("storage model without faults", storage_model::without_faults, 0),
-    ("storage model with faults", storage_model::with_faults, 3),
-    ("storage recovery without checkpoints", storage_model::without_checkpoints, 3),
-    ("storage recovery with lost journal frames", storage_model::lost_frames, 1),
-    ("import of an Apache Kafka log", imports::import_log, 0),
-    ("damage in a bucket", bucket_damage::damage_one_object, 1),
-    ("state survives", state_survives::random_sequence, 4),
-    ("model of one feature", state_survives::feature_model, 3),
+const COMPONENT_CHECKS: [ComponentCheck; 8] = [
+    component(
+        "storage model without faults",
+        storage_model::without_faults,
+        HarnessCheck::COMPONENT,
+        0,
+    ),
+    component("storage model with faults", storage_model::with_faults, HarnessCheck::COMPONENT, 3),
+    component(
+        "storage recovery without checkpoints",
+        storage_model::without_checkpoints,
+        HarnessCheck::COMPONENT,
+        3,
+    ),
+    component(
+        "storage recovery with lost journal frames",
+        storage_model::lost_frames,
+        HarnessCheck::COMPONENT,
+        1,
+    ),
+    component("import of an Apache Kafka log", imports::import_log, HarnessCheck::COMPONENT, 0),
+    component("damage in a bucket", bucket_damage::damage_one_object, HarnessCheck::DAMAGE, 1),
+    component("state survives", state_survives::random_sequence, HarnessCheck::STATE, 4),
+    component("model of one feature", state_survives::feature_model, HarnessCheck::RESPONSES, 3),
 ];
 
 /// Returns the number and the name of every check.
 #[doc(hidden)]
 pub fn all_checks() -> impl Iterator<Item = (u32, &'static str)> {
-    let components = (FIRST_COMPONENT_CHECK..).zip(COMPONENT_CHECKS.map(|(name, ..)| name));
+    let components = (FIRST_COMPONENT_CHECK..).zip(COMPONENT_CHECKS.map(|check| check.name));
     (0..).zip(BROKER_CHECKS.map(|(name, _)| name)).chain(components)
 }
 
@@ -154,9 +186,8 @@ const HOUR_MS: u64 = 3_600_000;
 impl World {
     /// Runs the conformance checks of this world, if it has any and the run completed.
     pub(crate) fn run_conformance_checks(&mut self) {
-        let checker = self.clients.iter().enumerate().find_map(|(at, client)| match client {
-            Client::Examiner(checker) => Some((at as ClientId, checker.checks().to_vec())),
-            _ => None,
+        let checker = self.clients.iter().enumerate().find_map(|(at, client)| {
+            Some((at as ClientId, client.get::<ConformanceClient>()?.checks().to_vec()))
         });
         let Some((client, checks)) = checker.filter(|_| self.phase == RunPhase::Over) else {
             return;
@@ -175,9 +206,10 @@ impl World {
             checks.iter().partition(|check| **check >= FIRST_COMPONENT_CHECK);
         let result = self
             .run_broker_checks(client, &checks)
+            .map_err(|CheckFailure(what)| HarnessCheck::RESPONSES.failed(&what))
             .and_then(|()| self.run_component_checks(client, &component_checks));
-        if let Err(CheckFailure(what)) = result {
-            self.env.note(client, Event::Misanswered { what });
+        if let Err(finding) = result {
+            self.env.note(client, finding);
         }
         self.enter(RunPhase::Over);
     }
@@ -194,7 +226,7 @@ impl World {
             self.env.trace_line(0, text);
             return Ok(());
         }
-        self.env.note_checked(20);
+        self.env.note_checked(Oracle::Conformance);
         let mut harness = BrokerHarness::new(self, client);
         harness.set_up()?;
         for check in checks {
@@ -208,14 +240,18 @@ impl World {
         harness.tear_down()
     }
 
-    fn run_component_checks(&mut self, client: ClientId, component_checks: &[u32]) -> CheckResult {
+    fn run_component_checks(
+        &mut self,
+        client: ClientId,
+        component_checks: &[u32],
+    ) -> Result<(), Event> {
         component_checks.iter().try_for_each(|check| {
-            let (name, check, _) =
+            let ComponentCheck { name, run, rule, .. } =
                 COMPONENT_CHECKS[(check - FIRST_COMPONENT_CHECK) as usize % COMPONENT_CHECKS.len()];
             self.env.trace_line(client, || format!("conformance check: {name}"));
-            self.env.note_checked(crate::oracles::oracle_of_check(name));
-            crate::marks::without_counting(|| check(&mut self.env))
-                .map_err(|CheckFailure(what)| CheckFailure(format!("{name}: {what}")))
+            self.env.note_checked(rule.oracle());
+            crate::marks::without_counting(|| run(&mut self.env))
+                .map_err(|CheckFailure(what)| rule.failed(&format!("{name}: {what}")))
         })
     }
 }
@@ -224,6 +260,21 @@ impl World {
 const NO_CHECK_WEIGHT: u32 = 10;
 
 impl ConformanceClient {
+    pub(crate) fn parse(_: Setup, spec: &mut dyn Spec) -> Client {
+        let (numbers, names): (Vec<_>, Vec<_>) = all_checks().unzip();
+        let checks = spec.ops("check", &names);
+        if checks.is_empty() {
+            spec.reject("name at least one check in `ops`");
+        }
+        Client::new(Self::new(checks.into_iter().map(|at| numbers[at]).collect()))
+    }
+
+    pub(crate) fn check_names(&self) -> impl Iterator<Item = &'static str> {
+        self.checks().iter().filter_map(|wanted| {
+            all_checks().find(|(number, _)| number == wanted).map(|(_, name)| name)
+        })
+    }
+
     /// Returns whether some of the checks run against the world's broker.
     pub(crate) fn uses_broker(&self) -> bool {
         self.checks().iter().any(|check| *check < FIRST_COMPONENT_CHECK)
@@ -243,7 +294,7 @@ impl ConformanceClient {
         }
         let weights = (FIRST_COMPONENT_CHECK..)
             .zip(COMPONENT_CHECKS)
-            .flat_map(|(at, (.., weights))| vec![at; weights]);
+            .flat_map(|(at, check)| vec![at; check.weight]);
         let weights: Vec<u32> = weights.collect();
         let drawn = choices.below(Label::Exam, NO_CHECK_WEIGHT + weights.len() as u32);
         Some(Self::new(vec![weights[drawn.checked_sub(NO_CHECK_WEIGHT)? as usize]]))

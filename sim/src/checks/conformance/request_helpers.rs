@@ -2,11 +2,11 @@
 
 use kacrab_protocol::generated as k;
 use kacrab_protocol::uuid::KafkaUuid;
-use verdict_core::types::TopicId;
-use verdict_core::wire::{ProduceRequest, ProduceTopic, Request};
+use verdict_core::wire::Request;
 
 use super::harness::request;
 use super::{BrokerHarness, CheckResult};
+use crate::requests::produce_request;
 pub(super) use crate::requests::text;
 use crate::workloads::client::error_codes::NONE;
 use crate::workloads::client::records::{BatchProducer, padded, validated};
@@ -84,14 +84,5 @@ pub(super) fn produce_bytes(
 ) -> Request {
     let TopicPartitionRef { topic, partition } = at;
     let records = validated(batch, 11);
-    Request::Produce(ProduceRequest {
-        transactional_id: id.map(text),
-        acks: -1,
-        timeout_ms: 5_000,
-        topics: vec![ProduceTopic {
-            name: topic.into(),
-            topic_id: TopicId(0),
-            partitions: vec![(partition, records)],
-        }],
-    })
+    Request::Produce(produce_request(id, 5_000, [(topic, vec![(partition, records)])]))
 }

@@ -1,16 +1,17 @@
 //! A single broker on an in-memory bucket or directory, with I/O that completes immediately.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
-use kacrab_protocol::generated as k;
 use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::batch::{self, parse_marker};
 use verdict_core::cluster::{BucketOp, ClusterInput, ClusterOutput, UnknownOutcome};
 use verdict_core::config::{BrokerConfig, Durability};
 use verdict_core::damage::Damage;
-use verdict_core::in_memory::{self, InMemoryBucket, InMemoryFiles};
-use verdict_core::io::{ConnId, FileError, FileOp, Input, IoQueue, Output, RequestId};
+use verdict_core::in_memory;
+use verdict_core::in_memory::{InMemoryBucket, InMemoryFiles, NodeHost};
+use verdict_core::io::{
+    ConnId, FileError, FileOp, FileResult, Input, IoQueue, Output, RequestId, Ticket,
+};
 use verdict_core::node::Node;
 use verdict_core::partition::Partition;
 use verdict_core::time::{Now, Timestamp};
@@ -19,7 +20,7 @@ use verdict_core::wire::{Request, Response};
 
 use super::harness::check_that;
 use super::{CheckFailure, CheckResult};
-use crate::requests::text;
+use crate::requests::{fetch_data, fetch_partition, text};
 
 pub(super) const TOPIC: &str = "damaged";
 pub(super) const LEASE_MS: u64 = 600;
@@ -140,59 +141,7 @@ impl SingleBroker {
     }
 
     pub(super) fn input(&mut self, input: Input) {
-        let mut inputs = VecDeque::from([input]);
-        while let Some(input) = inputs.pop_front() {
-            self.node.handle(self.now, input);
-            while let Some(output) = self.node.poll_output(self.now) {
-                inputs.extend(self.perform(output));
-            }
-        }
-    }
-
-    fn perform(&mut self, output: Output) -> Option<Input> {
-        match output {
-            Output::Cluster(ClusterOutput::Bucket { op, .. })
-                if self.write_fault == WriteFault::Stalls =>
-            {
-                self.faulted_writes += usize::from(matches!(op, BucketOp::Create { .. }));
-            }
-            Output::File { ticket, op: FileOp::Write { lane: IoQueue::Journal, .. } }
-                if self.write_fault != WriteFault::None && !self.node.view().is_in_bucket() =>
-            {
-                self.faulted_writes += 1;
-                if self.write_fault == WriteFault::Fails {
-                    return Some(Input::FileDone { ticket, result: Err(FileError::NoSpace) });
-                }
-            }
-            Output::File { ticket, op } => {
-                if let Some(part) = self.unwritable
-                    && let FileOp::Write { data, lane: IoQueue::Journal, .. } = &op
-                    && data.concat().windows(part.len()).any(|it| it == part)
-                {
-                    return Some(Input::FileDone { ticket, result: Err(FileError::NoSpace) });
-                }
-                return Some(Input::FileDone { ticket, result: self.files.perform(op) });
-            }
-            Output::Job { ticket, job } => return Some(Input::JobDone { ticket, done: job.run() }),
-            Output::Cluster(ClusterOutput::Bucket { ticket, op }) => {
-                let fails = matches!(&op, BucketOp::Delete { key } if Some(key) == self.undeletable.as_ref());
-                let result = if fails { Err(UnknownOutcome) } else { Ok(self.bucket.perform(op)) };
-                return Some(Input::Cluster(Box::new(ClusterInput::Bucket { ticket, result })));
-            }
-            Output::Respond { mut response, .. } => {
-                let read = response.read_files(|region| self.files.read(region));
-                read.expect("the file regions of a response exist");
-                self.response = Some(response);
-            }
-            Output::Fault { reason } => self.faults.push(reason),
-            Output::Recompress { id, job } => {
-                return Some(Input::Recompressed { id, done: job.run() });
-            }
-            Output::Ready => self.is_ready = true,
-            Output::Stopped => self.is_stopped = true,
-            Output::Cluster(_) | Output::Silent { .. } | Output::Disconnect { .. } => {}
-        }
-        None
+        self.run_until_idle([input]);
     }
 
     /// Delivers timers until the condition holds or the time has passed. Fails on a fatal error,
@@ -281,25 +230,61 @@ impl SingleBroker {
 }
 
 fn fetch(partition: i32, fetch_offset: Offset) -> Request {
-    let partition = k::fetch_request::FetchPartition {
-        partition,
-        fetch_offset,
-        current_leader_epoch: -1,
-        last_fetched_epoch: -1,
-        partition_max_bytes: 1 << 20,
-        ..Default::default()
-    };
-    let topic = k::fetch_request::FetchTopic {
-        topic: text(TOPIC),
-        partitions: vec![partition],
-        ..Default::default()
-    };
-    Request::Fetch(k::FetchRequestData {
-        replica_id: -1,
-        max_bytes: 1 << 20,
-        isolation_level: 1,
-        session_epoch: -1,
-        topics: vec![topic],
-        ..Default::default()
-    })
+    Request::Fetch(fetch_data(
+        1,
+        1 << 20,
+        [(text(TOPIC), vec![fetch_partition(partition, fetch_offset, 1 << 20)])],
+    ))
+}
+
+impl NodeHost for SingleBroker {
+    fn node(&mut self) -> &mut Node {
+        &mut self.node
+    }
+
+    fn now(&self) -> Now {
+        self.now
+    }
+
+    fn file(&mut self, _: Ticket, op: FileOp) -> Option<FileResult> {
+        if let FileOp::Write { data, lane: IoQueue::Journal, .. } = &op {
+            if self.write_fault != WriteFault::None && !self.node.view().is_in_bucket() {
+                self.faulted_writes += 1;
+                return (self.write_fault == WriteFault::Fails).then_some(Err(FileError::NoSpace));
+            }
+            if self
+                .unwritable
+                .is_some_and(|part| data.concat().windows(part.len()).any(|window| window == part))
+            {
+                return Some(Err(FileError::NoSpace));
+            }
+        }
+        Some(self.files.perform(op))
+    }
+
+    fn cluster(&mut self, output: ClusterOutput) -> Option<ClusterInput> {
+        let ClusterOutput::Bucket { ticket, op } = output else { return None };
+        if self.write_fault == WriteFault::Stalls {
+            self.faulted_writes += usize::from(matches!(op, BucketOp::Create { .. }));
+            return None;
+        }
+        let fails =
+            matches!(&op, BucketOp::Delete { key } if Some(key) == self.undeletable.as_ref());
+        let result = if fails { Err(UnknownOutcome) } else { Ok(self.bucket.perform(op)) };
+        Some(ClusterInput::Bucket { ticket, result })
+    }
+
+    fn observe(&mut self, output: Output) {
+        match output {
+            Output::Respond { mut response, .. } => {
+                let read = response.read_files(|region| self.files.read(region));
+                read.expect("the file regions of a response exist");
+                self.response = Some(response);
+            }
+            Output::Fault { reason } => self.faults.push(reason),
+            Output::Ready => self.is_ready = true,
+            Output::Stopped => self.is_stopped = true,
+            _ => {}
+        }
+    }
 }

@@ -31,7 +31,8 @@ use super::shadow_recovery;
 use crate::env::Env;
 use crate::env::disk::SimDisk;
 use crate::faults::choices::ChoiceSource;
-use crate::history::{Event, Exemption};
+use crate::history::Exemption;
+use crate::oracles::{HarnessCheck, Oracle};
 use crate::trace::mix;
 use crate::world::broker::Broker;
 
@@ -474,9 +475,9 @@ impl Broker {
         }
         self.shadow_damages += 1;
         match check(&self.incarnation_config(), &self.disk, self.wall_ms(env), seed) {
-            Ok(None) => env.note_checked(21),
+            Ok(None) => env.note_checked(Oracle::Damage),
             Ok(Some(exemption)) => _ = env.exempts(exemption, true),
-            Err(what) => env.history.push(env.now_us, 0, Event::Misanswered { what }),
+            Err(what) => env.history.push(env.now_us, 0, HarnessCheck::DAMAGE.failed(&what)),
         }
     }
 }

@@ -2,7 +2,7 @@ use super::*;
 use crate::faults::scripted::ScriptedFaults;
 use crate::trace::Trace;
 use crate::workloads::{Client, ClientOp, Producer, ProducerKind};
-use crate::world::{Plan, World, base_properties};
+use crate::world::{World, WorldPlan, base_properties};
 
 const SEGMENT: &str = "t-0/00000000000000000000.log";
 
@@ -10,11 +10,15 @@ const SEGMENT: &str = "t-0/00000000000000000000.log";
 fn used_disk() -> (BrokerConfig, SimDisk) {
     let ops: Vec<ClientOp> = vec![crate::workloads::parse_op("send p0").unwrap()];
     let producer = Producer::new(1, ProducerKind::Idempotent, None, 10_000, ops);
-    let clients = vec![Client::Producer(Box::new(producer))];
-    let plan = Plan { properties: base_properties(), clients, ..Plan::dull() };
-    let mut world =
-        World::new(plan, ChoiceSource::all_default(), Trace::quiet(), ScriptedFaults::default())
-            .unwrap();
+    let clients = vec![Client::new(producer)];
+    let plan = WorldPlan { properties: base_properties(), clients, ..WorldPlan::empty() };
+    let mut world = World::of_plan(
+        plan,
+        ChoiceSource::all_default(),
+        Trace::quiet(),
+        ScriptedFaults::default(),
+    )
+    .unwrap();
     world.run();
     (world.brokers[0].config().clone(), world.brokers[0].disk.clone())
 }

@@ -19,7 +19,7 @@ use crate::faults::choices::{Choices, Label};
 use crate::history::{Event, OpOutcome, PartitionNumber};
 use crate::requests::TOPIC;
 use crate::trace::TraceEventKind;
-use crate::workloads::Client;
+use crate::workloads::{Auditor, Client, Member, Producer};
 use crate::world::World;
 use crate::world::plan::EXPIRATION_CHECK_MS;
 
@@ -119,24 +119,26 @@ impl World {
     /// Returns the indexes of the surviving member and of about two in three producers.
     fn choose_active_clients(&mut self) -> Vec<usize> {
         let choices = &mut self.env.choices;
-        let active = self.clients.iter().enumerate().filter(|(_, client)| match client {
-            Client::Producer(_) => choices.below(Label::Days, 3) < 2,
-            Client::Member(member) => member.survives(),
-            _ => false,
+        let active = self.clients.iter().enumerate().filter(|(_, client)| {
+            if client.is::<Producer>() {
+                choices.below(Label::Days, 3) < 2
+            } else {
+                client.get().is_some_and(Member::survives)
+            }
         });
         active.map(|(index, _)| index).collect()
     }
 
     /// Makes the member join its group again, if there is one, and returns the group.
     fn resume_member(&mut self) -> Option<u16> {
-        self.clients.iter_mut().find_map(|client| match client {
-            Client::Member(member) => Some(member.resume(&mut self.env)),
-            _ => None,
-        })
+        self.clients
+            .iter_mut()
+            .find_map(Client::get_mut::<Member>)
+            .map(|member| member.resume(&mut self.env))
     }
 
     fn is_stable_member(&self) -> bool {
-        self.clients.iter().any(|client| matches!(client, Client::Member(it) if it.is_stable()))
+        self.clients.iter().any(|client| client.get::<Member>().is_some_and(|it| it.is_stable()))
     }
 
     /// In half of the runs, stops the member of a classic group and waits until the group is empty.
@@ -173,7 +175,7 @@ impl World {
     fn run_producers(&mut self, active: &[usize]) -> Result<LiveState, String> {
         let mut live = LiveState::default();
         for &index in active {
-            let Client::Producer(producer) = &mut self.clients[index] else { continue };
+            let Some(producer) = self.clients[index].get_mut::<Producer>() else { continue };
             let began_at = self.env.history.entries.len();
             match self.env.choices.below(Label::Days, 4) {
                 0 | 1 => producer.start_liveness_check(&mut self.env),
@@ -202,7 +204,7 @@ impl World {
     /// Returns the partitions for which the groups have a committed offset.
     fn read_offsets(&mut self) -> Result<BTreeSet<OffsetKey>, String> {
         let began_at = self.env.history.entries.len();
-        if let Client::Auditor(auditor) = &mut self.clients[0] {
+        if let Some(auditor) = self.clients[0].get_mut::<Auditor>() {
             auditor.read_offsets(&mut self.env);
         }
         self.await_client(0)?;

@@ -180,13 +180,13 @@ mod tests {
     use crate::faults::choices::ChoiceSource;
     use crate::faults::scripted::ScriptedFaults;
     use crate::trace::Trace;
-    use crate::world::{Plan, RunPhase, base_properties};
+    use crate::world::{RunPhase, WorldPlan, base_properties};
 
     fn idle_world() -> World {
-        let plan = Plan { properties: base_properties(), ..Plan::dull() };
+        let plan = WorldPlan { properties: base_properties(), ..WorldPlan::empty() };
         let choices = ChoiceSource::all_default();
         let mut world =
-            World::new(plan, choices, Trace::quiet(), ScriptedFaults::default()).unwrap();
+            World::of_plan(plan, choices, Trace::quiet(), ScriptedFaults::default()).unwrap();
         world.run();
         world.enter(RunPhase::SteadyState);
         world.stop_clients(|_| false);

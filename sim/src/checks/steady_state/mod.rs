@@ -11,7 +11,8 @@ use verdict_core::node::{Node, NodeView};
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::settings::has_lasting_damage;
 use crate::history::Event;
-use crate::workloads::Client;
+use crate::oracles::{HarnessCheck, Oracle};
+use crate::workloads::{Client, ConformanceClient, Removed};
 use crate::world::{RunPhase, SteadyStateChecks, World};
 
 /// The time within which a state must be reached. It exceeds all timeouts of a random world, and
@@ -40,19 +41,20 @@ impl World {
         let began_at = self.env.history.entries.len();
         let mut result = Ok(());
         if days {
-            self.env.note_checked(24);
-            result = self.let_days_pass().map_err(|what| format!("expiration: {what}"));
+            self.env.note_checked(Oracle::Expiration);
+            result = self.let_days_pass().map_err(|what| HarnessCheck::EXPIRATION.failed(&what));
         }
         if let Some(operator) = operator
             && result.is_ok()
         {
-            result =
-                self.check_settings(operator).map_err(|what| format!("reconfiguration: {what}"));
+            result = self
+                .check_settings(operator)
+                .map_err(|what| HarnessCheck::RECONFIGURATION.failed(&what));
         }
         self.stop_clients(|_| false);
         if leaks && result.is_ok() {
-            self.env.note_checked(23);
-            result = self.check_leaks().map_err(|what| format!("leak: {what}"));
+            self.env.note_checked(Oracle::Leaks);
+            result = self.check_leaks().map_err(|what| HarnessCheck::LEAKS.failed(&what));
         }
         // The other oracles compare the history with the final read, which is out of date now.
         let later = self.env.history.entries.split_off(began_at).into_iter();
@@ -66,8 +68,8 @@ impl World {
                     | Event::Misanswered { .. }
             )
         }));
-        if let Err(what) = result {
-            self.env.note(0, Event::Misanswered { what });
+        if let Err(finding) = result {
+            self.env.note(0, finding);
         }
         self.enter(RunPhase::Over);
     }
@@ -77,8 +79,8 @@ impl World {
     fn stop_clients(&mut self, keep: impl Fn(usize) -> bool) {
         self.env.disconnect_clients();
         for (index, client) in self.clients.iter_mut().enumerate() {
-            if !keep(index) && !matches!(client, Client::Examiner(_)) {
-                *client = Client::Gone;
+            if !keep(index) && !client.is::<ConformanceClient>() {
+                *client = Client::new(Removed);
             }
         }
     }

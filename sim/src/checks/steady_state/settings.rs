@@ -9,7 +9,7 @@ use crate::env::final_read::{FinalRead, StoredRecord};
 use crate::faults::choices::{Choices, Label};
 use crate::history::key_of;
 use crate::requests::TOPIC;
-use crate::workloads::Client;
+use crate::workloads::{Auditor, ModelTopics, Operator, Producer};
 use crate::world::World;
 
 impl World {
@@ -24,7 +24,7 @@ impl World {
         self.eventually(|world| world.check_kept(&live))?;
         self.eventually(Self::check_values)?;
         if let Some(index) = self.env.settings.model_client.map(usize::from)
-            && let Client::Admin(client) = &mut self.clients[index]
+            && let Some(client) = self.clients[index].get_mut::<ModelTopics>()
         {
             client.send_last_requests(&mut self.env, 16);
             self.await_client(index)?;
@@ -52,7 +52,8 @@ impl World {
         values: &[(&'static str, &'static str)],
     ) -> CheckResult {
         self.clients[operator]
-            .reconfiguration()
+            .get_mut::<Operator>()
+            .map(|operator| &mut operator.model)
             .expect("it changes settings")
             .require(resource, values);
         self.clients[operator].wake(&mut self.env);
@@ -105,15 +106,15 @@ impl World {
         self.change(operator, Resource::Topic(TOPIC), &values)?;
         for doublings in 0..10 {
             // Only an append closes the active segment.
-            match &mut self.clients[1] {
-                Client::Producer(producer) if !producer.unsupported_version => {
+            match self.clients[1].get_mut::<Producer>() {
+                Some(producer) if !producer.unsupported_version => {
                     producer.start_liveness_check(&mut self.env);
                 }
                 _ => return Ok(()),
             }
             self.await_client(1)?;
             self.run_for(400_000 << doublings, |_| {});
-            if let Client::Auditor(auditor) = &mut self.clients[0] {
+            if let Some(auditor) = self.clients[0].get_mut::<Auditor>() {
                 auditor.audit(&mut self.env);
             }
             self.await_client(0)?;

@@ -24,7 +24,6 @@ use crate::env::event_queue::{BucketOpFate, EventQueue, ScheduledEvent};
 use crate::env::scheduler::Scheduler;
 use crate::faults::Fault;
 use crate::faults::choices::{Choices, Label};
-use crate::faults::scripted::FaultAction;
 use crate::history::Event;
 
 /// The longest time until a broker notices a broken connection, in microseconds.
@@ -215,7 +214,7 @@ impl SimBucket {
         let sent_us = scheduler.now_us;
         let mut at = sent_us + self.latency_us(scheduler);
         let mut fate = self.draw_fate(scheduler, broker, &op);
-        let is_delayed = scheduler.fires(Label::ConfirmDelayed, Fault::ConfirmDelayed);
+        let is_delayed = scheduler.fires(Fault::BucketRequestDelayed);
         if is_delayed {
             at += scheduler.choices.between(Label::ConfirmFate, 10_000, 1_500_000);
         }
@@ -223,15 +222,17 @@ impl SimBucket {
             at += self.listing_delay_us;
         }
         let scripted = scheduler.scripted_faults.bucket(op.name(), op.key(), broker);
+        let us = scripted.map_or(0, |action| action.us);
+        let scripted = scripted.map(|action| action.fault);
         match scripted {
-            Some(FaultAction::Unheard(us)) => (fate, at) = (BucketOpFate::ResponseLost, at + us),
-            Some(FaultAction::Delay(us)) => at += us,
-            Some(FaultAction::Repeated) => fate = BucketOpFate::Repeated,
-            Some(FaultAction::Conflict) => fate = BucketOpFate::Conflict,
-            Some(FaultAction::Drop) => fate = BucketOpFate::RequestLost,
-            Some(FaultAction::Hang) => fate = BucketOpFate::RequestHangs,
-            Some(FaultAction::HangResponse) => fate = BucketOpFate::ResponseHangs,
-            Some(FaultAction::Cut(us)) => {
+            Some(Fault::LoseResponse) => (fate, at) = (BucketOpFate::ResponseLost, at + us),
+            Some(Fault::DelayRequest | Fault::Stall) => at += us,
+            Some(Fault::DuplicateRequest) => fate = BucketOpFate::Repeated,
+            Some(Fault::Conflict) => fate = BucketOpFate::Conflict,
+            Some(Fault::LoseRequest) => fate = BucketOpFate::RequestLost,
+            Some(Fault::HangRequest) => fate = BucketOpFate::RequestHangs,
+            Some(Fault::HangResponse) => fate = BucketOpFate::ResponseHangs,
+            Some(Fault::CutBucket) => {
                 self.cut_off(scheduler, broker, sent_us + us);
                 fate = BucketOpFate::RequestLost;
             }
@@ -243,7 +244,7 @@ impl SimBucket {
             at += scheduler.choices.between(Label::BucketFate, 100_000, MAX_LATE_APPLY_US);
         }
         let arrives = !matches!(fate, BucketOpFate::RequestLost | BucketOpFate::RequestHangs);
-        let is_held_up = matches!(scripted, Some(FaultAction::Delay(_)));
+        let is_held_up = matches!(scripted, Some(Fault::DelayRequest | Fault::Stall));
         if arrives
             && let Some(kind) = ListingKind::draw(scheduler.choices, &op, is_held_up)
             && let BucketOutcome::Keys(keys) = self.memory.peek(&op)
@@ -336,7 +337,7 @@ impl SimBucket {
         op: &BucketOp,
     ) -> BucketOpFate {
         let now_us = scheduler.now_us;
-        let cut = scheduler.profile.rate(Fault::BucketCut);
+        let cut = scheduler.profile.rate_of(Fault::CutBucket);
         if scheduler.choices.chance(Label::BucketCut, cut) {
             self.begin_outage(scheduler, broker);
         }
@@ -344,7 +345,7 @@ impl SimBucket {
         if cut_until.is_some_and(|until| *until > now_us) {
             return BucketOpFate::RequestLost;
         }
-        if !scheduler.fires(Label::BucketFails, Fault::BucketFails) {
+        if !scheduler.fires(Fault::BucketFails) {
             return BucketOpFate::Success;
         }
         let fates = [

@@ -31,7 +31,7 @@ impl SimCluster {
     fn announce_leader(&mut self, scheduler: &mut Scheduler<'_>, id: PartitionId, to: usize) {
         self.schedule_leader_update(scheduler, to);
         for other in (0..self.size).filter(|other| *other != to) {
-            if scheduler.fires(Label::NewsLate, Fault::NewsLate) {
+            if scheduler.fires(Fault::LeaderUpdateLate) {
                 let until =
                     scheduler.now_us + scheduler.choices.between(Label::News, 100_000, 6_000_000);
                 self.hidden_until_us.insert((other, id), until);
@@ -174,7 +174,7 @@ impl Env {
         self.cluster_mut().stale_tracker.reset_broker(broker);
         self.cluster_mut().next_update_us[broker] = None;
         let moves =
-            self.choices.chance(Label::LeaderMoves, self.profile.rate(Fault::LeaderMoves) * 20);
+            self.choices.chance(Label::LeaderMoves, self.profile.rate_of(Fault::MoveLeader) * 20);
         for (id, leader) in self.cluster_mut().leaders() {
             if leader.node == broker as i32 + 1 {
                 let size = self.cluster_mut().size as u32;

@@ -14,7 +14,8 @@ use verdict_core::wire::{Request, Response, code_of};
 
 use super::{BrokerIncarnation, SimCluster};
 use crate::env::Env;
-use crate::history::{Event, Exemption};
+use crate::history::Exemption;
+use crate::oracles::{HarnessCheck, Oracle};
 use crate::requests::{RequestKey, SIDE_TOPIC};
 
 /// The machine of a broker process. A host runs one process of a broker at a time.
@@ -169,13 +170,12 @@ impl Env {
         let violation = cluster.lease_violation(request);
         let has_lease = cluster.lease_violation(LedRequest { leader: None, ..request }).is_none();
         let is_exempt = (has_lease || request.is_heartbeat) && cluster.needs_no_leadership(request);
-        self.note_checked(25);
+        self.note_checked(Oracle::Leases);
         if let Some(reason) = violation
             && !self.exempts(Exemption::UncheckedLease, is_exempt)
         {
-            let what =
-                format!("lease: b{} served a {api} request, but {reason}", request.host.broker);
-            self.note(0, Event::Misanswered { what });
+            let what = format!("b{} served a {api} request, but {reason}", request.host.broker);
+            self.note(0, HarnessCheck::LEASES.failed(&what));
         }
     }
 }

@@ -6,7 +6,7 @@
 use verdict_collections::IndirectSort;
 use verdict_core::cluster::BucketOp;
 
-use crate::faults::choices::{ChoiceSource, Choices, Label};
+use crate::faults::choices::{ChoiceSource, Choices, Label, owners};
 
 /// How a LIST treats the keys that are created or deleted while it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl ListingKind {
     ) -> Option<Self> {
         let BucketOp::List { folder } = op else { return None };
         let is_split = folder.starts_with("lives") && choices.below(Label::JournalBucket, 2) == 1;
-        match choices.of(1).below(Label::JournalBucket, 4) {
+        match choices.of(owners::LISTING_ORDER).below(Label::JournalBucket, 4) {
             _ if is_delayed => Some(Self::Fewest),
             0 => is_split.then_some(Self::JournalFirst),
             1 => Some(Self::Most),

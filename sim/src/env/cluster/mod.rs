@@ -41,9 +41,9 @@ use self::stale_responses::StaleResponseTracker;
 use super::Env;
 use super::event_queue::ScheduledEvent;
 use crate::env::scheduler::Scheduler;
-use crate::faults::Fault;
 use crate::faults::choices::{Choices, Label};
-use crate::faults::scripted::{COMMIT, FaultAction};
+use crate::faults::scripted::COMMIT;
+use crate::faults::{Action, Fault};
 use crate::history::{ClientId, PartitionNumber};
 use crate::requests::{SIDE_PARTS, SIDE_TOPIC, TOPIC};
 pub(crate) use crate::trace::timeline::BrokerIncarnation;
@@ -395,10 +395,12 @@ impl SimCluster {
     ) {
         let BrokerIncarnation { broker, incarnation } = sender;
         let mut latency_us = scheduler.choices.between(Label::Latency, 50, 500);
-        if let Some(FaultAction::Delay(us)) = scheduler.scripted_faults.bucket(COMMIT, "", broker) {
+        if let Some(Action { fault: Fault::DelayRequest | Fault::Stall, us, .. }) =
+            scheduler.scripted_faults.bucket(COMMIT, "", broker)
+        {
             latency_us += us;
         }
-        if scheduler.fires(Label::ConfirmDelayed, Fault::ConfirmDelayed) {
+        if scheduler.fires(Fault::BucketRequestDelayed) {
             latency_us += scheduler.choices.between(Label::ConfirmFate, 10_000, 2_000_000);
         }
         let now_us = scheduler.now_us;

@@ -12,8 +12,9 @@ use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::scheduler::Scheduler;
 use crate::env::{Env, HeldRequest, HeldRoute};
-use crate::faults::choices::{Choices, Label};
-use crate::faults::{Fault, scripted};
+use crate::faults::action::is_fault;
+use crate::faults::choices::{Choices, Label, owners};
+use crate::faults::{Action, Fault};
 use crate::history::ClientId;
 use crate::requests::RequestKey;
 use crate::trace::timeline::ApiResponse;
@@ -127,10 +128,11 @@ impl PeerNetwork {
         scheduler.queue.push(scheduler.now_us + timeout_us, ScheduledEvent::PeerTimeout { conn });
         let api = api_name(&request);
         let scripted = scheduler.scripted_faults.request(&format!("peer {api}"), from as ClientId);
-        let mut delay = if let Some(scripted::FaultAction::Delay(us)) = scripted { us } else { 0 };
-        let is_held = scripted == Some(scripted::FaultAction::Hold);
+        let mut delay =
+            if let Some(Action { fault: Fault::DelayRequest, us, .. }) = scripted { us } else { 0 };
+        let is_held = is_fault(scripted, Fault::HoldRequest);
         if is_held
-            || scripted == Some(scripted::FaultAction::Drop)
+            || is_fault(scripted, Fault::LoseRequest)
             || is_dead
             || self.unreachable_until_us.get(&(from, to)).is_some_and(|it| *it > scheduler.now_us)
             || self.is_cut(scheduler, from, to)
@@ -146,7 +148,7 @@ impl PeerNetwork {
             }
             return None;
         }
-        if scheduler.fires(Label::PeerDelayed, Fault::PeerDelayed) {
+        if scheduler.fires(Fault::PeerRequestDelayed) {
             delay += scheduler.choices.between(Label::PeerFate, 100_000, 4_000_000);
         }
         let at = scheduler.now_us + latency_us + delay;
@@ -170,12 +172,12 @@ impl PeerNetwork {
         scheduler: &mut Scheduler<'_>,
         connections: (BrokerIncarnation, usize, u64),
     ) {
-        if !scheduler.fires(Label::PeersCut, Fault::PeersCut) {
+        if !scheduler.fires(Fault::CutBrokers) {
             return;
         }
         let (BrokerIncarnation { broker: from, .. }, to, _) = connections;
         let kind = if scheduler.has_bucket {
-            scheduler.choices.of(1).below(Label::PeerFate, 4)
+            scheduler.choices.of(owners::CUT_SHAPE).below(Label::PeerFate, 4)
         } else {
             0
         };
@@ -219,8 +221,7 @@ impl PeerNetwork {
     fn is_cut(&self, scheduler: &mut Scheduler<'_>, from: usize, to: usize) -> bool {
         let now_us = scheduler.now_us;
         let until = self.cut_until_us.get(&(from, to)).copied();
-        until.is_some_and(|until| until > now_us)
-            || scheduler.fires(Label::PeerLost, Fault::PeerLost)
+        until.is_some_and(|until| until > now_us) || scheduler.fires(Fault::PeerMessageLost)
     }
 
     /// Sends an inter-broker response.
@@ -235,10 +236,10 @@ impl PeerNetwork {
         let scripted =
             scheduler.scripted_faults.response(&format!("peer {api}"), peer.from as ClientId);
         let delay_us = match scripted {
-            Some(scripted::FaultAction::Delay(us)) => us,
+            Some(Action { fault: Fault::DelayResponse, us, .. }) => us,
             _ => 0,
         };
-        let lost = scripted == Some(scripted::FaultAction::Drop)
+        let lost = is_fault(scripted, Fault::LoseResponse)
             || delay_us >= PEER_TIMEOUT_US
             || self.is_cut(scheduler, peer.to, peer.from);
         let mut arrives_us = None;
@@ -279,7 +280,7 @@ impl PeerNetwork {
         let id = peer.id;
         let mut at =
             scheduler.now_us + delay_us + scheduler.choices.between(Label::Latency, 50, 1_000);
-        if scheduler.fires(Label::PeerSlow, Fault::PeerSlow) {
+        if scheduler.fires(Fault::PeerResponseSlow) {
             at += scheduler.choices.between(Label::PeerFate, 1_000, 80_000);
         }
         let input = Box::new(ClusterInput::Answer { id, result: result.clone() });
@@ -304,13 +305,17 @@ impl Env {
     /// Sometimes lets the name of a starting broker lead nowhere at first. Each of the others has its
     /// own cache of names.
     pub(crate) fn maybe_delay_name(&mut self, broker: usize) {
-        let rate = self.profile.rate(Fault::PeersCut).saturating_mul(20).min(2_500);
-        if !self.choices.of(1).chance(Label::PeersCut, rate) {
+        let rate = self.profile.rate_of(Fault::CutBrokers).saturating_mul(20).min(2_500);
+        if !self.choices.of(owners::CUT_SHAPE).chance(Label::PeersCut, rate) {
             return;
         }
         self.with_cluster(|cluster, scheduler| {
             for other in (0..cluster.size).filter(|other| *other != broker) {
-                let us = scheduler.choices.of(1).between(Label::PeerFate, 100_000, 5_000_000);
+                let us = scheduler.choices.of(owners::CUT_SHAPE).between(
+                    Label::PeerFate,
+                    100_000,
+                    5_000_000,
+                );
                 cluster.peers.make_unreachable(other, broker, scheduler.now_us + us);
             }
         });

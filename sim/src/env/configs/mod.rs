@@ -20,6 +20,7 @@ use super::cluster::BrokerIncarnation;
 use super::register::Register;
 use super::settings::RetentionLimits;
 use crate::history::{OpOutcome, PartitionNumber};
+use crate::oracles::HarnessCheck;
 use crate::requests::TOPIC;
 
 /// Something that has dynamic settings.
@@ -221,7 +222,7 @@ impl Env {
             until_us,
             settings,
         });
-        self.judge(0, "state of the settings", result);
+        self.judge(0, HarnessCheck::STATE, result);
         self.follow_retention();
     }
 
@@ -233,7 +234,7 @@ impl Env {
     ) {
         let mut periods = self.configs.iter().flat_map(|model| &model.current);
         if let Some(period) = periods.find(|it| it.process == process && it.was_ready) {
-            self.judge(0, "state of the settings", period.settings.check_partitions(node));
+            self.judge(0, HarnessCheck::STATE, period.settings.check_partitions(node));
         }
     }
 

@@ -124,7 +124,7 @@ impl SimDisk {
         } else {
             choices.between(Label::DiskLatency, 5, 200)
         };
-        if choices.chance(Label::DiskStalls, profile.rate(Fault::DiskStalls)) {
+        if profile.fires(Fault::Stall, choices) {
             latency += choices.between(Label::DiskStall, 50_000, 3_000_000);
         }
         let index = queue_index(lane);
@@ -379,25 +379,25 @@ impl SimDisk {
             None => {}
         }
         let fails = match op {
-            FileOp::Read { .. } => Some((Label::ReadFails, Fault::ReadFails)),
-            op if is_sync(op) => Some((Label::SyncFails, Fault::SyncFails)),
+            FileOp::Read { .. } => Some(Fault::ReadFails),
+            op if is_sync(op) => Some(Fault::SyncFails),
             FileOp::Write { .. } | FileOp::Truncate { .. } | FileOp::Rename { .. } => {
-                Some((Label::WriteFails, Fault::WriteFails))
+                Some(Fault::WriteFails)
             }
             FileOp::Allocate { .. } => None,
             _ => return None,
         };
-        if fails.is_some_and(|(label, fault)| choices.chance(label, profile.rate(fault))) {
+        if fails.is_some_and(|fault| profile.fires(fault, choices)) {
             return Some(FileError::Io);
         }
         if let FileOp::Write { path, position, data, .. } = op {
-            if choices.chance(Label::DiskFull, profile.rate(Fault::DiskFull)) {
+            if profile.fires(Fault::DiskFull, choices) {
                 let lasts = choices.between(Label::FullFor, 10_000, 2_000_000);
                 self.full_until_us = self.full_until_us.max(now_us + lasts);
             }
             let full_until_us = self.full_until_us;
             // A copy-on-write file system also needs free space for overwrites.
-            let copies = choices.chance(Label::FullCopies, profile.rate(Fault::DiskFull) * 50);
+            let copies = choices.chance(Label::FullCopies, profile.rate_of(Fault::DiskFull) * 50);
             let end = *position as usize + data.iter().map(Bytes::len).sum::<usize>();
             let mut fits = || self.contents(path).is_ok_and(|contents| end <= contents.len());
             if now_us < full_until_us && (copies || !fits()) {
@@ -436,7 +436,7 @@ impl SimDisk {
                 let contents = self.inodes.get_mut(&inode.0).ok_or(FileError::NotFound)?;
                 contents.write_all(*position as usize, data, usize::MAX);
                 if *sync {
-                    if choices.chance(Label::SyncFails, profile.rate(Fault::SyncFails)) {
+                    if profile.fires(Fault::SyncFails, choices) {
                         contents.fail_sync();
                         self.sync_failed = true;
                         return Err(FileError::Io);

@@ -65,7 +65,7 @@ pub(crate) struct ResponseContext {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReadModel {
     known: Vec<KnownOffsets>,
-    pub(super) is_compacted: bool,
+    pub(crate) is_compacted: bool,
     sessions: ChunkMap<i32, FetchSession>,
     /// The responses that can be checked only against the final logs.
     lookups: Vec<Lookup>,

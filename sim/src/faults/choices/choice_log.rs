@@ -13,7 +13,7 @@ use super::{Choice, DrawPoint, Label};
 /// The choices made in a run.
 #[derive(Clone, Debug, Default, Eq)]
 pub struct ChoiceLog {
-    lanes: BTreeMap<ChoiceStream, Vec<Choice>>,
+    streams: BTreeMap<ChoiceStream, Vec<Choice>>,
     /// Empty unless a run has just recorded this log. The points do not affect a replay, so they
     /// are neither saved nor compared.
     pub(crate) points: DrawPoints,
@@ -21,7 +21,7 @@ pub struct ChoiceLog {
 
 impl PartialEq for ChoiceLog {
     fn eq(&self, other: &Self) -> bool {
-        self.lanes == other.lanes
+        self.streams == other.streams
     }
 }
 
@@ -63,36 +63,36 @@ const MAX_CHOICES: usize = 10_000_000;
 
 impl ChoiceLog {
     /// Appends a choice to its stream.
-    pub fn push(&mut self, stream: ChoiceStream, choice: Choice) {
-        self.lanes.entry(stream).or_default().push(choice);
+    pub(crate) fn append(&mut self, stream: ChoiceStream, choice: Choice) {
+        self.streams.entry(stream).or_default().push(choice);
     }
 
     /// Returns the streams with their choices.
-    pub fn lanes(&self) -> impl Iterator<Item = (ChoiceStream, &Vec<Choice>)> {
-        self.lanes.iter().map(|(&stream, choices)| (stream, choices))
+    pub(crate) fn streams(&self) -> impl Iterator<Item = (ChoiceStream, &Vec<Choice>)> {
+        self.streams.iter().map(|(&stream, choices)| (stream, choices))
     }
 
     /// Returns the choices of one stream.
     #[must_use]
-    pub fn lane(&self, stream: ChoiceStream) -> &[Choice] {
-        self.lanes.get(&stream).map_or(&[], Vec::as_slice)
+    pub(crate) fn stream(&self, stream: ChoiceStream) -> &[Choice] {
+        self.streams.get(&stream).map_or(&[], Vec::as_slice)
     }
 
     /// Sets the choices of one stream.
-    pub fn set_lane(&mut self, stream: ChoiceStream, choices: Vec<Choice>) {
-        self.lanes.insert(stream, choices);
+    pub(crate) fn set_stream(&mut self, stream: ChoiceStream, choices: Vec<Choice>) {
+        self.streams.insert(stream, choices);
     }
 
     /// Returns the number of non-default choices.
     #[must_use]
     pub fn non_default_count(&self) -> usize {
-        self.lanes.values().flatten().filter(|choice| choice.picked > 0).count()
+        self.streams.values().flatten().filter(|choice| choice.picked > 0).count()
     }
 
     /// Returns the number of faults that fired: the non-default choices with a fault label.
     #[must_use]
     pub fn faults(&self) -> usize {
-        let of_faults = self.lanes.iter().filter(|((label, _), _)| label.is_fault());
+        let of_faults = self.streams.iter().filter(|((label, _), _)| label.is_fault());
         of_faults.flat_map(|(_, choices)| choices).filter(|choice| choice.picked > 0).count()
     }
 
@@ -104,9 +104,9 @@ impl ChoiceLog {
             let end = choices.iter().rposition(|choice| choice.picked > 0).map_or(0, |at| at + 1);
             choices[..end].to_vec()
         };
-        let streams = self.lanes.iter().map(|(&stream, choices)| (stream, trim(choices)));
-        let lanes = streams.filter(|(_, choices)| !choices.is_empty()).collect();
-        Self { lanes, points: DrawPoints::default() }
+        let streams = self.streams.iter().map(|(&stream, choices)| (stream, trim(choices)));
+        let streams = streams.filter(|(_, choices)| !choices.is_empty()).collect();
+        Self { streams, points: DrawPoints::default() }
     }
 
     /// Returns the text of each stream, without trailing default choices.
@@ -117,7 +117,7 @@ impl ChoiceLog {
             owner => format!("{}@{owner}", label.name()),
         };
         let trimmed = self.trimmed();
-        trimmed.lanes.iter().map(|(&stream, choices)| (name(stream), text(choices))).collect()
+        trimmed.streams.iter().map(|(&stream, choices)| (name(stream), text(choices))).collect()
     }
 
     /// Parses the text of each stream.
@@ -132,7 +132,7 @@ impl ChoiceLog {
             let (label, owner) = name.split_once('@').unwrap_or((name, "0"));
             let label = Label::from_name(label).ok_or_else(error)?;
             let owner = owner.parse().map_err(|_| error())?;
-            log.set_lane((label, owner), parse(text)?);
+            log.set_stream((label, owner), parse(text)?);
         }
         Ok(log)
     }
@@ -193,7 +193,7 @@ mod tests {
     fn recorded(picks: &[u32]) -> ChoiceLog {
         let mut log = ChoiceLog::default();
         for &picked in picks {
-            log.push((Label::Latency, 3), Choice { n: 951, picked });
+            log.append((Label::Latency, 3), Choice { n: 951, picked });
         }
         log
     }
@@ -210,7 +210,7 @@ mod tests {
         let first = recorded(&[0, 0, 7, 0, 8, 950, 0]);
         let read = ChoiceLog::from_texts(&first.to_texts()).expect("the text was just serialized");
         let picks = |log: &ChoiceLog| -> Vec<u32> {
-            log.lane((Label::Latency, 3)).iter().map(|choice| choice.picked).collect()
+            log.stream((Label::Latency, 3)).iter().map(|choice| choice.picked).collect()
         };
         assert_eq!(picks(&read), picks(&first.trimmed()));
         assert_eq!(read.to_texts(), first.to_texts());

@@ -6,30 +6,38 @@
 //! and owner has its own stream of choices.
 
 mod choice_log;
-mod label;
+pub(crate) mod owners;
 mod source;
 mod timed_faults;
 
+pub(crate) use verdict_faults::Label;
+
 pub(crate) use self::choice_log::DrawPoints;
 pub use self::choice_log::{ChoiceLog, ChoiceLogError};
-pub use self::label::Label;
-pub(crate) use self::source::BranchPoint;
-pub use self::source::{Choice, ChoiceSource, ChoiceStream, OwnerChoices};
+pub(crate) use self::source::{BranchPoint, ChoiceStream};
+pub use self::source::{Choice, ChoiceSource, OwnerChoices};
 pub(crate) use self::timed_faults::{DrawPoint, Situation, TimedFault};
 
-/// A source of decisions.
+/// A source of decisions. Each implementation of the released trait is one.
 pub trait Choices {
     /// Returns a number below `n`, or 0 if `n` is 0 or 1.
     fn below(&mut self, label: Label, n: u32) -> u32;
 
     /// Returns true with a probability of `rate` in 10,000. Draws nothing if the rate is 0.
-    fn chance(&mut self, label: Label, rate: u32) -> bool {
-        rate > 0 && self.below(label, 10_000) >= 10_000 - rate.min(10_000)
-    }
+    fn chance(&mut self, label: Label, rate: u32) -> bool;
 
     /// Returns a number from `low` to `high` inclusive. `low` is the default.
-    fn between(&mut self, label: Label, low: u64, high: u64) -> u64 {
-        let span = u32::try_from(high.saturating_sub(low)).unwrap_or(u32::MAX - 1);
-        low + u64::from(self.below(label, span + 1))
+    fn between(&mut self, label: Label, low: u64, high: u64) -> u64;
+
+    /// Returns one of the options, each of which follows its weight. The first is the default.
+    fn weighted<T: Copy>(&mut self, label: Label, options: &[(u32, T)]) -> T {
+        let mut drawn = self.below(label, options.iter().map(|(weight, _)| weight).sum());
+        for &(weight, option) in options {
+            if drawn < weight {
+                return option;
+            }
+            drawn -= weight;
+        }
+        unreachable!("the choice is below the sum of the weights")
     }
 }

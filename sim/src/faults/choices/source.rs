@@ -29,7 +29,7 @@ pub struct Choice {
 }
 
 /// The key of a choice stream: a label and its owner.
-pub type ChoiceStream = (Label, u16);
+pub(crate) type ChoiceStream = (Label, u16);
 
 #[derive(Clone, Debug)]
 enum ChoiceEngine {
@@ -84,7 +84,7 @@ impl ChoiceSource {
     pub fn recorded(recording: &ChoiceLog) -> Self {
         let picks = |choices: &Vec<Choice>| choices.iter().map(|choice| choice.picked).collect();
         let streams =
-            recording.lanes().map(|(stream, choices)| (stream, (picks(choices), 0))).collect();
+            recording.streams().map(|(stream, choices)| (stream, (picks(choices), 0))).collect();
         Self::of_engine(ChoiceEngine::Recorded(streams))
     }
 
@@ -175,27 +175,27 @@ impl ChoiceSource {
     }
 
     /// Uses `picked` instead of drawing, and records it in the world's stream.
-    pub fn decide(&mut self, label: Label, n: u32, picked: u32) -> u32 {
+    pub(crate) fn force(&mut self, label: Label, n: u32, picked: u32) -> u32 {
         self.record_pick((label, 0), n, picked)
     }
 
     /// Replays a choice of the world that seeds leave at its default.
     pub(crate) fn only_recorded(&mut self, label: Label, n: u32) -> u32 {
         match self.engine {
-            ChoiceEngine::Seeded(_) => self.decide(label, n, 0),
+            ChoiceEngine::Seeded(_) => self.force(label, n, 0),
             _ => self.below(label, n),
         }
     }
 
     fn record_pick(&mut self, stream: ChoiceStream, n: u32, picked: u32) -> u32 {
         if let Some(recording) = &mut self.recording {
-            recording.push(stream, Choice { n, picked });
+            recording.append(stream, Choice { n, picked });
             recording.points.push(stream, self.now);
         }
         picked
     }
 
-    fn pick(&mut self, stream: ChoiceStream, n: u32) -> u32 {
+    pub(crate) fn pick(&mut self, stream: ChoiceStream, n: u32) -> u32 {
         if n <= 1 {
             return 0;
         }
@@ -205,7 +205,7 @@ impl ChoiceSource {
 
     /// Decides whether a fault fires. The result is recorded as a binary choice, so that the choice
     /// log shows where faults fired.
-    fn fires(&mut self, stream: ChoiceStream, rate: u32) -> bool {
+    pub(crate) fn fires(&mut self, stream: ChoiceStream, rate: u32) -> bool {
         if rate == 0 {
             return false;
         }
@@ -227,31 +227,11 @@ impl ChoiceSource {
     }
 }
 
-impl Choices for ChoiceSource {
-    fn below(&mut self, label: Label, n: u32) -> u32 {
-        self.pick((label, 0), n)
-    }
-
-    fn chance(&mut self, label: Label, rate: u32) -> bool {
-        self.fires((label, 0), rate)
-    }
-}
-
 /// A source restricted to the streams of one owner.
 #[derive(Debug)]
 pub struct OwnerChoices<'s> {
-    source: &'s mut ChoiceSource,
-    owner: u16,
-}
-
-impl Choices for OwnerChoices<'_> {
-    fn below(&mut self, label: Label, n: u32) -> u32 {
-        self.source.pick((label, self.owner), n)
-    }
-
-    fn chance(&mut self, label: Label, rate: u32) -> bool {
-        self.source.fires((label, self.owner), rate)
-    }
+    pub(crate) source: &'s mut ChoiceSource,
+    pub(crate) owner: u16,
 }
 
 #[cfg(test)]
@@ -311,7 +291,7 @@ mod tests {
     #[test]
     fn out_of_range_pick_is_clamped_and_counted() {
         let mut recording = ChoiceLog::default();
-        recording.push((Label::Count, 0), Choice { n: 9, picked: 5 });
+        recording.append((Label::Count, 0), Choice { n: 9, picked: 5 });
         let mut replay = ChoiceSource::recorded(&recording);
         assert_eq!(replay.below(Label::Count, 3), 2);
         assert_eq!(replay.clamped(), 1);

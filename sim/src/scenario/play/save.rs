@@ -137,7 +137,7 @@ pub(super) fn scenario_text(
         title.insert_str(0, TITLE_PREFIX);
     }
     if let Some(violations @ RunFailure::Violations(_)) = failure {
-        let expect = format!("violates {}", violations.found_by());
+        let expect = format!("violates {}", violations.name());
         draft.table.insert("expect".to_owned(), expect.into());
     }
     draft.remove_unused_faults()?;

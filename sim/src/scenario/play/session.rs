@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::catalogue::ENTRIES;
 use super::{BUILT_IN, PlayError, save};
+use crate::faults::{Action, Fault};
 use crate::marks;
 use crate::scenario::step::Step;
 use crate::scenario::{Scenario, step};
@@ -92,7 +93,10 @@ impl Session {
             let is_starting = before == 0 && !self.world.serves_every_partition();
             let step = match self.world.next_housekeeping(is_starting) {
                 Some(message) => Step::Deliver(message),
-                None if is_starting => Step::Advance { ms: 5 },
+                None if is_starting => Step::Fault {
+                    action: Action { us: 5_000, ..Action::of(Fault::AdvanceClock) },
+                    target: String::new(),
+                },
                 None => break,
             };
             if self.apply(step).is_err() {

@@ -57,7 +57,8 @@ fn replay(text: &str) -> Option<String> {
     scenario.complaint(&scenario.run(Trace::quiet()))
 }
 
-const FENCE: [&str; 4] = ["new-instance t1", "advance 100", "t1: commit", "advance 100"];
+const FENCE: [&str; 4] =
+    ["new-instance t1", "advance-clock 100", "t1: commit", "advance-clock 100"];
 
 #[test]
 fn second_instance_fences_the_first() {
@@ -84,24 +85,29 @@ fn high_watermark_waits_for_the_disk_write() {
 
 #[test]
 fn dropped_request_is_retried() {
-    let session = play(&["t1: commit", "drop t1 EndTxn request #1"]);
+    let session = play(&["t1: commit", "lose-request t1 EndTxn request #1"]);
     assert_eq!(in_flight(&session), ["t1 EndTxn request #2"]);
     assert_eq!(log(&session), ["open"]);
 }
 
 #[test]
 fn duplicate_batch_is_appended_once() {
-    let session = play(&["t1: send p0", "duplicate t1 Produce request #2"]);
+    let session = play(&["t1: send p0", "duplicate-request t1 Produce request #2"]);
     assert_eq!(in_flight(&session), ["t1 Produce request #2", "t1 Produce request #3"]);
-    assert_eq!(log(&take(session, &["advance 100"])), ["open", "open"]);
+    assert_eq!(log(&take(session, &["advance-clock 100"])), ["open", "open"]);
 }
 
 #[test]
 fn delay_holds_later_messages_on_the_connection() {
-    let steps = ["t1: send p0", "delay t1 Produce request #2 by 500", "t1: send p0", "advance 200"];
+    let steps = [
+        "t1: send p0",
+        "delay-request t1 Produce request #2 by 500",
+        "t1: send p0",
+        "advance-clock 200",
+    ];
     let session = play(&steps);
     assert_eq!(in_flight(&session), ["t1 Produce request #2", "t1 Produce request #3"]);
-    assert_eq!(log(&take(session, &["advance 400"])).len(), 3);
+    assert_eq!(log(&take(session, &["advance-clock 400"])).len(), 3);
 }
 
 #[test]
@@ -113,21 +119,21 @@ fn message_cannot_overtake_on_its_connection() {
 
 #[test]
 fn crashed_broker_stays_down_until_it_is_restarted() {
-    let session = play(&["crash b0", "advance 2000"]);
+    let session = play(&["crash-broker b0", "advance-clock 2000"]);
     assert_eq!(world(&session)["brokers"][0]["state"], "down");
-    assert_eq!(log(&take(session, &["restart b0", "advance 500"])), ["open"]);
+    assert_eq!(log(&take(session, &["start-broker b0", "advance-clock 500"])), ["open"]);
 }
 
 #[test]
 fn advancing_the_clock_times_out_the_transaction() {
-    assert_eq!(log(&play(&["advance 12000"])), ["aborted", "abort-marker"]);
+    assert_eq!(log(&play(&["advance-clock 12000"])), ["aborted", "abort-marker"]);
 }
 
 #[test]
 fn undo_restores_the_earlier_state() {
     let mut session = play(&["t1: commit"]);
     let before = (session.state(), session.timeline_page(false));
-    session = take(session, &["crash b0", "new-instance t1", "advance 300"]);
+    session = take(session, &["crash-broker b0", "new-instance t1", "advance-clock 300"]);
     session.rewind(4).expect("there are seven steps");
     assert!((session.state(), session.timeline_page(false)) == before);
 }
@@ -137,12 +143,12 @@ fn step_that_does_not_apply_is_rejected_with_its_cause() {
     let mut session = play(&[]);
     for (step, cause) in [
         ("deliver t1 EndTxn request #1", "is not in flight (in flight: nothing)"),
-        ("crash b7", "there is no broker b7"),
-        ("restart b0", "b0 is already running"),
+        ("crash-broker b7", "there is no broker b7"),
+        ("start-broker b0", "b0 is already running"),
         ("t1: begin", "it already has an open transaction"),
         ("t1: send p9", "there is no partition p9"),
         ("new-instance t9", "there is no producer named \"t9\""),
-        ("advance 99999999999999999999", "expected a duration"),
+        ("advance-clock 99999999999999999999", "expected a duration"),
         ("deliver it", "expected a message"),
         ("", "expected deliver, drop"),
     ] {
@@ -153,7 +159,12 @@ fn step_that_does_not_apply_is_rejected_with_its_cause() {
 
 #[test]
 fn step_text_round_trips() {
-    let texts = ["drop b0 PUT response #1", "delay t1 EndTxn request #2 by 5", "wait", "crash b1"];
+    let texts = [
+        "lose-response b0 PUT response #1",
+        "delay-request t1 EndTxn request #2 by 5",
+        "wait",
+        "crash-broker b1",
+    ];
     for text in FENCE.iter().chain(&texts) {
         assert_eq!(text.parse::<Step>().map(|step| step.to_string()).as_deref(), Ok(*text));
     }
@@ -168,16 +179,17 @@ fn saved_run_lists_its_steps_and_replays() {
 
 #[test]
 fn saved_run_continues_where_it_ended() {
-    let session = play(&["t1: commit", "drop t1 EndTxn request #1"]);
+    let session = play(&["t1: commit", "lose-request t1 EndTxn request #1"]);
     let (state, text) = (world(&session), session.save().expect("the run is saved"));
     assert_eq!(world(&Session::new(Some(text)).expect("the saved run is valid")), state);
 }
 
 #[test]
 fn saved_run_is_stale_if_a_step_no_longer_applies() {
-    let text = play(&["t1: commit", "drop t1 EndTxn request #1"]).save().expect("it is saved");
+    let text =
+        play(&["t1: commit", "lose-request t1 EndTxn request #1"]).save().expect("it is saved");
     let complaint = replay(&text.replace("t1: commit", "t1: send p1")).expect("it is stale");
-    let expected = "stale: step 5 (\"drop t1 EndTxn request #1\") does not apply";
+    let expected = "stale: step 5 (\"lose-request t1 EndTxn request #1\") does not apply";
     assert!(complaint.starts_with(expected), "{complaint}");
 }
 
@@ -189,7 +201,7 @@ fn saved_run_omits_the_faults_and_marks_that_it_does_not_reach() {
         fault("TxnOffsetCommit"),
         fault("Produce")
     );
-    let session = play_scenario(&body, &["t1: begin", "t1: send p0", "advance 200"]);
+    let session = play_scenario(&body, &["t1: begin", "t1: send p0", "advance-clock 200"]);
     let text = session.save().expect("the run is saved");
     assert!(text.starts_with("# Omitted 1 of the original scenario's `marks` entries."), "{text}");
     assert!(text.contains("Produce") && !text.contains("TxnOffsetCommit"), "{text}");
@@ -198,7 +210,7 @@ fn saved_run_omits_the_faults_and_marks_that_it_does_not_reach() {
 
 #[test]
 fn steps_use_the_names_of_the_scenario() {
-    let steps = ["orders: begin", "advance 100", "orders: send p0"];
+    let steps = ["orders: begin", "advance-clock 100", "orders: send p0"];
     let session = play_scenario(&format!("{PRODUCER}name = \"orders\"\n"), &steps);
     assert_eq!(in_flight(&session), ["orders Produce request #1"]);
 }
@@ -207,7 +219,7 @@ fn steps_use_the_names_of_the_scenario() {
 fn saved_run_keeps_only_the_checks_that_it_meets() {
     let ops = "ops = [\"begin\", \"send p0 as a\", \"commit\", \"sleep 500\", \"begin\", \"send p0 as b\", \"commit\"]";
     let checks = "[[check]]\nvisible = [\"a\"]\n[[check]]\nvisible = [\"b\"]\n";
-    let steps = ["advance 400", "new-instance t1", "advance 1000"];
+    let steps = ["advance-clock 400", "new-instance t1", "advance-clock 1000"];
     let text = play_scenario(&format!("{PRODUCER}{ops}\n{checks}"), &steps).save().expect("saved");
     assert!(text.contains("visible = [\"a\"]") && !text.contains("visible = [\"b\"]"), "{text}");
     assert_eq!(replay(&text), None);
@@ -226,11 +238,16 @@ fn invalid_step_is_a_parse_error_with_its_line() {
 #[test]
 fn violation_is_reported_and_saved() {
     let body = "[[client]]\nkind = \"classic\"\nid = \"t1\"\nlate = true\n";
-    let steps = ["t1: begin", "t1: send p0", "advance 100", "t1: commit"];
+    let steps = ["t1: begin", "t1: send p0", "advance-clock 100", "t1: commit"];
     let session = play_scenario(body, &steps);
     assert_eq!(session.state()["failures"], json!([]));
-    let late = ["delay t1 EndTxn request #1 by 2000", "advance 1500", "t1: begin", "t1: send p0"];
-    let session = take(take(session, &late), &["advance 1000"]);
+    let late = [
+        "delay-request t1 EndTxn request #1 by 2000",
+        "advance-clock 1500",
+        "t1: begin",
+        "t1: send p0",
+    ];
+    let session = take(take(session, &late), &["advance-clock 1000"]);
     assert_ne!(session.state()["failures"], json!([]));
     let text = session.save().expect("the run is saved");
     assert!(text.contains("expect = \"violates O"), "{text}");
@@ -239,7 +256,8 @@ fn violation_is_reported_and_saved() {
 
 #[test]
 fn bucket_writes_are_messages() {
-    let session = play_scenario(&format!("{BUCKET}{PRODUCER}"), &["t1: begin", "advance 2000"]);
+    let session =
+        play_scenario(&format!("{BUCKET}{PRODUCER}"), &["t1: begin", "advance-clock 2000"]);
     let mut session = take(session, &["t1: send p0"]);
     while !column(&world(&session)["messages"], "to").contains(&json!("bucket")) {
         let next = in_flight(&session)[0].as_str().map(|name| format!("deliver {name}"));
@@ -257,7 +275,8 @@ fn generated_world_is_rejected() {
 /// Returns the steps that the page offers, apart from `advance`.
 fn offered_steps(world: &Value) -> Vec<String> {
     let names = |key: &str| column(&world[key], "name").into_iter();
-    let mut steps = vec!["wait".to_owned(), "crash b0".to_owned(), "restart b0".to_owned()];
+    let mut steps =
+        vec!["wait".to_owned(), "crash-broker b0".to_owned(), "start-broker b0".to_owned()];
     for name in names("messages").filter_map(|name| name.as_str().map(str::to_owned)) {
         let verbs = ["deliver", "deliver", "deliver", "deliver", "drop", "duplicate"];
         steps.extend(verbs.map(|verb| format!("{verb} {name}")));
@@ -267,7 +286,7 @@ fn offered_steps(world: &Value) -> Vec<String> {
         let calls = ["begin", "send p0", "send p1", "commit", "abort"];
         steps.extend(calls.map(|call| format!("{name}: {call}")));
     }
-    steps.extend(["new-instance t1", "restart b0", "advance 200"].map(str::to_owned));
+    steps.extend(["new-instance t1", "start-broker b0", "advance-clock 200"].map(str::to_owned));
     steps
 }
 

@@ -2,7 +2,8 @@
 
 use toml::{Table, Value};
 
-use crate::scenario::random::RandomKind;
+use crate::faults::Fault;
+use crate::scenario::random::fault_named;
 use crate::scenario::{Scenario, text};
 
 /// The keys that the search for a situation writes.
@@ -53,6 +54,17 @@ pub(super) struct Draft(Value);
 impl Draft {
     pub(super) fn new(mut file: Table) -> Self {
         file.retain(|key, _| !SITUATION_KEYS.contains(&key));
+        // The other methods find a rate by the current name of its fault.
+        if let Some(Value::Table(rates)) =
+            file.get_mut("random").and_then(|table| table.get_mut("faults"))
+        {
+            let current =
+                |name: String| fault_named(&name).map_or(name, |fault| fault.name().to_owned());
+            *rates = core::mem::take(rates)
+                .into_iter()
+                .map(|(name, rate)| (current(name), rate))
+                .collect();
+        }
         let reader = Table::from_iter([("kind".to_owned(), "reader".into())]);
         file.entry("client").or_insert_with(|| vec![reader].into());
         Self(file.into())
@@ -148,22 +160,22 @@ impl Draft {
         self.each_of(&["random", "faults"])
     }
 
-    pub(super) fn random_kinds(&self) -> Vec<RandomKind> {
+    pub(super) fn random_kinds(&self) -> Vec<Fault> {
         let faults = self.get(&path(&["random", "faults"])).and_then(Value::as_table);
-        faults.into_iter().flat_map(Table::keys).filter_map(|it| RandomKind::named(it)).collect()
+        faults.into_iter().flat_map(Table::keys).filter_map(|name| fault_named(name).ok()).collect()
     }
 
-    pub(super) fn without_random_kinds(&self, is_removed: impl Fn(&RandomKind) -> bool) -> Self {
+    pub(super) fn without_random_kinds(&self, is_removed: impl Fn(&Fault) -> bool) -> Self {
         let kinds = self.random_kinds().into_iter().filter(is_removed);
-        self.without(&[kinds.map(|kind| path(&["random", "faults", kind.name])).collect()])
+        self.without(&[kinds.map(|kind| path(&["random", "faults", kind.name()])).collect()])
     }
 
     /// Returns the draft with these random faults at the highest rate of a generated world.
-    pub(super) fn with_highest_rates(&self, kinds: &[RandomKind]) -> Self {
+    pub(super) fn with_highest_rates(&self, kinds: &[Fault]) -> Self {
         kinds.iter().fold(self.clone(), |draft, kind| {
-            let path = path(&["random", "faults", kind.name]);
+            let path = path(&["random", "faults", kind.name()]);
             let rate = draft.get(&path).and_then(Value::as_integer).unwrap_or(0);
-            draft.with_value(&path, rate.max(kind.highest_rate().into()))
+            draft.with_value(&path, rate.max(kind.row().rate.highest().into()))
         })
     }
 
@@ -233,6 +245,35 @@ impl Draft {
         tables.iter().flat_map(|table| self.children(table)).map(|path| vec![path]).collect()
     }
 
+    /// Returns drafts without the `conformance` client, in case the failure needs only its restarts.
+    pub(super) fn with_restart_instead_of_checks(&self) -> Vec<Self> {
+        let kind_of =
+            |client: &Path| self.get(&child(client, Step::Key("kind".to_owned())))?.as_str();
+        let Some(checks) = self
+            .children(&path(&["client"]))
+            .into_iter()
+            .find(|client| kind_of(client) == Some("conformance"))
+        else {
+            return Vec::new();
+        };
+        let earlier = self.get(&path(&["fault"])).and_then(Value::as_array).into_iter().flatten();
+        let earlier = earlier.filter_map(|fault| fault.as_table().cloned());
+        let table = |text: String| text.parse::<Table>().expect("the text is valid");
+        let mut drafts = Vec::new();
+        for ms in [1_000, 10_000] {
+            for fault in [Fault::CrashBroker, Fault::Shutdown] {
+                // This client makes the workload outlast the restart.
+                let waiting = table(format!("kind = 'admin'\nops = ['until {}']", ms + 1_000));
+                let restart = table(format!("at.ms = {ms}\ndo = '{}'", fault.name()));
+                drafts.push(
+                    self.with_value(&checks, waiting)
+                        .with_faults(earlier.clone().chain([restart]).collect()),
+                );
+            }
+        }
+        drafts
+    }
+
     /// Returns the drafts in which one value is more ordinary.
     pub(super) fn simpler_values(&self) -> Vec<Self> {
         let mut drafts = Vec::new();
@@ -260,6 +301,17 @@ mod tests {
 
     fn draft(text: &str) -> Draft {
         Draft::new(text.parse().unwrap())
+    }
+
+    #[test]
+    fn restart_takes_the_place_of_the_conformance_client() {
+        let checks =
+            draft("title = 't'\n[[client]]\nkind = 'conformance'\nops = ['record validation']");
+        let drafts = checks.with_restart_instead_of_checks();
+        let starts = drafts
+            .iter()
+            .map(|draft| draft.parse().unwrap().run(crate::trace::Trace::quiet()).lives);
+        assert_eq!(starts.collect::<Vec<_>>(), [2; 4]);
     }
 
     #[test]

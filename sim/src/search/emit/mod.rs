@@ -31,8 +31,8 @@ use crate::scenario::recorded_run::RecordedRun;
 use crate::scenario::text;
 use crate::trace::Trace;
 use crate::world::fault_log::{FaultLog, RandomFault};
-use crate::world::run::{RunFailure, drive_world, plan_of};
-use crate::world::{Plan, World, WorldOverrides};
+use crate::world::run::{RunFailure, drive_world, recorded_plan};
+use crate::world::{World, WorldOverrides, WorldPlan};
 
 /// The number of rounds after which the search for a first draft gives up, even without a time limit.
 const ROUNDS_MAX: u32 = 400;
@@ -74,7 +74,7 @@ pub struct NotExpressible {
 
 /// A recorded run as a scenario would describe it.
 struct DescribedRun {
-    plan: Plan,
+    plan: WorldPlan,
     log: FaultLog,
     /// The plan with all its random faults.
     draft: Draft,
@@ -84,12 +84,13 @@ struct DescribedRun {
 
 impl DescribedRun {
     fn of(recorded: &RecordedRun) -> Option<Self> {
-        let plan = plan_of(&recorded.choices, &recorded.cuts);
+        let plan = recorded_plan(&recorded.choices, &recorded.cuts);
         let make = || {
             let mut choices = ChoiceSource::recorded(&recorded.choices);
             choices.record();
-            let plan = Plan::draw(&mut choices, WorldOverrides::default()).without(&recorded.cuts);
-            World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())
+            let plan =
+                WorldPlan::draw(&mut choices, WorldOverrides::default()).without(&recorded.cuts);
+            World::of_plan(plan, choices, Trace::quiet(), ScriptedFaults::default())
         };
         let mut described = None;
         drive_world(make, |world| {
@@ -109,7 +110,7 @@ impl DescribedRun {
             self.log.faults.iter().any(|it| matches!(it.0, RandomFault::BrokerDown { .. }));
         let is_idle =
             |label: Label| !self.fired.contains(&label) && (label != Label::Crash || !has_crashed);
-        self.draft.without_random_kinds(|kind| kind.label.is_some_and(is_idle))
+        self.draft.without_random_kinds(|kind| kind.row().rate.label.is_some_and(is_idle))
     }
 }
 
@@ -261,6 +262,12 @@ impl<'a> Search<'a> {
     fn finish(mut self, goal: Goal<'_>, title: &str) -> Result<String, NotExpressible> {
         self.simplify();
         self.is_quick = false;
+        for draft in self.draft.with_restart_instead_of_checks() {
+            if self.accept(draft) {
+                self.measure();
+                break;
+            }
+        }
         self.raise_rates();
         // Removing one part can make another unnecessary.
         for _ in 0..3 {
@@ -274,11 +281,16 @@ impl<'a> Search<'a> {
         let mut file = self.draft.to_table();
         file.insert("title".to_owned(), title.into());
         let situation = Situation::of(&file, goal, MEASURED_RUNS_MAX, self.sampler.passing.take());
-        let Situation { keys, runs, hits } =
+        let Situation { keys, runs, hits, failure } =
             situation.ok_or(NotExpressible { runs: self.sampler.runs() })?;
         file.extend(keys);
         let result = if matches!(goal, Goal::Failure(_)) { "failed" } else { "hit the marks" };
-        let origin = format!("# When this file was written, {hits} of {runs} runs {result}.\n");
+        let mut origin = format!("# When this file was written, {hits} of {runs} runs {result}.\n");
+        if let Some(failure) = failure {
+            let summary: String =
+                failure.to_string().chars().take_while(|c| !c.is_control()).take(300).collect();
+            origin += &format!("# {summary}\n");
+        }
         Ok(format!("{comment}{origin}{}", text::of_file(&file, &[])))
     }
 

@@ -11,7 +11,7 @@ use crate::faults::scripted::FaultTrigger;
 use crate::history::ClientId;
 use crate::scenario::describe::client_name;
 use crate::scenario::text::fault_keys;
-use crate::world::Plan;
+use crate::world::WorldPlan;
 use crate::world::fault_log::{FaultLog, RandomFault};
 
 /// The number of faults above which no combination of placements is likely to work.
@@ -26,7 +26,7 @@ const DELAYS_MS: [u64; 4] = [500, 1_500, 4_000, 8_000];
 
 /// The ways to script the faults of a run.
 pub(super) struct Placements<'a> {
-    plan: &'a Plan,
+    plan: &'a WorldPlan,
     /// The workload, with the random faults that fired and that no action can express.
     workload: Draft,
     /// For each fault, its possible events, the closest first.
@@ -75,7 +75,7 @@ impl Site {
 
 impl<'a> Placements<'a> {
     /// `draft` describes the plan. Returns `None` if the run has too many faults.
-    pub(super) fn of(log: &FaultLog, plan: &'a Plan, draft: &Draft) -> Option<Self> {
+    pub(super) fn of(log: &FaultLog, plan: &'a WorldPlan, draft: &Draft) -> Option<Self> {
         let mut all = Self { plan, workload: draft.clone(), faults: Vec::new() };
         let mut unplaced = Vec::new();
         let mut previous = usize::MAX - 1;
@@ -104,8 +104,9 @@ impl<'a> Placements<'a> {
                 None => unplaced.push(label),
             }
         }
-        all.workload =
-            draft.without_random_kinds(|kind| kind.label.is_some_and(|it| !unplaced.contains(&it)));
+        all.workload = draft.without_random_kinds(|kind| {
+            kind.row().rate.label.is_some_and(|it| !unplaced.contains(&it))
+        });
         Some(all)
     }
 
@@ -169,64 +170,86 @@ impl<'a> Placements<'a> {
 }
 
 /// Returns the actions that stop a broker for about this long.
-fn crashes(plan: &Plan, broker: usize, down_us: u64) -> Vec<String> {
+fn crashes(plan: &WorldPlan, broker: usize, down_us: u64) -> Vec<String> {
     // A short outage gets the default duration.
     let ms = down_us.div_ceil(100_000) * 100;
     let duration = if ms > 100 { format!(" {ms}") } else { String::new() };
     let broker = if plan.brokers.count > 1 { format!(" b{broker}") } else { String::new() };
-    let mut actions = vec![format!("crash{broker}{duration}"), format!("power-off{duration}")];
+    let mut actions =
+        vec![format!("crash-broker{broker}{duration}"), format!("power-off{duration}")];
     if plan.brokers.count == 1 && !plan.brokers.bucket {
-        actions.extend([format!("kill{duration}"), "tear 1".to_owned(), "tear 2".to_owned()]);
+        actions.extend([
+            format!("kill-broker{duration}"),
+            "tear 1".to_owned(),
+            "tear 2".to_owned(),
+        ]);
     }
     actions
 }
 
 /// Returns the site and the actions that correspond to a drawn fault.
-fn drawn(label: Label, client: ClientId, plan: &Plan) -> Option<(Site, Vec<String>)> {
+fn drawn(label: Label, client: ClientId, plan: &WorldPlan) -> Option<(Site, Vec<String>)> {
     let words = |actions: &[&str]| actions.iter().map(|&action| action.to_owned()).collect();
-    let timed = |action: &str| DELAYS_MS.iter().map(|ms| format!("{action} {ms}")).collect();
+    let timed =
+        |action: &str| DELAYS_MS.iter().map(|ms| format!("{action} {ms}")).collect::<Vec<_>>();
     Some(match label {
-        Label::RequestLost => (Site::Request(client), words(&["drop"])),
-        Label::ResponseLost => (Site::Response(client), words(&["drop"])),
-        Label::RequestDelayed => (Site::Request(client), timed("delay")),
-        Label::ResponseDelayed => (Site::Response(client), timed("delay")),
+        Label::RequestLost => (Site::Request(client), words(&["lose-request"])),
+        Label::ResponseLost => (Site::Response(client), words(&["lose-response"])),
+        Label::RequestDelayed => (Site::Request(client), timed("delay-request")),
+        Label::ResponseDelayed => (Site::Response(client), timed("delay-response")),
         // A client that gets no response in time sends the request again.
-        Label::RequestRepeated => (Site::MessageOf(client), words(&["drop", "delay 1500"])),
-        Label::ClientPaused | Label::MemberStalls => {
-            (Site::MessageOf(client), timed(&format!("pause {}", client_name(plan, client)?)))
-        }
+        Label::RequestRepeated => (
+            Site::MessageOf(client),
+            words(&["lose-request", "lose-response", "delay-request 1500", "delay-response 1500"]),
+        ),
+        Label::ClientPaused | Label::MemberStalls => (
+            Site::MessageOf(client),
+            timed(&format!("pause-client {}", client_name(plan, client)?)),
+        ),
         Label::ClientDies => {
             (Site::MessageOf(client), vec![format!("crash-client {}", client_name(plan, client)?)])
         }
-        Label::WriteFails => (Site::Disk("Write"), words(&["io", "no-space"])),
-        Label::DiskFull => (Site::Disk("Write"), words(&["no-space"])),
-        Label::SyncFails => (Site::Disk("Sync"), words(&["io"])),
-        Label::ReadFails => (Site::Disk("Read"), words(&["io"])),
+        Label::WriteFails => (Site::Disk("Write"), words(&["disk-error", "disk-full"])),
+        Label::DiskFull => (Site::Disk("Write"), words(&["disk-full"])),
+        Label::SyncFails => (Site::Disk("Sync"), words(&["disk-error"])),
+        Label::ReadFails => (Site::Disk("Read"), words(&["disk-error"])),
         Label::DiskStalls => (Site::Disk(""), timed("stall")),
-        Label::ClockJumps => {
-            (Site::Any, words(&["jump 2000", "jump 9000", "jump -2000", "jump -9000"]))
+        Label::ClockJumps => (
+            Site::Any,
+            words(&["jump-clock 2000", "jump-clock 9000", "jump-clock -2000", "jump-clock -9000"]),
+        ),
+        Label::PeerLost | Label::PeersCut => {
+            (Site::PeerMessage, words(&["lose-request", "lose-response"]))
         }
-        Label::PeerLost | Label::PeersCut => (Site::PeerMessage, words(&["drop"])),
-        Label::PeerDelayed | Label::PeerSlow => (Site::PeerMessage, timed("delay")),
-        Label::ConfirmDelayed => (Site::Bucket, timed("delay")),
-        Label::BucketCut => (Site::Bucket, timed("cut")),
+        Label::PeerDelayed | Label::PeerSlow => {
+            (Site::PeerMessage, [timed("delay-request"), timed("delay-response")].concat())
+        }
+        Label::ConfirmDelayed => (Site::Bucket, timed("delay-request")),
+        Label::BucketCut => (Site::Bucket, timed("cut-bucket")),
         Label::BucketFails => (
             Site::Bucket,
-            words(&["lose-response", "drop", "repeated", "conflict", "hang", "hang-response"]),
+            words(&[
+                "lose-response",
+                "lose-request",
+                "duplicate-request",
+                "conflict",
+                "hang-request",
+                "hang-response",
+            ]),
         ),
         Label::LeaderMoves if plan.brokers.count > 1 => (Site::Any, leader_changes(plan)),
         _ => return None,
     })
 }
 
-fn leader_changes(plan: &Plan) -> Vec<String> {
+fn leader_changes(plan: &WorldPlan) -> Vec<String> {
     let topics = [("transactions", 2), ("offsets", 2), ("records", plan.parts)];
     let notifications: &[&str] = if plan.brokers.bucket { &[""] } else { &["", " late 3000"] };
     let mut actions = Vec::new();
     for (topic, partitions) in topics {
         for partition in 0..partitions {
             for broker in 0..plan.brokers.count {
-                let action = format!("move {topic} {partition} {broker}");
+                let action = format!("move-leader {topic} {partition} b{broker}");
                 actions.extend(notifications.iter().map(|late| format!("{action}{late}")));
             }
         }

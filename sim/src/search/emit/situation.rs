@@ -9,7 +9,7 @@ use verdict_core::marks::Mark;
 use super::Goal;
 use crate::faults::event_log::LoggedEvent;
 use crate::faults::scripted::FaultTrigger;
-use crate::oracles::Account;
+use crate::oracles::{Account, Oracle};
 use crate::scenario::runs::FinishedRun;
 use crate::scenario::{Scenario, text};
 use crate::trace::Trace;
@@ -27,8 +27,10 @@ const MARKS_MAX: usize = 3;
 
 /// The first oracle that the simulator applies regardless of what the broker has done. Some checks of
 /// O20 count only when they fail.
-const FIRST_UNCONDITIONAL_ORACLE: u8 = 21;
+const FIRST_UNCONDITIONAL_ORACLE: u8 = Oracle::Damage.number();
 
+/// Faults that most failures need, and whose marks therefore identify none.
+const ORDINARY_FAULTS: &str = "random.faults = { crash-broker = 150, lose-response = 1000 }";
 /// A client with an ordinary transaction, whose marks identify no situation.
 const ORDINARY: &str = "[[client]]\nkind = 'v2'\nid = 't'\nops = ['begin', 'send p0', 'commit']";
 
@@ -41,6 +43,29 @@ pub(crate) struct PassingRuns {
 }
 
 impl PassingRuns {
+    /// Selects among the marks of a failing run, which are in the order of their first hits.
+    ///
+    /// Each selected mark rules out a third of the passing runs that the earlier ones leave. Some must
+    /// remain, because the bug may have caused a mark that hardly any passing run has.
+    fn distinguishing(&self, mut marks: Vec<Mark>) -> Vec<Mark> {
+        let least = (self.account.runs as usize / 4).clamp(1, HITS);
+        let mut common: Vec<u64> = (0..self.account.runs).collect();
+        // Of equally rare marks, the later one is nearer to the violation.
+        marks.reverse();
+        marks.sort_by_key(|&mark| self.with(mark).len());
+        marks.retain(|&mark| {
+            let mut left = common.clone();
+            left.retain(|run| self.with(mark).binary_search(run).is_ok());
+            let distinguishes = (least..=common.len() * 2 / 3).contains(&left.len());
+            if distinguishes {
+                common = left;
+            }
+            distinguishes
+        });
+        marks.truncate(MARKS_MAX);
+        marks
+    }
+
     pub(super) fn add(&mut self, run: &RunResult) {
         if run.failure.is_none() {
             self.marks.resize(run.marks.len(), Vec::new());
@@ -62,6 +87,8 @@ pub(crate) struct Situation {
     /// The number of seeds that were run, and (next field) of those that reproduced the result.
     pub(crate) runs: usize,
     pub(crate) hits: usize,
+    /// The failure of the first such run.
+    pub(crate) failure: Option<RunFailure>,
 }
 
 struct Measurement {
@@ -120,7 +147,11 @@ impl Situation {
                 marks.iter().map(|it| it.name()).collect::<Vec<_>>().into(),
             );
         }
-        keys.extend(oracle.map(|oracle| ("oracle".to_owned(), format!("O{oracle}").into())));
+        keys.extend(
+            oracle
+                .and_then(Oracle::from_number)
+                .map(|oracle| ("oracle".to_owned(), oracle.name().into())),
+        );
         if !found.others.is_empty() || has_seed || file.contains_key("random") {
             let count = found.run_count();
             let reaches =
@@ -132,7 +163,7 @@ impl Situation {
                 (least > 1).then(|| ("min_reached".to_owned(), Value::Integer(least as i64))),
             );
         }
-        Some(Self { keys, runs, hits: found.hits.len() })
+        Some(Self { keys, runs, hits: found.hits.len(), failure: first.result.failure.clone() })
     }
 }
 
@@ -144,25 +175,25 @@ impl Measurement {
         RUN_COUNTS.into_iter().find(|count| *count >= needed).unwrap_or(runs.max(5_000))
     }
 
-    /// Returns marks that every hit has: those that the faults cause, or else those of the workload.
+    /// Returns the marks that set the failing runs apart. There may be none: the file then still requires
+    /// its faults to fire and its oracle to check something, and an unrelated mark would only make it stale.
     fn marks(&self, scenario: &Scenario, file: &Table) -> Vec<Mark> {
-        let mut without_faults = file.clone();
-        without_faults.remove("fault");
-        without_faults.get_mut("random").and_then(|it| it.as_table_mut()?.remove("faults"));
         let mut marks = self.in_order(scenario);
         marks.retain(|&mark| self.hits.iter().all(|run| has_hit(run, mark)));
-        let first = marks.first().copied();
-        remove_marks_of(ordinary_workload(file), &mut marks);
-        let mut of_faults = if without_faults == *file { Vec::new() } else { marks.clone() };
-        remove_marks_of(without_faults, &mut of_faults);
+        let mut ordinary = ordinary_workload(file);
+        ordinary.extend(ORDINARY_FAULTS.parse::<Table>().expect("the text is valid"));
+        remove_marks_of(ordinary, 12, &mut marks);
+        if self.passing.account.runs > 0 {
+            return self.passing.distinguishing(marks);
+        }
         // Without passing runs, nothing separates the effects of the bug from its causes. The first
         // mark that a fault causes is unlikely to be an effect.
-        let choices = [
-            self.rarest_in_passing_runs(of_faults.clone()),
-            of_faults.into_iter().take(1).collect(),
-            self.rarest_in_passing_runs(marks),
-        ];
-        choices.into_iter().find(|marks| !marks.is_empty()).unwrap_or(Vec::from_iter(first))
+        let mut without_faults = file.clone();
+        without_faults.remove("fault");
+        without_faults.get_mut("random").and_then(|random| random.as_table_mut()?.remove("faults"));
+        remove_marks_of(without_faults, 3, &mut marks);
+        marks.truncate(1);
+        marks
     }
 
     /// Returns the marks of the first hit, in the order in which they first occur.
@@ -177,26 +208,6 @@ impl Measurement {
         }
         marks
     }
-
-    /// Returns the rarest marks that enough passing runs hit together. The bug may have caused a mark
-    /// that hardly any passing run has.
-    fn rarest_in_passing_runs(&self, mut marks: Vec<Mark>) -> Vec<Mark> {
-        let runs = self.passing.account.runs;
-        let least = (runs as usize / 2).clamp(1, HITS);
-        let mut common: Vec<u64> = (0..runs).collect();
-        marks.sort_by_key(|&mark| self.passing.with(mark).len());
-        marks.retain(|&mark| {
-            let mut left = common.clone();
-            left.retain(|run| self.passing.with(mark).binary_search(run).is_ok());
-            let is_enough = left.len() >= least;
-            if is_enough {
-                common = left;
-            }
-            is_enough
-        });
-        marks.truncate(MARKS_MAX);
-        marks
-    }
 }
 
 /// Returns a scenario with one transaction on the same kind of broker.
@@ -208,12 +219,28 @@ fn ordinary_workload(file: &Table) -> Table {
     ordinary
 }
 
-fn remove_marks_of(mut file: Table, marks: &mut Vec<Mark>) {
-    file.insert("runs".to_owned(), 3.into());
+fn remove_marks_of(mut file: Table, runs: i64, marks: &mut Vec<Mark>) {
+    file.insert("runs".to_owned(), runs.into());
     if !marks.is_empty()
         && let Ok(scenario) = Scenario::parse(&text::of_file(&file, &[]))
     {
         let hits = scenario.run(Trace::quiet()).marks;
         marks.retain(|&mark| hits[mark as usize] == 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_mark_that_sets_failing_runs_apart_is_required() {
+        let runs_with_mark = [100, 20, 20, 1];
+        let mut passing = PassingRuns {
+            marks: runs_with_mark.map(|runs| (0..runs).collect()).into(),
+            ..PassingRuns::default()
+        };
+        passing.account.runs = 100;
+        assert_eq!(passing.distinguishing(Mark::ALL[..4].to_vec()), [Mark::ALL[2]]);
     }
 }

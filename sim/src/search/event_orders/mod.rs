@@ -23,7 +23,7 @@ use crate::oracles::explain_history;
 use crate::trace::Trace;
 use crate::workloads::{Client, ClientOp, Producer, ProducerKind};
 use crate::world::run::{RunFailure, RunResult, drive_world, panic_message};
-use crate::world::{CrashPoint, Plan, World, base_properties};
+use crate::world::{CrashPoint, World, WorldPlan, base_properties};
 
 /// An upper bound on the number of outputs per input after which the broker can crash.
 const MAX_OUTPUTS: u32 = 8;
@@ -84,12 +84,12 @@ fn world(ids: TxnIdSharing, lying_disk: bool, trace: Trace) -> Result<World, Str
         let id = if ids == TxnIdSharing::Same { 1 } else { at };
         let id = Some((format!("t{id}"), u32::from(id)));
         let producer = Producer::new(at, ProducerKind::V2, id, TIMEOUT_MS, ops);
-        Client::Producer(Box::new(producer))
+        Client::new(producer)
     };
     let mut profile = FaultProfile::no_faults();
     // Enable crashes. With default choices they happen only where the schedule requests one.
-    profile.set(Fault::Crash, 1);
-    let plan = Plan {
+    profile.set_rate(Fault::CrashBroker, 1);
+    let plan = WorldPlan {
         properties: base_properties(),
         parts: 2,
         clients: vec![client(1), client(2)],
@@ -97,9 +97,9 @@ fn world(ids: TxnIdSharing, lying_disk: bool, trace: Trace) -> Result<World, Str
         work_us: 60_000_000,
         timeout_ms: TIMEOUT_MS,
         lying_disk,
-        ..Plan::dull()
+        ..WorldPlan::empty()
     };
-    World::new(plan, ChoiceSource::all_default(), trace, ScriptedFaults::default())
+    World::of_plan(plan, ChoiceSource::all_default(), trace, ScriptedFaults::default())
 }
 
 /// Tries every schedule within a bound, until the callback returns `false`.

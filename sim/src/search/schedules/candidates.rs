@@ -1,16 +1,20 @@
 //! Decides which events are points, and which faults a search tries at each.
 
+use std::sync::LazyLock;
+
+use clap::ValueEnum as _;
+use verdict_faults::{Argument, Attempt, Length, Site};
+
 use super::{FaultKind, Search};
-use crate::faults::scripted::{ActionVariant, COMMIT, FaultAction, FaultTrigger, is_write_api};
+use crate::faults::scripted::{COMMIT, FaultTrigger, is_write_api};
+use crate::faults::{Action, Fault};
 use crate::history::ClientId;
 use crate::world::World;
 
-/// The downtime after a crash that outlasts no timeout.
-pub(super) const RESTART_US: u64 = 50_000;
 /// The duration of a slow write, which outlasts the clients' request timeout.
 const STALL_US: u64 = 1_500_000;
 /// The number of places at which a journal write is torn.
-const TEARS_MAX: u64 = 8;
+const TEARS_MAX: usize = 8;
 
 /// The place of a fault in a run. A schedule's positions increase, so it has only one spelling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,8 +35,7 @@ pub(super) struct Candidate {
     pub(super) nth: u64,
     /// `None` if the action only ends an earlier fault.
     pub(super) kind: Option<FaultKind>,
-    pub(super) action: FaultAction,
-    pub(super) variant: ActionVariant,
+    pub(super) action: Action,
 }
 
 /// An action to try at a trigger.
@@ -41,13 +44,12 @@ pub(super) struct Choice {
     /// See [`Position::option`].
     pub(super) option: usize,
     pub(super) kind: Option<FaultKind>,
-    pub(super) action: FaultAction,
-    pub(super) variant: ActionVariant,
+    pub(super) action: Action,
 }
 
 impl Choice {
-    const fn ending(option: usize, action: FaultAction) -> Self {
-        Self { option, kind: None, action, variant: ActionVariant::Plain }
+    const fn ending(option: usize, action: Action) -> Self {
+        Self { option, kind: None, action }
     }
 }
 
@@ -100,127 +102,102 @@ pub(super) fn at(
     if !world.has_started_clients() || !is_point(search, world, trigger) {
         return options;
     }
-    // Other file operations change nothing that a request could observe.
-    let is_observable = match trigger {
-        FaultTrigger::Disk { path, .. } => search.is_unreduced || path.starts_with("journal"),
-        _ => true,
-    };
     // An ending has a lower index than any fault, so it follows its fault at a later trigger.
-    let mut held = world.held_requests().collect::<Vec<_>>().into_iter();
-    for (index, fault) in schedule.iter().enumerate().filter(|_| is_observable) {
-        match fault.action {
-            FaultAction::Hold => {
-                options.extend(held.next().map(|it| Choice::ending(it, FaultAction::Release(it))));
-            }
-            FaultAction::PauseClient(client, _)
-                if world.paused_clients().any(|it| it == client) =>
+    let mut held = world.held_requests();
+    let is_paused = |client| world.paused_clients().any(|paused| paused == client);
+    if is_at(search, world, trigger, Site::Observable) {
+        for (index, earlier) in schedule.iter().enumerate() {
+            let Action { fault, client, .. } = earlier.action;
+            if fault == Fault::HoldRequest
+                && let Some(number) = held.next()
             {
-                options.push(Choice::ending(100 + index, FaultAction::ResumeClient(client)));
+                options.push(Choice::ending(
+                    number,
+                    Action { number, ..Action::of(Fault::ReleaseRequest) },
+                ));
+            } else if fault == Fault::PauseClient && is_paused(client) {
+                options.push(Choice::ending(
+                    100 + index,
+                    Action { client, ..Action::of(Fault::ResumeClient) },
+                ));
             }
-            _ => {}
         }
     }
-    let mut faults = faults_at(search, trigger);
-    if is_observable {
-        let producers = search.scenario.transactional_producers();
-        faults.extend(producers.map(|it| (FaultKind::Instance, FaultAction::NewInstance(it))));
-    }
-    let plain = faults.into_iter().map(|(kind, action)| (kind, action, ActionVariant::Plain));
-    let all =
-        plain.chain(service_faults(search, world, trigger)).chain(cuts(search, world, trigger));
-    for (index, (kind, action, variant)) in all.enumerate() {
-        let repeats_pause = matches!(action, FaultAction::PauseClient(client, _)
-            if world.paused_clients().any(|it| it == client));
-        if search.kinds.contains(&kind) && !repeats_pause {
-            options.push(Choice { option: 200 + index, kind: Some(kind), action, variant });
+    let mut option = 200;
+    for &(fault, attempt) in &*ATTEMPTS {
+        if !attempt.sites.iter().any(|site| is_at(search, world, trigger, *site)) {
+            continue;
+        }
+        let kind = FaultKind::value_variants()[attempt.kind as usize];
+        for action in actions(search, world, trigger, fault, attempt) {
+            let repeats_pause =
+                matches!(fault, Fault::PauseClient | Fault::SlowBatch) && is_paused(action.client);
+            if search.kinds.contains(&kind) && !repeats_pause {
+                options.push(Choice { option, kind: Some(kind), action });
+            }
+            option += 1;
         }
     }
     options
 }
 
-type Fault = (FaultKind, FaultAction, ActionVariant);
+/// The attempts in the table of faults, by rank.
+static ATTEMPTS: LazyLock<Vec<(Fault, Attempt)>> = LazyLock::new(|| {
+    let of_fault =
+        |&fault: &Fault| fault.row().attempts.iter().map(move |attempt| (fault, *attempt));
+    let mut attempts: Vec<_> = Fault::ALL.iter().flat_map(of_fault).collect();
+    attempts.sort_by_key(|(_, attempt)| attempt.rank);
+    attempts
+});
 
-/// Returns the faults of an instance of a service at one of its responses.
-fn service_faults(search: &Search, world: &World, trigger: &FaultTrigger) -> Vec<Fault> {
-    let FaultTrigger::Response { api, client: Some(client) } = trigger else { return Vec::new() };
-    if api.starts_with("peer ") || !world.application().instances.contains(client) {
-        return Vec::new();
-    }
-    let slow = FaultAction::PauseClient(*client, search.scenario.longest_timeout_us());
-    vec![
-        (FaultKind::Timeout, slow, ActionVariant::SlowBatch),
-        (FaultKind::Instance, FaultAction::CrashClient(*client), ActionVariant::Plain),
-        (FaultKind::Exception, FaultAction::CrashClient(*client), ActionVariant::FailBatch),
-        (FaultKind::Replacement, FaultAction::NewInstance(*client), ActionVariant::Plain),
-    ]
+/// Returns the client or the broker that has sent the request of a trigger.
+fn sender(trigger: &FaultTrigger) -> ClientId {
+    let (FaultTrigger::Request { client, .. } | FaultTrigger::Response { client, .. }) = trigger
+    else {
+        unreachable!("the site of the fault is a message")
+    };
+    client.expect("a logged message has a sender")
 }
 
-/// Returns the cuts between the sender of a request to a peer and each other broker.
-fn cuts(search: &Search, world: &World, trigger: &FaultTrigger) -> Vec<Fault> {
-    let FaultTrigger::Request { api, client: Some(sender) } = trigger else { return Vec::new() };
-    let sender = usize::from(*sender);
-    let action = FaultAction::Cut(search.scenario.longest_timeout_us());
-    let others = (0..world.broker_count()).filter(|it| *it != sender && api.starts_with("peer "));
-    others
-        .map(|it| (FaultKind::Partition, action, ActionVariant::BetweenBrokers(sender, it)))
-        .collect()
+fn is_at(search: &Search, world: &World, trigger: &FaultTrigger, site: Site) -> bool {
+    let is_at = trigger.is_at(site);
+    match site {
+        Site::Observable => is_at || search.is_unreduced,
+        Site::StandaloneOutput => is_at && !search.scenario.is_clustered(),
+        Site::InstanceResponse => is_at && world.application().instances.contains(&sender(trigger)),
+        _ => is_at,
+    }
 }
 
-fn faults_at(search: &Search, trigger: &FaultTrigger) -> Vec<(FaultKind, FaultAction)> {
-    use FaultAction as Action;
-    use FaultKind::{Crash, Instance, Late, Lost, Storage, Timeout};
-    let outage_us = search.scenario.longest_timeout_us();
-    let client_of =
-        |api: &str, sender: Option<ClientId>| if api.starts_with("peer ") { None } else { sender };
-    let mut faults = Vec::new();
-    match trigger {
-        FaultTrigger::Request { api, client } => {
-            faults.push((Lost, Action::Drop));
-            if is_write_api(api.trim_start_matches("peer ")) {
-                faults.push((Late, Action::Hold));
-            }
-            if let Some(client) = client_of(api, *client) {
-                faults.push((Instance, Action::CrashClient(client)));
-                // No broker has an output here.
-                return faults;
-            }
-        }
-        FaultTrigger::Response { api, client } => {
-            faults.push((Lost, Action::Drop));
-            if let Some(client) = client_of(api, *client) {
-                faults.push((Timeout, Action::PauseClient(client, outage_us)));
-            }
-        }
-        FaultTrigger::Disk { op, path } => {
-            faults.push((Crash, Action::Crash(RESTART_US)));
-            if op.starts_with("Write") && path.starts_with("journal") {
-                faults
-                    .extend((1..=TEARS_MAX).map(|turns| (Crash, Action::Tear(turns, RESTART_US))));
-                faults.extend([
-                    (Timeout, Action::Delay(STALL_US)),
-                    (Timeout, Action::Crash(outage_us)),
-                ]);
-                faults.extend([(Storage, Action::DiskIo), (Storage, Action::DiskNoSpace)]);
-            }
-        }
-        FaultTrigger::Bucket { op, .. } => {
-            faults.extend([
-                (Timeout, Action::Delay(STALL_US)),
-                (Timeout, Action::PowerOff(outage_us)),
-            ]);
-            if op != COMMIT {
-                faults.extend([(Lost, Action::Drop), (Lost, Action::Unheard(0))]);
-                faults.extend([
-                    (Late, Action::Unheard(outage_us)),
-                    (Storage, Action::Cut(outage_us)),
-                ]);
-            }
-        }
-        _ => unreachable!("only messages and writes are points"),
+/// Returns the fault with each value of its arguments.
+fn actions(
+    search: &Search,
+    world: &World,
+    trigger: &FaultTrigger,
+    fault: Fault,
+    attempt: Attempt,
+) -> Vec<Action> {
+    let mut action = Action::of(fault);
+    match attempt.length {
+        Length::Brief => {}
+        Length::Slow => action.us = STALL_US,
+        Length::Outage => action.us = search.scenario.longest_timeout_us(),
     }
-    faults.push((Crash, Action::PowerOff(RESTART_US)));
-    if !search.scenario.is_clustered() {
-        faults.push((Crash, Action::Kill(RESTART_US)));
+    match fault.row().arguments {
+        [Argument::Client] if attempt.sites == [Site::Observable] => search
+            .scenario
+            .transactional_producers()
+            .map(|client| Action { client, ..action })
+            .collect(),
+        [Argument::Client | Argument::Instance, ..] => {
+            vec![Action { client: sender(trigger), ..action }]
+        }
+        [Argument::Broker, Argument::Peer, ..] => {
+            let broker = Some(usize::from(sender(trigger)));
+            let peers = (0..world.broker_count()).filter(|peer| Some(*peer) != broker);
+            peers.map(|peer| Action { broker, peer, ..action }).collect()
+        }
+        [Argument::Turns] => (1..=TEARS_MAX).map(|number| Action { number, ..action }).collect(),
+        _ => vec![action],
     }
-    faults
 }

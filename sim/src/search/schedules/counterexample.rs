@@ -2,11 +2,12 @@
 
 use toml::Table;
 
-use super::candidates::{Candidate, RESTART_US};
+use super::candidates::Candidate;
 use super::cursor::Cursor;
 use super::{Search, SearchError};
 use crate::faults::event_log::{Anchor, NamedTrigger, ProtocolEvent};
-use crate::faults::scripted::{ActionVariant, FaultAction, FaultTrigger};
+use crate::faults::scripted::FaultTrigger;
+use crate::faults::{Action, Fault};
 use crate::history::ClientId;
 use crate::scenario::{Scenario, text};
 use crate::search::emit::Goal;
@@ -20,8 +21,7 @@ const MEASURED_RUNS_MAX: usize = 200;
 /// A fault that the search has added.
 struct AddedFault {
     trigger: NamedTrigger,
-    action: FaultAction,
-    variant: ActionVariant,
+    action: Action,
 }
 
 impl AddedFault {
@@ -29,37 +29,24 @@ impl AddedFault {
     fn counted(fault: &Candidate) -> Self {
         let at = fault.trigger.clone();
         let trigger = NamedTrigger { at, after: None, nth: fault.nth, is_approximate: false };
-        Self { trigger, action: fault.action, variant: fault.variant }
+        Self { trigger, action: fault.action }
     }
 
     fn sentence(&self, search: &Search) -> String {
-        let words = self.texts(search).1;
+        let Action { fault, client, .. } = self.action;
+        let words = if fault == Fault::NewInstance && search.scenario.is_instance(client) {
+            format!("a replacement starts while client {client} still runs")
+        } else {
+            self.action.story()
+        };
         search.scenario.names().apply(&format!("At {}, {words}.", trigger_words(&self.trigger)))
     }
 
-    /// Returns the action in the syntax of a scenario, and in words.
-    fn texts(&self, search: &Search) -> (String, String) {
-        let names = &search.scenario.names().clients;
-        let name =
-            |client: ClientId| names.get(&client).cloned().unwrap_or_else(|| client.to_string());
-        match (self.variant, self.action) {
-            (ActionVariant::FailBatch, FaultAction::CrashClient(n)) => {
-                (format!("fail {}", name(n)), format!("client {n} fails to process its batch"))
-            }
-            (ActionVariant::SlowBatch, FaultAction::PauseClient(n, us)) => (
-                format!("slow {} {}", name(n), us / 1_000),
-                format!("the batch of client {n} takes another {} ms", us / 1_000),
-            ),
-            (ActionVariant::BetweenBrokers(one, other), FaultAction::Cut(us)) => (
-                format!("cut b{one} b{other} {}", us / 1_000),
-                format!("b{one} and b{other} cannot reach each other for {} ms", us / 1_000),
-            ),
-            (_, FaultAction::NewInstance(n)) if search.scenario.is_instance(n) => (
-                format!("new-instance {}", name(n)),
-                format!("a replacement starts while client {n} still runs"),
-            ),
-            (_, action) => action_texts(action, &name),
-        }
+    /// Returns the action in the syntax of a scenario.
+    fn text(&self, search: &Search) -> String {
+        let client = self.action.client;
+        self.action
+            .text(search.scenario.names().clients.get(&client).unwrap_or(&client.to_string()))
     }
 }
 
@@ -170,15 +157,14 @@ impl Counterexample {
 
 /// Removes a fault, and renumbers the held requests after it.
 fn remove(script: &mut Vec<Candidate>, index: usize) {
-    if script.remove(index).action != FaultAction::Hold {
+    if script.remove(index).action.fault != Fault::HoldRequest {
         return;
     }
-    let earlier = script[..index].iter().filter(|it| it.action == FaultAction::Hold).count();
-    for fault in script {
-        if let FaultAction::Release(number) = &mut fault.action
-            && *number > earlier + 1
-        {
-            *number -= 1;
+    let earlier =
+        script[..index].iter().filter(|earlier| earlier.action.fault == Fault::HoldRequest).count();
+    for Candidate { action, .. } in script {
+        if action.fault == Fault::ReleaseRequest && action.number > earlier + 1 {
+            action.number -= 1;
         }
     }
 }
@@ -210,7 +196,7 @@ fn file_of(search: &Search, seed: Option<u64>, faults: &[AddedFault]) -> Table {
     let name = |client: ClientId| {
         names.get(&client).map_or_else(|| i64::from(client).into(), |name| name.as_str().into())
     };
-    let added = faults.iter().map(|it| text::fault_keys(&it.trigger, &it.texts(search).0, &name));
+    let added = faults.iter().map(|it| text::fault_keys(&it.trigger, &it.text(search), &name));
     let all = file.entry("fault").or_insert_with(|| Vec::<Table>::new().into());
     all.as_array_mut().expect("the faults are a list").extend(added.map(Into::into));
     file
@@ -262,51 +248,5 @@ fn trigger_words(trigger: &NamedTrigger) -> String {
         format!("a {event} among the first {}{after}", text::window(trigger))
     } else {
         format!("the first {event}{after}")
-    }
-}
-
-fn action_texts(action: FaultAction, name: &dyn Fn(ClientId) -> String) -> (String, String) {
-    let fixed = |syntax: &str, words: &str| (syntax.to_owned(), words.to_owned());
-    let timed = |syntax: &str, words: &str, us: u64| match us {
-        0 | RESTART_US => fixed(syntax, words),
-        _ => (format!("{syntax} {}", us / 1_000), format!("{words} for {} ms", us / 1_000)),
-    };
-    match action {
-        FaultAction::Drop => fixed("drop", "the message is lost"),
-        FaultAction::Hold => {
-            fixed("hold", "the connection closes and the network holds the request")
-        }
-        FaultAction::Release(1) => fixed("release", "the first held request arrives"),
-        FaultAction::Release(n) => (format!("release {n}"), format!("held request {n} arrives")),
-        FaultAction::Crash(us) => {
-            timed("crash", "the operation completes and the broker loses power", us)
-        }
-        FaultAction::PowerOff(us) => timed("power-off", "the broker loses power", us),
-        FaultAction::Kill(us) => timed("kill", "the broker's process is killed", us),
-        FaultAction::Tear(turns, _) => (
-            format!("tear {turns}"),
-            format!("the broker loses power after turn {turns} of the write"),
-        ),
-        FaultAction::Delay(us) => timed("stall", "the write stalls", us),
-        FaultAction::DiskIo => fixed("io", "the write fails with an I/O error"),
-        FaultAction::DiskNoSpace => fixed("no-space", "the disk is full"),
-        FaultAction::Unheard(0) => fixed("lose-response", "the response is lost"),
-        FaultAction::Unheard(us) => {
-            timed("lose-response", "the request fails but stays in flight", us)
-        }
-        FaultAction::Cut(us) => timed("cut", "the bucket is unreachable", us),
-        FaultAction::PauseClient(n, us) => {
-            timed(&format!("pause {}", name(n)), &format!("client {n} pauses"), us)
-        }
-        FaultAction::ResumeClient(n) => {
-            (format!("resume {}", name(n)), format!("client {n} resumes early"))
-        }
-        FaultAction::CrashClient(n) => {
-            (format!("crash-client {}", name(n)), format!("client {n} crashes"))
-        }
-        FaultAction::NewInstance(n) => {
-            (format!("new-instance {}", name(n)), format!("a second instance of client {n} starts"))
-        }
-        other => unreachable!("a search does not try {other:?}"),
     }
 }

@@ -4,7 +4,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::candidates::{Candidate, Choice, Position};
 use super::{Coverage, Halt, Search, candidates};
-use crate::faults::scripted::{FaultAction, FaultTrigger, ScriptedFault};
+use crate::faults::Fault;
+use crate::faults::scripted::{FaultTrigger, ScriptedFault};
 use crate::history::{BatchKind, Event, History, OpOutcome};
 use crate::marks::SavedCounts;
 use crate::oracles::assess_history;
@@ -55,7 +56,7 @@ impl Cursor {
         assert!(advanced.is_ok(), "a copy of this world has processed the same events");
         let mut copy = self.clone();
         let fault = ScriptedFault::new(candidate.trigger.clone(), candidate.nth, candidate.action);
-        copy.world.scripted_faults().add(fault.with_variant(candidate.variant));
+        copy.world.scripted_faults().add(fault);
         copy.schedule.push(candidate.clone());
         copy
     }
@@ -65,7 +66,7 @@ impl Cursor {
         let mut open = 0;
         for fault in &self.schedule {
             open +=
-                i32::from(matches!(fault.action, FaultAction::Hold | FaultAction::PauseClient(..)));
+                i32::from(matches!(fault.action.fault, Fault::HoldRequest | Fault::PauseClient));
             open -= i32::from(fault.kind.is_none());
         }
         open > 0
@@ -102,11 +103,11 @@ impl Cursor {
                     let position = Position { event: world.events_processed(), index, option: 0 };
                     let nth = occurrences(trigger, &triggers[..=index]);
                     let options = candidates::at(search, world, &self.schedule, trigger);
-                    for Choice { option, kind, action, variant } in options {
+                    for Choice { option, kind, action } in options {
                         let position = Position { option, ..position };
                         if Some(position) > last && (adds_faults || kind.is_none()) {
                             let trigger = trigger.clone();
-                            found.push(Candidate { position, trigger, nth, kind, action, variant });
+                            found.push(Candidate { position, trigger, nth, kind, action });
                         }
                     }
                 }

@@ -14,33 +14,33 @@ const MAX_SINGLE_CHOICES: usize = 32;
 
 impl Shrinker<'_> {
     fn streams(&self, wanted: impl Fn(Label) -> bool) -> Vec<ChoiceStream> {
-        let streams = self.best.choices.lanes().map(|(stream, _)| stream);
+        let streams = self.best.choices.streams().map(|(stream, _)| stream);
         streams.filter(|stream| wanted(stream.0)).collect()
     }
 
     pub(super) fn non_default_indexes(&self, stream: ChoiceStream) -> Vec<usize> {
-        let choices = self.best.choices.lane(stream).iter().enumerate();
+        let choices = self.best.choices.stream(stream).iter().enumerate();
         choices.filter(|(_, choice)| choice.picked > 0).map(|(at, _)| at).collect()
     }
 
     /// Returns the best run with the choices at `indexes` of a stream set to `picked`.
     fn with_picks(&self, stream: ChoiceStream, indexes: &[usize], picked: u32) -> RecordedRun {
         let mut candidate = self.best.clone();
-        let mut choices = candidate.choices.lane(stream).to_vec();
+        let mut choices = candidate.choices.stream(stream).to_vec();
         indexes.iter().for_each(|&at| choices[at].picked = picked);
-        candidate.choices.set_lane(stream, choices);
+        candidate.choices.set_stream(stream, choices);
         candidate
     }
 
     /// Returns the best run with the default for every choice that `is_reset` accepts.
     fn with_defaults(&self, is_reset: impl Fn(Label, &DrawPoint) -> bool) -> RecordedRun {
         let mut candidate = self.best.clone();
-        for (stream, choices) in self.best.choices.lanes() {
+        for (stream, choices) in self.best.choices.streams() {
             let drawn = choices.iter().zip(self.points.of(stream));
             let reset = drawn.map(|(&choice, point)| {
                 if is_reset(stream.0, point) { Choice { picked: 0, ..choice } } else { choice }
             });
-            candidate.choices.set_lane(stream, reset.collect());
+            candidate.choices.set_stream(stream, reset.collect());
         }
         candidate
     }
@@ -87,7 +87,7 @@ impl Shrinker<'_> {
         for stream in CLUSTER_LABELS.map(|label| (label, 0)) {
             for at in self.non_default_indexes(stream).into_iter().rev() {
                 // An accepted candidate may have drawn fewer choices.
-                let Some(&Choice { picked, .. }) = self.best.choices.lane(stream).get(at) else {
+                let Some(&Choice { picked, .. }) = self.best.choices.stream(stream).get(at) else {
                     continue;
                 };
                 if picked > 0
@@ -118,7 +118,7 @@ impl Shrinker<'_> {
         for stream in self.streams(Label::is_fault_parameter) {
             for at in self.non_default_indexes(stream).into_iter().take(MAX_SINGLE_CHOICES) {
                 while let Some(&Choice { picked: picked @ 2.., .. }) =
-                    self.best.choices.lane(stream).get(at)
+                    self.best.choices.stream(stream).get(at)
                     && self.attempt(self.with_picks(stream, &[at], picked / 2))
                 {}
             }

@@ -19,7 +19,7 @@ impl Shrinker<'_> {
     /// Returns the faults of the best run that `choices` still has, in the order of their events.
     fn faults_in(&self, choices: &ChoiceLog) -> Vec<FiredFault> {
         let mut faults = Vec::new();
-        for (stream, choices) in choices.lanes().filter(|(stream, _)| stream.0.is_trigger()) {
+        for (stream, choices) in choices.streams().filter(|(stream, _)| stream.0.is_trigger()) {
             let drawn = choices.iter().zip(self.points.of(stream)).enumerate();
             let fired = drawn.filter(|(_, (choice, _))| choice.picked > 0);
             faults.extend(fired.map(|(index, (_, &point))| FiredFault { stream, index, point }));
@@ -53,7 +53,7 @@ impl Shrinker<'_> {
     fn without_faults(&self, faults: &[FiredFault]) -> RecordedRun {
         let events: ChunkSet<u64> = faults.iter().map(|fault| fault.point.event).collect();
         let mut candidate = self.best.clone();
-        for (stream, choices) in self.best.choices.lanes() {
+        for (stream, choices) in self.best.choices.streams() {
             let mut choices = choices.clone();
             for fault in faults.iter().filter(|fault| fault.stream == stream) {
                 choices[fault.index].picked = 0;
@@ -62,7 +62,7 @@ impl Shrinker<'_> {
                 let mut points = self.points.of(stream).iter();
                 choices.retain(|_| points.next().is_none_or(|at| !events.contains(&at.event)));
             }
-            candidate.choices.set_lane(stream, choices);
+            candidate.choices.set_stream(stream, choices);
         }
         candidate
     }

@@ -28,7 +28,7 @@ use crate::faults::scripted::ScriptedFaults;
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
 use crate::world::run::{RunFailure, RunResult, run_world};
-use crate::world::{Plan, World, WorldOverrides};
+use crate::world::{World, WorldOverrides, WorldPlan};
 
 /// The result of shrinking.
 #[derive(Clone, Debug)]
@@ -205,8 +205,8 @@ impl Shrinker<'_> {
                 source = source.with_timed_faults(faults);
             }
             source.record();
-            let plan = Plan::draw(&mut source, WorldOverrides::default()).without(&cuts);
-            World::new(plan, source, Trace::quiet(), ScriptedFaults::default())
+            let plan = WorldPlan::draw(&mut source, WorldOverrides::default()).without(&cuts);
+            World::of_plan(plan, source, Trace::quiet(), ScriptedFaults::default())
         });
         if !(self.reproduces)(&run) {
             return false;

@@ -7,12 +7,12 @@ use crate::history::ClientId;
 use crate::scenario::recorded_run::RecordedRun;
 use crate::workloads::ClientOp;
 use crate::world::PlanRemovals;
-use crate::world::run::plan_of;
+use crate::world::run::recorded_plan;
 
 impl Shrinker<'_> {
     pub(super) fn drop_clients(&mut self) {
         let clients =
-            plan_of(&self.best.choices, &PlanRemovals::default()).clients.len() as ClientId;
+            recorded_plan(&self.best.choices, &PlanRemovals::default()).clients.len() as ClientId;
         for client in (1..=clients).rev() {
             let mut candidate = self.best.clone();
             candidate.cuts.clients.insert(client);
@@ -49,7 +49,10 @@ impl Shrinker<'_> {
     }
 
     fn producers(&self) -> Vec<ClientId> {
-        plan_of(&self.best.choices, &self.best.cuts).steps().map(|(client, _)| client).collect()
+        recorded_plan(&self.best.choices, &self.best.cuts)
+            .steps()
+            .map(|(client, _)| client)
+            .collect()
     }
 
     fn without_units(&self, client: ClientId, units: &[Vec<u32>]) -> RecordedRun {
@@ -62,7 +65,7 @@ impl Shrinker<'_> {
     /// transaction is one unit; otherwise each operation within it is. The begin and the end of a
     /// transaction are only removed together.
     fn units(&self, client: ClientId, whole: bool) -> Vec<Vec<u32>> {
-        let plan = plan_of(&self.best.choices, &PlanRemovals::default());
+        let plan = recorded_plan(&self.best.choices, &PlanRemovals::default());
         let ops = plan.steps().find(|(of, _)| *of == client).map(|(_, ops)| ops);
         let none = BTreeSet::new();
         let cut = self.best.cuts.steps.get(&client).unwrap_or(&none);
@@ -73,7 +76,7 @@ impl Shrinker<'_> {
 /// Also removes the operations that a producer can no longer execute. Removals are indexes into the
 /// generated operations, so after a change to the choices they may remove a `begin` alone.
 pub(super) fn without_invalid_operations(mut run: RecordedRun) -> RecordedRun {
-    while let Some((client, invalid)) = plan_of(&run.choices, &run.cuts).invalid_op() {
+    while let Some((client, invalid)) = recorded_plan(&run.choices, &run.cuts).invalid_op() {
         let removed = run.cuts.steps.entry(client).or_default();
         let generated = (0..).filter(|index| !removed.contains(index)).nth(invalid.index);
         removed.extend(generated);

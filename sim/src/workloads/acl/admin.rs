@@ -11,6 +11,8 @@ use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Event, OpOutcome};
 use crate::requests::text;
 use crate::workloads::client::connections::ClientSession;
+use crate::workloads::spec::{Keys, Setup, Spec};
+use crate::workloads::{Client, Role, Workload};
 
 /// One step of an ACL change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,43 +38,14 @@ pub struct AclAdmin {
 }
 
 impl AclAdmin {
+    pub(crate) fn parse(setup: Setup, _: &mut dyn Spec) -> Client {
+        Client::new(Self::new(setup.id))
+    }
+
     /// Creates an ACL admin client.
     #[must_use]
     pub fn new(client: ClientId) -> Self {
         Self { client, session: ClientSession::new(client, 1), next_us: 0, done: false }
-    }
-
-    pub(crate) const fn is_done(&self) -> bool {
-        self.done
-    }
-
-    pub(crate) fn heal(&mut self, env: &mut Env) {
-        self.done = true;
-        for call in self.session.abandon(env) {
-            self.record_outcome(env, call.kind, OpOutcome::Maybe);
-        }
-    }
-
-    pub(crate) fn wake(&mut self, env: &mut Env) {
-        if let Some(call) = self.session.wake(env) {
-            self.record_outcome(env, call.kind, OpOutcome::Maybe);
-        }
-        if self.done || !self.session.is_idle() || env.now_us < self.next_us {
-            return;
-        }
-        let write = env.choices.of(self.client).below(Label::Target, 2) == 1;
-        let granted = env.choices.of(self.client).below(Label::Decision, 2) == 0;
-        env.note(self.client, Event::RightAsked { write, granted });
-        let change = AclChange { write, granted, then: None };
-        if granted {
-            // Delete any DENY ACLs first.
-            let change = AclChange { then: Some(AclFollowUp::Allow), ..change };
-            return self.session.call(env, change, 3, remove(write, Some(Permission::Deny)));
-        }
-        let denies = env.choices.of(self.client).below(Label::Operation, 2) == 1;
-        let request =
-            if denies { self.add(env, write, Permission::Deny) } else { remove(write, None) };
-        self.session.call(env, change, 3, request);
     }
 
     /// Builds a CreateAcls request with a literal, prefixed or wildcard pattern for the topic.
@@ -96,17 +69,49 @@ impl AclAdmin {
         Request::CreateAcls(k::CreateAclsRequestData { creations, ..Default::default() })
     }
 
-    pub(crate) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.on_disconnect(env, conn);
+    fn record_outcome(&self, env: &mut Env, change: AclChange, outcome: OpOutcome) {
+        let AclChange { write, granted, .. } = change;
+        env.note(self.client, Event::RightEnded { write, granted, outcome });
+    }
+}
+
+impl Workload for AclAdmin {
+    fn role(&self) -> Role {
+        Role {
+            stem: Some("admin"),
+            needs_standalone: true,
+            exclusive: Some(0),
+            ..Role::new("acl admin", "grants and revokes the ACLs of the restricted client")
+        }
     }
 
-    pub(crate) fn on_response(
-        &mut self,
-        env: &mut Env,
-        conn: ConnId,
-        corr: u32,
-        response: Response,
-    ) {
+    fn describe(&self) -> Option<Keys> {
+        Some(Keys::of_kind("acl-admin"))
+    }
+
+    fn wake(&mut self, env: &mut Env) {
+        if let Some(call) = self.session.wake(env) {
+            self.record_outcome(env, call.kind, OpOutcome::Maybe);
+        }
+        if self.done || !self.session.is_idle() || env.now_us < self.next_us {
+            return;
+        }
+        let write = env.choices.of(self.client).below(Label::Target, 2) == 1;
+        let granted = env.choices.of(self.client).below(Label::Decision, 2) == 0;
+        env.note(self.client, Event::RightAsked { write, granted });
+        let change = AclChange { write, granted, then: None };
+        if granted {
+            // Delete any DENY ACLs first.
+            let change = AclChange { then: Some(AclFollowUp::Allow), ..change };
+            return self.session.call(env, change, 3, remove(write, Some(Permission::Deny)));
+        }
+        let denies = env.choices.of(self.client).below(Label::Operation, 2) == 1;
+        let request =
+            if denies { self.add(env, write, Permission::Deny) } else { remove(write, None) };
+        self.session.call(env, change, 3, request);
+    }
+
+    fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
         let Some((index, call)) = self.session.take(conn, corr) else { return };
         if !is_done(&response) {
             return self.session.retry(env, index, call);
@@ -122,9 +127,23 @@ impl AclAdmin {
         env.wake(self.client, self.next_us);
     }
 
-    fn record_outcome(&self, env: &mut Env, change: AclChange, outcome: OpOutcome) {
-        let AclChange { write, granted, .. } = change;
-        env.note(self.client, Event::RightEnded { write, granted, outcome });
+    fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
+    }
+
+    fn heal(&mut self, env: &mut Env) {
+        self.done = true;
+        for call in self.session.abandon(env) {
+            self.record_outcome(env, call.kind, OpOutcome::Maybe);
+        }
+    }
+
+    fn is_done(&self) -> bool {
+        self.done
+    }
+
+    fn properties(&self) -> Vec<(&'static str, &'static str)> {
+        super::AUTHORIZER.into()
     }
 }
 

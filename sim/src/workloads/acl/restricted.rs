@@ -16,7 +16,8 @@ use crate::workloads::client::error_codes::{
 };
 use crate::workloads::client::fetching::{fetch, read_fetch};
 use crate::workloads::client::records::{BatchProducer, batch, validated};
-use crate::workloads::code_of;
+use crate::workloads::spec::{Keys, Setup, Spec};
+use crate::workloads::{Client, Role, Workload, code_of};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RestrictedCall {
@@ -43,6 +44,10 @@ pub struct RestrictedClient {
 }
 
 impl RestrictedClient {
+    pub(crate) fn parse(setup: Setup, _: &mut dyn Spec) -> Client {
+        Client::new(Self::new(setup.id, setup.shared_parts))
+    }
+
     /// Creates a client for a topic with `parts` partitions.
     #[must_use]
     pub fn new(client: ClientId, parts: PartitionNumber) -> Self {
@@ -50,18 +55,28 @@ impl RestrictedClient {
         Self { client, session, positions, next_us: 0, done: false }
     }
 
-    pub(crate) const fn is_done(&self) -> bool {
-        self.done
+    fn record_outcome(&self, env: &mut Env, kind: RestrictedCall, outcome: OpOutcome) {
+        if let RestrictedCall::Write { app } = kind {
+            env.note(self.client, Event::SendEnded { app, outcome, offset: None });
+        }
     }
+}
 
-    pub(crate) fn heal(&mut self, env: &mut Env) {
-        self.done = true;
-        for call in self.session.abandon(env) {
-            self.record_outcome(env, call.kind, OpOutcome::Maybe);
+impl Workload for RestrictedClient {
+    fn role(&self) -> Role {
+        Role {
+            needs_standalone: true,
+            needs_durability: true,
+            exclusive: Some(0),
+            ..Role::new("restricted", "a client whose ACLs change during the run")
         }
     }
 
-    pub(crate) fn wake(&mut self, env: &mut Env) {
+    fn describe(&self) -> Option<Keys> {
+        Some(Keys::of_kind("restricted"))
+    }
+
+    fn wake(&mut self, env: &mut Env) {
         if let Some(call) = self.session.wake(env) {
             self.record_outcome(env, call.kind, OpOutcome::Maybe);
         }
@@ -98,17 +113,7 @@ impl RestrictedClient {
         self.session.call_within(env, RestrictedCall::Write { app }, 9, request, 0);
     }
 
-    pub(crate) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.on_disconnect(env, conn);
-    }
-
-    pub(crate) fn on_response(
-        &mut self,
-        env: &mut Env,
-        conn: ConnId,
-        corr: u32,
-        response: Response,
-    ) {
+    fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
         let Some((_, call)) = self.session.take(conn, corr) else { return };
         let code = code_of(&response);
         let asked_us = call.asked_us;
@@ -140,10 +145,23 @@ impl RestrictedClient {
         env.wake(self.client, self.next_us);
     }
 
-    fn record_outcome(&self, env: &mut Env, kind: RestrictedCall, outcome: OpOutcome) {
-        if let RestrictedCall::Write { app } = kind {
-            env.note(self.client, Event::SendEnded { app, outcome, offset: None });
+    fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
+    }
+
+    fn heal(&mut self, env: &mut Env) {
+        self.done = true;
+        for call in self.session.abandon(env) {
+            self.record_outcome(env, call.kind, OpOutcome::Maybe);
         }
+    }
+
+    fn is_done(&self) -> bool {
+        self.done
+    }
+
+    fn properties(&self) -> Vec<(&'static str, &'static str)> {
+        super::AUTHORIZER.into()
     }
 }
 

@@ -5,8 +5,7 @@
 //! transactions also write to. It looks up offsets by timestamp, deletes records if the world
 //! enables that, and sends requests that must be rejected. In some worlds it also changes
 //! `transaction.version` and restores it once fault injection has ended. Its responses are not
-//! checked; the point is that the other clients are unaffected. It can instead run a script or a
-//! [modelled workload](super::modelled).
+//! checked; the point is that the other clients are unaffected. It can instead run a script.
 
 pub(crate) mod script;
 
@@ -14,25 +13,27 @@ use std::collections::VecDeque;
 
 use kacrab_protocol::generated as k;
 use verdict_core::io::ConnId;
-use verdict_core::types::TopicId;
-use verdict_core::wire::{ProduceRequest, ProduceTopic, Request, Response};
+use verdict_core::wire::{ProduceRequest, Request, Response};
 
 use self::script::AdminOp;
-use super::client::connections::{ClientCall, ClientSession};
-use super::client::error_codes::{
-    GROUP_ID_NOT_FOUND, INVALID_PARTITIONS, NONE, NOT_COORDINATOR, NOT_LEADER_OR_FOLLOWER,
-};
+use super::client::connections::ClientSession;
+use super::client::error_codes::{GROUP_ID_NOT_FOUND, INVALID_PARTITIONS, NONE};
 use super::client::records::{BatchProducer, batch, padded, validated};
-use super::modelled::reconfiguration::Reconfiguration;
+use super::modelled::outcome_of;
 use super::modelled::topics::create_partitions;
-use super::modelled::{Exchange, ModelledWorkload, outcome_of};
 use super::share;
 use super::share::requests;
 use crate::env::Env;
 use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
+use crate::oracles::HarnessCheck;
 use crate::requests as ask;
-use crate::requests::{DOWNGRADE, SIDE_PARTS, SIDE_TOPIC, TOPIC, UPGRADE, text, update_level};
+use crate::requests::{
+    DOWNGRADE, SIDE_PARTS, SIDE_TOPIC, TOPIC, UPGRADE, delete_records, list_offsets, text,
+    update_level,
+};
+use crate::workloads::spec::Keys;
+use crate::workloads::{Role, Workload};
 
 /// The purpose of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +49,7 @@ enum AdminCall {
 
 /// A simulated admin client.
 #[derive(Clone, Debug)]
-pub struct AdminClient {
+pub(crate) struct AdminClient {
     client: ClientId,
     parts: PartitionNumber,
     /// Whether it deletes records from the main topic.
@@ -56,7 +57,7 @@ pub struct AdminClient {
     /// Whether it frequently deletes records up to the high watermark.
     pub(crate) trims_often: bool,
     /// The initial level of `transaction.version`, if this client changes it.
-    initial_level: Option<i16>,
+    pub(crate) initial_level: Option<i16>,
     /// Whether it commits offsets for many groups with long names.
     pub(crate) uses_many_groups: bool,
     /// The next sequence number, if it produces idempotently. Not reset when the topic is
@@ -68,7 +69,6 @@ pub struct AdminClient {
     session: ClientSession<AdminCall>,
     /// The remaining operations, if a scenario specifies them.
     script: Option<VecDeque<AdminOp>>,
-    modelled: Option<Box<ModelledWorkload>>,
     next_us: u64,
     done: bool,
 }
@@ -87,7 +87,7 @@ const DAY_MS: i64 = 86_400_000;
 impl AdminClient {
     /// Creates an admin client for a main topic with `parts` partitions.
     #[must_use]
-    pub fn new(client: ClientId, parts: PartitionNumber, trims: bool) -> Self {
+    pub(crate) fn new(client: ClientId, parts: PartitionNumber, trims: bool) -> Self {
         let session = ClientSession::new(client, 1);
         Self {
             client,
@@ -100,7 +100,6 @@ impl AdminClient {
             upgrade_type: UPGRADE,
             session,
             script: None,
-            modelled: None,
             next_us: 0,
             done: false,
         }
@@ -111,90 +110,15 @@ impl AdminClient {
         Self { script: Some(ops.into()), ..self }
     }
 
-    pub(crate) fn modelled(client: ClientId, workload: ModelledWorkload) -> Self {
-        let mut admin = Self::new(client, 0, false);
-        admin.session.set_request_timeout(5_000_000);
-        admin.modelled = Some(Box::new(workload));
-        admin
-    }
-
-    pub(crate) fn workload(&self) -> Option<&ModelledWorkload> {
-        self.modelled.as_deref()
-    }
-
-    pub(crate) fn reconfiguration(&mut self) -> Option<&mut Reconfiguration> {
-        match self.modelled.as_deref_mut()? {
-            ModelledWorkload::Settings(workload) => Some(workload),
-            ModelledWorkload::Topics(_) => None,
-        }
-    }
-
-    /// Makes the client of the model topics send this many more requests.
-    pub(crate) fn send_last_requests(&mut self, env: &mut Env, count: u32) {
-        if let Some(ModelledWorkload::Topics(workload)) = self.modelled.as_deref_mut() {
-            workload.last_requests = count;
-            self.session.abandon(env);
-            env.wake(self.client, self.next_us);
-        }
-    }
-
-    fn wake_modelled(&mut self, env: &mut Env) {
-        if let Some(call) = self.session.wake(env) {
-            self.end_modelled(env, &call, None);
-        }
-        let may_send =
-            env.topic_created || self.reconfiguration().is_some_and(|it| it.has_required_change());
-        if may_send
-            && !self.is_done()
-            && self.session.is_idle()
-            && env.now_us >= self.next_us
-            && let Some(workload) = &mut self.modelled
-        {
-            let (version, request) = workload.next(env, self.client);
-            self.session.call_within(env, AdminCall::Other, version, request, 0);
-        }
-    }
-
-    fn end_modelled(
-        &mut self,
-        env: &mut Env,
-        call: &ClientCall<AdminCall>,
-        response: Option<&Response>,
-    ) {
-        let workload = self.modelled.as_mut().expect("the workload is modelled");
-        let exchange = Exchange { request: &call.request, response, asked_us: call.asked_us };
-        let pause_ms = workload.on_end(env, self.client, exchange);
-        if response.is_some_and(|it| {
-            [NOT_LEADER_OR_FOLLOWER, NOT_COORDINATOR].contains(&super::code_of(it))
-        }) {
-            self.session.invalidate_route(env, call);
-        }
-        if !env.topic_created && self.reconfiguration().is_some_and(|it| !it.has_required_change())
-        {
-            // Every broker that knows the topic will then know these settings too.
-            env.wake(0, env.now_us);
-        }
-        // Long runs would otherwise consist mostly of these requests.
-        let pause_ms = pause_ms * if self.done { 1 } else { (1 + env.now_us / 3_000_000).min(10) };
-        self.next_us =
-            env.now_us + env.choices.of(self.client).between(Label::Think, 5, pause_ms) * 1_000;
-        env.wake(self.client, self.next_us);
-    }
-
     /// Returns the number of partitions that the rest of the script adds to the main topic.
     pub(crate) fn partitions_to_add(&self) -> PartitionNumber {
         self.script.iter().flatten().filter(|op| **op == AdminOp::AddPartition).count()
             as PartitionNumber
     }
 
-    /// Returns whether scripted operations remain or are in progress.
-    pub(crate) fn has_scripted_work(&self) -> bool {
-        self.script.is_some() && !self.done
-    }
-
     /// Sets whether the client frequently deletes all records of a partition.
     #[must_use]
-    pub const fn with_frequent_trims(mut self, often: bool) -> Self {
+    pub(crate) const fn with_frequent_trims(mut self, often: bool) -> Self {
         self.trims_often = often;
         self
     }
@@ -202,7 +126,7 @@ impl AdminClient {
     /// Makes the client change `transaction.version` during the run and restore the given level at
     /// the end.
     #[must_use]
-    pub const fn with_txn_version_changes(mut self, home: i16) -> Self {
+    pub(crate) const fn with_txn_version_changes(mut self, home: i16) -> Self {
         self.initial_level = Some(home);
         self
     }
@@ -213,24 +137,6 @@ impl AdminClient {
         self.initial_level.is_some()
     }
 
-    pub(super) fn is_done(&self) -> bool {
-        self.done
-            && self.workload().is_none_or(|it| !it.has_required_work() && self.session.is_idle())
-    }
-
-    pub(super) fn waits_for(&self) -> String {
-        self.session.waits_for().unwrap_or_else(|| "has not completed its last change".to_owned())
-    }
-
-    pub(super) fn heal(&mut self, env: &mut Env) {
-        self.done = true;
-        if self.initial_level.is_some() {
-            self.done = false;
-            self.session.abandon(env);
-            self.restore_level(env);
-        }
-    }
-
     fn restore_level(&mut self, env: &mut Env) {
         let Some(level) = self.initial_level else { return };
         env.note_level(level);
@@ -238,45 +144,11 @@ impl AdminClient {
         self.session.call(env, AdminCall::RestoreLevel, 2, request);
     }
 
-    /// Simulates a crash of the client. The next instance continues the workload.
-    pub(super) fn lose_power(&mut self, env: &mut Env) {
-        for call in self.session.abandon(env) {
-            match call.kind {
-                AdminCall::InvalidRecord(app) => self.record_rejected(env, app),
-                AdminCall::RestoreLevel => self.restore_level(env),
-                AdminCall::Required | AdminCall::Other => {}
-            }
-        }
-        self.schedule_next(env);
-    }
-
-    pub(super) fn wake(&mut self, env: &mut Env) {
-        if self.modelled.is_some() {
-            return self.wake_modelled(env);
-        }
-        match self.session.wake(env).map(|call| call.kind) {
-            Some(AdminCall::InvalidRecord(app)) => self.record_rejected(env, app),
-            Some(AdminCall::RestoreLevel) => self.restore_level(env),
-            Some(AdminCall::Required) => {
-                env.judge(self.client, "admin operation", Err("it timed out".to_owned()));
-            }
-            Some(AdminCall::Other) | None => {}
-        }
-        if self.done || !self.session.is_idle() || env.now_us < self.next_us {
-            return;
-        }
-        match self.script.as_mut().map(VecDeque::pop_front) {
-            None => self.send_random_request(env),
-            Some(None) => self.done = true,
-            Some(Some(op)) => self.run_scripted(env, op),
-        }
-    }
-
     fn run_scripted(&mut self, env: &mut Env, op: AdminOp) {
         use AdminCall::{Other, Required};
         let (kind, version, request) = match op {
             AdminOp::CreateTopic => (Other, 7, create_side_topic()),
-            AdminOp::DeleteTopic => (Other, 5, delete_side_topic()),
+            AdminOp::DeleteTopic => (Other, 5, ask::delete_topic(SIDE_TOPIC)),
             AdminOp::Write => (Other, 9, self.side_produce_request(env, -1)),
             AdminOp::DeleteRecords { part, offset } => {
                 (Other, 2, delete_records(TOPIC, part, offset.into()))
@@ -305,55 +177,6 @@ impl AdminClient {
             }
         };
         self.session.call(env, kind, version, request);
-    }
-
-    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.on_disconnect(env, conn);
-    }
-
-    pub(super) fn on_response(
-        &mut self,
-        env: &mut Env,
-        conn: ConnId,
-        corr: u32,
-        response: Response,
-    ) {
-        let Some((index, call)) = self.session.take(conn, corr) else { return };
-        if self.modelled.is_some() {
-            return self.end_modelled(env, &call, Some(&response));
-        }
-        if call.kind == AdminCall::Required {
-            let mut code = NONE;
-            response.for_each_error(|error| code = error);
-            // An earlier attempt may have deleted the group, or added the partition.
-            let allowed: &[i16] = if call.maybe_applied {
-                &[NONE, GROUP_ID_NOT_FOUND, INVALID_PARTITIONS]
-            } else {
-                &[NONE]
-            };
-            match outcome_of(&call.request.api_key(), Some(code), allowed) {
-                Ok(OpOutcome::Maybe) => return self.session.retry(env, index, call),
-                result => env.judge(self.client, "admin operation", result.map(drop)),
-            }
-        }
-        if call.kind == AdminCall::RestoreLevel {
-            self.done = super::code_of(&response) == NONE;
-            self.upgrade_type = if self.upgrade_type == UPGRADE { DOWNGRADE } else { UPGRADE };
-            if !self.done {
-                self.restore_level(env);
-            }
-            return;
-        }
-        if let AdminCall::InvalidRecord(app) = call.kind {
-            if super::code_of(&response) == NONE {
-                // The record is reported as failed anyway, so the oracles will flag it in the log.
-                env.trace_line(self.client, || {
-                    "the broker accepted a record that it should have rejected".to_owned()
-                });
-            }
-            self.record_rejected(env, app);
-        }
-        self.schedule_next(env);
     }
 
     fn record_rejected(&self, env: &mut Env, app: u64) {
@@ -400,7 +223,7 @@ impl AdminClient {
         }
         let (version, request) = match env.choices.of(self.client).below(Label::Operation, 14) {
             0..=2 => (7, create_side_topic()),
-            3 => (5, delete_side_topic()),
+            3 => (5, ask::delete_topic(SIDE_TOPIC)),
             4 | 5 => (9, self.side_produce_request(env, -1)),
             6 => return self.produce_without_acks(env),
             7 => return self.produce_future_timestamp(env, part),
@@ -451,14 +274,8 @@ impl AdminClient {
             (part, validated(records, 9))
         });
         Request::Produce(ProduceRequest {
-            transactional_id: None,
             acks,
-            timeout_ms: 300,
-            topics: vec![ProduceTopic {
-                name: SIDE_TOPIC.into(),
-                topic_id: TopicId(0),
-                partitions: partitions.collect(),
-            }],
+            ..ask::produce_request(None, 300, [(SIDE_TOPIC, partitions.collect())])
         })
     }
 
@@ -487,6 +304,118 @@ impl AdminClient {
     }
 }
 
+impl Workload for AdminClient {
+    fn role(&self) -> Role {
+        Role { stem: Some("admin"), ..Role::new("admin", "an admin client") }
+    }
+
+    fn describe(&self) -> Option<Keys> {
+        let settings = Keys::default()
+            .with("random", true)
+            .flag("deletes_records", self.trims && !self.trims_often)
+            .flag("deletes_all_records", self.trims_often)
+            .flag("many_groups", self.uses_many_groups)
+            .flag("changes_level", self.changes_txn_version());
+        Some(Keys::of_kind("admin").table("settings", settings))
+    }
+
+    fn wake(&mut self, env: &mut Env) {
+        match self.session.wake(env).map(|call| call.kind) {
+            Some(AdminCall::InvalidRecord(app)) => self.record_rejected(env, app),
+            Some(AdminCall::RestoreLevel) => self.restore_level(env),
+            Some(AdminCall::Required) => {
+                env.judge(
+                    self.client,
+                    HarnessCheck::RESPONSES,
+                    Err("an admin operation timed out".to_owned()),
+                );
+            }
+            Some(AdminCall::Other) | None => {}
+        }
+        if self.done || !self.session.is_idle() || env.now_us < self.next_us {
+            return;
+        }
+        match self.script.as_mut().map(VecDeque::pop_front) {
+            None => self.send_random_request(env),
+            Some(None) => self.done = true,
+            Some(Some(op)) => self.run_scripted(env, op),
+        }
+    }
+
+    fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
+        let Some((index, call)) = self.session.take(conn, corr) else { return };
+        if call.kind == AdminCall::Required {
+            let mut code = NONE;
+            response.for_each_error(|error| code = error);
+            // An earlier attempt may have deleted the group, or added the partition.
+            let allowed: &[i16] = if call.maybe_applied {
+                &[NONE, GROUP_ID_NOT_FOUND, INVALID_PARTITIONS]
+            } else {
+                &[NONE]
+            };
+            match outcome_of(&call.request.api_key(), Some(code), allowed) {
+                Ok(OpOutcome::Maybe) => return self.session.retry(env, index, call),
+                result => env.judge(self.client, HarnessCheck::RESPONSES, result.map(drop)),
+            }
+        }
+        if call.kind == AdminCall::RestoreLevel {
+            self.done = super::code_of(&response) == NONE;
+            self.upgrade_type = if self.upgrade_type == UPGRADE { DOWNGRADE } else { UPGRADE };
+            if !self.done {
+                self.restore_level(env);
+            }
+            return;
+        }
+        if let AdminCall::InvalidRecord(app) = call.kind {
+            if super::code_of(&response) == NONE {
+                // The record is reported as failed anyway, so the oracles will flag it in the log.
+                env.trace_line(self.client, || {
+                    "the broker accepted a record that it should have rejected".to_owned()
+                });
+            }
+            self.record_rejected(env, app);
+        }
+        self.schedule_next(env);
+    }
+
+    fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
+    }
+
+    /// Simulates a crash of the client. The next instance continues the workload.
+    fn lose_power(&mut self, env: &mut Env) {
+        for call in self.session.abandon(env) {
+            match call.kind {
+                AdminCall::InvalidRecord(app) => self.record_rejected(env, app),
+                AdminCall::RestoreLevel => self.restore_level(env),
+                AdminCall::Required | AdminCall::Other => {}
+            }
+        }
+        self.schedule_next(env);
+    }
+
+    fn heal(&mut self, env: &mut Env) {
+        self.done = true;
+        if self.initial_level.is_some() {
+            self.done = false;
+            self.session.abandon(env);
+            self.restore_level(env);
+        }
+    }
+
+    fn is_done(&self) -> bool {
+        self.done
+    }
+
+    fn waits_for(&self) -> String {
+        self.session.waits_for().unwrap_or_else(|| "has not completed its last change".to_owned())
+    }
+
+    fn holds_up(&self, has_healed: bool) -> bool {
+        (self.script.is_some() && !self.done) || (has_healed && self.changes_txn_version())
+    }
+}
+
 fn create_side_topic() -> Request {
     // Makes the broker recompress the batches that it receives.
     ask::create_topics(vec![ask::creatable_topic(
@@ -494,69 +423,6 @@ fn create_side_topic() -> Request {
         SIDE_PARTS,
         &[("compression.type", "lz4")],
     )])
-}
-
-fn delete_side_topic() -> Request {
-    Request::DeleteTopics(k::DeleteTopicsRequestData {
-        topic_names: vec![text(SIDE_TOPIC)],
-        timeout_ms: 5_000,
-        ..Default::default()
-    })
-}
-
-/// Builds a `read_uncommitted` ListOffsets request. A `timestamp_ms` of -2 requests the earliest
-/// offset.
-pub(crate) fn list_offsets(topic: &str, part: PartitionNumber, timestamp_ms: i64) -> Request {
-    list(topic, part, timestamp_ms, false)
-}
-
-/// Builds a ListOffsets request for the latest offset at the given isolation level.
-pub(super) fn list_end(topic: &str, part: PartitionNumber, committed: bool) -> Request {
-    list(topic, part, -1, committed)
-}
-
-pub(crate) fn list(
-    topic: &str,
-    part: PartitionNumber,
-    timestamp_ms: i64,
-    committed: bool,
-) -> Request {
-    let partition = k::list_offsets_request::ListOffsetsPartition {
-        partition_index: i32::from(part),
-        current_leader_epoch: -1,
-        timestamp: timestamp_ms,
-        ..Default::default()
-    };
-    let topic = k::list_offsets_request::ListOffsetsTopic {
-        name: text(topic),
-        partitions: vec![partition],
-        ..Default::default()
-    };
-    Request::ListOffsets(k::ListOffsetsRequestData {
-        replica_id: -1,
-        isolation_level: i8::from(committed),
-        topics: vec![topic],
-        ..Default::default()
-    })
-}
-
-/// Builds a DeleteRecords request. An `offset` of -1 deletes up to the high watermark.
-pub(crate) fn delete_records(topic: &str, part: PartitionNumber, offset: i64) -> Request {
-    let partition = k::delete_records_request::DeleteRecordsPartition {
-        partition_index: i32::from(part),
-        offset,
-        ..Default::default()
-    };
-    let topic = k::delete_records_request::DeleteRecordsTopic {
-        name: text(topic),
-        partitions: vec![partition],
-        ..Default::default()
-    };
-    Request::DeleteRecords(k::DeleteRecordsRequestData {
-        topics: vec![topic],
-        timeout_ms: 5_000,
-        ..Default::default()
-    })
 }
 
 /// Builds an OffsetCommit request for the side topic. A `retention_ms` of -1 uses the broker's

@@ -9,7 +9,7 @@ use verdict_core::wire::Request;
 
 use crate::env::Env;
 use crate::env::observations::OpKey;
-use crate::history::ClientId;
+use crate::history::{ClientId, OpOutcome};
 use crate::requests::RequestKey;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -331,5 +331,12 @@ impl<K> ClientSession<K> {
             env.wake(self.client, env.now_us + self.timeouts.request_us);
             in_flight += 1;
         }
+    }
+}
+
+impl<K> ClientCall<K> {
+    /// Returns what the client knows about the call if it gives up now.
+    pub(crate) const fn failure(&self) -> OpOutcome {
+        if self.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed }
     }
 }

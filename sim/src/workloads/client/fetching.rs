@@ -5,7 +5,8 @@ use kacrab_protocol::generated as k;
 use verdict_core::wire::{Request, Response};
 
 use crate::history::{Event, ObservedFetch, PartitionNumber, parse_batches};
-use crate::requests::topic_name;
+use crate::oracles::HarnessCheck;
+use crate::requests::{fetch_data, fetch_partition, topic_name};
 
 /// Builds a Fetch request for one partition, without a session.
 pub(crate) fn fetch(
@@ -33,36 +34,24 @@ pub(crate) fn fetch_in_session(
 ) -> Request {
     let partition = |&(part, from, last_fetched_epoch): &(PartitionNumber, i64, i32)| {
         k::fetch_request::FetchPartition {
-            partition: i32::from(part),
-            current_leader_epoch: -1,
-            fetch_offset: from,
             last_fetched_epoch,
-            log_start_offset: -1,
-            partition_max_bytes: max,
-            ..Default::default()
+            ..fetch_partition(part.into(), from, max)
         }
     };
-    let topic = k::fetch_request::FetchTopic {
-        topic: topic_name(),
-        partitions: wanted.iter().map(partition).collect(),
-        ..Default::default()
-    };
+    let topic =
+        (!wanted.is_empty()).then(|| (topic_name(), wanted.iter().map(partition).collect()));
     let left = k::fetch_request::ForgottenTopic {
         topic: topic_name(),
         partitions: forgotten.iter().map(|&part| i32::from(part)).collect(),
         ..Default::default()
     };
     Request::Fetch(k::FetchRequestData {
-        replica_id: -1,
         max_wait_ms: wait_ms,
         min_bytes: 1,
-        max_bytes: max,
-        isolation_level: i8::from(committed),
         session_id,
         session_epoch,
-        topics: if wanted.is_empty() { Vec::new() } else { vec![topic] },
         forgotten_topics_data: if forgotten.is_empty() { Vec::new() } else { vec![left] },
-        ..Default::default()
+        ..fetch_data(committed.into(), max, topic)
     })
 }
 
@@ -114,9 +103,7 @@ pub(crate) fn read_fetches(
 
 /// Returns the violation for a response that a consumer cannot parse. No corruption excuses it.
 pub(crate) fn malformed_batches(part: PartitionNumber) -> Event {
-    Event::Misanswered {
-        what: format!("read: a Fetch returned malformed batches of partition {part}"),
-    }
+    HarnessCheck::READS.failed(&format!("a Fetch returned malformed batches of partition {part}"))
 }
 
 /// Converts a single-partition Fetch response to its form in the history. Returns `Err` if the

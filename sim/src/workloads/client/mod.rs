@@ -5,3 +5,4 @@ pub(crate) mod error_codes;
 pub(crate) mod fetching;
 pub(crate) mod leader_epochs;
 pub(crate) mod records;
+pub(crate) mod transaction;

@@ -15,15 +15,15 @@ use verdict_core::wire::Response;
 use crate::env::Env;
 use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Event, PartitionNumber};
-use crate::requests::{TOPIC, listed_offset};
-use crate::workloads::admin::list_offsets;
+use crate::requests::{TOPIC, list_offsets, listed_offset};
 use crate::workloads::client::connections::ClientSession;
 use crate::workloads::client::error_codes::{
     FETCH_SESSION_ID_NOT_FOUND, FETCH_SESSION_TOPIC_ID_ERROR, INVALID_FETCH_SESSION_EPOCH, NONE,
     OFFSET_OUT_OF_RANGE,
 };
 use crate::workloads::client::fetching::{fetch_in_session, read_fetches};
-use crate::workloads::code_of;
+use crate::workloads::spec::{Keys, Setup, Spec};
+use crate::workloads::{Client, Role, Workload, code_of};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SessionConsumerCall {
@@ -70,6 +70,12 @@ pub struct FetchSessionConsumer {
 }
 
 impl FetchSessionConsumer {
+    pub(crate) fn parse(setup: Setup, spec: &mut dyn Spec) -> Client {
+        let committed = !spec.flag("read_uncommitted");
+        let consumer = Self::new(setup.id, committed, setup.parts, super::pace_ms(spec));
+        Client::new(consumer)
+    }
+
     /// Creates a consumer of `parts` partitions.
     #[must_use]
     pub fn new(client: ClientId, committed: bool, parts: PartitionNumber, pace_ms: u64) -> Self {
@@ -106,58 +112,6 @@ impl FetchSessionConsumer {
     fn behind(&self) -> impl Iterator<Item = (usize, i64)> {
         let ends = self.ends.iter().flatten().copied().enumerate();
         ends.filter(|&(part, end)| self.partitions[part].next < end)
-    }
-
-    pub(crate) const fn reads_committed(&self) -> bool {
-        self.committed
-    }
-
-    pub(crate) fn is_done(&self) -> bool {
-        self.ends.is_some() && self.behind().next().is_none()
-    }
-
-    pub(crate) fn waits_for(&self) -> String {
-        let behind: Vec<String> = self
-            .behind()
-            .map(|(part, end)| {
-                format!("partition {part} at offset {} of {end}", self.partitions[part].next)
-            })
-            .collect();
-        format!(
-            "has not caught up in fetch session {} (epoch {}): {}",
-            self.id,
-            self.epoch,
-            behind.join(", ")
-        )
-    }
-
-    /// Simulates a crash. The consumer restarts from the beginning of each log in a new session.
-    pub(crate) fn lose_power(&mut self, env: &mut Env) {
-        self.session.abandon(env);
-        self.partitions.fill(SessionPartition::default());
-        (self.id, self.epoch) = (0, 0);
-        env.wake(self.client, env.now_us.max(self.next_us));
-    }
-
-    pub(crate) fn wake(&mut self, env: &mut Env) {
-        // The broker may not have seen the changes in an abandoned fetch, so the next one is full.
-        if self.session.wake(env).is_some() {
-            self.epoch = 0;
-        }
-        if self.suspended || self.is_done() || !self.session.is_idle() || env.now_us < self.next_us
-        {
-            return;
-        }
-        if let Some(part) = self.partitions.iter().position(|partition| partition.out_of_range) {
-            let part = part as PartitionNumber;
-            return self.session.call(
-                env,
-                SessionConsumerCall::Earliest(part),
-                7,
-                list_offsets(TOPIC, part, -2),
-            );
-        }
-        self.fetch(env);
     }
 
     /// Sends an incremental fetch, or a full fetch if a session has to be created.
@@ -229,45 +183,6 @@ impl FetchSessionConsumer {
         partition.epoch = None;
     }
 
-    pub(crate) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.on_disconnect(env, conn);
-    }
-
-    pub(crate) fn on_response(
-        &mut self,
-        env: &mut Env,
-        conn: ConnId,
-        corr: u32,
-        response: Response,
-    ) {
-        let Some((index, call)) = self.session.take(conn, corr) else { return };
-        if let SessionConsumerCall::Earliest(part) = call.kind {
-            if code_of(&response) != NONE {
-                return self.session.retry(env, index, call);
-            }
-            let partition = &mut self.partitions[usize::from(part)];
-            partition.next = listed_offset(&response).unwrap_or(0).max(partition.next);
-            // The last record read was deleted, and the log may no longer know its epoch.
-            partition.epoch = None;
-            partition.out_of_range = false;
-            return self.wake(env);
-        }
-        let Response::Fetch(fetch_response) = &response else { return };
-        match fetch_response.data.error_code {
-            NONE => self.advance_session(fetch_response.data.session_id),
-            FETCH_SESSION_ID_NOT_FOUND => (self.id, self.epoch) = (0, 0),
-            // The session uses topic names if it was created before the topic's id was known.
-            INVALID_FETCH_SESSION_EPOCH | FETCH_SESSION_TOPIC_ID_ERROR => self.epoch = 0,
-            _ => return self.session.retry(env, index, call),
-        }
-        self.empty_fetches += 1;
-        self.handle_divergence(env, &response);
-        self.handle_records(env, &response, call.asked_us);
-        let pace = env.choices.of(self.client).between(Label::Think, 1, self.pace_ms.max(1));
-        self.next_us = env.now_us + env.retry_backoff(pace * 1_000, self.empty_fetches);
-        env.wake(self.client, self.next_us);
-    }
-
     /// Advances the session after a successful response. An `id` of 0 means that the broker did not
     /// create a session.
     fn advance_session(&mut self, id: i32) {
@@ -322,5 +237,108 @@ impl FetchSessionConsumer {
                 (code, _) => partition.out_of_range |= code == OFFSET_OUT_OF_RANGE,
             }
         }
+    }
+}
+
+impl Workload for FetchSessionConsumer {
+    fn role(&self) -> Role {
+        Role { needs_standalone: true, ..super::role("session reader", self.committed) }
+    }
+
+    fn describe(&self) -> Option<Keys> {
+        Some(super::describe("consumer", self.committed, self.pace_ms))
+    }
+
+    fn wake(&mut self, env: &mut Env) {
+        // The broker may not have seen the changes in an abandoned fetch, so the next one is full.
+        if self.session.wake(env).is_some() {
+            self.epoch = 0;
+        }
+        if self.suspended || self.is_done() || !self.session.is_idle() || env.now_us < self.next_us
+        {
+            return;
+        }
+        if let Some(part) = self.partitions.iter().position(|partition| partition.out_of_range) {
+            let part = part as PartitionNumber;
+            return self.session.call(
+                env,
+                SessionConsumerCall::Earliest(part),
+                7,
+                list_offsets(TOPIC, part, -2),
+            );
+        }
+        self.fetch(env);
+    }
+
+    fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
+        let Some((index, call)) = self.session.take(conn, corr) else { return };
+        if let SessionConsumerCall::Earliest(part) = call.kind {
+            if code_of(&response) != NONE {
+                return self.session.retry(env, index, call);
+            }
+            let partition = &mut self.partitions[usize::from(part)];
+            partition.next = listed_offset(&response).unwrap_or(0).max(partition.next);
+            // The last record read was deleted, and the log may no longer know its epoch.
+            partition.epoch = None;
+            partition.out_of_range = false;
+            return self.wake(env);
+        }
+        let Response::Fetch(fetch_response) = &response else { return };
+        match fetch_response.data.error_code {
+            NONE => self.advance_session(fetch_response.data.session_id),
+            FETCH_SESSION_ID_NOT_FOUND => (self.id, self.epoch) = (0, 0),
+            // The session uses topic names if it was created before the topic's id was known.
+            INVALID_FETCH_SESSION_EPOCH | FETCH_SESSION_TOPIC_ID_ERROR => self.epoch = 0,
+            _ => return self.session.retry(env, index, call),
+        }
+        self.empty_fetches += 1;
+        self.handle_divergence(env, &response);
+        self.handle_records(env, &response, call.asked_us);
+        let pace = env.choices.of(self.client).between(Label::Think, 1, self.pace_ms.max(1));
+        self.next_us = env.now_us + env.retry_backoff(pace * 1_000, self.empty_fetches);
+        env.wake(self.client, self.next_us);
+    }
+
+    fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
+    }
+
+    /// Simulates a crash. The consumer restarts from the beginning of each log in a new session.
+    fn lose_power(&mut self, env: &mut Env) {
+        self.session.abandon(env);
+        self.partitions.fill(SessionPartition::default());
+        (self.id, self.epoch) = (0, 0);
+        env.wake(self.client, env.now_us.max(self.next_us));
+    }
+
+    fn is_done(&self) -> bool {
+        self.ends.is_some() && self.behind().next().is_none()
+    }
+
+    fn waits_for(&self) -> String {
+        let behind: Vec<String> = self
+            .behind()
+            .map(|(part, end)| {
+                format!("partition {part} at offset {} of {end}", self.partitions[part].next)
+            })
+            .collect();
+        format!(
+            "has not caught up in fetch session {} (epoch {}): {}",
+            self.id,
+            self.epoch,
+            behind.join(", ")
+        )
+    }
+
+    fn size(&self) -> usize {
+        0
+    }
+
+    fn on_final_read(&mut self) {
+        self.hold();
+    }
+
+    fn check(&mut self, env: &mut Env, ends: &[i64]) {
+        self.catch_up(env, ends);
     }
 }

@@ -7,12 +7,12 @@ use verdict_core::wire::{Request, Response};
 use crate::env::Env;
 use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Event, PartitionNumber};
-use crate::requests::{TOPIC, listed_offset};
-use crate::workloads::admin::{list_end, list_offsets};
+use crate::requests::{TOPIC, list_end, list_offsets, listed_offset};
 use crate::workloads::client::connections::ClientSession;
 use crate::workloads::client::error_codes::{NONE, OFFSET_OUT_OF_RANGE};
 use crate::workloads::client::fetching::{fetch, preferred_read_replica, read_fetches};
-use crate::workloads::code_of;
+use crate::workloads::spec::{Keys, Setup, Spec};
+use crate::workloads::{Client, Role, Workload, code_of};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReaderCall {
@@ -44,6 +44,15 @@ pub struct SimpleConsumer {
 }
 
 impl SimpleConsumer {
+    pub(crate) fn parse(setup: Setup, spec: &mut dyn Spec) -> Client {
+        let committed = !spec.flag("read_uncommitted");
+        let mut consumer = Self::new(setup.id, committed, setup.parts, super::pace_ms(spec));
+        if setup.uses_defaults {
+            consumer.use_defaults();
+        }
+        Client::new(consumer)
+    }
+
     /// Creates a reader of `parts` partitions.
     #[must_use]
     pub fn new(client: ClientId, committed: bool, parts: PartitionNumber, pace_ms: u64) -> Self {
@@ -96,26 +105,34 @@ impl SimpleConsumer {
         }
     }
 
-    pub(crate) const fn reads_committed(&self) -> bool {
-        self.committed
+    /// Draws the timestamp of some record, one just after it, or the request for the highest one.
+    fn draw_timestamp(&self, env: &mut Env) -> i64 {
+        let entries = &env.history.entries;
+        let skipped = env.choices.of(self.client).below(Label::Read, entries.len() as u32);
+        let sent =
+            entries[skipped as usize..].iter().find(|it| matches!(it.event, Event::Sent { .. }));
+        let Some(sent) = sent else { return -3 };
+        let age_ms = (env.now_us / 1_000 - sent.at_us / 1_000) as i64;
+        env.wall_ms() - age_ms + i64::from(env.choices.of(self.client).below(Label::Read, 2))
     }
 
-    pub(crate) fn is_done(&self) -> bool {
-        self.done
+    fn schedule_next(&mut self, env: &mut Env) {
+        let pace = env.choices.of(self.client).between(Label::Think, 1, self.pace_ms.max(1));
+        self.next_us = env.now_us + env.retry_backoff(pace * 1_000, self.empty_fetches);
+        env.wake(self.client, self.next_us);
+    }
+}
+
+impl Workload for SimpleConsumer {
+    fn role(&self) -> Role {
+        super::role("reader", self.committed)
     }
 
-    pub(crate) fn heal(&mut self) {
-        self.done = true;
+    fn describe(&self) -> Option<Keys> {
+        Some(super::describe("reader", self.committed, self.pace_ms))
     }
 
-    /// Simulates a crash. The reader restarts from the beginning of each log.
-    pub(crate) fn lose_power(&mut self, env: &mut Env) {
-        self.session.abandon(env);
-        self.positions.fill(0);
-        self.schedule_next(env);
-    }
-
-    pub(crate) fn wake(&mut self, env: &mut Env) {
+    fn wake(&mut self, env: &mut Env) {
         // A fetch that timed out is simply sent again.
         let _ = self.session.wake(env);
         if self.done || !self.session.is_idle() || env.now_us < self.next_us {
@@ -134,7 +151,7 @@ impl SimpleConsumer {
         let varies = env.profile.pacing.is_enabled();
         if varies && env.choices.of(self.client).below(Label::Read, 6) == 5 {
             let mut request =
-                crate::workloads::list(TOPIC, part, self.draw_timestamp(env), self.committed);
+                crate::requests::list(TOPIC, part, self.draw_timestamp(env), self.committed);
             self.add_partitions(env, &mut request);
             return self.session.call(env, ReaderCall::Seek(part), 7, request);
         }
@@ -161,28 +178,7 @@ impl SimpleConsumer {
         self.session.call(env, ReaderCall::Fetch(part), 12, request);
     }
 
-    /// Draws the timestamp of some record, one just after it, or the request for the highest one.
-    fn draw_timestamp(&self, env: &mut Env) -> i64 {
-        let entries = &env.history.entries;
-        let skipped = env.choices.of(self.client).below(Label::Read, entries.len() as u32);
-        let sent =
-            entries[skipped as usize..].iter().find(|it| matches!(it.event, Event::Sent { .. }));
-        let Some(sent) = sent else { return -3 };
-        let age_ms = (env.now_us / 1_000 - sent.at_us / 1_000) as i64;
-        env.wall_ms() - age_ms + i64::from(env.choices.of(self.client).below(Label::Read, 2))
-    }
-
-    pub(crate) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.on_disconnect(env, conn);
-    }
-
-    pub(crate) fn on_response(
-        &mut self,
-        env: &mut Env,
-        conn: ConnId,
-        corr: u32,
-        response: Response,
-    ) {
+    fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
         let Some((index, call)) = self.session.take(conn, corr) else { return };
         let (ReaderCall::Fetch(part)
         | ReaderCall::Earliest(part)
@@ -240,10 +236,31 @@ impl SimpleConsumer {
         self.schedule_next(env);
     }
 
-    fn schedule_next(&mut self, env: &mut Env) {
-        let pace = env.choices.of(self.client).between(Label::Think, 1, self.pace_ms.max(1));
-        self.next_us = env.now_us + env.retry_backoff(pace * 1_000, self.empty_fetches);
-        env.wake(self.client, self.next_us);
+    fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
+    }
+
+    /// Simulates a crash. The reader restarts from the beginning of each log.
+    fn lose_power(&mut self, env: &mut Env) {
+        self.session.abandon(env);
+        self.positions.fill(0);
+        self.schedule_next(env);
+    }
+
+    fn heal(&mut self, _: &mut Env) {
+        self.done = true;
+    }
+
+    fn is_done(&self) -> bool {
+        self.done
+    }
+
+    fn size(&self) -> usize {
+        0
+    }
+
+    fn waits_for(&self) -> String {
+        "is waiting for its last fetch".to_owned()
     }
 }
 

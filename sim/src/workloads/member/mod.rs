@@ -41,7 +41,9 @@ use super::{ProducerKind, code_of};
 use crate::env::Env;
 use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, GroupProtocol, PartitionNumber};
-use crate::requests::ProducerIdAndEpoch;
+use crate::workloads::client::transaction::ProducerSession;
+use crate::workloads::spec::Keys;
+use crate::workloads::{Role, Workload};
 
 /// The configuration of a simulated group member.
 #[derive(Clone, Debug)]
@@ -120,8 +122,7 @@ pub struct Member {
     drained: ChunkSet<PartitionNumber>,
     round: usize,
     coordinator_found: bool,
-    identity: Option<ProducerIdAndEpoch>,
-    sequences: ChunkMap<PartitionNumber, i32>,
+    writer: ProducerSession,
     transform_txn: Option<TransformTxn>,
     next_fetch_us: u64,
     asleep_until_us: u64,
@@ -174,8 +175,7 @@ impl Member {
             drained: ChunkSet::new(),
             round: 0,
             coordinator_found: false,
-            identity: None,
-            sequences: ChunkMap::new(),
+            writer: ProducerSession::default(),
             transform_txn: None,
             next_fetch_us: 0,
             asleep_until_us: 0,
@@ -196,68 +196,9 @@ impl Member {
         self.plan.survives
     }
 
-    /// A service chooses its IDs while it runs.
-    pub(super) fn transactional_id(&self) -> Option<(String, u32)> {
-        self.service.is_none().then(|| self.plan.id.clone())
-    }
-
     /// Returns whether the member does nothing at random.
     const fn is_steady(&self) -> bool {
         self.healed || self.service.is_some()
-    }
-
-    pub(super) fn is_done(&self) -> bool {
-        self.done
-    }
-
-    pub(super) fn waits_for(&self) -> String {
-        let requests = [self.coordinator.waits_for(), self.work.waits_for()];
-        let requests: String = requests.iter().flatten().flat_map(|text| [text, ", "]).collect();
-        let stage = match self.stage {
-            JoinStage::Unjoined => "has not joined",
-            JoinStage::Joined => "has no assignment yet in",
-            JoinStage::Member => "is a member of",
-        };
-        format!(
-            "{requests}{stage} group g{} ({:?} protocol, generation {}), owns partitions {:?} of \
-             {}, is at offsets {:?}, has read {:?} to the end, and {}",
-            self.plan.group,
-            self.protocol,
-            self.membership.generation,
-            self.parts,
-            self.plan.inputs,
-            self.positions,
-            self.drained,
-            super::client::error_codes::last_response(self.last_code)
-        )
-    }
-
-    /// Called when fault injection ends. One member continues, and the others leave the group or
-    /// just stop.
-    pub(super) fn heal(&mut self, env: &mut Env) {
-        self.asleep_until_us = self.asleep_until_us.min(env.now_us);
-        self.healed = true;
-        self.plan.script = None;
-        if self.is_service() {
-            self.done = true;
-            return self.stop_service(env);
-        }
-        if self.plan.survives {
-            self.restarts = 0;
-            // An old JoinGroup version carries no member ID, so each retry adds another member to
-            // the group (KIP-394).
-            self.coordinator.set_request_timeout(LONG_REQUEST_TIMEOUT_US);
-            self.consumer_state.stabilize();
-            return env.wake(self.client, env.now_us);
-        }
-        let leaves = self.stage == JoinStage::Member && self.coordinator.is_idle();
-        if leaves && env.choices.of(self.client).below(Label::Decision, 2) == 1 {
-            self.leave(env);
-        } else {
-            self.drop_membership(env);
-        }
-        self.reset_producer(env);
-        self.done = true;
     }
 
     /// Starts the liveness check, in which the member must process all remaining input.
@@ -277,53 +218,6 @@ impl Member {
     /// Returns whether the member owns all input partitions, as far as it knows.
     pub(crate) fn is_stable(&self) -> bool {
         self.stage == JoinStage::Member && self.parts.len() == usize::from(self.plan.inputs)
-    }
-
-    pub(super) fn wake(&mut self, env: &mut Env) {
-        if let Some(call) = self.coordinator.wake(env) {
-            self.on_coordinator_timeout(env, &call);
-        }
-        if let Some(call) = self.work.wake(env) {
-            self.on_deadline(env, &call);
-        }
-        self.wake_service(env);
-        if self.done || env.now_us < self.asleep_until_us || self.follow_script(env) {
-            return;
-        }
-        self.poll_membership(env);
-        self.poll_transform(env);
-    }
-
-    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
-        self.coordinator.on_disconnect(env, conn);
-        self.work.on_disconnect(env, conn);
-        if let Some(service) = &mut self.service {
-            service.on_disconnect(env, conn);
-        }
-    }
-
-    pub(super) fn on_response(
-        &mut self,
-        env: &mut Env,
-        conn: ConnId,
-        corr: u32,
-        response: Response,
-    ) {
-        let code = code_of(&response);
-        if let Some((index, call)) = self.coordinator.take(conn, corr) {
-            self.last_code = code;
-            self.on_coordinator_response(env, index, call, code, &response);
-        } else if let Some((index, mut call)) = self.work.take(conn, corr) {
-            self.last_code = code;
-            call.maybe_applied |= is_outcome_unknown(env, code);
-            self.on_transform_response(env, index, call, code, &response);
-        } else {
-            self.on_service_response(env, conn, corr, &response);
-        }
-        if !self.done && env.now_us >= self.asleep_until_us {
-            self.poll_membership(env);
-            self.poll_transform(env);
-        }
     }
 
     /// Crashes the member, which loses all its state and restarts after a random delay.
@@ -357,4 +251,159 @@ impl Member {
         }
         false
     }
+}
+
+impl Workload for Member {
+    fn role(&self) -> Role {
+        let role = if self.is_service() {
+            Role::new("service", "an instance of a service")
+        } else {
+            Role::new(
+                "member",
+                "a group member that consumes, transforms and produces in transactions",
+            )
+        };
+        Role { stem: Some("member"), ..role }
+    }
+
+    fn describe(&self) -> Option<Keys> {
+        let plan = &self.plan;
+        let rebalance_ms = plan.timeouts.rebalance_ms;
+        let settings = Keys::default()
+            .with("random", true)
+            .flag("switches_protocol", plan.switches)
+            .with("session_ms", plan.timeouts.session_ms)
+            .with("rebalance_ms", rebalance_ms)
+            .number("request_ms", plan.request_us / 1_000, default_request_ms(rebalance_ms) as i64)
+            .with("timeout_ms", plan.timeout_ms)
+            .number("join_version", plan.join_version, 9)
+            .number("heartbeat_version", plan.heartbeat_version, 1);
+        let keys = Keys::of_kind("member")
+            .with_if(plan.protocol == GroupProtocol::Consumer, "protocol", "consumer")
+            .with_if(plan.kind != ProducerKind::V2, "producer", plan.kind.name())
+            .number("instance", plan.instance.map_or(-1, i64::from), -1)
+            .table("settings", settings);
+        Some(keys)
+    }
+
+    /// A service chooses its IDs while it runs.
+    fn transactional_id(&self) -> Option<(String, u32)> {
+        self.service.is_none().then(|| self.plan.id.clone())
+    }
+
+    fn wake(&mut self, env: &mut Env) {
+        if let Some(call) = self.coordinator.wake(env) {
+            self.on_coordinator_timeout(env, &call);
+        }
+        if let Some(call) = self.work.wake(env) {
+            self.on_deadline(env, &call);
+        }
+        self.wake_service(env);
+        if self.done || env.now_us < self.asleep_until_us || self.follow_script(env) {
+            return;
+        }
+        self.poll_membership(env);
+        self.poll_transform(env);
+    }
+
+    fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
+        let code = code_of(&response);
+        if let Some((index, call)) = self.coordinator.take(conn, corr) {
+            self.last_code = code;
+            self.on_coordinator_response(env, index, call, code, &response);
+        } else if let Some((index, mut call)) = self.work.take(conn, corr) {
+            self.last_code = code;
+            call.maybe_applied |= is_outcome_unknown(env, code);
+            self.on_transform_response(env, index, call, code, &response);
+        } else {
+            self.on_service_response(env, conn, corr, &response);
+        }
+        if !self.done && env.now_us >= self.asleep_until_us {
+            self.poll_membership(env);
+            self.poll_transform(env);
+        }
+    }
+
+    fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.coordinator.on_disconnect(env, conn);
+        self.work.on_disconnect(env, conn);
+        if let Some(service) = &mut self.service {
+            service.on_disconnect(env, conn);
+        }
+    }
+
+    /// Called when fault injection ends. One member continues, and the others leave the group or
+    /// just stop.
+    fn heal(&mut self, env: &mut Env) {
+        self.asleep_until_us = self.asleep_until_us.min(env.now_us);
+        self.healed = true;
+        self.plan.script = None;
+        if self.is_service() {
+            self.done = true;
+            return self.stop_service(env);
+        }
+        if self.plan.survives {
+            self.restarts = 0;
+            // An old JoinGroup version carries no member ID, so each retry adds another member to
+            // the group (KIP-394).
+            self.coordinator.set_request_timeout(LONG_REQUEST_TIMEOUT_US);
+            self.consumer_state.stabilize();
+            return env.wake(self.client, env.now_us);
+        }
+        let leaves = self.stage == JoinStage::Member && self.coordinator.is_idle();
+        if leaves && env.choices.of(self.client).below(Label::Decision, 2) == 1 {
+            self.leave(env);
+        } else {
+            self.drop_membership(env);
+        }
+        self.reset_producer(env);
+        self.done = true;
+    }
+
+    fn is_done(&self) -> bool {
+        self.done
+    }
+
+    fn waits_for(&self) -> String {
+        let requests = [self.coordinator.waits_for(), self.work.waits_for()];
+        let requests: String = requests.iter().flatten().flat_map(|text| [text, ", "]).collect();
+        let stage = match self.stage {
+            JoinStage::Unjoined => "has not joined",
+            JoinStage::Joined => "has no assignment yet in",
+            JoinStage::Member => "is a member of",
+        };
+        format!(
+            "{requests}{stage} group g{} ({:?} protocol, generation {}), owns partitions {:?} of \
+             {}, is at offsets {:?}, has read {:?} to the end, and {}",
+            self.plan.group,
+            self.protocol,
+            self.membership.generation,
+            self.parts,
+            self.plan.inputs,
+            self.positions,
+            self.drained,
+            super::client::error_codes::last_response(self.last_code)
+        )
+    }
+
+    fn try_crash(&mut self, env: &mut Env) -> bool {
+        self.crash(env);
+        true
+    }
+
+    fn lose_power(&mut self, env: &mut Env) {
+        self.crash(env);
+    }
+
+    fn prove(&mut self, env: &mut Env) -> bool {
+        if self.survives() {
+            self.start_liveness_check(env);
+        }
+        self.survives()
+    }
+}
+
+/// Returns a request timeout that outlasts a rebalance.
+pub(crate) fn default_request_ms(rebalance_ms: i32) -> u64 {
+    u64::from(rebalance_ms.unsigned_abs()) + 2_000
 }

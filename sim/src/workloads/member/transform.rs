@@ -10,17 +10,16 @@ use crate::faults::choices::{Choices, Label};
 use crate::history::{Event, GroupProtocol, OpOutcome, PartitionNumber, TxnNumber, deliver};
 use crate::requests::{
     ProducerIdAndEpoch, TOPIC, add_offsets, add_partition, add_txn_offsets, base_offset, end_txn,
-    fetched_offset, find_coordinator, init_producer_id, listed_offset, offset_fetch, produce,
+    fetched_offset, find_coordinator, init_producer_id, list_offsets, listed_offset, offset_fetch,
 };
 use crate::workloads::ProducerKind;
-use crate::workloads::admin::list_offsets;
 use crate::workloads::client::connections::ClientCall;
 use crate::workloads::client::error_codes::{
     DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, NONE, OFFSET_OUT_OF_RANGE, ProducerApi,
     STALE_MEMBER_EPOCH, UNKNOWN_MEMBER_ID, react,
 };
 use crate::workloads::client::fetching::{fetch, read_fetch};
-use crate::workloads::client::records::{BatchProducer, batch, validated};
+use crate::workloads::client::transaction::{NewBatch, note_outcome};
 
 /// The purpose of a request. The number after a partition is the assignment under which the request
 /// was sent.
@@ -90,7 +89,7 @@ impl Member {
         if !self.coordinator_found {
             return self.work.call(env, TransformCall::Find, 4, find_coordinator(id, 1));
         }
-        if self.identity.is_none() {
+        if self.writer.identity.is_none() {
             let request =
                 init_producer_id(Some(id), self.plan.timeout_ms, ProducerIdAndEpoch::NONE);
             return self.work.call(env, TransformCall::Init, 4, request);
@@ -147,7 +146,7 @@ impl Member {
 
     /// Sends the request for a step of the current transaction.
     fn send_step(&mut self, env: &mut Env, step: TxnStep) {
-        let (Some(identity), Some(transform)) = (self.identity, &self.transform_txn) else {
+        let (Some(identity), Some(transform)) = (self.writer.identity, &self.transform_txn) else {
             return;
         };
         let id = &self.plan.id.0;
@@ -155,7 +154,7 @@ impl Member {
         let v2 = self.plan.kind == ProducerKind::V2;
         let (version, request) = match step {
             TxnStep::AddPartition => (3, add_partition(id, identity, transform.output)),
-            TxnStep::Produce => return self.produce(env, identity),
+            TxnStep::Produce => return self.produce(env),
             TxnStep::AddOffsets => (3, add_offsets(id, identity, group)),
             TxnStep::Offsets => {
                 let part = transform.part;
@@ -183,24 +182,16 @@ impl Member {
         self.work.call(env, TransformCall::TxnStep(step), version, request);
     }
 
-    fn produce(&mut self, env: &mut Env, identity: ProducerIdAndEpoch) {
-        let ProducerIdAndEpoch { pid, epoch } = identity;
+    fn produce(&mut self, env: &mut Env) {
         let Some(transform) = &self.transform_txn else { return };
-        let next = self.sequences.entry(transform.output).or_insert(0);
-        let first = *next;
-        *next = first.wrapping_add(transform.apps.len() as i32) & i32::MAX;
-        let part = transform.output;
-        let txn = Some(transform.txn);
-        for (index, &(app, from)) in (0_i32..).zip(&transform.apps) {
-            let sequence = first.wrapping_add(index) & i32::MAX;
-            env.note(self.client, Event::Derived { app, group: self.plan.group, from });
-            env.note(self.client, Event::Sent { app, part, txn, pid, epoch, sequence });
-        }
-        let writer = BatchProducer { pid, epoch, sequence: first, transactional: true };
         let apps: Vec<u64> = transform.apps.iter().map(|&(app, _)| app).collect();
         let version = self.plan.kind.produce_version();
-        let records = validated(batch(writer, env.wall_ms(), &apps), version);
-        let request = produce(Some(&self.plan.id.0), part, records, 5_000);
+        let batch = NewBatch::new(self.client, transform.output, &apps, version)
+            .within(Some(&self.plan.id.0), Some(transform.txn));
+        let request = self.writer.produce(env, batch, |env, index| {
+            let (app, from) = transform.apps[index];
+            env.note(self.client, Event::Derived { app, group: self.plan.group, from });
+        });
         self.work.call(env, TransformCall::TxnStep(TxnStep::Produce), version, request);
     }
 
@@ -264,8 +255,7 @@ impl Member {
         let Response::InitProducerId(data) = response else { return };
         let pid = data.producer_id;
         let epoch = data.producer_epoch;
-        self.identity = Some(ProducerIdAndEpoch::new(pid, epoch));
-        self.sequences.clear();
+        self.writer.begin_epoch(pid, epoch);
         env.note(self.client, Event::Initialized { id: self.plan.id.1, pid, epoch });
     }
 
@@ -366,7 +356,7 @@ impl Member {
             TxnStep::Offsets => ProducerApi::TxnOffsetCommit,
             TxnStep::End(_) => ProducerApi::EndTxn,
         };
-        let failed = if call.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed };
+        let failed = call.failure();
         let duplicate = code == DUPLICATE_SEQUENCE_NUMBER;
         match react(api, code) {
             _ if duplicate => self.on_step_success(env, step, response),
@@ -445,15 +435,10 @@ impl Member {
             }
         }
         let v2 = self.plan.kind == ProducerKind::V2;
-        if let Response::EndTxn(data) = response
-            && v2
-            && data.producer_id >= 0
-        {
-            self.identity = Some(ProducerIdAndEpoch::new(data.producer_id, data.producer_epoch));
-            self.sequences.clear();
-        } else if !commit {
+        let has_new_epoch = v2 && self.writer.on_ended(response);
+        if !has_new_epoch && !commit {
             // The sequence numbers are uncertain after an abort, so initialize the producer again.
-            self.identity = None;
+            self.writer.identity = None;
         }
     }
 
@@ -468,10 +453,13 @@ impl Member {
         let Some(transform) = &self.transform_txn else { return };
         match step {
             TxnStep::Produce => {
-                for (index, &(app, _)) in (0_i64..).zip(&transform.apps) {
-                    let offset = base.map(|base| base + index);
-                    env.note(self.client, Event::SendEnded { app, outcome, offset });
-                }
+                note_outcome(
+                    env,
+                    self.client,
+                    transform.apps.iter().map(|&(app, _)| app),
+                    outcome,
+                    base,
+                );
             }
             TxnStep::Offsets => {
                 let group = self.plan.group;
@@ -489,7 +477,7 @@ impl Member {
     /// Handles a call whose deadline has passed.
     pub(super) fn on_deadline(&mut self, env: &mut Env, call: &ClientCall<TransformCall>) {
         env.trace_line(self.client, || format!("gives up on {:?}", call.kind));
-        let outcome = if call.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed };
+        let outcome = call.failure();
         let TransformCall::TxnStep(step) = call.kind else { return };
         self.record_outcome(env, step, outcome, None);
         match step {
@@ -506,13 +494,13 @@ impl Member {
     pub(super) fn reset_producer(&mut self, env: &mut Env) {
         for call in self.work.abandon(env) {
             if let TransformCall::TxnStep(step) = call.kind {
-                let outcome = if call.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed };
+                let outcome = call.failure();
                 self.record_outcome(env, step, outcome, None);
             }
         }
         self.transform_txn = None;
         self.coordinator_found = false;
-        self.identity = None;
-        self.sequences.clear();
+        self.writer.identity = None;
+        self.writer.sequences.clear();
     }
 }

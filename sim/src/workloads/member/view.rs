@@ -57,6 +57,7 @@ impl Member {
             positions: self.parts.keys().map(position).collect(),
             transaction: self.transform_txn.as_ref().map(|transform| transform.txn),
             producers: self
+                .writer
                 .identity
                 .map(|it| (self.plan.id.0.clone(), it.epoch))
                 .into_iter()

@@ -4,13 +4,12 @@ use kacrab_protocol::generated as k;
 use verdict_collections::ChunkMap;
 use verdict_core::batch::{self, Compression, TimestampType};
 use verdict_core::partition::LogConfig;
-use verdict_core::types::TopicId;
-use verdict_core::wire::{FetchResponse, ProduceRequest, ProduceTopic, Request};
+use verdict_core::wire::{FetchResponse, Request};
 
 use super::topics::{During, Target, draw_topics};
 use super::{Draws, ModelResult, code, outcome_of};
 use crate::history::{OpOutcome, key_of};
-use crate::requests::text;
+use crate::requests::{fetch_data, fetch_partition, produce_request, text};
 use crate::workloads::client::records::{BatchProducer, padded, validated};
 
 /// It is between the limits on timestamps, by more than any clock is wrong.
@@ -160,17 +159,7 @@ impl LogModel {
             });
             (target.partition, validated(batch, 9))
         });
-        let topics = topics.into_iter().map(|(name, partitions)| ProduceTopic {
-            name: name.into(),
-            topic_id: TopicId(0),
-            partitions,
-        });
-        Request::Produce(ProduceRequest {
-            transactional_id: None,
-            acks: -1,
-            timeout_ms: 30_000,
-            topics: topics.collect(),
-        })
+        Request::Produce(produce_request(None, 30_000, topics))
     }
 
     pub(super) fn on_produced(
@@ -213,29 +202,11 @@ impl LogModel {
     }
 
     pub(super) fn fetch(&mut self, draws: &mut Draws<'_>) -> Request {
-        use k::fetch_request::{FetchPartition, FetchTopic};
-        let topics = draw_topics(draws, |draws, target| FetchPartition {
-            partition: target.partition,
-            current_leader_epoch: -1,
-            fetch_offset: self.log(target).draw_offset(draws),
-            last_fetched_epoch: -1,
-            log_start_offset: -1,
-            partition_max_bytes: 1 << 20,
-            ..Default::default()
+        let topics = draw_topics(draws, |draws, target| {
+            fetch_partition(target.partition, self.log(target).draw_offset(draws), 1 << 20)
         });
-        let topics = topics.into_iter().map(|(name, partitions)| FetchTopic {
-            topic: text(name),
-            partitions,
-            ..Default::default()
-        });
-        Request::Fetch(k::FetchRequestData {
-            replica_id: -1,
-            max_bytes: 50 << 20,
-            isolation_level: draws.pick(&[0, 1]),
-            session_epoch: -1,
-            topics: topics.collect(),
-            ..Default::default()
-        })
+        let topics = topics.into_iter().map(|(name, partitions)| (text(name), partitions));
+        Request::Fetch(fetch_data(draws.pick(&[0, 1]), 50 << 20, topics))
     }
 
     pub(super) fn on_fetched(

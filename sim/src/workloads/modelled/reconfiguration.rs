@@ -4,7 +4,7 @@ use kacrab_protocol::generated as k;
 use verdict_core::metadata::topic_config;
 use verdict_core::wire::{Request, Response};
 
-use super::{Draws, Exchange, ModelResult, UNKNOWN_TOPIC, code, outcome_of};
+use super::{Draws, Exchange, Model, ModelResult, Operator, UNKNOWN_TOPIC, code, outcome_of};
 use crate::env::Env;
 use crate::env::configs::catalog::{
     CHANGING_GROUP, DAY, Effect, KEEPS_FORMAT, MODEL_TOPICS, SETTINGS, Setting,
@@ -12,6 +12,9 @@ use crate::env::configs::catalog::{
 use crate::env::configs::{Override, Resource};
 use crate::history::{OpOutcome, PartitionNumber};
 use crate::requests::{DOWNGRADE, TOPIC, UPGRADE, text, update_level};
+use crate::workloads::Client;
+use crate::workloads::share::model::ShareModel;
+use crate::workloads::spec::{Keys, Setup, Spec};
 
 /// Static values that would break the workload. The first request overrides them, so that any code
 /// that still uses a value from startup fails.
@@ -89,53 +92,6 @@ impl Reconfiguration {
 
     pub(crate) const fn has_required_change(&self) -> bool {
         self.required.is_some()
-    }
-
-    pub(super) const fn has_required_work(&self) -> bool {
-        self.required.is_some() || self.parts < self.allowed.last_parts
-    }
-
-    pub(super) fn next(&mut self, draws: &mut Draws<'_>) -> (i16, Request) {
-        self.validates_only = false;
-        self.edits_list = false;
-        if let Some(change) = self.required.clone() {
-            self.begin(draws.env, vec![change]);
-            return (1, self.incremental_request());
-        }
-        // A share group treats the partitions that are added after its start differently.
-        let awaits_group = self.allowed.effects.contains(&Effect::Delivery)
-            && draws.env.shares.first_fetch_us.is_none();
-        if self.has_required_work() && draws.below(if awaits_group { 24 } else { 4 }) == 0 {
-            let fewer = draws.below((self.allowed.last_parts - self.parts).into()) as i32;
-            return (3, create_partitions(draws, i32::from(self.allowed.last_parts) - fewer));
-        }
-        if self.allowed.changes_level && draws.one_in(5) {
-            let level = draws.pick(&[2, 1, 0]);
-            draws.env.note_level(level);
-            return (2, update_level(level, draws.pick(&[UPGRADE, DOWNGRADE])));
-        }
-        if self.allowed.effects.contains(&Effect::Compaction)
-            && draws.one_in(8)
-            && let Some(request) = self.edit_policy(draws)
-        {
-            return (1, request);
-        }
-        self.validates_only = draws.one_in(10);
-        if draws.one_in(10) {
-            return (2, self.replace_main_topic(draws));
-        }
-        let broker = draws.env.cluster.as_ref().map_or(0, |it| it.any_broker(draws.client));
-        let mut resources =
-            vec![Resource::Topic(TOPIC), Resource::Cluster, Resource::Broker(broker)];
-        resources.extend(MODEL_TOPICS.map(Resource::Topic));
-        if self.allowed.effects.contains(&Effect::Delivery) {
-            resources.push(Resource::Group);
-        }
-        let mut resources = draws.some(resources);
-        resources.truncate(1 + draws.below(4));
-        let changes = resources.into_iter().map(|it| self.draw_change(draws, it)).collect();
-        self.begin(draws.env, changes);
-        (1, self.incremental_request())
     }
 
     fn settings_of(&self, resource: Resource) -> Vec<&'static Setting> {
@@ -267,8 +223,148 @@ impl Reconfiguration {
             ..Default::default()
         })
     }
+}
 
-    pub(super) fn on_end(&mut self, env: &mut Env, exchange: Exchange<'_>) -> ModelResult {
+fn allowed_codes(env: &mut Env, change: &Change, asked_us: u64) -> Vec<i16> {
+    let mut allowed = if change.is_invalid {
+        vec![code::INVALID_CONFIG, code::INVALID_REQUEST]
+    } else {
+        vec![code::NONE]
+    };
+    match change.resource {
+        Resource::Topic(name)
+            if env.config_model().since(asked_us).any(|it| it.log(name).is_none()) =>
+        {
+            allowed.push(code::UNKNOWN_TOPIC_OR_PARTITION);
+        }
+        // The request may have gone to another broker, because its own has failed.
+        Resource::Broker(index)
+            if env.cluster.as_ref().is_some_and(|it| it.failed_broker == Some(index)) =>
+        {
+            allowed.push(code::INVALID_REQUEST);
+        }
+        _ => {}
+    }
+    allowed
+}
+
+/// Returns Kafka's resource type and the resource's name.
+fn wire_name(resource: Resource) -> (i8, kacrab_protocol::KafkaString) {
+    match resource {
+        Resource::Topic(name) => (2, text(name)),
+        Resource::Broker(index) => (4, text(&(index + 1).to_string())),
+        Resource::Cluster => (4, text("")),
+        Resource::Group => (32, text(CHANGING_GROUP)),
+    }
+}
+
+fn create_partitions(draws: &mut Draws<'_>, count: i32) -> Request {
+    let names = draws.pick(&[&[TOPIC][..], &[UNKNOWN_TOPIC, TOPIC], &[TOPIC, UNKNOWN_TOPIC]]);
+    super::topics::create_partitions(names.iter().map(|name| (*name, count)))
+}
+
+/// The kinds of setting that every operator changes. Each resource needs at least one.
+const USUAL_EFFECTS: [Effect; 3] = [Effect::Segments, Effect::Batches, Effect::Broker];
+
+/// The operations of an operator, which are the further kinds of setting that it changes.
+const EFFECTS: [(&str, Effect); 4] = [
+    ("retention", Effect::Retention),
+    ("compaction", Effect::Compaction),
+    ("verification", Effect::Verification),
+    ("delivery", Effect::Delivery),
+];
+
+impl Operator {
+    pub(crate) fn parse(setup: Setup, spec: &mut dyn Spec) -> Client {
+        let further = spec.ops("kind of setting", &EFFECTS.map(|(name, _)| name));
+        let added = spec.number("added_partitions", 0..=setup.parts - 1).unwrap_or(0);
+        let allowed = AllowedChanges {
+            effects: USUAL_EFFECTS
+                .into_iter()
+                .chain(further.into_iter().map(|at| EFFECTS[at].1))
+                .collect(),
+            changes_level: spec.flag("changes_level"),
+            first_parts: setup.parts - added,
+            last_parts: setup.parts,
+        };
+        Client::new(Self::new(setup.id, Reconfiguration::new(allowed)))
+    }
+}
+
+impl Model for Reconfiguration {
+    const PAUSE_MS: u64 = 400;
+    const DESCRIPTION: &'static str = "an operator who changes settings";
+    const NEEDS_DURABILITY: bool = true;
+
+    fn describe(&self) -> Keys {
+        let allowed = &self.allowed;
+        let added = allowed.last_parts - allowed.first_parts;
+        let settings = Keys::default().flag("changes_level", allowed.changes_level).number(
+            "added_partitions",
+            added,
+            0,
+        );
+        let effects = EFFECTS.iter().filter(|(_, effect)| allowed.effects.contains(effect));
+        Keys::of_kind("operator")
+            .table("settings", settings)
+            .list("ops", effects.map(|(name, _)| *name))
+    }
+
+    fn properties(&self) -> Vec<(&'static str, &'static str)> {
+        let mut properties = Vec::new();
+        if self.allowed.effects.contains(&Effect::Compaction) {
+            properties.extend(super::FREQUENT_COMPACTION);
+        }
+        if self.allowed.effects.contains(&Effect::Delivery) {
+            properties.extend(crate::workloads::share::PROPERTIES);
+        }
+        properties
+    }
+
+    fn next(&mut self, draws: &mut Draws<'_>) -> (i16, Request) {
+        self.validates_only = false;
+        self.edits_list = false;
+        if let Some(change) = self.required.clone() {
+            self.begin(draws.env, vec![change]);
+            return (1, self.incremental_request());
+        }
+        // A share group treats the partitions that are added after its start differently.
+        let awaits_group = self.allowed.effects.contains(&Effect::Delivery)
+            && ShareModel::of(&mut draws.env.models).first_fetch_us.is_none();
+        if self.has_required_work() && draws.below(if awaits_group { 24 } else { 4 }) == 0 {
+            let fewer = draws.below((self.allowed.last_parts - self.parts).into()) as i32;
+            return (3, create_partitions(draws, i32::from(self.allowed.last_parts) - fewer));
+        }
+        if self.allowed.changes_level && draws.one_in(5) {
+            let level = draws.pick(&[2, 1, 0]);
+            draws.env.note_level(level);
+            return (2, update_level(level, draws.pick(&[UPGRADE, DOWNGRADE])));
+        }
+        if self.allowed.effects.contains(&Effect::Compaction)
+            && draws.one_in(8)
+            && let Some(request) = self.edit_policy(draws)
+        {
+            return (1, request);
+        }
+        self.validates_only = draws.one_in(10);
+        if draws.one_in(10) {
+            return (2, self.replace_main_topic(draws));
+        }
+        let broker = draws.env.cluster.as_ref().map_or(0, |it| it.any_broker(draws.client));
+        let mut resources =
+            vec![Resource::Topic(TOPIC), Resource::Cluster, Resource::Broker(broker)];
+        resources.extend(MODEL_TOPICS.map(Resource::Topic));
+        if self.allowed.effects.contains(&Effect::Delivery) {
+            resources.push(Resource::Group);
+        }
+        let mut resources = draws.some(resources);
+        resources.truncate(1 + draws.below(4));
+        let changes = resources.into_iter().map(|it| self.draw_change(draws, it)).collect();
+        self.begin(draws.env, changes);
+        (1, self.incremental_request())
+    }
+
+    fn on_end(&mut self, env: &mut Env, exchange: Exchange<'_>) -> ModelResult {
         let changes = core::mem::take(&mut self.in_flight);
         let codes: Vec<i16> = match (exchange.request, exchange.response) {
             (_, Some(Response::IncrementalAlterConfigs(data))) => {
@@ -308,42 +404,12 @@ impl Reconfiguration {
         }
         Ok(())
     }
-}
 
-fn allowed_codes(env: &mut Env, change: &Change, asked_us: u64) -> Vec<i16> {
-    let mut allowed = if change.is_invalid {
-        vec![code::INVALID_CONFIG, code::INVALID_REQUEST]
-    } else {
-        vec![code::NONE]
-    };
-    match change.resource {
-        Resource::Topic(name)
-            if env.config_model().since(asked_us).any(|it| it.log(name).is_none()) =>
-        {
-            allowed.push(code::UNKNOWN_TOPIC_OR_PARTITION);
-        }
-        // The request may have gone to another broker, because its own has failed.
-        Resource::Broker(index)
-            if env.cluster.as_ref().is_some_and(|it| it.failed_broker == Some(index)) =>
-        {
-            allowed.push(code::INVALID_REQUEST);
-        }
-        _ => {}
+    fn has_required_work(&self) -> bool {
+        self.required.is_some() || self.parts < self.allowed.last_parts
     }
-    allowed
-}
 
-/// Returns Kafka's resource type and the resource's name.
-fn wire_name(resource: Resource) -> (i8, kacrab_protocol::KafkaString) {
-    match resource {
-        Resource::Topic(name) => (2, text(name)),
-        Resource::Broker(index) => (4, text(&(index + 1).to_string())),
-        Resource::Cluster => (4, text("")),
-        Resource::Group => (32, text(CHANGING_GROUP)),
+    fn precedes_topic(&self) -> bool {
+        self.has_required_change()
     }
-}
-
-fn create_partitions(draws: &mut Draws<'_>, count: i32) -> Request {
-    let names = draws.pick(&[&[TOPIC][..], &[UNKNOWN_TOPIC, TOPIC], &[TOPIC, UNKNOWN_TOPIC]]);
-    super::topics::create_partitions(names.iter().map(|name| (*name, count)))
 }

@@ -6,7 +6,7 @@ use verdict_core::wire::{Request, Response};
 
 use super::logs::LogModel;
 use super::offsets::OffsetModel;
-use super::{Draws, Exchange, ModelResult, UNKNOWN_TOPIC, code, outcome_of};
+use super::{Draws, Exchange, Model, ModelResult, ModelTopics, UNKNOWN_TOPIC, code, outcome_of};
 use crate::env::Env;
 use crate::env::configs::ConfigModel;
 use crate::env::configs::catalog::{KEEPS_RECORDS, MODEL_TOPICS};
@@ -15,6 +15,8 @@ use crate::requests::{
     MODEL_GROUPS, ProducerIdAndEpoch, creatable_topic, create_topics, find_coordinator,
     init_producer_id, text,
 };
+use crate::workloads::Client;
+use crate::workloads::spec::{Keys, Setup, Spec};
 
 /// A topic grows to at most this many partitions.
 const PARTITIONS_MAX: i32 = 3;
@@ -89,94 +91,6 @@ pub(crate) struct TopicWorkload {
 }
 
 impl TopicWorkload {
-    pub(super) fn next(&mut self, draws: &mut Draws<'_>) -> (i16, Request) {
-        if !self.has_topics {
-            let mut names = MODEL_TOPICS.to_vec();
-            names.insert(draws.below(3), "not a name");
-            let topics = names
-                .into_iter()
-                .map(|name| creatable_topic(name, 1 + draws.below(2) as i32, &KEEPS_RECORDS));
-            return (7, create_topics(topics.collect()));
-        }
-        match draws.below(24) {
-            0..5 => (9, self.logs.produce(draws)),
-            5..8 => (12, self.logs.fetch(draws)),
-            8..11 => (7, self.logs.list_offsets(draws)),
-            11..13 => (2, self.logs.delete_records(draws)),
-            13 => {
-                let names = draws.some(vec![MODEL_TOPICS[0], MODEL_TOPICS[1], UNKNOWN_TOPIC]);
-                (
-                    3,
-                    create_partitions(
-                        names.into_iter().map(|name| (name, draws.pick(&[2, PARTITIONS_MAX]))),
-                    ),
-                )
-            }
-            14 => (6, keep_prepared()),
-            _ if !self.has_coordinator => (4, find_coordinator(MODEL_GROUPS[0], 0)),
-            15..19 => (8, self.offsets.commit(draws)),
-            19..22 => (8, OffsetModel::fetch(draws)),
-            22 => (0, self.offsets.delete(draws)),
-            _ => (2, self.offsets.delete_groups(draws)),
-        }
-    }
-
-    pub(super) fn on_end(&mut self, env: &mut Env, exchange: Exchange<'_>) -> ModelResult {
-        // A cluster may still be moving partitions, or have a permanent fault.
-        let needs_response = self.last_requests > 0 && !env.is_cluster();
-        self.last_requests = self.last_requests.saturating_sub(1);
-        let response = match exchange.response {
-            Some(response) => response,
-            None if needs_response => {
-                return Err(format!("got no response without a fault: {:?}", exchange.request));
-            }
-            None => return Ok(()),
-        };
-        let during = During { configs: env.config_model(), asked_us: exchange.asked_us };
-        match (exchange.request, response) {
-            (Request::CreateTopics(request), Response::CreateTopics(response)) => {
-                self.on_created(request, response)
-            }
-            (Request::CreatePartitions(request), Response::CreatePartitions(response)) => {
-                check_added(request, response, during)
-            }
-            (Request::FindCoordinator(_), _) => {
-                self.has_coordinator = verdict_core::wire::code_of(response) == code::NONE;
-                Ok(())
-            }
-            (_, Response::InitProducerId(response)) => {
-                let levels = during.configs.since(during.asked_us).map(|it| it.transaction_version);
-                let codes = levels
-                    .map(|level| if level < 2 { code::UNSUPPORTED_VERSION } else { code::NONE });
-                let codes: Vec<_> = codes.chain([code::CONCURRENT_TRANSACTIONS]).collect();
-                outcome_of(&"keepPreparedTxn", Some(response.error_code), &codes).map(drop)
-            }
-            (_, Response::Produce(response)) => self.logs.on_produced(response, during),
-            (Request::Fetch(request), Response::Fetch(response)) => {
-                self.logs.on_fetched(request, response, during)
-            }
-            (Request::ListOffsets(request), Response::ListOffsets(response)) => {
-                self.logs.on_listed(request, response, during)
-            }
-            (Request::DeleteRecords(request), Response::DeleteRecords(response)) => {
-                self.logs.on_deleted(request, response, during)
-            }
-            (Request::OffsetCommit(request), Response::OffsetCommit(response)) => {
-                self.offsets.on_committed(request, response, during)
-            }
-            (Request::OffsetFetch(request), Response::OffsetFetch(response)) => {
-                self.offsets.on_fetched(request, response)
-            }
-            (Request::OffsetDelete(request), Response::OffsetDelete(response)) => {
-                self.offsets.on_deleted(request, response, during)
-            }
-            (Request::DeleteGroups(request), Response::DeleteGroups(response)) => {
-                self.offsets.on_groups_deleted(request, response)
-            }
-            _ => Err("got the response of another API".to_owned()),
-        }
-    }
-
     fn on_created(
         &mut self,
         request: &k::CreateTopicsRequestData,
@@ -242,4 +156,118 @@ fn keep_prepared() -> Request {
         init.keep_prepared_txn = true;
     }
     request
+}
+
+impl ModelTopics {
+    pub(crate) fn parse(setup: Setup, _: &mut dyn Spec) -> Client {
+        Client::new(Self::new(setup.id, TopicWorkload::default()))
+    }
+
+    pub(crate) fn send_last_requests(&mut self, env: &mut Env, count: u32) {
+        self.model.last_requests = count;
+        self.session.abandon(env);
+        env.wake(self.client, self.next_us);
+    }
+}
+
+impl Model for TopicWorkload {
+    const PAUSE_MS: u64 = 120;
+    const DESCRIPTION: &'static str = "compares its own topics with a model";
+    const NEEDS_DURABILITY: bool = false;
+
+    fn describe(&self) -> Keys {
+        Keys::of_kind("model-topics")
+    }
+
+    fn next(&mut self, draws: &mut Draws<'_>) -> (i16, Request) {
+        if !self.has_topics {
+            let mut names = MODEL_TOPICS.to_vec();
+            names.insert(draws.below(3), "not a name");
+            let topics = names
+                .into_iter()
+                .map(|name| creatable_topic(name, 1 + draws.below(2) as i32, &KEEPS_RECORDS));
+            return (7, create_topics(topics.collect()));
+        }
+        match draws.below(24) {
+            0..5 => (9, self.logs.produce(draws)),
+            5..8 => (12, self.logs.fetch(draws)),
+            8..11 => (7, self.logs.list_offsets(draws)),
+            11..13 => (2, self.logs.delete_records(draws)),
+            13 => {
+                let names = draws.some(vec![MODEL_TOPICS[0], MODEL_TOPICS[1], UNKNOWN_TOPIC]);
+                (
+                    3,
+                    create_partitions(
+                        names.into_iter().map(|name| (name, draws.pick(&[2, PARTITIONS_MAX]))),
+                    ),
+                )
+            }
+            14 => (6, keep_prepared()),
+            _ if !self.has_coordinator => (4, find_coordinator(MODEL_GROUPS[0], 0)),
+            15..19 => (8, self.offsets.commit(draws)),
+            19..22 => (8, OffsetModel::fetch(draws)),
+            22 => (0, self.offsets.delete(draws)),
+            _ => (2, self.offsets.delete_groups(draws)),
+        }
+    }
+
+    fn on_end(&mut self, env: &mut Env, exchange: Exchange<'_>) -> ModelResult {
+        // A cluster may still be moving partitions, or have a permanent fault.
+        let needs_response = self.last_requests > 0 && !env.is_cluster();
+        self.last_requests = self.last_requests.saturating_sub(1);
+        let response = match exchange.response {
+            Some(response) => response,
+            None if needs_response => {
+                return Err(format!("got no response without a fault: {:?}", exchange.request));
+            }
+            None => return Ok(()),
+        };
+        let during = During { configs: env.config_model(), asked_us: exchange.asked_us };
+        match (exchange.request, response) {
+            (Request::CreateTopics(request), Response::CreateTopics(response)) => {
+                self.on_created(request, response)
+            }
+            (Request::CreatePartitions(request), Response::CreatePartitions(response)) => {
+                check_added(request, response, during)
+            }
+            (Request::FindCoordinator(_), _) => {
+                self.has_coordinator = verdict_core::wire::code_of(response) == code::NONE;
+                Ok(())
+            }
+            (_, Response::InitProducerId(response)) => {
+                let levels = during.configs.since(during.asked_us).map(|it| it.transaction_version);
+                let codes = levels
+                    .map(|level| if level < 2 { code::UNSUPPORTED_VERSION } else { code::NONE });
+                let codes: Vec<_> = codes.chain([code::CONCURRENT_TRANSACTIONS]).collect();
+                outcome_of(&"keepPreparedTxn", Some(response.error_code), &codes).map(drop)
+            }
+            (_, Response::Produce(response)) => self.logs.on_produced(response, during),
+            (Request::Fetch(request), Response::Fetch(response)) => {
+                self.logs.on_fetched(request, response, during)
+            }
+            (Request::ListOffsets(request), Response::ListOffsets(response)) => {
+                self.logs.on_listed(request, response, during)
+            }
+            (Request::DeleteRecords(request), Response::DeleteRecords(response)) => {
+                self.logs.on_deleted(request, response, during)
+            }
+            (Request::OffsetCommit(request), Response::OffsetCommit(response)) => {
+                self.offsets.on_committed(request, response, during)
+            }
+            (Request::OffsetFetch(request), Response::OffsetFetch(response)) => {
+                self.offsets.on_fetched(request, response)
+            }
+            (Request::OffsetDelete(request), Response::OffsetDelete(response)) => {
+                self.offsets.on_deleted(request, response, during)
+            }
+            (Request::DeleteGroups(request), Response::DeleteGroups(response)) => {
+                self.offsets.on_groups_deleted(request, response)
+            }
+            _ => Err("got the response of another API".to_owned()),
+        }
+    }
+
+    fn has_required_work(&self) -> bool {
+        self.last_requests > 0
+    }
 }

@@ -33,9 +33,9 @@ impl Producer {
     pub(crate) fn view(&self) -> ProducerView {
         ProducerView {
             transactional_id: self.id.as_ref().map(|(id, _)| id.clone()),
-            producer_id: self.identity.map(|identity| identity.pid),
-            epoch: self.identity.map(|identity| identity.epoch),
-            sequences: self.sequences.clone(),
+            producer_id: self.writer.identity.map(|identity| identity.pid),
+            epoch: self.writer.identity.map(|identity| identity.epoch),
+            sequences: self.writer.sequences.clone(),
             transaction: self.open.as_ref().map(|open| open.txn),
             queued: self.ops.len(),
             error: (self.last_code != 0).then(|| code_name(self.last_code)),

@@ -31,7 +31,11 @@ use super::code_of;
 use crate::env::Env;
 use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Event, Exemption, OpOutcome, PartitionNumber, TxnNumber};
+use crate::oracles::HarnessCheck;
 use crate::requests::ProducerIdAndEpoch;
+use crate::workloads::client::transaction::ProducerSession;
+use crate::workloads::spec::Keys;
+use crate::workloads::{Role, Workload};
 
 /// The kind of producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -45,6 +49,14 @@ pub enum ProducerKind {
 }
 
 impl ProducerKind {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Idempotent => "idempotent",
+            Self::Classic => "classic",
+            Self::V2 => "v2",
+        }
+    }
+
     pub(super) const fn produce_version(self) -> i16 {
         if matches!(self, Self::Classic) { 11 } else { 12 }
     }
@@ -131,8 +143,7 @@ pub struct Producer {
     coordinator_found: bool,
     /// The groups whose coordinator has been found.
     groups_found: BTreeSet<u16>,
-    identity: Option<ProducerIdAndEpoch>,
-    sequences: BTreeMap<PartitionNumber, i32>,
+    writer: ProducerSession,
     /// The partitions that have accepted a batch with the current producer ID and epoch.
     accepted_parts: BTreeSet<PartitionNumber>,
     open: Option<OpenTransaction>,
@@ -213,8 +224,7 @@ impl Producer {
             ops: ops.into(),
             coordinator_found: false,
             groups_found: BTreeSet::new(),
-            identity: None,
-            sequences: BTreeMap::new(),
+            writer: ProducerSession::default(),
             accepted_parts: BTreeSet::new(),
             open: None,
             bump: false,
@@ -325,40 +335,9 @@ impl Producer {
         self.kind
     }
 
-    pub(super) fn transactional_id(&self) -> Option<(String, u32)> {
-        self.id.clone()
-    }
-
-    pub(super) fn is_done(&self) -> bool {
-        self.done && !matches!(self.liveness, LivenessCheck::Waiting | LivenessCheck::Running)
-    }
-
     /// Returns whether the producer has run all its operations and received all responses.
     pub(crate) const fn has_finished_ops(&self) -> bool {
         self.done
-    }
-
-    pub(super) fn waits_for(&self) -> String {
-        let state = self.session.waits_for().unwrap_or_else(|| match self.ops.front() {
-            Some(op) => format!("has not started the operation {op:?}"),
-            None => format!("gave up after {} restarts without completing a write", self.restarts),
-        });
-        format!("{state}, and {}", last_response(self.last_code))
-    }
-
-    /// Called when fault injection ends. The producer finishes its current transaction and starts
-    /// no new one.
-    pub(super) fn heal(&mut self, env: &mut Env) {
-        self.restarts = self.restarts.min(Self::MAX_RESTARTS - 3);
-        // Drop the rest of the plan, which adds little without faults.
-        let cut = self.ops.iter().position(|op| *op == ClientOp::Begin).unwrap_or(self.ops.len());
-        let keep = if self.open.is_some() || self.skip { cut } else { 0 };
-        self.ops.truncate(keep);
-        self.script.values.clear();
-        self.asleep_until_us = self.asleep_until_us.min(env.now_us);
-        self.sleep_budget_us = Some(WIND_DOWN_SLEEP_US);
-        self.done = false;
-        env.wake(self.client, env.now_us);
     }
 
     /// Starts the liveness check, in which one more write must succeed. Producers are checked one
@@ -380,84 +359,9 @@ impl Producer {
         env.wake(self.client, env.now_us);
     }
 
-    pub(super) fn wake(&mut self, env: &mut Env) {
-        if let Some(call) = self.session.wake(env) {
-            self.on_deadline(env, call);
-        }
-        self.step(env);
-    }
-
-    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.on_disconnect(env, conn);
-    }
-
-    pub(super) fn on_response(
-        &mut self,
-        env: &mut Env,
-        conn: ConnId,
-        corr: u32,
-        response: Response,
-    ) {
-        let Some((index, mut call)) = self.session.take(conn, corr) else { return };
-        let code = code_of(&response);
-        self.last_code = code;
-        if let Response::AddPartitionsToTxn(data) = &response
-            && code != NONE
-        {
-            let mut results =
-                data.results_by_topic_v3_and_below.iter().flat_map(|it| &it.results_by_partition);
-            if results.any(|it| it.partition_error_code == NONE) {
-                env.judge(
-                    self.client,
-                    "model of requests",
-                    Err("AddPartitionsToTxn succeeded for only some partitions".to_owned()),
-                );
-            }
-        }
-        if let (&ProducerCall::Contradict { txn }, NONE) = (&call.kind, code) {
-            let commit = true;
-            let outcome = OpOutcome::Ok;
-            env.note(self.client, Event::Ended { txn, commit, outcome });
-        }
-        if let ProducerCall::Other | ProducerCall::Plain { .. } | ProducerCall::Contradict { .. } =
-            call.kind
-        {
-            self.record_outcome(env, &call, OpOutcome::Failed);
-            return self.step(env);
-        }
-        call.maybe_applied |= is_outcome_unknown(env, code);
-        // The offsets of the partitions that exist have been accepted.
-        call.maybe_applied |= code == UNKNOWN_TOPIC_OR_PARTITION
-            && matches!(&call.kind, ProducerCall::Offsets { offsets, .. } if offsets.len() > 1);
-        let mut reaction = react(call.kind.api(), code);
-        if code == OUT_OF_ORDER_SEQUENCE_NUMBER && index > 0 {
-            reaction = ErrorReaction::Retry;
-        }
-        if code == DUPLICATE_SEQUENCE_NUMBER {
-            reaction = ErrorReaction::Done;
-        }
-        if reaction != ErrorReaction::Retry {
-            self.record_rejection(env, &call.kind, code);
-        }
-        match reaction {
-            ErrorReaction::Retry => self.session.retry(env, index, call),
-            ErrorReaction::Done => self.on_success(env, call, &response),
-            ErrorReaction::Abort => self.on_abortable_error(env, call),
-            ErrorReaction::Fatal => {
-                self.record_outcome(
-                    env,
-                    &call,
-                    if call.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed },
-                );
-                self.restart(env);
-            }
-        }
-        self.step(env);
-    }
-
     /// Records a rejection for O13.
     fn record_rejection(&self, env: &mut Env, kind: &ProducerCall, code: i16) {
-        let Some(ProducerIdAndEpoch { pid, epoch }) = self.identity else { return };
+        let Some(ProducerIdAndEpoch { pid, epoch }) = self.writer.identity else { return };
         if !matches!(code, OUT_OF_ORDER_SEQUENCE_NUMBER | 46 | 49 | 59) {
             return;
         }
@@ -479,29 +383,17 @@ impl Producer {
         env.wake(self.client, self.asleep_until_us);
     }
 
-    /// Crashes the producer in a power loss, after which the logs may have lost its records.
-    pub(super) fn lose_power(&mut self, env: &mut Env) {
-        self.written_parts.clear();
-        self.coordinator_epoch = None;
-        self.last_txn = None;
-        if self.is_done() {
-            self.restart(env);
-        } else {
-            self.crash(env);
-        }
-    }
-
     /// Discards all producer state. Requests that were in flight may or may not have been applied.
     fn restart(&mut self, env: &mut Env) {
         for call in self.session.abandon(env) {
-            let outcome = if call.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed };
+            let outcome = call.failure();
             self.record_outcome(env, &call, outcome);
         }
         self.skip |= self.open.take().is_some();
-        self.identity = None;
+        self.writer.identity = None;
         self.coordinator_found = false;
         self.groups_found.clear();
-        self.sequences.clear();
+        self.writer.sequences.clear();
         self.accepted_parts.clear();
         self.side_sequences.clear();
         self.last_ends = [None; 2];
@@ -559,5 +451,171 @@ impl Producer {
             return true;
         }
         false
+    }
+}
+
+impl Workload for Producer {
+    fn role(&self) -> Role {
+        let description = match self.kind {
+            _ if self.is_plain() => "a producer without idempotence",
+            ProducerKind::Idempotent => "an idempotent producer",
+            ProducerKind::Classic => {
+                "a classic transactional producer (before transaction version 2)"
+            }
+            ProducerKind::V2 => "a transactional producer",
+        };
+        Role { stem: Some("producer"), ..Role::new("producer", description) }
+    }
+
+    fn describe(&self) -> Option<Keys> {
+        let own = self.settings();
+        let mut settings = Keys::default()
+            .number("own_partition", own.own_partition.map_or(-1, i64::from), -1)
+            .flag("high_sequences", own.high_sequences)
+            .flag("old_produce", own.uses_old_produce)
+            .flag("reuses_sequences", own.reuses_sequences)
+            .flag("old_timestamps", own.has_old_timestamps)
+            .flag("unsupported_version", self.unsupported_version);
+        if !own.uses_defaults {
+            settings = settings
+                .number("backoff_ms", own.backoff_us / 1_000, 30)
+                .number("batch_delivery_ms", own.delivery_us / 1_000, 12_000)
+                .number("produce_timeout_ms", own.produce_timeout_ms, 5_000);
+        }
+        let id = self.transactional_id().unwrap_or_default().0;
+        let short = id.trim_end_matches('x');
+        let keys = Keys::of_kind(self.kind.name())
+            .with_if(!id.is_empty(), "id", short)
+            .number("id_length", id.len(), short.len() as i64)
+            .flag("pipeline", self.pipelines_first_batch())
+            .table("settings", settings)
+            .list("ops", self.ops().map(ops::op_text));
+        Some(keys)
+    }
+
+    fn transactional_id(&self) -> Option<(String, u32)> {
+        self.id.clone()
+    }
+
+    fn wake(&mut self, env: &mut Env) {
+        if let Some(call) = self.session.wake(env) {
+            self.on_deadline(env, call);
+        }
+        self.step(env);
+    }
+
+    fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
+        let Some((index, mut call)) = self.session.take(conn, corr) else { return };
+        let code = code_of(&response);
+        self.last_code = code;
+        if let Response::AddPartitionsToTxn(data) = &response
+            && code != NONE
+        {
+            let mut results =
+                data.results_by_topic_v3_and_below.iter().flat_map(|it| &it.results_by_partition);
+            if results.any(|it| it.partition_error_code == NONE) {
+                env.judge(
+                    self.client,
+                    HarnessCheck::RESPONSES,
+                    Err("AddPartitionsToTxn succeeded for only some partitions".to_owned()),
+                );
+            }
+        }
+        if let (&ProducerCall::Contradict { txn }, NONE) = (&call.kind, code) {
+            let commit = true;
+            let outcome = OpOutcome::Ok;
+            env.note(self.client, Event::Ended { txn, commit, outcome });
+        }
+        if let ProducerCall::Other | ProducerCall::Plain { .. } | ProducerCall::Contradict { .. } =
+            call.kind
+        {
+            self.record_outcome(env, &call, OpOutcome::Failed);
+            return self.step(env);
+        }
+        call.maybe_applied |= is_outcome_unknown(env, code);
+        // The offsets of the partitions that exist have been accepted.
+        call.maybe_applied |= code == UNKNOWN_TOPIC_OR_PARTITION
+            && matches!(&call.kind, ProducerCall::Offsets { offsets, .. } if offsets.len() > 1);
+        let mut reaction = react(call.kind.api(), code);
+        if code == OUT_OF_ORDER_SEQUENCE_NUMBER && index > 0 {
+            reaction = ErrorReaction::Retry;
+        }
+        if code == DUPLICATE_SEQUENCE_NUMBER {
+            reaction = ErrorReaction::Done;
+        }
+        if reaction != ErrorReaction::Retry {
+            self.record_rejection(env, &call.kind, code);
+        }
+        match reaction {
+            ErrorReaction::Retry => self.session.retry(env, index, call),
+            ErrorReaction::Done => self.on_success(env, call, &response),
+            ErrorReaction::Abort => self.on_abortable_error(env, call),
+            ErrorReaction::Fatal => {
+                self.record_outcome(env, &call, call.failure());
+                self.restart(env);
+            }
+        }
+        self.step(env);
+    }
+
+    fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
+    }
+
+    /// Crashes the producer in a power loss, after which the logs may have lost its records.
+    fn lose_power(&mut self, env: &mut Env) {
+        self.written_parts.clear();
+        self.coordinator_epoch = None;
+        self.last_txn = None;
+        if self.is_done() {
+            self.restart(env);
+        } else {
+            self.crash(env);
+        }
+    }
+
+    /// Called when fault injection ends. The producer finishes its current transaction and starts
+    /// no new one.
+    fn heal(&mut self, env: &mut Env) {
+        self.restarts = self.restarts.min(Self::MAX_RESTARTS - 3);
+        // Drop the rest of the plan, which adds little without faults.
+        let cut = self.ops.iter().position(|op| *op == ClientOp::Begin).unwrap_or(self.ops.len());
+        let keep = if self.open.is_some() || self.skip { cut } else { 0 };
+        self.ops.truncate(keep);
+        self.script.values.clear();
+        self.asleep_until_us = self.asleep_until_us.min(env.now_us);
+        self.sleep_budget_us = Some(WIND_DOWN_SLEEP_US);
+        self.done = false;
+        env.wake(self.client, env.now_us);
+    }
+
+    fn is_done(&self) -> bool {
+        self.done && !matches!(self.liveness, LivenessCheck::Waiting | LivenessCheck::Running)
+    }
+
+    fn waits_for(&self) -> String {
+        let state = self.session.waits_for().unwrap_or_else(|| match self.ops.front() {
+            Some(op) => format!("has not started the operation {op:?}"),
+            None => format!("gave up after {} restarts without completing a write", self.restarts),
+        });
+        format!("{state}, and {}", last_response(self.last_code))
+    }
+
+    fn try_crash(&mut self, env: &mut Env) -> bool {
+        self.crash(env);
+        true
+    }
+
+    fn holds_up(&self, _: bool) -> bool {
+        true
+    }
+
+    fn prove(&mut self, env: &mut Env) -> bool {
+        self.start_liveness_check(env);
+        true
+    }
+
+    fn size(&self) -> usize {
+        self.ops().len()
     }
 }

@@ -370,6 +370,41 @@ fn draw_sleep(choices: &mut impl Choices) -> ClientOp {
     ClientOp::Sleep { ms: choices.between(Label::Think, 1, 300) }
 }
 
+/// Returns an operation in the syntax of a scenario.
+pub(super) fn op_text(op: &ClientOp) -> String {
+    match *op {
+        ClientOp::Init => "init".to_owned(),
+        ClientOp::Begin => "begin".to_owned(),
+        ClientOp::Flush => "flush".to_owned(),
+        ClientOp::Commit => "commit".to_owned(),
+        ClientOp::Abort => "abort".to_owned(),
+        ClientOp::Die => "crash".to_owned(),
+        ClientOp::Describe => "describe".to_owned(),
+        ClientOp::Contradict => "contradict".to_owned(),
+        ClientOp::Bump => "bump".to_owned(),
+        ClientOp::Save => "save".to_owned(),
+        ClientOp::Resume => "resume".to_owned(),
+        ClientOp::Send { part, count: 1 } => format!("send p{part}"),
+        ClientOp::Send { part, count } => format!("send p{part} {count}"),
+        ClientOp::Offsets { group, part } => format!("offsets g{group} p{part}"),
+        ClientOp::Sleep { ms } => format!("sleep {ms}"),
+        ClientOp::Until { ms } => format!("until {ms}"),
+        ClientOp::Plain { part } => format!("plain p{part}"),
+        ClientOp::Side { part } => format!("side p{part}"),
+        ClientOp::AddBad { part } => format!("add-bad p{part}"),
+        ClientOp::Straggler { part, us } => format!("straggler p{part} {us}"),
+        ClientOp::LateMarker { part, ms, epoch_delta, older } => {
+            let epoch = if epoch_delta == 0 { "" } else { " older-epoch" };
+            let coordinator = if older == 0 { "" } else { " older-coordinator" };
+            format!("late-marker p{part} {ms}{epoch}{coordinator}")
+        }
+        ClientOp::Marker { part, commit, epoch_delta, version } => {
+            let end = if commit { "commit" } else { "abort" };
+            format!("marker p{part} {end} {epoch_delta:+} v{version}")
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

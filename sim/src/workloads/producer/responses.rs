@@ -6,8 +6,9 @@ use super::ops::ClientOp;
 use super::{Producer, ProducerCall, ProducerKind};
 use crate::env::Env;
 use crate::history::{Event, OpOutcome};
-use crate::requests::{ProducerIdAndEpoch, base_offset, coordinator_epoch};
+use crate::requests::{base_offset, coordinator_epoch};
 use crate::workloads::client::connections::ClientCall;
+use crate::workloads::client::transaction::note_outcome;
 
 /// The coordinator epoch of a producer for which no marker has been written.
 pub(super) const NO_COORDINATOR_EPOCH: i32 = 0;
@@ -40,11 +41,7 @@ impl Producer {
                 self.accepted_parts.insert(part);
                 env.pipelined_batches.on_accepted(self.client, part);
                 self.written_parts.insert(part);
-                let base = base_offset(response).filter(|&base| base >= 0);
-                for (index, app) in (0_i64..).zip(apps) {
-                    let offset = base.map(|base| base + index);
-                    env.note(self.client, Event::SendEnded { app, outcome: OpOutcome::Ok, offset });
-                }
+                note_outcome(env, self.client, apps, OpOutcome::Ok, base_offset(response));
             }
             ProducerCall::Offsets { .. } => self.record_outcome(env, &call, OpOutcome::Ok),
             ProducerCall::End { txn, commit } => {
@@ -52,13 +49,13 @@ impl Producer {
                 self.record_outcome(env, &call, OpOutcome::Ok);
                 self.transaction_ended(response);
                 if let (ProducerCall::End { commit, .. }, Some(identity)) =
-                    (&call.kind, self.identity)
+                    (&call.kind, self.writer.identity)
                 {
                     self.last_ends = [Some((*commit, identity)), self.last_ends[0]];
                 }
             }
             ProducerCall::CoordinatorEpoch => {
-                let pid = self.identity.map_or(-1, |identity| identity.pid);
+                let pid = self.writer.identity.map_or(-1, |identity| identity.pid);
                 self.coordinator_epoch =
                     Some(coordinator_epoch(response, pid).unwrap_or(NO_COORDINATOR_EPOCH));
             }
@@ -71,8 +68,7 @@ impl Producer {
         let pid = data.producer_id;
         let epoch = data.producer_epoch;
         env.trace_line(self.client, || format!("is initialized as producer {pid} epoch {epoch}"));
-        self.identity = Some(ProducerIdAndEpoch::new(pid, epoch));
-        self.sequences.clear();
+        self.writer.begin_epoch(pid, epoch);
         self.side_sequences.clear();
         self.accepted_parts.clear();
         self.bump = false;
@@ -84,14 +80,7 @@ impl Producer {
 
     fn transaction_ended(&mut self, response: &Response) {
         self.open = None;
-        if self.kind != ProducerKind::V2 {
-            return;
-        }
-        if let Response::EndTxn(data) = response
-            && data.producer_id >= 0
-        {
-            self.identity = Some(ProducerIdAndEpoch::new(data.producer_id, data.producer_epoch));
-            self.sequences.clear();
+        if self.kind == ProducerKind::V2 && self.writer.on_ended(response) {
             self.side_sequences.clear();
             self.accepted_parts.clear();
         }
@@ -101,11 +90,7 @@ impl Producer {
     /// open, the producer restarts.
     pub(super) fn on_abortable_error(&mut self, env: &mut Env, call: ClientCall<ProducerCall>) {
         let open = self.open.take();
-        self.record_outcome(
-            env,
-            &call,
-            if call.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed },
-        );
+        self.record_outcome(env, &call, call.failure());
         self.open = open;
         match (&mut self.open, &call.kind) {
             (None, _) => self.restart(env),
@@ -126,7 +111,7 @@ impl Producer {
     /// Handles a call whose deadline has passed.
     pub(super) fn on_deadline(&mut self, env: &mut Env, call: ClientCall<ProducerCall>) {
         env.trace_line(self.client, || format!("gives up on {:?}", call.kind));
-        let outcome = if call.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed };
+        let outcome = call.failure();
         match (&call.kind, &mut self.open) {
             (ProducerCall::Produce { .. } | ProducerCall::Offsets { .. }, Some(open)) => {
                 open.failed = true;

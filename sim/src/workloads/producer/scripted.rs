@@ -127,10 +127,10 @@ impl Producer {
         if !self.session.is_idle() {
             return OpProgress::Wait;
         }
-        if let (Some(identity), Some(open)) = (self.identity, self.open.clone())
+        if let (Some(identity), Some(open)) = (self.writer.identity, self.open.clone())
             && !open.failed
         {
-            let sequences = self.sequences.clone();
+            let sequences = self.writer.sequences.clone();
             self.script.saved = Some(SavedTransaction { identity, open, sequences });
             env.trace_line(self.client, || "saves its transaction".to_owned());
             env.observations.on_save();
@@ -145,13 +145,13 @@ impl Producer {
         let saved = self.script.saved.clone();
         // A fault may have ended the transaction before it was saved.
         self.skip = saved.is_none();
-        self.identity = saved.as_ref().map(|saved| saved.identity);
+        self.writer.identity = saved.as_ref().map(|saved| saved.identity);
         self.open = None;
         self.bump = false;
         if let Some(SavedTransaction { open, sequences, .. }) = saved {
             self.script.resumed = Some(open.txn);
             self.open = Some(open);
-            self.sequences = sequences;
+            self.writer.sequences = sequences;
         }
         OpProgress::Next
     }

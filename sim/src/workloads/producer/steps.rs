@@ -9,10 +9,11 @@ use super::responses::NO_COORDINATOR_EPOCH;
 use super::{LivenessCheck, OpenTransaction, Producer, ProducerCall, ProducerKind};
 use crate::env::Env;
 use crate::env::observations::OpKey;
-use crate::history::{Event, OpOutcome, PartitionNumber};
+use crate::history::{Event, PartitionNumber};
 use crate::requests as ask;
 use crate::requests::{ProducerIdAndEpoch, SIDE_TOPIC};
 use crate::workloads::client::records::{BatchProducer, batch, validated};
+use crate::workloads::client::transaction::NewBatch;
 
 /// Longer than the producer ID expiration in worlds where producers expire during a run.
 const LONG_SLEEP_US: u64 = 16_000_000;
@@ -127,7 +128,7 @@ impl Producer {
             }
             ClientOp::Init => {
                 self.ops.pop_front();
-                self.identity = None;
+                self.writer.identity = None;
                 self.open = None;
                 self.ops.push_front(ClientOp::Flush);
                 return OpProgress::Wait.also(|| self.init_producer(env));
@@ -139,7 +140,7 @@ impl Producer {
             }
             _ => {}
         }
-        if self.identity.is_none() || (self.bump && self.open.is_none()) {
+        if self.writer.identity.is_none() || (self.bump && self.open.is_none()) {
             if self.session.is_idle() {
                 env.observations.resume_op(self.client);
                 self.init_producer(env);
@@ -218,7 +219,7 @@ impl Producer {
     /// Finds the transaction coordinator, then sends InitProducerId.
     fn init_producer(&mut self, env: &mut Env) {
         if self.script.is_plain {
-            self.identity = Some(ProducerIdAndEpoch::NONE);
+            self.writer.identity = Some(ProducerIdAndEpoch::NONE);
             return env.wake(self.client, env.now_us);
         }
         let id = self.id.as_ref().map(|(id, _)| id.as_str());
@@ -228,7 +229,7 @@ impl Producer {
             return self.session.call(env, ProducerCall::Find, 4, ask::find_coordinator(id, 1));
         }
         let known = if self.bump {
-            self.identity.unwrap_or(ProducerIdAndEpoch::NONE)
+            self.writer.identity.unwrap_or(ProducerIdAndEpoch::NONE)
         } else {
             ProducerIdAndEpoch::NONE
         };
@@ -241,9 +242,11 @@ impl Producer {
         if !self.session.is_idle() {
             return OpProgress::Wait;
         }
-        let ProducerIdAndEpoch { pid, epoch } = self.identity.expect("the producer is initialized");
-        self.identity = epoch.checked_add(1).map(|epoch| ProducerIdAndEpoch::new(pid, epoch));
-        self.sequences.clear();
+        let ProducerIdAndEpoch { pid, epoch } =
+            self.writer.identity.expect("the producer is initialized");
+        self.writer.identity =
+            epoch.checked_add(1).map(|epoch| ProducerIdAndEpoch::new(pid, epoch));
+        self.writer.sequences.clear();
         self.accepted_parts.clear();
         OpProgress::Next
     }
@@ -263,7 +266,7 @@ impl Producer {
     }
 
     fn send(&mut self, env: &mut Env, part: PartitionNumber, count: u32) -> OpProgress {
-        let Some(ProducerIdAndEpoch { pid, epoch }) = self.identity else {
+        let Some(ProducerIdAndEpoch { pid, epoch }) = self.writer.identity else {
             return OpProgress::Wait;
         };
         let overlaps = self.overlaps_requests(env);
@@ -309,25 +312,17 @@ impl Producer {
         } else {
             0
         };
-        let next = self.sequences.entry(part).or_insert(first);
-        let sequence = if self.script.is_plain { -1 } else { *next };
-        *next = sequence.wrapping_add(count as i32) & i32::MAX;
+        self.writer.sequences.entry(part).or_insert(first);
         let apps: Vec<u64> = (0..count).map(|_| self.next_record(env)).collect();
         let txn = self.open.as_ref().map(|open| open.txn);
-        for (index, &app) in (0_i32..).zip(&apps) {
-            let sequence = if sequence < 0 { -1 } else { sequence.wrapping_add(index) & i32::MAX };
-            env.note(self.client, Event::Sent { app, part, txn, pid, epoch, sequence });
-        }
-        let writer = BatchProducer { pid, epoch, sequence, transactional };
         let version = if self.uses_old_produce { 9 } else { self.kind.produce_version() };
-        let age_ms = self.script.record_age_ms;
-        env.reads
-            .record_ages_ms
-            .extend(apps.iter().filter(|_| age_ms > 0).map(|app| (*app, age_ms)));
-        let timestamp_ms = env.wall_ms() - age_ms;
-        let records = validated(batch(writer, timestamp_ms, &apps), version);
-        let id = id.filter(|_| transactional);
-        let request = ask::produce(id, part, records, self.produce_timeout_ms);
+        let batch = NewBatch {
+            age_ms: self.script.record_age_ms,
+            timeout_ms: self.produce_timeout_ms,
+            ..NewBatch::new(self.client, part, &apps, version)
+                .within(id.filter(|_| transactional), txn)
+        };
+        let request = self.writer.produce(env, batch, |_, _| {});
         let kind = ProducerCall::Produce { part, apps };
         self.session.call_within(env, kind, version, request, self.delivery_us);
         OpProgress::Next
@@ -337,7 +332,7 @@ impl Producer {
     /// epoch bumped. Waits for all earlier responses first, so that the batch overtakes nothing.
     fn send_straggler(&mut self, env: &mut Env, part: PartitionNumber, us: u64) -> OpProgress {
         let (Some(ProducerIdAndEpoch { pid, epoch }), Some((id, _)), Some(open)) =
-            (self.identity, &self.id, &mut self.open)
+            (self.writer.identity, &self.id, &mut self.open)
         else {
             return OpProgress::Next;
         };
@@ -357,7 +352,7 @@ impl Producer {
         self.bump = true;
         let app = env.next_app();
         let txn = Some(open.txn);
-        let sequence = self.sequences.get(&part).copied().unwrap_or(0);
+        let sequence = self.writer.sequences.get(&part).copied().unwrap_or(0);
         env.note(self.client, Event::Sent { app, part, txn, pid, epoch, sequence });
         let writer = BatchProducer { pid, epoch, sequence, transactional: true };
         let version = self.kind.produce_version();
@@ -371,7 +366,7 @@ impl Producer {
     /// transaction. Only for transaction version 2, where the next epoch rejects the batch if it
     /// arrives late.
     fn send_non_transactional(&mut self, env: &mut Env, part: PartitionNumber) -> OpProgress {
-        let Some(ProducerIdAndEpoch { pid, epoch }) = self.identity else {
+        let Some(ProducerIdAndEpoch { pid, epoch }) = self.writer.identity else {
             return OpProgress::Wait;
         };
         if !self.session.is_idle() {
@@ -383,7 +378,7 @@ impl Producer {
         if self.kind != ProducerKind::V2 || !open || !is_known {
             return OpProgress::Next;
         }
-        let sequence = self.sequences.get(&part).copied().unwrap_or(0);
+        let sequence = self.writer.sequences.get(&part).copied().unwrap_or(0);
         let app = env.next_app();
         env.note(self.client, Event::Sent { app, part, txn: None, pid, epoch, sequence });
         let writer = BatchProducer { pid, epoch, sequence, transactional: false };
@@ -396,7 +391,7 @@ impl Producer {
     /// Tries to commit the transaction that was just aborted.
     fn commit_aborted(&mut self, env: &mut Env) -> OpProgress {
         let (Some(identity), Some((id, _)), Some((txn, false))) =
-            (self.identity, &self.id, self.last_txn.take())
+            (self.writer.identity, &self.id, self.last_txn.take())
         else {
             return OpProgress::Next;
         };
@@ -409,7 +404,8 @@ impl Producer {
 
     /// Sends AddPartitionsToTxn with one existing and one nonexistent partition.
     fn add_bad(&mut self, env: &mut Env, part: PartitionNumber) -> OpProgress {
-        let (Some(identity), Some((id, _)), Some(_)) = (self.identity, &self.id, &self.open) else {
+        let (Some(identity), Some((id, _)), Some(_)) = (self.writer.identity, &self.id, &self.open)
+        else {
             return OpProgress::Next;
         };
         if self.kind == ProducerKind::Classic {
@@ -421,7 +417,7 @@ impl Producer {
 
     fn send_to_side_topic(&mut self, env: &mut Env, part: PartitionNumber) -> OpProgress {
         let (Some(ProducerIdAndEpoch { pid, epoch }), Some((id, _)), Some(open)) =
-            (self.identity, &self.id, &mut self.open)
+            (self.writer.identity, &self.id, &mut self.open)
         else {
             return OpProgress::Next;
         };
@@ -493,7 +489,8 @@ impl Producer {
     }
 
     fn offsets(&mut self, env: &mut Env, group: u16, part: PartitionNumber) -> OpProgress {
-        let (Some(identity), Some((id, _)), Some(open)) = (self.identity, &self.id, &mut self.open)
+        let (Some(identity), Some((id, _)), Some(open)) =
+            (self.writer.identity, &self.id, &mut self.open)
         else {
             return OpProgress::Next;
         };
@@ -539,9 +536,9 @@ impl Producer {
             {
                 let header =
                     produce.topics[0].partitions[0].1.header().expect("the batch is valid");
-                self.sequences.insert(*part, header.base_sequence);
+                self.writer.sequences.insert(*part, header.base_sequence);
             }
-            let outcome = if call.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed };
+            let outcome = call.failure();
             self.record_outcome(env, &call, outcome);
         }
     }
@@ -554,7 +551,8 @@ impl Producer {
         if !self.session.is_idle() {
             return OpProgress::Wait;
         }
-        let (Some(identity), Some((id, _)), Some(open)) = (self.identity, &self.id, &self.open)
+        let (Some(identity), Some((id, _)), Some(open)) =
+            (self.writer.identity, &self.id, &self.open)
         else {
             return OpProgress::Next;
         };
@@ -585,7 +583,7 @@ impl Producer {
         epoch_delta: i16,
         version: i8,
     ) -> OpProgress {
-        let Some(ProducerIdAndEpoch { pid, epoch }) = self.identity else {
+        let Some(ProducerIdAndEpoch { pid, epoch }) = self.writer.identity else {
             return OpProgress::Wait;
         };
         let Some(coordinator_epoch) = self.coordinator_epoch.take() else {

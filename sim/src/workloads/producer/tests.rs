@@ -6,7 +6,7 @@ use crate::faults::scripted::ScriptedFaults;
 use crate::trace::Trace;
 use crate::workloads::*;
 use crate::world::run::{RunFailure, run_world};
-use crate::world::{BrokerPlan, Plan, World, WorldOverrides, base_properties};
+use crate::world::{BrokerPlan, World, WorldOverrides, WorldPlan, base_properties};
 
 const KINDS: [ProducerKind; 3] =
     [ProducerKind::V2, ProducerKind::Classic, ProducerKind::Idempotent];
@@ -17,17 +17,25 @@ fn ops(text: &str) -> Vec<ClientOp> {
 
 fn producer(client: u16, kind: ProducerKind, ops: Vec<ClientOp>) -> Client {
     let id = (kind != ProducerKind::Idempotent).then(|| ("payments".to_owned(), 1));
-    Client::Producer(Box::new(Producer::new(client, kind, id, 1_000, ops)))
+    Client::new(Producer::new(client, kind, id, 1_000, ops))
 }
 
-fn plan(mut clients: Vec<Client>) -> Plan {
-    clients.push(Client::Reader(SimpleConsumer::new(clients.len() as u16 + 1, true, 2, 400)));
+fn plan(mut clients: Vec<Client>) -> WorldPlan {
+    clients.push(Client::new(SimpleConsumer::new(clients.len() as u16 + 1, true, 2, 400)));
     let (properties, work_us, timeout_ms) = (base_properties(), 5_000_000, 1_000);
-    Plan { properties, parts: 2, groups: 1, clients, work_us, timeout_ms, ..Plan::dull() }
+    WorldPlan {
+        properties,
+        parts: 2,
+        groups: 1,
+        clients,
+        work_us,
+        timeout_ms,
+        ..WorldPlan::empty()
+    }
 }
 
-fn failure_of(plan: Plan, choices: ChoiceSource) -> Option<RunFailure> {
-    run_world(|| World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())).failure
+fn failure_of(plan: WorldPlan, choices: ChoiceSource) -> Option<RunFailure> {
+    run_world(|| World::of_plan(plan, choices, Trace::quiet(), ScriptedFaults::default())).failure
 }
 
 #[track_caller]
@@ -98,8 +106,8 @@ fn random_operations_do_not_blame_a_correct_broker() {
         }
         let mut plan = plan(clients);
         if seed % 3 == 2 {
-            for fault in [Fault::ResponseLost, Fault::RequestDelayed, Fault::ClientDies] {
-                plan.profile.set(fault, 500);
+            for fault in [Fault::LoseResponse, Fault::DelayRequest, Fault::CrashClient] {
+                plan.profile.set_rate(fault, 500);
             }
         }
         if seed % 5 == 4 {
@@ -148,7 +156,7 @@ fn unfinished_transactions_and_duplicate_markers_are_valid() {
 #[test]
 fn generated_operations_are_valid() {
     for seed in 0..300 {
-        let plan = Plan::draw(&mut ChoiceSource::seeded(seed), WorldOverrides::default());
+        let plan = WorldPlan::draw(&mut ChoiceSource::seeded(seed), WorldOverrides::default());
         assert_eq!(plan.invalid_op(), None, "seed {seed}");
     }
 }

@@ -1,6 +1,7 @@
 //! A member of a share group that reads the main topic. It accepts, releases,
 //! rejects and renews records, and also stalls, crashes and acknowledges late.
 
+pub(crate) mod model;
 pub(crate) mod requests;
 pub(crate) mod script;
 
@@ -11,6 +12,7 @@ use verdict_collections::ChunkMap;
 use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 
+use self::model::{ACCEPT, Delivery, REJECT, RELEASE, RENEW, SharedOffset};
 use self::requests as ask;
 use self::requests::{Acknowledgements, DeadLetterTopic, SETUP_STEPS, ShareSession};
 use self::script::ShareOp;
@@ -19,10 +21,13 @@ use super::client::error_codes::{NONE, TOPIC_ALREADY_EXISTS};
 use crate::env::Env;
 use crate::env::configs::catalog::CHANGING_GROUP;
 use crate::env::final_read::FinalRead;
-use crate::env::share_model::{ACCEPT, Delivery, REJECT, RELEASE, RENEW, SharedOffset};
-use crate::faults::choices::{Choices, Label};
+use crate::faults::choices::{ChoiceSource, Choices, Label};
 use crate::history::{ClientId, Event, ObservedBatch, PartitionNumber, ShareEvent, parse_batches};
+use crate::oracles::HarnessCheck;
 use crate::requests::{TOPIC, text};
+use crate::workloads::share::model::ShareModel;
+use crate::workloads::spec::{Keys, Setup};
+use crate::workloads::{Client, Role, Workload};
 
 pub(crate) const GROUP: &str = "queue";
 const LOCK_MS: u64 = 1_000;
@@ -78,7 +83,7 @@ pub struct ShareConsumer {
     letter_positions: [i64; 2],
     /// The partition of that topic to read next, once the group has no lag.
     next_letters: Option<PartitionNumber>,
-    unfinished: Option<SharedOffset>,
+    unfinished: Option<String>,
     next_us: u64,
     /// The partitions whose last fetch was empty, once the member is finishing the remaining records.
     draining: Option<Vec<bool>>,
@@ -138,23 +143,8 @@ impl ShareConsumer {
         DeadLetterTopic { partitions: 1 + PartitionNumber::from(env.is_cluster()), keeps_records }
     }
 
-    pub(super) fn waits_for(&self) -> String {
-        match self.unfinished {
-            Some(at) => format!("finds no dead letter for {at}, which no member has accepted"),
-            None => "is waiting for the lag of its share group to reach 0".to_owned(),
-        }
-    }
-
     pub(crate) fn with_script(self, ops: VecDeque<ShareOp>) -> Self {
         Self { script: Some(ops), ..self }
-    }
-
-    pub(crate) fn has_scripted_work(&self) -> bool {
-        self.script.as_ref().is_some_and(|ops| !ops.is_empty() || !self.session.is_idle())
-    }
-
-    pub(super) const fn is_done(&self) -> bool {
-        self.done
     }
 
     /// Accepts all remaining records, until the group has no lag.
@@ -162,41 +152,6 @@ impl ShareConsumer {
         self.script = None;
         (self.draining, self.done) = (Some(vec![false; self.epochs.len()]), false);
         env.wake(self.client, env.now_us);
-    }
-
-    pub(super) fn wake(&mut self, env: &mut Env) {
-        if let Some(call) = self.session.wake(env) {
-            self.on_lost(env, &call.kind);
-        }
-        if self.done || !self.session.is_idle() || env.now_us < self.next_us {
-            return;
-        }
-        if !self.held.is_empty() && env.client_faults(self.client) {
-            self.crash(env);
-        }
-        let (kind, version, request) = if self.setup_step < SETUP_STEPS {
-            let (version, request) =
-                ask::setup_request(self.setup_step, self.group, self.letter_topic(env));
-            (ShareCall::Setup, version, request)
-        } else if self.script.is_some() && self.was_assigned {
-            let Some(call) = self.next_scripted(env) else { return };
-            call
-        } else if !self.held.is_empty() {
-            self.draw_acknowledgements(env)
-        } else if !self.was_assigned || env.now_us >= self.heartbeat_us {
-            (ShareCall::Heartbeat, 1, self.heartbeat())
-        } else if let Some(part) = self.next_letters {
-            (
-                ShareCall::DeadLetters(part),
-                12,
-                ask::fetch_dead_letters(part, self.letter_positions[usize::from(part)]),
-            )
-        } else if self.draining.as_ref().is_some_and(|empty| empty.iter().all(|it| *it)) {
-            (ShareCall::Lag, 1, ask::describe_offsets(self.group))
-        } else {
-            self.draw_fetch(env)
-        };
-        self.session.call_within(env, kind, version, request, 0);
     }
 
     fn crash(&mut self, env: &mut Env) {
@@ -298,7 +253,7 @@ impl ShareConsumer {
             });
         }
         if !self.is_in_history() {
-            env.shares.first_fetch_us.get_or_insert(env.now_us);
+            ShareModel::of(&mut env.models).first_fetch_us.get_or_insert(env.now_us);
         }
         (ShareCall::Fetch { parts, acknowledged: Vec::new() }, 2, Request::ShareFetch(request))
     }
@@ -336,7 +291,8 @@ impl ShareConsumer {
                 },
             );
             for &(offset, kind) in &one.chosen {
-                env.shares.on_acknowledging(self.shared(one.part, offset), kind);
+                ShareModel::of(&mut env.models)
+                    .on_acknowledging(self.shared(one.part, offset), kind);
             }
         }
     }
@@ -345,10 +301,6 @@ impl ShareConsumer {
         self.note_acknowledging(env, &all);
         let request = self.share_session().acknowledge(&all);
         (ShareCall::Acknowledge(all), 2, request)
-    }
-
-    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.on_disconnect(env, conn);
     }
 
     fn on_lost(&mut self, env: &mut Env, call: &ShareCall) {
@@ -360,13 +312,194 @@ impl ShareConsumer {
         }
     }
 
-    pub(super) fn on_response(
+    fn on_lag(
         &mut self,
         env: &mut Env,
-        conn: ConnId,
-        corr: u32,
-        response: Response,
+        code: i16,
+        data: &k::DescribeShareGroupOffsetsResponseData,
     ) {
+        let mut partitions =
+            data.groups.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions);
+        for found in partitions.clone().filter(|it| code == NONE && it.start_offset >= 0) {
+            ShareModel::of(&mut env.models).on_start_seen(
+                self.shared(found.partition_index as PartitionNumber, found.start_offset),
+            );
+        }
+        self.unfinished = partitions.clone().find(|found| found.lag > 0).map(|found| {
+            let at = self.shared(found.partition_index as PartitionNumber, found.start_offset);
+            format!("sees a lag of {} from {}", found.lag, self.deliveries_of(env, at))
+        });
+        self.done = code == NONE && partitions.all(|it| it.lag <= 0);
+        self.draining.iter_mut().for_each(|empty| empty.fill(false));
+        if self.done && self.is_modelled && env.reads.is_audited {
+            self.done = false;
+            self.next_letters = Some(0);
+        }
+    }
+
+    /// Names a record, and says whether a member has received it.
+    fn deliveries_of(&self, env: &mut Env, at: SharedOffset) -> String {
+        let count = if self.is_modelled {
+            ShareModel::of(&mut env.models).delivery_count(at)
+        } else {
+            env.history.entries.iter().rev().find_map(|entry| match &entry.event {
+                Event::Share(ShareEvent::Delivered { part, acquired, .. }) if *part == at.part => {
+                    acquired
+                        .iter()
+                        .find(|(offset, _)| *offset == at.offset)
+                        .map(|(_, count)| *count)
+                }
+                _ => None,
+            })
+        };
+        match count {
+            Some(count) => format!("{at}, which was last delivered with the count {count}"),
+            None => format!("{at}, which was never delivered"),
+        }
+    }
+
+    fn on_dead_letters(&mut self, env: &mut Env, part: PartitionNumber, records: &[bytes::Bytes]) {
+        if let Some(next) =
+            ask::read_dead_letters(records, self.group, ShareModel::of(&mut env.models))
+        {
+            self.letter_positions[usize::from(part)] = next;
+            return;
+        }
+        self.next_letters = Some(part + 1).filter(|next| *next < self.letter_topic(env).partitions);
+        if self.next_letters.is_none() {
+            let read = FinalRead::of(&env.history);
+            env.judge(self.client, HarnessCheck::DELIVERY, env.check_share_outputs(&read));
+            self.unfinished = env
+                .unfinished_record(self.group, &read)
+                .map(|at| format!("finds no dead letter for {}", self.deliveries_of(env, at)));
+            self.done = self.unfinished.is_none();
+        }
+    }
+
+    fn on_acknowledged(
+        &mut self,
+        env: &mut Env,
+        all: &[Acknowledgements],
+        partition: i32,
+        asked_us: u64,
+    ) {
+        let Some(one) = all.iter().find(|it| i32::from(it.part) == partition) else { return };
+        let part = one.part;
+        let finished = one.offsets_of(&[ACCEPT, REJECT]);
+        let held = one.offsets_of(&[ACCEPT, RELEASE, REJECT, RENEW]);
+        let mut kept = self.held.remove(&part).unwrap_or_default();
+        kept.retain(|offset| !held.contains(offset));
+        kept.extend(one.offsets_of(&[RENEW]));
+        kept.sort_unstable();
+        if !kept.is_empty() {
+            self.held.insert(part, kept);
+        }
+        self.note(env, ShareEvent::Acknowledged { part, held, finished, asked_us });
+        for &(offset, kind) in one.chosen.iter().filter(|_| self.is_modelled) {
+            let result = env.check_acknowledged(self.shared(part, offset), kind, asked_us);
+            env.judge(self.client, HarnessCheck::DELIVERY, result);
+        }
+    }
+
+    fn advance_session(&mut self, code: i16) {
+        let epoch = &mut self.epochs[usize::from(self.current)];
+        *epoch = if code == NONE { *epoch + 1 } else { 0 };
+    }
+
+    fn on_fetched(
+        &mut self,
+        env: &mut Env,
+        acknowledged: &[Acknowledgements],
+        data: &k::ShareFetchResponseData,
+        asked_us: u64,
+    ) {
+        self.advance_session(data.error_code);
+        let mut held = ChunkMap::new();
+        for result in data.responses.iter().flat_map(|topic| &topic.partitions) {
+            if result.acknowledge_error_code == NONE {
+                self.on_acknowledged(env, acknowledged, result.partition_index, asked_us);
+            }
+            let part = result.partition_index as PartitionNumber;
+            let acquired = result.acquired_records.iter().flat_map(|it| {
+                (it.first_offset..=it.last_offset).map(|offset| (offset, it.delivery_count))
+            });
+            let acquired: Vec<_> = acquired.collect();
+            if acquired.is_empty() {
+                continue;
+            }
+            held.insert(part, acquired.iter().map(|(offset, _)| *offset).collect());
+            let batches =
+                parse_batches(result.records.clone().unwrap_or_default()).unwrap_or_default();
+            let apps: ChunkMap<i64, u64> =
+                batches.iter().flat_map(ObservedBatch::records).collect();
+            for &(offset, count) in acquired.iter().filter(|_| self.is_modelled) {
+                let lock_ms = data.acquisition_lock_timeout_ms;
+                let delivery =
+                    Delivery { app: apps.get(&offset).copied(), count, lock_ms, asked_us };
+                let result = env.check_delivery(self.shared(part, offset), delivery);
+                env.judge(self.client, HarnessCheck::DELIVERY, result);
+            }
+            self.note(env, ShareEvent::Delivered { part, acquired, batches, asked_us });
+        }
+        if !held.is_empty() {
+            self.held = held;
+        }
+    }
+}
+
+impl Workload for ShareConsumer {
+    fn role(&self) -> Role {
+        Role {
+            stem: Some("member"),
+            needs_durability: true,
+            ..Role::new("share consumer", "a member of a share group")
+        }
+    }
+
+    fn describe(&self) -> Option<Keys> {
+        let settings = Keys::default()
+            .with("random", true)
+            .flag("changing_settings", !self.is_in_history())
+            .flag("checks_dead_letters", self.is_in_history() && self.is_modelled);
+        Some(Keys::of_kind("share").table("settings", settings))
+    }
+
+    fn wake(&mut self, env: &mut Env) {
+        if let Some(call) = self.session.wake(env) {
+            self.on_lost(env, &call.kind);
+        }
+        if self.done || !self.session.is_idle() || env.now_us < self.next_us {
+            return;
+        }
+        if !self.held.is_empty() && env.client_faults(self.client) {
+            self.crash(env);
+        }
+        let (kind, version, request) = if self.setup_step < SETUP_STEPS {
+            let (version, request) =
+                ask::setup_request(self.setup_step, self.group, self.letter_topic(env));
+            (ShareCall::Setup, version, request)
+        } else if self.script.is_some() && self.was_assigned {
+            let Some(call) = self.next_scripted(env) else { return };
+            call
+        } else if !self.held.is_empty() {
+            self.draw_acknowledgements(env)
+        } else if !self.was_assigned || env.now_us >= self.heartbeat_us {
+            (ShareCall::Heartbeat, 1, self.heartbeat())
+        } else if let Some(part) = self.next_letters {
+            (
+                ShareCall::DeadLetters(part),
+                12,
+                ask::fetch_dead_letters(part, self.letter_positions[usize::from(part)]),
+            )
+        } else if self.draining.as_ref().is_some_and(|empty| empty.iter().all(|it| *it)) {
+            (ShareCall::Lag, 1, ask::describe_offsets(self.group))
+        } else {
+            self.draw_fetch(env)
+        };
+        self.session.call_within(env, kind, version, request, 0);
+    }
+
+    fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
         let Some((_, call)) = self.session.take(conn, corr) else { return };
         let mut code = NONE;
         response.for_each_error(|error| code = error);
@@ -424,108 +557,44 @@ impl ShareConsumer {
         env.wake(self.client, self.next_us);
     }
 
-    fn on_lag(
-        &mut self,
-        env: &mut Env,
-        code: i16,
-        data: &k::DescribeShareGroupOffsetsResponseData,
-    ) {
-        let mut partitions =
-            data.groups.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions);
-        for found in partitions.clone().filter(|it| code == NONE && it.start_offset >= 0) {
-            env.shares.on_start_seen(
-                self.shared(found.partition_index as PartitionNumber, found.start_offset),
-            );
-        }
-        self.done = code == NONE && partitions.all(|it| it.lag <= 0);
-        self.draining.iter_mut().for_each(|empty| empty.fill(false));
-        if self.done && self.is_modelled && env.reads.is_audited {
-            self.done = false;
-            self.next_letters = Some(0);
-        }
+    fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
     }
 
-    fn on_dead_letters(&mut self, env: &mut Env, part: PartitionNumber, records: &[bytes::Bytes]) {
-        if let Some(next) = ask::read_dead_letters(records, self.group, &mut env.shares) {
-            self.letter_positions[usize::from(part)] = next;
-            return;
-        }
-        self.next_letters = Some(part + 1).filter(|next| *next < self.letter_topic(env).partitions);
-        if self.next_letters.is_none() {
-            let read = FinalRead::of(&env.history);
-            env.judge(self.client, "delivery", env.check_share_outputs(&read));
-            self.unfinished = env.unfinished_record(self.group, &read);
-            self.done = self.unfinished.is_none();
-        }
+    fn is_done(&self) -> bool {
+        self.done
     }
 
-    fn on_acknowledged(
-        &mut self,
-        env: &mut Env,
-        all: &[Acknowledgements],
-        partition: i32,
-        asked_us: u64,
-    ) {
-        let Some(one) = all.iter().find(|it| i32::from(it.part) == partition) else { return };
-        let part = one.part;
-        let finished = one.offsets_of(&[ACCEPT, REJECT]);
-        let held = one.offsets_of(&[ACCEPT, RELEASE, REJECT, RENEW]);
-        let mut kept = self.held.remove(&part).unwrap_or_default();
-        kept.retain(|offset| !held.contains(offset));
-        kept.extend(one.offsets_of(&[RENEW]));
-        kept.sort_unstable();
-        if !kept.is_empty() {
-            self.held.insert(part, kept);
-        }
-        self.note(env, ShareEvent::Acknowledged { part, held, finished, asked_us });
-        for &(offset, kind) in one.chosen.iter().filter(|_| self.is_modelled) {
-            let result = env.check_acknowledged(self.shared(part, offset), kind, asked_us);
-            env.judge(self.client, "delivery", result);
-        }
+    fn waits_for(&self) -> String {
+        self.unfinished
+            .clone()
+            .unwrap_or_else(|| "is waiting for the lag of its share group to reach 0".to_owned())
     }
 
-    fn advance_session(&mut self, code: i16) {
-        let epoch = &mut self.epochs[usize::from(self.current)];
-        *epoch = if code == NONE { *epoch + 1 } else { 0 };
+    fn properties(&self) -> Vec<(&'static str, &'static str)> {
+        PROPERTIES.into()
     }
 
-    fn on_fetched(
-        &mut self,
-        env: &mut Env,
-        acknowledged: &[Acknowledgements],
-        data: &k::ShareFetchResponseData,
-        asked_us: u64,
-    ) {
-        self.advance_session(data.error_code);
-        let mut held = ChunkMap::new();
-        for result in data.responses.iter().flat_map(|topic| &topic.partitions) {
-            if result.acknowledge_error_code == NONE {
-                self.on_acknowledged(env, acknowledged, result.partition_index, asked_us);
-            }
-            let part = result.partition_index as PartitionNumber;
-            let acquired = result.acquired_records.iter().flat_map(|it| {
-                (it.first_offset..=it.last_offset).map(|offset| (offset, it.delivery_count))
-            });
-            let acquired: Vec<_> = acquired.collect();
-            if acquired.is_empty() {
-                continue;
-            }
-            held.insert(part, acquired.iter().map(|(offset, _)| *offset).collect());
-            let batches =
-                parse_batches(result.records.clone().unwrap_or_default()).unwrap_or_default();
-            let apps: ChunkMap<i64, u64> =
-                batches.iter().flat_map(ObservedBatch::records).collect();
-            for &(offset, count) in acquired.iter().filter(|_| self.is_modelled) {
-                let lock_ms = data.acquisition_lock_timeout_ms;
-                let delivery =
-                    Delivery { app: apps.get(&offset).copied(), count, lock_ms, asked_us };
-                let result = env.check_delivery(self.shared(part, offset), delivery);
-                env.judge(self.client, "delivery", result);
-            }
-            self.note(env, ShareEvent::Delivered { part, acquired, batches, asked_us });
-        }
-        if !held.is_empty() {
-            self.held = held;
-        }
+    fn holds_up(&self, _: bool) -> bool {
+        self.script.as_ref().is_some_and(|ops| !ops.is_empty() || !self.session.is_idle())
     }
+
+    /// Otherwise compaction or retention could remove a record after the final read has seen it, but
+    /// before the share group has received it.
+    fn prove(&mut self, env: &mut Env) -> bool {
+        self.drain(env);
+        true
+    }
+
+    fn check(&mut self, env: &mut Env, _: &[i64]) {
+        self.drain(env);
+    }
+}
+
+/// Adds two members to one world in six.
+pub(crate) fn draw(setup: Setup, choices: &mut ChoiceSource) -> Vec<Client> {
+    if choices.of(setup.id).below(Label::ClientKind, 6) < 5 {
+        return Vec::new();
+    }
+    [setup.id, setup.id + 1].map(|id| Client::new(ShareConsumer::new(id, setup.parts))).into()
 }

@@ -4,8 +4,8 @@ use kacrab_protocol::{KafkaString, KafkaUuid, generated as k};
 use verdict_core::batch::{self, Record};
 use verdict_core::wire::Request;
 
+use super::model::{DeadLetter, ShareModel, SharedOffset};
 use crate::env::configs::catalog::{CHANGING_GROUP, KEEPS_RECORDS};
-use crate::env::share_model::{DeadLetter, ShareModel, SharedOffset};
 use crate::history::PartitionNumber;
 use crate::requests::{TOPIC, creatable_topic, create_topics, find_coordinator, metadata, text};
 

@@ -1,6 +1,6 @@
 //! The operations of a share consumer in a scenario.
 
-use crate::env::share_model::{ACCEPT, REJECT, RELEASE, RENEW};
+use super::model::{ACCEPT, REJECT, RELEASE, RENEW};
 use crate::history::PartitionNumber;
 
 /// An operation of a scripted share consumer.

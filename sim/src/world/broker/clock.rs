@@ -30,7 +30,7 @@ pub(super) struct MonotonicClock {
 impl MonotonicClock {
     /// Creates the clock of a node that starts now.
     pub(super) fn start(env: &mut Env) -> Self {
-        let rate = env.profile.rate(Fault::ClockDrift);
+        let rate = env.profile.rate_of(Fault::ClockDrift);
         let is_slow = rate > 0 && env.choices.below(Label::ClockDrift, 2) == 1;
         let slowness = if is_slow { rate.into() } else { 0 };
         Self { origin_us: env.now_us, suspended_until_us: 0, slowness }
@@ -81,13 +81,13 @@ impl Broker {
         if self.clock.suspended_until_us >= env.now_us.max(1) || self.clock.take_resumed() {
             return;
         }
-        if env.choices.chance(Label::ClockJumps, env.profile.rate(Fault::ClockJump)) {
+        if env.profile.fires(Fault::JumpClock, &mut env.choices) {
             // Even values jump forward and odd values backward. Smaller values give smaller jumps.
             let pick = i64::from(env.choices.below(Label::ClockJump, 20_000));
             let by_ms = if pick % 2 == 0 { pick / 2 } else { -(pick / 2) - 1 };
             self.jump(env, by_ms);
         }
-        if env.choices.chance(Label::NodePaused, env.profile.rate(Fault::NodePaused))
+        if env.profile.fires(Fault::PauseBroker, &mut env.choices)
             && self.paused_until_us <= env.now_us
         {
             self.pause(env);
@@ -96,7 +96,7 @@ impl Broker {
 
     pub(super) fn pause(&mut self, env: &mut Env) {
         let us = env.scheduler().outage_us(Label::NodePause, 10_000, 3_000_000);
-        let may_suspend = us >= SUSPENSION_US_MIN && env.profile.rate(Fault::ClockDrift) > 0;
+        let may_suspend = us >= SUSPENSION_US_MIN && env.profile.rate_of(Fault::ClockDrift) > 0;
         if may_suspend && env.choices.below(Label::ClockDrift, 2) == 1 {
             self.clock.suspend(env.now_us, us);
             self.trace_line(env, || "its monotonic clock stops during the pause".to_owned());

@@ -49,7 +49,7 @@ impl Broker {
         let incarnation = self.incarnation;
         for input in cluster.updates_for(self.index, env.now_us, resend) {
             let leads = matches!(input, ClusterInput::Lead(_));
-            if leads && env.choices.chance(Label::NewsLate, env.profile.rate(Fault::NewsLate)) {
+            if leads && env.profile.fires(Fault::LeaderUpdateLate, &mut env.choices) {
                 // The broker may learn that it has lost the leadership before this input arrives.
                 let at = env.now_us + env.choices.between(Label::News, 10_000, 1_000_000);
                 let broker = self.index;

@@ -8,9 +8,8 @@ use verdict_page::StepKind;
 use super::Broker;
 use crate::env::Env;
 use crate::env::disk::SimDisk;
-use crate::faults::Fault;
-use crate::faults::choices::{Choices, Label};
-use crate::faults::scripted::FaultAction;
+use crate::faults::choices::{Choices, Label, owners};
+use crate::faults::{Action, Fault};
 use crate::history::Event;
 use crate::marks;
 
@@ -91,13 +90,9 @@ impl Broker {
         None
     }
 
-    pub(in crate::world) fn crash_as_scripted(&mut self, env: &mut Env, action: FaultAction) {
-        let (FaultAction::Crash(us) | FaultAction::PowerOff(us) | FaultAction::Kill(us)) = action
-        else {
-            unreachable!("{action:?} is not a crash")
-        };
-        self.scripted_crash = Some(action);
-        self.crash(env, us);
+    pub(in crate::world) fn crash_as_scripted(&mut self, env: &mut Env, action: Action) {
+        self.scripted_crash = Some(action.fault);
+        self.crash(env, action.us);
     }
 
     /// Often schedules a crash after an EndTxn response of a broker with a bucket. Only then is the
@@ -107,7 +102,7 @@ impl Broker {
             return;
         }
         let rate = &mut env.profile.pacing.transaction_crashes;
-        let choices = &mut env.choices.of(1);
+        let choices = &mut env.choices.of(owners::CRASH_AT_DECISION);
         if choices.chance(Label::CrashAtMark, *rate) {
             *rate -= *rate / 4;
             self.inputs_until_crash = Some(choices.between(Label::CrashInputs, 1, 3));
@@ -126,7 +121,7 @@ impl Broker {
         if !leaves_work || env.profile.suspends_outages || self.inputs_until_crash.is_some() {
             return;
         }
-        let choices = &mut env.choices.of(2);
+        let choices = &mut env.choices.of(owners::CRASH_WITH_PENDING_WORK);
         if choices.chance(Label::CrashAtMark, env.profile.pacing.transaction_crashes / 8) {
             self.inputs_until_crash = Some(choices.between(Label::CrashInputs, 1, 6));
         }
@@ -135,7 +130,7 @@ impl Broker {
     /// May schedule another crash shortly after a restart.
     pub(super) fn schedule_repeat_crash(&mut self, env: &mut Env) {
         self.inputs_until_crash = None;
-        let again = env.profile.rate(Fault::CrashAgain);
+        let again = env.profile.rate_of(Fault::CrashInRecovery);
         if self.incarnation > 1 && env.choices.chance(Label::CrashAgain, again) {
             self.inputs_until_crash = Some(env.choices.between(Label::CrashInputs, 1, 40));
         }
@@ -144,7 +139,7 @@ impl Broker {
     /// Usually schedules a crash while the transaction with a producer's last epoch ends, since
     /// epoch exhaustion happens only once per id. Applies only if crashes are enabled.
     fn maybe_crash_on_epoch_exhaustion(&mut self, env: &mut Env) {
-        let can_crash = env.profile.rate(Fault::Crash) > 0;
+        let can_crash = env.profile.rate_of(Fault::CrashBroker) > 0;
         if can_crash
             && self.inputs_until_crash.is_none()
             && env.choices.below(Label::CrashInputs, 4) > 0
@@ -159,7 +154,7 @@ impl Broker {
     pub(super) fn maybe_crash_after_compaction(&mut self, env: &mut Env) {
         let emptied = marks::count(Mark::CleanedMarkerStays);
         let more = core::mem::replace(&mut self.emptied_markers, emptied) < emptied;
-        let can_crash = !self.is_clustered() && env.profile.on().next().is_some();
+        let can_crash = !self.is_clustered() && env.profile.enabled().next().is_some();
         if more {
             self.trace_line(env, || "compaction reduced a marker to an empty batch".to_owned());
         }
@@ -174,7 +169,8 @@ impl Broker {
     /// Occasionally schedules a power loss right after a checkpoint, while the turns after it are
     /// not durable. Applies only while faults are enabled.
     fn maybe_lose_power_soon(&mut self, env: &mut Env) {
-        let can_crash = env.profile.rate(Fault::Crash) > 0 && self.inputs_until_crash.is_none();
+        let can_crash =
+            env.profile.rate_of(Fault::CrashBroker) > 0 && self.inputs_until_crash.is_none();
         if can_crash && env.choices.below(Label::PowerSoon, 8) == 7 {
             self.inputs_until_crash = Some(env.choices.between(Label::PowerSoon, 1, 8));
             self.loses_power_next = true;
@@ -187,7 +183,7 @@ impl Broker {
     /// In those worlds the partial state left by one crash affects the next: recovery may read data
     /// without making it durable, or reuse a name or number that was lost.
     pub(super) fn maybe_crash_in_window(&mut self, env: &mut Env, window: CrashWindow) {
-        let can_crash = env.settings.loses_power && env.profile.rate(Fault::Crash) > 0;
+        let can_crash = env.settings.loses_power && env.profile.rate_of(Fault::CrashBroker) > 0;
         if !can_crash || self.inputs_until_crash.is_some() {
             return;
         }
@@ -207,7 +203,7 @@ impl Broker {
     /// lost.
     pub(super) fn apply_data_loss(&mut self, env: &mut Env) {
         let scripted = self.scripted_crash.take();
-        if matches!(scripted, Some(FaultAction::Kill(_))) && !self.disk.has_failed_sync() {
+        if scripted == Some(Fault::KillBroker) && !self.disk.has_failed_sync() {
             return self.disk.kill(&mut env.choices);
         }
         if !self.pending_damage.is_empty() {
@@ -220,10 +216,10 @@ impl Broker {
             let apply = if is_lost { SimDisk::crash } else { SimDisk::kill };
             return apply(disk, &mut env.choices);
         }
-        let faults = env.profile.on().next().is_some();
+        let faults = env.profile.enabled().next().is_some();
         let is_due = core::mem::take(&mut self.loses_power_next);
         let loses = match scripted {
-            Some(FaultAction::PowerOff(_)) => true,
+            Some(Fault::PowerOff) => true,
             _ => faults && (env.choices.below(Label::Death, 3) == 2 || is_due),
         };
         if !(env.settings.loses_power && (loses || self.disk.has_failed_sync())) {

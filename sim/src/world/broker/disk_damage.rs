@@ -7,9 +7,9 @@ use verdict_page::StepKind;
 use super::{Broker, ShutdownState};
 use crate::env::Env;
 use crate::env::settings::{has_lasting_damage, has_lost_checkpoints};
-use crate::faults::Fault;
+use crate::faults::action::COMPACTED_SEGMENT;
 use crate::faults::choices::{Choices, Label};
-use crate::faults::scripted::{COMPACTED_SEGMENT, DiskDamage, FaultAction};
+use crate::faults::{Action, Fault};
 use crate::history::Event;
 use crate::marks;
 use crate::requests::TOPIC;
@@ -18,21 +18,19 @@ impl Broker {
     /// Applies scripted and random changes to the disk after the node has stopped.
     pub(super) fn damage_disk(&mut self, env: &mut Env) {
         for fired in core::mem::take(&mut self.pending_damage) {
-            if let FaultAction::Harm(damage) = fired.action {
-                let effect = self.apply_damage(env, damage).then_some(());
-                env.scripted_faults.set_effect(fired, effect.ok_or("the segment did not exist"));
-            }
+            let effect = self.apply_damage(env, fired.action).then_some(());
+            env.scripted_faults.set_effect(fired, effect.ok_or("the segment did not exist"));
         }
         let deleted = env.records_deleted || marks::count(Mark::RetentionMovedLogStart) > 0;
         if core::mem::take(&mut self.crash_after_compaction) {
             self.disk.lose_snapshots(deleted);
         }
-        if env.choices.chance(Label::DerivedDamaged, env.profile.rate(Fault::DerivedDamaged))
+        if env.profile.fires(Fault::DerivedFileDamaged, &mut env.choices)
             && let Some(path) = self.disk.damage_derived(deleted, &mut env.choices)
         {
             self.trace_notable(env, StepKind::Fault, || format!("disk fault: {path} is damaged"));
         }
-        if env.choices.chance(Label::NewerRecord, env.profile.rate(Fault::NewerRecord)) {
+        if env.profile.fires(Fault::NewerRecord, &mut env.choices) {
             self.disk.put_records_of_other_versions();
         }
         // In a cluster, epochs are advanced in the shared store instead.
@@ -46,7 +44,7 @@ impl Broker {
             let aged = self.disk.age_epochs(&mut env.choices);
             env.txn_requests.on_aged(&mut env.history, env.now_us, aged);
         }
-        let rate = env.profile.rate(Fault::CheckpointLost);
+        let rate = env.profile.rate_of(Fault::LoseCheckpoints);
         let rate =
             if self.disk.has_hole() { rate.max(env.checkpoint_loss_rate_with_hole) } else { rate };
         // Without a checkpoint, recovery replays the whole journal, which has the unedited epochs.
@@ -60,7 +58,7 @@ impl Broker {
         }
         // The broker repairs a corrupt batch from the journal, which also has the unedited epochs.
         let edited = env.txn_requests.has_aged_epochs().then_some(TRANSACTION_STATE_TOPIC);
-        if env.choices.chance(Label::Rot, env.profile.rate(Fault::Rot))
+        if env.profile.fires(Fault::Corrupt, &mut env.choices)
             && let Some(path) = self.disk.rot_except(edited, &mut env.choices)
         {
             self.trace_notable(env, StepKind::Fault, || format!("disk fault: {path} is corrupted"));
@@ -73,7 +71,7 @@ impl Broker {
                     dir.strip_prefix(TOPIC).and_then(|it| it.strip_prefix('-')?.parse().ok());
                 env.history.push(env.now_us, 0, Event::Corrupted { part });
             }
-            env.profile.set(Fault::Rot, 0);
+            env.profile.set_rate(Fault::Corrupt, 0);
         }
         if !self.is_clustered() && !self.disk.has_checkpoint() && has_lasting_damage(&env.history) {
             env.note_destroyed();
@@ -117,24 +115,28 @@ impl Broker {
     }
 
     /// Returns whether the file to damage existed.
-    fn apply_damage(&mut self, env: &mut Env, damage: DiskDamage) -> bool {
-        self.trace_notable(env, StepKind::Fault, || format!("scripted disk fault: {damage:?}"));
-        match damage {
-            DiskDamage::LoseCheckpoints => {
+    fn apply_damage(&mut self, env: &mut Env, action: Action) -> bool {
+        self.trace_notable(env, StepKind::Fault, || {
+            format!("scripted disk fault: {}", action.text(""))
+        });
+        let part = action.partition;
+        match action.fault {
+            Fault::LoseCheckpoints => {
                 self.disk.lose_both_checkpoints();
                 env.history.push(env.now_us, 0, Event::Damaged { records: false });
                 true
             }
-            DiskDamage::LoseSegment(part, COMPACTED_SEGMENT) => {
+            Fault::LoseSegment if action.number == COMPACTED_SEGMENT => {
                 env.history.push(env.now_us, 0, Event::Corrupted { part: Some(part) });
                 self.disk.lose_compacted_segment(part)
             }
             // Unsynced segments can be lost in any order. The journal still has their data.
-            DiskDamage::LoseSegment(part, nth) => self.disk.lose_segment(part, nth),
-            DiskDamage::Rot(part) => {
+            Fault::LoseSegment => self.disk.lose_segment(part, action.number),
+            Fault::Corrupt => {
                 env.history.push(env.now_us, 0, Event::Corrupted { part: Some(part) });
                 self.disk.rot_segment(part, &mut env.choices)
             }
+            other => unreachable!("{other:?} damages no file"),
         }
     }
 }

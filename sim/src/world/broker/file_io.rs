@@ -8,8 +8,8 @@ use super::crashes::CrashWindow;
 use crate::env::Env;
 use crate::env::disk::{DiskFault, op_name, op_path};
 use crate::env::event_queue::ScheduledEvent;
-use crate::faults::choices::{Choices, Label};
-use crate::faults::scripted::FaultAction;
+use crate::faults::choices::{Choices, Label, owners};
+use crate::faults::{Action, Fault};
 use crate::trace::{TraceEventKind, hash_bytes, mix};
 
 static ZERO_BLOCK: [u8; 4096] = [0; _];
@@ -56,14 +56,17 @@ impl Broker {
         }
         let fired = env.scripted_faults.disk(name, path);
         let scripted = fired.map(|fired| fired.action);
-        match scripted.zip(fired) {
-            Some((FaultAction::DiskIo, _)) => self.disk.pin(ticket, DiskFault::Io),
-            Some((FaultAction::Tear(frames, _), fired)) => {
-                env.scripted_faults.set_effect(fired, tear(&mut op, frames));
+        if let Some(fired) = fired {
+            match fired.action.fault {
+                Fault::DiskError => self.disk.pin(ticket, DiskFault::Io),
+                Fault::DiskFull => self.disk.pin(ticket, DiskFault::NoSpace),
+                Fault::Tear => {
+                    env.scripted_faults
+                        .set_effect(fired, tear(&mut op, fired.action.number as u64));
+                }
+                Fault::Stall => self.disk.stall(env.now_us, op.lane(), fired.action.us),
+                _ => {}
             }
-            Some((FaultAction::DiskNoSpace, _)) => self.disk.pin(ticket, DiskFault::NoSpace),
-            Some((FaultAction::Delay(us), _)) => self.disk.stall(env.now_us, op.lane(), us),
-            _ => {}
         }
         if is_turn && core::mem::take(&mut self.has_new_decision) {
             self.maybe_disturb_shared_write(env, ticket, &mut op);
@@ -76,7 +79,9 @@ impl Broker {
         let done =
             ScheduledEvent::FileDone { broker: self.index, incarnation: self.incarnation, lane };
         env.queue.push(end_us, done);
-        if let Some(FaultAction::Crash(restart_us) | FaultAction::Tear(_, restart_us)) = scripted {
+        if let Some(Action { fault: Fault::CrashBroker | Fault::Tear, us: restart_us, .. }) =
+            scripted
+        {
             // Crash after the operation completes on disk and before the node sees the result.
             self.crash_when_done = Some((ticket, restart_us));
         }
@@ -90,7 +95,7 @@ impl Broker {
             return;
         }
         let rate = &mut env.profile.pacing.transaction_crashes;
-        let choices = &mut env.choices.of(1);
+        let choices = &mut env.choices.of(owners::CRASH_AT_DECISION);
         if choices.chance(Label::CrashAtMark, *rate / 2) {
             // As for a crash at a mark, the run must get past the step eventually.
             *rate -= *rate / 4;

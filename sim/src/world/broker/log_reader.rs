@@ -1,9 +1,8 @@
 //! Reads a partition's log from a copy of a running broker, so that the run is not affected.
 
-use std::collections::VecDeque;
-
 use verdict_core::cluster::{ClusterInput, ClusterOutput};
-use verdict_core::io::{ConnId, Input, IoQueue, Output, RequestId};
+use verdict_core::in_memory::NodeHost;
+use verdict_core::io::{ConnId, FileOp, FileResult, Input, IoQueue, Output, RequestId, Ticket};
 use verdict_core::node::Node;
 use verdict_core::time::Now;
 use verdict_core::wire::Response;
@@ -69,36 +68,53 @@ impl BrokerCopy<'_> {
     fn run(&mut self, input: Option<Input>) {
         let profile = FaultProfile::no_faults();
         let mut choices = ChoiceSource::all_default();
-        let mut inputs: VecDeque<Input> = input.into_iter().collect();
+        self.run_until_idle(Vec::from_iter(input));
         for _ in 0..MAX_INPUTS {
-            let input = inputs.pop_front().or_else(|| {
-                let (ticket, _, result) = [IoQueue::Journal, IoQueue::Data, IoQueue::Sync]
-                    .into_iter()
-                    .find_map(|lane| self.disk.complete(u64::MAX, lane, &profile, &mut choices))?;
-                Some(Input::FileDone { ticket, result })
-            });
-            let Some(input) = input else { return };
-            self.node.handle(self.now, input);
-            while let Some(output) = self.node.poll_output(self.now) {
-                match output {
-                    Output::File { ticket, op } => {
-                        self.disk.submit(self.env.now_us, ticket, op, &profile, &mut choices);
-                    }
-                    Output::Respond { id: RequestId(READER_ID), mut response } => {
-                        let read = file_regions::read_regions(&mut response, &self.disk);
-                        self.response = read.ok().map(|()| response);
-                    }
-                    Output::Cluster(ClusterOutput::Bucket { ticket, op })
-                        if !crate::trace::timeline::bucket::is_write(&op) =>
-                    {
-                        inputs.extend(self.env.bucket().map(|bucket| {
-                            let result = Ok(bucket.memory.peek(&op));
-                            Input::Cluster(Box::new(ClusterInput::Bucket { ticket, result }))
-                        }));
-                    }
-                    _ => {}
-                }
-            }
+            let done = [IoQueue::Journal, IoQueue::Data, IoQueue::Sync]
+                .into_iter()
+                .find_map(|lane| self.disk.complete(u64::MAX, lane, &profile, &mut choices));
+            let Some((ticket, _, result)) = done else { return };
+            self.run_until_idle([Input::FileDone { ticket, result }]);
+        }
+    }
+}
+
+impl NodeHost for BrokerCopy<'_> {
+    fn node(&mut self) -> &mut Node {
+        &mut self.node
+    }
+
+    fn now(&self) -> Now {
+        self.now
+    }
+
+    fn file(&mut self, ticket: Ticket, op: FileOp) -> Option<FileResult> {
+        self.disk.submit(
+            self.env.now_us,
+            ticket,
+            op,
+            &FaultProfile::no_faults(),
+            &mut ChoiceSource::all_default(),
+        );
+        None
+    }
+
+    fn job(&mut self, _: impl FnOnce() -> Input) -> Option<Input> {
+        None
+    }
+
+    fn cluster(&mut self, output: ClusterOutput) -> Option<ClusterInput> {
+        let ClusterOutput::Bucket { ticket, op } = output else { return None };
+        if crate::trace::timeline::bucket::is_write(&op) {
+            return None;
+        }
+        Some(ClusterInput::Bucket { ticket, result: Ok(self.env.bucket()?.memory.peek(&op)) })
+    }
+
+    fn observe(&mut self, output: Output) {
+        if let Output::Respond { id: RequestId(READER_ID), mut response } = output {
+            let read = file_regions::read_regions(&mut response, &self.disk);
+            self.response = read.ok().map(|()| response);
         }
     }
 }

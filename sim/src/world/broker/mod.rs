@@ -37,9 +37,9 @@ use crate::env::disk::{SimDisk, op_name, op_path};
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::settings::may_have_lost_marker;
 use crate::env::snapshot::Snapshot;
-use crate::faults::Fault;
 use crate::faults::choices::{Choices, Label};
-use crate::faults::scripted::{FaultAction, FiredFault};
+use crate::faults::scripted::FiredFault;
+use crate::faults::{Action, Fault};
 use crate::history::{Event, Exemption};
 use crate::marks;
 use crate::trace::TraceEventKind;
@@ -134,7 +134,7 @@ pub(crate) struct Broker {
     /// Whether the next crash is a power loss.
     loses_power_next: bool,
     /// The scripted action that causes the next crash.
-    scripted_crash: Option<FaultAction>,
+    scripted_crash: Option<Fault>,
     marks_seen: u64,
     crash_when_done: Option<(Ticket, u64)>,
     stopping: ShutdownState,
@@ -336,10 +336,10 @@ impl Broker {
 
     /// Occasionally upgrades the broker on restart to the highest supported `transaction.version`.
     fn upgrade(&mut self, env: &mut Env) {
-        let rate = env.profile.rate(Fault::Upgraded);
+        let rate = env.profile.rate_of(Fault::Upgrade);
         if self.incarnation > 0 && env.choices.chance(Label::Upgrade, rate) {
             self.trace_line(env, || "is upgraded to transaction.version 2".to_owned());
-            env.profile.set(Fault::Upgraded, 0);
+            env.profile.set_rate(Fault::Upgrade, 0);
             // 2 is the highest supported level, so this cannot fail.
             let _ = self.config.set("verdict.feature.transaction.version", "2");
             // A cluster keeps the level with which it was created, unless it has not stored one yet.
@@ -392,8 +392,13 @@ impl Broker {
                 held.producer.producer_id,
                 held.producer.producer_epoch,
             );
-            let is_exempt = env.exempts(Exemption::DataDestroyed, lost_marker);
-            assert!(is_exempt, "hanging transaction, unknown to the coordinator: {held:?}");
+            if !env.exempts(Exemption::DataDestroyed, lost_marker) {
+                env.suspect_producer = Some(held.producer.producer_id);
+                panic!(
+                    "hanging transaction, unknown to the coordinator: producer {} epoch {} in {}",
+                    held.producer.producer_id, held.producer.producer_epoch, held.partition
+                );
+            }
         }
     }
 
@@ -510,11 +515,9 @@ impl Broker {
         }
         self.clock_faults(env);
         self.accept_connections(env);
-        let stops = env.choices.chance(Label::Stop, env.profile.rate(Fault::Stopped));
+        let stops = env.profile.fires(Fault::Shutdown, &mut env.choices);
         self.inputs += 1;
-        if self.is_clustered()
-            && env.choices.chance(Label::LeaderMoves, env.profile.rate(Fault::LeaderMoves))
-        {
+        if self.is_clustered() && env.profile.fires(Fault::MoveLeader, &mut env.choices) {
             env.move_random_leader();
         }
         self.maybe_crash_after_compaction(env);
@@ -528,7 +531,9 @@ impl Broker {
         self.update_timeline(env, now);
         loop {
             outputs_until_crash = outputs_until_crash.or(self.follow_marks(env, &mut marks_seen));
-            if let Some(FaultAction::Crash(restart_us)) = self.scripted_fault_at_mark(env) {
+            if let Some(Action { fault: Fault::CrashBroker, us: restart_us, .. }) =
+                self.scripted_fault_at_mark(env)
+            {
                 return self.crash(env, restart_us);
             }
             if let Some(left) = &mut outputs_until_crash {
@@ -588,7 +593,7 @@ impl Broker {
         if let Some(due) = self.due {
             self.schedule_tick(env, due);
         }
-        if env.choices.chance(Label::Shadow, env.profile.rate(Fault::Shadow)) {
+        if env.profile.fires(Fault::ShadowRecovery, &mut env.choices) {
             self.run_shadow_recovery(env);
             self.run_shadow_damage(env);
             self.turn_tracker.ignore_shadow_checkpoints();
@@ -622,7 +627,7 @@ impl Broker {
     /// Decides whether the node crashes while handling this input, and returns after how many
     /// outputs.
     fn draw_crash_point(&mut self, env: &mut Env) -> Option<u32> {
-        let mut crashes = env.choices.chance(Label::Crash, env.profile.rate(Fault::Crash));
+        let mut crashes = env.profile.fires(Fault::CrashBroker, &mut env.choices);
         if let Some(left) = &mut self.inputs_until_crash {
             *left -= 1;
             crashes |= *left == 0;
@@ -634,7 +639,7 @@ impl Broker {
         Some(env.choices.below(Label::CrashOutput, 8))
     }
 
-    fn scripted_fault_at_mark(&mut self, env: &mut Env) -> Option<FaultAction> {
+    fn scripted_fault_at_mark(&mut self, env: &mut Env) -> Option<Action> {
         let is_scripted = !env.scripted_faults.is_empty() || !env.observations.points.is_empty();
         if !is_scripted || self.marks_seen == marks::total() {
             return None;
@@ -681,7 +686,9 @@ impl Broker {
                 );
                 env.history.push(env.now_us, 0, Event::Served);
                 self.maybe_crash_in_window(env, CrashWindow::Started);
-                if let Some(FaultAction::Crash(restart_us)) = env.scripted_faults.ready() {
+                if let Some(Action { fault: Fault::CrashBroker, us: restart_us, .. }) =
+                    env.scripted_faults.ready()
+                {
                     self.crash(env, restart_us);
                 }
             }

@@ -14,6 +14,7 @@ use crate::env::Env;
 use crate::env::reads::{PendingRead, ResponseContext};
 use crate::faults::scripted::is_write_api;
 use crate::history::{Event, Exemption, PartitionNumber, ShareEvent};
+use crate::oracles::{HarnessCheck, Oracle};
 use crate::requests::{RequestKey, TOPIC, is_safe_when_late};
 use crate::trace::timeline::display::{api_name, response_hash_inputs};
 use crate::trace::{TraceEventKind, hash_bytes};
@@ -354,7 +355,7 @@ impl Broker {
         let numbers = [id.0, code.cast_unsigned().into(), number.cast_unsigned(), 1];
         env.trace.event(env.now_us, TraceEventKind::Output, numbers);
         if !response.files().is_empty() {
-            env.note_checked(16);
+            env.note_checked(Oracle::FileRegions);
         }
         if let Err(what) = file_regions::read_regions(&mut response, &self.disk) {
             env.history.push(env.now_us, 0, Event::Misnamed { what });
@@ -382,16 +383,16 @@ impl Broker {
                     self.send_response(env, request, response);
                 }
             }
-            Err(what) => env.judge(0, "model of requests", Err(format!("{api}: {what}"))),
+            Err(what) => env.judge(0, HarnessCheck::RESPONSES, Err(format!("{api}: {what}"))),
         }
     }
 
     fn send_response(&self, env: &mut Env, request: &ActiveRequest, response: Response) {
         if let Some(read) = &request.read {
-            env.note_checked(29);
+            env.note_checked(Oracle::Reads);
             let context = ResponseContext { now_us: env.now_us, is_timeout: self.handles_tick };
             if let Err(what) = env.reads.on_response(read, &response, context) {
-                env.note(0, Event::Misanswered { what: format!("read: {what}") });
+                env.note(0, HarnessCheck::READS.failed(&what));
             }
         }
         env.respond(request.conn, request.corr, request.api, response);

@@ -6,11 +6,12 @@
 use verdict_core::cluster::{BucketOp, ClusterInput, PeerError, UnknownOutcome};
 use verdict_page::StepKind;
 
-use super::{MemberStep, StepError, UNTIL_RESUMED_US, fifo_channel};
+use super::{StepError, UNTIL_RESUMED_US, fifo_channel};
 use crate::env::cluster::{BrokerIncarnation, bucket};
 use crate::env::event_queue::{BucketOpFate, QueuePosition, ScheduledEvent};
+use crate::faults::Fault;
 use crate::history::ClientId;
-use crate::workloads::{Client, ClientOp};
+use crate::workloads::{Client, ClientOp, Member, Producer};
 use crate::world::World;
 use crate::world::broker::NO_RESTART;
 
@@ -101,7 +102,7 @@ impl World {
         let is_repeatable = match self.env.queue.get(position.slot) {
             ScheduledEvent::RequestArrives { conn, version, request, .. } => {
                 self.env.network.client_of(*conn).is_some_and(|client| {
-                    matches!(self.clients[usize::from(client)], Client::Producer(_))
+                    self.clients[usize::from(client)].is::<Producer>()
                         && self.env.is_repeatable(client, *version, request)
                 })
             }
@@ -129,7 +130,7 @@ impl World {
                 let request = request.clone();
                 let client =
                     self.env.network.client_of(conn).expect("a repeatable request has a client");
-                if let Client::Producer(producer) = &mut self.clients[usize::from(client)] {
+                if let Some(producer) = self.clients[usize::from(client)].get_mut::<Producer>() {
                     producer.note_duplicate(conn, corr);
                 }
                 self.env.send_duplicate(client, version, &request, DUPLICATE_LATENCY_US);
@@ -174,7 +175,7 @@ impl World {
             return Err(StepError::UnknownPartition(part));
         }
         let client = self.client_index(name).map(|at| &mut self.clients[at]);
-        let Some(Client::Producer(producer)) = client else {
+        let Some(producer) = client.and_then(Client::get_mut::<Producer>) else {
             return Err(StepError::UnknownProducer(name.to_owned()));
         };
         let result = producer.enqueue(&mut self.env, op);
@@ -188,21 +189,21 @@ impl World {
         Ok(())
     }
 
-    pub(crate) fn act_on_member(&mut self, name: &str, step: MemberStep) -> Result<(), StepError> {
-        let index =
-            self.client_index(name).filter(|at| matches!(self.clients[*at], Client::Member(_)));
+    pub(crate) fn act_on_member(&mut self, name: &str, fault: Fault) -> Result<(), StepError> {
+        let index = self.client_index(name).filter(|at| self.clients[*at].is::<Member>());
         let client = index.ok_or_else(|| StepError::UnknownMember(name.to_owned()))? as ClientId;
         let is_paused = self.paused_clients().any(|paused| paused == client);
-        let effect = match step {
-            MemberStep::Resume => self.resume_client(client),
+        let effect = match fault {
+            Fault::ResumeClient => self.resume_client(client),
             _ if is_paused => Err("it is paused"),
-            MemberStep::Pause => {
+            Fault::PauseClient => {
                 self.env.mark(client, StepKind::Fault, || "is paused".to_owned());
                 self.env.pause(client, UNTIL_RESUMED_US);
                 Ok(())
             }
-            MemberStep::Crash => self.crash_client(client),
-            MemberStep::Fail => self.fail_batch(client),
+            Fault::CrashClient => self.crash_client(client),
+            Fault::FailBatch => self.fail_batch(client),
+            _ => unreachable!("{fault:?} has no handler for a step"),
         };
         effect.map_err(|reason| StepError::InvalidOp { name: name.to_owned(), reason })?;
         self.track();
@@ -222,7 +223,7 @@ impl World {
             self.track();
             return Ok(());
         }
-        let Some(Client::Producer(producer)) = index.map(|at| &self.clients[at]) else {
+        let Some(producer) = index.and_then(|at| self.clients[at].get::<Producer>()) else {
             return Err(StepError::UnknownProducer(name.to_owned()));
         };
         let id = self.clients.len() as ClientId;
@@ -233,7 +234,7 @@ impl World {
         let mut names = (2..=MAX_CLIENTS + 1).map(|number| format!("{name}-{number}"));
         let new_name = names.find(|name| self.client_index(name).is_none());
         let new_name = new_name.expect("there are more candidate names than clients");
-        self.add_client(Client::Producer(Box::new(instance)), new_name);
+        self.add_client(Client::new(instance), new_name);
         self.env.mark(id, StepKind::Ready, || format!("starts as a new instance of {name}"));
         self.env.wake(id, self.env.now_us);
         self.track();

@@ -4,7 +4,7 @@ use serde::Serialize;
 use verdict_core::group::GroupProgress;
 use verdict_core::types::TopicPartition;
 
-use crate::workloads::Client;
+use crate::workloads::{Auditor, Member};
 use crate::world::World;
 
 #[derive(Debug, Serialize)]
@@ -37,7 +37,7 @@ struct OffsetView {
 impl World {
     /// Returns the groups that exist on a running coordinator.
     pub(super) fn group_views(&self) -> Vec<GroupView> {
-        let Client::Auditor(auditor) = &self.clients[0] else { return Vec::new() };
+        let Some(auditor) = self.clients[0].get::<Auditor>() else { return Vec::new() };
         let newest = |group: u16| {
             let known = self.brokers.iter().filter_map(|broker| {
                 let progress = broker.node.as_ref()?.view().group_progress(&format!("g{group}"))?;
@@ -52,7 +52,7 @@ impl World {
     fn group_view(&self, group: u16, broker: usize, progress: GroupProgress) -> GroupView {
         let client_of = |member_id: &str| {
             let at = self.clients.iter().position(|client| {
-                matches!(client, Client::Member(member) if member.has_member_id(group, member_id))
+                client.get::<Member>().is_some_and(|member| member.has_member_id(group, member_id))
             })?;
             Some(self.manual.client_names[at].clone())
         };

@@ -20,7 +20,7 @@ use crate::history::ClientId;
 use crate::trace::timeline::bucket::{is_write, method, outcome_text};
 use crate::trace::timeline::display::api_name;
 use crate::trace::timeline::labels::{MessageLabel, is_minor, plain_request_label, response_label};
-use crate::workloads::Client;
+use crate::workloads::{Auditor, Client};
 use crate::world::World;
 use crate::world::stepper::EventChannel;
 
@@ -68,7 +68,7 @@ impl World {
     /// Names each client as the scenario does, or else by its transactional ID or its role. If that
     /// name is not unique or not one word, the client is `c<number>`.
     pub(super) fn name_clients(&mut self) {
-        let roles = Client::roles(&self.clients, &self.env.observations.names);
+        let roles = Client::lanes(&self.clients, &self.env.observations.names);
         let names: Vec<String> = roles.into_iter().map(|role| role.name).collect();
         let is_usable = |name: &String| {
             let is_reserved =
@@ -151,7 +151,7 @@ impl World {
     /// Returns the name of a client, unless its requests of this API are routine.
     fn client_name(&self, client: ClientId, api: &str) -> Option<String> {
         let at = usize::from(client);
-        let is_routine = is_minor(api) || matches!(self.clients[at], Client::Auditor(_));
+        let is_routine = is_minor(api) || self.clients[at].is::<Auditor>();
         (!is_routine).then(|| self.manual.client_names[at].clone())
     }
 

@@ -20,7 +20,7 @@ use super::stepper::{EventChannel, channel};
 use super::{MAX_EVENTS, World};
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::{QueuePosition, ScheduledEvent};
-use crate::workloads::{Client, ClientOp};
+use crate::workloads::{ClientOp, Producer};
 
 /// An upper bound on the latency of a message that is not delayed, in microseconds.
 const LATENCY_US: u64 = 10_000;
@@ -31,16 +31,6 @@ const LOOKUP_US: u64 = 500;
 const MAX_TIME_S: u64 = 600;
 /// The end of a pause that lasts until a step ends it.
 const UNTIL_RESUMED_US: u64 = 100 * MAX_TIME_S * 1_000_000;
-
-/// What a step does to a member of a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MemberStep {
-    Pause,
-    Resume,
-    Crash,
-    /// The instance of a service fails to process its batch.
-    Fail,
-}
 
 /// The reason why a step does not apply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -126,7 +116,7 @@ impl World {
             broker.restart(&mut self.env, broker.incarnation);
         }
         for client in &mut self.clients {
-            if let Client::Producer(producer) = client
+            if let Some(producer) = client.get_mut::<Producer>()
                 && producer.ends_in_transaction()
             {
                 producer.enqueue(&mut self.env, ClientOp::Abort).expect("a transaction is open");

@@ -16,7 +16,9 @@ use crate::env::event_queue::ScheduledEvent;
 use crate::history::{BatchKind, Event, ObservedBatch, PartitionNumber, deliver};
 use crate::marks;
 use crate::requests::TOPIC;
-use crate::workloads::{Client, MemberView, ProducerView};
+use crate::workloads::{
+    Auditor, Client, Member, MemberView, Producer, ProducerView, SimpleConsumer,
+};
 use crate::world::World;
 use crate::world::broker::Broker;
 
@@ -112,13 +114,11 @@ impl World {
     pub(crate) fn view(&self) -> WorldView<'_> {
         let names = self.manual.client_names.iter();
         let clients = self.clients.iter().zip(names).filter_map(|(client, name)| {
-            let producer = match client {
-                Client::Producer(producer) => Some(producer.view()),
-                _ if is_observer(client) => return None,
-                _ => None,
-            };
-            let member =
-                if let Client::Member(it) = client { Some(it.view(&self.env)) } else { None };
+            if is_observer(client) {
+                return None;
+            }
+            let producer = client.get().map(Producer::view);
+            let member = client.get::<Member>().map(|member| member.view(&self.env));
             Some(ClientView { name, description: client.role().description, producer, member })
         });
         let names = &self.env.observations.names;
@@ -234,8 +234,8 @@ impl World {
 }
 
 /// Returns whether the simulator adds this client to every scenario to read the partitions.
-const fn is_observer(client: &Client) -> bool {
-    matches!(client, Client::Auditor(_) | Client::Reader(_))
+fn is_observer(client: &Client) -> bool {
+    client.is::<Auditor>() || client.is::<SimpleConsumer>()
 }
 
 fn broker_view(broker: &Broker) -> BrokerView {

@@ -40,7 +40,7 @@ pub(super) fn draw_clients(
             if !high {
                 draw_pipelining(choices, &mut producer);
             }
-            clients.push(Client::Producer(Box::new(producer)));
+            clients.push(Client::new(producer));
             continue;
         }
         // Some producers share their transactional id with the previous transactional producer.
@@ -68,7 +68,7 @@ pub(super) fn draw_clients(
             .with_unsupported_version(version < 2 && kind == ProducerKind::V2)
             .with_produce_timeout(draw_produce_timeout(choices));
         draw_pipelining(choices, &mut producer);
-        clients.push(Client::Producer(Box::new(producer)));
+        clients.push(Client::new(producer));
     }
     if let Some(group) = &params.group {
         parts += group.draw_members(choices, params, parts, &mut clients);
@@ -77,7 +77,7 @@ pub(super) fn draw_clients(
     for group in 0..groups {
         let client = clients.len() as ClientId + 1;
         let commits = choices.of(client).below(Label::ClientKind, 2) == 1;
-        clients.push(Client::Offsets(OffsetClient::new(client, group, commits, common)));
+        clients.push(Client::new(OffsetClient::new(client, group, commits, common)));
     }
     draw_admin(choices, params, &mut clients);
     (clients, parts)
@@ -108,7 +108,7 @@ fn draw_admin(choices: &mut ChoiceSource, params: &WorldParams, clients: &mut Ve
         let trims = choices.of(client).below(Label::ClientKind, 4) == 3;
         let often =
             trims && params.group.is_none() && choices.of(client).below(Label::ClientKind, 2) == 1;
-        clients.push(Client::Admin(
+        clients.push(Client::new(
             AdminClient::new(client, params.parts, trims).with_frequent_trims(often),
         ));
     }
@@ -127,9 +127,9 @@ fn draw_readers(
         let pace_ms = u64::from(draw_in_range(&mut choices.of(client), Label::Size, scale.pace_ms));
         let follows = choices.of(client).below(Label::ClientKind, 3) == 2 && params.standalone;
         clients.push(if follows {
-            Client::Follower(Box::new(FetchSessionConsumer::new(client, committed, parts, pace_ms)))
+            Client::new(FetchSessionConsumer::new(client, committed, parts, pace_ms))
         } else {
-            Client::Reader(SimpleConsumer::new(client, committed, parts, pace_ms))
+            Client::new(SimpleConsumer::new(client, committed, parts, pace_ms))
         });
     }
 }

@@ -106,7 +106,7 @@ impl GroupPlan {
                 survives: member == 0,
                 script: None,
             };
-            clients.push(Client::Member(Box::new(Member::new(client, plan))));
+            clients.push(Client::new(Member::new(client, plan)));
         }
         outputs
     }

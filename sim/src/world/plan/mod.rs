@@ -6,6 +6,7 @@ mod os_durability;
 pub(crate) mod properties;
 mod real_clients;
 pub(crate) mod removals;
+pub(crate) mod replacement;
 pub(crate) mod restart_config;
 mod server_paths;
 pub(crate) mod size;
@@ -15,7 +16,8 @@ use verdict_core::config::BrokerConfig;
 
 use self::group::GroupPlan;
 use self::os_durability::draw_durability;
-use self::properties::{AUTHORIZER, DAYS_PASS, PRODUCER_EXPIRY, RETENTION_CHECKS};
+use self::properties::{DAYS_PASS, PRODUCER_EXPIRY};
+use self::replacement::PlannedReplacement;
 use self::restart_config::{draw_restart_overrides, is_override};
 use self::size::{SizeRanges, WorldOverrides, WorldSize, draw_in_range};
 use self::two_phase::{draw_levels, draw_two_phase};
@@ -23,63 +25,65 @@ use crate::env::cluster::SimCluster;
 use crate::faults::choices::{ChoiceSource, Choices, Label};
 use crate::faults::{Fault, FaultProfile, Pacing};
 use crate::history::{ClientId, PartitionNumber};
+use crate::workloads::modelled::RETENTION_CHECKS;
+use crate::workloads::spec::Setup;
 use crate::workloads::{
-    AclAdmin, Client, ClientOp, ConformanceClient, RestrictedClient, ShareConsumer, StreamsMember,
-    insert_sleep, share, streams,
+    AdminClient, Client, ClientOp, ConformanceClient, OPTIONAL, acl, insert_sleep,
 };
 
 /// The parameters of a world that are fixed before it starts.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub(crate) struct WorldPlan {
     /// The broker properties, with Kafka's names.
-    pub properties: Vec<(String, String)>,
+    pub(crate) properties: Vec<(String, String)>,
     /// The number of partitions of the topic.
-    pub parts: PartitionNumber,
+    pub(crate) parts: PartitionNumber,
     /// The number of groups that commit offsets.
-    pub groups: u16,
+    pub(crate) groups: u16,
     /// The clients, starting with client 1. Client 0 is the auditor, which is not in this list.
-    pub clients: Vec<Client>,
+    pub(crate) clients: Vec<Client>,
     /// The fault rates.
-    pub profile: FaultProfile,
+    pub(crate) profile: FaultProfile,
     /// The latest time at which faults stop, in microseconds.
-    pub work_us: u64,
+    pub(crate) work_us: u64,
     /// The multiplier for the idle time of background clients; 1 in a large world.
-    pub leisure: u64,
+    pub(crate) idle_factor: u64,
     /// The multiplier for the fault rates in `profile` during the work phase.
-    pub intensity: u32,
+    pub(crate) intensity: u32,
     /// Whether producer state expires within the run.
-    pub forgets_producers: bool,
+    pub(crate) forgets_producers: bool,
     /// Whether producer epochs are advanced to near exhaustion at the first clean shutdown.
-    pub ages_epochs: bool,
+    pub(crate) ages_epochs: bool,
     /// The probability, out of 10,000, that the checkpoint is lost when a crash leaves a hole in a
     /// log. It is 0 in large worlds, where holes are frequent.
-    pub holes_rot: u32,
+    pub(crate) checkpoint_loss_with_gap: u32,
     /// `Some` if the clients' topic is compacted. The value is whether tombstones expire within the
     /// run.
-    pub compacts: Option<bool>,
+    pub(crate) compacts: Option<bool>,
     /// Whether the last group has members that run a consume-transform-produce loop.
-    pub pipeline: bool,
+    pub(crate) pipeline: bool,
     /// Whether `__consumer_offsets` is created on demand, by the first client that needs it.
-    pub late_groups: bool,
+    pub(crate) late_groups: bool,
     /// The transaction timeout, in ms.
-    pub timeout_ms: i32,
+    pub(crate) timeout_ms: i32,
     /// `group.max.size` from the second incarnation of a node on, as if an operator had changed it.
-    pub later_group_size: Option<i32>,
+    pub(crate) later_group_size: Option<i32>,
     /// Whether power loss is injected with `durability=os`.
-    pub loses_power: bool,
+    pub(crate) loses_power: bool,
     /// Whether the data directory contains a directory that the broker does not own.
-    pub has_bystander: bool,
+    pub(crate) has_unknown_dir: bool,
     /// Whether the disk acknowledges syncs without performing them. This is the canary, which the
     /// oracles must detect.
-    pub lying_disk: bool,
+    pub(crate) lying_disk: bool,
     /// The brokers.
-    pub brokers: BrokerPlan,
+    pub(crate) brokers: BrokerPlan,
+    pub(crate) replacement: Option<PlannedReplacement>,
 }
 
-impl Plan {
+impl WorldPlan {
     /// Returns a plan with one broker, no clients and no faults.
     #[must_use]
-    pub fn dull() -> Self {
+    pub(crate) fn empty() -> Self {
         Self {
             properties: Vec::new(),
             parts: 1,
@@ -87,19 +91,20 @@ impl Plan {
             clients: Vec::new(),
             profile: FaultProfile::no_faults(),
             work_us: 0,
-            leisure: 1,
+            idle_factor: 1,
             intensity: 1,
             forgets_producers: false,
             ages_epochs: false,
-            holes_rot: 0,
+            checkpoint_loss_with_gap: 0,
             compacts: None,
             pipeline: false,
             late_groups: false,
             timeout_ms: 0,
             later_group_size: None,
             loses_power: false,
-            has_bystander: false,
+            has_unknown_dir: false,
             lying_disk: false,
+            replacement: None,
             brokers: BrokerPlan { count: 1, ..BrokerPlan::default() },
         }
     }
@@ -138,8 +143,8 @@ impl BrokerPlan {
         let first_leader = choices.below(Label::Brokers, count) as usize;
         profile.draw_between_brokers(choices);
         // A clustered broker only reads logs that it has written since it became the leader.
-        for fault in [Fault::NewerRecord, Fault::CheckpointLost] {
-            profile.set(fault, 0);
+        for fault in [Fault::NewerRecord, Fault::LoseCheckpoints] {
+            profile.set_rate(fault, 0);
         }
         let asked = choices.below(Label::Brokers, 4) > 0;
         Self { count: count as usize, of_old, first_leader, asked, bucket: false }
@@ -157,7 +162,7 @@ impl BrokerPlan {
         let bucket_choice = match overrides.bucket.or_else(|| overrides.os.map(|_| false)) {
             None => choices.below(Label::Bucket, 10),
             Some(bucket_choice) => {
-                choices.decide(Label::Bucket, 10, if bucket_choice { 9 } else { 0 })
+                choices.force(Label::Bucket, 10, if bucket_choice { 9 } else { 0 })
             }
         };
         if bucket_choice < if profile.pacing.is_enabled() { 8 } else { 9 } {
@@ -166,18 +171,17 @@ impl BrokerPlan {
         let count = 1 + choices.below(Label::Bucket, 3) as usize;
         if self.count == 1 {
             profile.draw_between_brokers(choices);
-            for fault in [Fault::NewerRecord, Fault::CheckpointLost] {
-                profile.set(fault, 0);
+            for fault in [Fault::NewerRecord, Fault::LoseCheckpoints] {
+                profile.set_rate(fault, 0);
             }
         }
         // A broker needs several bucket round trips before it leads a partition, so cap the crash
         // rate.
-        profile.set(Fault::Crash, profile.rate(Fault::Crash).min(40));
+        profile.set_rate(Fault::CrashBroker, profile.rate_of(Fault::CrashBroker).min(40));
         let lease_ms = restart_config::LEASES_MS[choices.below(Label::Bucket, 3) as usize];
         set("verdict.lease.ms", lease_ms.to_string());
         restart_config::draw_leases(choices, count, lease_ms, set);
         restart_config::draw_format(choices, set);
-        restart_config::draw_replacement(choices, count, set);
         let interval = [128, 2, 5, 16][choices.below(Label::Later, 4) as usize];
         set("sim.metadata.snapshot.interval", interval.to_string());
         set("verdict.bucket.poll.ms", (lease_ms / 6).to_string());
@@ -243,7 +247,7 @@ pub(super) fn set_property(
         "sim.first.producer.epoch" => {
             config.first_producer_epoch = number()?.min(i16::MAX as u64 - 1) as i16;
         }
-        restart_config::REPLACED_MS => {}
+        replacement::REPLACED_MS => {}
         "sim.held.requests" => config.holds_txn_requests = number()? > 0,
         "sim.shared.syncs" => config.shares_txn_syncs = number()? > 0,
         "sim.segment.bytes.max" => config.segment_bytes_max = number()? as _,
@@ -253,11 +257,11 @@ pub(super) fn set_property(
     Ok(())
 }
 
-impl Plan {
+impl WorldPlan {
     /// Generates a standard world: clients, their steps, the configuration and a random subset of
     /// faults. Parameters that are set in `given` are not chosen at random.
     #[must_use]
-    pub fn draw(choices: &mut ChoiceSource, overrides: WorldOverrides) -> Self {
+    pub(crate) fn draw(choices: &mut ChoiceSource, overrides: WorldOverrides) -> Self {
         let size = WorldSize::draw(choices, overrides.size);
         let scale = size.scale();
         let mut profile = FaultProfile::draw(choices);
@@ -299,8 +303,9 @@ impl Plan {
         let late_groups = draw_late_groups(choices, standalone && !pipeline);
         draw_newest_features(choices, &params, &mut properties, &mut clients);
         if (standalone || brokers.bucket) && !loses_power {
-            draw_share_group(choices, parts, &mut properties, &mut clients);
-            draw_streams_group(choices, &mut properties, &mut clients);
+            for draw in OPTIONAL {
+                add(draw(params.setup(&clients, parts), choices), &mut properties, &mut clients);
+            }
         }
         server_paths::draw(choices, brokers.bucket, &mut properties);
         // AddOffsetsToTxn can precede the offsets topic, and then relies on its configured size.
@@ -314,20 +319,21 @@ impl Plan {
             clients,
             profile,
             work_us,
-            leisure: scale.idle_factor,
+            idle_factor: scale.idle_factor,
             intensity,
             forgets_producers: txn.forgets_producers,
             // A power loss could roll back the edited epochs.
             ages_epochs: txn.ages_epochs && !loses_power,
-            holes_rot: if has_corrupt_holes { 8_000 } else { 0 },
+            checkpoint_loss_with_gap: if has_corrupt_holes { 8_000 } else { 0 },
             compacts,
             pipeline,
             late_groups,
             timeout_ms,
+            replacement: PlannedReplacement::draw(choices, &brokers),
             brokers,
             later_group_size,
             loses_power,
-            has_bystander: choices.below(Label::Bystander, 4) > 0,
+            has_unknown_dir: choices.below(Label::Bystander, 4) > 0,
             lying_disk: false,
         }
         .with_real_clients(choices, txn.version)
@@ -343,7 +349,7 @@ impl Plan {
         }
         let cluster = SimCluster::new(*count, of_old.clone(), self.parts, internal, *first_leader)
             .with_leader_discovery(*asked);
-        let slowness = self.profile.rate(Fault::BucketSlow);
+        let slowness = self.profile.rate_of(Fault::BucketSlow);
         let in_bucket = |cluster: SimCluster| {
             cluster
                 .in_bucket(config.verdict_lease_ms, slowness)
@@ -380,8 +386,8 @@ impl TransactionPlan {
             set("transaction.remove.expired.transaction.cleanup.interval.ms", "700".to_owned());
         }
         if forgets_producers || expires_ids {
-            profile.set(Fault::DaysPass, 0);
-        } else if profile.rate(Fault::DaysPass) > 0 {
+            profile.set_rate(Fault::DaysPass, 0);
+        } else if profile.rate_of(Fault::DaysPass) > 0 {
             for (key, value) in DAYS_PASS {
                 set(key, value.to_owned());
             }
@@ -440,9 +446,9 @@ fn draw_producer_expiry(
             set(key, value.to_owned());
         }
         for fault in
-            [Fault::RequestDelayed, Fault::ClockJump, Fault::ResponseDelayed, Fault::LongOutage]
+            [Fault::DelayRequest, Fault::JumpClock, Fault::DelayResponse, Fault::LongOutage]
         {
-            profile.set(fault, 0);
+            profile.set_rate(fault, 0);
         }
     }
     forgets
@@ -470,50 +476,17 @@ fn draw_newest_features(
     clients: &mut Vec<Client>,
 ) {
     draw_small_batches(choices, properties, clients);
-    draw_restricted_client(choices, params, properties, clients);
+    if params.standalone && params.group.is_none() && !params.loses_power {
+        add(acl::draw(params.setup(clients, params.parts), choices), properties, clients);
+    }
     draw_restart_overrides(choices, params.standalone, properties);
     clients.extend(
-        ConformanceClient::draw(choices, params.standalone && !params.loses_power)
-            .map(Client::Examiner),
+        ConformanceClient::draw(choices, params.standalone && !params.loses_power).map(Client::new),
     );
     if params.standalone && choices.below(Label::Property, 3) == 2 {
         let key = "metadata.log.max.record.bytes.between.snapshots";
         properties.push((key.to_owned(), "256".to_owned()));
     }
-}
-
-/// In one world in six, adds two members of a share group.
-fn draw_share_group(
-    choices: &mut ChoiceSource,
-    parts: PartitionNumber,
-    properties: &mut Vec<(String, String)>,
-    clients: &mut Vec<Client>,
-) {
-    let first = clients.len() as ClientId + 1;
-    if choices.of(first).below(Label::ClientKind, 6) == 5 {
-        properties.extend(share::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        clients.extend(
-            [first, first + 1].map(|id| Client::Share(ShareConsumer::new(id, parts).into())),
-        );
-    }
-}
-
-/// In one world in eight, adds three or four members of a streams group.
-fn draw_streams_group(
-    choices: &mut ChoiceSource,
-    properties: &mut Vec<(String, String)>,
-    clients: &mut Vec<Client>,
-) {
-    let first = clients.len() as ClientId + 1;
-    let members = match choices.of(first).below(Label::ClientKind, 16) {
-        14 => 3,
-        15 => 4,
-        _ => return,
-    };
-    properties.extend(streams::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())));
-    clients.extend((0..members).map(|index| {
-        Client::Streams(StreamsMember::new(first + ClientId::from(index), index).into())
-    }));
 }
 
 /// In one world in four, limits the batch size and makes the admin client commit offsets for many
@@ -529,28 +502,10 @@ fn draw_small_batches(
     // Large enough for the largest batch that a simulated client writes.
     properties.push(("message.max.bytes".to_owned(), "20000".to_owned()));
     for client in clients {
-        if let Client::Admin(admin) = client {
+        if let Some(admin) = client.get_mut::<AdminClient>() {
             admin.uses_many_groups = true;
         }
     }
-}
-
-/// In one in six worlds with a durable standalone broker, adds a client whose ACLs are repeatedly
-/// created and deleted. The other clients are super users.
-fn draw_restricted_client(
-    choices: &mut ChoiceSource,
-    params: &WorldParams,
-    properties: &mut Vec<(String, String)>,
-    clients: &mut Vec<Client>,
-) {
-    let client = clients.len() as ClientId + 1;
-    let possible = params.standalone && params.group.is_none() && !params.loses_power;
-    if !possible || choices.of(client).below(Label::ClientKind, 6) < 5 {
-        return;
-    }
-    properties.extend(AUTHORIZER.map(|(key, value)| (key.to_owned(), value.to_owned())));
-    clients.push(Client::Guest(RestrictedClient::new(client, params.parts)));
-    clients.push(Client::Guard(AclAdmin::new(client + 1)));
 }
 
 /// In one world in three, runs log compaction continuously on the internal topics, and in half of
@@ -588,8 +543,8 @@ fn draw_cleaning(
 fn draw_epoch_exhaustion(choices: &mut impl Choices, profile: &mut FaultProfile) -> bool {
     let ages_epochs = choices.below(Label::Property, 4) == 3;
     if ages_epochs {
-        profile.set(Fault::Stopped, profile.rate(Fault::Stopped).max(24));
-        profile.set(Fault::Crash, profile.rate(Fault::Crash).max(60));
+        profile.set_rate(Fault::Shutdown, profile.rate_of(Fault::Shutdown).max(24));
+        profile.set_rate(Fault::CrashBroker, profile.rate_of(Fault::CrashBroker).max(60));
     }
     ages_epochs
 }
@@ -624,7 +579,24 @@ pub(super) struct WorldParams {
     is_paced: bool,
 }
 
+/// Adds the clients of a workload, and the properties that they need.
+fn add(new: Vec<Client>, properties: &mut Vec<(String, String)>, clients: &mut Vec<Client>) {
+    let needed = new.iter().take(1).flat_map(|client| client.properties());
+    properties.extend(needed.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    clients.extend(new);
+}
+
 impl WorldParams {
+    const fn setup(&self, clients: &[Client], parts: PartitionNumber) -> Setup {
+        Setup {
+            id: clients.len() as ClientId + 1,
+            parts,
+            shared_parts: self.parts,
+            groups: self.groups,
+            uses_defaults: false,
+        }
+    }
+
     /// Makes the first producer sleep for longer than the producer id expiration, if `sleeps` is
     /// set.
     fn put_sleep(&self, choices: &mut impl Choices, client: ClientId, ops: &mut Vec<ClientOp>) {

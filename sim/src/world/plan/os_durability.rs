@@ -21,7 +21,7 @@ pub(super) fn draw_durability(
 ) -> bool {
     let os = match given {
         None => choices.below(Label::Durability, 5) == 4,
-        Some(os) => choices.decide(Label::Durability, 5, if os { 4 } else { 0 }) == 4,
+        Some(os) => choices.force(Label::Durability, 5, if os { 4 } else { 0 }) == 4,
     };
     if !(os && standalone) {
         return false;
@@ -33,17 +33,17 @@ pub(super) fn draw_durability(
     if let Some(size) = (choices.below(Label::Placing, 6) as usize).checked_sub(3) {
         set("verdict.place.bytes", [0, 200, 1_000][size].to_string());
     }
-    profile.set(Fault::Rot, 0);
+    profile.set_rate(Fault::Corrupt, 0);
     let loses_power = choices.below(Label::Death, 2) == 1;
     if loses_power {
         // Without a checkpoint, turns that a power loss removed from the middle of the journal
         // cannot be distinguished from turns that the checkpoint covered.
-        profile.set(Fault::CheckpointLost, 0);
+        profile.set_rate(Fault::LoseCheckpoints, 0);
         // A record that is not durable also cannot permanently supersede an earlier one.
-        profile.set(Fault::NewerRecord, 0);
+        profile.set_rate(Fault::NewerRecord, 0);
     } else {
         // Data from a failed sync is effectively lost, but only a power loss reveals that.
-        profile.set(Fault::SyncFails, 0);
+        profile.set_rate(Fault::SyncFails, 0);
     }
     loses_power
 }

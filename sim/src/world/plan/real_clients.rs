@@ -1,34 +1,36 @@
 //! Makes the clients of a world behave like real ones: they use default settings, and an operator
 //! changes the configuration while they run. The choice 0 leaves a plan unchanged.
 
-use super::Plan;
+use super::WorldPlan;
 use super::properties::PROTECTIONS;
 use crate::env::configs::ConfigModel;
 use crate::env::configs::catalog::Effect;
 use crate::faults::Fault;
-use crate::faults::choices::{ChoiceSource, Choices, Label};
+use crate::faults::choices::{ChoiceSource, Choices, Label, owners};
 use crate::history::{ClientId, PartitionNumber};
-use crate::workloads::modelled::ModelledWorkload;
+use crate::workloads::modelled::FREQUENT_COMPACTION;
 use crate::workloads::modelled::reconfiguration::{AllowedChanges, OVERRIDDEN, Reconfiguration};
 use crate::workloads::modelled::topics::TopicWorkload;
-use crate::workloads::{AdminClient, Client, Producer, ProducerKind, ShareConsumer, share};
+use crate::workloads::{
+    AdminClient, Client, ConformanceClient, ModelTopics, Operator, Producer, ProducerKind,
+    ShareConsumer, SimpleConsumer, share,
+};
 
-impl Plan {
+impl WorldPlan {
     /// `version` is the initial level of `transaction.version`.
     pub(super) fn with_real_clients(mut self, source: &mut ChoiceSource, version: i16) -> Self {
-        let choices = &mut source.of(2);
+        let choices = &mut source.of(owners::REAL_CLIENTS);
         let checks_dead_letters = choices.below(Label::Later, 8) > 0;
         // Retries for two minutes would outlast the state of their producer.
         let uses_defaults = choices.below(Label::Later, 8) == 7 && !self.forgets_producers;
         for client in &mut self.clients {
-            match client {
-                Client::Share(consumer) => consumer.is_modelled = checks_dead_letters,
-                Client::Producer(producer) if uses_defaults => {
-                    producer.use_defaults();
-                    self.timeout_ms = Producer::DEFAULT_TIMEOUT_MS;
-                }
-                Client::Reader(reader) if uses_defaults => reader.use_defaults(),
-                _ => {}
+            if let Some(consumer) = client.get_mut::<ShareConsumer>() {
+                consumer.is_modelled = checks_dead_letters;
+            } else if uses_defaults && let Some(producer) = client.get_mut::<Producer>() {
+                producer.use_defaults();
+                self.timeout_ms = Producer::DEFAULT_TIMEOUT_MS;
+            } else if uses_defaults && let Some(reader) = client.get_mut::<SimpleConsumer>() {
+                reader.use_defaults();
             }
         }
         if self.may_reconfigure() && choices.below(Label::Later, 2) == 1 {
@@ -40,7 +42,7 @@ impl Plan {
     /// Turns the protections on in three of four worlds. Their producers then do what Apache Kafka would
     /// not survive.
     fn with_protections(mut self, choices: &mut ChoiceSource) -> Self {
-        let choices = &mut choices.of(3);
+        let choices = &mut choices.of(owners::PROTECTIONS);
         if choices.below(Label::Later, 4) == 0 {
             return self;
         }
@@ -49,7 +51,7 @@ impl Plan {
         let may_be_old =
             self.forgets_producers && self.properties.iter().all(|it| it.0 != "log.retention.ms");
         for client in &mut self.clients {
-            let Client::Producer(producer) = client else { continue };
+            let Some(producer) = client.get_mut::<Producer>() else { continue };
             if producer.kind() == ProducerKind::Classic && choices.below(Label::Later, 2) == 1 {
                 producer.reuse_sequences();
             }
@@ -68,12 +70,14 @@ impl Plan {
 
     /// The other checks rely on the static settings, and a power loss would undo a confirmed change.
     fn may_reconfigure(&self) -> bool {
-        let has_checks =
-            self.clients.iter().any(|it| matches!(it, Client::Examiner(it) if it.uses_broker()));
+        let has_checks = self
+            .clients
+            .iter()
+            .any(|it| it.get::<ConformanceClient>().is_some_and(|it| it.uses_broker()));
         !has_checks
             && !self.loses_power
             && !self.forgets_producers
-            && self.profile.rate(Fault::DaysPass) == 0
+            && self.profile.rate_of(Fault::DaysPass) == 0
     }
 
     fn add_reconfiguration(&mut self, choices: &mut impl Choices, version: i16) {
@@ -84,11 +88,11 @@ impl Plan {
         }
         if self.compacts.is_some() || choices.below(Label::Later, 2) == 1 {
             effects.push(Effect::Compaction);
-            self.set(&super::properties::FREQUENT_COMPACTION);
+            self.set(&FREQUENT_COMPACTION);
         }
         // Without verification, a late classic batch starts a hanging transaction.
         let is_classic =
-            |it: &Client| matches!(it, Client::Producer(it) if it.kind() == ProducerKind::Classic);
+            |it: &Client| it.get::<Producer>().is_some_and(|it| it.kind() == ProducerKind::Classic);
         if !self.pipeline && !self.clients.iter().any(is_classic) {
             effects.push(Effect::Verification);
         }
@@ -96,7 +100,7 @@ impl Plan {
             effects.push(Effect::Delivery);
             self.set(&share::PROPERTIES);
             let consumer = ShareConsumer::with_changing_settings(self.next_client(), self.parts);
-            self.clients.push(Client::Share(consumer.into()));
+            self.clients.push(Client::new(consumer));
         }
         let mut first_parts = self.parts;
         if choices.below(Label::Later, 2) == 1 {
@@ -109,10 +113,10 @@ impl Plan {
             first_parts,
             last_parts: self.parts,
         };
-        let settings = ModelledWorkload::Settings(Reconfiguration::new(allowed));
-        for workload in [settings, ModelledWorkload::Topics(TopicWorkload::default())] {
-            self.clients.push(Client::Admin(AdminClient::modelled(self.next_client(), workload)));
-        }
+        self.clients
+            .push(Client::new(Operator::new(self.next_client(), Reconfiguration::new(allowed))));
+        self.clients
+            .push(Client::new(ModelTopics::new(self.next_client(), TopicWorkload::default())));
     }
 
     fn next_client(&self) -> ClientId {
@@ -126,27 +130,24 @@ impl Plan {
 
     /// Returns the client of the model topics.
     pub(crate) fn model_client(&self) -> Option<ClientId> {
-        let is_model = |it: &Client| matches!(it, Client::Admin(it) if matches!(it.workload(), Some(ModelledWorkload::Topics(_))));
-        self.clients.iter().position(is_model).map(|at| at as ClientId + 1)
+        self.clients.iter().position(Client::is::<ModelTopics>).map(|at| at as ClientId + 1)
     }
 
     /// Returns the model of the settings if a client needs it, and adds the static values that the
     /// operator overrides. Shrinking may have removed any of these clients.
     pub(in crate::world) fn prepare_reconfiguration(&mut self) -> Option<ConfigModel> {
-        let Some(workload) = self.clients.iter_mut().find_map(Client::reconfiguration) else {
+        let Some(operator) = self.clients.iter().find_map(Client::get::<Operator>) else {
             let has_group = self
                 .clients
                 .iter()
-                .any(|it| matches!(it, Client::Share(it) if !it.is_in_history()));
-            let added = self.clients.iter().map(|it| match it {
-                Client::Admin(admin) => admin.partitions_to_add(),
-                _ => 0,
-            });
+                .any(|it| it.get::<ShareConsumer>().is_some_and(|it| !it.is_in_history()));
+            let added =
+                self.clients.iter().filter_map(Client::get).map(AdminClient::partitions_to_add);
             let added = added.max().unwrap_or(0);
             return (has_group || added > 0 || self.model_client().is_some())
                 .then(|| ConfigModel::new(self.parts - added, false));
         };
-        let allowed = &workload.allowed;
+        let allowed = &operator.model.allowed;
         let model =
             ConfigModel::new(allowed.first_parts, allowed.effects.contains(&Effect::Compaction));
         self.set(&OVERRIDDEN.map(|it| (it.name, it.initial)));

@@ -6,8 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::ClientId;
-use crate::workloads::{Client, ClientOp, InvalidOp, check_ops};
-use crate::world::Plan;
+use crate::workloads::{
+    Client, ClientOp, ConformanceClient, InvalidOp, Producer, Removed, check_ops,
+};
+use crate::world::WorldPlan;
 
 /// The parts removed from a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -78,16 +80,16 @@ fn format_ranges(indexes: &BTreeSet<u32>) -> String {
     spans.into_iter().map(text).collect::<Vec<_>>().join(" ")
 }
 
-impl Plan {
+impl WorldPlan {
     /// Applies the removals to this plan.
     #[must_use]
-    pub fn without(mut self, removals: &PlanRemovals) -> Self {
+    pub(crate) fn without(mut self, removals: &PlanRemovals) -> Self {
         self.lying_disk = removals.lying_disk;
         for (client, at) in (1..).zip(&mut self.clients) {
             if removals.clients.contains(&client) {
-                *at = Client::Gone;
-            } else if let (Client::Producer(producer), Some(indexes)) =
-                (at, removals.steps.get(&client))
+                *at = Client::new(Removed);
+            } else if let Some(producer) = at.get_mut::<Producer>()
+                && let Some(indexes) = removals.steps.get(&client)
             {
                 producer.leave_out(indexes);
             }
@@ -96,24 +98,22 @@ impl Plan {
     }
 
     /// Removes the scripted checks at the end of the world.
-    #[doc(hidden)]
-    pub fn remove_checks(&mut self) {
-        let checks = self.clients.iter_mut().filter(|client| matches!(client, Client::Examiner(_)));
-        checks.for_each(|client| *client = Client::Gone);
+    pub(crate) fn remove_checks(&mut self) {
+        let checks = self.clients.iter_mut().filter(|client| client.is::<ConformanceClient>());
+        checks.for_each(|client| *client = Client::new(Removed));
     }
 
     /// Returns the steps of each producer.
-    pub fn steps(&self) -> impl Iterator<Item = (ClientId, Vec<&ClientOp>)> {
-        (1..).zip(&self.clients).filter_map(|(client, at)| match at {
-            Client::Producer(producer) => Some((client, producer.ops().collect())),
-            _ => None,
-        })
+    pub(crate) fn steps(&self) -> impl Iterator<Item = (ClientId, Vec<&ClientOp>)> {
+        (1..)
+            .zip(&self.clients)
+            .filter_map(|(client, at)| Some((client, at.get::<Producer>()?.ops().collect())))
     }
 
     /// Returns the first producer with an operation that it cannot execute, and that operation.
     pub(crate) fn invalid_op(&self) -> Option<(ClientId, InvalidOp)> {
         (1..).zip(&self.clients).find_map(|(client, at)| {
-            let Client::Producer(producer) = at else { return None };
+            let producer = at.get::<Producer>()?;
             let ops: Vec<ClientOp> = producer.ops().cloned().collect();
             Some((client, check_ops(producer.kind(), &ops).err()?))
         })
@@ -122,21 +122,8 @@ impl Plan {
     /// Returns the size of the workload: one for each producer step, and one for each other client
     /// that does more than read.
     #[must_use]
-    pub fn size(&self) -> usize {
-        let size = |client: &Client| match client {
-            Client::Producer(producer) => producer.ops().len(),
-            Client::Offsets(_)
-            | Client::Admin(_)
-            | Client::Member(_)
-            | Client::TwoPhase(_)
-            | Client::Guest(_)
-            | Client::Share(_)
-            | Client::Streams(_)
-            | Client::Guard(_)
-            | Client::Examiner(_) => 1,
-            Client::Reader(_) | Client::Follower(_) | Client::Auditor(_) | Client::Gone => 0,
-        };
-        self.clients.iter().map(size).sum()
+    pub(crate) fn size(&self) -> usize {
+        self.clients.iter().map(|client| client.size()).sum()
     }
 }
 

@@ -8,9 +8,6 @@ use crate::faults::choices::{ChoiceSource, Choices, Label};
 const OVERRIDE_PREFIX: &str = "later.";
 /// The prefix of properties that apply to one broker, as in `sim.broker.0.verdict.lease.ms`.
 const BROKER_PREFIX: &str = "sim.broker.";
-/// The time in ms at which a broker is replaced. It is set for one broker, as in
-/// `sim.broker.0.sim.replaced.ms`.
-pub(crate) const REPLACED_MS: &str = "sim.replaced.ms";
 /// The leases of brokers that use a bucket.
 pub(super) const LEASES_MS: [u64; 3] = [1_000, 300, 3_000];
 
@@ -39,20 +36,6 @@ pub(super) fn draw_format(choices: &mut ChoiceSource, set: &mut impl FnMut(&str,
     }
     if choice >= 7 {
         set(&format!("{OVERRIDE_PREFIX}verdict.bucket.format"), "3".to_owned());
-    }
-}
-
-/// In a quarter of the worlds, chooses a broker that is started on another host while it runs.
-pub(super) fn draw_replacement(
-    choices: &mut ChoiceSource,
-    brokers: usize,
-    set: &mut impl FnMut(&str, String),
-) {
-    let choices = &mut choices.of(1);
-    if choices.below(Label::NodePause, 4) == 3 {
-        let broker = choices.below(Label::NodePause, brokers as u32);
-        let at_ms = choices.between(Label::NodePause, 100, 2_000);
-        set(&format!("{BROKER_PREFIX}{broker}.{REPLACED_MS}"), at_ms.to_string());
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! `docs/worlds.md` lists what still differs from the server.
 
-use crate::faults::choices::{ChoiceSource, Choices, Label};
+use crate::faults::choices::{ChoiceSource, Choices, Label, owners};
 
 /// Chooses the properties. They override earlier ones, and the choice 0 leaves each unchanged.
 pub(super) fn draw(
@@ -11,7 +11,7 @@ pub(super) fn draw(
     properties: &mut Vec<(String, String)>,
 ) {
     let has_share_group = properties.iter().any(|(key, _)| key == SHARE_INTERVAL);
-    let choices = &mut choices.of(1);
+    let choices = &mut choices.of(owners::SERVER_PATHS);
     // Sets a property to each value in one of `worlds` worlds.
     let mut draw = |key: &str, worlds: u32, values: &[&str]| {
         let from_last = worlds - 1 - choices.below(Label::Later, worlds);

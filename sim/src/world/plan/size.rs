@@ -128,9 +128,9 @@ impl WorldSize {
     pub(super) fn draw(choices: &mut ChoiceSource, given: Option<Self>) -> Self {
         let picked = match given {
             None => choices.below(Label::WorldSize, 32),
-            Some(Self::Small) => choices.decide(Label::WorldSize, 32, 0),
-            Some(Self::Medium) => choices.decide(Label::WorldSize, 32, 25),
-            Some(Self::Large) => choices.decide(Label::WorldSize, 32, 31),
+            Some(Self::Small) => choices.force(Label::WorldSize, 32, 0),
+            Some(Self::Medium) => choices.force(Label::WorldSize, 32, 25),
+            Some(Self::Large) => choices.force(Label::WorldSize, 32, 31),
         };
         match picked {
             0..=24 => Self::Small,
@@ -210,8 +210,8 @@ pub(super) fn draw_in_range(choices: &mut impl Choices, label: Label, range: Dra
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::world::Plan;
-    use crate::world::run::config_hash;
+    use crate::world::WorldPlan;
+    use crate::world::run::plan_hash;
 
     fn size_of(seed: u64) -> WorldSize {
         WorldSize::draw(&mut ChoiceSource::seeded(seed), None)
@@ -231,7 +231,7 @@ mod tests {
         for seed in 0..50 {
             let plan = |size| {
                 let given = WorldOverrides { size, ..WorldOverrides::default() };
-                config_hash(&Plan::draw(&mut ChoiceSource::seeded(seed), given))
+                plan_hash(&WorldPlan::draw(&mut ChoiceSource::seeded(seed), given))
             };
             if size_of(seed) == WorldSize::Large {
                 assert_eq!(plan(None), plan(Some(WorldSize::Large)), "seed {seed}");

@@ -31,7 +31,7 @@ pub(super) fn draw_two_phase(
         let number = FIRST_ID + if shared { 0 } else { index };
         let id = (format!("two-phase-{number}"), number);
         let client = TwoPhaseClient::new(client, id, params.parts, decisions);
-        clients.push(Client::TwoPhase(Box::new(client)));
+        clients.push(Client::new(client));
     }
 }
 
@@ -49,5 +49,5 @@ pub(super) fn draw_levels(
     let client = clients.len() as ClientId + 1;
     let admin =
         AdminClient::new(client, params.parts, false).with_txn_version_changes(params.version);
-    clients.push(Client::Admin(admin));
+    clients.push(Client::new(admin));
 }

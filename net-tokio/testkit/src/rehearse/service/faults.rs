@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use verdict_core::error::ErrorCode;
+use verdict_faults::Fault as Kind;
 use verdict_server::hooks::Disposition;
 
 use super::Service;
@@ -280,7 +281,7 @@ impl Service<'_> {
         }
         broker.injector.crash(Duration::ZERO);
         for (number, fault) in self.run.faults {
-            if kind_of(fault) == "silence" {
+            if matches!(kind_of(fault), Some(Kind::HangRequest | Kind::HangResponse)) {
                 self.ineffective
                     .insert(*number, "the client was still waiting after --client-timeout");
             }

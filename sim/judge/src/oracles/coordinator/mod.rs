@@ -36,11 +36,11 @@ mod tests;
 use self::checker::LinearizabilityChecker;
 use self::id_history::split_by_id;
 use self::state::TxnVersionLevels;
-use super::{HistoryIndex, Invariant, Violations};
+use super::{HistoryIndex, Invariant, Oracle, Violations};
 use crate::history::Event;
 
 const RESPONSES_ARE_LINEARIZABLE: Invariant = Invariant::new(
-    13,
+    Oracle::CoordinatorLinearizability,
     "A coordinator that handles one request at a time could have returned every response for a \
      transactional id.",
 );

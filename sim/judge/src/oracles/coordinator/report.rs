@@ -61,6 +61,9 @@ impl UnexplainedResponse<'_> {
             TxnPhase::Complete(true) => "CompleteCommit",
             TxnPhase::Complete(false) => "CompleteAbort",
         };
+        if replies.is_empty() {
+            return format!("no such result in state {phase} at epoch {}", state.epoch);
+        }
         format!(
             "{} in state {phase} at epoch {}",
             Vec::from_iter(replies).join(" or "),

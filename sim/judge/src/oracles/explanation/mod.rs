@@ -14,7 +14,7 @@ use verdict_collections::ChunkSet;
 use self::event_text::event_text;
 pub(super) use self::event_text::{batch_text, error_name, request_text};
 use self::related_events::{Subject, related_events};
-use super::HistoryIndex;
+use super::{HistoryIndex, Oracle};
 use crate::history::{Event, HistoryEntry, ObservedFetch, PartitionNumber, TxnNumber};
 
 /// The start of the line that states the invariant.
@@ -25,13 +25,13 @@ pub(super) const OBSERVED_LABEL: &str = "  observed:  ";
 /// One check of an oracle.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Invariant {
-    pub(super) oracle: u8,
+    pub(super) oracle: Oracle,
     /// One sentence, which no other check uses.
     statement: &'static str,
 }
 
 impl Invariant {
-    pub(super) const fn new(oracle: u8, statement: &'static str) -> Self {
+    pub(super) const fn new(oracle: Oracle, statement: &'static str) -> Self {
         Self { oracle, statement }
     }
 }
@@ -119,6 +119,11 @@ impl Report {
         if let Some(observed) = &self.observed {
             let _ = write!(text, "\n{OBSERVED_LABEL}{observed}");
         }
+        text + &self.event_lines(index)
+    }
+
+    pub(super) fn event_lines(&self, index: &HistoryIndex<'_>) -> String {
+        let mut text = String::new();
         let entries = related_events(index, &self.subjects);
         if let Some(concerned) = concerned(&entries) {
             let _ = write!(text, "\n  concerns:  {concerned}");

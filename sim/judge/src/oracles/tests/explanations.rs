@@ -102,3 +102,11 @@ fn kind_of_a_harness_check_ignores_values_but_not_the_check() {
         kind("logs: log start: expected 3, got 4")
     );
 }
+
+#[test]
+fn text_of_a_finding_does_not_select_its_oracle() {
+    let text = "expiration during a write: wrong offset";
+    let violation =
+        first_violation(&HistoryBuilder::new().then(HarnessCheck::RESPONSES.failed(text)));
+    assert_eq!((violation.oracle_name(), violation.summary()), ("conformance", text));
+}

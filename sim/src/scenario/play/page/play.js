@@ -68,9 +68,9 @@ const memberCard = (name, member) => {
     element("p", "", membership, member.transaction !== null && `, in transaction ${member.transaction}`),
     element("p", "faint", [positions.length > 0 ? `reads ${positions.join(", ")}` : "no partitions", ...producers].join(" · ")),
     element("div", "row",
-      member.is_paused ? stepButton("resume", `resume ${name}`) : stepButton("pause", `pause ${name}`, isDown),
+      member.is_paused ? stepButton("resume", `resume-client ${name}`) : stepButton("pause", `pause-client ${name}`, isDown),
       stepButton("crash", `crash-client ${name}`, isIdle),
-      member.is_service && stepButton("fail", `fail ${name}`, isIdle || (!member.can_fail && "It has no batch.")),
+      member.is_service && stepButton("fail", `fail-batch ${name}`, isIdle || (!member.can_fail && "It has no batch.")),
       member.is_service && stepButton("new instance", `new-instance ${name}`)));
 };
 
@@ -110,22 +110,24 @@ const clientCard = ({ name, description, producer, member }) => {
 
 const messageCard = (message) => {
   const { name, delayed_until_us: until } = message;
+  const [, target, direction] = name.split(" ");
+  const delay = target === "disk" ? "stall" : `delay-${direction}`;
   return element("div", `card ${message.kind}`,
     element("div", "row", element("b", "", `${message.from} → ${message.to}`), element("span", "fill", message.text)),
     (message.detail || until !== null) && element("div", "row", element("span", "faint fill", message.detail),
       until !== null && badge(`delayed until ${seconds(until)}`, "warn")),
     element("div", "row",
       stepButton("deliver", `deliver ${name}`, message.cannot_deliver),
-      stepButton("drop", `drop ${name}`, message.cannot_drop),
-      stepButton("delay", `delay ${name} by ${byId("delay").value}`),
-      stepButton("duplicate", `duplicate ${name}`, message.cannot_duplicate)));
+      stepButton("lose", `lose-${direction} ${name}`, message.cannot_drop),
+      stepButton("delay", `${delay} ${name} by ${byId("delay").value}`),
+      stepButton("duplicate", `duplicate-request ${name}`, message.cannot_duplicate)));
 };
 
 const brokerRow = (broker, at) => {
-  const action = broker.state === "down" ? "restart" : "crash";
+  const action = broker.state === "down" ? "start" : "crash";
   const tone = { running: "good", recovering: "warn" }[broker.state] ?? "bad";
   return element("div", "row", element("b", "", `b${at}`), badge(broker.state, tone),
-    stepButton(action, `${action} b${at}`), broker.error);
+    stepButton(action, `${action}-broker b${at}`), broker.error);
 };
 
 const transactionTable = (transactions) => {
@@ -189,12 +191,12 @@ const partitionCard = (partition, at) => {
 // Returns the next stage of the tour through the built-in world, or null if the user has left it.
 const tourStage = () => {
   const [first, second] = state.world.clients.map((client) => client.producer);
-  const run = "advance 100";
+  const run = "advance-clock 100";
   if (state.world.brokers[0].state !== "running") return null;
   if (second && isFenced(first)) {
     return { text: `The zombie is fenced: the broker rejected t1 with ${first.error}, because its epoch is out of date. `
       + "read_committed consumers never receive its aborted records. Now try your own steps: let t1-2 send and "
-      + "commit, then drop the response or crash b0." };
+      + "commit, then lose the response or crash b0." };
   }
   if (!second) {
     if (first.transaction === null || !state.world.transactions.some((txn) => txn.state === "Ongoing")) return null;

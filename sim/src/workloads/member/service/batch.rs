@@ -13,7 +13,7 @@ use crate::env::application::SideEffect;
 use crate::history::{Event, PartitionNumber, TxnNumber};
 use crate::requests as ask;
 use crate::requests::ProducerIdAndEpoch;
-use crate::workloads::client::records::{BatchProducer, batch, validated};
+use crate::workloads::client::transaction::NewBatch;
 use crate::workloads::member::classic_requests;
 use crate::workloads::member::classic_requests::MemberIdentity;
 
@@ -195,7 +195,7 @@ impl Service {
     fn transactional_identity(&mut self) -> (String, ProducerIdAndEpoch) {
         let producer = self.producer();
         let id = producer.id.as_ref().expect("the producer is transactional").0.clone();
-        (id, producer.identity.expect("the producer is initialized"))
+        (id, producer.writer.identity.expect("the producer is initialized"))
     }
 
     fn output_partition(&mut self, topic: usize) -> PartitionNumber {
@@ -209,28 +209,20 @@ impl Service {
         let part = self.output_partition(topic);
         let txn = self.batch().txn;
         let inputs = self.batch().records.clone();
-        let producer = self.producer();
-        let id = producer.id.as_ref().map(|(id, _)| id.clone());
-        let ProducerIdAndEpoch { pid, epoch } = producer.identity.expect("it is initialized");
-        let next = producer.sequences.entry(part).or_insert(0);
-        let first = if pid < 0 { -1 } else { *next };
-        *next += inputs.len() as i32;
+        let id = self.producer().id.as_ref().map(|(id, _)| id.clone());
         let mut apps = Vec::new();
-        for (index, input) in (0..).zip(inputs) {
+        for input in inputs {
             let app = env.next_app();
             env.application.add_output(app, input);
             let names = &mut env.observations.names;
             let origin = names.record(env.application.origin(input));
             names.add_record(app, &format!("{origin} → {}", self.config.outputs[topic].name));
-            let sequence = if pid < 0 { -1 } else { first + index };
-            env.note(self.client, Event::Sent { app, part, txn, pid, epoch, sequence });
             apps.push(app);
         }
         self.batch().last_output = apps.last().copied();
-        let writer = BatchProducer { pid, epoch, sequence: first, transactional: txn.is_some() };
         let version = if self.config.is_classic() { 11 } else { 12 };
-        let records = validated(batch(writer, env.wall_ms(), &apps), version);
-        let request = ask::produce(id.as_deref(), part, records, 5_000);
+        let batch = NewBatch::new(self.client, part, &apps, version).within(id.as_deref(), txn);
+        let request = self.producer().writer.produce(env, batch, |_, _| {});
         self.session.call(env, ServiceCall::Produce { apps, topic }, version, request);
     }
 

@@ -45,7 +45,7 @@ impl Service {
         }
         let producers = self.process.producers.values();
         let known =
-            producers.filter_map(|it| Some((it.id.as_ref()?.0.clone(), it.identity?.epoch)));
+            producers.filter_map(|it| Some((it.id.as_ref()?.0.clone(), it.writer.identity?.epoch)));
         view.producers = known.collect();
     }
 

@@ -25,6 +25,7 @@ use crate::requests as ask;
 use crate::requests::ProducerIdAndEpoch;
 use crate::workloads::client::connections::ClientSession;
 use crate::workloads::client::fetching::fetch;
+use crate::workloads::client::transaction::ProducerSession;
 
 /// The time that an application waits after an error, so that its heartbeats can resolve the cause.
 const ERROR_BACKOFF_US: u64 = 100_000;
@@ -77,10 +78,9 @@ struct ProducerState {
     /// The transactional ID and its number in the history.
     id: Option<(String, u32)>,
     has_coordinator: bool,
-    identity: Option<ProducerIdAndEpoch>,
+    writer: ProducerSession,
     /// Whether a failed batch has left the sequence numbers uncertain (KIP-360).
     needs_bump: bool,
-    sequences: ChunkMap<PartitionNumber, i32>,
 }
 
 /// The state that an instance loses when it exits.
@@ -245,20 +245,25 @@ impl Service {
         if !self.process.producers.contains_key(&key) {
             let id = self.config.is_transactional().then(|| self.new_id(env, key));
             let identity = (kind == ServiceProducer::Plain).then_some(ProducerIdAndEpoch::NONE);
-            self.process
-                .producers
-                .insert(key, ProducerState { id, identity, ..ProducerState::default() });
+            self.process.producers.insert(
+                key,
+                ProducerState {
+                    id,
+                    writer: ProducerSession { identity, ..ProducerSession::default() },
+                    ..ProducerState::default()
+                },
+            );
         }
         let producer = &self.process.producers[&key];
         let is_in_transaction = self.process.batch.as_ref().is_some_and(|it| it.txn.is_some());
-        if producer.identity.is_some() && (!producer.needs_bump || is_in_transaction) {
+        if producer.writer.identity.is_some() && (!producer.needs_bump || is_in_transaction) {
             return true;
         }
         let id = producer.id.as_ref().map(|(id, _)| id.as_str());
         if let Some(id) = id.filter(|_| !producer.has_coordinator) {
             self.session.call(env, ServiceCall::Find(key), 4, ask::find_coordinator(id, 1));
         } else {
-            let known = producer.identity.filter(|_| id.is_some());
+            let known = producer.writer.identity.filter(|_| id.is_some());
             let known = known.unwrap_or(ProducerIdAndEpoch::NONE);
             let request = ask::init_producer_id(id, self.config.timeout_ms, known);
             self.session.call(env, ServiceCall::Init(key), 4, request);

@@ -7,14 +7,16 @@ use super::config::{AfterAbort, AfterUnknownCommit, Isolation, OffsetPolicy, Off
 use super::{Assignment, ERROR_BACKOFF_US, MemberAction, Owned, ProducerKey, Service, ServiceCall};
 use crate::env::Env;
 use crate::history::{Event, OpOutcome, deliver};
-use crate::requests::{ProducerIdAndEpoch, TOPIC, base_offset, fetched_offset, listed_offset};
-use crate::workloads::admin::{list_end, list_offsets};
+use crate::requests::{
+    ProducerIdAndEpoch, TOPIC, base_offset, fetched_offset, list_end, list_offsets, listed_offset,
+};
 use crate::workloads::client::connections::ClientCall;
 use crate::workloads::client::error_codes::{
     DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, INVALID_PRODUCER_EPOCH, NONE, OFFSET_OUT_OF_RANGE,
     PRODUCER_FENCED, ProducerApi, UNSTABLE_OFFSET_COMMIT, is_outcome_unknown, react,
 };
 use crate::workloads::client::fetching::{malformed_batches, read_fetch};
+use crate::workloads::client::transaction::note_outcome;
 use crate::workloads::code_of;
 
 impl ServiceCall {
@@ -136,9 +138,8 @@ impl Service {
         let pid = data.producer_id;
         let epoch = data.producer_epoch;
         let producer = self.process.producers.entry(key).or_default();
-        producer.identity = Some(ProducerIdAndEpoch::new(pid, epoch));
+        producer.writer.begin_epoch(pid, epoch);
         producer.needs_bump = false;
-        producer.sequences.clear();
         if let Some((_, id)) = producer.id {
             env.note(self.client, Event::Initialized { id, pid, epoch });
         }
@@ -205,15 +206,8 @@ impl Service {
 
     fn on_ended(&mut self, env: &mut Env, commit: bool, response: &Response) {
         self.batch().txn = None;
-        if let Response::EndTxn(data) = response
-            && self.config.is_v2()
-            && data.producer_id >= 0
-        {
-            let producer = self.producer();
-            producer.identity =
-                Some(ProducerIdAndEpoch::new(data.producer_id, data.producer_epoch));
-            producer.needs_bump = false;
-            producer.sequences.clear();
+        if self.config.is_v2() && self.producer().writer.on_ended(response) {
+            self.producer().needs_bump = false;
         }
         if commit && self.config.offsets == OffsetPolicy::InTransaction {
             let part = self.batch().input.part;
@@ -289,7 +283,7 @@ impl Service {
                 self.finish_batch(env, false);
             }
             ServiceCall::Produce { .. } => {
-                let is_plain = self.producer().identity == Some(ProducerIdAndEpoch::NONE);
+                let is_plain = self.producer().writer.identity == Some(ProducerIdAndEpoch::NONE);
                 self.producer().needs_bump = !is_plain;
                 self.abort_batch();
             }
@@ -382,10 +376,7 @@ impl Service {
         let group = self.config.group;
         match call.kind {
             ServiceCall::Produce { ref apps, .. } => {
-                for (index, &app) in (0..).zip(apps) {
-                    let offset = base.filter(|base| *base >= 0).map(|base| base + index);
-                    env.note(self.client, Event::SendEnded { app, outcome, offset });
-                }
+                note_outcome(env, self.client, apps.iter().copied(), outcome, base);
             }
             ServiceCall::OffsetCommit { part, offset } => {
                 env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });

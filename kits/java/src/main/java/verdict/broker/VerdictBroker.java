@@ -129,7 +129,7 @@ public final class VerdictBroker extends DeprecatedAliases.BrokerMethods impleme
     /**
      * Injects any fault that the control API supports.
      *
-     * @param action the fault's effect, such as {@code "no-space"}
+     * @param action the fault's effect, such as {@code "disk-full"}
      * @param at the trigger, such as {@code Map.of("disk", "WriteSync")}
      * @param nth the occurrence of the trigger at which the fault fires, starting at 1
      */

@@ -1,4 +1,6 @@
-//! The labels of the decisions that a world makes. Every fault has its own label.
+//! The labels of the decisions that a world makes. Every random fault has its own label.
+//!
+//! The position of a label seeds its generators, so a new one goes at the end.
 
 /// The category of a label.
 enum LabelCategory {
@@ -32,7 +34,7 @@ macro_rules! labels {
             }
 
             /// Returns whether this label decides a parameter of a fault that has fired.
-            pub(crate) const fn is_fault_parameter(self) -> bool {
+            pub const fn is_fault_parameter(self) -> bool {
                 let category = match self { $(Self::$name => LabelCategory::$kind,)* };
                 matches!(self, Self::RestartDelay)
                     || (matches!(category, LabelCategory::Detail) && !self.is_trigger())
@@ -254,7 +256,7 @@ labels! {
 
 impl Label {
     /// Returns whether this label decides if a fault or a shadow recovery happens now.
-    pub(crate) const fn is_trigger(self) -> bool {
+    pub const fn is_trigger(self) -> bool {
         self.is_fault() || matches!(self, Self::Shadow)
     }
 

@@ -5,10 +5,11 @@
 
 use verdict_collections::ChunkMap;
 
-use super::Env;
-use super::configs::catalog::CHANGING_GROUP;
-use super::configs::described::DeliverySettings;
-use super::final_read::FinalRead;
+use crate::env::Env;
+use crate::env::configs::catalog::CHANGING_GROUP;
+use crate::env::configs::described::DeliverySettings;
+use crate::env::final_read::FinalRead;
+use crate::env::shared_state::{SharedModel, SharedModels};
 use crate::history::{Exemption, PartitionNumber, is_tombstone, key_of};
 use crate::requests::TOPIC;
 
@@ -79,7 +80,21 @@ pub(crate) struct ShareModel {
     pub(crate) first_fetch_us: Option<u64>,
 }
 
+impl SharedModel for ShareModel {
+    fn boxed(&self) -> Box<dyn SharedModel> {
+        Box::new(self.clone())
+    }
+}
+
 impl ShareModel {
+    pub(crate) fn of(models: &mut SharedModels) -> &mut Self {
+        models.get_or_default()
+    }
+
+    pub(super) fn delivery_count(&self, at: SharedOffset) -> Option<i16> {
+        Some(self.offsets.get(&at)?.delivery?.count)
+    }
+
     pub(crate) fn on_start_seen(&mut self, at: SharedOffset) {
         let start = self.starts.entry((at.group, at.part)).or_insert(at.offset);
         *start = at.offset.min(*start);
@@ -97,6 +112,10 @@ impl ShareModel {
 }
 
 impl Env {
+    fn shares(&self) -> &ShareModel {
+        self.models.get().expect("the dead letters have been read")
+    }
+
     /// Returns whether every broker's settings for a group have met a condition since some time.
     fn has_always(
         &self,
@@ -118,7 +137,7 @@ impl Env {
         let known =
             model.since(0).filter_map(|it| it.topics.get(TOPIC)).map(|it| it.partitions).max();
         for part in known.unwrap_or(0) as PartitionNumber..self.settings.parts {
-            self.shares.on_start_seen(SharedOffset { group, part, offset: 0 });
+            ShareModel::of(&mut self.models).on_start_seen(SharedOffset { group, part, offset: 0 });
         }
     }
 
@@ -134,8 +153,8 @@ impl Env {
             ));
         }
         let is_committed = self.has_always(at.group, asked_us, |it| it.reads_committed);
-        self.shares.on_start_seen(at);
-        let state = self.shares.offsets.entry(at).or_default();
+        ShareModel::of(&mut self.models).on_start_seen(at);
+        let state = ShareModel::of(&mut self.models).offsets.entry(at).or_default();
         state.delivery = Some(delivery);
         if is_committed {
             state.committed_by_us.get_or_insert(self.now_us);
@@ -157,12 +176,17 @@ impl Env {
         if kind == RENEW && self.has_always(at.group, asked_us, |it| !it.allows_renewal) {
             return Err(format!("the lock of {at} was renewed, although the group forbids that"));
         }
-        let count = self.shares.offsets[&at].delivery.map_or(0, |it| it.count);
+        let count = ShareModel::of(&mut self.models).offsets[&at].delivery.map_or(0, |it| it.count);
         // Only this group has a single member, whose last delivery is the one that it releases.
         let is_exhausted = at.group == CHANGING_GROUP
             && self.has_always(at.group, asked_us, |it| count >= it.limit);
         if kind == ACCEPT || kind == REJECT || (kind == RELEASE && is_exhausted) {
-            self.shares.offsets.entry(at).or_default().finished_us.get_or_insert(self.now_us);
+            ShareModel::of(&mut self.models)
+                .offsets
+                .entry(at)
+                .or_default()
+                .finished_us
+                .get_or_insert(self.now_us);
         }
         Ok(())
     }
@@ -173,12 +197,12 @@ impl Env {
         group: &'static str,
         read: &FinalRead,
     ) -> Option<SharedOffset> {
-        let first_fetch_us = self.shares.first_fetch_us.unwrap_or(0);
+        let first_fetch_us = self.shares().first_fetch_us.unwrap_or(0);
         let starts_earliest = self.has_always(group, first_fetch_us, |it| it.starts_earliest);
         let mut is_excused = false;
         let unfinished = read.records.iter().find_map(|record| {
             let at = SharedOffset { group, part: record.part, offset: record.offset };
-            let start = self.shares.starts.get(&(group, at.part));
+            let start = self.shares().starts.get(&(group, at.part));
             let is_visible = read.visible.contains(&record.app);
             // Compaction continues after the final read.
             let is_removable = self.reads.is_compacted
@@ -186,7 +210,7 @@ impl Env {
             let sent_us = read.sent.get(&record.app)?.at_us;
             let is_due = (starts_earliest || start.is_some_and(|&start| start <= at.offset))
                 && (is_visible || self.has_always(group, sent_us, |it| !it.reads_committed));
-            let state = self.shares.offsets.get(&at);
+            let state = self.shares().offsets.get(&at);
             let is_finished = state.is_some_and(|it| it.may_be_accepted || it.letter.is_some());
             is_excused |= is_due && is_removable && !is_finished;
             (is_due && !is_removable && !is_finished).then_some(at)
@@ -197,7 +221,7 @@ impl Env {
 
     /// Checks that each delivery and each dead letter had a cause.
     pub(crate) fn check_share_outputs(&self, read: &FinalRead) -> Result<(), String> {
-        for (at, state) in &self.shares.offsets {
+        for (at, state) in &self.shares().offsets {
             let Some(app) = state.delivery.and_then(|it| it.app) else { continue };
             let Some(&sent) = read.sent.get(&app) else {
                 return Err(format!("{at} has record {app}, which no client sent"));

@@ -212,7 +212,7 @@ impl World {
         let was_paused = self.brokers.iter().any(|broker| broker.paused_until_us() > at_us);
         // A broker that starts during a pause does not know of it.
         let has_restart =
-            self.env.history.entries[began_at..].iter().any(|it| it.event == Event::Crashed);
+            self.env.history.entries[began_at..].iter().any(|entry| entry.event == Event::Crashed);
         let leases_ms = self.brokers.iter().map(|broker| broker.config().verdict_lease_ms);
         let lease_ms = leases_ms.min().expect("a world has a broker");
         let needed_pause_us = op_us * OPS_PER_BROKER_IN_PAUSE * self.brokers.len() as u64;
@@ -245,8 +245,8 @@ impl World {
             }
         };
         // The results are recorded at the start of the backup, before this damage.
-        let is_damage = |it: &HistoryEntry| {
-            matches!(it.event, Event::Corrupted { .. } | Event::Damaged { records: true })
+        let is_damage = |entry: &HistoryEntry| {
+            matches!(entry.event, Event::Corrupted { .. } | Event::Damaged { records: true })
         };
         let was_damaged = self.env.history.entries[began_at..].iter().any(is_damage);
         if self.env.exempts(Exemption::CorruptLog, was_damaged) {

@@ -291,23 +291,25 @@ impl ShadowNode {
         log_start: i64,
         log: &[ObservedBatch],
     ) -> Option<String> {
-        let is_marker = |it: &&ObservedBatch| {
-            matches!(it.kind, BatchKind::AbortMarker | BatchKind::CommitMarker)
+        let is_marker = |batch: &&ObservedBatch| {
+            matches!(batch.kind, BatchKind::AbortMarker | BatchKind::CommitMarker)
         };
         let is_aborted = |batch: &&ObservedBatch| {
-            let marker =
-                log.iter().filter(is_marker).find(|it| it.pid == batch.pid && it.base > batch.base);
+            let marker = log
+                .iter()
+                .filter(is_marker)
+                .find(|marker| marker.pid == batch.pid && marker.base > batch.base);
             batch.kind == BatchKind::Transactional
                 && !batch.apps.is_empty()
-                && marker.is_some_and(|it| it.kind == BatchKind::AbortMarker)
+                && marker.is_some_and(|marker| marker.kind == BatchKind::AbortMarker)
         };
-        log.iter().find(|it| it.kind == BatchKind::AbortMarker)?;
+        log.iter().find(|batch| batch.kind == BatchKind::AbortMarker)?;
         let response = self.request(12, fetch(part, log_start, true, 0, MAX_BYTES))?;
         let fetched = read_fetch(&response, log_start, true, 0).ok().flatten()?;
         let is_listed = |batch: &ObservedBatch| {
             fetched.aborted.iter().any(|&(pid, first)| pid == batch.pid && first <= batch.base)
         };
-        let batch = fetched.batches.iter().filter(|it| !is_listed(it)).find(is_aborted)?;
+        let batch = fetched.batches.iter().filter(|batch| !is_listed(batch)).find(is_aborted)?;
         Some(format!(
             "partition {part} starts at offset {log_start}, and its batch at offset {} of producer {} is \
              aborted, but a read_committed Fetch lists only the aborted transactions {:?}",

@@ -8,7 +8,7 @@ use verdict_core::wire::{Request, Response};
 use super::harness::{RequestHandle, check_eq, check_that, request};
 use super::request_helpers::text;
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
-use crate::requests::TOPIC;
+use crate::requests::{TOPIC, delete_groups};
 use crate::workloads::client::error_codes::{
     FENCED_INSTANCE_ID, GROUP_ID_NOT_FOUND, GROUP_MAX_SIZE_REACHED, ILLEGAL_GENERATION,
     INCONSISTENT_GROUP_PROTOCOL, INVALID_SESSION_TIMEOUT, MEMBER_ID_REQUIRED, NON_EMPTY_GROUP,
@@ -322,13 +322,6 @@ pub(super) fn list_group(
     }))
 }
 
-pub(super) fn delete_group(group: &str) -> Request {
-    Request::DeleteGroups(k::DeleteGroupsRequestData {
-        groups_names: vec![text(group)],
-        ..Default::default()
-    })
-}
-
 /// Sends a heartbeat for each member and expects the given error code.
 pub(crate) fn expect_heartbeats(
     harness: &mut BrokerHarness<'_>,
@@ -364,7 +357,7 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
         expected_description(&group, &clients, "q"),
     )?;
     check_list_filters(harness, &group)?;
-    harness.expect_code(2, delete_group(&group), NON_EMPTY_GROUP)?;
+    harness.expect_code(2, delete_groups(&[&group]), NON_EMPTY_GROUP)?;
     // A member that rejoins with changed metadata triggers a rebalance.
     clients[1].protocols[0].1 = Bytes::from_static(b"something else");
     let changed = harness.send(9, Request::JoinGroup(clients[1].join()));
@@ -422,7 +415,7 @@ fn check_list_filters(harness: &mut BrokerHarness<'_>, group: &str) -> CheckResu
 /// Checks that an empty group is removed, either by DeleteGroups or by expiry.
 fn check_group_removal(harness: &mut BrokerHarness<'_>, group: &str) -> CheckResult {
     if harness.pick(2) == 1 {
-        harness.expect_code(2, delete_group(group), NONE)?;
+        harness.expect_code(2, delete_groups(&[group]), NONE)?;
     } else {
         // The group expires with its offsets, one day after its last member left.
         harness.restart(22 * HOUR_MS)?;
@@ -436,7 +429,7 @@ fn check_group_removal(harness: &mut BrokerHarness<'_>, group: &str) -> CheckRes
         harness.sleep(1_500)?;
     }
     harness.maybe_restart()?;
-    harness.expect_code(2, delete_group(group), GROUP_ID_NOT_FOUND)?;
+    harness.expect_code(2, delete_groups(&[group]), GROUP_ID_NOT_FOUND)?;
     check_eq("ListGroups after the group was removed", list_group(harness, group, "", "")?, None)
 }
 

@@ -73,7 +73,7 @@ fn change(
             changed =
                 core::mem::replace(&mut clients[at].topics, subscription.to_vec()) != subscription;
             heartbeat.subscribed_topic_names =
-                Some(subscription.iter().map(|at| text(&topics[*at].0)).collect());
+                Some(subscription.iter().map(|at| text(&topics[*at].name)).collect());
         }
     }
     clients[at].send_heartbeat(harness, topics, heartbeat).map(|_| changed)

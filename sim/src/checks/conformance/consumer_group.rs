@@ -5,10 +5,11 @@ use kacrab_protocol::uuid::KafkaUuid;
 use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 use verdict_core::wire::Request;
 
-use super::classic_group::{delete_group, list_group};
+use super::classic_group::list_group;
 use super::harness::{check_eq, check_that, request};
 use super::request_helpers::{create, text};
 use super::{BrokerHarness, CheckFailure, CheckResult};
+use crate::requests::delete_groups;
 use crate::workloads::client::error_codes::{
     FENCED_INSTANCE_ID, FENCED_MEMBER_EPOCH, GROUP_ID_NOT_FOUND, GROUP_MAX_SIZE_REACHED,
     INVALID_REGULAR_EXPRESSION, INVALID_REQUEST, NON_EMPTY_GROUP, NONE, UNKNOWN_MEMBER_ID,
@@ -18,8 +19,13 @@ use crate::workloads::client::error_codes::{
 /// An assignment: partitions by the index of their topic in the check's topic list.
 pub(crate) type TopicAssignment = ChunkMap<usize, ChunkSet<i32>>;
 
-/// The name, id and partition count of a topic.
-pub(super) type TestTopic = (String, KafkaUuid, i32);
+/// A topic that a check created.
+#[derive(Debug)]
+pub(crate) struct TestTopic {
+    pub(super) name: String,
+    pub(super) id: KafkaUuid,
+    pub(super) partitions: i32,
+}
 
 /// The client-side state of a consumer group member.
 #[derive(Clone, Debug)]
@@ -67,12 +73,12 @@ impl ConsumerMember {
         let joins = self.epoch == 0;
         let owned = self.owned.iter().map(|(at, partitions)| {
             k::consumer_group_heartbeat_request::TopicPartitions {
-                topic_id: topics[*at].1,
+                topic_id: topics[*at].id,
                 partitions: partitions.iter().copied().collect(),
                 ..Default::default()
             }
         });
-        let names = self.topics.iter().map(|at| text(&topics[*at].0)).collect();
+        let names = self.topics.iter().map(|at| text(&topics[*at].name)).collect();
         let named = joins && self.pattern.is_none();
         k::ConsumerGroupHeartbeatRequestData {
             group_id: text(&self.group),
@@ -122,7 +128,7 @@ impl ConsumerMember {
         if let Some(assignment) = actual.assignment {
             self.assigned = TopicAssignment::new();
             for one in assignment.topic_partitions {
-                let at = topics.iter().position(|topic| topic.1 == one.topic_id);
+                let at = topics.iter().position(|topic| topic.id == one.topic_id);
                 let at = at.ok_or_else(|| {
                     CheckFailure("assignment contains an unknown topic".to_owned())
                 })?;
@@ -195,8 +201,8 @@ fn describe_assignment(
         .iter()
         .filter(|(_, partitions)| !partitions.is_empty())
         .map(|(at, partitions)| k::consumer_group_describe_response::TopicPartitions {
-            topic_id: topics[*at].1,
-            topic_name: text(&topics[*at].0),
+            topic_id: topics[*at].id,
+            topic_name: text(&topics[*at].name),
             partitions: partitions.iter().copied().collect(),
             ..Default::default()
         })
@@ -233,7 +239,8 @@ pub(crate) fn check_description(
     let mut members: Vec<_> = clients
         .iter()
         .map(|client| {
-            let mut names: Vec<_> = client.topics.iter().map(|at| text(&topics[*at].0)).collect();
+            let mut names: Vec<_> =
+                client.topics.iter().map(|at| text(&topics[*at].name)).collect();
             names.order_by(|a, b| a.as_str().cmp(b.as_str()));
             k::consumer_group_describe_response::Member {
                 member_id: text(&client.member),
@@ -283,8 +290,9 @@ pub(crate) fn check_complete(clients: &[ConsumerMember], topics: &[TestTopic]) -
     all.order_by(Ord::cmp);
     let subscribed: ChunkSet<usize> =
         clients.iter().flat_map(|client| client.topics.clone()).collect();
-    let expected =
-        subscribed.into_iter().flat_map(|at| (0..topics[at].2).map(move |part| (at, part)));
+    let expected = subscribed
+        .into_iter()
+        .flat_map(|at| (0..topics[at].partitions).map(move |part| (at, part)));
     check_eq("partitions owned by all members", all, expected.collect())
 }
 
@@ -313,8 +321,8 @@ pub(crate) fn check_balanced(
         let count = of_topic.len() as i32;
         let mut next = 0;
         for (place, client) in (0..).zip(of_topic) {
-            let more = i32::from(place < topic.2 % count);
-            let expected = next..next + topic.2 / count + more;
+            let more = i32::from(place < topic.partitions % count);
+            let expected = next..next + topic.partitions / count + more;
             next = expected.end;
             let has = client.owned.get(&at).cloned().unwrap_or_default();
             check_eq(
@@ -364,7 +372,7 @@ pub(super) fn create_topics(
     for (at, partitions) in sizes.iter().enumerate() {
         let name = harness.name(&format!("topic-{at}"));
         let id = create(harness, &name, *partitions, &[])?;
-        topics.push((name, id, *partitions));
+        topics.push(TestTopic { name, id, partitions: *partitions });
     }
     Ok(topics)
 }
@@ -420,7 +428,7 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
     // One member subscribes to fewer topics.
     clients[0].topics = vec![0];
     let fewer = k::ConsumerGroupHeartbeatRequestData {
-        subscribed_topic_names: Some(vec![text(&topics[0].0)]),
+        subscribed_topic_names: Some(vec![text(&topics[0].name)]),
         ..clients[0].heartbeat_request(&topics)
     };
     clients[0].send_heartbeat(harness, &topics, fewer)?;
@@ -469,7 +477,7 @@ fn check_rejections(
         ..ConsumerMember::new(&one.group, "m9", &[0]).heartbeat_request(topics)
     };
     harness.expect_code(1, Request::ConsumerGroupHeartbeat(early), INVALID_REQUEST)?;
-    harness.expect_code(2, delete_group(&one.group), NON_EMPTY_GROUP)
+    harness.expect_code(2, delete_groups(&[&one.group]), NON_EMPTY_GROUP)
 }
 
 /// The session of one member expires, and the others leave.
@@ -517,7 +525,7 @@ fn check_expiry_and_leave(
         list_group(harness, &group, "", "")?,
         as_listed("Empty"),
     )?;
-    harness.expect_code(2, delete_group(&group), NONE)?;
+    harness.expect_code(2, delete_groups(&[&group]), NONE)?;
     harness.maybe_restart()?;
     check_eq("ListGroups after DeleteGroups", list_group(harness, &group, "", "")?, None)
 }
@@ -570,7 +578,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
     // A new topic is eventually matched by the regex subscription.
     let name = harness.name("topic-later");
     let id = create(harness, &name, 4, &[])?;
-    topics.push((name, id, 4));
+    topics.push(TestTopic { name, id, partitions: 4 });
     for _ in 0..24 {
         harness.sleep(500)?;
         for client in &mut clients {
@@ -582,7 +590,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
     // Adding partitions to a topic triggers a new assignment.
     increase_partitions(harness, &mut topics[0], 4)?;
     stabilize_with_regex(harness, &mut clients, &topics, &[0, 1, 2])?;
-    let delete = super::offsets::offset_delete_request(&clients[0].group, &topics[2].0, 0);
+    let delete = super::offsets::offset_delete_request(&clients[0].group, &topics[2].name, 0);
     harness.expect_code(
         0,
         delete,
@@ -591,7 +599,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
     // The member switches from a regex to topic names.
     (clients[0].pattern, clients[0].topics) = (None, vec![1]);
     let named = k::ConsumerGroupHeartbeatRequestData {
-        subscribed_topic_names: Some(vec![text(&topics[1].0)]),
+        subscribed_topic_names: Some(vec![text(&topics[1].name)]),
         subscribed_topic_regex: Some(text("")),
         ..clients[0].heartbeat_request(&topics)
     };
@@ -608,7 +616,7 @@ fn increase_partitions(
     count: i32,
 ) -> CheckResult {
     let grown = k::create_partitions_request::CreatePartitionsTopic {
-        name: text(&topic.0),
+        name: text(&topic.name),
         count,
         ..Default::default()
     };
@@ -622,7 +630,7 @@ fn increase_partitions(
         request!(harness, 3, CreatePartitions(request)).results[0].error_code,
         0,
     )?;
-    topic.2 = count;
+    topic.partitions = count;
     Ok(())
 }
 

@@ -27,7 +27,7 @@ pub(crate) fn heartbeat_handling(harness: &mut BrokerHarness<'_>) -> CheckResult
         let heartbeat = Beat {
             rebalance_timeout_ms: if fields & 1 > 0 { REBALANCE_MS } else { -1 },
             topic_partitions: heartbeat.topic_partitions.clone().filter(|_| fields & 2 > 0),
-            subscribed_topic_names: (fields & 4 > 0).then(|| vec![text(&topics[0].0)]),
+            subscribed_topic_names: (fields & 4 > 0).then(|| vec![text(&topics[0].name)]),
             subscribed_topic_regex: (fields & 8 > 0).then(|| text("")),
             ..heartbeat
         };
@@ -120,7 +120,7 @@ fn check_assignment_interval(
         )?;
         check_eq(
             "group state",
-            list_group(harness, &group, "", "")?.map(|it| it.1).as_deref(),
+            list_group(harness, &group, "", "")?.map(|(_, state, _)| state).as_deref(),
             Some(state),
         )?;
         harness.advance_clock(15_000);
@@ -174,7 +174,8 @@ pub(crate) fn regex_refresh(harness: &mut BrokerHarness<'_>) -> CheckResult {
         then(harness, &mut clients, &topics, (1, 2))?;
     }
     let name = harness.name("topic-later");
-    topics.push((name.clone(), create(harness, &name, 1, &[])?, 1));
+    let id = create(harness, &name, 1, &[])?;
+    topics.push(TestTopic { name: name.clone(), id, partitions: 1 });
     then(harness, &mut clients, &topics, (0, 2))?;
     harness.advance_clock(10_001);
     then(harness, &mut clients, &topics, (1, 3))?;

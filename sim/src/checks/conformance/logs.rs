@@ -5,7 +5,7 @@ use kacrab_protocol::generated as k;
 use verdict_core::wire::{Request, Response};
 
 use super::harness::{check_eq, check_that, request};
-use super::request_helpers::{TopicPartitionRef, create, produce, text};
+use super::request_helpers::{NO_PRODUCER, TopicPartitionRef, create, produce, text};
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::env::disk::BYSTANDER;
 use crate::history::ObservedFetch;
@@ -15,9 +15,6 @@ use crate::workloads::client::error_codes::{
 };
 use crate::workloads::client::records::BatchProducer;
 use crate::workloads::read_fetch;
-
-const NO_PRODUCER: BatchProducer =
-    BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
 
 /// A produced batch: its base offset, timestamp and record ids.
 #[derive(Clone, Debug)]

@@ -48,8 +48,8 @@ pub(super) fn check_metrics(harness: &mut BrokerHarness<'_>) -> CheckResult {
     for observed in groups {
         let reported =
             listed.iter().find(|reported| reported.group_id.as_str() == &*observed.group.id);
-        let reported =
-            reported.map(|it| (it.group_state.as_str(), it.group_type.as_str() == "consumer"));
+        let reported = reported
+            .map(|group| (group.group_state.as_str(), group.group_type.as_str() == "consumer"));
         check_eq(
             "state and type of a group in the metrics",
             Some((observed.group.state, observed.group.is_consumer)),
@@ -74,7 +74,12 @@ fn check_members(harness: &mut BrokerHarness<'_>, observed: &GroupMetrics) -> Ch
         let reported = request!(harness, 1, ConsumerGroupDescribe(request)).groups;
         let members = reported.iter().flat_map(|group| &group.members);
         members
-            .map(|it| (it.member_id.as_str().to_owned(), it.assignment.topic_partitions.is_empty()))
+            .map(|member| {
+                (
+                    member.member_id.as_str().to_owned(),
+                    member.assignment.topic_partitions.is_empty(),
+                )
+            })
             .collect()
     } else {
         let reported = classic_group::describe(harness, &observed.group.id)?;
@@ -82,7 +87,7 @@ fn check_members(harness: &mut BrokerHarness<'_>, observed: &GroupMetrics) -> Ch
         reported
             .members
             .iter()
-            .map(|it| (it.member_id.as_str().to_owned(), is_unreadable))
+            .map(|member| (member.member_id.as_str().to_owned(), is_unreadable))
             .collect()
     };
     check_eq("member count of a group in the metrics", observed.group.members, expected.len())?;

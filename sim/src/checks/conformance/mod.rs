@@ -233,7 +233,8 @@ impl World {
             let (name, check) = BROKER_CHECKS[*check as usize % BROKER_CHECKS.len()];
             harness.begin(name);
             if let Err(CheckFailure(what)) = check(&mut harness) {
-                let requests: Vec<_> = harness.changes.iter().map(|it| format!("{it:?}")).collect();
+                let requests: Vec<_> =
+                    harness.changes.iter().map(|request| format!("{request:?}")).collect();
                 return Err(CheckFailure(format!("{name}: {what}")).after_requests(&requests));
             }
         }
@@ -287,7 +288,7 @@ impl ConformanceClient {
             let ranges = [0..FIRST_SHORT_CHECK, FIRST_SHORT_CHECK..BROKER_CHECKS.len() as u32];
             let checks = ranges.map(|range| {
                 let eligible: Vec<u32> =
-                    range.filter(|it| !FAULT_FREE_CHECKS.contains(it)).collect();
+                    range.filter(|check| !FAULT_FREE_CHECKS.contains(check)).collect();
                 eligible[choices.below(Label::Exam, eligible.len() as u32) as usize]
             });
             return Some(Self::new(checks.into()));

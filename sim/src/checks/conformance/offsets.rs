@@ -3,10 +3,7 @@
 
 use kacrab_protocol::generated as k;
 use verdict_collections::IndirectSort;
-use verdict_core::types::TopicId;
-use verdict_core::wire::{
-    Request, TxnOffsetCommitPartition, TxnOffsetCommitRequest, TxnOffsetCommitTopic,
-};
+use verdict_core::wire::{Request, TxnOffsetCommitPartition};
 
 use super::classic_group::list_group;
 use super::consumer_group::{ConsumerMember, create_topics, stabilize};
@@ -14,6 +11,7 @@ use super::harness::{check_eq, request};
 use super::request_helpers::{create, delete, text};
 use super::transactions::{TxnEnd, TxnProducer};
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
+use crate::requests::{add_offsets, txn_offsets_request};
 use crate::workloads::client::error_codes::{
     GROUP_ID_NOT_FOUND, GROUP_SUBSCRIBED_TO_TOPIC, ILLEGAL_GENERATION, NONE,
     OFFSET_METADATA_TOO_LARGE, STALE_MEMBER_EPOCH, UNKNOWN_MEMBER_ID, UNKNOWN_TOPIC_OR_PARTITION,
@@ -320,7 +318,8 @@ fn check_expiration(
 pub(super) fn consumer_group_offsets(harness: &mut BrokerHarness<'_>) -> CheckResult {
     let group = harness.name("epochs");
     let topics = create_topics(harness, &[4, 1])?;
-    let (read, other) = (topics[0].0.clone(), topics[1].0.clone());
+    let read = topics[0].name.clone();
+    let other = topics[1].name.clone();
     let mut clients = vec![ConsumerMember::new(&group, "m1", &[0])];
     let first = stabilize(harness, &mut clients, &topics)?;
     clients.push(ConsumerMember::new(&group, "m2", &[0]));
@@ -457,34 +456,15 @@ fn begin_pending(
 ) -> CheckResult<TxnProducer> {
     let id = harness.name("offsets-owner");
     let producer = TxnProducer::new(harness, &id, 60_000)?;
-    let add = k::AddOffsetsToTxnRequestData {
-        transactional_id: text(&id),
-        producer_id: producer.pid,
-        producer_epoch: producer.epoch,
-        group_id: text(group),
-        ..Default::default()
-    };
-    harness.expect_code(3, Request::AddOffsetsToTxn(add), NONE)?;
+    harness.expect_code(3, add_offsets(&id, producer.identity(), group), NONE)?;
     let partition = TxnOffsetCommitPartition {
         partition: after.partition,
         committed_offset: after.offset,
         committed_leader_epoch: after.leader_epoch,
         committed_metadata: Some(text(&after.metadata)),
     };
-    let request = TxnOffsetCommitRequest {
-        transactional_id: text(&id),
-        group_id: text(group),
-        producer_id: producer.pid,
-        producer_epoch: producer.epoch,
-        generation_id: -1,
-        member_id: text(""),
-        group_instance_id: None,
-        topics: vec![TxnOffsetCommitTopic {
-            name: after.topic.as_str().into(),
-            topic_id: TopicId(0),
-            partitions: vec![partition],
-        }],
-    };
-    harness.expect_code(3, Request::TxnOffsetCommit(request), NONE)?;
+    let request =
+        txn_offsets_request(&id, producer.identity(), group, &after.topic, vec![partition]);
+    harness.expect_code(3, request, NONE)?;
     Ok(producer)
 }

@@ -8,7 +8,9 @@ use verdict_core::wire::Response;
 use super::dynamic_config::{TOPIC, alter_config};
 use super::harness::{check_eq, check_that};
 use super::logs::read;
-use super::request_helpers::{TopicPartitionRef, create, delete, produce, produce_bytes};
+use super::request_helpers::{
+    NO_PRODUCER, TopicPartitionRef, create, delete, produce, produce_bytes,
+};
 use super::transactions::TxnProducer;
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::workloads::client::error_codes::{
@@ -45,7 +47,7 @@ pub(super) fn validation(harness: &mut BrokerHarness<'_>) -> CheckResult {
         }
         let actual = send(harness, &topic, builder)?;
         let named = actual.record_errors.iter().map(|error| {
-            let message = error.batch_index_error_message.as_ref().map_or("", |it| it.as_str());
+            let message = error.batch_index_error_message.as_ref().map_or("", |text| text.as_str());
             (error.batch_index, message.split(' ').next().unwrap_or_default())
         });
         check_eq("record errors in the Produce response", &named.collect(), &expected)?;
@@ -55,7 +57,7 @@ pub(super) fn validation(harness: &mut BrokerHarness<'_>) -> CheckResult {
             Some(_) => (87, "record errors"),
         };
         check_eq("error code of Produce", actual.error_code, code)?;
-        let message = actual.error_message.as_ref().map_or("", |it| it.as_str());
+        let message = actual.error_message.as_ref().map_or("", |text| text.as_str());
         check_that("Produce error message must state the reason", message.contains(reason))?;
     }
     let no_timestamp = BatchBuilder::new(-1).record(Some("k".into()), Some("v".into()), &[]);
@@ -80,7 +82,7 @@ fn send(
         _ => None,
     };
     actual
-        .and_then(|mut it| it.partition_responses.pop())
+        .and_then(|mut topic| topic.partition_responses.pop())
         .ok_or_else(|| CheckFailure("expected a Produce response with one partition".to_owned()))
 }
 
@@ -129,12 +131,11 @@ pub(super) fn compaction_schedule(harness: &mut BrokerHarness<'_>) -> CheckResul
     let configs =
         [("cleanup.policy", "compact"), ("segment.ms", "60000"), (ratio, dirty_ratio), lag];
     create(harness, &topic, 1, &configs)?;
-    let no_producer = BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
     for minutes in [4, 4, 0] {
         let at_ms = harness.wall_ms() - minutes * MINUTE_MS;
         harness.expect_code(
             11,
-            produce(None, TopicPartitionRef::new(&topic, 0), no_producer, at_ms, &[1], 0),
+            produce(None, TopicPartitionRef::new(&topic, 0), NO_PRODUCER, at_ms, &[1], 0),
             NONE,
         )?;
     }

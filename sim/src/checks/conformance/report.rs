@@ -45,7 +45,7 @@ fn differing_fields(expected: &dyn Debug, actual: &dyn Debug) -> Option<String> 
         path.push(name);
         if wanted != found && fields.len() < ITEMS_MAX {
             let names: Vec<_> =
-                path.iter().filter(|it| !["", "inner"].contains(it)).copied().collect();
+                path.iter().filter(|part| !["", "inner"].contains(part)).copied().collect();
             fields.push(format!("[{}] expected {wanted}, got {found}", names.join(".")));
         }
     }
@@ -62,7 +62,8 @@ impl CheckFailure {
             quoted.iter().filter(|word| request.contains(&format!("\"{word}\""))).count()
         };
         let most = requests.iter().map(relevance).max();
-        let related: Vec<_> = requests.iter().filter(|it| Some(relevance(it)) == most).collect();
+        let related: Vec<_> =
+            requests.iter().filter(|request| Some(relevance(request)) == most).collect();
         if !related.is_empty() {
             text += "\n  requests:";
         }

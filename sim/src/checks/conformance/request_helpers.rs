@@ -6,10 +6,13 @@ use verdict_core::wire::Request;
 
 use super::harness::request;
 use super::{BrokerHarness, CheckResult};
-use crate::requests::produce_request;
 pub(super) use crate::requests::text;
+use crate::requests::{creatable_topic, delete_topic, produce_request};
 use crate::workloads::client::error_codes::NONE;
 use crate::workloads::client::records::{BatchProducer, padded, validated};
+
+pub(super) const NO_PRODUCER: BatchProducer =
+    BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
 
 /// A partition of a topic, with a borrowed topic name.
 #[derive(Clone, Copy, Debug)]
@@ -34,19 +37,7 @@ pub(super) fn create(
     partitions: i32,
     overrides: &[(&str, &str)],
 ) -> CheckResult<KafkaUuid> {
-    let configs =
-        overrides.iter().map(|(name, value)| k::create_topics_request::CreatableTopicConfig {
-            name: text(name),
-            value: Some(text(value)),
-            ..Default::default()
-        });
-    let topic = k::create_topics_request::CreatableTopic {
-        name: text(name),
-        num_partitions: partitions,
-        replication_factor: 1,
-        configs: configs.collect(),
-        ..Default::default()
-    };
+    let topic = creatable_topic(name, partitions, overrides);
     let request =
         k::CreateTopicsRequestData { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
     let response = request!(harness, 7, CreateTopics(request));
@@ -55,12 +46,7 @@ pub(super) fn create(
 }
 
 pub(super) fn delete(harness: &mut BrokerHarness<'_>, name: &str) -> CheckResult {
-    let request = k::DeleteTopicsRequestData {
-        topic_names: vec![text(name)],
-        timeout_ms: 5_000,
-        ..Default::default()
-    };
-    harness.expect_code(5, Request::DeleteTopics(request), NONE)
+    harness.expect_code(5, delete_topic(name), NONE)
 }
 
 /// Builds a Produce request with one batch of records with the given ids, each padded by `pad`

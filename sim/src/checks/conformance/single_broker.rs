@@ -154,7 +154,9 @@ impl SingleBroker {
             self.now = Now { at: self.now.at.after_ms(ms), wall_ms: self.now.wall_ms + ms as i64 };
             self.input(Input::Tick);
         }
-        self.faults.first().map_or(Ok(()), |it| Err(CheckFailure(format!("fatal error: {it}"))))
+        self.faults
+            .first()
+            .map_or(Ok(()), |fault| Err(CheckFailure(format!("fatal error: {fault}"))))
     }
 
     pub(super) fn pass_ms(&mut self, ms: u64) -> CheckResult {
@@ -194,7 +196,8 @@ impl SingleBroker {
     pub(super) fn read(&mut self, partition: i32) -> CheckResult<PartitionRead> {
         let name = TopicPartition::new(TOPIC, partition);
         let view = self.node.view();
-        let log_start = view.partitions().find(|it| *it.topic() == name).map(Partition::log_start);
+        let log_start =
+            view.partitions().find(|log| *log.topic() == name).map(Partition::log_start);
         let mut read = PartitionRead::default();
         let mut next = log_start.unwrap_or(0);
         loop {
@@ -212,10 +215,11 @@ impl SingleBroker {
             let mut aborted = ChunkSet::new();
             let from = next;
             for batch in batch::batches(batch::join(&response.records[0][0])) {
-                let batch = batch.map_err(|it| CheckFailure(format!("invalid batch: {it:?}")))?;
+                let batch =
+                    batch.map_err(|error| CheckFailure(format!("invalid batch: {error:?}")))?;
                 let header = batch.header();
-                let begun = pending.extract_if(.., |it| it.first_offset <= header.last_offset());
-                aborted.extend(begun.map(|it| it.producer_id));
+                let begun = pending.extract_if(.., |txn| txn.first_offset <= header.last_offset());
+                aborted.extend(begun.map(|txn| txn.producer_id));
                 if let Some((decision, _)) = parse_marker(&batch) {
                     aborted
                         .retain(|id| *id != header.producer_id || decision == TxnDecision::Commit);

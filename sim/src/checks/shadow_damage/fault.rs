@@ -97,7 +97,8 @@ impl FileFault {
     pub(super) fn flip_in_snapshot(disk: &mut SimDisk, dir: &str) -> Option<Self> {
         let prefix = format!("{dir}/");
         let paths = disk.durable_files().map(|(path, _)| path.as_str());
-        let snapshots = paths.filter(|it| it.starts_with(&prefix) && it.ends_with(".snapshot"));
+        let snapshots =
+            paths.filter(|path| path.starts_with(&prefix) && path.ends_with(".snapshot"));
         let path = snapshots.max()?.to_owned();
         let original = Bytes::copy_from_slice(disk.bytes(&path));
         let mut changed = original.to_vec();

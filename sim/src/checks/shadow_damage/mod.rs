@@ -144,7 +144,7 @@ fn has_dropped_synced_batch(disk: &SimDisk, reference: &StoredLogs, found: &Stor
             let files = disk.copy_dir(&topic.to_string()).0;
             let mut segments = files.iter().filter(|(name, _)| name.ends_with(".log"));
             segments.any(|(_, bytes)| {
-                bytes.windows(dropped.size()).any(|it| it == &dropped.bytes()[..])
+                bytes.windows(dropped.size()).any(|window| window == &dropped.bytes()[..])
             })
         })
 }
@@ -153,7 +153,7 @@ fn has_dropped_synced_batch(disk: &SimDisk, reference: &StoredLogs, found: &Stor
 fn last_write(disk: &SimDisk, turn: u64) -> Option<(&'static str, usize)> {
     let trailers = JOURNAL_FILES.into_iter().flat_map(|name| {
         let sectors = disk.bytes(name).chunks(512);
-        sectors.filter(|it| it.starts_with(b"VJT2")).map(move |trailer| (name, trailer))
+        sectors.filter(|sector| sector.starts_with(b"VJT2")).map(move |trailer| (name, trailer))
     });
     // The trailer of a failed write can remain when a later generation uses the turn number again.
     let (name, trailer) = trailers
@@ -194,7 +194,7 @@ fn undo_compactions(
 /// report such a log, because only the metadata shows that its directory is needed.
 fn has_offline_log(mut disk: SimDisk) -> bool {
     read_only(&mut disk, |files| maintenance::check(files, &mut |_| {})).is_ok_and(|report| {
-        report.damage.iter().any(|it| it.kind == DamageKind::OfflineSinceEarlierStart)
+        report.damage.iter().any(|damage| damage.kind == DamageKind::OfflineSinceEarlierStart)
     })
 }
 
@@ -202,12 +202,12 @@ impl Experiment<'_> {
     fn run(&self, disk: &SimDisk) -> ExperimentResult {
         let mut recovered = disk.clone();
         let found = StoredLogs::read_in_place(&mut recovered, self.store_config);
-        let needs_operator = found.damage.iter().any(|it| it.impact.needs_operator());
+        let needs_operator = found.damage.iter().any(|damage| damage.impact.needs_operator());
         ensure(self.fault.may_lose_data() || !needs_operator, || {
             format!("nothing is lost, but {:?}", found.damage)
         })?;
         if !found.is_recovered {
-            ensure(found.damage.iter().any(|it| it.impact == Impact::CannotStart), || {
+            ensure(found.damage.iter().any(|damage| damage.impact == Impact::CannotStart), || {
                 "recovery failed without a report".into()
             })?;
             recovered.write_back();
@@ -250,7 +250,7 @@ impl Experiment<'_> {
         if has_dropped_synced_batch(disk, &self.reference, found) {
             return false;
         }
-        let is_reported = found.damage.iter().any(|it| it.impact == Impact::Discarded);
+        let is_reported = found.damage.iter().any(|damage| damage.impact == Impact::Discarded);
         self.may_discard
             && (is_reported || !self.must_report)
             && found.last_turn < self.reference.last_turn
@@ -259,9 +259,11 @@ impl Experiment<'_> {
     /// Checks that every batch is served unchanged or named in a report.
     fn check_served(&self, found: &StoredLogs) -> RuleResult {
         for (topic, expected) in &self.reference.logs {
-            let reports = found.damage.iter().filter(|it| it.partition.as_ref() == Some(topic));
+            let reports =
+                found.damage.iter().filter(|damage| damage.partition.as_ref() == Some(topic));
             let Some(log) = found.logs.get(topic) else {
-                let is_reported = reports.into_iter().any(|it| it.impact >= Impact::Offline);
+                let is_reported =
+                    reports.into_iter().any(|damage| damage.impact >= Impact::Offline);
                 ensure(is_reported, || format!("{topic} is gone; reports: {:?}", found.damage))?;
                 continue;
             };
@@ -278,12 +280,12 @@ impl Experiment<'_> {
                 )
             })?;
             let ranges: Vec<_> = reports
-                .filter(|it| it.impact.needs_operator())
-                .filter_map(|it| it.offsets.clone())
+                .filter(|damage| damage.impact.needs_operator())
+                .filter_map(|damage| damage.offsets.clone())
                 .collect();
             let is_reported = |offset: Offset| ranges.iter().any(|range| range.contains(&offset));
             check_batches(topic, expected, log, &is_reported)
-                .map_err(|it| format!("{it}; reports: {:?}", found.damage))?;
+                .map_err(|error| format!("{error}; reports: {:?}", found.damage))?;
             // A read at an offset that compaction removed starts at the next batch.
             let next_batch = |offset: Offset| {
                 expected.batches.range(offset..).next().map_or(offset, |(base, _)| *base)
@@ -315,10 +317,9 @@ impl Experiment<'_> {
         let found = StoredLogs::read(&disk, self.store_config);
         for (topic, expected) in &self.reference.logs {
             // The broker may have deleted a log whose topic is not in the metadata.
-            let is_offline = found
-                .damage
-                .iter()
-                .any(|it| it.partition.as_ref() == Some(topic) && it.impact >= Impact::Offline);
+            let is_offline = found.damage.iter().any(|damage| {
+                damage.partition.as_ref() == Some(topic) && damage.impact >= Impact::Offline
+            });
             ensure(found.is_recovered && !is_offline, || {
                 format!("with the file put back: {:?}", found.damage)
             })?;
@@ -328,7 +329,7 @@ impl Experiment<'_> {
             };
             let was_appended = |offset: Offset| offset >= expected.end;
             check_batches(topic, expected, log, &was_appended)
-                .map_err(|it| format!("with the file put back: {it}"))?;
+                .map_err(|error| format!("with the file put back: {error}"))?;
         }
         Ok(())
     }
@@ -350,7 +351,7 @@ impl Experiment<'_> {
         let mut disk = disk.clone();
         let before = read_only(&mut disk, |files| maintenance::check(files, &mut |_| {}))?;
         let mut exemption = None;
-        if needs_operator && !before.damage.iter().any(|it| it.impact.needs_operator()) {
+        if needs_operator && !before.damage.iter().any(|damage| damage.impact.needs_operator()) {
             ensure(self.is_in_deleted_log(&disk), || "check found no damage".into())?;
             exemption = Some(Exemption::DeletedLog);
         }
@@ -358,7 +359,7 @@ impl Experiment<'_> {
         if before.damage.is_empty() {
             return Ok(exemption);
         }
-        if plan.unrepairable.iter().any(|it| it.kind == DamageKind::UnknownOutcomes) {
+        if plan.unrepairable.iter().any(|damage| damage.kind == DamageKind::UnknownOutcomes) {
             return Ok(Some(Exemption::UnrepairableDamage));
         }
         // The first turn of a new broker may have been the only copy of its metadata.
@@ -385,7 +386,7 @@ impl Experiment<'_> {
             // The lost turns may have recreated the topic, and the repair reports the loss of metadata.
             if let Some(log) = repaired.logs.get(topic).filter(|log| log.id == expected.id) {
                 check_repaired(topic, expected, log, &report)
-                    .map_err(|it| format!("after the repair: {it}; {report:?}"))?;
+                    .map_err(|error| format!("after the repair: {error}; {report:?}"))?;
             }
         }
         let (_, is_ready) = shadow_recovery::start_and_stop(self.config, disk, self.wall_ms);
@@ -434,10 +435,10 @@ fn check_repaired(
     log: &StoredLog,
     report: &RepairReport,
 ) -> RuleResult {
-    let lost: Vec<_> = report.lost.iter().filter(|it| it.partition == *topic).collect();
+    let lost: Vec<_> = report.lost.iter().filter(|loss| loss.partition == *topic).collect();
     let is_metadata = topic.topic.as_str().starts_with("__cluster");
     let is_lost =
-        |offset: Offset| is_metadata || lost.iter().any(|it| it.offsets.contains(&offset));
+        |offset: Offset| is_metadata || lost.iter().any(|loss| loss.offsets.contains(&offset));
     ensure(log.end >= expected.end && log.unreadable.is_empty(), || {
         format!("{topic} ends at {} instead of {}", log.end, expected.end)
     })?;
@@ -453,7 +454,7 @@ fn check_repaired(
         let is_named = report
             .transactions
             .iter()
-            .any(|it| (&it.partition, it.producer_id) == (topic, producer));
+            .any(|txn| (&txn.partition, txn.producer_id) == (topic, producer));
         ensure(is_named, || {
             format!("the committed batch at offset {offset} of {topic} is hidden without a report")
         })?;

@@ -18,11 +18,13 @@ pub(super) fn check(disk: &SimDisk, reference: &StoredLogs, config: StoreConfig)
         let Some(fault) = FileFault::flip_in_snapshot(&mut disk, &dir) else { continue };
         let files = disk.copy_dir(&dir).0;
         let snapshots = files.iter().filter(|(name, _)| name.ends_with(".snapshot"));
-        let mut intact = snapshots.filter_map(|(_, it)| producers_in(it).zip(epochs_in(it)));
+        let mut intact =
+            snapshots.filter_map(|(_, bytes)| producers_in(bytes).zip(epochs_in(bytes)));
         let (previous, previous_epochs) = intact.next_back().unwrap_or_default();
         let found = StoredLogs::read_in_place(&mut disk, config);
-        let mut reports = found.damage.iter().filter(|it| it.partition.as_ref() == Some(topic));
-        let is_reported = reports.any(|it| it.impact >= Impact::Discarded);
+        let mut reports =
+            found.damage.iter().filter(|damage| damage.partition.as_ref() == Some(topic));
+        let is_reported = reports.any(|damage| damage.impact >= Impact::Discarded);
         // The other rules decide whether a log may be offline.
         let Some(log) = found.logs.get(topic) else { continue };
         for lost in expected.producers.iter().filter(|id| !log.producers.contains(id)) {

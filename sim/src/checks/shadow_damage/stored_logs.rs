@@ -117,7 +117,9 @@ impl Reader<'_> {
         stored.epochs = epochs.unwrap_or_default();
         let headers = log.tail.iter().map(|batch| &batch.header);
         stored.producers.extend(
-            headers.filter(|it| it.has_producer() && !it.is_control()).map(|it| it.producer_id),
+            headers
+                .filter(|header| header.has_producer() && !header.is_control())
+                .map(|header| header.producer_id),
         );
         let mut offset = log.log_start;
         while offset < log.log_end {
@@ -135,7 +137,7 @@ impl Reader<'_> {
                 Ok(found) if found.parts.is_empty() => break,
                 Ok(found) => {
                     let batches = batch::batches(batch::join(&found.parts)).flatten();
-                    stored.batches.extend(batches.map(|it| (it.header().base_offset, it)));
+                    stored.batches.extend(batches.map(|batch| (batch.header().base_offset, batch)));
                     offset = found.end.max(offset + 1);
                 }
                 Err(_) => {
@@ -153,7 +155,8 @@ impl StoredLog {
     pub(super) fn outcomes(&self) -> ChunkMap<Offset, (ProducerId, TxnDecision)> {
         let (mut open, mut outcomes) =
             (ChunkMap::<ProducerId, Vec<Offset>>::new(), ChunkMap::new());
-        for (offset, batch) in self.batches.iter().filter(|(_, it)| it.header().is_transactional())
+        for (offset, batch) in
+            self.batches.iter().filter(|(_, batch)| batch.header().is_transactional())
         {
             let producer = batch.header().producer_id;
             if !batch.header().is_control() {

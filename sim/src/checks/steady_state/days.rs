@@ -40,7 +40,7 @@ pub(super) struct LiveState {
 impl World {
     pub(super) fn let_days_pass(&mut self) -> CheckResult {
         let all_ids: BTreeSet<String> =
-            self.clients.iter().filter_map(|it| Some(it.transactional_id()?.0)).collect();
+            self.clients.iter().filter_map(|client| Some(client.transactional_id()?.0)).collect();
         let active = self.choose_active_clients();
         self.stop_clients(|index| index == 0 || active.contains(&index));
         // A transaction that timed out later would count as activity.
@@ -103,7 +103,7 @@ impl World {
         }
         // While a coordinator moves, no broker reports its transactions.
         let has_coordinators =
-            self.env.history.entries.iter().any(|it| matches!(it.event, Event::Begun { .. }));
+            self.env.history.entries.iter().any(|entry| matches!(entry.event, Event::Begun { .. }));
         for id in ids {
             let is_loaded = self.working_nodes().any(|(_, node)| {
                 matches!(node.txn().describe(id), Ok(_) | Err(TxnError::TransactionalIdNotFound))
@@ -138,7 +138,9 @@ impl World {
     }
 
     fn is_stable_member(&self) -> bool {
-        self.clients.iter().any(|client| client.get::<Member>().is_some_and(|it| it.is_stable()))
+        self.clients
+            .iter()
+            .any(|client| client.get::<Member>().is_some_and(|member| member.is_stable()))
     }
 
     /// In half of the runs, stops the member of a classic group and waits until the group is empty.
@@ -147,7 +149,7 @@ impl World {
         let has_members = |world: &Self| {
             let mut groups =
                 world.working_nodes().flat_map(|(_, node)| node.metrics().group_figures);
-            groups.any(|it| !it.group.is_consumer && it.group.members > 0)
+            groups.any(|figures| !figures.group.is_consumer && figures.group.members > 0)
         };
         if !self.is_stable_member()
             || !has_members(self)
@@ -240,8 +242,9 @@ impl World {
     fn knows_id(&self, id: &str) -> bool {
         // An id has this epoch until its first record is written, and a restart then forgets it.
         let unwritten = first_epoch(&self.env.history) - 1;
-        self.working_nodes()
-            .any(|(_, node)| node.txn().describe(id).is_ok_and(|it| it.producer_epoch != unwritten))
+        self.working_nodes().any(|(_, node)| {
+            node.txn().describe(id).is_ok_and(|txn| txn.producer_epoch != unwritten)
+        })
     }
 
     pub(super) fn check_kept(&self, live: &LiveState) -> CheckResult {
@@ -253,7 +256,9 @@ impl World {
             let wanted = TopicPartition::new(TOPIC, i32::from(part));
             let has_producer = |node: NodeView<'_>| {
                 let log = node.partitions().find(|log| *log.topic() == wanted);
-                log.is_some_and(|log| log.producers().any(|it| it.producer_id == producer_id))
+                log.is_some_and(|log| {
+                    log.producers().any(|producer| producer.producer_id == producer_id)
+                })
             };
             if !self.working_nodes().any(|(_, node)| has_producer(node)) {
                 return Err(format!(
@@ -278,7 +283,8 @@ impl World {
         let idle_before_ms = began_ms + HOUR_MS.cast_signed();
         for (_, node) in self.working_nodes() {
             for log in node.partitions() {
-                if let Some(idle) = log.producers().find(|it| it.last_timestamp_ms < idle_before_ms)
+                if let Some(idle) =
+                    log.producers().find(|producer| producer.last_timestamp_ms < idle_before_ms)
                 {
                     let id = idle.producer_id;
                     let log = log.topic();
@@ -286,7 +292,7 @@ impl World {
                 }
             }
             // As in Kafka, a share group exists until it is deleted.
-            let groups = node.metrics().group_figures.into_iter().map(|it| it.group.id);
+            let groups = node.metrics().group_figures.into_iter().map(|figures| figures.group.id);
             let mut groups = groups.filter(|id| &**id != crate::workloads::share::GROUP);
             if let Some(id) = groups.find(|id| Some(&**id) != live_group.as_deref()) {
                 return Err(format!("group {id:.40} remains, {REASON}"));

@@ -46,7 +46,7 @@ impl World {
         let has_started = |world: &Self| match world
             .brokers
             .iter()
-            .find(|it| it.node.is_none() && !it.stays_down)
+            .find(|broker| broker.node.is_none() && !broker.stays_down)
         {
             Some(broker) => Err(format!("b{} did not restart", broker.index)),
             None => Ok(()),
@@ -130,13 +130,14 @@ fn unneeded_files(node: NodeView<'_>, broker: &Broker, allowed: Leftovers) -> He
     let disk = &broker.disk;
     let mut log_starts = ChunkMap::new();
     for topic in node.metrics().topics {
-        let led = topic.partitions.iter().enumerate().filter(|(_, it)| it.is_led);
-        log_starts.extend(led.map(|(at, it)| (format!("{}-{at}", topic.name), it.log_start)));
+        let led = topic.partitions.iter().enumerate().filter(|(_, log)| log.is_led);
+        log_starts.extend(led.map(|(at, log)| (format!("{}-{at}", topic.name), log.log_start)));
     }
     let mut held = Held::new();
     // A directory that recovery cannot explain is renamed and left to the operator.
-    let is_other =
-        |dir: &str| dir.ends_with("-stray") || OTHER_DIRS.iter().any(|it| dir.starts_with(it));
+    let is_other = |dir: &str| {
+        dir.ends_with("-stray") || OTHER_DIRS.iter().any(|prefix| dir.starts_with(prefix))
+    };
     for dir in disk.dir_names().filter(|dir| !is_other(dir)) {
         let files = disk.copy_dir(dir).0;
         let Some(&log_start) = log_starts.get(dir) else {

@@ -20,7 +20,8 @@ impl World {
         let read = FinalRead::of(&self.env.history);
         let mut live = LiveState::default();
         let sent = read.records.iter().filter_map(|record| read.sent.get(&record.app));
-        live.producers.extend(sent.filter(|it| it.pid >= 0).map(|it| (it.part, it.pid)));
+        live.producers
+            .extend(sent.filter(|record| record.pid >= 0).map(|record| (record.part, record.pid)));
         self.eventually(|world| world.check_kept(&live))?;
         self.eventually(Self::check_values)?;
         if let Some(index) = self.env.settings.model_client.map(usize::from)
@@ -91,8 +92,11 @@ impl World {
     }
 
     fn check_compaction(&mut self, operator: usize, read: &FinalRead) -> CheckResult {
-        let visible =
-            || read.records.iter().filter(|it| it.part == 0 && read.visible.contains(&it.app));
+        let visible = || {
+            read.records
+                .iter()
+                .filter(|record| record.part == 0 && read.visible.contains(&record.app))
+        };
         let is_superseded = |old: &&StoredRecord| {
             visible().any(|new| new.offset > old.offset && key_of(new.app) == key_of(old.app))
         };

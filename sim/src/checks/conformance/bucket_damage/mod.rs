@@ -160,7 +160,7 @@ fn check_recovery(
 ) -> CheckResult {
     let mut broker = SingleBroker::start(bucket, RECOVERY_RUN)?;
     let is_whole = check_served_or_reported(&workload, &mut broker)?;
-    let has_copy = ["metadata/", "snapshots/"].iter().any(|it| damaged.key.starts_with(it));
+    let has_copy = ["metadata/", "snapshots/"].iter().any(|prefix| damaged.key.starts_with(prefix));
     check_that("the copy replaces a metadata object", is_whole || !has_copy)?;
     broker.pass_ms(4 * LEASE_MS)?;
     let bucket = broker.stop()?;
@@ -168,7 +168,7 @@ fn check_recovery(
         let found = find_damage(&bucket)?;
         check_that(
             "the check finds the damage",
-            found.iter().any(|it| it.impact.needs_operator()),
+            found.iter().any(|damage| damage.impact.needs_operator()),
         )?;
         let mut restored = bucket.clone();
         restored.objects.insert(damaged.key.clone(), damaged.original.clone());
@@ -184,9 +184,9 @@ fn check_served_or_reported(workload: &Workload, broker: &mut SingleBroker) -> C
     let mut is_whole = true;
     for (partition, written) in (0..).zip(&workload.written) {
         let read = broker.read(partition)?;
-        let expected = written.iter().filter(|(_, it)| it.is_visible);
+        let expected = written.iter().filter(|(_, batch)| batch.is_visible);
         let count = if read.end.is_some() { usize::MAX } else { read.visible.len() };
-        let expected = expected.take(count).map(|(offset, it)| (offset, &it.payload));
+        let expected = expected.take(count).map(|(offset, batch)| (offset, &batch.payload));
         check_that(
             &format!(
                 "read_committed must return exactly the committed records of partition {partition}"
@@ -199,8 +199,9 @@ fn check_served_or_reported(workload: &Workload, broker: &mut SingleBroker) -> C
         }
         broker.pass_ms(LEASE_MS / 3)?;
         let name = Some(TopicPartition::new(TOPIC, partition));
-        let is_reported =
-            broker.damage().any(|it| it.partition == name && it.impact.needs_operator());
+        let is_reported = broker
+            .damage()
+            .any(|damage| damage.partition == name && damage.impact.needs_operator());
         check_that(&format!("the outage of partition {partition} is reported"), is_reported)?;
         is_whole = false;
     }
@@ -241,19 +242,20 @@ fn check_losses_are_named(
     check_that(&format!("{name} is served after the repair"), read.end.is_some())?;
     for (offset, payload) in &read.visible {
         let is_expected =
-            written.get(offset).is_some_and(|it| it.is_visible && it.payload == payload);
+            written.get(offset).is_some_and(|batch| batch.is_visible && batch.payload == payload);
         check_that(&format!("{name} has no aborted or unknown record at {offset}"), is_expected)?;
     }
-    let missing = written.iter().filter(|(at, it)| it.is_visible && !read.visible.contains_key(at));
+    let missing =
+        written.iter().filter(|(at, batch)| batch.is_visible && !read.visible.contains_key(at));
     for (offset, WrittenBatch { transaction, .. }) in missing {
         let is_named =
-            report.lost.iter().any(|it| it.partition == name && it.offsets.contains(offset));
+            report.lost.iter().any(|loss| loss.partition == name && loss.offsets.contains(offset));
         check_that(&format!("the repair names the loss of {name} at {offset}"), is_named)?;
         let Some((producer_id, _)) = transaction else { continue };
         for at in read.visible.keys().filter(|at| written[at].transaction == *transaction) {
-            let mut named = report.transactions.iter().filter(|it| it.partition == name);
+            let mut named = report.transactions.iter().filter(|txn| txn.partition == name);
             let is_named =
-                named.any(|it| it.producer_id == *producer_id && it.offsets.contains(at));
+                named.any(|txn| txn.producer_id == *producer_id && txn.offsets.contains(at));
             check_that(&format!("the repair names the partial transaction at {at}"), is_named)?;
         }
     }

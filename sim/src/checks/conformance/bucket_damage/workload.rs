@@ -1,21 +1,20 @@
 //! Writes plain and transactional records, and remembers what consumers must see.
 
 use bytes::Bytes;
-use kacrab_protocol::generated as k;
 use verdict_collections::ChunkMap;
 use verdict_core::batch::BatchHeader;
 use verdict_core::types::{Offset, ProducerId};
 use verdict_core::wire::{Request, Response};
 
-use crate::checks::conformance::request_helpers::{TopicPartitionRef, produce_bytes};
+use crate::checks::conformance::request_helpers::{NO_PRODUCER, TopicPartitionRef, produce_bytes};
 use crate::checks::conformance::single_broker::{SingleBroker, TOPIC};
 use crate::checks::conformance::{CheckFailure, CheckResult};
-use crate::requests::text;
+use crate::requests::{
+    ProducerIdAndEpoch, creatable_topic, create_topics, end_txn, find_coordinator, init_producer_id,
+};
 use crate::workloads::client::records::{BatchProducer, padded};
 
 pub(super) const PARTITIONS: usize = 2;
-const PLAIN: BatchProducer =
-    BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
 
 /// An acknowledged batch of one record.
 #[derive(Clone, Debug)]
@@ -62,37 +61,19 @@ fn retry<T>(
 
 impl Workload {
     pub(super) fn create_topic(broker: &mut SingleBroker) -> CheckResult {
-        let topic = k::create_topics_request::CreatableTopic {
-            name: text(TOPIC),
-            num_partitions: PARTITIONS as i32,
-            replication_factor: 1,
-            ..Default::default()
-        };
-        let topics = vec![topic];
-        let timeout_ms = 5_000;
-        let request = k::CreateTopicsRequestData { topics, timeout_ms, ..Default::default() };
-        broker.request(7, Request::CreateTopics(request))?;
-        let coordinator_keys = vec![text("0")];
-        let request =
-            k::FindCoordinatorRequestData { key_type: 1, coordinator_keys, ..Default::default() };
-        broker.request(4, Request::FindCoordinator(request)).map(drop)
+        broker.request(7, create_topics(vec![creatable_topic(TOPIC, PARTITIONS as i32, &[])]))?;
+        broker.request(4, find_coordinator("0", 1)).map(drop)
     }
 
     fn producer(&mut self, broker: &mut SingleBroker, name: u32) -> CheckResult<Producer> {
         if let Some(producer) = self.producers.get(&name) {
             return Ok(*producer);
         }
-        let request = Request::InitProducerId(k::InitProducerIdRequestData {
-            transactional_id: Some(text(&name.to_string())),
-            transaction_timeout_ms: 600_000,
-            producer_id: -1,
-            producer_epoch: -1,
-            ..Default::default()
-        });
+        let request = init_producer_id(Some(&name.to_string()), 600_000, ProducerIdAndEpoch::NONE);
         retry(broker, 4, &request, |response| match response {
-            Response::InitProducerId(it) if it.error_code == 0 => Some(Producer {
-                id: it.producer_id,
-                epoch: it.producer_epoch,
+            Response::InitProducerId(data) if data.error_code == 0 => Some(Producer {
+                id: data.producer_id,
+                epoch: data.producer_epoch,
                 sequences: [0; PARTITIONS],
             }),
             _ => None,
@@ -107,7 +88,7 @@ impl Workload {
         name: Option<u32>,
         partition: usize,
     ) -> CheckResult<Offset> {
-        let mut writer = PLAIN;
+        let mut writer = NO_PRODUCER;
         if let Some(name) = name {
             let mut producer = self.producer(broker, name)?;
             let pid = producer.id;
@@ -119,7 +100,7 @@ impl Workload {
         }
         self.records += 1;
         let batch = padded(writer, broker.now.wall_ms, &[self.records], 900);
-        let id = name.map(|it| it.to_string());
+        let id = name.map(|name| name.to_string());
         let to = TopicPartitionRef::new(TOPIC, partition as i32);
         let request = produce_bytes(id.as_deref(), to, batch.clone());
         let offset = retry(broker, 12, &request, |response| {
@@ -141,17 +122,13 @@ impl Workload {
         name: u32,
         committed: bool,
     ) -> CheckResult {
-        let producer = self.producers.get_mut(&name).filter(|it| it.sequences != [0; PARTITIONS]);
+        let producer =
+            self.producers.get_mut(&name).filter(|producer| producer.sequences != [0; PARTITIONS]);
         let Some(producer) = producer else { return Ok(()) };
-        let request = Request::EndTxn(k::EndTxnRequestData {
-            transactional_id: text(&name.to_string()),
-            producer_id: producer.id,
-            producer_epoch: producer.epoch,
-            committed,
-            ..Default::default()
-        });
+        let identity = ProducerIdAndEpoch::new(producer.id, producer.epoch);
+        let request = end_txn(&name.to_string(), identity, committed);
         let epoch = retry(broker, 5, &request, |response| match response {
-            Response::EndTxn(it) if it.error_code == 0 => Some(it.producer_epoch),
+            Response::EndTxn(data) if data.error_code == 0 => Some(data.producer_epoch),
             _ => None,
         })?;
         for written in self.written.iter_mut().flat_map(ChunkMap::values_mut) {

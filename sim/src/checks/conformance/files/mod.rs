@@ -140,8 +140,10 @@ fn check_log(
         // Compare only the id, epoch, timestamp and open transaction.
         let stable_fields =
             |entry: &[u8; 46]| [&entry[..10], &entry[26..34], &entry[38..]].concat();
-        let expected =
-            parse_snapshot(&expected).into_iter().flatten().find(|it| it[..8] == producer[..8]);
+        let expected = parse_snapshot(&expected)
+            .into_iter()
+            .flatten()
+            .find(|entry| entry[..8] == producer[..8]);
         let mut producer = *producer;
         let timestamp = |entry: &[u8; 46]| (&entry[26..]).get_i64();
         if let Some(expected) =

@@ -12,16 +12,23 @@ pub(crate) const ABORTED_BYTES: usize = 34;
 #[derive(Clone, Copy, Debug)]
 struct ModelProducer {
     epoch: i16,
-    /// The last sequence, last offset and offset delta of the producer's last batch in this epoch.
-    last: (i32, i64, i32),
+    /// The producer's last batch in this epoch.
+    last: LastBatch,
     at_ms: i64,
     coordinator_epoch: i32,
     open_since: Option<i64>,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct LastBatch {
+    sequence: i32,
+    offset: i64,
+    offset_delta: i32,
+}
+
 const NEW: ModelProducer = ModelProducer {
     epoch: -1,
-    last: (-1, -1, 0),
+    last: LastBatch { sequence: -1, offset: -1, offset_delta: 0 },
     at_ms: -1,
     coordinator_epoch: -1,
     open_since: None,
@@ -51,7 +58,11 @@ impl ProducerModel {
         }
         producer.at_ms = header.max_timestamp;
         let Some((aborts, coordinator_epoch)) = marker(batch) else {
-            producer.last = (header.last_sequence(), batch.end() - 1, header.last_offset_delta);
+            producer.last = LastBatch {
+                sequence: header.last_sequence(),
+                offset: batch.end() - 1,
+                offset_delta: header.last_offset_delta,
+            };
             if header.is_transactional() && header.record_count > 0 {
                 producer.open_since.get_or_insert(batch.base());
             }
@@ -73,9 +84,9 @@ impl ProducerModel {
         for (id, producer) in &self.0 {
             body.put_i64(*id);
             body.put_i16(producer.epoch);
-            body.put_i32(producer.last.0);
-            body.put_i64(producer.last.1);
-            body.put_i32(producer.last.2);
+            body.put_i32(producer.last.sequence);
+            body.put_i64(producer.last.offset);
+            body.put_i32(producer.last.offset_delta);
             body.put_i64(producer.at_ms);
             body.put_i32(producer.coordinator_epoch);
             body.put_i64(producer.open_since.unwrap_or(-1));

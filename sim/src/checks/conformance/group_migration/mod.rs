@@ -127,7 +127,7 @@ fn describe_members(
 pub(super) fn upgrade_and_downgrade(harness: &mut BrokerHarness<'_>) -> CheckResult {
     let group = harness.name("mixed");
     let topics = create_topics(harness, &[PARTITIONS])?;
-    let topic = topics[0].0.clone();
+    let topic = topics[0].name.clone();
     let version = 1 + harness.pick(3) as i16;
     let mut client = classic_group::ClassicMember::new(&group, &["range"], "");
     client.protocol_type = "consumer";
@@ -209,7 +209,7 @@ fn check_classic_member_joins_later(
     }
     let mut client = classic_group::ClassicMember::new(&group, &["range"], "");
     client.protocol_type = "consumer";
-    let mut old = ClassicConsumer { client, version, topic: topics[0].0.clone() };
+    let mut old = ClassicConsumer { client, version, topic: topics[0].name.clone() };
     old.client.protocols[0].1 = subscription(version, &old.topic, &[], -1);
     old.client.obtain_any_member_id(harness)?;
     old.join(harness, &[])?;

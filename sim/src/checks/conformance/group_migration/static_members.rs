@@ -61,7 +61,7 @@ pub(crate) fn rolling_migration(harness: &mut BrokerHarness<'_>) -> CheckResult 
     for (client, (instance, kind)) in clients.iter().zip([("i0", "consumer"), ("i1", "classic")]) {
         client.leave(harness, -2)?;
         let old = harness
-            .with_write_fault(|harness| join_classic(harness, &group, &topics[0].0, instance))?;
+            .with_write_fault(|harness| join_classic(harness, &group, &topics[0].name, instance))?;
         check_eq(
             "generation of a static member that rejoined with the classic protocol",
             old.client.generation,
@@ -137,10 +137,10 @@ fn check_rejections(
     harness.expect_code(9, Request::JoinGroup(wrong_protocol), INCONSISTENT_GROUP_PROTOCOL)?;
     harness.expect_code(
         0,
-        offset_delete_request(&old.client.group, &topics[0].0, 0),
+        offset_delete_request(&old.client.group, &topics[0].name, 0),
         GROUP_SUBSCRIBED_TO_TOPIC,
     )?;
-    harness.expect_code(0, offset_delete_request(&old.client.group, &topics[1].0, 0), NONE)?;
+    harness.expect_code(0, offset_delete_request(&old.client.group, &topics[1].name, 0), NONE)?;
     old.expect_heartbeat(harness, NONE)
 }
 
@@ -148,7 +148,7 @@ fn check_rejections(
 /// would be lost.
 fn check_upgrade_is_rejected(harness: &mut BrokerHarness<'_>, topics: &[TestTopic]) -> CheckResult {
     let group = harness.name("own-assignor");
-    let old = join_classic(harness, &group, &topics[0].0, "i")?;
+    let old = join_classic(harness, &group, &topics[0].name, "i")?;
     let assigned = assignment(old.version, &old.topic, &[0, 1]);
     let assigned = [&assigned[..assigned.len() - 4], &[0, 0, 0, 1, 7]].concat().into();
     harness.expect_code(

@@ -35,7 +35,8 @@ pub(super) fn check_import_by_fetch(
         let known = expected.last().and_then(|last| last.batches.last());
         let next = segments.get(at + 1).and_then(|next| next.batches.first());
         let known = known.map_or(&[][..], |batch: &ParsedBatch| &batch.bytes);
-        let response = [known, &segment.bytes(), next.map_or(&[], |it| &it.bytes[..70])].concat();
+        let response =
+            [known, &segment.bytes(), next.map_or(&[], |batch| &batch.bytes[..70])].concat();
         copied.append(response.into()).into_iter().for_each(|change| dir.change(change));
         match expected.last_mut().filter(|_| !restarts) {
             Some(last) => last.batches.extend_from_slice(&segment.batches),

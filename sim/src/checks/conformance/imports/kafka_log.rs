@@ -9,24 +9,39 @@ use crate::checks::conformance::files::{
 };
 use crate::env::Env;
 use crate::env::disk::LogDirCopy;
+use crate::faults::choices::{Choices, Label};
 
 pub(super) const LEADER_EPOCH_FILE: &str = "leader-epoch-checkpoint";
+
+/// The content of a generated batch.
+#[derive(Clone, Copy)]
+enum BatchContent {
+    Records { value_bytes: usize },
+    Marker,
+}
 
 /// Generates segments from two transactional producers, with occasional offset gaps as left by
 /// compaction.
 pub(super) fn draw(env: &mut Env) -> Vec<ParsedSegment> {
-    let (mut segments, mut offset, mut count, mut sequences) = (Vec::new(), 0, 0, [0; 2]);
+    let small = BatchContent::Records { value_bytes: 9 };
+    let large = BatchContent::Records { value_bytes: 4_100 };
+    let contents = [(1, small), (1, large), (1, small), (1, large), (2, BatchContent::Marker)];
+    let decisions = [(2, TxnDecision::Abort), (1, TxnDecision::Commit)];
+    let mut segments = Vec::new();
+    let mut offset = 0;
+    let mut count = 0;
+    let mut sequences = [0; 2];
     for _ in 0..=pick(env, 4) {
         let mut segment = ParsedSegment { base: offset, batches: Vec::new() };
         for _ in 0..=pick(env, 6) {
             let at_ms = (count - i64::from(pick(env, 3))).max(0);
             let producer = pick(env, 2) as usize;
-            let kind = pick(env, 6);
-            let batch = if kind < 4 {
+            let content = env.choices.weighted(Label::Exam, &contents);
+            let batch = if let BatchContent::Records { value_bytes } = content {
                 let builder =
                     BatchBuilder::new(at_ms).producer(producer as i64, 0, sequences[producer]);
                 let mut builder = builder.transactional();
-                builder.push(None, Some(&[0; 4_100][..[9, 4_100][kind as usize % 2]]), &[]);
+                builder.push(None, Some(&[0; 4_100][..value_bytes]), &[]);
                 builder.push(None, None, &[]);
                 sequences[producer] += 2;
                 builder.build()
@@ -34,11 +49,7 @@ pub(super) fn draw(env: &mut Env) -> Vec<ParsedSegment> {
                 let marker = TxnMarker {
                     producer_id: producer as i64,
                     producer_epoch: 0,
-                    decision: if pick(env, 3) < 2 {
-                        TxnDecision::Abort
-                    } else {
-                        TxnDecision::Commit
-                    },
+                    decision: env.choices.weighted(Label::Exam, &decisions),
                     coordinator_epoch: 3,
                     transaction_version: 1,
                 };
@@ -65,7 +76,7 @@ pub(super) fn end_offset(segments: &[ParsedSegment]) -> i64 {
 pub(super) fn epochs(segments: &[ParsedSegment]) -> Vec<(i32, i64)> {
     let batches = segments.iter().flat_map(|segment| &segment.batches);
     let mut epochs: Vec<_> =
-        batches.map(|it| (it.header.partition_leader_epoch, it.base())).collect();
+        batches.map(|batch| (batch.header.partition_leader_epoch, batch.base())).collect();
     epochs.dedup_by_key(|(epoch, _)| *epoch);
     epochs
 }

@@ -21,6 +21,14 @@ use crate::env::Env;
 use crate::env::disk::LogDirCopy;
 use crate::faults::choices::{Choices, Label};
 
+/// A reason to reject a log.
+#[derive(Clone, Copy)]
+enum Defect {
+    SwapFile,
+    OldFormat,
+    DuplicateBatch { missing_bytes: usize },
+}
+
 fn pick(env: &mut Env, n: u32) -> u32 {
     env.choices.below(Label::Exam, n)
 }
@@ -154,21 +162,26 @@ fn check_rejection(
 ) -> CheckResult {
     let Some(last) = segments.last() else { return Ok(()) };
     let file = file_name(last.base, "log");
-    let expected = match pick(env, 4) {
-        0 => {
+    let defects = [
+        (1, Defect::SwapFile),
+        (1, Defect::OldFormat),
+        (1, Defect::DuplicateBatch { missing_bytes: 0 }),
+        (1, Defect::DuplicateBatch { missing_bytes: 1 }),
+    ];
+    let expected = match env.choices.weighted(Label::Exam, &defects) {
+        Defect::SwapFile => {
             dir.append(format!("{file}.swap"), &[]);
             ImportError::Unfinished
         }
-        1 => {
+        Defect::OldFormat => {
             let mut old = last.batches.first().map_or(Vec::new(), |first| first.bytes.to_vec());
             old[16] = pick(env, 2) as u8;
             dir.append(file.clone(), &old);
             ImportError::OldFormat(file)
         }
-        how => {
-            // Append a duplicate batch, or part of one.
+        Defect::DuplicateBatch { missing_bytes } => {
             let size = last.batches.first().map_or(0, ParsedBatch::size) as usize;
-            dir.append(file.clone(), &last.bytes()[..size + 2 - how as usize]);
+            dir.append(file.clone(), &last.bytes()[..size - missing_bytes]);
             ImportError::Damaged { name: file, position: last.size() }
         }
     };

@@ -62,7 +62,7 @@ pub(super) fn check_imported(
         }
     }
     let [actual, expected] =
-        [&dir, &expected].map(|it| parse_snapshot(it.bytes(&file_name(end, "snapshot"))));
+        [&dir, &expected].map(|copy| parse_snapshot(copy.bytes(&file_name(end, "snapshot"))));
     check_eq("producer snapshot of the imported log", actual, expected)?;
     check_store_starts(env, log, kept, disk, imported)
 }
@@ -108,8 +108,11 @@ fn check_store_starts(
     if has_checkpoint {
         check_eq("number of segment reads during startup", harness.incarnation.io_audit.reads, 0)?;
         let first_dirty = log.clean_end.unwrap_or(0).clamp(range.0, range.1);
-        let dirty = all.iter().rfind(|it| it.base <= first_dirty && first_dirty < range.1);
-        let since_ms = dirty.and_then(|it| it.batches.first()).map(|it| it.header.max_timestamp);
+        let dirty =
+            all.iter().rfind(|segment| segment.base <= first_dirty && first_dirty < range.1);
+        let since_ms = dirty
+            .and_then(|segment| segment.batches.first())
+            .map(|batch| batch.header.max_timestamp);
         let actual = harness.store.cleanable(log.id, range.1, i64::MAX);
         let actual = actual.map(|actual| (actual.first_dirty, actual.end, actual.dirty_since_ms));
         check_eq(

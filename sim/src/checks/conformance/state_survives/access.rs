@@ -72,7 +72,8 @@ const PROBES: &[(i64, i64, &str, &str)] = &[
 /// Often returns a probe that an existing ACL concerns, so that several ACLs decide together.
 fn related_probe(run: &Run<'_>) -> (i64, i64, &'static str, &'static str) {
     let Some(acl) = run.maybe(&run.model.acls.0) else { return run.pick(PROBES) };
-    let related = PROBES.iter().filter(|it| acl[0] == it.0 && (acl[5] == it.1 || acl[5] == ALL));
+    let related =
+        PROBES.iter().filter(|probe| acl[0] == probe.0 && (acl[5] == probe.1 || acl[5] == ALL));
     *run.pick(&related.collect::<Vec<_>>())
 }
 
@@ -159,7 +160,7 @@ fn is_allowed(run: &Run<'_>, kind: i64, name: &str, operation: i64) -> bool {
         acls.iter().any(|acl| {
             ["*", USERS[run.user]].contains(&&text(&acl[3])["User:".len()..])
                 && ["*", HOSTS[run.user]].contains(&text(&acl[4]))
-                && [ALL, operation].iter().chain(implying).any(|it| acl[5] == *it)
+                && [ALL, operation].iter().chain(implying).any(|granted| acl[5] == *granted)
                 && acl[6] == permission
         })
     };
@@ -270,7 +271,8 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     Table::of(&response, "user mechanism iterations").check("SCRAM credentials", &expected)?;
     let response =
         run.call("DescribeDelegationToken", 3, &json!({"owners": user.map(principal)}))?;
-    let expected = run.model.tokens.filter(&|row| user.is_none_or(|it| owns_or_renews(row, it)));
+    let expected =
+        run.model.tokens.filter(&|row| user.is_none_or(|user| owns_or_renews(row, user)));
     Table::of(&response, TOKEN_COLUMNS).check("delegation tokens", &expected)?;
     check_authorization(run)
 }

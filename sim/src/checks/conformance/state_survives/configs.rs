@@ -68,9 +68,10 @@ fn resources(run: &Run<'_>) -> Vec<Resource> {
 }
 
 pub(super) fn describe_request(run: &Run<'_>) -> Value {
-    let resources = resources(run).into_iter().map(|it| {
-        let keys: Value = it.configs.iter().map(|(name, _)| *name).collect();
-        json!({"resource_type": it.kind, "resource_name": it.name, "configuration_keys": keys})
+    let resources = resources(run).into_iter().map(|resource| {
+        let keys: Value = resource.configs.iter().map(|(name, _)| *name).collect();
+        json!({"resource_type": resource.kind, "resource_name": resource.name,
+            "configuration_keys": keys})
     });
     json!({"resources": resources.collect::<Value>(), "include_synonyms": true})
 }
@@ -87,12 +88,15 @@ pub(super) fn alter_configs(run: &mut Run<'_>) -> CheckResult {
 }
 
 pub(super) fn alter_group_config(run: &mut Run<'_>, group: &str) -> CheckResult {
-    let resource = resources(run).into_iter().find(|it| it.kind == GROUP && it.name == group);
+    let resource = resources(run)
+        .into_iter()
+        .find(|resource| resource.kind == GROUP && resource.name == group);
     alter_config(run, &resource.expect("the group has configs"))
 }
 
 fn alter_config(run: &mut Run<'_>, resource: &Resource) -> CheckResult {
-    let is_relevant = |it: &&(&str, _)| resource.kind != GROUP || it.0.starts_with(resource.name);
+    let is_relevant =
+        |config: &&(&str, _)| resource.kind != GROUP || config.0.starts_with(resource.name);
     let &(name, values) =
         run.pick(&resource.configs.iter().filter(is_relevant).collect::<Vec<_>>());
     let value = run.pick(&values);
@@ -118,7 +122,7 @@ fn alter_config(run: &mut Run<'_>, resource: &Resource) -> CheckResult {
         SET => list = vec![value],
         APPEND if list.contains(&value) => {}
         APPEND => list.push(value),
-        _ => list.retain(|it| *it != value),
+        _ => list.retain(|item| *item != value),
     }
     let row = json!([resource.kind, resource.name, name, list.join(",")]);
     if operation == DELETE {
@@ -193,12 +197,16 @@ pub(super) fn check_produce(
     let keys = json!([[TOPIC, topic, name[4..]], [BROKER, "1", name], [BROKER, "", name]]);
     let config = items(&keys).iter().find_map(|key| run.model.configs.get(key));
     let has_append_time = int(field(response, "log_append_time_ms")) >= 0;
-    check_eq("LogAppendTime", has_append_time, config.is_some_and(|it| it[3] == "LogAppendTime"))?;
+    check_eq(
+        "LogAppendTime",
+        has_append_time,
+        config.is_some_and(|row| row[3] == "LogAppendTime"),
+    )?;
     let is_first = !std::mem::replace(&mut run.model.has_produced, true);
     let throttle_ms = int(&response["throttle_time_ms"]);
     let mut entities = quota_entities(USERS[0], run.client_id).into_iter();
     let Some(quota) =
-        entities.find_map(|it| run.model.quotas.get(&json!([it, "producer_byte_rate"])))
+        entities.find_map(|entity| run.model.quotas.get(&json!([entity, "producer_byte_rate"])))
     else {
         return check_eq("throttle time without a quota", throttle_ms, 0);
     };
@@ -212,10 +220,9 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     let response = run.call("DescribeConfigs", 0, &describe_request(run))?;
     let mut own = Table::default();
     for row in Table::of(&response, "resource_type resource_name name value config_source").0 {
-        if resources(run)
-            .iter()
-            .any(|it| row[0] == it.kind && row[1] == it.name && row[4] == it.source)
-        {
+        if resources(run).iter().any(|resource| {
+            row[0] == resource.kind && row[1] == resource.name && row[4] == resource.source
+        }) {
             own.0.push(items(&row)[..4].into());
         }
     }

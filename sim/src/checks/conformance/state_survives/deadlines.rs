@@ -105,7 +105,9 @@ pub(super) fn check_erasure(run: &mut Run<'_>) -> CheckResult {
     run.config.apply_properties(properties).map_err(failure)?;
     transitions::crash(run)?;
     super::topics::produce(run)?;
-    run.send("DeleteTopics", 0, &json!({"topic_names": TOPICS, "topics": TOPICS.map(|it| json!({"name": it})), "timeout_ms": 5_000}))?;
+    let named = TOPICS.map(|name| json!({"name": name}));
+    let deletion = json!({"topic_names": TOPICS, "topics": named, "timeout_ms": 5_000});
+    run.send("DeleteTopics", 0, &deletion)?;
     for name in USERS {
         for mechanism in [1, 2] {
             run.send(
@@ -141,7 +143,7 @@ pub(super) fn check_erasure_in_bucket(run: &mut Run<'_>) -> CheckResult {
     let deleted = create_with(run, "deleted", &[])?;
     if run.one_in(2) {
         run.broker.undeletable =
-            run.broker.bucket.objects.keys().find(|it| it.starts_with("lives/")).cloned();
+            run.broker.bucket.objects.keys().find(|key| key.starts_with("lives/")).cloned();
         transitions::crash(run)?;
     }
     let write = |run: &mut Run<'_>, at, byte, size| {
@@ -183,5 +185,5 @@ pub(super) fn check_erasure_in_bucket(run: &mut Run<'_>) -> CheckResult {
 }
 
 fn has(bytes: &[u8], part: &[u8]) -> bool {
-    bytes.windows(part.len()).any(|it| it[0] == part[0] && it == part)
+    bytes.windows(part.len()).any(|window| window[0] == part[0] && window == part)
 }

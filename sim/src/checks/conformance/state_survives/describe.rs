@@ -32,7 +32,9 @@ pub(super) fn metadata(run: &mut Run<'_>) -> CheckResult<Value> {
     // No API returns the keys.
     let credentials = run.broker.node.view().access().scram_users();
     state["SCRAM keys"] = credentials
-        .map(|(.., it)| format!("{:?}", (&it.salt, &it.stored_key, &it.server_key)))
+        .map(|(.., credential)| {
+            format!("{:?}", (&credential.salt, &credential.stored_key, &credential.server_key))
+        })
         .collect();
     let config = run.broker.node.view().config();
     state["effective config"] =
@@ -62,7 +64,7 @@ pub(super) fn everything(run: &mut Run<'_>, timestamp: i64) -> CheckResult<Value
     if run.model.offsets.get(&groups::SIMPLE.into()).is_none()
         && let Value::Array(listed) = &mut state["ListGroups"]["groups"]
     {
-        listed.retain(|it| it["group_id"] != groups::SIMPLE);
+        listed.retain(|group| group["group_id"] != groups::SIMPLE);
     }
     // As in Kafka, this count is derived again by the first heartbeat that changes the group.
     let changelogs =
@@ -93,10 +95,10 @@ fn partition(run: &mut Run<'_>, at: &Partition, timestamp: i64) -> CheckResult<V
     state["log start"] = start.into();
     let batches = read(run, at, false)?;
     // The header has the checksum of the records.
-    state["batches"] = batches.iter().map(|it| format!("{:?}", it.header())).collect();
+    state["batches"] = batches.iter().map(|batch| format!("{:?}", batch.header())).collect();
     // The lists of aborted transactions may differ below the log start offset, but not in effect.
     state["committed batches"] =
-        read(run, at, true)?.iter().map(|it| it.header().base_offset).collect();
+        read(run, at, true)?.iter().map(|batch| batch.header().base_offset).collect();
     if let Some(batch) = batches.first() {
         let epoch = batch.header().partition_leader_epoch;
         state["OffsetForLeaderEpoch"] = epoch_end(run, at, epoch)?;
@@ -138,11 +140,11 @@ pub(super) fn read(
         for batch in batch::batches(to_bytes(field(&response, "records"))) {
             let batch = batch.map_err(failure)?;
             next = batch.header().last_offset() + 1;
-            let covers = |it: &Value| {
-                it["producer_id"] == batch.header().producer_id && int(&it["first_offset"]) < next
+            let covers = |txn: &Value| {
+                txn["producer_id"] == batch.header().producer_id && int(&txn["first_offset"]) < next
             };
             if batch.header().is_control() {
-                aborted.retain(|it| !covers(it));
+                aborted.retain(|txn| !covers(txn));
             }
             if !aborted.iter().any(covers) {
                 batches.push(batch);

@@ -174,7 +174,7 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
             trials.iter().zip(combined.results.iter().zip(&separate.results))
         {
             let only_in =
-                |one: &Rows, other: &Rows| one.iter().find(|it| !other.contains(*it)).cloned();
+                |one: &Rows, other: &Rows| one.iter().find(|row| !other.contains(*row)).cloned();
             let what = format!(
                 "{} v{} {}: result in one request",
                 trial.api,
@@ -182,7 +182,7 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
                 trial.combined()[0]
             );
             // An element by itself may be rejected before the cause of that error is reached.
-            let is_rejected = combined.first().is_some_and(|it| it.starts_with(REJECTED));
+            let is_rejected = combined.first().is_some_and(|row| row.starts_with(REJECTED));
             let missing = only_in(separate, combined).filter(|_| !is_rejected);
             check_eq(&what, only_in(combined, separate), missing)?;
         }
@@ -259,14 +259,14 @@ fn expand(run: &Run<'_>, template: &Value, element: Element) -> Value {
         from_bytes(BatchBuilder::new(ms).record(None, Some(value.into()), &[]).build().bytes())
     };
     let id = if element.name == "shipping" { element.name } else { "billing" };
-    let producer = || run.model.transactions.get(id).map(|it| it.producer).unwrap_or_default();
+    let producer = || run.model.transactions.get(id).map(|txn| txn.producer).unwrap_or_default();
     match template {
-        Value::Array(all) => all.iter().map(|it| expand(run, it, element)).collect(),
+        Value::Array(all) => all.iter().map(|item| expand(run, item, element)).collect(),
         Value::Object(_) if template["any"].is_array() => {
             expand(run, &run.pick(items(&template["any"])), element)
         }
         Value::Object(map) => {
-            map.iter().map(|(name, it)| (name.clone(), expand(run, it, element))).collect()
+            map.iter().map(|(name, field)| (name.clone(), expand(run, field, element))).collect()
         }
         Value::String(text) => match text.as_str() {
             "$name" => expand(run, &element.name.into(), element),
@@ -275,8 +275,10 @@ fn expand(run: &Run<'_>, template: &Value, element: Element) -> Value {
                 .model
                 .topics
                 .get(element.name)
-                .map_or_else(|| element.name.into(), |it| it.id.clone()),
-            "$member" => run.model.member_of(CLASSIC).map_or_else(|| "none".into(), |it| it.id),
+                .map_or_else(|| element.name.into(), |topic| topic.id.clone()),
+            "$member" => {
+                run.model.member_of(CLASSIC).map_or_else(|| "none".into(), |member| member.id)
+            }
             "$producer_id" => producer().id.into(),
             "$producer_epoch" => producer().epoch.into(),
             "$batch" => batch(now_ms),
@@ -307,7 +309,7 @@ fn insert(target: &mut Value, single: &Value, path: &[&str]) {
     entry[inner] = json!([]);
     let fields = entry.as_object().expect("an outer list has objects");
     let is_same =
-        |other: &Value| fields.iter().all(|(name, it)| name == inner || other[name] == *it);
+        |other: &Value| fields.iter().all(|(name, field)| name == inner || other[name] == *field);
     let at = list.iter().position(is_same).unwrap_or(list.len());
     if at == list.len() {
         list.push(entry);
@@ -321,11 +323,12 @@ type Rows = ChunkSet<String>;
 const REJECTED: &str = "rejected with";
 
 fn add_rows(value: &Value, outer: &str, rows: &mut Rows) {
-    let is_nested = |it: &Value| it.is_array() && items(it).iter().all(Value::is_object);
+    let is_nested = |field: &Value| field.is_array() && items(field).iter().all(Value::is_object);
     for map in items(value).iter().filter_map(Value::as_object) {
-        let plain = map.iter().filter(|it| !is_nested(it.1));
-        let row = plain.fold(outer.to_owned(), |row, (name, it)| format!("{row} {name}={it}"));
-        map.values().filter(|it| is_nested(it)).for_each(|it| add_rows(it, &row, rows));
+        let plain = map.iter().filter(|field| !is_nested(field.1));
+        let row =
+            plain.fold(outer.to_owned(), |row, (name, field)| format!("{row} {name}={field}"));
+        map.values().filter(|field| is_nested(field)).for_each(|field| add_rows(field, &row, rows));
         rows.insert(row);
     }
 }
@@ -350,7 +353,7 @@ fn outcome(
         for request in requests_of(trial) {
             let mut response = run.send_at(trial.api, trial.version, &request)?;
             COUNTING_FIELDS.iter().for_each(|name| remove(&mut response, name));
-            for [_, list] in BY_POSITION.iter().filter(|it| it[0] == trial.api) {
+            for [_, list] in BY_POSITION.iter().filter(|entry| entry[0] == trial.api) {
                 for result in response[*list].as_array_mut().into_iter().flatten() {
                     result["position"] = position.into();
                     position += 1;

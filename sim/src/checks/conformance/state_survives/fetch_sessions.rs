@@ -60,7 +60,7 @@ impl Session {
         let mut listed = Vec::new();
         let mut forgotten = Vec::new();
         for at in run.partitions() {
-            let position = self.cached.iter().position(|it| it.at == at);
+            let position = self.cached.iter().position(|cached| cached.at == at);
             if !self.cached.is_empty() && run.one_in(2) {
                 continue;
             }
@@ -116,7 +116,8 @@ impl Session {
             let bound = if is_committed { log.last_stable_offset() } else { log.end };
             let records = [to_bytes(&row[3])];
             let first = batch::headers(&records).next();
-            let has_offset = first.map(|it| (it.base_offset..=it.last_offset()).contains(offset));
+            let has_offset =
+                first.map(|header| (header.base_offset..=header.last_offset()).contains(offset));
             check_eq(
                 &what("records in a fetch session"),
                 has_offset,

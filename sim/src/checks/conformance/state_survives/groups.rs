@@ -51,12 +51,12 @@ fn subscription(topic: &str) -> String {
 impl Model {
     /// Removes committed and pending offsets.
     pub(super) fn remove_offsets(&mut self, is_removed: &dyn Fn(&Value) -> bool) {
-        let pending = self.transactions.values_mut().map(|it| &mut it.offsets);
-        pending.chain([&mut self.offsets]).for_each(|it| it.0.retain(|row| !is_removed(row)));
+        let pending = self.transactions.values_mut().map(|txn| &mut txn.offsets);
+        pending.chain([&mut self.offsets]).for_each(|table| table.0.retain(|row| !is_removed(row)));
     }
 
     pub(super) fn member_of(&self, group: &str) -> Option<Member> {
-        self.members.iter().find(|it| it.group == group).cloned()
+        self.members.iter().find(|member| member.group == group).cloned()
     }
 }
 
@@ -74,19 +74,19 @@ pub(super) fn random_offset(run: &Run<'_>, group: &str) -> (Value, Value) {
 
 pub(super) fn commit_offset(run: &mut Run<'_>) -> CheckResult {
     let member = run.model.member_of(run.pick(&WITH_OFFSETS));
-    let group = member.as_ref().map_or(SIMPLE, |it| it.group);
+    let group = member.as_ref().map_or(SIMPLE, |member| member.group);
     let (topics, row) = random_offset(run, group);
     let request = json!({"group_id": group, "topics": topics,
         "retention_time_ms": run.pick(&[-1, 9_000_000]),
-        "generation_id_or_member_epoch": member.as_ref().map_or(-1, |it| it.epoch),
-        "member_id": member.map(|it| it.id)});
+        "generation_id_or_member_epoch": member.as_ref().map_or(-1, |member| member.epoch),
+        "member_id": member.map(|member| member.id)});
     let least = match group {
         CONSUMER | STREAMS => 9,
         _ if row[4] == -1 => 0,
         _ => 6,
     };
     run.call("OffsetCommit", least, &request)?;
-    run.model.remove_offsets(&|it| items(it)[..3] == items(&row)[..3]);
+    run.model.remove_offsets(&|other| items(other)[..3] == items(&row)[..3]);
     run.model.offsets.0.push(row);
     Ok(())
 }
@@ -151,7 +151,7 @@ pub(super) fn delete_offset_or_group(run: &mut Run<'_>) -> CheckResult {
             )?;
         }
         if is_deleted {
-            run.model.remove_offsets(&|it| items(it)[..3] == items(&row)[..3]);
+            run.model.remove_offsets(&|other| items(other)[..3] == items(&row)[..3]);
             return Ok(());
         }
         return check_that(
@@ -162,9 +162,9 @@ pub(super) fn delete_offset_or_group(run: &mut Run<'_>) -> CheckResult {
     let group = run.pick(&[SIMPLE, CLASSIC, CONSUMER, SHARE, STREAMS]);
     let response = run.send("DeleteGroups", 0, &json!({"groups_names": group}))?;
     let has_pending =
-        group == SIMPLE && run.model.transactions.values().any(|it| !it.offsets.0.is_empty());
+        group == SIMPLE && run.model.transactions.values().any(|txn| !txn.offsets.0.is_empty());
     let may_have_pending =
-        group == SIMPLE && run.model.transactions.values().any(|it| it.has_sent_offsets);
+        group == SIMPLE && run.model.transactions.values().any(|txn| txn.has_sent_offsets);
     if may_have_pending && error_code(&response) == NON_EMPTY_GROUP {
         return Ok(());
     }
@@ -185,7 +185,7 @@ pub(super) fn delete_offset_or_group(run: &mut Run<'_>) -> CheckResult {
 /// The classic group has at most one member, because requests are sequential.
 pub(super) fn change_classic_member(run: &mut Run<'_>) -> CheckResult {
     if let Some(Member { id, .. }) = run.model.member_of(CLASSIC) {
-        run.model.members.retain(|it| it.group != CLASSIC);
+        run.model.members.retain(|member| member.group != CLASSIC);
         let request = json!({"group_id": CLASSIC, "member_id": id, "members": {"member_id": id}});
         return run.call("LeaveGroup", 0, &request).map(drop);
     }
@@ -230,7 +230,9 @@ pub(super) fn change_classic_member(run: &mut Run<'_>) -> CheckResult {
 pub(super) fn change_member(run: &mut Run<'_>) -> CheckResult {
     let group = run.pick(&[CONSUMER, SHARE, STREAMS]);
     let id = json!(run.pick(&["first", "second"]));
-    let Some(at) = run.model.members.iter().position(|it| it.group == group && it.id == id) else {
+    let Some(at) =
+        run.model.members.iter().position(|member| member.group == group && member.id == id)
+    else {
         return join(run, group, id);
     };
     let mut member = run.model.members.remove(at);
@@ -243,7 +245,8 @@ pub(super) fn change_member(run: &mut Run<'_>) -> CheckResult {
 }
 
 fn merge(target: &mut Value, fields: &Value) {
-    for (name, value) in fields.as_object().into_iter().flatten().filter(|it| !it.1.is_null()) {
+    for (name, value) in fields.as_object().into_iter().flatten().filter(|field| !field.1.is_null())
+    {
         target[name] = value.clone();
     }
 }
@@ -308,7 +311,9 @@ fn heartbeat(run: &mut Run<'_>, mut member: Member, mut request: Value) -> Check
     };
     let header = json!({"group_id": member.group, "member_id": member.id,
         "member_epoch": member.epoch});
-    [&header, &member.attributes, &member.owned].iter().for_each(|it| merge(&mut request, it));
+    [&header, &member.attributes, &member.owned]
+        .iter()
+        .for_each(|fields| merge(&mut request, fields));
     if let Some(epoch) = member.old_epoch.take()
         && member.epoch > 0
     {
@@ -325,8 +330,9 @@ fn heartbeat(run: &mut Run<'_>, mut member: Member, mut request: Value) -> Check
         run.model.may_shut_down = true;
     }
     let response = run.call(api, (member.group == CONSUMER).into(), &request)?;
-    let shuts_down =
-        items(&response["status"]).iter().any(|it| it["status_code"] == SHUTDOWN_APPLICATION);
+    let shuts_down = items(&response["status"])
+        .iter()
+        .any(|status| status["status_code"] == SHUTDOWN_APPLICATION);
     check_that("a shutdown was requested", !shuts_down || run.model.may_shut_down)?;
     if member.epoch < 0 {
         return Ok(());
@@ -359,7 +365,8 @@ fn heartbeat(run: &mut Run<'_>, mut member: Member, mut request: Value) -> Check
 
 /// Sends a heartbeat of each member of a group.
 pub(super) fn heartbeat_all(run: &mut Run<'_>, group: &str) -> CheckResult {
-    let members: Vec<_> = run.model.members.extract_if(.., |it| it.group == group).collect();
+    let members: Vec<_> =
+        run.model.members.extract_if(.., |member| member.group == group).collect();
     for member in members {
         if group == CLASSIC {
             let request =
@@ -395,12 +402,13 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     for (group, api, request) in describe_requests() {
         let response = run.send(api, LATEST, &request)?;
         let described = items(field(&response, "members"));
-        let members: Vec<_> = run.model.members.iter().filter(|it| it.group == group).collect();
+        let members: Vec<_> =
+            run.model.members.iter().filter(|member| member.group == group).collect();
         check_eq("number of members", described.len(), members.len())?;
         for member in members {
-            let actual = described.iter().find(|it| it["member_id"] == member.id);
+            let actual = described.iter().find(|other| other["member_id"] == member.id);
             for (name, value) in member.attributes.as_object().into_iter().flatten() {
-                check_eq(name, actual.map(|it| &it[name]), Some(value))?;
+                check_eq(name, actual.map(|found| &found[name]), Some(value))?;
             }
         }
     }
@@ -410,8 +418,9 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     let kind = run.maybe(&[CLASSIC, CONSUMER, SHARE, STREAMS]);
     let response =
         run.call("ListGroups", LATEST, &json!({"states_filter": state, "types_filter": kind}))?;
-    let expected = all
-        .filter(&|row| state.is_none_or(|it| row[1] == it) && kind.is_none_or(|it| row[2] == it));
+    let expected = all.filter(&|row| {
+        state.is_none_or(|state| row[1] == state) && kind.is_none_or(|kind| row[2] == kind)
+    });
     Table::of(&response, columns).check("filtered groups", &expected)?;
     for group in WITH_MEMBERS {
         if run.model.member_of(group).is_some() {

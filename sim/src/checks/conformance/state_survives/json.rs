@@ -13,7 +13,7 @@ pub(super) fn from_bytes(bytes: &[u8]) -> Value {
 }
 
 pub(super) fn to_bytes(value: &Value) -> Bytes {
-    text(value).chars().map(|it| it as u8).collect()
+    text(value).chars().map(|character| character as u8).collect()
 }
 
 pub(super) fn text(value: &Value) -> &str {
@@ -43,7 +43,8 @@ impl Codec {
         for name in value.as_object().into_iter().flat_map(Map::keys) {
             assert!(fields.iter().any(|field| field.name == name), "unknown field {name}");
         }
-        for field in fields.iter().filter(|it| it.tag.is_none() && it.is_in(self.version)) {
+        for field in fields.iter().filter(|field| field.tag.is_none() && field.is_in(self.version))
+        {
             let value = &value[field.name];
             let is_nullable = self.version >= field.null_from;
             match &field.kind {
@@ -92,7 +93,8 @@ impl Codec {
 
     pub(super) fn read(&self, fields: &[SchemaField], bytes: &mut Bytes) -> Value {
         let mut map = Map::new();
-        for field in fields.iter().filter(|it| it.tag.is_none() && it.is_in(self.version)) {
+        for field in fields.iter().filter(|field| field.tag.is_none() && field.is_in(self.version))
+        {
             let has_flag = matches!(field.kind, Type::Struct(_)) && self.version >= field.null_from;
             let is_null = has_flag && bytes.get_i8() < 0;
             let value = if is_null { Value::Null } else { self.read_value(&field.kind, bytes) };
@@ -102,7 +104,8 @@ impl Codec {
         for _ in 0..tags {
             let tag = Some(varint(bytes));
             let _size = varint(bytes);
-            let field = fields.iter().find(|it| it.tag == tag).expect("a broker sends known tags");
+            let field =
+                fields.iter().find(|field| field.tag == tag).expect("a broker sends known tags");
             map.insert(field.name.into(), self.read_value(&field.kind, bytes));
         }
         map.into()
@@ -142,7 +145,7 @@ fn find<'a>(value: &'a Value, is_wanted: &dyn Fn(&str, &Value) -> bool) -> Optio
 
 /// Returns the first field with this name at any depth.
 pub(super) fn field<'a>(value: &'a Value, name: &str) -> &'a Value {
-    find(value, &|it, _| it == name).unwrap_or(&Value::Null)
+    find(value, &|key, _| key == name).unwrap_or(&Value::Null)
 }
 
 /// Returns the first error code at any depth, or 0.
@@ -167,8 +170,10 @@ pub(super) fn remove_empty(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(remove_empty),
         Value::Object(map) => {
-            map.retain(|_, it| {
-                !it.is_null() && *it != "" && it.as_array().is_none_or(|it| !it.is_empty())
+            map.retain(|_, field| {
+                !field.is_null()
+                    && *field != ""
+                    && field.as_array().is_none_or(|array| !array.is_empty())
             });
             map.values_mut().for_each(remove_empty);
         }

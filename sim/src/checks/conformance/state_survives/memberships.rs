@@ -21,7 +21,7 @@ const STATEFUL: &str = "b";
 
 fn describe(run: &mut Run<'_>, group: &str) -> CheckResult<Value> {
     let mut requests = groups::describe_requests().into_iter();
-    let (_, api, request) = requests.find(|it| it.0 == group).expect("the group has members");
+    let (_, api, request) = requests.find(|entry| entry.0 == group).expect("the group has members");
     Ok(run.send(api, LATEST, &request)?["groups"][0].take())
 }
 
@@ -55,28 +55,30 @@ pub(super) fn check_assignment(run: &mut Run<'_>) -> CheckResult {
 fn check_partitions(run: &Run<'_>, group: &str, members: &[Value]) -> CheckResult {
     for at in run.partitions() {
         let names_topic =
-            |it: &&Value| items(&it["subscribed_topic_names"]).contains(&at.topic.into());
-        let is_owner = |it: &&Value| {
-            let owned = Table::of(&it["assignment"], "topic_name partitions");
+            |member: &&Value| items(&member["subscribed_topic_names"]).contains(&at.topic.into());
+        let is_owner = |member: &&Value| {
+            let owned = Table::of(&member["assignment"], "topic_name partitions");
             owned.get(&at.topic.into()).is_some_and(|row| items(&row[1]).contains(&at.index.into()))
         };
         let owners: Vec<_> = members.iter().filter(is_owner).collect();
         let what = format!("{}-{} in the {group} group", at.topic, at.index);
         // A pattern is evaluated only at intervals.
-        let may_own =
-            |it: &&Value| names_topic(it) || !text(&it["subscribed_topic_regex"]).is_empty();
+        let may_own = |member: &&Value| {
+            names_topic(member) || !text(&member["subscribed_topic_regex"]).is_empty()
+        };
         check_that(&format!("only subscribers own {what}"), owners.iter().all(may_own))?;
         check_that(&format!("{what} has at most one owner"), group == SHARE || owners.len() <= 1)?;
-        let has_part =
-            |it: &Value| Table::of(&it["assignment"], "topic_name").get(&at.topic.into()).is_some();
-        let is_subscribed = members.iter().any(|it| names_topic(&it) || has_part(it));
+        let has_part = |member: &Value| {
+            Table::of(&member["assignment"], "topic_name").get(&at.topic.into()).is_some()
+        };
+        let is_subscribed = members.iter().any(|member| names_topic(&member) || has_part(member));
         // As in Kafka, a member that changes its pattern releases its partitions at once, but keeps
         // its target until the new pattern has been evaluated.
-        let has_outdated_target = |it: &Value| {
-            let target = Table::of(&it["target_assignment"], "topic_name partitions");
+        let has_outdated_target = |member: &Value| {
+            let target = Table::of(&member["target_assignment"], "topic_name partitions");
             let row = target.get(&at.topic.into());
             let is_target = row.is_some_and(|row| items(&row[1]).contains(&at.index.into()));
-            is_target && may_own(&it) && !names_topic(&it) && !has_part(it)
+            is_target && may_own(&member) && !names_topic(&member) && !has_part(member)
         };
         let is_assigned = !owners.is_empty() || members.iter().any(has_outdated_target);
         check_that(&format!("{what} is assigned"), !is_subscribed || is_assigned)?;
@@ -86,15 +88,16 @@ fn check_partitions(run: &Run<'_>, group: &str, members: &[Value]) -> CheckResul
 
 fn check_tasks(run: &Run<'_>, members: &[Value]) -> CheckResult {
     let count = |role: &str, subtopology: &str| -> usize {
-        let tasks = members.iter().flat_map(|it| items(&it["assignment"][role]));
-        let tasks = tasks.filter(|it| it["subtopology_id"] == subtopology);
-        tasks.map(|it| items(&it["partitions"]).len()).sum()
+        let tasks = members.iter().flat_map(|member| items(&member["assignment"][role]));
+        let tasks = tasks.filter(|task| task["subtopology_id"] == subtopology);
+        tasks.map(|task| items(&task["partitions"]).len()).sum()
     };
     let inputs = run.model.topics.get(TOPICS[0]).map_or(0, |topic| topic.logs.len());
     let stateful = if inputs == 0 { 0 } else { 2 };
     check_eq("stateless tasks", count("active_tasks", STATELESS), inputs)?;
     check_eq("stateful tasks", count("active_tasks", STATEFUL), stateful)?;
-    let has_two_processes = members.iter().any(|it| it["process_id"] != members[0]["process_id"]);
+    let has_two_processes =
+        members.iter().any(|member| member["process_id"] != members[0]["process_id"]);
     let replicas = configs::of_group(run, STREAMS, "num.standby.replicas").unwrap_or(0);
     let standbys = if has_two_processes && replicas > 0 { stateful } else { 0 };
     check_eq("standby tasks", count("standby_tasks", STATEFUL), standbys)
@@ -119,7 +122,7 @@ pub(super) fn check_session_timeouts(run: &mut Run<'_>) -> CheckResult {
     let members = run.model.members.clone();
     let mut times: Vec<_> = members
         .iter()
-        .flat_map(|it| [it.session_ms - MARGIN_MS, it.session_ms + MARGIN_MS])
+        .flat_map(|member| [member.session_ms - MARGIN_MS, member.session_ms + MARGIN_MS])
         .collect();
     times.order_by_key(|ms| *ms);
     for ms in times {

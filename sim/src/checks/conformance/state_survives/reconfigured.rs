@@ -58,19 +58,19 @@ pub(super) fn set_for_group(
 
 /// Makes the settings apply to a topic, as its overrides or as defaults.
 pub(super) fn topic(run: &mut Run<'_>, topic: &str, settings: &[Setting]) -> CheckResult {
-    let sources = settings.iter().map(|it| {
-        let synonym = topic_config(&it.name).and_then(|config| config.broker_synonym);
-        with_defaults(Source { kind: TOPIC, resource: topic, name: &it.name }, synonym)
+    let sources = settings.iter().map(|setting| {
+        let synonym = topic_config(&setting.name).and_then(|config| config.broker_synonym);
+        with_defaults(Source { kind: TOPIC, resource: topic, name: &setting.name }, synonym)
     });
     change_all(run, settings, sources.collect())
 }
 
 /// Makes the settings apply to a group, as its overrides or, where possible, as defaults.
 pub(super) fn group(run: &mut Run<'_>, group: &str, settings: &[Setting]) -> CheckResult {
-    let sources = settings.iter().map(|it| {
+    let sources = settings.iter().map(|setting| {
         let mut dynamic = verdict_core::config::DYNAMIC.iter().copied();
-        let synonym = dynamic.find(|name| name.strip_prefix("group.") == Some(&it.name));
-        with_defaults(Source { kind: GROUP, resource: group, name: &it.name }, synonym)
+        let synonym = dynamic.find(|name| name.strip_prefix("group.") == Some(&setting.name));
+        with_defaults(Source { kind: GROUP, resource: group, name: &setting.name }, synonym)
     });
     change_all(run, settings, sources.collect())
 }

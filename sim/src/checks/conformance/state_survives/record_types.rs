@@ -83,7 +83,7 @@ const fn transaction_apis(state: TxnState) -> Apis {
 }
 
 fn records(batches: &[CheckedBatch]) -> impl Iterator<Item = Record> {
-    batches.iter().filter(|it| !it.header().is_control()).flat_map(batch::records).flatten()
+    batches.iter().filter(|batch| !batch.header().is_control()).flat_map(batch::records).flatten()
 }
 
 /// Checks that a request of this run explains every stored record.
@@ -117,7 +117,8 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     for row in Table::of(&listed, "transaction_state").0 {
         stored.push(TxnState::from_name(text(&row[0])).map_or(NEVER, transaction_apis));
     }
-    let unexplained = stored.iter().find(|apis| !apis.iter().any(|it| run.used_apis.contains(it)));
+    let unexplained =
+        stored.iter().find(|apis| !apis.iter().any(|api| run.used_apis.contains(api)));
     check_that(
         &format!("a record is stored without a request of {unexplained:?}"),
         unexplained.is_none(),

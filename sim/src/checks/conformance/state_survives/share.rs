@@ -103,7 +103,7 @@ pub(super) fn write_state(run: &mut Run<'_>) -> CheckResult {
         &request(json!({"state_epoch": epoch, "start_offset": start})),
     )?;
     let mut expected = Vec::new();
-    for first in (1..=run.below(5)).map(|it| it * 100) {
+    for first in (1..=run.below(5)).map(|nth| nth * 100) {
         start += run.below(3);
         expected.push(json!({"first_offset": first, "last_offset": first + run.below(9),
             "delivery_state": run.pick(&[0, 2, 4]), "delivery_count": 1 + run.below(4)}));

@@ -153,10 +153,12 @@ impl Model {
             request[name] = value.into();
         }
         // The limit on locks counts from the first unfinished record, and applies only to new ones.
-        let start = self.records.iter().take_while(|it| it.state == State::Finished).count();
-        let delivered = self.records.iter().take_while(|it| it.deliveries > 0).count();
+        let start =
+            self.records.iter().take_while(|record| record.state == State::Finished).count();
+        let delivered = self.records.iter().take_while(|record| record.deliveries > 0).count();
         let end = delivered.max(start + self.locks_max);
-        let first = self.records.iter().take(end).position(|it| it.state == State::Available);
+        let first =
+            self.records.iter().take(end).position(|record| record.state == State::Available);
         let response = run.call("ShareFetch", LATEST, &request)?;
         let mut acquired = Vec::new();
         for range in Table::of(&response, "first_offset last_offset delivery_count").0 {
@@ -184,7 +186,7 @@ impl Model {
     fn acknowledge(&mut self, run: &mut Run<'_>, member: usize) -> CheckResult {
         let in_flight = |record: &Record| record.deliveries > 0 && record.state != State::Finished;
         let offsets: Vec<_> =
-            (0..self.records.len()).filter(|it| in_flight(&self.records[*it])).collect();
+            (0..self.records.len()).filter(|offset| in_flight(&self.records[*offset])).collect();
         if offsets.is_empty() {
             return Ok(());
         }

@@ -35,7 +35,7 @@ fn set_up(run: &mut Run<'_>) -> CheckResult<(Partition, Vec<usize>)> {
             [RecordHeader { key: Bytes::from_static(OFFSET_HEADER), value: Some("99".into()) }];
         let mut batch = BatchBuilder::new(run.broker.now.wall_ms);
         batch.push(
-            run.maybe(&[size.to_be_bytes()]).as_ref().map(|it| &it[..]),
+            run.maybe(&[size.to_be_bytes()]).as_ref().map(|key| &key[..]),
             Some(&vec![b'j'; *size]),
             &old[..run.pick(&[0, 1])],
         );
@@ -107,15 +107,15 @@ pub(super) fn check_dead_letters(run: &mut Run<'_>) -> CheckResult {
     let mut letters = ChunkMap::new();
     for batch in describe::read(run, &queue, false)? {
         for record in batch::records(&batch).flatten() {
-            let mut offsets = record.headers.iter().filter(|it| it.key == OFFSET_HEADER);
-            let offset = offsets.next().and_then(|it| it.value.clone()).unwrap_or_default();
+            let mut offsets = record.headers.iter().filter(|header| header.key == OFFSET_HEADER);
+            let offset = offsets.next().and_then(|header| header.value.clone()).unwrap_or_default();
             check_that("a dead letter has one offset header", offsets.next().is_none())?;
-            letters.insert(offset, record.value.map(|it| it.len()));
+            letters.insert(offset, record.value.map(|value| value.len()));
         }
     }
     let rejected = (0..sizes.len()).filter(|offset| types[*offset] == REJECT);
     let expected = rejected.map(|offset| {
-        (offset.to_string().into(), Some(sizes[offset]).filter(|it| copies && *it < bytes_max))
+        (offset.to_string().into(), Some(sizes[offset]).filter(|size| copies && *size < bytes_max))
     });
     check_eq("sizes of the dead letters by offset", letters, expected.collect())
 }

@@ -21,7 +21,10 @@ impl Table {
 
     fn collect(&mut self, value: &Value, columns: &[&str], outer: &[&Value]) {
         for map in items(value).iter().filter_map(Value::as_object) {
-            let row = columns.iter().zip(outer).map(|(name, it)| map.get(*name).unwrap_or(it));
+            let row = columns
+                .iter()
+                .zip(outer)
+                .map(|(name, inherited)| map.get(*name).unwrap_or(inherited));
             let row: Vec<&Value> = row.collect();
             if map.contains_key(columns[columns.len() - 1]) {
                 self.0.push(row.into_iter().cloned().collect());

@@ -40,8 +40,8 @@ pub(super) struct Partition {
 
 impl Run<'_> {
     pub(super) fn partitions(&self) -> Vec<Partition> {
-        let partitions = self.model.topics.iter().flat_map(|(topic, it)| {
-            (0..it.logs.len()).map(|index| Partition { topic, id: it.id.clone(), index })
+        let partitions = self.model.topics.iter().flat_map(|(topic, model)| {
+            (0..model.logs.len()).map(|index| Partition { topic, id: model.id.clone(), index })
         });
         partitions.collect()
     }

@@ -211,7 +211,7 @@ fn complete(run: &mut Run<'_>, txn: &mut Transaction, state: &'static str) -> Ch
 
 pub(super) fn update_features(run: &mut Run<'_>) -> CheckResult {
     let level = run.pick(&[2, 2, 1, 0]);
-    let is_needed = run.model.transactions.values().any(|it| it.is_v2 && it.state == "Ongoing");
+    let is_needed = run.model.transactions.values().any(|txn| txn.is_v2 && txn.state == "Ongoing");
     // Level 0 cannot store such a transaction.
     let validate_only = (is_needed && level == 0) || run.one_in(4);
     let is_downgrade = level < run.model.transaction_version;
@@ -243,7 +243,8 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     let response = run.send("DescribeTransactions", 0, &json!({"transactional_ids": IDS}))?;
     let described =
         Table::of(&response, "transactional_id transaction_state transaction_timeout_ms");
-    let rows = run.model.transactions.iter().map(|(id, it)| json!([id, it.state, it.timeout_ms]));
+    let rows =
+        run.model.transactions.iter().map(|(id, txn)| json!([id, txn.state, txn.timeout_ms]));
     described.filter(&|row| row[1] != "").check("transactions", &Table(rows.collect()))?;
 
     let columns = "transactional_id transaction_state producer_id";
@@ -255,9 +256,9 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     let request = json!({"state_filters": state, "producer_id_filters": producer_id,
         "duration_filter": -1, "transactional_id_pattern": pattern});
     let expected = all.filter(&|row| {
-        state.is_none_or(|it| row[1] == it)
-            && producer_id.is_none_or(|it| row[2] == it)
-            && pattern.is_none_or(|it| it == "bill.*" && text(&row[0]) == "billing")
+        state.is_none_or(|state| row[1] == state)
+            && producer_id.is_none_or(|id| row[2] == id)
+            && pattern.is_none_or(|pattern| pattern == "bill.*" && text(&row[0]) == "billing")
     });
     Table::of(&run.call("ListTransactions", 2, &request)?, columns)
         .check("listed transactions", &expected)

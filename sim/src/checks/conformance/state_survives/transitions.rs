@@ -267,7 +267,8 @@ fn back_up_and_restore(run: &mut Run<'_>, mut stored: Stored) -> CheckResult<Sto
         check_resumption(&mut stored, options, 6 + run.below(12) as usize)?;
     }
     let target = &mut bucket_io(&mut run.backups);
-    let report = stored.with_storage(|it| backup::create(it, target, options, &mut Clock(0)));
+    let report =
+        stored.with_storage(|storage| backup::create(storage, target, options, &mut Clock(0)));
     let number = report.map_err(failure)?.backup.number;
     backup::prune(target, std::num::NonZeroUsize::new(2).expect("2 is not 0")).map_err(failure)?;
     for kept in backup::list(target).map_err(failure)? {
@@ -278,7 +279,7 @@ fn back_up_and_restore(run: &mut Run<'_>, mut stored: Stored) -> CheckResult<Sto
         Stored::Bucket(bucket) => bucket.objects.clear(),
     }
     stored
-        .with_storage(|it| backup::restore(target, number, it, &mut Clock(0)))
+        .with_storage(|storage| backup::restore(target, number, storage, &mut Clock(0)))
         .map_err(failure)?;
     if let Stored::Directory(files) = &mut stored {
         maintenance::recover(&mut |op| files.perform(op)).map_err(failure)?;
@@ -297,10 +298,12 @@ fn check_resumption(stored: &mut Stored, options: BackupOptions, pieces: usize) 
                 return Err("interrupted".to_owned());
             }
             let outcomes = bucket_io(&mut backups)(ops)?;
-            repeated += outcomes.iter().filter(|it| **it == BucketOutcome::Exists).count();
+            repeated +=
+                outcomes.iter().filter(|outcome| **outcome == BucketOutcome::Exists).count();
             Ok(outcomes)
         };
-        let result = stored.with_storage(|it| backup::create(it, target, options, &mut Clock(0)));
+        let result =
+            stored.with_storage(|storage| backup::create(storage, target, options, &mut Clock(0)));
         if objects_max == usize::MAX {
             result.map_err(failure)?;
         }
@@ -419,8 +422,9 @@ fn upload(files: InMemoryFiles, nonce: u128) -> CheckResult<Stored> {
     let mut puts = Vec::new();
     for (log, dir) in logs {
         let mut log = upload.begin(&log);
-        let files =
-            |suffix| dir.0.iter().filter(move |it| it.0.ends_with(suffix)).map(|it| it.1.clone());
+        let files = |suffix| {
+            dir.0.iter().filter(move |file| file.0.ends_with(suffix)).map(|file| file.1.clone())
+        };
         for segment in files(".log") {
             for batch in batch::batches(segment) {
                 puts.extend(log.add(batch.map_err(failure)?.into()));

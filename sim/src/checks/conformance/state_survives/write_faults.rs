@@ -52,7 +52,8 @@ impl Attempt {
     }
 
     fn check_no_success(&mut self, what: &str) -> CheckResult {
-        let is_early = self.broker.response.take().is_some_and(|it| last_error(&it).is_none());
+        let is_early =
+            self.broker.response.take().is_some_and(|response| last_error(&response).is_none());
         check_that(&format!("a {} {what} waits for its write", self.api), !is_early)
     }
 

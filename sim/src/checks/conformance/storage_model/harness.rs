@@ -50,7 +50,7 @@ pub(crate) struct StoreIncarnation {
 
 /// A store with its disk and the model of its logs.
 pub(crate) struct StoreHarness<'e> {
-    env: &'e mut Env,
+    pub(super) env: &'e mut Env,
     pub(crate) store: Store,
     pub(crate) disk: SimDisk,
     pub(crate) incarnation: StoreIncarnation,

@@ -108,7 +108,8 @@ impl StoreHarness<'_> {
         check_eq("largest timestamp and its offset", self.store.max_timestamp(id), newest)?;
         for ms in 0..newest.map_or(1, |(ms, _)| ms + 2) {
             let expected = segments.iter().find_map(|segment| {
-                let batch = segment.batches.iter().find(|it| it.header.max_timestamp >= ms)?;
+                let batch =
+                    segment.batches.iter().find(|batch| batch.header.max_timestamp >= ms)?;
                 Some(segment.base.max(start)..=(batch.end() - 1).max(start))
             });
             match (self.store.offset_for_timestamp(id, ms), expected) {

@@ -70,13 +70,13 @@ impl StoreHarness<'_> {
         check_eq("number of retained snapshots", snapshots.count(), 2)?;
         let cached = self.model.persisted.iter().flat_map(|(id, log)| {
             log.batches_from(log.start)
-                .filter_map(|it| self.store.peek(*id, it.base(), it.end(), 0))
+                .filter_map(|batch| self.store.peek(*id, batch.base(), batch.end(), 0))
         });
         let cached: u64 = cached.map(|bytes| bytes as u64 + CACHE_ENTRY_OVERHEAD).sum();
         check_that("the cache must not exceed its size limit", cached <= config.cache_bytes)?;
         let mut written = self.incarnation.io_audit.written_in(&dir);
-        let rewritten =
-            written.find(|name| before.0.get(*name).is_some_and(|it| it == after.bytes(name)));
+        let rewritten = written
+            .find(|name| before.0.get(*name).is_some_and(|bytes| bytes == after.bytes(name)));
         check_eq("file that was rewritten with unchanged contents", rewritten, None)
     }
 
@@ -99,8 +99,9 @@ impl StoreHarness<'_> {
         self.cleaned.entry(id).or_default().at_least = end;
         let after = ParsedSegment::parse_all(&self.disk.copy_dir(&dir))?;
         for pair in after.windows(2).filter(|pair| pair[1].base < end) {
-            let next =
-                before.iter().filter(|it| (pair[0].base + 1..=pair[1].base).contains(&it.base));
+            let next = before
+                .iter()
+                .filter(|segment| (pair[0].base + 1..=pair[1].base).contains(&segment.base));
             let joined = pair[0].size() + next.map(ParsedSegment::size).max().unwrap_or(0);
             check_that(
                 "compaction must merge adjacent segments that fit in one",

@@ -129,7 +129,7 @@ impl StoreHarness<'_> {
         all: &[ParsedSegment],
     ) -> CheckResult {
         let min = self.config.unread_bytes_min;
-        let Some(segment) = self.pick_one(all).filter(|it| it.base >= log.start) else {
+        let Some(segment) = self.pick_one(all).filter(|segment| segment.base >= log.start) else {
             return Ok(());
         };
         if log.is_compacted() || min > 1 {
@@ -157,7 +157,8 @@ impl StoreHarness<'_> {
     ) -> CheckResult {
         let request = self.random_request(log);
         let is_requested = |batch: &&ParsedBatch| batch.end() > request.offset;
-        let segment = all.iter().find(|segment| segment.batches.iter().any(|it| is_requested(&it)));
+        let segment =
+            all.iter().find(|segment| segment.batches.iter().any(|batch| is_requested(&batch)));
         let available = || {
             let batches = segment.into_iter().flat_map(|segment| &segment.batches);
             batches.filter(is_requested).take_while(|batch| batch.end() <= request.bound)
@@ -186,7 +187,9 @@ impl StoreHarness<'_> {
         let actual = self.batches(id, &found)?;
         // Only one in 16 index entries is kept in memory, and read-ahead is limited to the distance
         // between them.
-        if segment.is_some_and(|it| it.size() > 16 * u64::from(self.config.index_interval_bytes)) {
+        if segment.is_some_and(|segment| {
+            segment.size() > 16 * u64::from(self.config.index_interval_bytes)
+        }) {
             expected.truncate(actual.len().max(1));
         }
         if found.unread.is_some() {

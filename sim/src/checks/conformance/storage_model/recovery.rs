@@ -12,6 +12,16 @@ use super::model::{COMPACTED, LogModel, ModelLog};
 use crate::checks::conformance::files::ParsedSegment;
 use crate::checks::conformance::harness::{check_eq, check_that};
 use crate::checks::conformance::{CheckFailure, CheckResult, files};
+use crate::faults::choices::{Choices, Label};
+
+/// A fault that follows a crash.
+#[derive(Clone, Copy)]
+enum RecoveryFault {
+    None,
+    SecondCrash,
+    DamagedCheckpoint,
+    DamagedDerivedFile,
+}
 
 impl StoreHarness<'_> {
     /// Checks a completed recovery: the logs must match the model after some turn, and no
@@ -29,7 +39,7 @@ impl StoreHarness<'_> {
             let cleaned_to = self.cleaned.get(id).map_or(0, |cleaned| cleaned.at_most);
             // Without a checkpoint, a log starts at the first segment that compaction has left.
             let skipped =
-                || log.batches_from(log.start).take_while(|it| it.base() < found.log_start);
+                || log.batches_from(log.start).take_while(|batch| batch.base() < found.log_start);
             if self.lost_data && skipped().all(|batch| log.supersedes(batch, cleaned_to)) {
                 std::rc::Rc::make_mut(log).start = found.log_start.max(log.start);
             }
@@ -74,22 +84,28 @@ impl StoreHarness<'_> {
             (self.acked_turn, self.lost_data) = (None, true);
         }
         self.crash(loses_power);
-        match self.pick(6) {
-            5 => self.damage_derived_file(),
-            4 => {
+        let faults = [
+            (3, RecoveryFault::None),
+            (1, RecoveryFault::SecondCrash),
+            (1, RecoveryFault::DamagedCheckpoint),
+            (1, RecoveryFault::DamagedDerivedFile),
+        ];
+        match self.env.choices.weighted(Label::Exam, &faults) {
+            RecoveryFault::DamagedDerivedFile => self.damage_derived_file(),
+            RecoveryFault::DamagedCheckpoint => {
                 let name = CHECKPOINT_FILES[self.pick(2) as usize];
                 let [first, copy] = CHECKPOINT_FILES.map(|name| self.disk.bytes(name));
                 if first == copy {
                     self.damage_file(name);
                 }
             }
-            3 => {
+            RecoveryFault::SecondCrash => {
                 for _ in 0..self.pick(60) {
                     self.step()?;
                 }
                 self.crash(loses_power);
             }
-            _ => {}
+            RecoveryFault::None => {}
         }
         self.await_recovery()?;
         self.check_stray_dir()
@@ -224,7 +240,7 @@ impl StoreHarness<'_> {
             // The store would restore the batch from the journal.
             JOURNAL_FILES.into_iter().for_each(|name| self.disk.replace(name, None));
         }
-        let is_active = all.last().is_some_and(|it| it.base == segment.base);
+        let is_active = all.last().is_some_and(|active| active.base == segment.base);
         for _ in 0..2 {
             self.drain()?;
             let is_noticed = (is_truncated && is_active) || only_log_dirs;
@@ -291,8 +307,9 @@ fn check_recovered_log(log: &ModelLog, found: &RecoveredLog, cleaned_to: i64) ->
         )?;
     }
     let from = if found.snapshot.is_some() { known } else { log.start.max(cleaned_to) };
-    let tail = found.tail.iter().filter(|it| known > 0 || it.header.last_offset() >= from);
-    let actual: Vec<_> = tail.map(|it| (it.header.base_offset, it.marker.is_some())).collect();
+    let tail = found.tail.iter().filter(|batch| known > 0 || batch.header.last_offset() >= from);
+    let actual: Vec<_> =
+        tail.map(|batch| (batch.header.base_offset, batch.marker.is_some())).collect();
     let expected = log.batches_from(from).map(|batch| (batch.base(), batch.header.is_control()));
     check_eq("batches after the snapshot", actual, expected.collect())?;
     let expected = log.snapshot(log.end()).leader_epochs;

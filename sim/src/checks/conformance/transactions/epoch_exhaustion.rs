@@ -70,8 +70,9 @@ pub(crate) fn epoch_exhaustion(harness: &mut BrokerHarness<'_>) -> CheckResult {
         })
     );
     let mut features = features.finalized_features.iter();
-    let is_v2 =
-        features.any(|it| it.name.as_str() == "transaction.version" && it.max_version_level == 2);
+    let is_v2 = features.any(|feature| {
+        feature.name.as_str() == "transaction.version" && feature.max_version_level == 2
+    });
     harness.age_epochs()?;
     producer.epoch = producer.describe(harness)?.producer_epoch;
     while producer.epoch > 0 {

@@ -10,6 +10,7 @@ use super::logs::{list_offset, read};
 use super::request_helpers::{TopicPartitionRef, create, produce, text};
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::history::BatchKind;
+use crate::requests::{ProducerIdAndEpoch, end_txn};
 use crate::workloads::client::error_codes::{
     INVALID_PRODUCER_EPOCH, INVALID_PRODUCER_ID_MAPPING, INVALID_REQUEST,
     INVALID_TRANSACTION_TIMEOUT, INVALID_TXN_STATE, NONE, OUT_OF_ORDER_SEQUENCE_NUMBER,
@@ -53,14 +54,12 @@ impl TxnProducer {
         Ok(Self { id: id.to_owned(), pid: actual.producer_id, epoch: actual.producer_epoch })
     }
 
+    pub(super) fn identity(&self) -> ProducerIdAndEpoch {
+        ProducerIdAndEpoch::new(self.pid, self.epoch)
+    }
+
     fn end_request(&self, end: TxnEnd) -> Request {
-        Request::EndTxn(k::EndTxnRequestData {
-            transactional_id: text(&self.id),
-            producer_id: self.pid,
-            producer_epoch: self.epoch,
-            committed: end == TxnEnd::Commit,
-            ..Default::default()
-        })
+        end_txn(&self.id, self.identity(), end == TxnEnd::Commit)
     }
 
     /// Ends the transaction with EndTxn v3, which does not bump the epoch.

@@ -125,8 +125,8 @@ impl EventLog {
 
     /// Returns the position of the trigger at which the fault with this index fired.
     pub(crate) fn trigger_of(&self, fault: usize) -> Option<usize> {
-        let fired = self.events.iter().position(|it| *it == LoggedEvent::Fault(fault))?;
-        self.events[..fired].iter().rposition(|it| matches!(it, LoggedEvent::Trigger(_)))
+        let fired = self.events.iter().position(|event| *event == LoggedEvent::Fault(fault))?;
+        self.events[..fired].iter().rposition(|event| matches!(event, LoggedEvent::Trigger(_)))
     }
 
     /// Returns the ways to name the trigger at a position, the most stable first. `fault` is the
@@ -134,10 +134,12 @@ impl EventLog {
     pub(crate) fn names(&self, position: usize, fault: usize) -> Vec<NamedTrigger> {
         let LoggedEvent::Trigger(event) = &self.events[position] else { return Vec::new() };
         let at = generalized(event);
-        let is_occurrence =
-            |it: &LoggedEvent| matches!(it, LoggedEvent::Trigger(it) if at.matches(it));
+        let is_occurrence = |event: &LoggedEvent| match event {
+            LoggedEvent::Trigger(trigger) => at.matches(trigger),
+            _ => false,
+        };
         let count_from = |from: usize| {
-            self.events[from..=position].iter().filter(|it| is_occurrence(it)).count() as u64
+            self.events[from..=position].iter().filter(|event| is_occurrence(event)).count() as u64
         };
         let nth = count_from(0);
         let is_protocol_event = match &at {
@@ -148,9 +150,13 @@ impl EventLog {
         if is_protocol_event {
             return vec![NamedTrigger { at, after: None, nth, is_approximate: false }];
         }
-        let since = self.events[..position].iter().rposition(is_occurrence).map_or(0, |it| it + 1);
-        let mut anchors: Vec<_> =
-            (since..position).rev().filter_map(|it| self.anchor(it, fault)).take(16).collect();
+        let since =
+            self.events[..position].iter().rposition(is_occurrence).map_or(0, |index| index + 1);
+        let mut anchors: Vec<_> = (since..position)
+            .rev()
+            .filter_map(|index| self.anchor(index, fault))
+            .take(16)
+            .collect();
         // A request that arrives is the cause of the next write, whereas the others only precede it.
         anchors.sort_by_key(|anchor| match &anchor.event {
             ProtocolEvent::Arrival { api, .. } if is_write_api(api) => 0,
@@ -159,9 +165,10 @@ impl EventLog {
             _ => 3,
         });
         if anchors.is_empty() {
-            let earlier = (0..since).rev().find_map(|it| Some((self.anchor(it, fault)?, it + 1)));
-            let nth = count_from(earlier.as_ref().map_or(0, |it| it.1));
-            let after = earlier.map(|it| it.0);
+            let earlier =
+                (0..since).rev().find_map(|index| Some((self.anchor(index, fault)?, index + 1)));
+            let nth = count_from(earlier.as_ref().map_or(0, |found| found.1));
+            let after = earlier.map(|found| found.0);
             return vec![NamedTrigger { at, after, nth, is_approximate: true }];
         }
         let name = |anchor| NamedTrigger {
@@ -176,7 +183,8 @@ impl EventLog {
     /// Returns the event at a position if it is a protocol event.
     fn anchor(&self, position: usize, fault: usize) -> Option<Anchor> {
         let logged = &self.events[position];
-        let nth = || self.events[..=position].iter().filter(|it| *it == logged).count() as u64;
+        let nth =
+            || self.events[..=position].iter().filter(|event| *event == logged).count() as u64;
         let event = match logged {
             LoggedEvent::Fault(index) if index + 1 == fault => ProtocolEvent::PreviousFault,
             &LoggedEvent::Arrival { api, client } if !is_poll(api) => {

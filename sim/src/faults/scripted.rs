@@ -195,7 +195,8 @@ impl ScriptedFault {
     }
 
     fn count_anchor(&mut self, is_match: impl Fn(&ProtocolEvent) -> bool) {
-        self.anchor_seen += u64::from(self.anchor.as_ref().is_some_and(|it| is_match(&it.event)));
+        self.anchor_seen +=
+            u64::from(self.anchor.as_ref().is_some_and(|anchor| is_match(&anchor.event)));
     }
 
     pub(crate) fn with_label(self, label: String) -> Self {

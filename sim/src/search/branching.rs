@@ -148,7 +148,10 @@ fn observe_all(runs: &[BranchedRun], jobs: usize) -> Vec<Observation> {
     };
     let all: ChunkMap<usize, Observation> = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..jobs.max(1)).map(|_| scope.spawn(work)).collect();
-        workers.into_iter().flat_map(|it| it.join().expect("a run catches its panics")).collect()
+        workers
+            .into_iter()
+            .flat_map(|worker| worker.join().expect("a run catches its panics"))
+            .collect()
     });
     all.into_values().collect()
 }

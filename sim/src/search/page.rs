@@ -48,7 +48,8 @@ pub fn write(
 fn add_causes(timeline: &mut Timeline) {
     const CAUSES_MAX: usize = 3;
     let mut causes = Vec::new();
-    let crash_us = timeline.steps.iter().find(|it| it.kind == StepKind::Crash).map(|it| it.at_us);
+    let crash_us =
+        timeline.steps.iter().find(|step| step.kind == StepKind::Crash).map(|step| step.at_us);
     for (id, step) in timeline.steps.iter().enumerate() {
         let has_crashed = crash_us.is_some_and(|at_us| at_us <= step.at_us);
         let lane = timeline.lanes.get(step.lane).map_or("", |lane| &lane.name);

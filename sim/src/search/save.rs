@@ -148,7 +148,7 @@ pub fn save_scenario(file: &Path, limit: Duration) -> std::io::Result<PathBuf> {
 #[must_use]
 pub fn scenario_name(file: &Path) -> PathBuf {
     let mut path = file.with_extension("");
-    if path.extension().is_some_and(|it| it == "shrunk" || it == "scenario") {
+    if path.extension().is_some_and(|suffix| suffix == "shrunk" || suffix == "scenario") {
         path.set_extension("");
     }
     path.add_extension("scenario.toml");

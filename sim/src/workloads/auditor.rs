@@ -148,10 +148,11 @@ impl Auditor {
         &mut self,
         env: &mut Env,
         response: &Response,
-        key: (PartitionNumber, i64, bool),
+        part: PartitionNumber,
+        from: i64,
+        committed: bool,
         asked_us: u64,
     ) {
-        let (part, from, committed) = key;
         let Ok(Some(mut fetched)) = read_fetch(response, from, committed, asked_us) else {
             self.status = "malformed Fetch response".to_owned();
             self.next_us = env.now_us + 500_000;
@@ -226,7 +227,9 @@ impl Workload for Auditor {
                 if env.has_bucket() {
                     topics.push(creatable_topic(SIDE_TOPIC, SIDE_PARTS, &[]));
                 }
-                topics.iter_mut().for_each(|it| it.replication_factor = env.replication_factor());
+                topics
+                    .iter_mut()
+                    .for_each(|topic| topic.replication_factor = env.replication_factor());
                 self.session.call(env, stage, 7, create_topics(topics));
             }
             AuditStage::Find { group } => {
@@ -295,7 +298,7 @@ impl Workload for Auditor {
                 self.stage = AuditStage::Read { part, committed, from };
             }
             AuditStage::Read { part, committed, from } => {
-                self.read(env, &response, (part, from, committed), call.asked_us);
+                self.read(env, &response, part, from, committed, call.asked_us);
             }
             AuditStage::Offsets { group, part } => {
                 let offset = fetched_offset(&response).unwrap_or(-1);

@@ -99,15 +99,15 @@ impl OffsetClient {
     /// Records every offset of a response that has no error.
     fn record_offsets(&self, env: &mut Env, response: &Response, stable: bool, asked_us: u64) {
         let Response::OffsetFetch(data) = response else { return };
-        for result in data.groups.iter().filter(|it| it.error_code == NONE) {
+        for result in data.groups.iter().filter(|group| group.error_code == NONE) {
             let group = result.group_id.as_str()[1..]
                 .parse()
                 .expect("a response names the requested groups");
             for found in result
                 .topics
                 .iter()
-                .flat_map(|it| &it.partitions)
-                .filter(|it| it.error_code == NONE)
+                .flat_map(|topic| &topic.partitions)
+                .filter(|partition| partition.error_code == NONE)
             {
                 let part = found.partition_index as PartitionNumber;
                 let offset = found.committed_offset;

@@ -149,7 +149,10 @@ impl StreamsMember {
         let is_slow = is_slow || (env.now_us < self.hold_until_us && !self.running.is_empty());
         if let Some(assigned) = self.assigned.take_if(|_| self.healed || !is_slow) {
             let known = |task: RunningTask| {
-                self.running.iter().find(|it| RunningTask { since_us: 0, ..**it } == task).copied()
+                self.running
+                    .iter()
+                    .find(|other| RunningTask { since_us: 0, ..**other } == task)
+                    .copied()
             };
             self.running = assigned
                 .into_iter()
@@ -240,12 +243,9 @@ impl Workload for StreamsMember {
                 self.restart();
             }
             (StreamsCall::Describe, Response::StreamsGroupDescribe(data)) => {
-                self.next =
-                    if data.groups.iter().all(|it| is_complete(it, env.settings.parts.into())) {
-                        StreamsCall::Leave
-                    } else {
-                        StreamsCall::Heartbeat
-                    };
+                let parts = env.settings.parts.into();
+                let is_done = data.groups.iter().all(|group| is_complete(group, parts));
+                self.next = if is_done { StreamsCall::Leave } else { StreamsCall::Heartbeat };
             }
             _ => {}
         }
@@ -282,11 +282,13 @@ fn is_complete(group: &DescribedGroup, partitions: usize) -> bool {
     };
     let stateful = |list| count(list, "1");
     let members = || group.members.iter();
-    let has_two_processes = members().any(|it| it.process_id != group.members[0].process_id);
+    let assignments = || members().map(|member| &member.assignment);
+    let has_two_processes =
+        members().any(|member| member.process_id != group.members[0].process_id);
     &*group.group_state == "Stable"
-        && members().map(|it| count(&it.assignment.active_tasks, "0")).sum::<usize>() == partitions
-        && members().map(|it| stateful(&it.assignment.active_tasks)).sum::<usize>() == REPARTITIONED
-        && members().map(|it| stateful(&it.assignment.standby_tasks)).sum::<usize>()
+        && assignments().map(|tasks| count(&tasks.active_tasks, "0")).sum::<usize>() == partitions
+        && assignments().map(|tasks| stateful(&tasks.active_tasks)).sum::<usize>() == REPARTITIONED
+        && assignments().map(|tasks| stateful(&tasks.standby_tasks)).sum::<usize>()
             == REPARTITIONED * usize::from(has_two_processes)
 }
 

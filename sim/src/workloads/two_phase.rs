@@ -11,7 +11,6 @@
 
 use std::collections::VecDeque;
 
-use kacrab_protocol::generated::InitProducerIdRequestData;
 use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 
@@ -22,7 +21,7 @@ use crate::env::Env;
 use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
 use crate::requests as ask;
-use crate::requests::{ProducerIdAndEpoch, base_offset, text};
+use crate::requests::{ProducerIdAndEpoch, base_offset};
 use crate::workloads::client::transaction::{NewBatch, ProducerSession, note_outcome};
 use crate::workloads::spec::Keys;
 use crate::workloads::{Role, Workload};
@@ -391,13 +390,10 @@ impl Workload for TwoPhaseClient {
 
 /// Builds the InitProducerId request of a new instance, with `keepPreparedTxn` set.
 fn keep_prepared(id: &str) -> Request {
-    Request::InitProducerId(InitProducerIdRequestData {
-        transactional_id: Some(text(id)),
-        transaction_timeout_ms: 1_000,
-        producer_id: -1,
-        producer_epoch: -1,
-        enable2_pc: true,
-        keep_prepared_txn: true,
-        ..Default::default()
-    })
+    let mut request = ask::init_producer_id(Some(id), 1_000, ProducerIdAndEpoch::NONE);
+    if let Request::InitProducerId(init) = &mut request {
+        init.enable2_pc = true;
+        init.keep_prepared_txn = true;
+    }
+    request
 }

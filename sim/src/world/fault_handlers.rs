@@ -174,8 +174,10 @@ impl World {
         };
         let id = self.clients.len() as ClientId;
         let mut instance = original.new_instance(id).ok_or(NOT_TRANSACTIONAL)?;
-        let has_output =
-            self.clients.iter().any(|it| it.get::<Member>().is_some_and(|it| !it.is_service()));
+        let has_output = self
+            .clients
+            .iter()
+            .any(|client| client.get::<Member>().is_some_and(|member| !member.is_service()));
         for part in 0..self.env.settings.parts - u16::from(has_output) {
             instance.enqueue(&mut self.env, ClientOp::Send { part, count: 1 })?;
         }

@@ -41,6 +41,25 @@ pub(crate) struct PeerRequest {
     pub(crate) given_up: bool,
 }
 
+/// One generation of the connections from a process to a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct PeerConnections {
+    sender: BrokerIncarnation,
+    to: usize,
+    generation: u64,
+}
+
+/// How the network between two brokers fails.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cut {
+    Partition,
+    Unreachable,
+    DeadConnections,
+}
+
+const CUTS: [(u32, Cut); 3] =
+    [(2, Cut::Partition), (1, Cut::Unreachable), (1, Cut::DeadConnections)];
+
 /// The connections between brokers. Each one carries a single request.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerNetwork {
@@ -50,8 +69,8 @@ pub(crate) struct PeerNetwork {
     cut_until_us: ChunkMap<(usize, usize), u64>,
     /// The time until which one broker cannot connect to another, which can still connect to it.
     unreachable_until_us: ChunkMap<(usize, usize), u64>,
-    /// The connections that have died silently: their process, destination and generation.
-    dead: ChunkSet<(BrokerIncarnation, usize, u64)>,
+    /// The connections that have died silently.
+    dead: ChunkSet<PeerConnections>,
     /// The older brokers that do not support WriteTxnMarkers v2.
     legacy_brokers: Vec<usize>,
 }
@@ -120,7 +139,8 @@ impl PeerNetwork {
             return None;
         }
         let conn = self.open(peer);
-        let connections = (BrokerIncarnation { broker: from, incarnation }, to, generation);
+        let sender = BrokerIncarnation { broker: from, incarnation };
+        let connections = PeerConnections { sender, to, generation };
         self.maybe_cut(scheduler, connections);
         let is_dead = self.dead.contains(&connections);
         let is_silent = is_dead || self.never_reaches(from, to);
@@ -134,7 +154,10 @@ impl PeerNetwork {
         if is_held
             || is_fault(scripted, Fault::LoseRequest)
             || is_dead
-            || self.unreachable_until_us.get(&(from, to)).is_some_and(|it| *it > scheduler.now_us)
+            || self
+                .unreachable_until_us
+                .get(&(from, to))
+                .is_some_and(|until| *until > scheduler.now_us)
             || self.is_cut(scheduler, from, to)
         {
             let now_us = scheduler.now_us;
@@ -167,29 +190,25 @@ impl PeerNetwork {
 
     /// Occasionally partitions the network between two brokers for a while, in one or both
     /// directions. With a bucket, only one broker's requests or its open connections may be affected.
-    fn maybe_cut(
-        &mut self,
-        scheduler: &mut Scheduler<'_>,
-        connections: (BrokerIncarnation, usize, u64),
-    ) {
+    fn maybe_cut(&mut self, scheduler: &mut Scheduler<'_>, connections: PeerConnections) {
         if !scheduler.fires(Fault::CutBrokers) {
             return;
         }
-        let (BrokerIncarnation { broker: from, .. }, to, _) = connections;
+        let PeerConnections { sender, to, .. } = connections;
         let kind = if scheduler.has_bucket {
-            scheduler.choices.of(owners::CUT_SHAPE).below(Label::PeerFate, 4)
+            scheduler.choices.of(owners::CUT_SHAPE).weighted(Label::PeerFate, &CUTS)
         } else {
-            0
+            Cut::Partition
         };
-        if kind == 3 {
+        if kind == Cut::DeadConnections {
             self.dead.insert(connections);
             return;
         }
         let until_us = scheduler.now_us + scheduler.outage_us(Label::PeerFate, 100_000, 5_000_000);
-        if kind == 2 {
-            self.make_unreachable(from, to, until_us);
+        if kind == Cut::Unreachable {
+            self.make_unreachable(sender.broker, to, until_us);
         } else {
-            self.cut(scheduler, from, &[to], until_us);
+            self.cut(scheduler, sender.broker, &[to], until_us);
         }
     }
 
@@ -333,8 +352,8 @@ impl Env {
         request: Box<Request>,
     ) {
         let BrokerIncarnation { broker: from, incarnation } = sender;
-        let client_id = node.map(|it| it.inter_broker_client_id()).unwrap_or_default();
-        let generation = node.map_or(0, |it| it.connection_generation(to));
+        let client_id = node.map(|node| node.inter_broker_client_id()).unwrap_or_default();
+        let generation = node.map_or(0, |node| node.connection_generation(to));
         let to = to as usize - 1;
         let peer =
             PeerRequest { from, incarnation, id, to, generation, client_id, given_up: false };

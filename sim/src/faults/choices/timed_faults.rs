@@ -38,7 +38,7 @@ pub(crate) struct TimedFault {
 pub(super) fn fire(pending: &mut Vec<TimedFault>, stream: ChoiceStream, now: DrawPoint) -> bool {
     let mut due = pending.iter().take_while(|fault| fault.at_us <= now.at_us);
     let matches = |fault: &TimedFault| {
-        fault.stream == stream && fault.situation.is_none_or(|it| it == now.situation)
+        fault.stream == stream && fault.situation.is_none_or(|situation| situation == now.situation)
     };
     let Some(at) = due.position(matches) else { return false };
     let late_us = now.at_us - pending.remove(at).at_us;

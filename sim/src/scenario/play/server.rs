@@ -188,8 +188,9 @@ fn parse_request(bytes: &[u8], address: SocketAddr) -> Result<Option<HttpRequest
     };
     // A foreign Host indicates DNS rebinding, and a foreign Origin a request from another site.
     let host = header("Host").filter(|host| is_own_host(host, address));
-    let is_allowed =
-        host.is_some_and(|host| header("Origin").is_none_or(|it| it == format!("http://{host}")));
+    let is_allowed = host.is_some_and(|host| {
+        header("Origin").is_none_or(|origin| origin == format!("http://{host}"))
+    });
     if !is_allowed {
         let cause = format!("the Host or Origin header does not match http://{address}");
         return Err(HttpResponse::error("403 Forbidden", cause));

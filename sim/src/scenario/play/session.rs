@@ -174,7 +174,7 @@ impl Session {
             other => other.iter().map(ToString::to_string).collect(),
         };
         let menu = ENTRIES.map(
-            |it| json!({ "name": it.name, "protection": it.protection, "faults": it.faults() }),
+            |entry| json!({ "name": entry.name, "protection": entry.protection, "faults": entry.faults() }),
         );
         json!({
             "menu": menu,

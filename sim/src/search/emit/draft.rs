@@ -197,7 +197,7 @@ impl Draft {
             let mut is_open = false;
             for op in self.children(&child(&client, Step::Key("ops".to_owned()))) {
                 let word =
-                    self.get(&op).and_then(Value::as_str).and_then(|it| it.split(' ').next());
+                    self.get(&op).and_then(Value::as_str).and_then(|text| text.split(' ').next());
                 let was_open = is_open;
                 is_open =
                     word == Some("begin") || (is_open && !matches!(word, Some("commit" | "abort")));

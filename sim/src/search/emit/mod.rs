@@ -97,7 +97,8 @@ impl DescribedRun {
             let mut driver = world.choose_driver_features();
             driver.takes_backups = Some(world.choose_backups());
             let log = world.run_with_fault_log();
-            let fired = Label::ALL.iter().copied().filter(|it| world.has_fired(*it)).collect();
+            let fired =
+                Label::ALL.iter().copied().filter(|label| world.has_fired(*label)).collect();
             described = Some(Self { draft: Draft::new(describe(&plan, driver)), plan, log, fired });
         });
         described
@@ -107,7 +108,7 @@ impl DescribedRun {
     /// `crash` stays, because its rate also enables those that are aimed at particular steps.
     fn with_fired_faults(&self) -> Draft {
         let has_crashed =
-            self.log.faults.iter().any(|it| matches!(it.0, RandomFault::BrokerDown { .. }));
+            self.log.faults.iter().any(|fault| matches!(fault.0, RandomFault::BrokerDown { .. }));
         let is_idle =
             |label: Label| !self.fired.contains(&label) && (label != Label::Crash || !has_crashed);
         self.draft.without_random_kinds(|kind| kind.row().rate.label.is_some_and(is_idle))
@@ -185,9 +186,10 @@ fn first_draft<'a>(sampler: &'a Sampler<'a>, runs: &[DescribedRun]) -> Option<Se
     let mut random: Vec<_> = drafts.into_iter().map(start).collect();
     for round in 0..ROUNDS_MAX {
         scripted.iter_mut().for_each(ScriptedSearch::add_round);
-        let mut best = scripted.as_ref().and_then(|it| it.best.as_ref()).map(|it| it.0.clone());
+        let mut best =
+            scripted.as_ref().and_then(|search| search.best.as_ref()).map(|best| best.0.clone());
         // Scripted faults explain the failure better, so they win unless they are much less reliable.
-        let mut least = best.as_ref().map_or(0.0, |it| it.sample.rate() * 3.0);
+        let mut least = best.as_ref().map_or(0.0, |best| best.sample.rate() * 3.0);
         for (index, search) in random.iter_mut().enumerate() {
             // The larger drafts take longer to run and to simplify.
             let is_large = index >= small_drafts;
@@ -203,7 +205,7 @@ fn first_draft<'a>(sampler: &'a Sampler<'a>, runs: &[DescribedRun]) -> Option<Se
         }
         // The rarer the failure is, the more each further hit costs.
         let hits = if round < 2 { ROUGH_HITS } else { 2 };
-        let is_known = best.as_ref().is_some_and(|it| it.sample.hits >= hits);
+        let is_known = best.as_ref().is_some_and(|best| best.sample.hits >= hits);
         let is_searching = round < 2 && scripted.is_some();
         if (is_known && !is_searching) || (sampler.time_is_up)() {
             return best;

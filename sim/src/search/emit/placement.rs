@@ -88,7 +88,8 @@ impl<'a> Placements<'a> {
             };
             let events = way.map(|(site, actions)| {
                 let fits = |at: &usize| {
-                    matches!(&log.events.events()[*at], LoggedEvent::Trigger(it) if site.matches(it))
+                    let event = &log.events.events()[*at];
+                    matches!(event, LoggedEvent::Trigger(trigger) if site.matches(trigger))
                 };
                 let before = (0..position).rev().filter(fits).take(EVENTS_BEFORE);
                 let after = (position..log.events.events().len()).filter(fits).take(EVENTS_AFTER);
@@ -105,7 +106,7 @@ impl<'a> Placements<'a> {
             }
         }
         all.workload = draft.without_random_kinds(|kind| {
-            kind.row().rate.label.is_some_and(|it| !unplaced.contains(&it))
+            kind.row().rate.label.is_some_and(|label| !unplaced.contains(&label))
         });
         Some(all)
     }

@@ -32,7 +32,7 @@ impl Goal<'_> {
             }
             (Self::Marks(marks), None) => {
                 result.unused_pins.is_empty()
-                    && marks.iter().all(|&it| result.marks[it as usize] > 0)
+                    && marks.iter().all(|&mark| result.marks[mark as usize] > 0)
             }
             _ => false,
         }

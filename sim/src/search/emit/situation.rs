@@ -144,7 +144,7 @@ impl Situation {
         if !marks.is_empty() {
             keys.insert(
                 "marks".to_owned(),
-                marks.iter().map(|it| it.name()).collect::<Vec<_>>().into(),
+                marks.iter().map(|mark| mark.name()).collect::<Vec<_>>().into(),
             );
         }
         keys.extend(
@@ -154,8 +154,9 @@ impl Situation {
         );
         if !found.others.is_empty() || has_seed || file.contains_key("random") {
             let count = found.run_count();
-            let reaches =
-                |run: &&FinishedRun| run.has_all_faults && marks.iter().all(|it| has_hit(run, *it));
+            let reaches = |run: &&FinishedRun| {
+                run.has_all_faults && marks.iter().all(|mark| has_hit(run, *mark))
+            };
             let reached = found.hits.iter().chain(&found.others).filter(reaches).count();
             let least = reached * count / runs / TOLERANCE;
             keys.insert("runs".to_owned(), Value::Integer(count as i64));

@@ -63,7 +63,7 @@ fn is_point(search: &Search, world: &World, trigger: &FaultTrigger) -> bool {
             match api.strip_prefix("peer ") {
                 Some(api) => search.is_unreduced || is_write_api(api),
                 // The auditor and the producers of `records` are not part of the workload.
-                None if client.is_some_and(|it| it == 0 || search.scenario.is_source(it)) => false,
+                None if client.is_some_and(|id| id == 0 || search.scenario.is_source(id)) => false,
                 None if api == "Fetch" && !search.is_unreduced => {
                     matches!(trigger, FaultTrigger::Response { .. })
                         && client.is_some_and(|client| world.is_delivering(client))

@@ -72,8 +72,8 @@ impl Counterexample {
         let protected = Scenario::parse(&super::with_protections(file).to_string());
         // A fault that no longer fires proves nothing.
         protected
-            .map(|it| it.run(Trace::quiet()))
-            .is_ok_and(|it| it.failure.is_none() && it.unused_pins.is_empty())
+            .map(|scenario| scenario.run(Trace::quiet()))
+            .is_ok_and(|result| result.failure.is_none() && result.unused_pins.is_empty())
     }
 
     pub(super) fn of(
@@ -95,7 +95,9 @@ impl Counterexample {
                     if first < second {
                         remove(&mut fewer, first);
                     }
-                    attempts.extend(with_fewer_retries(&fewer).into_iter().map(|it| (seed, it)));
+                    attempts.extend(
+                        with_fewer_retries(&fewer).into_iter().map(|script| (seed, script)),
+                    );
                 }
             }
             if seed.is_some() {
@@ -125,7 +127,8 @@ impl Counterexample {
     ) -> Self {
         let scenario = Scenario::parse(&self.scenario).expect("this text has been replayed");
         let log = scenario.first_log();
-        let own = search.table.get("fault").and_then(|it| it.as_array()).map_or(0, Vec::len);
+        let own =
+            search.table.get("fault").and_then(|faults| faults.as_array()).map_or(0, Vec::len);
         let named = (own..).zip(script).map(|(index, fault)| {
             let trigger = log.names(log.trigger_of(index)?, index).into_iter().next()?;
             Some(AddedFault { trigger, ..AddedFault::counted(fault) })
@@ -137,7 +140,7 @@ impl Counterexample {
             file.extend(
                 Situation::of(&file, goal, MEASURED_RUNS_MAX, PassingRuns::default())?.keys,
             );
-            let faults: Vec<String> = faults.iter().map(|it| it.sentence(search)).collect();
+            let faults: Vec<String> = faults.iter().map(|fault| fault.sentence(search)).collect();
             let scenario = text::of_file(&file, &faults);
             let failure = Scenario::parse(&scenario).ok()?.run(Trace::quiet()).failure?;
             (failure.kind() == self.failure.kind()).then_some(Self { scenario, faults, failure })
@@ -150,7 +153,8 @@ impl Counterexample {
     fn replay(search: &Search, seed: Option<u64>, script: &[Candidate]) -> Option<(Self, usize)> {
         let scenario = scenario_text(search, seed, script);
         let run = Scenario::parse(&scenario).ok()?.run(Trace::quiet());
-        let faults = script.iter().map(|it| AddedFault::counted(it).sentence(search)).collect();
+        let faults =
+            script.iter().map(|fault| AddedFault::counted(fault).sentence(search)).collect();
         Some((Self { scenario, faults, failure: run.failure? }, run.unused_pins.len()))
     }
 }
@@ -196,7 +200,8 @@ fn file_of(search: &Search, seed: Option<u64>, faults: &[AddedFault]) -> Table {
     let name = |client: ClientId| {
         names.get(&client).map_or_else(|| i64::from(client).into(), |name| name.as_str().into())
     };
-    let added = faults.iter().map(|it| text::fault_keys(&it.trigger, &it.text(search), &name));
+    let added =
+        faults.iter().map(|fault| text::fault_keys(&fault.trigger, &fault.text(search), &name));
     let all = file.entry("fault").or_insert_with(|| Vec::<Table>::new().into());
     all.as_array_mut().expect("the faults are a list").extend(added.map(Into::into));
     file
@@ -240,7 +245,7 @@ fn trigger_words(trigger: &NamedTrigger) -> String {
         }
         other => unreachable!("{other:?} is not a point"),
     };
-    let after = trigger.after.as_ref().map(|it| format!(" after {}", anchor_words(it)));
+    let after = trigger.after.as_ref().map(|anchor| format!(" after {}", anchor_words(anchor)));
     let after = after.unwrap_or_default();
     if is_counted {
         event

@@ -178,8 +178,8 @@ fn occurrences(trigger: &FaultTrigger, events: &[FaultTrigger]) -> u64 {
 
 /// Returns whether a record was acknowledged before the simulator's own final writes.
 fn has_records(history: &History) -> bool {
-    let mut workload = history.entries.iter().take_while(|it| it.event != Event::Healed);
-    workload.any(|it| matches!(it.event, Event::SendEnded { outcome: OpOutcome::Ok, .. }))
+    let mut workload = history.entries.iter().take_while(|entry| entry.event != Event::Healed);
+    workload.any(|entry| matches!(entry.event, Event::SendEnded { outcome: OpOutcome::Ok, .. }))
 }
 
 /// Hashes the records and markers of the final logs.

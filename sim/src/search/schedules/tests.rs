@@ -30,7 +30,7 @@ fn counterexample_shows_its_violation_although_the_broker_writes_more() {
         exhaust(&search("classic", ABORT_THEN_COMMIT, ONLY_LATE), 1).counterexample.unwrap();
     let changed = found.scenario.replace("[cluster]\n", "[cluster]\nlate_groups = true\n");
     let failure = Scenario::parse(&changed).unwrap().run(Trace::quiet()).failure;
-    assert_eq!(failure.map(|it| it.kind()), Some(found.failure.kind()), "{changed}");
+    assert_eq!(failure.map(|failure| failure.kind()), Some(found.failure.kind()), "{changed}");
     assert!(changed.contains("marks = "), "{changed}");
 }
 
@@ -140,13 +140,11 @@ fn healthy_producer_is_never_told_to_retry() {
             world.run();
             // The final checks follow a long idle time, in which a cluster balances its leaders.
             let entries = world.observed_history().entries.iter();
-            let codes =
-                entries.take_while(|it| it.at_us < 5_000_000).filter_map(|entry| {
-                    match entry.event {
-                        crate::history::Event::TxnAnswered { code, .. } => Some(code),
-                        _ => None,
-                    }
-                });
+            let early = entries.take_while(|entry| entry.at_us < 5_000_000);
+            let codes = early.filter_map(|entry| match entry.event {
+                crate::history::Event::TxnAnswered { code, .. } => Some(code),
+                _ => None,
+            });
             // The first requests can precede the coordinator's start.
             let codes: Vec<i16> = codes.skip_while(|code| *code != 0).collect();
             assert!(
@@ -164,7 +162,7 @@ fn transaction_needs_two_journal_syncs() {
         let mut world = search.scenario.world(Trace::quiet()).unwrap();
         world.scripted_faults().log_events();
         world.run();
-        let is_sync = |it: &&_| matches!(it, crate::faults::scripted::FaultTrigger::Disk { op, path } if op == "WriteSync" && path.starts_with("journal"));
+        let is_sync = |trigger: &&_| matches!(trigger, crate::faults::scripted::FaultTrigger::Disk { op, path } if op == "WriteSync" && path.starts_with("journal"));
         world.scripted_faults().take_events().iter().filter(is_sync).count()
     };
     assert_eq!(syncs(11) - syncs(1), 20);

@@ -48,7 +48,7 @@ impl Shrinker<'_> {
     /// Tries to leave out the conformance checks and the backups, which make every attempt slower.
     pub(super) fn drop_extra_checks(&mut self) {
         for label in [Label::Exam, Label::Backup] {
-            self.attempt_with_retries(self.with_defaults(|it, _| it == label));
+            self.attempt_with_retries(self.with_defaults(|other, _| other == label));
         }
     }
 
@@ -75,10 +75,15 @@ impl Shrinker<'_> {
     /// at once, then label by label.
     pub(super) fn reset_timing(&mut self) {
         let is_timing = |label: Label| !label.is_trigger() && !label.is_fault_parameter();
-        self.attempt_with_retries(self.with_defaults(|it, point| is_timing(it) && point.event > 0));
-        let labels: ChunkSet<Label> = self.streams(is_timing).iter().map(|it| it.0).collect();
+        self.attempt_with_retries(
+            self.with_defaults(|label, point| is_timing(label) && point.event > 0),
+        );
+        let labels: ChunkSet<Label> =
+            self.streams(is_timing).iter().map(|stream| stream.0).collect();
         for label in labels {
-            self.attempt_with_retries(self.with_defaults(|it, at| it == label && at.event > 0));
+            self.attempt_with_retries(
+                self.with_defaults(|other, at| other == label && at.event > 0),
+            );
         }
     }
 

@@ -121,9 +121,11 @@ impl BucketLane {
         let is_of_client = |step: &TimelineStep| lanes[step.lane].kind == LaneKind::Client;
         let first = steps
             .iter()
-            .position(|it| it.kind != StepKind::Part && !it.is_minor && is_of_client(it));
+            .position(|step| step.kind != StepKind::Part && !step.is_minor && is_of_client(step));
         let startup = steps.iter_mut().take(first.unwrap_or(0));
-        for step in startup.take_while(|it| !matches!(it.kind, StepKind::Crash | StepKind::Fault)) {
+        for step in
+            startup.take_while(|step| !matches!(step.kind, StepKind::Crash | StepKind::Fault))
+        {
             step.is_minor |= step.kind != StepKind::Part
                 && (step.trip.is_none() || timely_arrival_us(step).is_some());
         }

@@ -314,7 +314,7 @@ impl TimelineBuilder {
         let mut new_ids = ChunkMap::new();
         for (id, mut step) in core::mem::take(&mut timeline.steps).into_iter().enumerate() {
             let has_hidden_lane =
-                is_hidden(step.lane) || step.trip.is_some_and(|it| is_hidden(it.to));
+                is_hidden(step.lane) || step.trip.is_some_and(|trip| is_hidden(trip.to));
             if !step.is_minor && !has_hidden_lane {
                 step.answer_to = step.answer_to.and_then(|request| new_ids.get(&request).copied());
                 new_ids.insert(id, timeline.steps.len());

@@ -9,13 +9,13 @@ use verdict_core::wire::Response;
 use crate::env::Env;
 use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
-use crate::requests::{ProducerIdAndEpoch, TOPIC, init_producer_id, produce};
+use crate::requests::{ProducerIdAndEpoch, TOPIC, init_producer_id};
 use crate::workloads::client::connections::ClientSession;
 use crate::workloads::client::error_codes::{
     NONE, OFFSET_OUT_OF_RANGE, TOPIC_AUTHORIZATION_FAILED,
 };
 use crate::workloads::client::fetching::{fetch, read_fetch};
-use crate::workloads::client::records::{BatchProducer, batch, validated};
+use crate::workloads::client::transaction::{NewBatch, produce_plain};
 use crate::workloads::spec::{Keys, Setup, Spec};
 use crate::workloads::{Client, Role, Workload, code_of};
 
@@ -103,13 +103,7 @@ impl Workload for RestrictedClient {
             );
         }
         let app = env.next_app();
-        let writer = BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
-        let records = validated(batch(writer, env.wall_ms(), &[app]), 9);
-        let pid = -1;
-        let epoch = -1;
-        let sequence = -1;
-        env.note(self.client, Event::Sent { app, part, txn: None, pid, epoch, sequence });
-        let request = produce(None, part, records, 5_000);
+        let request = produce_plain(env, NewBatch::new(self.client, part, &[app], 9));
         self.session.call_within(env, RestrictedCall::Write { app }, 9, request, 0);
     }
 

@@ -11,14 +11,14 @@ pub(crate) mod script;
 
 use std::collections::VecDeque;
 
-use kacrab_protocol::generated as k;
 use verdict_core::io::ConnId;
 use verdict_core::wire::{ProduceRequest, Request, Response};
 
 use self::script::AdminOp;
 use super::client::connections::ClientSession;
 use super::client::error_codes::{GROUP_ID_NOT_FOUND, INVALID_PARTITIONS, NONE};
-use super::client::records::{BatchProducer, batch, padded, validated};
+use super::client::records::{BatchProducer, padded, validated};
+use super::client::transaction::{NewBatch, produce_plain};
 use super::modelled::outcome_of;
 use super::modelled::topics::create_partitions;
 use super::share;
@@ -289,18 +289,10 @@ impl AdminClient {
     /// Produces a record with a timestamp two days in the future to the main topic.
     fn produce_future_timestamp(&mut self, env: &mut Env, part: PartitionNumber) {
         let app = env.next_app();
-        let writer = BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
-        let records = validated(batch(writer, env.wall_ms() + 2 * DAY_MS, &[app]), 9);
-        let pid = -1;
-        let epoch = -1;
-        let sequence = -1;
-        env.note(self.client, Event::Sent { app, part, txn: None, pid, epoch, sequence });
-        self.session.call(
-            env,
-            AdminCall::InvalidRecord(app),
-            9,
-            ask::produce(None, part, records, 5_000),
-        );
+        let records = [app];
+        let batch = NewBatch::new(self.client, part, &records, 9);
+        let request = produce_plain(env, NewBatch { age_ms: -2 * DAY_MS, ..batch });
+        self.session.call(env, AdminCall::InvalidRecord(app), 9, request);
     }
 }
 
@@ -427,26 +419,14 @@ fn create_side_topic() -> Request {
 
 /// Builds an OffsetCommit request for the side topic. A `retention_ms` of -1 uses the broker's
 /// retention, and -2 builds a request that is rejected.
-fn offset_commit(group: &str, part: i32, retention_ms: i64) -> Request {
-    // The metadata is too long, so the request leaves nothing to write.
-    let metadata = (retention_ms == -2).then(|| text(&"x".repeat(5_000)));
-    let partition = k::offset_commit_request::OffsetCommitRequestPartition {
-        partition_index: part,
-        committed_offset: 1,
-        committed_leader_epoch: -1,
-        committed_metadata: metadata,
-        ..Default::default()
-    };
-    let topic = k::offset_commit_request::OffsetCommitRequestTopic {
-        name: text(SIDE_TOPIC),
-        partitions: vec![partition],
-        ..Default::default()
-    };
-    Request::OffsetCommit(k::OffsetCommitRequestData {
-        group_id: text(group),
-        generation_id_or_member_epoch: -1,
-        retention_time_ms: retention_ms.max(-1),
-        topics: vec![topic],
-        ..Default::default()
-    })
+fn offset_commit(group: &str, part: PartitionNumber, retention_ms: i64) -> Request {
+    let mut request = ask::offset_commit(group, part, 1);
+    if let Request::OffsetCommit(commit) = &mut request {
+        commit.retention_time_ms = retention_ms.max(-1);
+        commit.topics[0].name = text(SIDE_TOPIC);
+        // The metadata is too long, so the request leaves nothing to write.
+        let metadata = (retention_ms == -2).then(|| text(&"x".repeat(5_000)));
+        commit.topics[0].partitions[0].committed_metadata = metadata;
+    }
+    request
 }

@@ -55,9 +55,13 @@ pub(crate) fn fetch_in_session(
     })
 }
 
-/// One partition of a response: its index, its error code and its data. The data is `None` if the
-/// batches are malformed.
-pub(super) type FetchedPartition = (PartitionNumber, i16, Option<ObservedFetch>);
+/// One partition of a response.
+pub(crate) struct FetchedPartition {
+    pub(crate) part: PartitionNumber,
+    pub(crate) code: i16,
+    /// `None` if the batches are malformed.
+    pub(crate) fetched: Option<ObservedFetch>,
+}
 
 /// Converts all partitions of a Fetch response to their form in the history. `from` returns the
 /// fetch offset of a partition.
@@ -95,7 +99,7 @@ pub(crate) fn read_fetches(
                 is_final: false,
                 broker: 0,
             });
-            all.push((part, data.error_code, fetched));
+            all.push(FetchedPartition { part, code: data.error_code, fetched });
         }
     }
     all
@@ -116,7 +120,7 @@ pub(crate) fn read_fetch(
 ) -> Result<Option<ObservedFetch>, ()> {
     match read_fetches(response, |_| from, committed, asked_us).pop() {
         None => Ok(None),
-        Some((_, _, fetched)) => fetched.map(Some).ok_or(()),
+        Some(result) => result.fetched.map(Some).ok_or(()),
     }
 }
 

@@ -107,6 +107,12 @@ impl ProducerSession {
     }
 }
 
+/// Like [`ProducerSession::produce`], for a client without a producer ID.
+pub(crate) fn produce_plain(env: &mut Env, new: NewBatch<'_>) -> Request {
+    let identity = Some(ProducerIdAndEpoch::NONE);
+    ProducerSession { identity, ..Default::default() }.produce(env, new, |_, _| {})
+}
+
 /// Adds the outcome of a batch to the history. `base` is the offset in the response.
 pub(crate) fn note_outcome(
     env: &mut Env,

@@ -141,17 +141,8 @@ impl FetchSessionConsumer {
         if has_small_limit && self.ends.is_none() {
             max = 100;
         }
-        let at = (self.id, self.epoch);
-        let (session_id, session_epoch) = at;
-        let request = fetch_in_session(
-            session_id,
-            session_epoch,
-            &wanted,
-            &forgotten,
-            self.committed,
-            200,
-            max,
-        );
+        let request =
+            fetch_in_session(self.id, self.epoch, &wanted, &forgotten, self.committed, 200, max);
         self.session.call(env, SessionConsumerCall::Fetch, 12, request);
     }
 
@@ -217,9 +208,10 @@ impl FetchSessionConsumer {
         let from = |part: PartitionNumber| {
             self.partitions.get(usize::from(part)).map_or(0, |partition| partition.next)
         };
-        for (part, code, fetched) in read_fetches(response, from, self.committed, asked_us) {
+        for result in read_fetches(response, from, self.committed, asked_us) {
+            let part = result.part;
             let Some(partition) = self.partitions.get_mut(usize::from(part)) else { continue };
-            match (code, fetched) {
+            match (result.code, result.fetched) {
                 (NONE, Some(fetched)) => {
                     if let Some(last) = fetched.batches.last() {
                         partition.next = last.last + 1;

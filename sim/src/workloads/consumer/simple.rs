@@ -109,8 +109,9 @@ impl SimpleConsumer {
     fn draw_timestamp(&self, env: &mut Env) -> i64 {
         let entries = &env.history.entries;
         let skipped = env.choices.of(self.client).below(Label::Read, entries.len() as u32);
-        let sent =
-            entries[skipped as usize..].iter().find(|it| matches!(it.event, Event::Sent { .. }));
+        let sent = entries[skipped as usize..]
+            .iter()
+            .find(|entry| matches!(entry.event, Event::Sent { .. }));
         let Some(sent) = sent else { return -3 };
         let age_ms = (env.now_us / 1_000 - sent.at_us / 1_000) as i64;
         env.wall_ms() - age_ms + i64::from(env.choices.of(self.client).below(Label::Read, 2))
@@ -202,9 +203,8 @@ impl Workload for SimpleConsumer {
             return self.schedule_next(env);
         }
         if let Response::ListOffsets(data) = &response {
-            for found in
-                data.topics.iter().flat_map(|it| &it.partitions).filter(|it| it.error_code == NONE)
-            {
+            let results = data.topics.iter().flat_map(|topic| &topic.partitions);
+            for found in results.filter(|result| result.error_code == NONE) {
                 let part = found.partition_index as PartitionNumber;
                 let offset = found.offset;
                 let committed = self.committed;
@@ -222,8 +222,9 @@ impl Workload for SimpleConsumer {
         self.empty_fetches += 1;
         let from = |part| self.positions[usize::from(part)];
         let results = read_fetches(&response, from, self.committed, call.asked_us);
-        for (part, _, fetched) in results.into_iter().filter(|(_, code, _)| *code == NONE) {
-            let Some(fetched) = fetched else {
+        for result in results.into_iter().filter(|result| result.code == NONE) {
+            let part = result.part;
+            let Some(fetched) = result.fetched else {
                 env.note(self.client, crate::workloads::client::fetching::malformed_batches(part));
                 continue;
             };
@@ -268,12 +269,16 @@ impl Workload for SimpleConsumer {
 fn first_code(response: &Response, part: PartitionNumber) -> i16 {
     let code = match response {
         Response::Fetch(fetch) => {
-            let mut all = fetch.data.responses.iter().flat_map(|it| &it.partitions);
-            all.find(|it| it.partition_index == i32::from(part)).map(|it| it.error_code)
+            let mut all = fetch.data.responses.iter().flat_map(|topic| &topic.partitions);
+            all.find(|result| result.partition_index == i32::from(part))
+                .map(|result| result.error_code)
         }
-        Response::ListOffsets(list) => {
-            list.topics.iter().flat_map(|it| &it.partitions).next().map(|it| it.error_code)
-        }
+        Response::ListOffsets(list) => list
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .next()
+            .map(|result| result.error_code),
         _ => None,
     };
     code.unwrap_or_else(|| code_of(response))

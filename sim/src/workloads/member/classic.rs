@@ -24,6 +24,24 @@ pub(super) enum ClassicCall {
     Leave,
 }
 
+/// What a member does when a heartbeat is due.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Heartbeat,
+    Leave,
+    ChangeSubscription,
+    Rejoin,
+    Stall,
+}
+
+const STEPS: [(u32, Step); 5] = [
+    (36, Step::Heartbeat),
+    (1, Step::Leave),
+    (1, Step::ChangeSubscription),
+    (1, Step::Rejoin),
+    (1, Step::Stall),
+];
+
 impl Member {
     pub(super) fn poll_classic(&mut self, env: &mut Env) {
         match self.stage {
@@ -33,25 +51,26 @@ impl Member {
                 env.wake(self.client, self.next_heartbeat_us);
             }
             JoinStage::Member if self.is_steady() => self.send_heartbeat(env),
-            JoinStage::Member => match env.choices.of(self.client).below(Label::Operation, 40) {
-                36 => self.leave(env),
-                // Rejoin with a changed subscription (37) or an unchanged one (38).
-                37 => {
-                    self.variant += 1;
-                    self.lose_assignment();
-                    self.join(env);
+            JoinStage::Member => {
+                match env.choices.of(self.client).weighted(Label::Operation, &STEPS) {
+                    Step::Leave => self.leave(env),
+                    Step::ChangeSubscription => {
+                        self.variant += 1;
+                        self.lose_assignment();
+                        self.join(env);
+                    }
+                    Step::Rejoin => {
+                        self.lose_assignment();
+                        self.join(env);
+                    }
+                    // Stall for longer than the session timeout, as in a long GC pause.
+                    Step::Stall => {
+                        let ms = u64::try_from(self.plan.timeouts.session_ms).unwrap_or(0);
+                        self.sleep(env, ms + 300);
+                    }
+                    Step::Heartbeat => self.send_heartbeat(env),
                 }
-                38 => {
-                    self.lose_assignment();
-                    self.join(env);
-                }
-                // Stall for longer than the session timeout, as in a long GC pause.
-                39 => {
-                    let ms = u64::try_from(self.plan.timeouts.session_ms).unwrap_or(0);
-                    self.sleep(env, ms + 300);
-                }
-                _ => self.send_heartbeat(env),
-            },
+            }
         }
     }
 
@@ -107,7 +126,7 @@ impl Member {
             (ClassicCall::Heartbeat, NONE) => return env.wake(self.client, self.next_heartbeat_us),
             // An application keeps its partitions until it polls again.
             (ClassicCall::Heartbeat, REBALANCE_IN_PROGRESS)
-                if self.service.as_ref().is_some_and(|it| it.rebalances_in_poll()) =>
+                if self.service.as_ref().is_some_and(|service| service.rebalances_in_poll()) =>
             {
                 self.set_must_rejoin(true);
                 return env.wake(self.client, self.next_heartbeat_us);

@@ -2,12 +2,10 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kacrab_protocol::generated as k;
-use verdict_core::wire::{
-    Request, TxnOffsetCommitPartition, TxnOffsetCommitRequest, TxnOffsetCommitTopic,
-};
+use verdict_core::wire::Request;
 
 use crate::history::PartitionNumber;
-use crate::requests::{ProducerIdAndEpoch, TOPIC, text};
+use crate::requests::{self, ProducerIdAndEpoch, TOPIC, text};
 
 /// The name of the only assignor.
 const PROTOCOL: &str = "spread";
@@ -112,26 +110,13 @@ pub(super) fn txn_offset_commit(
     part: PartitionNumber,
     offset: i64,
 ) -> Request {
-    let ProducerIdAndEpoch { pid, epoch } = identity;
-    Request::TxnOffsetCommit(TxnOffsetCommitRequest {
-        transactional_id: text(id),
-        group_id: text(&membership.group),
-        producer_id: pid,
-        producer_epoch: epoch,
-        generation_id: membership.generation,
-        member_id: text(&membership.member),
-        group_instance_id: membership.instance.as_deref().map(text),
-        topics: vec![TxnOffsetCommitTopic {
-            name: TOPIC.into(),
-            topic_id: verdict_core::types::TopicId(0),
-            partitions: vec![TxnOffsetCommitPartition {
-                partition: i32::from(part),
-                committed_offset: offset,
-                committed_leader_epoch: -1,
-                committed_metadata: None,
-            }],
-        }],
-    })
+    let mut request = requests::txn_offset_commit(id, identity, &membership.group, part, offset);
+    if let Request::TxnOffsetCommit(commit) = &mut request {
+        commit.generation_id = membership.generation;
+        commit.member_id = text(&membership.member);
+        commit.group_instance_id = membership.instance.as_deref().map(text);
+    }
+    request
 }
 
 /// Encodes a `ConsumerProtocolAssignment` of version 0, which the coordinator parses when it

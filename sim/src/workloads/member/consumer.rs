@@ -9,8 +9,8 @@
 use verdict_core::wire::{Request, Response};
 
 use super::consumer_requests::{
-    ASSIGNORS, HeartbeatFields, LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH,
-    PartitionsByTopic, Subscription,
+    ASSIGNORS, HeartbeatConfig, HeartbeatFields, LEAVE_GROUP_MEMBER_EPOCH,
+    LEAVE_GROUP_STATIC_MEMBER_EPOCH, PartitionsByTopic, Subscription,
 };
 use super::{JoinStage, Member, consumer_requests, membership};
 use crate::env::Env;
@@ -30,6 +30,30 @@ pub(super) enum ConsumerCall {
     Leave,
     Describe,
 }
+
+/// What a member does when a heartbeat is due.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Heartbeat,
+    Describe,
+    ChangeSubscription,
+    ChangeAssignor,
+    SendAllFields,
+    Leave,
+    RejoinWithSameId,
+    Stall,
+}
+
+const STEPS: [(u32, Step); 8] = [
+    (30, Step::Heartbeat),
+    (1, Step::Describe),
+    (2, Step::ChangeSubscription),
+    (1, Step::ChangeAssignor),
+    (2, Step::SendAllFields),
+    (1, Step::Leave),
+    (1, Step::RejoinWithSameId),
+    (2, Step::Stall),
+];
 
 /// A member's state for the consumer protocol.
 #[derive(Clone, Debug, Default)]
@@ -125,35 +149,34 @@ impl Member {
         if self.is_steady() {
             return self.send_consumer_heartbeat(env);
         }
-        match env.choices.of(self.client).below(Label::Operation, 40) {
-            30 => {
+        match env.choices.of(self.client).weighted(Label::Operation, &STEPS) {
+            Step::Heartbeat => {}
+            Step::Describe => {
                 self.next_heartbeat_us = env.now_us + self.consumer_state.interval_us;
                 let request = consumer_requests::describe(&self.membership.group);
                 return self.send_consumer(env, ConsumerCall::Describe, request);
             }
-            31 | 32 => {
+            Step::ChangeSubscription => {
                 let count = Subscription::count(self.plan.heartbeat_version);
                 self.consumer_state.subscription =
                     env.choices.of(self.client).below(Label::Target, count);
                 self.consumer_state.subscription_changed |= self.consumer_state.subscription != 0;
                 self.consumer_state.send_all_fields = true;
             }
-            33 => {
+            Step::ChangeAssignor => {
                 let count = ASSIGNORS.len() as u32;
                 self.consumer_state.assignor =
                     env.choices.of(self.client).below(Label::Target, count);
                 self.consumer_state.send_all_fields = true;
             }
-            34 | 35 => self.consumer_state.send_all_fields = true,
-            36 => return self.leave(env),
-            // Rejoin with the same member ID.
-            37 => return self.lose_membership(env),
+            Step::SendAllFields => self.consumer_state.send_all_fields = true,
+            Step::Leave => return self.leave(env),
+            Step::RejoinWithSameId => return self.lose_membership(env),
             // Stall for longer than the session timeout, as in a long GC pause.
-            38 | 39 => {
+            Step::Stall => {
                 let ms = u64::try_from(self.plan.consumer_session_ms).unwrap_or(0);
                 return self.sleep(env, ms + 300);
             }
-            _ => {}
         }
         self.send_consumer_heartbeat(env);
     }
@@ -175,11 +198,12 @@ impl Member {
         self.send_consumer(env, ConsumerCall::Join, request);
     }
 
-    fn heartbeat_config(&self) -> (i32, Subscription, Option<&'static str>, Option<&'static str>) {
+    fn heartbeat_config(&self) -> HeartbeatConfig {
         let rack = ["r0", "r1"].get(usize::from(self.client) % 3).copied();
         let assignor = ASSIGNORS.get(self.consumer_state.assignor as usize).copied().flatten();
         let subscription = Subscription::nth(self.consumer_state.subscription);
-        (self.plan.timeouts.rebalance_ms, subscription, rack, assignor)
+        let rebalance_ms = self.plan.timeouts.rebalance_ms;
+        HeartbeatConfig { rebalance_ms, subscription, rack, assignor }
     }
 
     fn send_consumer_heartbeat(&mut self, env: &mut Env) {

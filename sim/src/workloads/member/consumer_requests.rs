@@ -7,7 +7,7 @@ use verdict_core::wire::{Request, Response};
 
 use super::classic_requests::MemberIdentity;
 use crate::history::PartitionNumber;
-use crate::requests::{SIDE_TOPIC, TOPIC, metadata, offset_fetch_of, text};
+use crate::requests::{SIDE_TOPIC, TOPIC, offset_fetch_of, text};
 
 /// Partitions by topic ID.
 pub(super) type PartitionsByTopic = ChunkMap<TopicId, ChunkSet<i32>>;
@@ -48,11 +48,18 @@ impl Subscription {
 /// one.
 pub(super) const ASSIGNORS: [Option<&str>; 4] = [None, Some("range"), Some("uniform"), Some("no")];
 
+#[derive(Clone, Copy, Debug)]
+pub(super) struct HeartbeatConfig {
+    pub(super) rebalance_ms: i32,
+    pub(super) subscription: Subscription,
+    pub(super) rack: Option<&'static str>,
+    pub(super) assignor: Option<&'static str>,
+}
+
 /// The optional fields of a heartbeat. `None` means unchanged.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct HeartbeatFields<'a> {
-    /// The rebalance timeout in milliseconds, the subscription, the rack and the assignor.
-    pub(super) config: Option<(i32, Subscription, Option<&'static str>, Option<&'static str>)>,
+    pub(super) config: Option<HeartbeatConfig>,
     pub(super) owned: Option<&'a PartitionsByTopic>,
 }
 
@@ -86,7 +93,7 @@ pub(super) fn heartbeat(
         topic_partitions: owned,
         ..Default::default()
     };
-    if let Some((rebalance_ms, subscription, rack, assignor)) = fields.config {
+    if let Some(HeartbeatConfig { rebalance_ms, subscription, rack, assignor }) = fields.config {
         let topics = subscription.topics.unwrap_or(&[]);
         data.rebalance_timeout_ms = rebalance_ms;
         data.subscribed_topic_names = Some(topics.iter().map(|topic| text(topic)).collect());
@@ -127,11 +134,6 @@ pub(super) fn offset_fetch(membership: &MemberIdentity, part: PartitionNumber) -
         }
     }
     request
-}
-
-/// Builds a Metadata request to look up the ID of the main topic.
-pub(super) fn topic_metadata() -> Request {
-    metadata(TOPIC)
 }
 
 /// Returns the topic ID from a Metadata response, if the topic exists.

@@ -3,14 +3,15 @@
 use verdict_core::wire::Response;
 
 use super::classic_requests::MemberIdentity;
-use super::consumer_requests::{topic_id, topic_metadata};
+use super::consumer_requests::topic_id;
 use super::{JoinStage, Member, classic_requests as ask};
 use crate::env::Env;
 use crate::faults::choices::{Choices, Label};
 use crate::history::{Event, GroupProtocol, OpOutcome, PartitionNumber, TxnNumber, deliver};
 use crate::requests::{
     ProducerIdAndEpoch, TOPIC, add_offsets, add_partition, add_txn_offsets, base_offset, end_txn,
-    fetched_offset, find_coordinator, init_producer_id, list_offsets, listed_offset, offset_fetch,
+    fetched_offset, find_coordinator, init_producer_id, list_offsets, listed_offset, metadata,
+    offset_fetch,
 };
 use crate::workloads::ProducerKind;
 use crate::workloads::client::connections::ClientCall;
@@ -80,7 +81,7 @@ impl Member {
             return;
         }
         if self.topic.is_none() && self.protocol == GroupProtocol::Consumer {
-            return self.work.call(env, TransformCall::Topic, 12, topic_metadata());
+            return self.work.call(env, TransformCall::Topic, 12, metadata(TOPIC));
         }
         if self.is_service() {
             return self.poll_service(env);

@@ -59,7 +59,7 @@ impl Member {
             producers: self
                 .writer
                 .identity
-                .map(|it| (self.plan.id.0.clone(), it.epoch))
+                .map(|identity| (self.plan.id.0.clone(), identity.epoch))
                 .into_iter()
                 .collect(),
         };

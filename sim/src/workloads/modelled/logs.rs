@@ -169,15 +169,21 @@ impl LogModel {
     ) -> ModelResult {
         for mut sent in core::mem::take(&mut self.in_flight) {
             let target = sent.target;
-            let topics = response.responses.iter().filter(|it| it.name.as_str() == target.topic);
+            let topics =
+                response.responses.iter().filter(|topic| topic.name.as_str() == target.topic);
             let result = topics
-                .flat_map(|it| &it.partition_responses)
-                .find(|it| it.index == target.partition);
-            let configs =
-                during.configs.since(during.asked_us).filter_map(|it| it.log(target.topic));
+                .flat_map(|topic| &topic.partition_responses)
+                .find(|result| result.index == target.partition);
+            let configs = during
+                .configs
+                .since(during.asked_us)
+                .filter_map(|configs| configs.log(target.topic));
             let codes: Vec<_> = configs.clone().map(|config| sent.code_with(config)).collect();
-            let outcome =
-                outcome_of(&sent, result.map(|it| it.error_code), &target.codes(during, &codes))?;
+            let outcome = outcome_of(
+                &sent,
+                result.map(|result| result.error_code),
+                &target.codes(during, &codes),
+            )?;
             let log = self.log(target);
             if outcome != OpOutcome::Maybe {
                 log.unknown.pop();
@@ -231,7 +237,8 @@ impl LogModel {
         }
         // A read that fails has used its share of the size limit.
         let has_read = results.values().any(|(data, records)| {
-            data.error_code == code::KAFKA_STORAGE_ERROR || records.iter().any(|it| !it.is_empty())
+            data.error_code == code::KAFKA_STORAGE_ERROR
+                || records.iter().any(|bytes| !bytes.is_empty())
         });
         for topic in &request.topics {
             for wanted in &topic.partitions {
@@ -292,13 +299,13 @@ impl LogModel {
         for topic in &request.topics {
             for wanted in &topic.partitions {
                 let target = Target::of(topic.name.as_str(), wanted.partition_index);
-                let results = response.topics.iter().filter(|it| it.name == topic.name);
+                let results = response.topics.iter().filter(|result| result.name == topic.name);
                 let result = results
-                    .flat_map(|it| &it.partitions)
-                    .find(|it| it.partition_index == target.partition);
+                    .flat_map(|topic| &topic.partitions)
+                    .find(|result| result.partition_index == target.partition);
                 let outcome = outcome_of(
                     &target,
-                    result.map(|it| it.error_code),
+                    result.map(|result| result.error_code),
                     &target.codes(during, &[code::NONE]),
                 )?;
                 let Some(result) = result.filter(|_| outcome == OpOutcome::Ok) else { continue };
@@ -347,12 +354,13 @@ impl LogModel {
         for topic in &request.topics {
             for wanted in &topic.partitions {
                 let target = Target::of(topic.name.as_str(), wanted.partition_index);
-                let results = response.topics.iter().filter(|it| it.name == topic.name);
+                let results = response.topics.iter().filter(|result| result.name == topic.name);
                 let result = results
-                    .flat_map(|it| &it.partitions)
-                    .find(|it| it.partition_index == target.partition);
+                    .flat_map(|topic| &topic.partitions)
+                    .find(|result| result.partition_index == target.partition);
                 let allowed = target.codes(during, &[code_at(wanted.offset)]);
-                let outcome = outcome_of(&target, result.map(|it| it.error_code), &allowed)?;
+                let outcome =
+                    outcome_of(&target, result.map(|result| result.error_code), &allowed)?;
                 let Some(result) = result.filter(|_| outcome == OpOutcome::Ok) else { continue };
                 self.log(target).confirmed_start = wanted.offset;
                 self.log(target).check_start(target, result.low_watermark)?;

@@ -23,8 +23,10 @@ struct Group {
 
 impl Group {
     fn check(&self, name: &str, target: Target, offset: Option<i64>) -> ModelResult {
-        let possible: Vec<_> =
-            self.offsets.get(&target).map_or(vec![None], |it| it.values().copied().collect());
+        let possible: Vec<_> = self
+            .offsets
+            .get(&target)
+            .map_or(vec![None], |possible| possible.values().copied().collect());
         if possible.contains(&offset) || (offset.is_none() && self.unconfirmed_deletions > 0) {
             return Ok(());
         }
@@ -41,8 +43,8 @@ pub(super) struct OffsetModel {
 
 impl OffsetModel {
     fn group(&mut self, name: &str) -> &mut Group {
-        &mut self.groups
-            [GROUPS.iter().position(|it| *it == name).expect("requests name only these groups")]
+        let index = GROUPS.iter().position(|group| *group == name);
+        &mut self.groups[index.expect("requests name only these groups")]
     }
 
     fn register(&mut self, group: &str, target: Target) -> &mut Register<Option<i64>> {
@@ -87,18 +89,18 @@ impl OffsetModel {
         for topic in &request.topics {
             for sent in &topic.partitions {
                 let target = Target::of(topic.name.as_str(), sent.partition_index);
-                let results = response.topics.iter().filter(|it| it.name == topic.name);
+                let results = response.topics.iter().filter(|result| result.name == topic.name);
                 let result = results
-                    .flat_map(|it| &it.partitions)
-                    .find(|it| it.partition_index == target.partition);
+                    .flat_map(|topic| &topic.partitions)
+                    .find(|result| result.partition_index == target.partition);
                 let is_large = sent
                     .committed_metadata
                     .as_ref()
-                    .is_some_and(|it| it.as_str().len() == LARGE_METADATA_BYTES);
+                    .is_some_and(|metadata| metadata.as_str().len() == LARGE_METADATA_BYTES);
                 let expected = if is_large { code::OFFSET_METADATA_TOO_LARGE } else { code::NONE };
                 let outcome = outcome_of(
                     &target,
-                    result.map(|it| it.error_code),
+                    result.map(|result| result.error_code),
                     &target.codes(during, &[expected]),
                 )?;
                 self.register(request.group_id.as_str(), target).end_write(outcome);
@@ -139,8 +141,8 @@ impl OffsetModel {
     ) -> ModelResult {
         for wanted in &request.groups {
             let name = wanted.group_id.as_str();
-            let result = response.groups.iter().find(|it| it.group_id == wanted.group_id);
-            let outcome = outcome_of(&name, result.map(|it| it.error_code), &[code::NONE])?;
+            let result = response.groups.iter().find(|group| group.group_id == wanted.group_id);
+            let outcome = outcome_of(&name, result.map(|group| group.error_code), &[code::NONE])?;
             let Some(result) = result.filter(|_| outcome == OpOutcome::Ok) else { continue };
             let group = self.group(name);
             let mut found = ChunkMap::new();
@@ -149,7 +151,8 @@ impl OffsetModel {
                     let target = Target::of(topic.name.as_str(), data.partition_index);
                     let offset = Some(data.committed_offset).filter(|offset| *offset >= 0);
                     group.check(name, target, offset)?;
-                    if data.metadata.as_ref().and_then(|it| it.as_str().parse().ok()) != offset {
+                    if data.metadata.as_ref().and_then(|text| text.as_str().parse().ok()) != offset
+                    {
                         return Err(format!(
                             "returned the metadata of another commit for {target:?}"
                         ));
@@ -158,7 +161,8 @@ impl OffsetModel {
                 }
             }
             let Some(topics) = &wanted.topics else {
-                let mut omitted = group.offsets.keys().filter(|it| !found.contains_key(*it));
+                let mut omitted =
+                    group.offsets.keys().filter(|target| !found.contains_key(*target));
                 omitted.try_for_each(|target| group.check(name, *target, None))?;
                 continue;
             };
@@ -203,15 +207,15 @@ impl OffsetModel {
         for topic in &request.topics {
             for sent in &topic.partitions {
                 let target = Target::of(topic.name.as_str(), sent.partition_index);
-                let results = response.topics.iter().filter(|it| it.name == topic.name);
+                let results = response.topics.iter().filter(|result| result.name == topic.name);
                 let result = results
-                    .flat_map(|it| &it.partitions)
-                    .find(|it| it.partition_index == target.partition);
+                    .flat_map(|topic| &topic.partitions)
+                    .find(|result| result.partition_index == target.partition);
                 let mut outcome = overall;
                 if overall == OpOutcome::Ok {
                     outcome = outcome_of(
                         &target,
-                        result.map(|it| it.error_code),
+                        result.map(|result| result.error_code),
                         &target.codes(during, &[code::NONE]),
                     )?;
                 }
@@ -235,10 +239,10 @@ impl OffsetModel {
         response: &DeleteGroupsResponse,
     ) -> ModelResult {
         for name in request.groups_names.iter().map(kacrab_protocol::KafkaString::as_str) {
-            let result = response.results.iter().find(|it| it.group_id.as_str() == name);
+            let result = response.results.iter().find(|result| result.group_id.as_str() == name);
             let outcome = outcome_of(
                 &name,
-                result.map(|it| it.error_code),
+                result.map(|result| result.error_code),
                 &[code::NONE, code::GROUP_ID_NOT_FOUND],
             )?;
             if outcome == OpOutcome::Maybe {

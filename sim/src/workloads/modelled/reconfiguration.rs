@@ -81,7 +81,8 @@ impl Reconfiguration {
             validates_only: false,
             edits_list: false,
         };
-        workload.require(Resource::Cluster, &OVERRIDDEN.map(|it| (it.name, it.dynamic)));
+        workload
+            .require(Resource::Cluster, &OVERRIDDEN.map(|setting| (setting.name, setting.dynamic)));
         workload
     }
 
@@ -115,7 +116,7 @@ impl Reconfiguration {
         settings.truncate(4);
         let mut values = Vec::new();
         for setting in settings {
-            let synonym = topic_config(setting.name).and_then(|it| it.broker_synonym);
+            let synonym = topic_config(setting.name).and_then(|config| config.broker_synonym);
             let name = synonym.filter(|_| is_broker).unwrap_or(setting.name);
             // The default also limits the batches of the workload and of the coordinators.
             let options =
@@ -141,11 +142,11 @@ impl Reconfiguration {
         // As in Kafka, the list starts from the built-in default, not from the broker's.
         let mut words: Vec<_> = current.unwrap_or("delete").split_terminator(',').collect();
         if operation == SUBTRACT {
-            words.retain(|it| *it != word);
+            words.retain(|other| *other != word);
         } else if !words.contains(&word) {
             words.push(word);
         }
-        let result = POLICIES.into_iter().find(|it| *it == words.join(","));
+        let result = POLICIES.into_iter().find(|policy| *policy == words.join(","));
         // A request without a response may be applied to a later list.
         POLICIES.into_iter().for_each(|any| register.begin_write(Some(any)));
         self.edits_list = true;
@@ -192,7 +193,7 @@ impl Reconfiguration {
     }
 
     fn begin(&mut self, env: &mut Env, changes: Vec<Change>) {
-        for change in changes.iter().filter(|it| !it.is_invalid && !self.validates_only) {
+        for change in changes.iter().filter(|change| !change.is_invalid && !self.validates_only) {
             for &(name, value) in &change.values {
                 env.config_model().register(change.resource, name).begin_write(value);
             }
@@ -233,13 +234,13 @@ fn allowed_codes(env: &mut Env, change: &Change, asked_us: u64) -> Vec<i16> {
     };
     match change.resource {
         Resource::Topic(name)
-            if env.config_model().since(asked_us).any(|it| it.log(name).is_none()) =>
+            if env.config_model().since(asked_us).any(|configs| configs.log(name).is_none()) =>
         {
             allowed.push(code::UNKNOWN_TOPIC_OR_PARTITION);
         }
         // The request may have gone to another broker, because its own has failed.
         Resource::Broker(index)
-            if env.cluster.as_ref().is_some_and(|it| it.failed_broker == Some(index)) =>
+            if env.cluster.as_ref().is_some_and(|cluster| cluster.failed_broker == Some(index)) =>
         {
             allowed.push(code::INVALID_REQUEST);
         }
@@ -350,7 +351,8 @@ impl Model for Reconfiguration {
         if draws.one_in(10) {
             return (2, self.replace_main_topic(draws));
         }
-        let broker = draws.env.cluster.as_ref().map_or(0, |it| it.any_broker(draws.client));
+        let broker =
+            draws.env.cluster.as_ref().map_or(0, |cluster| cluster.any_broker(draws.client));
         let mut resources =
             vec![Resource::Topic(TOPIC), Resource::Cluster, Resource::Broker(broker)];
         resources.extend(MODEL_TOPICS.map(Resource::Topic));
@@ -359,7 +361,8 @@ impl Model for Reconfiguration {
         }
         let mut resources = draws.some(resources);
         resources.truncate(1 + draws.below(4));
-        let changes = resources.into_iter().map(|it| self.draw_change(draws, it)).collect();
+        let changes =
+            resources.into_iter().map(|resource| self.draw_change(draws, resource)).collect();
         self.begin(draws.env, changes);
         (1, self.incremental_request())
     }
@@ -368,16 +371,16 @@ impl Model for Reconfiguration {
         let changes = core::mem::take(&mut self.in_flight);
         let codes: Vec<i16> = match (exchange.request, exchange.response) {
             (_, Some(Response::IncrementalAlterConfigs(data))) => {
-                data.responses.iter().map(|it| it.error_code).collect()
+                data.responses.iter().map(|result| result.error_code).collect()
             }
             (_, Some(Response::AlterConfigs(data))) => {
-                data.responses.iter().map(|it| it.error_code).collect()
+                data.responses.iter().map(|result| result.error_code).collect()
             }
             (Request::CreatePartitions(request), Some(Response::CreatePartitions(response))) => {
-                let result = response.results.iter().find(|it| it.name.as_str() == TOPIC);
+                let result = response.results.iter().find(|result| result.name.as_str() == TOPIC);
                 // An earlier attempt may have added them. Otherwise the final read will fail.
-                if result.is_some_and(|it| {
-                    [code::NONE, code::INVALID_PARTITIONS].contains(&it.error_code)
+                if result.is_some_and(|result| {
+                    [code::NONE, code::INVALID_PARTITIONS].contains(&result.error_code)
                 }) {
                     self.parts = request.topics[0].count as PartitionNumber;
                 }

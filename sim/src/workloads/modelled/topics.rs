@@ -30,7 +30,7 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn of(name: &str, partition: i32) -> Self {
-        let topic = MODEL_TOPICS.into_iter().find(|it| *it == name).unwrap_or(UNKNOWN_TOPIC);
+        let topic = MODEL_TOPICS.into_iter().find(|topic| *topic == name).unwrap_or(UNKNOWN_TOPIC);
         Self { topic, partition }
     }
 
@@ -60,7 +60,7 @@ impl During<'_> {
     fn partition_counts(self, topic: &str) -> impl Iterator<Item = i32> + Clone {
         self.configs
             .since(self.asked_us)
-            .map(move |it| it.topics.get(topic).map_or(0, |it| it.partitions))
+            .map(move |configs| configs.topics.get(topic).map_or(0, |topic| topic.partitions))
     }
 }
 
@@ -98,14 +98,14 @@ impl TopicWorkload {
     ) -> ModelResult {
         self.has_topics = true;
         for name in request.topics.iter().map(|topic| topic.name.as_str()) {
-            let result = response.topics.iter().find(|it| it.name.as_str() == name);
+            let result = response.topics.iter().find(|topic| topic.name.as_str() == name);
             let allowed: &[i16] = if MODEL_TOPICS.contains(&name) {
                 &[code::NONE, code::TOPIC_ALREADY_EXISTS]
             } else {
                 &[code::INVALID_TOPIC_EXCEPTION]
             };
-            self.has_topics &=
-                outcome_of(&name, result.map(|it| it.error_code), allowed)? != OpOutcome::Maybe;
+            self.has_topics &= outcome_of(&name, result.map(|topic| topic.error_code), allowed)?
+                != OpOutcome::Maybe;
         }
         Ok(())
     }
@@ -137,9 +137,9 @@ fn check_added(
             _ if count >= topic.count => code::INVALID_PARTITIONS,
             _ => code::NONE,
         });
-        let result = response.results.iter().find(|it| it.name == topic.name);
+        let result = response.results.iter().find(|result| result.name == topic.name);
         let outcome =
-            outcome_of(&name, result.map(|it| it.error_code), &codes.collect::<Vec<_>>())?;
+            outcome_of(&name, result.map(|result| result.error_code), &codes.collect::<Vec<_>>())?;
         if outcome == OpOutcome::Ok
             && during.partition_counts(name).all(|count| count < topic.count)
         {
@@ -235,7 +235,10 @@ impl Model for TopicWorkload {
                 Ok(())
             }
             (_, Response::InitProducerId(response)) => {
-                let levels = during.configs.since(during.asked_us).map(|it| it.transaction_version);
+                let levels = during
+                    .configs
+                    .since(during.asked_us)
+                    .map(|configs| configs.transaction_version);
                 let codes = levels
                     .map(|level| if level < 2 { code::UNSUPPORTED_VERSION } else { code::NONE });
                 let codes: Vec<_> = codes.chain([code::CONCURRENT_TRANSACTIONS]).collect();

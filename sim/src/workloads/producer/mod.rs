@@ -511,9 +511,11 @@ impl Workload for Producer {
         if let Response::AddPartitionsToTxn(data) = &response
             && code != NONE
         {
-            let mut results =
-                data.results_by_topic_v3_and_below.iter().flat_map(|it| &it.results_by_partition);
-            if results.any(|it| it.partition_error_code == NONE) {
+            let mut results = data
+                .results_by_topic_v3_and_below
+                .iter()
+                .flat_map(|topic| &topic.results_by_partition);
+            if results.any(|result| result.partition_error_code == NONE) {
                 env.judge(
                     self.client,
                     HarnessCheck::RESPONSES,

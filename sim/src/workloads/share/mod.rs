@@ -233,7 +233,8 @@ impl ShareConsumer {
     }
 
     fn draw_fetch(&mut self, env: &mut Env) -> NextCall {
-        let unfinished = self.draining.as_ref().and_then(|empty| empty.iter().position(|it| !it));
+        let unfinished =
+            self.draining.as_ref().and_then(|empty| empty.iter().position(|is_empty| !is_empty));
         let fetches_all = unfinished.is_none() && env.draws_batch(self.client);
         let mut draw = |label, bound| env.choices.of(self.client).below(label, bound) as usize;
         self.current = unfinished.unwrap_or_else(|| draw(Label::Target, self.epochs.len() as u32))
@@ -319,8 +320,8 @@ impl ShareConsumer {
         data: &k::DescribeShareGroupOffsetsResponseData,
     ) {
         let mut partitions =
-            data.groups.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions);
-        for found in partitions.clone().filter(|it| code == NONE && it.start_offset >= 0) {
+            data.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| &topic.partitions);
+        for found in partitions.clone().filter(|result| code == NONE && result.start_offset >= 0) {
             ShareModel::of(&mut env.models).on_start_seen(
                 self.shared(found.partition_index as PartitionNumber, found.start_offset),
             );
@@ -329,7 +330,7 @@ impl ShareConsumer {
             let at = self.shared(found.partition_index as PartitionNumber, found.start_offset);
             format!("sees a lag of {} from {}", found.lag, self.deliveries_of(env, at))
         });
-        self.done = code == NONE && partitions.all(|it| it.lag <= 0);
+        self.done = code == NONE && partitions.all(|result| result.lag <= 0);
         self.draining.iter_mut().for_each(|empty| empty.fill(false));
         if self.done && self.is_modelled && env.reads.is_audited {
             self.done = false;
@@ -383,7 +384,7 @@ impl ShareConsumer {
         partition: i32,
         asked_us: u64,
     ) {
-        let Some(one) = all.iter().find(|it| i32::from(it.part) == partition) else { return };
+        let Some(one) = all.iter().find(|acks| i32::from(acks.part) == partition) else { return };
         let part = one.part;
         let finished = one.offsets_of(&[ACCEPT, REJECT]);
         let held = one.offsets_of(&[ACCEPT, RELEASE, REJECT, RENEW]);
@@ -420,8 +421,9 @@ impl ShareConsumer {
                 self.on_acknowledged(env, acknowledged, result.partition_index, asked_us);
             }
             let part = result.partition_index as PartitionNumber;
-            let acquired = result.acquired_records.iter().flat_map(|it| {
-                (it.first_offset..=it.last_offset).map(|offset| (offset, it.delivery_count))
+            let acquired = result.acquired_records.iter().flat_map(|range| {
+                (range.first_offset..=range.last_offset)
+                    .map(|offset| (offset, range.delivery_count))
             });
             let acquired: Vec<_> = acquired.collect();
             if acquired.is_empty() {
@@ -491,7 +493,8 @@ impl Workload for ShareConsumer {
                 12,
                 ask::fetch_dead_letters(part, self.letter_positions[usize::from(part)]),
             )
-        } else if self.draining.as_ref().is_some_and(|empty| empty.iter().all(|it| *it)) {
+        } else if self.draining.as_ref().is_some_and(|empty| empty.iter().all(|is_empty| *is_empty))
+        {
             (ShareCall::Lag, 1, ask::describe_offsets(self.group))
         } else {
             self.draw_fetch(env)
@@ -517,7 +520,7 @@ impl Workload for ShareConsumer {
             (ShareCall::Heartbeat, Response::ShareGroupHeartbeat(data)) => {
                 self.member_epoch = data.member_epoch;
                 self.heartbeat_us = env.now_us + HEARTBEAT_US;
-                if data.assignment.is_some_and(|it| !it.topic_partitions.is_empty()) {
+                if data.assignment.is_some_and(|assigned| !assigned.topic_partitions.is_empty()) {
                     self.was_assigned = true;
                     env.note_share_assignment(self.group);
                 }
@@ -541,7 +544,7 @@ impl Workload for ShareConsumer {
             (ShareCall::Acknowledge(all), Response::ShareAcknowledge(data)) => {
                 self.advance_session(data.error_code);
                 let results = data.responses.iter().flat_map(|topic| &topic.partitions);
-                for result in results.filter(|it| it.error_code == NONE) {
+                for result in results.filter(|result| result.error_code == NONE) {
                     self.on_acknowledged(env, &all, result.partition_index, call.asked_us);
                 }
             }

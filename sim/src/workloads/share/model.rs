@@ -125,7 +125,7 @@ impl Env {
     ) -> bool {
         match &self.configs {
             Some(model) if group == CHANGING_GROUP => {
-                model.since(since_us).all(|it| condition(it.delivery))
+                model.since(since_us).all(|configs| condition(configs.delivery))
             }
             _ => condition(FIXED),
         }
@@ -134,8 +134,11 @@ impl Env {
     /// Records that a group has an assignment. It must start any partition that is added later at 0.
     pub(crate) fn note_share_assignment(&mut self, group: &'static str) {
         let Some(model) = &self.configs else { return };
-        let known =
-            model.since(0).filter_map(|it| it.topics.get(TOPIC)).map(|it| it.partitions).max();
+        let known = model
+            .since(0)
+            .filter_map(|configs| configs.topics.get(TOPIC))
+            .map(|topic| topic.partitions)
+            .max();
         for part in known.unwrap_or(0) as PartitionNumber..self.settings.parts {
             ShareModel::of(&mut self.models).on_start_seen(SharedOffset { group, part, offset: 0 });
         }
@@ -147,12 +150,12 @@ impl Env {
         delivery: Delivery,
     ) -> Result<(), String> {
         let Delivery { lock_ms, asked_us, .. } = delivery;
-        if self.has_always(at.group, asked_us, |it| it.lock_ms != lock_ms) {
+        if self.has_always(at.group, asked_us, |config| config.lock_ms != lock_ms) {
             return Err(format!(
                 "{at} is locked for {lock_ms} ms, which is not the group's setting"
             ));
         }
-        let is_committed = self.has_always(at.group, asked_us, |it| it.reads_committed);
+        let is_committed = self.has_always(at.group, asked_us, |config| config.reads_committed);
         ShareModel::of(&mut self.models).on_start_seen(at);
         let state = ShareModel::of(&mut self.models).offsets.entry(at).or_default();
         state.delivery = Some(delivery);
@@ -173,13 +176,15 @@ impl Env {
         kind: i8,
         asked_us: u64,
     ) -> Result<(), String> {
-        if kind == RENEW && self.has_always(at.group, asked_us, |it| !it.allows_renewal) {
+        if kind == RENEW && self.has_always(at.group, asked_us, |config| !config.allows_renewal) {
             return Err(format!("the lock of {at} was renewed, although the group forbids that"));
         }
-        let count = ShareModel::of(&mut self.models).offsets[&at].delivery.map_or(0, |it| it.count);
+        let count = ShareModel::of(&mut self.models).offsets[&at]
+            .delivery
+            .map_or(0, |delivery| delivery.count);
         // Only this group has a single member, whose last delivery is the one that it releases.
         let is_exhausted = at.group == CHANGING_GROUP
-            && self.has_always(at.group, asked_us, |it| count >= it.limit);
+            && self.has_always(at.group, asked_us, |config| count >= config.limit);
         if kind == ACCEPT || kind == REJECT || (kind == RELEASE && is_exhausted) {
             ShareModel::of(&mut self.models)
                 .offsets
@@ -198,7 +203,8 @@ impl Env {
         read: &FinalRead,
     ) -> Option<SharedOffset> {
         let first_fetch_us = self.shares().first_fetch_us.unwrap_or(0);
-        let starts_earliest = self.has_always(group, first_fetch_us, |it| it.starts_earliest);
+        let starts_earliest =
+            self.has_always(group, first_fetch_us, |config| config.starts_earliest);
         let mut is_excused = false;
         let unfinished = read.records.iter().find_map(|record| {
             let at = SharedOffset { group, part: record.part, offset: record.offset };
@@ -209,9 +215,11 @@ impl Env {
                 && (!is_visible || is_tombstone(record.app) || key_of(record.app) <= record.app);
             let sent_us = read.sent.get(&record.app)?.at_us;
             let is_due = (starts_earliest || start.is_some_and(|&start| start <= at.offset))
-                && (is_visible || self.has_always(group, sent_us, |it| !it.reads_committed));
+                && (is_visible
+                    || self.has_always(group, sent_us, |config| !config.reads_committed));
             let state = self.shares().offsets.get(&at);
-            let is_finished = state.is_some_and(|it| it.may_be_accepted || it.letter.is_some());
+            let is_finished =
+                state.is_some_and(|state| state.may_be_accepted || state.letter.is_some());
             is_excused |= is_due && is_removable && !is_finished;
             (is_due && !is_removable && !is_finished).then_some(at)
         });
@@ -222,7 +230,7 @@ impl Env {
     /// Checks that each delivery and each dead letter had a cause.
     pub(crate) fn check_share_outputs(&self, read: &FinalRead) -> Result<(), String> {
         for (at, state) in &self.shares().offsets {
-            let Some(app) = state.delivery.and_then(|it| it.app) else { continue };
+            let Some(app) = state.delivery.and_then(|delivery| delivery.app) else { continue };
             let Some(&sent) = read.sent.get(&app) else {
                 return Err(format!("{at} has record {app}, which no client sent"));
             };
@@ -231,7 +239,7 @@ impl Env {
             }
             let Some(DeadLetter { count, key }) = state.letter else { continue };
             if !state.may_be_rejected
-                && self.has_always(at.group, sent.at_us, |it| count < it.limit)
+                && self.has_always(at.group, sent.at_us, |config| count < config.limit)
             {
                 return Err(format!(
                     "{at} has a dead letter after {count} deliveries, but no member rejected it"

@@ -23,7 +23,7 @@ pub(super) struct Acknowledgements {
 
 impl Acknowledgements {
     pub(super) fn offsets_of(&self, kinds: &[i8]) -> Vec<i64> {
-        self.chosen.iter().filter(|(_, kind)| kinds.contains(kind)).map(|it| it.0).collect()
+        self.chosen.iter().filter(|(_, kind)| kinds.contains(kind)).map(|chosen| chosen.0).collect()
     }
 }
 
@@ -43,9 +43,9 @@ impl ShareSession {
     ) -> k::ShareFetchRequestData {
         use k::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
         let partitions = parts.iter().map(|&part| {
-            let own = acknowledged.iter().filter(|it| it.part == part);
+            let own = acknowledged.iter().filter(|acks| acks.part == part);
             // As in the Java client, consecutive offsets share a batch.
-            let runs = own.flat_map(|it| it.chosen.chunk_by(|one, next| one.0 + 1 == next.0));
+            let runs = own.flat_map(|acks| acks.chosen.chunk_by(|one, next| one.0 + 1 == next.0));
             let batches = runs.map(|run| AcknowledgementBatch {
                 first_offset: run[0].0,
                 last_offset: run[run.len() - 1].0,
@@ -196,7 +196,8 @@ pub(super) fn read_dead_letters(
     let mut next = None;
     for found in batch::batches(batch::join(records)).flatten() {
         next = Some(found.header().last_offset() + 1);
-        for (at, letter) in batch::records(&found).flatten().filter_map(|it| parse(&it, group)) {
+        let records = batch::records(&found).flatten();
+        for (at, letter) in records.filter_map(|record| parse(&record, group)) {
             model.on_dead_letter(at, letter);
         }
     }
@@ -209,7 +210,7 @@ fn parse(record: &Record, group: &'static str) -> Option<(SharedOffset, DeadLett
         let found = record
             .headers
             .iter()
-            .find(|it| it.key.strip_prefix(b"__dlq.errors.") == Some(name.as_bytes()));
+            .find(|header| header.key.strip_prefix(b"__dlq.errors.") == Some(name.as_bytes()));
         str::from_utf8(found?.value.as_ref()?).ok()
     };
     if header("group")? != group || header("topic")? != TOPIC {

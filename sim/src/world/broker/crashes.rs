@@ -20,6 +20,37 @@ pub(super) enum CrashWindow {
     Started,
     /// A log directory is created, or compaction renames its output files.
     DirEntryChanged,
+    MarkHit,
+    TxnDecided,
+    WorkPending,
+    Recovering,
+    EpochExhausted,
+    MarkerEmptied,
+    Checkpointed,
+}
+
+impl CrashWindow {
+    /// Draws the number of inputs after which the node crashes, if it does.
+    fn draw(self, choices: &mut impl Choices) -> Option<u64> {
+        // The odds are those of surviving to crashing. A window without odds has a rate in the
+        // fault profile, which the caller has already applied.
+        let (label, odds, inputs) = match self {
+            Self::Started => (Label::DeathSoon, Some((3, 1)), 1..=10),
+            Self::DirEntryChanged => (Label::DeathSoon, Some((5, 1)), 1..=10),
+            Self::MarkHit | Self::WorkPending => (Label::CrashInputs, None, 1..=6),
+            Self::TxnDecided => (Label::CrashInputs, None, 1..=3),
+            Self::Recovering => (Label::CrashInputs, None, 1..=40),
+            Self::EpochExhausted => (Label::CrashInputs, Some((1, 3)), 1..=6),
+            Self::MarkerEmptied => (Label::CrashInputs, Some((1, 1)), 5..=60),
+            Self::Checkpointed => (Label::PowerSoon, Some((7, 1)), 1..=8),
+        };
+        if let Some((survives, crashes)) = odds
+            && choices.below(label, survives + crashes) < survives
+        {
+            return None;
+        }
+        Some(choices.between(label, *inputs.start(), *inputs.end()))
+    }
 }
 
 /// The marks after which a transaction is decided but not complete.
@@ -85,7 +116,7 @@ impl Broker {
             outputs @ 0..5 => return Some(outputs / 2),
             // A coordinator that resumes after its replacement sends its markers late.
             5 if self.is_clustered() && self.paused_until_us <= env.now_us => self.pause(env),
-            _ => self.inputs_until_crash = Some(env.choices.between(Label::CrashInputs, 1, 6)),
+            _ => self.inputs_until_crash = CrashWindow::MarkHit.draw(&mut env.choices),
         }
         None
     }
@@ -105,7 +136,7 @@ impl Broker {
         let choices = &mut env.choices.of(owners::CRASH_AT_DECISION);
         if choices.chance(Label::CrashAtMark, *rate) {
             *rate -= *rate / 4;
-            self.inputs_until_crash = Some(choices.between(Label::CrashInputs, 1, 3));
+            self.inputs_until_crash = CrashWindow::TxnDecided.draw(choices);
         }
     }
 
@@ -123,7 +154,7 @@ impl Broker {
         }
         let choices = &mut env.choices.of(owners::CRASH_WITH_PENDING_WORK);
         if choices.chance(Label::CrashAtMark, env.profile.pacing.transaction_crashes / 8) {
-            self.inputs_until_crash = Some(choices.between(Label::CrashInputs, 1, 6));
+            self.inputs_until_crash = CrashWindow::WorkPending.draw(choices);
         }
     }
 
@@ -132,7 +163,7 @@ impl Broker {
         self.inputs_until_crash = None;
         let again = env.profile.rate_of(Fault::CrashInRecovery);
         if self.incarnation > 1 && env.choices.chance(Label::CrashAgain, again) {
-            self.inputs_until_crash = Some(env.choices.between(Label::CrashInputs, 1, 40));
+            self.inputs_until_crash = CrashWindow::Recovering.draw(&mut env.choices);
         }
     }
 
@@ -140,11 +171,8 @@ impl Broker {
     /// epoch exhaustion happens only once per id. Applies only if crashes are enabled.
     fn maybe_crash_on_epoch_exhaustion(&mut self, env: &mut Env) {
         let can_crash = env.profile.rate_of(Fault::CrashBroker) > 0;
-        if can_crash
-            && self.inputs_until_crash.is_none()
-            && env.choices.below(Label::CrashInputs, 4) > 0
-        {
-            self.inputs_until_crash = Some(env.choices.between(Label::CrashInputs, 1, 6));
+        if can_crash && self.inputs_until_crash.is_none() {
+            self.inputs_until_crash = CrashWindow::EpochExhausted.draw(&mut env.choices);
         }
     }
 
@@ -159,10 +187,8 @@ impl Broker {
             self.trace_line(env, || "compaction reduced a marker to an empty batch".to_owned());
         }
         if more && can_crash && self.inputs_until_crash.is_none() {
-            self.crash_after_compaction = env.choices.below(Label::CrashInputs, 2) == 1;
-            if self.crash_after_compaction {
-                self.inputs_until_crash = Some(env.choices.between(Label::CrashInputs, 5, 60));
-            }
+            self.inputs_until_crash = CrashWindow::MarkerEmptied.draw(&mut env.choices);
+            self.crash_after_compaction = self.inputs_until_crash.is_some();
         }
     }
 
@@ -171,8 +197,8 @@ impl Broker {
     fn maybe_lose_power_soon(&mut self, env: &mut Env) {
         let can_crash =
             env.profile.rate_of(Fault::CrashBroker) > 0 && self.inputs_until_crash.is_none();
-        if can_crash && env.choices.below(Label::PowerSoon, 8) == 7 {
-            self.inputs_until_crash = Some(env.choices.between(Label::PowerSoon, 1, 8));
+        if can_crash && let Some(inputs) = CrashWindow::Checkpointed.draw(&mut env.choices) {
+            self.inputs_until_crash = Some(inputs);
             self.loses_power_next = true;
         }
     }
@@ -187,11 +213,8 @@ impl Broker {
         if !can_crash || self.inputs_until_crash.is_some() {
             return;
         }
-        let odds = if window == CrashWindow::Started { 4 } else { 6 };
-        if env.choices.below(Label::DeathSoon, odds) + 1 < odds {
-            return;
-        }
-        self.inputs_until_crash = Some(env.choices.between(Label::DeathSoon, 1, 10));
+        let Some(inputs) = window.draw(&mut env.choices) else { return };
+        self.inputs_until_crash = Some(inputs);
         self.loses_power_next = env.choices.below(Label::DeathSoon, 2) == 1;
     }
 

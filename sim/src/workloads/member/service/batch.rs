@@ -99,7 +99,9 @@ impl Service {
 
     /// Adds a decision of the application to the story and to the timeline.
     pub(super) fn decide(&self, env: &mut Env, present: &str, past: &str) {
-        env.trace.update_timeline(|it| it.client(env.now_us, self.client, StepKind::Note, present));
+        env.trace.update_timeline(|timeline| {
+            timeline.client(env.now_us, self.client, StepKind::Note, present)
+        });
         self.tell_about_batch(env, past);
     }
 
@@ -268,8 +270,9 @@ impl Service {
         let name = &effect.name;
         for input in self.batch().records.clone() {
             let log = &mut env.application;
-            let is_same =
-                |it: &SideEffect| it.name == *name && log.origin(it.input) == log.origin(input);
+            let is_same = |effect: &SideEffect| {
+                effect.name == *name && log.origin(effect.input) == log.origin(input)
+            };
             let (present, past) = if effect.idempotent && log.side_effects.iter().any(is_same) {
                 ("skips the repeated", "skipped the repeated")
             } else {

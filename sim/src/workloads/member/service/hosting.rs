@@ -38,14 +38,15 @@ impl Service {
         view.can_fail = self.can_fail();
         let positions = self.process.positions.iter();
         for (owned, position) in positions {
-            let entry = view.positions.iter_mut().find(|it| it.partition == owned.part);
+            let entry = view.positions.iter_mut().find(|entry| entry.partition == owned.part);
             if let Some(PositionView { offset, .. }) = entry {
                 *offset = Some(*position);
             }
         }
         let producers = self.process.producers.values();
-        let known =
-            producers.filter_map(|it| Some((it.id.as_ref()?.0.clone(), it.writer.identity?.epoch)));
+        let known = producers.filter_map(|producer| {
+            Some((producer.id.as_ref()?.0.clone(), producer.writer.identity?.epoch))
+        });
         view.producers = known.collect();
     }
 
@@ -91,7 +92,7 @@ impl Member {
 
     /// Returns a new process that takes the place of this instance. This one keeps running until it exits.
     pub(crate) fn replacement(&mut self, env: &Env, client: ClientId) -> Option<Self> {
-        let service = self.service.as_mut().filter(|it| !it.is_replaced)?;
+        let service = self.service.as_mut().filter(|service| !service.is_replaced)?;
         service.is_replaced = true;
         // One that is down is not started again.
         self.done |= service.start.is_some();
@@ -131,7 +132,8 @@ impl Member {
 
     /// Returns whether an instance has read a partition of a group to the end, after the last write.
     fn has_drained(&self, env: &Env, group: u16, part: PartitionNumber) -> bool {
-        let Some(service) = self.service.as_ref().filter(|it| it.config.group == group) else {
+        let Some(service) = self.service.as_ref().filter(|service| service.config.group == group)
+        else {
             return false;
         };
         service.process.drained_us.iter().any(|(owned, at_us)| {
@@ -152,7 +154,7 @@ impl Member {
         let is_joined = (self.stage == JoinStage::Member && !service.process.must_rejoin)
             || self.last_code == UNRELEASED_INSTANCE_ID;
         let is_drained =
-            |part| all.clone().any(|it| it.has_drained(env, service.config.group, part));
+            |part| all.clone().any(|member| member.has_drained(env, service.config.group, part));
         env.now_us >= self.asleep_until_us
             && env.paused.get(&self.client).is_none_or(|until_us| *until_us < env.now_us)
             && service.busy_partition().is_none()

@@ -255,7 +255,8 @@ impl Service {
             );
         }
         let producer = &self.process.producers[&key];
-        let is_in_transaction = self.process.batch.as_ref().is_some_and(|it| it.txn.is_some());
+        let is_in_transaction =
+            self.process.batch.as_ref().is_some_and(|batch| batch.txn.is_some());
         if producer.writer.identity.is_some() && (!producer.needs_bump || is_in_transaction) {
             return true;
         }

@@ -356,7 +356,8 @@ impl Service {
     }
 
     pub(super) fn record_failure(&self, env: &mut Env, call: &ClientCall<ServiceCall>) {
-        let is_commit_unknown = self.process.batch.as_ref().is_some_and(|it| it.is_commit_unknown);
+        let is_commit_unknown =
+            self.process.batch.as_ref().is_some_and(|batch| batch.is_commit_unknown);
         let is_unknown = call.maybe_applied || is_commit_unknown;
         self.record_outcome(
             env,

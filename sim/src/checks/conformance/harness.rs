@@ -48,6 +48,8 @@ pub(super) struct RequestHandle {
 pub(crate) struct BrokerHarness<'w> {
     world: &'w mut World,
     client: ClientId,
+    /// The value of `producer.id.expiration.ms` before the checks changed it.
+    workload_expiration_ms: i32,
     /// Open connections without a request in flight.
     idle: Vec<ConnId>,
     next_corr: u32,
@@ -105,8 +107,13 @@ fn code_of(response: &Response) -> i16 {
 }
 
 /// Returns whether the timestamp of a producer may be this much later than that of its last record.
-fn may_postpone_expiry(env: &mut Env, config: &BrokerConfig, by_ms: i64) -> bool {
-    let is_old = by_ms > i64::from(config.producer_id_expiration_ms) / 2;
+fn may_postpone_expiry(
+    env: &mut Env,
+    config: &BrokerConfig,
+    expiration_ms: i64,
+    by_ms: i64,
+) -> bool {
+    let is_old = by_ms > expiration_ms / 2;
     env.exempts(
         Exemption::PostponedExpiry,
         is_old && config.verdict_protections_enable == Some(true),
@@ -115,7 +122,16 @@ fn may_postpone_expiry(env: &mut Env, config: &BrokerConfig, by_ms: i64) -> bool
 
 impl<'w> BrokerHarness<'w> {
     pub(super) fn new(world: &'w mut World, client: ClientId) -> Self {
-        Self { world, client, idle: Vec::new(), next_corr: 0, check_count: 0, changes: Vec::new() }
+        let workload_expiration_ms = world.brokers[0].config().producer_id_expiration_ms;
+        Self {
+            world,
+            client,
+            workload_expiration_ms,
+            idle: Vec::new(),
+            next_corr: 0,
+            check_count: 0,
+            changes: Vec::new(),
+        }
     }
 
     /// Restarts the broker with the configuration for conformance checks.
@@ -137,7 +153,13 @@ impl<'w> BrokerHarness<'w> {
     }
 
     pub(super) fn may_postpone_expiry(&mut self, by_ms: i64) -> bool {
-        may_postpone_expiry(&mut self.world.env, self.world.brokers[0].config(), by_ms)
+        let config = self.world.brokers[0].config();
+        may_postpone_expiry(
+            &mut self.world.env,
+            config,
+            config.producer_id_expiration_ms.into(),
+            by_ms,
+        )
     }
 
     pub(super) fn begin(&mut self, name: &str) {
@@ -207,7 +229,11 @@ impl<'w> BrokerHarness<'w> {
         let metrics = self.metrics();
         self.stop_for_export()?;
         let World { env, brokers, .. } = &mut *self.world;
-        let mut may_postpone = |by_ms| may_postpone_expiry(env, brokers[0].config(), by_ms);
+        let config = brokers[0].config();
+        // The files also hold the producers of the workload, which ran with its own settings.
+        let expiration_ms =
+            self.workload_expiration_ms.min(config.producer_id_expiration_ms).into();
+        let mut may_postpone = |by_ms| may_postpone_expiry(env, config, expiration_ms, by_ms);
         super::files::check_all_logs(&brokers[0].disk, &mut may_postpone)?;
         let disk = &self.world.brokers[0].disk;
         super::metrics::check_import_summary(self, disk, metrics)

@@ -391,7 +391,7 @@ mod tests {
         ] {
             let parsed = Cli::try_parse_from(format!("verdict-sim {line}").split(' '));
             assert_eq!(
-                parsed.err().map(|it| it.kind()),
+                parsed.err().map(|error| error.kind()),
                 Some(ErrorKind::ArgumentConflict),
                 "{line}"
             );

@@ -67,7 +67,7 @@ fn shrink_file(file: &Path, args: &ShrinkArgs) -> Result<(), ShrinkError> {
         limit: Duration::from_secs(args.time_limit_s),
     };
     let of_seed = || scenario.seed().filter(|_| scenario.is_explored());
-    match scenario.recorded.clone().or_else(|| of_seed().map(|it| RecordedRun::of_seed(it).0)) {
+    match scenario.recorded.clone().or_else(|| of_seed().map(|seed| RecordedRun::of_seed(seed).0)) {
         Some(recorded) => {
             let result = shrink_recorded(&scenario, &recorded, &shrunk_file, conversion);
             // A released command line asks only for the shrunk run.
@@ -122,7 +122,7 @@ fn shrink_recorded(
             None if scenario.marks.is_empty() => Ok(None),
             None => {
                 let shrunk = save_shrunk_to_marks(target, scenario, recorded, conversion.limit)?;
-                Ok(shrunk.map(|it| (it, "the shrunk run hits all required marks".to_owned())))
+                Ok(shrunk.map(|run| (run, "the shrunk run hits all required marks".to_owned())))
             }
         }
     });

@@ -111,9 +111,14 @@ impl ApplicationLog {
     /// Returns one line for each process, on what it did with a record or else on all that it did.
     pub(crate) fn story(&self, record: Option<u64>, is_visible: &dyn Fn(u64) -> bool) -> String {
         let origin = record.map(|app| self.origin(app));
-        let is_about = |action: &Action| origin.is_none_or(|it| action.origins.contains(&it));
-        let involved: ChunkSet<_> =
-            self.actions.iter().filter(|it| is_about(it)).map(|it| it.client).collect();
+        let is_about =
+            |action: &Action| origin.is_none_or(|origin| action.origins.contains(&origin));
+        let involved: ChunkSet<_> = self
+            .actions
+            .iter()
+            .filter(|action| is_about(action))
+            .map(|action| action.client)
+            .collect();
         let mut processes: ChunkMap<(ClientId, u32), Vec<&Action>> = ChunkMap::new();
         for action in &self.actions {
             let is_involved = involved.is_empty() || involved.contains(&action.client);
@@ -127,7 +132,8 @@ impl ApplicationLog {
             let read = process.iter().find(|action| !action.origins.is_empty());
             read.unwrap_or(&process[0]).number
         });
-        let mut sentences: Vec<_> = processes.iter().map(|it| sentence(it, is_visible)).collect();
+        let mut sentences: Vec<_> =
+            processes.iter().map(|process| sentence(process, is_visible)).collect();
         if sentences.len() > SENTENCES_MAX {
             sentences.drain(2..sentences.len() - 1);
             sentences.insert(2, "The timeline has the processes in between.".to_owned());

@@ -54,7 +54,8 @@ impl FinalRead {
                     let part = fetch.part;
                     // The log may be read again, or be deleted during the read.
                     let earlier = fetch.log_start..fetch.from;
-                    read.records.retain(|it| it.part != part || earlier.contains(&it.offset));
+                    read.records
+                        .retain(|record| record.part != part || earlier.contains(&record.offset));
                     let records = fetch.batches.iter().flat_map(ObservedBatch::records);
                     let records = records.filter(|(offset, _)| *offset >= fetch.from);
                     read.records.extend(records.map(|(offset, app)| StoredRecord {

@@ -253,7 +253,7 @@ impl Env {
         let Request::JoinGroup(join) = request else { return };
         let instance =
             join.group_instance_id.as_ref().filter(|_| join.member_id.as_str().is_empty());
-        if let Some(owner) = instance.and_then(|it| it.as_str().strip_prefix("inst-")?.parse().ok())
+        if let Some(owner) = instance.and_then(|id| id.as_str().strip_prefix("inst-")?.parse().ok())
             && let Some(Ok(group)) = join.group_id.as_str().strip_prefix('g').map(str::parse)
             && let Some(client) = self.network.client_of(conn)
         {
@@ -299,7 +299,7 @@ impl Env {
 
     pub(crate) fn was_reset(&self, conn: ConnId) -> bool {
         let was_reset =
-            self.peer(conn).map_or_else(|| self.network.was_reset(conn), |it| it.given_up);
+            self.peer(conn).map_or_else(|| self.network.was_reset(conn), |peer| peer.given_up);
         was_reset && !self.held_requests.is_released(conn)
     }
 

@@ -90,7 +90,7 @@ impl Names {
 
     pub(crate) fn apply_to_timeline(&self, timeline: &mut Timeline) {
         for lane in
-            timeline.lanes.iter_mut().filter(|it| it.kind == verdict_page::LaneKind::Partition)
+            timeline.lanes.iter_mut().filter(|lane| lane.kind == verdict_page::LaneKind::Partition)
         {
             lane.name = self.apply(&lane.name);
         }

@@ -203,7 +203,7 @@ impl Observations {
 
     /// Keeps the state of a broker that has just hit marks, for the points at those marks.
     pub(crate) fn on_marks(&mut self, broker: usize, state: impl Fn() -> Snapshot) {
-        for pending in self.points.iter_mut().filter(|it| it.at_mark.is_none()) {
+        for pending in self.points.iter_mut().filter(|pending| pending.at_mark.is_none()) {
             if matches!(pending.point, CheckPoint::Mark { mark, nth } if marks::count(mark) >= nth)
             {
                 pending.at_mark = Some((broker, state()));

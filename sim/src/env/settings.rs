@@ -66,7 +66,7 @@ pub(crate) fn first_epoch(history: &History) -> i16 {
 }
 
 pub(crate) fn has_lost_checkpoints(history: &History) -> bool {
-    history.entries.iter().any(|it| matches!(it.event, Event::Damaged { records: false }))
+    history.entries.iter().any(|entry| matches!(entry.event, Event::Damaged { records: false }))
 }
 
 /// Returns whether records were destroyed or a log is still corrupt.
@@ -85,7 +85,7 @@ pub(crate) fn has_lasting_damage(history: &History) -> bool {
 
 /// Returns the partition of the main topic that is corrupt, if no other log is.
 pub(crate) fn only_corrupt_partition(history: &History) -> Option<PartitionNumber> {
-    let recent = history.entries.iter().rev().take_while(|it| it.event != Event::Restored);
+    let recent = history.entries.iter().rev().take_while(|entry| entry.event != Event::Restored);
     let mut corrupt = recent.filter_map(|entry| match entry.event {
         Event::Corrupted { part } => Some(part),
         _ => None,
@@ -175,8 +175,11 @@ impl Env {
     ) {
         self.note_checked(check.oracle());
         let Err(what) = result else { return };
-        let is_destroyed =
-            self.history.entries.iter().any(|it| it.event == Event::Damaged { records: true });
+        let is_destroyed = self
+            .history
+            .entries
+            .iter()
+            .any(|entry| entry.event == Event::Damaged { records: true });
         if !self.exempts(Exemption::DataDestroyed, is_destroyed) {
             self.note(client, check.failed(&what));
         }
@@ -187,7 +190,7 @@ impl Env {
     pub(crate) fn check_exemptions_of_kafka(&mut self) {
         let mut entries = self.history.entries.iter();
         if self.has_protections
-            && entries.any(|it| matches!(it.event, Event::Refused { batch: Some(_), .. }))
+            && entries.any(|entry| matches!(entry.event, Event::Refused { batch: Some(_), .. }))
             && assess_history(&self.history)
                 .account
                 .exemptions

@@ -68,9 +68,9 @@ impl Snapshot {
                     log_start: partition.log_start(),
                     high_watermark: partition.high_watermark(),
                     last_stable: partition.last_stable_offset(),
-                    is_unreadable: damage.any(|it| {
-                        it.impact == Impact::Unreadable
-                            && it.partition.as_ref() == Some(partition.topic())
+                    is_unreadable: damage.any(|damaged| {
+                        damaged.impact == Impact::Unreadable
+                            && damaged.partition.as_ref() == Some(partition.topic())
                     }),
                     aborted: partition.aborted_in(0, partition.log_end()),
                 };
@@ -101,13 +101,17 @@ impl Snapshot {
     /// yet has a lower epoch, and the clients only commit increasing offsets.
     pub(crate) fn merge(mut self, other: Self) -> Self {
         for (part, state) in other.partitions {
-            if self.partitions.get(&part).is_none_or(|it| it.leader_epoch < state.leader_epoch) {
+            if self
+                .partitions
+                .get(&part)
+                .is_none_or(|known| known.leader_epoch < state.leader_epoch)
+            {
                 self.partitions.insert(part, state);
             }
         }
         for (id, state) in other.transactions {
             let known = self.transactions.get(&id);
-            if known.is_none_or(|it| it.coordinator_epoch < state.coordinator_epoch) {
+            if known.is_none_or(|known| known.coordinator_epoch < state.coordinator_epoch) {
                 self.transactions.insert(id, state);
             }
         }
@@ -124,7 +128,7 @@ impl Snapshot {
         let is_open = |txn: &TxnSnapshot| txn.state == TxnState::Ongoing || txn.state.is_prepared();
         !self.is_partial
             && self.partitions.len() == usize::from(parts)
-            && self.partitions.values().all(|it| it.last_stable == it.log_end)
+            && self.partitions.values().all(|state| state.last_stable == state.log_end)
             && !self.transactions.values().any(is_open)
     }
 }

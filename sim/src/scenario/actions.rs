@@ -114,7 +114,7 @@ impl ActionParser<'_> {
         match argument {
             Argument::Broker | Argument::OptionalBroker => action.broker = Some(self.broker(word)?),
             Argument::Leader => {
-                action.peer = self.broker(&format!("b{}", word.trim_start_matches('b')))?
+                action.peer = self.broker(&format!("b{}", word.trim_start_matches('b')))?;
             }
             Argument::Peer => {
                 action.peer = self.broker(word)?;
@@ -142,10 +142,10 @@ impl ActionParser<'_> {
             }
             Argument::Segment if word == "compacted" => action.number = COMPACTED_SEGMENT,
             Argument::Turns | Argument::Held | Argument::Segment => {
-                action.number = count(word)? as usize
+                action.number = count(word)? as usize;
             }
             Argument::Topic => {
-                action.topic = look_up("topic", word, TOPICS).map_err(Mismatch::Value)?
+                action.topic = look_up("topic", word, TOPICS).map_err(Mismatch::Value)?;
             }
             Argument::Partition if action.topic == MovedTopic::Records => {
                 let name = format!("p{}", word.trim_start_matches('p'));

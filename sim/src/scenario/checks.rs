@@ -228,7 +228,7 @@ impl CheckParser<'_> {
                 ));
             }
             let clients =
-                self.clients_of(consumers, "share consumer", |it| it.is::<ShareConsumer>())?;
+                self.clients_of(consumers, "share consumer", Client::is::<ShareConsumer>)?;
             self.add(name, Expected::Deliveries(self.records(name)?, clients));
         }
         for (task, members) in &entry.task_owners {
@@ -236,7 +236,7 @@ impl CheckParser<'_> {
                 return Err(ParseError::at(task, "name at least one streams member"));
             }
             let clients =
-                self.clients_of(members, "streams member", |it| it.is::<StreamsMember>())?;
+                self.clients_of(members, "streams member", Client::is::<StreamsMember>)?;
             self.add(task, Expected::TaskOwners(clients));
         }
         Ok(())
@@ -270,8 +270,11 @@ impl CheckParser<'_> {
         for (id, state) in &entry.transactions {
             let known = ids.iter().map(|(name, actual)| (name.as_str(), actual.as_str()));
             let actual = Text::new(id.span(), resolve("transactional ID", id, known)?.to_owned());
-            let state =
-                resolve("transaction state", state, TxnState::ALL.map(|it| (it.name(), it)))?;
+            let state = resolve(
+                "transaction state",
+                state,
+                TxnState::ALL.map(|known| (known.name(), known)),
+            )?;
             self.add(&actual, Expected::Transaction(state));
         }
         for (name, offset) in &entry.last_stable_offsets {
@@ -291,8 +294,10 @@ impl CheckParser<'_> {
 
     fn add_group_offsets(&mut self, entry: &CheckEntry) -> ParseResult<()> {
         for (group, offsets) in &entry.group_offsets {
-            let number =
-                self.cluster.group(group.get_ref()).map_err(|it| ParseError::at(group, it))?;
+            let number = self
+                .cluster
+                .group(group.get_ref())
+                .map_err(|error| ParseError::at(group, error))?;
             for (partition, value) in offsets {
                 let offset = match value.get_ref() {
                     NumberOrName::Number(offset) => ExpectedOffset::Number(*offset),

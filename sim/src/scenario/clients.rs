@@ -164,7 +164,7 @@ impl ScenarioClients {
         match word.parse::<i64>() {
             Ok(number) => ClientId::try_from(number)
                 .ok()
-                .filter(|it| *it < self.next_id() + self.added)
+                .filter(|id| *id < self.next_id() + self.added)
                 .ok_or_else(|| {
                     let last = self.listed;
                     format!("unknown client {number}; the file's clients are numbered 1 to {last}")
@@ -178,7 +178,7 @@ impl ScenarioClients {
     /// Returns whether a client is an instance of a service, or one that a fault adds.
     pub(super) fn may_be_instance(&self, client: ClientId) -> bool {
         let listed = usize::from(client).checked_sub(1).map(|at| self.clients.get(at));
-        listed.is_some_and(|it| it.is_none_or(|it| it.as_service().is_some()))
+        listed.is_some_and(|entry| entry.is_none_or(|client| client.as_service().is_some()))
     }
 
     pub(super) fn find_op(&self, name: &Text) -> ParseResult<&NamedOp> {
@@ -213,7 +213,7 @@ impl ScenarioClients {
                 members::streams_member(id, &self.clients, entry, settings, cluster)?
             }
             ClientKind::Member => {
-                let before = self.clients.iter().filter(|it| it.is::<Member>());
+                let before = self.clients.iter().filter(|client| client.is::<Member>());
                 members::member(id, before.count() as u32, entry, settings, cluster)?
             }
             ClientKind::Background(at) => {
@@ -369,7 +369,7 @@ fn split_value(op: &str) -> Result<(&str, Option<u32>), String> {
 
 pub(super) fn check_name(name: &str) -> Result<(), String> {
     let is_valid = name.starts_with(char::is_alphabetic)
-        && name.chars().all(|it| it.is_alphanumeric() || matches!(it, '-' | '_'));
+        && name.chars().all(|c| c.is_alphanumeric() || matches!(c, '-' | '_'));
     let rule = "a name begins with a letter, and has only letters, digits, \"-\" and \"_\"";
     if is_valid { Ok(()) } else { Err(format!("invalid name {name:?}; {rule}")) }
 }
@@ -547,7 +547,7 @@ fn two_phase(
         }
     }
     let id = entry.id.as_ref().map(|id| id.get_ref().clone()).unwrap_or_default();
-    let others = others.iter().filter(|it| it.is::<TwoPhaseClient>());
+    let others = others.iter().filter(|other| other.is::<TwoPhaseClient>());
     let known: BTreeMap<String, u32> =
         others.filter_map(|client| client.transactional_id()).collect();
     let number = known.get(&id).copied().unwrap_or(FIRST_TWO_PHASE_ID + known.len() as u32);

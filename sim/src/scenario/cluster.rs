@@ -46,12 +46,13 @@ impl ClusterSettings {
     pub(super) fn parse(file: &ScenarioFile) -> ParseResult<Self> {
         let entry = &file.cluster;
         let partitions = number(entry.partitions.as_ref(), 2, 1..=PARTITIONS_MAX)?;
-        let owned = file.clients.iter().filter_map(|it| it.settings.get("own_partition"));
+        let owned = file.clients.iter().filter_map(|client| client.settings.get("own_partition"));
         let owned = owned.filter_map(|value| PartitionNumber::try_from(value.as_integer()?).ok());
         let properties: Vec<_> = checked_properties(entry)?.into_iter().collect();
         let timeout_ms = number(entry.timeout_ms.as_ref(), 3_000, 1..=i32::MAX)?;
-        let of_services = file.services.iter().filter_map(|it| it.transaction_timeout_ms.as_ref());
-        let longest_txn_ms = of_services.map(|it| *it.get_ref()).fold(timeout_ms, Ord::max);
+        let of_services =
+            file.services.iter().filter_map(|service| service.transaction_timeout_ms.as_ref());
+        let longest_txn_ms = of_services.map(|ms| *ms.get_ref()).fold(timeout_ms, Ord::max);
         // A service may have to wait for an abandoned transaction.
         let wait_ms = if file.services.is_empty() { 0 } else { longest_txn_ms.unsigned_abs() };
         Ok(Self {
@@ -71,7 +72,10 @@ impl ClusterSettings {
             is_searched: file.search.is_some(),
             has_members: file.clients.iter().any(|client| client.kind.get_ref() == members::KIND),
             has_services: !file.services.is_empty(),
-            has_share_group: file.clients.iter().any(|it| it.kind.get_ref() == members::SHARE_KIND),
+            has_share_group: file
+                .clients
+                .iter()
+                .any(|client| client.kind.get_ref() == members::SHARE_KIND),
         })
     }
 
@@ -133,9 +137,10 @@ impl ClusterSettings {
         }
         properties.extend(checked_properties(entry)?);
         let legacy = entry.legacy_brokers.iter();
-        let legacy = legacy.map(|it| number(Some(it), 0, 0..=self.brokers - 1).map(usize::from));
+        let legacy =
+            legacy.map(|broker| number(Some(broker), 0, 0..=self.brokers - 1).map(usize::from));
         let later_group_size = entry.later_group_size.as_ref();
-        let later_group_size = later_group_size.map(|it| number(Some(it), 1, 1..=i32::MAX));
+        let later_group_size = later_group_size.map(|size| number(Some(size), 1, 1..=i32::MAX));
         let mut plan = WorldPlan {
             properties,
             parts: self.all_partitions(),
@@ -178,7 +183,8 @@ fn checked_properties(entry: &ClusterEntry) -> ParseResult<BTreeMap<String, Stri
             other => other.to_string(),
         };
         let property = (key.get_ref().clone(), value);
-        broker_config(core::slice::from_ref(&property)).map_err(|it| ParseError::at(key, it))?;
+        broker_config(core::slice::from_ref(&property))
+            .map_err(|error| ParseError::at(key, error))?;
         Ok(property)
     });
     checked.collect()

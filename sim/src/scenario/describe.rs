@@ -43,7 +43,7 @@ pub(crate) fn describe(plan: &WorldPlan, driver: DriverFeatures) -> Table {
         .flag("discover_leaders", brokers.asked && !brokers.bucket)
         .flag("bucket", brokers.bucket)
         .with("low_latency", config.shares_txn_syncs)
-        .list("features", FEATURES.iter().filter(|it| features.contains(&it.1)).map(|it| it.0));
+        .list("features", FEATURES.iter().filter(|row| features.contains(&row.1)).map(|row| row.0));
     let clients = (1..).zip(&plan.clients).filter_map(|(number, client)| {
         let name = client_name(plan, number);
         Some(client.describe()?.with_if(name.is_some(), "name", name.unwrap_or_default()).0)
@@ -66,7 +66,7 @@ fn explicit_properties(plan: &WorldPlan, file: &Table) -> Table {
     let mut bare = file.clone();
     // Some random faults are valid only with certain properties.
     bare.remove("random");
-    let implied = Scenario::parse(&text::of_file(&bare, &[])).map(|it| it.plan.properties);
+    let implied = Scenario::parse(&text::of_file(&bare, &[])).map(|parsed| parsed.plan.properties);
     let implied: ChunkMap<_, _> = implied.unwrap_or_default().into_iter().collect();
     let all: ChunkMap<_, _> =
         plan.properties.iter().cloned().chain(plan.replacement_property()).collect();
@@ -120,7 +120,7 @@ fn features(plan: &WorldPlan, driver: DriverFeatures) -> Vec<Feature> {
         (Feature::JavaDefaults, uses_defaults),
         (Feature::NoReaders, true),
     ];
-    all.into_iter().filter(|it| it.1).map(|it| it.0).collect()
+    all.into_iter().filter(|row| row.1).map(|row| row.0).collect()
 }
 
 fn random(plan: &WorldPlan) -> Keys {
@@ -159,7 +159,8 @@ mod tests {
             let mut plan =
                 WorldPlan::draw(&mut ChoiceSource::seeded(seed), WorldOverrides::default());
             let text = text::of_file(&describe(&plan, driver), &[]);
-            let parsed = Scenario::parse(&text).unwrap_or_else(|it| panic!("{it}\n{text}")).plan;
+            let parsed =
+                Scenario::parse(&text).unwrap_or_else(|error| panic!("{error}\n{text}")).plan;
             let properties: ChunkMap<_, _> = parsed.properties.iter().cloned().collect();
             for (key, value) in plan.properties.iter().cloned().collect::<ChunkMap<_, _>>() {
                 assert_eq!(properties.get(&key), Some(&value), "{key} in\n{text}");

@@ -181,7 +181,7 @@ impl FaultParser<'_> {
     }
 
     fn broker(&self, at: &TriggerEntry) -> ParseResult<Option<u16>> {
-        at.broker.as_ref().map(|it| number(Some(it), 0, 0..=self.cluster.brokers - 1)).transpose()
+        at.broker.as_ref().map(|id| number(Some(id), 0, 0..=self.cluster.brokers - 1)).transpose()
     }
 
     /// Returns the client or the broker to which a trigger is restricted.

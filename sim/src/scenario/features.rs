@@ -70,7 +70,7 @@ impl Features {
             (Feature::DaysPass, &RETENTION_CHECKS),
             (Feature::LeakCheck, &RETENTION_CHECKS),
         ];
-        needs.into_iter().filter(|it| self.has(it.0)).flat_map(|it| it.1).copied().collect()
+        needs.into_iter().filter(|need| self.has(need.0)).flat_map(|need| need.1).copied().collect()
     }
 
     pub(super) fn apply(self, plan: &mut WorldPlan) {
@@ -107,8 +107,9 @@ pub(super) fn check_combinations(file: &ScenarioFile, plan: &WorldPlan) -> Parse
     let is_clustered = plan.brokers.bucket || plan.brokers.count > 1;
     let config = broker_config(&plan.properties).unwrap_or_default();
     let is_os = !is_clustered && config.verdict_durability == Durability::Os;
-    let has_broker_checks =
-        has_client(|it| it.get::<ConformanceClient>().is_some_and(|it| it.uses_broker()));
+    let has_broker_checks = has_client(|client| {
+        client.get::<ConformanceClient>().is_some_and(ConformanceClient::uses_broker)
+    });
     let has_operator = has_client(Client::is::<Operator>);
     let needs_durability = has_client(|client| client.role().needs_durability);
     let edits_files = has_fault(&[Fault::LoseCheckpoints, Fault::NewerRecord])

@@ -305,7 +305,7 @@ pub(super) struct InvariantEntry {
 impl InvariantEntry {
     pub(super) fn is_about_services(&self) -> bool {
         let deliveries = [&self.exactly_once, &self.at_least_once, &self.at_most_once];
-        deliveries.iter().any(|it| it.is_some()) || !self.never_fenced.is_empty()
+        deliveries.iter().any(|key| key.is_some()) || !self.never_fenced.is_empty()
     }
 }
 

@@ -86,7 +86,7 @@ pub(super) fn parse(
             }));
         }
         for name in &table.never_fenced {
-            let known = file.services.iter().map(|it| (it.name.get_ref().as_str(), ()));
+            let known = file.services.iter().map(|service| (service.name.get_ref().as_str(), ()));
             resolve("service", name, known)?;
             all.push(Guarantee::NeverFenced(name.get_ref().clone()));
         }
@@ -102,11 +102,16 @@ fn has_writer(file: &ScenarioFile, clients: &ScenarioClients, topic: &NamedTopic
         None => client.is::<TwoPhaseClient>(),
     };
     clients.clients.iter().any(is_writer)
-        || file.services.iter().flat_map(|it| &it.writes).any(|it| *it.get_ref() == topic.name)
+        || file
+            .services
+            .iter()
+            .flat_map(|service| &service.writes)
+            .any(|name| *name.get_ref() == topic.name)
 }
 
 fn endpoint(file: &ScenarioFile, topology: &Topology, name: &Text) -> ParseResult<Endpoint> {
-    let topics = topology.topics.iter().map(|it| (it.name.as_str(), Endpoint::Topic(it.clone())));
+    let topics =
+        topology.topics.iter().map(|topic| (topic.name.as_str(), Endpoint::Topic(topic.clone())));
     let effects = file.services.iter().filter_map(ServiceEntry::effect_name);
     let effects = effects.map(|name| (name, Endpoint::SideEffect(name.to_owned())));
     resolve("topic or side effect", name, topics.chain(effects))
@@ -156,18 +161,20 @@ impl Delivery {
                 let mut records: Vec<_> = outcome.workload_records(&topic.parts).collect();
                 records.order_by_key(|record| record.offset);
                 let records = records.into_iter();
-                records.flat_map(|it| vec![(it.app, it.sent_us); it.committed_reads]).collect()
+                records
+                    .flat_map(|record| vec![(record.app, record.sent_us); record.committed_reads])
+                    .collect()
             }
             Endpoint::SideEffect(name) => {
-                let effects = log.side_effects.iter().filter(|it| it.name == *name);
-                effects.map(|it| (it.input, it.at_us)).collect()
+                let effects = log.side_effects.iter().filter(|effect| effect.name == *name);
+                effects.map(|effect| (effect.input, effect.at_us)).collect()
             }
         };
         for topic in &self.topics {
             for input in outcome.workload_records(&topic.parts) {
                 let own = arrivals
                     .iter()
-                    .filter(|(app, _)| log.ancestors(*app).any(|it| it == input.app));
+                    .filter(|(app, _)| log.ancestors(*app).any(|origin| origin == input.app));
                 let times: Vec<u64> = own.map(|(_, at_us)| *at_us).collect();
                 let subject = format!("record {} of {}", input.app, topic.name);
                 let is_committed = self.is_committed(input, log);
@@ -196,14 +203,18 @@ impl Delivery {
         log: &ApplicationLog,
         arrivals: &[(u64, u64)],
     ) -> Option<String> {
-        let parts = self.topics.iter().filter(|_| self.is_ordered).flat_map(|it| it.parts.clone());
+        let parts =
+            self.topics.iter().filter(|_| self.is_ordered).flat_map(|topic| topic.parts.clone());
         for part in parts {
-            let rank =
-                |app: u64| arrivals.iter().position(|it| log.ancestors(it.0).any(|it| it == app));
+            let rank = |app: u64| {
+                arrivals
+                    .iter()
+                    .position(|arrival| log.ancestors(arrival.0).any(|origin| origin == app))
+            };
             let one = part..part + 1;
             let ranked = outcome
                 .workload_records(&one)
-                .filter_map(|it| Some((it.offset, rank(it.app)?, it.app)));
+                .filter_map(|record| Some((record.offset, rank(record.app)?, record.app)));
             let mut ranked: Vec<_> = ranked.collect();
             ranked.order_by(Ord::cmp);
             if let Some(pair) = ranked.windows(2).find(|pair| pair[0].1 > pair[1].1) {
@@ -218,9 +229,10 @@ impl Delivery {
 
     fn is_committed(&self, input: &SentRecord, log: &ApplicationLog) -> bool {
         match &self.effect {
-            Some(name) => {
-                log.side_effects.iter().any(|it| it.name == *name && it.input == input.app)
-            }
+            Some(name) => log
+                .side_effects
+                .iter()
+                .any(|effect| effect.name == *name && effect.input == input.app),
             None => input.committed_reads > 0,
         }
     }

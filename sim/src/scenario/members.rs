@@ -48,10 +48,10 @@ pub(super) fn member(
     cluster: ClusterSettings,
 ) -> ParseResult<Client> {
     let protocols = [("classic", GroupProtocol::Classic), ("consumer", GroupProtocol::Consumer)];
-    let protocol = entry.protocol.as_ref().map(|it| resolve("group protocol", it, protocols));
+    let protocol = entry.protocol.as_ref().map(|name| resolve("group protocol", name, protocols));
     let protocol = protocol.transpose()?.unwrap_or(GroupProtocol::Classic);
     let kinds = [("v2", ProducerKind::V2), ("classic", ProducerKind::Classic)];
-    let kind = entry.producer.as_ref().map(|it| resolve("producer kind", it, kinds));
+    let kind = entry.producer.as_ref().map(|name| resolve("producer kind", name, kinds));
     let kind = kind.transpose()?.unwrap_or(ProducerKind::V2);
     let id = entry.id.as_ref().map_or_else(|| format!("member-{nth}"), |id| id.get_ref().clone());
     let is_random = settings.is_random(entry)?;
@@ -67,7 +67,7 @@ pub(super) fn member(
         kind,
         id: (id, FIRST_ID + nth),
         timeout_ms: settings.number("timeout_ms", 1..=i32::MAX)?.unwrap_or(cluster.timeout_ms),
-        instance: entry.instance.as_ref().map(|it| *it.get_ref()),
+        instance: entry.instance.as_ref().map(|id| *id.get_ref()),
         protocol,
         switches,
         heartbeat_version: settings.number("heartbeat_version", 0..=1)?.unwrap_or(1),
@@ -85,17 +85,18 @@ pub(super) fn member(
         return Err(ParseError::at(&entry.kind, "a static member needs join_version 5 or later"));
     }
     let mut member = Member::new(client, plan);
-    member.requires_stable = entry.require_stable.as_ref().is_none_or(|it| *it.get_ref());
-    member.sends_group_metadata = entry.group_metadata.as_ref().is_none_or(|it| *it.get_ref());
+    member.requires_stable = entry.require_stable.as_ref().is_none_or(|flag| *flag.get_ref());
+    member.sends_group_metadata = entry.group_metadata.as_ref().is_none_or(|flag| *flag.get_ref());
     Ok(Client::new(member))
 }
 
 /// Returns the time of the last operation of any member. One that starts then gets a session timeout
 /// to join its group.
 pub(super) fn scripts_end_us(entries: &[ClientEntry], cluster: ClusterSettings) -> u64 {
-    let members =
-        entries.iter().filter(|it| [KIND, STREAMS_KIND].contains(&it.kind.get_ref().as_str()));
-    let ends = members.flat_map(|it| &it.ops).filter_map(|op| {
+    let members = entries
+        .iter()
+        .filter(|entry| [KIND, STREAMS_KIND].contains(&entry.kind.get_ref().as_str()));
+    let ends = members.flat_map(|member| &member.ops).filter_map(|op| {
         let (word, ms) = op.get_ref().split_once(' ')?;
         let extra_ms = if word == "from" { cluster.session_ms.unsigned_abs() } else { 1 };
         Some(ms.parse::<u64>().ok()? + u64::from(extra_ms))

@@ -163,7 +163,7 @@ impl Scenario {
         let cluster = ClusterSettings::parse(&file)?;
         let mut clients = ScenarioClients::parse(&file, &topology, cluster)?;
         let instances =
-            file.faults.iter().filter(|it| it.action.get_ref().starts_with("new-instance"));
+            file.faults.iter().filter(|fault| fault.action.get_ref().starts_with("new-instance"));
         clients.added = instances.take(1_000).count() as ClientId;
         let invariants = invariants::parse(&file.invariants, &clients)?;
         let guarantees = guarantees::parse(&file, &topology, &clients)?;
@@ -320,9 +320,13 @@ impl Scenario {
         let outcome = ScenarioOutcome::of(world);
         let mut failed = outcome.failures(&self.checks);
         if outcome.is_read() {
-            failed.extend(self.invariants.iter().filter_map(|it| it.violation(&outcome)));
+            failed.extend(
+                self.invariants.iter().filter_map(|invariant| invariant.violation(&outcome)),
+            );
             let log = world.application();
-            failed.extend(self.guarantees.iter().filter_map(|it| it.violation(&outcome, log)));
+            failed.extend(
+                self.guarantees.iter().filter_map(|guarantee| guarantee.violation(&outcome, log)),
+            );
         } else if self.invariant_count() > 0 {
             failed.push(
                 "the invariants cannot be checked, because the run has no final read".to_owned(),
@@ -415,7 +419,7 @@ impl Scenario {
             // A fault without an effect, or an unfinished workload, explains the failed checks.
             (ExpectedResult::Pass, Some(RunFailure::Violations(found)))
                 if !run.unused_pins.is_empty()
-                    && found.iter().all(|it| it.oracle == CHECKS_ORACLE) => {}
+                    && found.iter().all(|other| other.oracle == CHECKS_ORACLE) => {}
             (ExpectedResult::Pass, Some(failure)) => return Some(failure.to_string()),
             (ExpectedResult::Violates(oracle), Some(RunFailure::Violations(found)))
                 if found.iter().any(|violation| violation.oracle == oracle) =>
@@ -459,7 +463,10 @@ impl Scenario {
     /// Returns whether the file is a recorded run whose choices now produce another run.
     #[must_use]
     pub fn has_drifted(&self, run: &RunResult) -> bool {
-        self.file.recorded.as_ref().is_some_and(|it| it.hash != format!("{:016x}", run.hash))
+        self.file
+            .recorded
+            .as_ref()
+            .is_some_and(|recorded| recorded.hash != format!("{:016x}", run.hash))
     }
 
     fn drift(&self, run: &RunResult) -> Option<String> {
@@ -488,9 +495,10 @@ impl Scenario {
             let remedy = "list the marks that identify its situation in `marks`";
             return Some(format!("the seed requires no mark; {remedy}"));
         }
-        let has_records = run.account.judged.get(&Subject::Records).is_some_and(|it| it.total > 0);
+        let has_records =
+            run.account.judged.get(&Subject::Records).is_some_and(|count| count.total > 0);
         let has_checks = !self.checks.is_empty()
-            || self.plan.clients.iter().any(|it| it.is::<ConformanceClient>());
+            || self.plan.clients.iter().any(Client::is::<ConformanceClient>);
         (!has_records && !has_checks).then(|| {
             "the run checked nothing: no record was written, and the file has no marks or checks"
                 .to_owned()
@@ -535,14 +543,14 @@ fn check_kind_of_file(file: &ScenarioFile) -> ParseResult<()> {
     let size = file.size.as_ref().map(|size| source::resolve("world size", size, sizes));
     size.transpose().map_err(|error| error.of_kind(ScenarioError::Size))?;
     let error = if file.explored || file.recorded.is_some() {
-        let clients = file.clients.iter().map(|it| ParseError::at(&it.kind, GENERATED));
-        let faults = file.faults.iter().map(|it| ParseError::at(&it.at, GENERATED));
+        let clients = file.clients.iter().map(|client| ParseError::at(&client.kind, GENERATED));
+        let faults = file.faults.iter().map(|fault| ParseError::at(&fault.at, GENERATED));
         clients
             .chain(faults)
-            .chain(file.steps.iter().map(|it| {
-                ParseError::at(it, "steps need [[client]] tables, not a seed or a recorded run")
+            .chain(file.steps.iter().map(|step| {
+                ParseError::at(step, "steps need [[client]] tables, not a seed or a recorded run")
             }))
-            .chain(file.checks.iter().map(|it| ParseError::at(it, GENERATED)))
+            .chain(file.checks.iter().map(|check| ParseError::at(check, GENERATED)))
             .chain(file.random.iter().map(|_| ParseError::at(&file.title, GENERATED)))
             .next()
     } else if file.clients.is_empty() {
@@ -552,8 +560,8 @@ fn check_kind_of_file(file: &ScenarioFile) -> ParseResult<()> {
         ))
     } else {
         let flags = [&file.os, &file.bucket].into_iter().flatten().filter(|flag| *flag.get_ref());
-        let size = file.size.iter().map(|it| ParseError::at(it, EXPLORED));
-        size.chain(flags.map(|it| ParseError::at(it, EXPLORED))).next()
+        let size = file.size.iter().map(|size| ParseError::at(size, EXPLORED));
+        size.chain(flags.map(|flag| ParseError::at(flag, EXPLORED))).next()
     };
     error.map_or(Ok(()), Err)
 }

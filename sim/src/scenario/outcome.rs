@@ -243,7 +243,7 @@ impl<'w> ScenarioOutcome<'w> {
             }
             Expected::Rejected { op, code } => {
                 let codes: Vec<String> =
-                    self.op(*op).codes.iter().map(|it| code_name(*it)).collect();
+                    self.op(*op).codes.iter().map(|code| code_name(*code)).collect();
                 let all = format!("[{}]", codes.join(", "));
                 equal("a response to", code, if codes.contains(code) { code } else { &all })
             }
@@ -259,9 +259,15 @@ impl<'w> ScenarioOutcome<'w> {
                 let visible: usize = outputs.flatten().map(|output| output.committed_reads).sum();
                 equal("the number of committed outputs for a record of", &1, &visible)
             }),
-            Expected::Deliveries(op, clients) => self.sent_by(*op, subject)?.try_for_each(|it| {
-                equal("the clients that acquired a record of", &ids(clients), &ids(&it.deliveries))
-            }),
+            Expected::Deliveries(op, clients) => {
+                self.sent_by(*op, subject)?.try_for_each(|record| {
+                    equal(
+                        "the clients that acquired a record of",
+                        &ids(clients),
+                        &ids(&record.deliveries),
+                    )
+                })
+            }
             Expected::TaskOwners(clients) => {
                 let observed = self.task_owners.get(subject).map_or(&[][..], Vec::as_slice);
                 equal("the clients that ran task", &ids(clients), &ids(observed))
@@ -270,7 +276,7 @@ impl<'w> ScenarioOutcome<'w> {
                 let observed = at
                     .transactions
                     .get(subject)
-                    .map_or("no state on any running coordinator", |it| it.state.name());
+                    .map_or("no state on any running coordinator", |txn| txn.state.name());
                 equal("the transaction of", &state.name(), &observed)
             }
             Expected::LastStableOffset(part, offset) => {

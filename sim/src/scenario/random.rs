@@ -42,7 +42,7 @@ pub(super) fn apply(entry: &RandomEntry, plan: &mut WorldPlan) -> ParseResult<()
             commits: number(entry.commits.as_ref(), 1, 1..=10_000)?,
             events: number(entry.events.as_ref(), 0, 1..=1_000_000)?,
             crashes_in_a_row: number(entry.crashes_in_a_row.as_ref(), CRASHES_IN_A_ROW, 1..=100)?,
-            starts_calm: entry.after_first_commit.as_ref().is_some_and(|it| *it.get_ref()),
+            starts_calm: entry.after_first_commit.as_ref().is_some_and(|flag| *flag.get_ref()),
             ..Pacing::NONE
         };
     } else {

@@ -71,7 +71,7 @@ impl FinishedRun {
     fn has_failed(&self) -> bool {
         match &self.result.failure {
             Some(RunFailure::Violations(found)) if !self.result.unused_pins.is_empty() => {
-                found.iter().any(|it| it.oracle != CHECKS_ORACLE)
+                found.iter().any(|violation| violation.oracle != CHECKS_ORACLE)
             }
             failure => failure.is_some(),
         }
@@ -233,7 +233,7 @@ mod tests {
     #[track_caller]
     fn assert_complains(head: &str, tail: &str, expected: &str) {
         let found = complaint(head, tail);
-        assert!(found.as_ref().is_some_and(|it| it.contains(expected)), "{found:?}");
+        assert!(found.as_ref().is_some_and(|text| text.contains(expected)), "{found:?}");
     }
 
     fn tear_after(anchor: &str) -> String {

@@ -27,7 +27,7 @@ fn complaint(invariant: &str, rest: &str) -> Option<String> {
 #[track_caller]
 fn assert_complains(invariant: &str, rest: &str, expected: &str) {
     let found = complaint(invariant, rest);
-    assert!(found.as_ref().is_some_and(|it| it.contains(expected)), "{rest}: {found:?}");
+    assert!(found.as_ref().is_some_and(|text| text.contains(expected)), "{rest}: {found:?}");
 }
 
 #[test]

@@ -76,7 +76,7 @@ pub(super) struct NamedInstance<'a> {
 }
 
 fn value<T: Copy>(key: Option<&Spanned<T>>) -> Option<T> {
-    key.map(|it| *it.get_ref())
+    key.map(|value| *value.get_ref())
 }
 
 /// Rejects a key that the service would ignore.
@@ -119,10 +119,12 @@ pub(super) fn downstream<'a>(services: &'a [ServiceEntry], topic: &'a str) -> Ve
     let mut found: Vec<&str> = Vec::new();
     let mut unvisited = vec![topic];
     while let Some(topic) = unvisited.pop() {
-        for service in services.iter().filter(|it| it.reads.iter().any(|it| it.get_ref() == topic))
+        for service in services
+            .iter()
+            .filter(|service| service.reads.iter().any(|read| read.get_ref() == topic))
         {
             let effect = service.effect_name();
-            for name in service.writes.iter().map(|it| it.get_ref().as_str()).chain(effect) {
+            for name in service.writes.iter().map(|name| name.get_ref().as_str()).chain(effect) {
                 if !found.contains(&name) {
                     found.push(name);
                     unvisited.push(name);
@@ -137,7 +139,8 @@ pub(super) fn downstream<'a>(services: &'a [ServiceEntry], topic: &'a str) -> Ve
 fn check_neighbours(file: &ScenarioFile, at: usize, cluster: ClusterSettings) -> ParseResult<()> {
     let entry = &file.services[at];
     check_own_name(&entry.name)?;
-    let group = |it: &ServiceEntry| it.group.as_ref().unwrap_or(&it.name).get_ref().clone();
+    let group =
+        |service: &ServiceEntry| service.group.as_ref().unwrap_or(&service.name).get_ref().clone();
     let earlier = &file.services[..at];
     let is_mixed = |other: &ServiceEntry| {
         group(other) == group(entry)
@@ -148,7 +151,7 @@ fn check_neighbours(file: &ScenarioFile, at: usize, cluster: ClusterSettings) ->
     };
     let rules = [
         (at >= SERVICES_MAX, "the limit is 10 services"),
-        (earlier.iter().any(|it| it.name == entry.name), "another service has the same name"),
+        (earlier.iter().any(|other| other.name == entry.name), "another service has the same name"),
         (
             earlier.iter().any(is_mixed),
             "the services of one group need the same `reads` and `assignment`",
@@ -203,7 +206,7 @@ impl ServiceEntry {
             outputs: self
                 .writes
                 .iter()
-                .map(|it| topology.topic(it).cloned())
+                .map(|name| topology.topic(name).cloned())
                 .collect::<ParseResult<_>>()?,
             instances: number(self.instances.as_ref(), 1, 1..=INSTANCES_MAX)?,
             assignment: self.assignment,
@@ -277,7 +280,7 @@ impl ServiceEntry {
         require(self.protocol.as_ref(), is_member, GROUP)?;
         require(self.static_members.as_ref(), is_member, GROUP)?;
         require(self.max_poll_ms.as_ref(), is_member, GROUP)?;
-        let starts = self.start_ms.as_ref().map_or(&[][..], |it| it.get_ref());
+        let starts = self.start_ms.as_ref().map_or(&[][..], |starts| starts.get_ref());
         let has_starts =
             starts.len() == config.instances && starts.iter().all(|ms| *ms <= DURATION_MS_MAX);
         require(self.start_ms.as_ref(), has_starts, "one time of at most 60000 for each instance")?;

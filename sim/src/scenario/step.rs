@@ -61,7 +61,7 @@ pub(crate) struct InvalidStep {
 #[error("step {number} (\"{step}\") does not apply: {cause}")]
 pub(crate) struct StaleStep {
     number: usize,
-    step: Step,
+    step: String,
     cause: StepError,
 }
 
@@ -118,7 +118,7 @@ fn parse_fault(words: &[&str]) -> Result<Step, String> {
     let mut target = arguments.join(" ");
     match fault {
         Fault::LoseRequest | Fault::LoseResponse | Fault::DuplicateRequest => {
-            target = message(arguments)?
+            target = message(arguments)?;
         }
         Fault::DelayRequest | Fault::DelayResponse | Fault::Stall => {
             let [name @ .., "by", ms] = arguments else {
@@ -193,7 +193,7 @@ impl Step {
                 Fault::LoseRequest | Fault::LoseResponse => world.drop_message(target)?,
                 Fault::DuplicateRequest => world.duplicate_message(target)?,
                 Fault::DelayRequest | Fault::DelayResponse | Fault::Stall => {
-                    world.delay_message(target, action.us)?
+                    world.delay_message(target, action.us)?;
                 }
                 Fault::CrashBroker => world.crash_broker(action.broker.unwrap_or(0))?,
                 Fault::StartBroker => world.restart_broker(action.broker.unwrap_or(0))?,
@@ -222,7 +222,7 @@ pub(crate) fn start(world: &mut World, steps: &[Step]) -> Result<(), StaleStep> 
     // This cannot fail, because the clock has only just started.
     let _ = world.wait_for_message(FOLLOW_UP_US);
     for (number, step) in (1..).zip(steps) {
-        step.apply(world).map_err(|cause| StaleStep { number, step: step.clone(), cause })?;
+        step.apply(world).map_err(|cause| StaleStep { number, step: step.to_string(), cause })?;
     }
     Ok(())
 }

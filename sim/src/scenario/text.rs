@@ -40,14 +40,14 @@ fn ordered(table: &Table) -> Vec<(&String, &Value)> {
     entries.sort_by_key(|(key, _)| match key.as_str() {
         "ops" => usize::MAX,
         "broker" => FIRST_KEYS.len() - 3,
-        key => FIRST_KEYS.iter().position(|it| *it == key).unwrap_or(FIRST_KEYS.len()),
+        key => FIRST_KEYS.iter().position(|first| *first == key).unwrap_or(FIRST_KEYS.len()),
     });
     entries
 }
 
 fn key_text(key: &str) -> String {
     let is_bare =
-        !key.is_empty() && key.chars().all(|it| it.is_ascii_alphanumeric() || "_-".contains(it));
+        !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
     if is_bare { key.to_owned() } else { Value::from(key).to_string() }
 }
 
@@ -179,7 +179,10 @@ pub(crate) fn fault_keys(trigger: &NamedTrigger, action: &str, names: ClientName
     at.retain(|_, value| value.as_str() != Some(""));
     let mut fault = keys([("at", at.into()), ("do", action.into())]);
     fault.extend(
-        trigger.after.as_ref().map(|it| ("after".to_owned(), anchor_keys(it, names).into())),
+        trigger
+            .after
+            .as_ref()
+            .map(|anchor| ("after".to_owned(), anchor_keys(anchor, names).into())),
     );
     if !trigger.is_approximate {
         return with_nth(fault, trigger.nth);
@@ -196,12 +199,14 @@ mod tests {
     fn text_of_every_scenario_parses_to_the_same_tables() {
         let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../scenarios");
         let paths = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-        for path in paths.filter(|path| path.extension().is_some_and(|it| it == "toml")) {
+        for path in paths.filter(|path| path.extension().is_some_and(|ext| ext == "toml")) {
             let mut file: Table = std::fs::read_to_string(&path).unwrap().parse().unwrap();
             let text = of_file(&file, &[]);
             let clients =
-                file.get_mut("client").into_iter().flat_map(|it| it.as_array_mut().unwrap());
-            clients.for_each(|it| it.as_table_mut().unwrap().retain(|_, value| !is_empty(value)));
+                file.get_mut("client").into_iter().flat_map(|list| list.as_array_mut().unwrap());
+            clients.for_each(|client| {
+                client.as_table_mut().unwrap().retain(|_, value| !is_empty(value))
+            });
             assert_eq!(text.parse::<Table>().unwrap(), file, "{path:?}");
         }
     }

@@ -38,8 +38,8 @@ impl Topology {
         let mut topology = Self::default();
         let Some(first) = file.topics.first() else {
             let service = file.services.first();
-            let error =
-                service.map(|it| ParseError::at(&it.name, "the file has no [[topic]] table"));
+            let error = service
+                .map(|service| ParseError::at(&service.name, "the file has no [[topic]] table"));
             return error.map_or(Ok(topology), Err);
         };
         if let Some(partitions) = &file.cluster.partitions {
@@ -90,7 +90,8 @@ impl Topology {
 
     /// Returns the word for a partition, such as `orders-1`. A topic stands for its first partition.
     fn partition_word(&self, word: &str) -> String {
-        let of_topic = self.topics.iter().find(|it| it.name == word).map(|it| it.parts.start);
+        let of_topic =
+            self.topics.iter().find(|topic| topic.name == word).map(|topic| topic.parts.start);
         let labelled = self.names.partitions.iter().find(|(_, label)| *label == word);
         let part = of_topic.or(labelled.map(|(part, _)| *part));
         part.map_or_else(|| word.to_owned(), |part| format!("p{part}"))
@@ -126,7 +127,10 @@ impl Topology {
             let groups = core::mem::take(&mut check.group_offsets).into_iter();
             let groups = groups.map(|(group, offsets)| {
                 let group = Spanned::new(group.span(), self.group_word(group.get_ref()));
-                (group, offsets.into_iter().map(|(key, it)| (partition(&key), it)).collect())
+                (
+                    group,
+                    offsets.into_iter().map(|(key, offset)| (partition(&key), offset)).collect(),
+                )
             });
             check.group_offsets = groups.collect();
         }

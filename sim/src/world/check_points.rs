@@ -58,7 +58,7 @@ impl World {
     /// Takes the snapshot for the checks at the end, before the liveness check adds transactions of
     /// its own. Returns `false` while it waits for the scenario's transactions to complete.
     pub(super) fn observe_end(&mut self) -> bool {
-        if self.env.observations.points.iter().all(|it| it.point != CheckPoint::End) {
+        if self.env.observations.points.iter().all(|pending| pending.point != CheckPoint::End) {
             return true;
         }
         let snapshot = self.snapshot(None);
@@ -67,7 +67,12 @@ impl World {
         if !is_late && !snapshot.is_settled(self.env.settings.parts) {
             return false;
         }
-        let ends = self.env.observations.points.iter_mut().filter(|it| it.point == CheckPoint::End);
+        let ends = self
+            .env
+            .observations
+            .points
+            .iter_mut()
+            .filter(|pending| pending.point == CheckPoint::End);
         ends.for_each(|end| end.snapshot = Some(snapshot.clone()));
         self.env.scripted_faults.end();
         true

@@ -34,7 +34,7 @@ impl World {
         let broker = self.brokers.get_mut(index).ok_or("the broker does not exist")?;
         match fault {
             Fault::CrashBroker | Fault::PowerOff | Fault::KillBroker => {
-                running(broker)?.crash_as_scripted(env, fired.action)
+                running(broker)?.crash_as_scripted(env, fired.action);
             }
             Fault::Shutdown => running(broker)?.begin_shutdown(env),
             Fault::PauseBroker => running(broker)?.pause_for(env, us),

@@ -140,7 +140,7 @@ impl World {
     }
 
     fn has_slow_listings(&self) -> bool {
-        self.permanent_fault.as_ref().is_some_and(|it| it.has_slow_listings)
+        self.permanent_fault.as_ref().is_some_and(|fault| fault.has_slow_listings)
     }
 
     /// Returns the time that slow LISTs may add to a phase.
@@ -154,7 +154,8 @@ impl World {
         if self.has_slow_listings() {
             self.env.with_bucket(|bucket, _| bucket.delay_listings(0));
         }
-        if let Some(broker) = self.permanent_fault.as_mut().and_then(|it| it.full_disk.take()) {
+        if let Some(broker) = self.permanent_fault.as_mut().and_then(|fault| fault.full_disk.take())
+        {
             self.brokers[broker].disk.fill_until(0);
         }
     }

@@ -177,7 +177,7 @@ impl World {
         let steady_state = SteadyStateChecks::of(&plan.profile);
         let mut clients = vec![Client::new(auditor)];
         clients.extend(plan.clients);
-        let restricted_client = clients.iter().position(|client| client.is::<RestrictedClient>());
+        let restricted_client = clients.iter().position(Client::is::<RestrictedClient>);
         let settings = WorldSettings {
             parts: plan.parts,
             forgets_producers: plan.forgets_producers,
@@ -268,7 +268,7 @@ impl World {
         self.env.has_protections = false;
         match core::mem::take(&mut self.env.reads).finish(&self.env.history) {
             Ok(exemptions) => {
-                exemptions.into_iter().for_each(|it| _ = self.env.exempts(it, true));
+                exemptions.into_iter().for_each(|exemption| _ = self.env.exempts(exemption, true));
             }
             Err(what) => self.env.note(0, HarnessCheck::READS.failed(&what)),
         }

@@ -43,7 +43,7 @@ impl World {
     }
 
     pub(super) fn is_for_replaced(&self, event: &ScheduledEvent) -> bool {
-        matches!(&self.replacement, Replacement::Running(it) if it.is_target_of(event))
+        matches!(&self.replacement, Replacement::Running(old) if old.is_target_of(event))
     }
 
     /// Exchanges the replaced process with its successor.

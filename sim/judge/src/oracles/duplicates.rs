@@ -75,6 +75,10 @@ pub(super) fn check(facts: &HistoryIndex<'_>, violations: &mut Violations) {
         }
     }
     check_fetches(facts, violations);
+    check_deliveries(facts, violations);
+}
+
+fn check_deliveries(facts: &HistoryIndex<'_>, violations: &mut Violations) {
     let mut seen: ChunkMap<u64, i64> = ChunkMap::new();
     for (part, log) in &facts.logs {
         for &(offset, app) in &log.visible {

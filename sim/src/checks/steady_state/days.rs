@@ -138,9 +138,7 @@ impl World {
     }
 
     fn is_stable_member(&self) -> bool {
-        self.clients
-            .iter()
-            .any(|client| client.get::<Member>().is_some_and(|member| member.is_stable()))
+        self.clients.iter().any(|client| client.get::<Member>().is_some_and(Member::is_stable))
     }
 
     /// In half of the runs, stops the member of a classic group and waits until the group is empty.

@@ -67,7 +67,7 @@ impl BucketInvariants {
             let epoch = key.rsplit('-').nth(1).and_then(|epoch| epoch.parse().ok());
             let mut leaders = self.observer.leaders();
             !leaders.any(|(_, id, leader)| {
-                leader.is_some_and(|it| it.node == node && Some(it.epoch) == epoch)
+                leader.is_some_and(|leader| leader.node == node && Some(leader.epoch) == epoch)
                     && key.starts_with(&format!("{}/", log_prefix(id)))
             })
         } else {
@@ -83,7 +83,8 @@ impl BucketInvariants {
     pub(super) fn garbage<'b>(&self, bucket: &'b InMemoryBucket) -> Vec<&'b str> {
         let needed = self.observer.pieces(|op| bucket.peek(&op));
         let segments = bucket.with_prefix("segments").filter(|(key, _)| !needed.contains(*key));
-        let is_replaced = |key| JournalKey::parse(key).is_none_or(|it| it.is_replaced(bucket));
+        let is_replaced =
+            |key| JournalKey::parse(key).is_none_or(|journal| journal.is_replaced(bucket));
         let journals = bucket.with_prefix("lives").filter(|(key, object)| {
             (self.observer.owner_of(key).is_none() || is_replaced(key))
                 && !MetadataObserver::is_seal(object)
@@ -109,8 +110,8 @@ impl BucketInvariants {
     /// has missed all later ones.
     fn assert_oldest_base(&self, bucket: &InMemoryBucket, object: &JournalKey<'_>, key: &str) {
         let prefix = format!("{}/checkpoint", object.incarnation);
-        let mut kept = bucket.with_prefix(&prefix).filter(|(it, _)| !self.late.contains(*it));
-        let earlier = kept.next().map(|(it, _)| it).filter(|it| it.as_str() < key);
+        let mut kept = bucket.with_prefix(&prefix).filter(|(other, _)| !self.late.contains(*other));
+        let earlier = kept.next().map(|(other, _)| other).filter(|other| other.as_str() < key);
         assert!(earlier.is_none(), "{key} of a live broker was deleted before {earlier:?}");
     }
 

@@ -63,7 +63,7 @@ impl LeaseTracker {
     fn host_of(&self, process: BrokerIncarnation) -> Host {
         let BrokerIncarnation { broker, incarnation } = process;
         let is_replacement =
-            self.replaced.is_some_and(|it| it.broker == broker && it.incarnation < incarnation);
+            self.replaced.is_some_and(|old| old.broker == broker && old.incarnation < incarnation);
         Host { broker, is_replacement }
     }
 
@@ -137,8 +137,11 @@ impl SimCluster {
         let topic = self.topic_of(partition);
 
         let name = || format!("{topic}-{}", partition.partition);
-        let is_other = |it: &PartitionLeader| it.epoch >= 0 && it.node != host.broker as i32 + 1;
-        if let Some(other) = leader.filter(|it| is_other(it) && leader == self.leader(partition)) {
+        let is_other =
+            |leader: &PartitionLeader| leader.epoch >= 0 && leader.node != host.broker as i32 + 1;
+        if let Some(other) =
+            leader.filter(|other| is_other(other) && leader == self.leader(partition))
+        {
             let name = name();
             let node = other.node - 1;
             let epoch = other.epoch;

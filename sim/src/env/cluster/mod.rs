@@ -311,8 +311,8 @@ impl SimCluster {
             Request::ShareFetch(fetch) => {
                 (TOPIC, fetch.topics.first()?.partitions.first()?.partition_index)
             }
-            Request::ShareAcknowledge(it) => {
-                (TOPIC, it.topics.first()?.partitions.first()?.partition_index)
+            Request::ShareAcknowledge(share) => {
+                (TOPIC, share.topics.first()?.partitions.first()?.partition_index)
             }
             Request::ListOffsets(list) => {
                 let topic = list.topics.first()?;

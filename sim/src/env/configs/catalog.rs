@@ -119,14 +119,15 @@ mod tests {
 
     #[test]
     fn every_dynamic_setting_changes_or_has_a_reason_not_to() {
-        let is_synonym = |name| TOPIC_CONFIGS.iter().any(|it| it.broker_synonym == Some(name));
+        let is_synonym =
+            |name| TOPIC_CONFIGS.iter().any(|config| config.broker_synonym == Some(name));
         let broker = DYNAMIC.iter().copied().filter(|name| !is_synonym(*name));
-        let topic = TOPIC_CONFIGS.iter().map(|it| it.name);
-        for name in broker.chain(topic).chain(GROUP_CONFIGS.iter().map(|it| it.name)) {
+        let topic = TOPIC_CONFIGS.iter().map(|config| config.name);
+        for name in broker.chain(topic).chain(GROUP_CONFIGS.iter().map(|config| config.name)) {
             let is_excluded = UNCHANGED.contains(&name)
                 || UNIMPLEMENTED_TOPIC_CONFIGS.contains(&name)
                 || UNCHANGED_SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
-            let changes = SETTINGS.iter().any(|it| it.name == name);
+            let changes = SETTINGS.iter().any(|setting| setting.name == name);
             assert_ne!(changes, is_excluded, "list {name} in either SETTINGS or UNCHANGED");
         }
     }

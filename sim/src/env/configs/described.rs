@@ -25,14 +25,18 @@ impl Description {
         for name in [TOPIC].into_iter().chain(MODEL_TOPICS) {
             let Some(topic) = metadata.topic(name) else { continue };
             let configs = SETTINGS.iter().filter_map(|setting| topic_config(setting.name));
-            let configs = configs.map(|it| metadata.describe_topic_config(&topic.configs, it));
+            let configs =
+                configs.map(|config| metadata.describe_topic_config(&topic.configs, config));
             all.push((Resource::Topic(name), Self(configs.collect())));
         }
         all
     }
 
     fn config(&self, name: &str) -> &DescribedConfig {
-        self.0.iter().find(|it| it.name == name).expect("the catalog has only known settings")
+        self.0
+            .iter()
+            .find(|config| config.name == name)
+            .expect("the catalog has only known settings")
     }
 
     fn text(&self, name: &str) -> &str {

@@ -131,11 +131,14 @@ impl ConfigModel {
         all: &[(Resource, Description)],
     ) -> Result<(), String> {
         for (resource, description) in all {
-            for config in
-                description.0.iter().filter(|it| SETTINGS.iter().any(|row| row.name == it.name))
+            for config in description
+                .0
+                .iter()
+                .filter(|config| SETTINGS.iter().any(|row| row.name == config.name))
             {
                 let name = config.name;
-                let synonym = topic_config(name).and_then(|it| it.broker_synonym).unwrap_or(name);
+                let synonym =
+                    topic_config(name).and_then(|config| config.broker_synonym).unwrap_or(name);
                 let sources = [
                     (*resource, name),
                     (Resource::Broker(broker), synonym),
@@ -161,8 +164,9 @@ impl ConfigModel {
         node: NodeView<'_>,
         initial: &BrokerConfig,
     ) -> Result<(), String> {
-        let own =
-            SETTINGS.iter().filter(|it| matches!(it.effect, Effect::Broker | Effect::Verification));
+        let own = SETTINGS
+            .iter()
+            .filter(|row| matches!(row.effect, Effect::Broker | Effect::Verification));
         for name in own.map(|setting| setting.name) {
             let possible = self
                 .possible_values(&[(Resource::Broker(broker), name), (Resource::Cluster, name)]);
@@ -198,8 +202,10 @@ impl Env {
         let is_standalone = !self.is_cluster();
         let Some(model) = &mut self.configs else { return };
         let metadata_end = view.metadata_end();
-        let is_known = |it: &Period| {
-            it.process == process && it.metadata_end == metadata_end && it.was_ready == is_ready
+        let is_known = |period: &Period| {
+            period.process == process
+                && period.metadata_end == metadata_end
+                && period.was_ready == is_ready
         };
         if (is_standalone && !is_ready) || model.current.iter().any(is_known) {
             return;
@@ -233,7 +239,7 @@ impl Env {
         node: NodeView<'_>,
     ) {
         let mut periods = self.configs.iter().flat_map(|model| &model.current);
-        if let Some(period) = periods.find(|it| it.process == process && it.was_ready) {
+        if let Some(period) = periods.find(|period| period.process == process && period.was_ready) {
             self.judge(0, HarnessCheck::STATE, period.settings.check_partitions(node));
         }
     }

@@ -91,7 +91,7 @@ impl ReadModel {
             check_offsets(&read.known, wanted, &served)?;
             self.check_progress(read, request, wanted, &served)?;
         }
-        for Served { data, .. } in served.iter().filter(|it| !it.is_redirected()) {
+        for Served { data, .. } in served.iter().filter(|one| !one.is_redirected()) {
             let known = &mut self.known[data.partition_index as usize];
             known.stable = known.stable.max(data.last_stable_offset);
             known.end = known.end.max(data.high_watermark);
@@ -128,19 +128,21 @@ impl ReadModel {
         if self.is_compacted && request.isolation_level == 1 {
             return Ok(());
         }
-        let is_empty = served.iter().all(|it| it.bytes() == 0 && !it.is_redirected());
+        let is_empty = served.iter().all(|one| one.bytes() == 0 && !one.is_redirected());
         for (&index, partition) in wanted.iter_mut() {
-            let bound =
-                read.known.get(index as usize).map_or(0, |it| it.bound(request.isolation_level));
-            let own = served.iter().find(|it| it.data.partition_index == index);
+            let bound = read
+                .known
+                .get(index as usize)
+                .map_or(0, |known| known.bound(request.isolation_level));
+            let own = served.iter().find(|one| one.data.partition_index == index);
             if partition.offset >= bound
-                || own.is_some_and(|it| it.bytes() > 0 || it.is_redirected())
+                || own.is_some_and(|own| own.bytes() > 0 || own.is_redirected())
             {
                 partition.passed_over = 0;
                 continue;
             }
             // A read that fails has used its share of the size limit without taking its turn.
-            partition.passed_over += usize::from(served.iter().all(|it| it.data.error_code == 0));
+            partition.passed_over += usize::from(served.iter().all(|one| one.data.error_code == 0));
             if is_empty || partition.passed_over > read.known.len() {
                 return Err(format!(
                     "{} Fetch responses in a row had no records of partition {index}, although \
@@ -181,7 +183,7 @@ fn check_sizes(
 /// Checks that a batch without records is sent only to take a consumer to the end of the log. Some
 /// clients fail on several of them, or do not advance past them.
 fn check_empty_batches(served: &Served<'_>, isolation_level: i8) -> ReadResult {
-    let Some(empty) = headers(served.records).find(|it| it.record_count == 0) else {
+    let Some(empty) = headers(served.records).find(|header| header.record_count == 0) else {
         return Ok(());
     };
     let data = served.data;
@@ -198,13 +200,15 @@ fn check_empty_batches(served: &Served<'_>, isolation_level: i8) -> ReadResult {
 /// Checks that a tombstone does not begin to expire while a value that it deletes is still there,
 /// nor before an earlier tombstone does.
 fn check_delete_horizons(served: &Served<'_>) -> ReadResult {
-    if headers(served.records).all(|it| it.is_control() || it.delete_horizon_ms().is_none()) {
+    if headers(served.records)
+        .all(|header| header.is_control() || header.delete_horizon_ms().is_none())
+    {
         return Ok(());
     }
     let mut keys_with_values = ChunkSet::new();
     let mut passed_over = None;
     let batches = batch::batches(batch::join(served.records)).flatten();
-    for batch in batches.filter(|it| !it.header().is_control()) {
+    for batch in batches.filter(|batch| !batch.header().is_control()) {
         let expires = batch.header().delete_horizon_ms().is_some();
         if let Some(offset) = passed_over.filter(|_| expires) {
             return Err(format!(
@@ -239,7 +243,7 @@ fn check_offsets(
 ) -> ReadResult {
     for (&index, partition) in wanted.iter_mut() {
         let known = known.get(index as usize).copied().unwrap_or_default();
-        if let Some(one) = served.iter().find(|it| it.data.partition_index == index) {
+        if let Some(one) = served.iter().find(|one| one.data.partition_index == index) {
             partition.reported_end = Some(one.data.high_watermark);
             if one.is_redirected() {
                 continue;

@@ -140,10 +140,9 @@ impl ReadModel {
         let FinalRecord { partition, offset, sent_us, age_ms, .. } = record;
         // A simulated client stamps a record with the time at which it first sends it.
         let timestamp = EPOCH_MS + (sent_us / 1_000) as i64 - age_ms;
-        let differing = self
-            .lookups
-            .iter()
-            .filter(|it| it.partition == partition && !it.agrees_with(offset, timestamp));
+        let differing = self.lookups.iter().filter(|lookup| {
+            lookup.partition == partition && !lookup.agrees_with(offset, timestamp)
+        });
         let explain =
             |lookup: &Lookup| {
                 lookup.earlier_deletion(history, record).ok_or_else(|| format!(

@@ -91,15 +91,17 @@ impl ReadModel {
         let request = match request {
             _ if self.known.is_empty() => return None,
             Request::Produce(produce) => {
-                let topic = produce.topics.iter().find(|it| it.name.as_str() == TOPIC)?;
+                let topic = produce.topics.iter().find(|topic| topic.name.as_str() == TOPIC)?;
                 let header = topic.partitions.first()?.1.header()?;
                 WatchedRequest::Produce { records: i64::from(header.last_offset_delta) + 1 }
             }
-            Request::Fetch(fetch) if fetch.topics.iter().all(|it| it.topic.as_str() == TOPIC) => {
+            Request::Fetch(fetch)
+                if fetch.topics.iter().all(|topic| topic.topic.as_str() == TOPIC) =>
+            {
                 WatchedRequest::Fetch(Box::new(fetch.clone()))
             }
             Request::ListOffsets(list) => {
-                let topic = list.topics.iter().find(|it| it.name.as_str() == TOPIC)?;
+                let topic = list.topics.iter().find(|topic| topic.name.as_str() == TOPIC)?;
                 let timestamp = topic.partitions.first()?.timestamp;
                 WatchedRequest::ListOffsets { timestamp, isolation_level: list.isolation_level }
             }
@@ -124,15 +126,17 @@ impl ReadModel {
                 return self.on_fetch(read, request, response, context);
             }
             (WatchedRequest::Produce { records }, Response::Produce(response)) => {
-                let partitions = response.responses.iter().flat_map(|it| &it.partition_responses);
-                for data in partitions.filter(|it| it.error_code == 0 && it.base_offset >= 0) {
+                let partitions =
+                    response.responses.iter().flat_map(|topic| &topic.partition_responses);
+                for data in partitions.filter(|data| data.error_code == 0 && data.base_offset >= 0)
+                {
                     let known = &mut self.known[data.index as usize];
                     known.end = known.end.max(data.base_offset + records);
                 }
             }
             (WatchedRequest::DeleteRecords, Response::DeleteRecords(response)) => {
-                let partitions = response.topics.iter().flat_map(|it| &it.partitions);
-                for data in partitions.filter(|it| it.error_code == 0) {
+                let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+                for data in partitions.filter(|data| data.error_code == 0) {
                     let known = &mut self.known[data.partition_index as usize];
                     known.start = known.start.max(data.low_watermark);
                 }
@@ -141,8 +145,8 @@ impl ReadModel {
                 &WatchedRequest::ListOffsets { timestamp, isolation_level },
                 Response::ListOffsets(response),
             ) => {
-                let partitions = response.topics.iter().flat_map(|it| &it.partitions);
-                for data in partitions.filter(|it| it.error_code == 0) {
+                let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+                for data in partitions.filter(|data| data.error_code == 0) {
                     let known = read.known[data.partition_index as usize];
                     self.on_listed(known, timestamp, isolation_level, data, context.now_us)?;
                 }

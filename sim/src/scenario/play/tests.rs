@@ -332,5 +332,5 @@ fn each_failure_in_the_menu_vanishes_with_its_protection() {
 fn cluster_serves_before_the_first_step() {
     let state = Session::of_menu("late-marker").unwrap().state();
     assert_eq!(state["steps"].to_string(), "[]");
-    assert!(state["world"]["partitions"].as_array().unwrap().iter().all(|it| !it.is_null()));
+    assert!(state["world"]["partitions"].as_array().unwrap().iter().all(|log| !log.is_null()));
 }

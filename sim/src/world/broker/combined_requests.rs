@@ -39,10 +39,15 @@ pub(super) fn single_batch(request: &Request) -> Option<&ProduceRequest> {
 /// Returns whether a real producer could put the batches of two requests into one.
 pub(super) fn may_combine(one: &Request, other: &Request) -> bool {
     let Some((one, other)) = single_batch(one).zip(single_batch(other)) else { return false };
-    let producer = |it: &ProduceRequest| {
-        it.topics[0].partitions[0].1.header().map(|it| (it.producer_id, it.producer_epoch))
+    let producer = |request: &ProduceRequest| {
+        request.topics[0].partitions[0]
+            .1
+            .header()
+            .map(|header| (header.producer_id, header.producer_epoch))
     };
-    let target = |it: &ProduceRequest| (it.topics[0].name.clone(), it.topics[0].partitions[0].0);
+    let target = |request: &ProduceRequest| {
+        (request.topics[0].name.clone(), request.topics[0].partitions[0].0)
+    };
     one.transactional_id == other.transactional_id
         && producer(one) == producer(other)
         && target(one) != target(other)
@@ -79,7 +84,7 @@ impl Layout {
         }
         let first_name = batches[0].1.name.clone();
         let (of_first, of_other): (Vec<_>, Vec<_>) =
-            batches.into_iter().partition(|(_, it)| it.name == first_name);
+            batches.into_iter().partition(|(_, topic)| topic.name == first_name);
         let mut elements = Vec::new();
         for (source, topic) in of_first.into_iter().chain(of_other) {
             elements.push(Element { partition: topic.partitions[0].0, source });
@@ -97,8 +102,10 @@ impl Layout {
         choices: &mut impl Choices,
     ) -> Self {
         let offsets = &mut commit.topics[0].partitions;
-        let mut elements: Vec<_> =
-            offsets.iter().map(|it| Element { partition: it.partition, source: Some(0) }).collect();
+        let mut elements: Vec<_> = offsets
+            .iter()
+            .map(|offset| Element { partition: offset.partition, source: Some(0) })
+            .collect();
         let mut invalid = TxnOffsetCommitPartition {
             partition: UNKNOWN_PARTITION,
             committed_offset: 1 << 40,
@@ -106,7 +113,8 @@ impl Layout {
             committed_metadata: None,
         };
         if choices.below(Label::Encoding, 2) == 1 {
-            let is_unused = |partition: &i32| offsets.iter().all(|it| it.partition != *partition);
+            let is_unused =
+                |partition: &i32| offsets.iter().all(|offset| offset.partition != *partition);
             invalid.partition =
                 (0..UNKNOWN_PARTITION).find(is_unused).expect("a request has few offsets");
             invalid.committed_metadata = Some("x".repeat(5_000).into());
@@ -135,17 +143,19 @@ impl Layout {
     pub(super) fn split(&self, response: Response) -> Result<Vec<Response>, String> {
         match response {
             Response::Produce(data) => {
-                let results = data
-                    .responses
-                    .iter()
-                    .flat_map(|topic| topic.partition_responses.iter().map(move |it| (topic, it)));
+                let results = data.responses.iter().flat_map(|topic| {
+                    topic.partition_responses.iter().map(move |data| (topic, data))
+                });
                 self.check(
-                    &results.clone().map(|(_, it)| (it.index, it.error_code)).collect::<Vec<_>>(),
+                    &results
+                        .clone()
+                        .map(|(_, data)| (data.index, data.error_code))
+                        .collect::<Vec<_>>(),
                 )?;
                 let responses = (0..).map_while(|source| {
                     let (topic, result) = results
                         .clone()
-                        .nth(self.0.iter().position(|it| it.source == Some(source))?)?;
+                        .nth(self.0.iter().position(|element| element.source == Some(source))?)?;
                     let topic = k::produce_response::TopicProduceResponse {
                         name: topic.name.clone(),
                         partition_responses: vec![result.clone()],
@@ -164,11 +174,13 @@ impl Layout {
                     &results.map(|(partition, code)| (*partition, code.code())).collect::<Vec<_>>(),
                 )?;
                 let is_valid = |partition| {
-                    self.0.iter().any(|it| it.partition == partition && it.source.is_some())
+                    self.0
+                        .iter()
+                        .any(|element| element.partition == partition && element.source.is_some())
                 };
                 data.topics
                     .iter_mut()
-                    .for_each(|topic| topic.partitions.retain(|it| is_valid(it.0)));
+                    .for_each(|topic| topic.partitions.retain(|entry| is_valid(entry.0)));
                 Ok(vec![Response::TxnOffsetCommit(data)])
             }
             _ => Err("the response belongs to another API".to_owned()),

@@ -67,8 +67,9 @@ impl Broker {
                 self.has_rot = true;
             } else {
                 let dir = path.as_str().split('/').next().unwrap_or_default();
-                let part =
-                    dir.strip_prefix(TOPIC).and_then(|it| it.strip_prefix('-')?.parse().ok());
+                let part = dir
+                    .strip_prefix(TOPIC)
+                    .and_then(|suffix| suffix.strip_prefix('-')?.parse().ok());
                 env.history.push(env.now_us, 0, Event::Corrupted { part });
             }
             env.profile.set_rate(Fault::Corrupt, 0);
@@ -109,7 +110,7 @@ impl Broker {
             files.contains_key("verdict-cleaned")
                 && pairs.any(|((_, bytes), (next_base, _))| {
                     verdict_core::batch::headers(core::slice::from_ref(bytes))
-                        .any(|it| it.last_offset() >= next_base)
+                        .any(|header| header.last_offset() >= next_base)
                 })
         })
     }

@@ -12,17 +12,17 @@ const TOPIC_ID_VERSION: i16 = 13;
 /// Makes a Fetch or Produce of the main topic use the topic's id, as current clients do. Returns the
 /// version of the request.
 pub(super) fn use_topic_id(request: &mut Request, version: i16, node: NodeView<'_>) -> i16 {
-    let partition = node.partitions().find(|it| it.topic().topic.as_str() == TOPIC);
-    let Some(id) = partition.map(|it| it.id().topic_id) else { return version };
+    let partition = node.partitions().find(|log| log.topic().topic.as_str() == TOPIC);
+    let Some(id) = partition.map(|log| log.id().topic_id) else { return version };
     match request {
         // Version 13 implies transaction version 2, as version 12 does.
         Request::Produce(produce)
-            if version == 12 && produce.topics.iter().all(|it| it.name.as_str() == TOPIC) =>
+            if version == 12 && produce.topics.iter().all(|topic| topic.name.as_str() == TOPIC) =>
         {
             produce.topics.iter_mut().for_each(|topic| topic.topic_id = id);
             TOPIC_ID_VERSION
         }
-        Request::Fetch(fetch) if fetch.topics.iter().all(|it| it.topic.as_str() == TOPIC) => {
+        Request::Fetch(fetch) if fetch.topics.iter().all(|topic| topic.topic.as_str() == TOPIC) => {
             let id = kacrab_protocol::KafkaUuid::from_parts((id.0 >> 64) as u64, id.0 as u64);
             for topic in &mut fetch.topics {
                 topic.topic_id = id;

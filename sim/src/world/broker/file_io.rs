@@ -130,7 +130,11 @@ impl Broker {
         {
             let end = *position + data.iter().map(|part| part.len() as u64).sum::<u64>();
             let length = end.next_multiple_of(ZERO_BLOCK.len() as u64) - end;
-            if self.disk.as_read(path, end, length).is_some_and(|it| it.len() as u64 == length) {
+            if self
+                .disk
+                .as_read(path, end, length)
+                .is_some_and(|bytes| bytes.len() as u64 == length)
+            {
                 data.push(bytes::Bytes::from_static(&ZERO_BLOCK[..length as usize]));
             }
         }

@@ -128,7 +128,7 @@ impl Broker {
         // No connection outlives a process. Other requests are delivered nevertheless, as a proxy might.
         let is_for_earlier_process = env.is_protected(&request, version)
             && env.peer(conn).is_none()
-            && !self.conns.get(&conn).is_some_and(|it| it.is_reported);
+            && !self.conns.get(&conn).is_some_and(|state| state.is_reported);
         if self.node.is_none() || is_for_earlier_process {
             env.note_lost(conn, corr);
             return env.break_link(conn);
@@ -179,7 +179,7 @@ impl Broker {
         };
         if let Some(read) = &mut read {
             let may_follow =
-                env.cluster.as_ref().is_some_and(|it| it.may_follow(self.index, request));
+                env.cluster.as_ref().is_some_and(|cluster| cluster.may_follow(self.index, request));
             read.may_lag = env.exempts(Exemption::FollowerLag, may_follow && !self.leads(request));
         }
         let api = api_name(request);
@@ -206,7 +206,7 @@ impl Broker {
         fetch.topics.iter().flat_map(|topic| &topic.partitions).all(|wanted| {
             let wanted = TopicPartition::new(TOPIC, wanted.partition);
             node.view().leader_of(&wanted) == Some(self.config.node_id)
-                && node.view().partitions().any(|it| *it.topic() == wanted)
+                && node.view().partitions().any(|log| *log.topic() == wanted)
         })
     }
 
@@ -218,7 +218,7 @@ impl Broker {
         while let Some((corr, version, next)) =
             self.conns.entry(conn).or_default().queued.pop_front_if(|(_, version, next)| {
                 *version == active.version
-                    && later.iter().chain([&*request]).all(|it| may_combine(it, next))
+                    && later.iter().chain([&*request]).all(|earlier| may_combine(earlier, next))
             })
         {
             self.queued_requests -= 1;
@@ -335,14 +335,15 @@ impl Broker {
         let Some(conn) = self.requests.get(&id).map(|request| request.conn) else {
             return self.respond_now(env, id, response);
         };
-        let in_flight = self.conns.get_mut(&conn).into_iter().flat_map(|it| &mut it.in_flight);
+        let in_flight =
+            self.conns.get_mut(&conn).into_iter().flat_map(|state| &mut state.in_flight);
         if let Some((_, waiting)) = in_flight.skip(1).find(|(other, _)| *other == id) {
             *waiting = Some(Box::new(response));
             return;
         }
         self.respond_now(env, id, response);
         while let Some((id, waiting)) =
-            self.conns.get_mut(&conn).and_then(|it| it.in_flight.front_mut())
+            self.conns.get_mut(&conn).and_then(|state| state.in_flight.front_mut())
             && let Some(response) = waiting.take()
         {
             let id = *id;

@@ -34,7 +34,7 @@ impl World {
         let position = self.find_message(name)?;
         self.check_droppable(position)?;
         let channel = fifo_channel(self.env.queue.get(position.slot));
-        let mut dropped = channel.map_or_else(|| vec![position], |it| self.events_in(it));
+        let mut dropped = channel.map_or_else(|| vec![position], |channel| self.events_in(channel));
         dropped.retain(|other| {
             let is_close = matches!(
                 self.env.queue.get(other.slot),

@@ -71,11 +71,15 @@ impl World {
             state: progress.state,
             generation: progress.generation,
             members: members.collect(),
-            committed: progress.committed.iter().map(|(at, it)| offset(at, *it, None)).collect(),
+            committed: progress
+                .committed
+                .iter()
+                .map(|(at, value)| offset(at, *value, None))
+                .collect(),
             pending: progress
                 .pending
                 .iter()
-                .map(|(producer, at, it)| offset(at, *it, Some(*producer)))
+                .map(|(producer, at, value)| offset(at, *value, Some(*producer)))
                 .collect(),
         }
     }

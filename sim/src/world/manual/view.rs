@@ -140,7 +140,11 @@ impl World {
             now_us: self.env.now_us,
             brokers: self.brokers.iter().map(broker_view).collect(),
             clients: clients.collect(),
-            transactions: self.brokers.iter().flat_map(|it| self.transactions_of(it)).collect(),
+            transactions: self
+                .brokers
+                .iter()
+                .flat_map(|broker| self.transactions_of(broker))
+                .collect(),
             partitions: (0..self.env.settings.parts)
                 .map(|part| self.partition_view(part))
                 .collect(),
@@ -182,10 +186,15 @@ impl World {
         let listed = listing.map(|listing| listing.transactions).unwrap_or_default();
         let views = listed.into_iter().filter_map(|listed| {
             let txn = coordinator.describe(&listed.transactional_id).ok()?;
-            let partitions = txn.partitions.iter().map(|it| match it.topic.as_str() {
-                TOPIC => self.env.observations.names.partition(it.partition as PartitionNumber),
-                topic => format!("{topic}-{}", it.partition),
-            });
+            let partitions =
+                txn.partitions.iter().map(|partition| match partition.topic.as_str() {
+                    TOPIC => self
+                        .env
+                        .observations
+                        .names
+                        .partition(partition.partition as PartitionNumber),
+                    topic => format!("{topic}-{}", partition.partition),
+                });
             Some(TransactionView {
                 broker: broker.index,
                 transactional_id: listed.transactional_id.to_string(),

@@ -303,9 +303,7 @@ impl WorldPlan {
         let late_groups = draw_late_groups(choices, standalone && !pipeline);
         draw_newest_features(choices, &params, &mut properties, &mut clients);
         if (standalone || brokers.bucket) && !loses_power {
-            for draw in OPTIONAL {
-                add(draw(params.setup(&clients, parts), choices), &mut properties, &mut clients);
-            }
+            draw_optional_workloads(choices, &params, parts, &mut properties, &mut clients);
         }
         server_paths::draw(choices, brokers.bucket, &mut properties);
         // AddOffsetsToTxn can precede the offsets topic, and then relies on its configured size.
@@ -431,6 +429,18 @@ fn draw_low_latency(choices: &mut ChoiceSource, set: &mut impl FnMut(&str, Strin
     }
     if level >= 3 {
         set("sim.shared.syncs", "1".to_owned());
+    }
+}
+
+fn draw_optional_workloads(
+    choices: &mut ChoiceSource,
+    params: &WorldParams,
+    parts: PartitionNumber,
+    properties: &mut Vec<(String, String)>,
+    clients: &mut Vec<Client>,
+) {
+    for draw in OPTIONAL {
+        add(draw(params.setup(clients, parts), choices), properties, clients);
     }
 }
 

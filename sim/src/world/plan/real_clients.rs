@@ -48,8 +48,8 @@ impl WorldPlan {
         }
         self.set(&[(PROTECTIONS, "true")]);
         // The oracles take the time of sending for the age of a record.
-        let may_be_old =
-            self.forgets_producers && self.properties.iter().all(|it| it.0 != "log.retention.ms");
+        let may_be_old = self.forgets_producers
+            && self.properties.iter().all(|property| property.0 != "log.retention.ms");
         for client in &mut self.clients {
             let Some(producer) = client.get_mut::<Producer>() else { continue };
             if producer.kind() == ProducerKind::Classic && choices.below(Label::Later, 2) == 1 {
@@ -70,10 +70,9 @@ impl WorldPlan {
 
     /// The other checks rely on the static settings, and a power loss would undo a confirmed change.
     fn may_reconfigure(&self) -> bool {
-        let has_checks = self
-            .clients
-            .iter()
-            .any(|it| it.get::<ConformanceClient>().is_some_and(|it| it.uses_broker()));
+        let has_checks = self.clients.iter().any(|client| {
+            client.get::<ConformanceClient>().is_some_and(ConformanceClient::uses_broker)
+        });
         !has_checks
             && !self.loses_power
             && !self.forgets_producers
@@ -91,8 +90,11 @@ impl WorldPlan {
             self.set(&FREQUENT_COMPACTION);
         }
         // Without verification, a late classic batch starts a hanging transaction.
-        let is_classic =
-            |it: &Client| it.get::<Producer>().is_some_and(|it| it.kind() == ProducerKind::Classic);
+        let is_classic = |client: &Client| {
+            client
+                .get::<Producer>()
+                .is_some_and(|producer| producer.kind() == ProducerKind::Classic)
+        };
         if !self.pipeline && !self.clients.iter().any(is_classic) {
             effects.push(Effect::Verification);
         }
@@ -137,10 +139,9 @@ impl WorldPlan {
     /// operator overrides. Shrinking may have removed any of these clients.
     pub(in crate::world) fn prepare_reconfiguration(&mut self) -> Option<ConfigModel> {
         let Some(operator) = self.clients.iter().find_map(Client::get::<Operator>) else {
-            let has_group = self
-                .clients
-                .iter()
-                .any(|it| it.get::<ShareConsumer>().is_some_and(|it| !it.is_in_history()));
+            let has_group = self.clients.iter().any(|client| {
+                client.get::<ShareConsumer>().is_some_and(|consumer| !consumer.is_in_history())
+            });
             let added =
                 self.clients.iter().filter_map(Client::get).map(AdminClient::partitions_to_add);
             let added = added.max().unwrap_or(0);
@@ -150,7 +151,7 @@ impl WorldPlan {
         let allowed = &operator.model.allowed;
         let model =
             ConfigModel::new(allowed.first_parts, allowed.effects.contains(&Effect::Compaction));
-        self.set(&OVERRIDDEN.map(|it| (it.name, it.initial)));
+        self.set(&OVERRIDDEN.map(|setting| (setting.name, setting.initial)));
         self.set(&[("producer.id.expiration.check.interval.ms", "900")]);
         Some(model)
     }

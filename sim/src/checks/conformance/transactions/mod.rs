@@ -482,6 +482,15 @@ pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
         describe_producer(harness, at, pid)?,
         None,
     )?;
+    check_expired_id(harness, &txn_producer, &id, &topic)
+}
+
+fn check_expired_id(
+    harness: &mut BrokerHarness<'_>,
+    txn_producer: &TxnProducer,
+    id: &str,
+    topic: &str,
+) -> CheckResult {
     check_eq(
         "error code of DescribeTransactions for an expired transactional id",
         txn_producer.describe(harness)?.error_code,
@@ -489,11 +498,11 @@ pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
     )?;
     harness.expect_code(
         3,
-        txn_producer.add_partitions_request(&topic, &[0]),
+        txn_producer.add_partitions_request(topic, &[0]),
         INVALID_PRODUCER_ID_MAPPING,
     )?;
     harness.maybe_restart()?;
-    let next = TxnProducer::new(harness, &id, TIMEOUT_MS)?;
+    let next = TxnProducer::new(harness, id, TIMEOUT_MS)?;
     check_that(
         "an expired transactional id must get a new producer id with epoch 0",
         next.pid != txn_producer.pid && next.epoch == 0,

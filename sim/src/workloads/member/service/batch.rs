@@ -100,7 +100,7 @@ impl Service {
     /// Adds a decision of the application to the story and to the timeline.
     pub(super) fn decide(&self, env: &mut Env, present: &str, past: &str) {
         env.trace.update_timeline(|timeline| {
-            timeline.client(env.now_us, self.client, StepKind::Note, present)
+            timeline.client(env.now_us, self.client, StepKind::Note, present);
         });
         self.tell_about_batch(env, past);
     }

@@ -16,8 +16,8 @@ fn three_brokers_survive_every_fault_that_needs_no_s3_bucket() {
     let (code, out, log) =
         verdict("torture --members 3 --rounds 9 --life-ms 200 -o verdict.lease.ms=1500");
     assert_eq!(code, Some(0), "{log}");
-    for fault in "crash long-crash pause lease-pause restart duplicate-id takeover-crash \
-                  crash-all cut-peers"
+    for fault in "kill-broker long-crash pause-broker lease-pause shutdown replace-broker \
+                  takeover-crash crash-all cut-brokers"
         .split(' ')
     {
         assert!(out.lines().any(|line| line.starts_with(fault)), "{fault}\n{out}");

@@ -26,7 +26,7 @@ macro_rules! released {
                 table::$name::ALL[self as usize]
             }
 
-            fn of(own: table::$name) -> Option<Self> {
+            pub(crate) fn of(own: table::$name) -> Option<Self> {
                 Self::ALL.get(own as usize).copied()
             }
         }

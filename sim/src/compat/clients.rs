@@ -61,17 +61,17 @@ macro_rules! convert {
                     return Self::$variant(workload.clone().into());
                 })*
                 match client.get::<own::AdminClient>() {
-                    Some(admin) => Self::Admin(AdminClient(Admin::Random(admin.clone()))),
+                    Some(admin) => Self::Admin(AdminClient(AdminWorkload::Random(admin.clone()))),
                     None if client.is::<Removed>() => Self::Gone,
-                    None => Self::Admin(AdminClient(Admin::Other(client))),
+                    None => Self::Admin(AdminClient(AdminWorkload::Other(client))),
                 }
             }
 
             pub(super) fn workload(&self) -> &dyn Workload {
                 match self {
                     $(Self::$variant(workload) => Borrow::<$workload>::borrow(workload),)*
-                    Self::Admin(AdminClient(Admin::Random(admin))) => admin,
-                    Self::Admin(AdminClient(Admin::Other(client))) => &**client,
+                    Self::Admin(AdminClient(AdminWorkload::Random(admin))) => admin,
+                    Self::Admin(AdminClient(AdminWorkload::Other(client))) => &**client,
                     Self::Gone => &Removed,
                 }
             }
@@ -79,8 +79,8 @@ macro_rules! convert {
             fn with(&mut self, call: impl FnOnce(&mut dyn Workload)) {
                 match self {
                     $(Self::$variant(workload) => call(BorrowMut::<$workload>::borrow_mut(workload)),)*
-                    Self::Admin(AdminClient(Admin::Random(admin))) => call(admin),
-                    Self::Admin(AdminClient(Admin::Other(client))) => call(&mut **client),
+                    Self::Admin(AdminClient(AdminWorkload::Random(admin))) => call(admin),
+                    Self::Admin(AdminClient(AdminWorkload::Other(client))) => call(&mut **client),
                     Self::Gone => {}
                 }
             }
@@ -156,10 +156,10 @@ impl Client {
 /// A simulated admin client. In a generated plan, it also holds any workload for which [`Client`] has no
 /// variant, so that the plan still gives the world of its seed.
 #[derive(Clone, Debug)]
-pub struct AdminClient(Admin);
+pub struct AdminClient(AdminWorkload);
 
 #[derive(Clone, Debug)]
-enum Admin {
+enum AdminWorkload {
     Random(own::AdminClient),
     Other(own::Client),
 }
@@ -168,13 +168,13 @@ impl AdminClient {
     /// Creates an admin client for a main topic with `parts` partitions.
     #[must_use]
     pub fn new(client: ClientId, parts: PartitionNumber, trims: bool) -> Self {
-        Self(Admin::Random(own::AdminClient::new(client, parts, trims)))
+        Self(AdminWorkload::Random(own::AdminClient::new(client, parts, trims)))
     }
 
     /// Sets whether the client frequently deletes all records of a partition.
     #[must_use]
     pub const fn with_frequent_trims(mut self, often: bool) -> Self {
-        if let Admin::Random(admin) = &mut self.0 {
+        if let AdminWorkload::Random(admin) = &mut self.0 {
             admin.trims_often = often;
         }
         self
@@ -183,7 +183,7 @@ impl AdminClient {
     /// Makes the client change `transaction.version`, and restore the given level at the end.
     #[must_use]
     pub const fn with_txn_version_changes(mut self, home: i16) -> Self {
-        if let Admin::Random(admin) = &mut self.0 {
+        if let AdminWorkload::Random(admin) = &mut self.0 {
             admin.initial_level = Some(home);
         }
         self

@@ -50,7 +50,7 @@ pub(crate) mod choices {
 /// Released names in `verdict_sim::clients`.
 pub(crate) mod clients {
     pub use crate::clients::{
-        AclAdmin as Guard, ClientOp as Op, ConformanceClient as Examiner,
+        AclAdmin as Guard, AdminClient as Admin, ClientOp as Op, ConformanceClient as Examiner,
         ExternalDatabases as Outside, FetchSessionConsumer as Follower, MemberScript as Script,
         MemberTimeouts as Timeouts, OffsetClient as OffsetKeeper, RestrictedClient as Guest,
         SimpleConsumer as Reader, TwoPhaseClient as TwoPhase,

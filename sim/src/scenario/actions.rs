@@ -41,6 +41,10 @@ impl ActionParser<'_> {
             NameError::Unknown(tool) => unknown("action", name, tool.names()),
             other => other.to_string(),
         })?;
+        // With a time, the former name `drop` would apply the operation that it otherwise discards.
+        if name == "drop" && text != name {
+            return Err(format!("invalid action {text:?}; the form is: drop"));
+        }
         // The former name `pause` means a client if one has the name of a broker.
         candidates
             .sort_by_key(|candidate| !candidate.fault.row().arguments.contains(&Argument::Client));

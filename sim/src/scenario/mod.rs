@@ -58,7 +58,7 @@ use crate::history::ClientId;
 use crate::oracles::{Oracle, Subject, oracle_label};
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
-use crate::workloads::{ConformanceClient, OpError, Producer};
+use crate::workloads::{Client, ConformanceClient, OpError, Producer};
 use crate::world::driver_features::DriverFeatures;
 use crate::world::run::{RunFailure, RunResult, run_seed};
 use crate::world::{Seed, World, WorldOverrides, WorldPlan, WorldSize};

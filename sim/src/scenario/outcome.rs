@@ -260,23 +260,17 @@ impl<'w> ScenarioOutcome<'w> {
                 equal("the number of committed outputs for a record of", &1, &visible)
             }),
             Expected::Deliveries(op, clients) => {
-                self.sent_by(*op, subject)?.try_for_each(|record| {
-                    equal(
-                        "the clients that acquired a record of",
-                        &ids(clients),
-                        &ids(&record.deliveries),
-                    )
-                })
+                let what = "the clients that acquired a record of";
+                self.sent_by(*op, subject)?
+                    .try_for_each(|record| equal(what, &ids(clients), &ids(&record.deliveries)))
             }
             Expected::TaskOwners(clients) => {
                 let observed = self.task_owners.get(subject).map_or(&[][..], Vec::as_slice);
                 equal("the clients that ran task", &ids(clients), &ids(observed))
             }
             Expected::Transaction(state) => {
-                let observed = at
-                    .transactions
-                    .get(subject)
-                    .map_or("no state on any running coordinator", |txn| txn.state.name());
+                let observed = at.transactions.get(subject).map(|txn| txn.state.name());
+                let observed = observed.unwrap_or("no state on any running coordinator");
                 equal("the transaction of", &state.name(), &observed)
             }
             Expected::LastStableOffset(part, offset) => {

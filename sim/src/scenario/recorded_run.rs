@@ -124,7 +124,13 @@ impl RecordedRun {
         let origin =
             seed.map_or_else(|| "a recorded run".to_owned(), |seed| format!("seed {seed}"));
         let plan = recorded_plan(&self.choices, &self.cuts);
-        let faults = plan.profile.enabled().map(|(fault, rate)| format!("{} {rate}", fault.name()));
+        // Programs read these names, so a released fault keeps the one that it had.
+        let faults = plan.profile.enabled().map(|(fault, rate)| {
+            format!(
+                "{} {rate}",
+                crate::choices::Fault::of(fault).map_or(fault.name(), crate::choices::Fault::name)
+            )
+        });
         toml::to_string_pretty(&RecordedFile {
             title: format!("{origin}: found by {}", failure.source()),
             marks: Vec::new(),

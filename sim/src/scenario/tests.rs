@@ -65,7 +65,7 @@ fn misspelt_name_is_reported_with_its_position_and_a_suggestion() {
         (fault(r#"reqest = "EndTxn""#, "drop"), "line 8, column 8", "request"),
         (fault(r#"disk = "writesync""#, "io"), "line 8, column 15", "WriteSync"),
         (at_time("pause writr 5"), "line 9, column 6", "writer"),
-        (at_time("crahs"), "line 9, column 6", "crash"),
+        (at_time("crahs"), "line 9, column 6", "crash-broker"),
         (
             HEAD.replace("\"begin\", \"send p0 2", "\"begn\", \"send p0 2"),
             "line 6, column 8",
@@ -386,6 +386,11 @@ fn schema_and_manual_lists_have_the_faults_and_oracles_of_the_tables() {
         generated == current,
         "schema.json is stale: VERDICT_BLESS=1 cargo test --workspace manual_lists"
     );
+}
+
+#[test]
+fn drop_takes_no_time() {
+    assert_contains(&error(&fault(r#"response = "EndTxn""#, "drop 5")), "the form is: drop");
 }
 
 #[test]

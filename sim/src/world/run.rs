@@ -75,7 +75,10 @@ impl RunFailure {
             Self::Violations(found) => found.first().map(Violation::kind).unwrap_or_default(),
             Self::Panic(what) | Self::Setup(what) => match what.rsplit_once(PANIC_SITE_LABEL) {
                 Some((_, site)) => format!("panic at {site}"),
-                None => format!("{}: {}", self.found_by(), what.replace(char::is_numeric, "")),
+                None => {
+                    let message = what.lines().next().unwrap_or_default();
+                    format!("{}: {}", self.found_by(), message.replace(char::is_numeric, ""))
+                }
             },
             Self::Nondeterminism { .. } => self.found_by(),
         }

@@ -76,6 +76,21 @@ pub(super) fn is_among(fault: &Fault, names: &[String]) -> bool {
     spellings.any(|spelling| names.iter().any(|name| name == spelling))
 }
 
+/// Returns the faults with their names from [`FAULT_KINDS`], which readers of a JSON report match.
+pub(super) fn with_released_names(faults: &[Fault]) -> Vec<Fault> {
+    let mut faults = faults.to_vec();
+    for fault in &mut faults {
+        if let Some(kind) = kind_of(fault)
+            && let Some(arguments) = fault.act.strip_prefix(kind.name())
+            && let Some(name) =
+                kind.spellings(Tool::Rehearse).find(|name| FAULT_KINDS.contains(name))
+        {
+            fault.act = format!("{name}{arguments}");
+        }
+    }
+    faults
+}
+
 /// Returns the current names of the faults that a rehearsal tries.
 #[doc(hidden)]
 #[must_use]
@@ -133,4 +148,20 @@ pub(super) fn validate(fault: &Fault) -> Result<(), BadFault> {
     }
     // A crash is valid with any trigger.
     Fault { act: Kind::CrashBroker.name().to_owned(), ..fault.clone() }.check()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_reports_keep_the_released_names() {
+        let faults = |acts: [&str; 4]| acts.map(|act| Fault::at_request("Produce", act));
+        let current =
+            faults([LATE_KILL, "lose-request", "crash-broker 6000", "reject NOT_COORDINATOR"]);
+        assert_eq!(
+            with_released_names(&current),
+            faults(["kill late", "drop", "crash 6000", "reject NOT_COORDINATOR"])
+        );
+    }
 }

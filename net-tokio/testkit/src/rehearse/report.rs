@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::action::ServiceAction;
+use super::action::with_released_names;
 use super::descriptions::describe_faults;
 use super::error::RunError;
 use super::outcome::RunOutcome;
@@ -139,7 +140,8 @@ impl RehearsalReport {
                 RunStatus::Failed(index) => ("failed", None, Some(index)),
             };
             json!({
-                "number": number, "description": describe_faults(&run.faults), "faults": run.faults, "status": status,
+                "number": number, "description": describe_faults(&run.faults), "status": status,
+                "faults": with_released_names(&run.faults),
                 "reason": reason, "violation": violation, "seconds": run.duration.as_secs_f64(),
             })
         });
@@ -147,7 +149,8 @@ impl RehearsalReport {
             let (cause, advice) = violation.diagnosis.cause.map(super::diagnosis::Cause::id_and_advice).unzip();
             let file = violation.file.as_ref().and_then(|file| file.as_ref().ok()).map(|file| file.to_string_lossy());
             json!({
-                "kind": violation.outcome.kind(), "title": violation.title(), "faults": violation.faults,
+                "kind": violation.outcome.kind(), "title": violation.title(),
+                "faults": with_released_names(&violation.faults),
                 "evidence": violation.diagnosis.evidence, "cause": cause, "advice": advice, "output": violation.output,
                 "reproduced": violation.reproduced, "attempts": violation.attempts,
                 "file": file, "replay": violation.replay_command(),

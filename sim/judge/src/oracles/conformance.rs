@@ -111,14 +111,14 @@ impl HarnessCheck {
     /// Returns the event that reports a failure. The released event has one field, so a tag precedes the text.
     #[must_use]
     pub fn failed(self, what: &str) -> Event {
-        Event::Misanswered { what: format!("[{}] {what}", self.tag) }
+        Event::Misanswered { what: format!("{}: {what}", self.tag) }
     }
 }
 
 /// Reverses [`HarnessCheck::failed`]. In a history of release 0.2.0 or earlier, the first word is the tag.
 fn decode(text: &str) -> (Invariant, &str) {
     let find = |tag| HarnessCheck::ALL.iter().find(|check| check.tag == tag);
-    if let Some((tag, what)) = text.strip_prefix('[').and_then(|rest| rest.split_once("] "))
+    if let Some((tag, what)) = text.split_once(": ")
         && let Some(check) = find(tag)
     {
         return (check.invariant, what);

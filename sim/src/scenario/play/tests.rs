@@ -150,7 +150,7 @@ fn step_that_does_not_apply_is_rejected_with_its_cause() {
         ("new-instance t9", "there is no producer named \"t9\""),
         ("advance-clock 99999999999999999999", "expected a duration"),
         ("deliver it", "expected a message"),
-        ("", "expected deliver, drop"),
+        ("", "expected deliver MESSAGE"),
     ] {
         let error = rejection(&mut session, step);
         assert!(error.contains(cause), "{step}: {error}");
@@ -250,7 +250,7 @@ fn violation_is_reported_and_saved() {
     let session = take(take(session, &late), &["advance-clock 1000"]);
     assert_ne!(session.state()["failures"], json!([]));
     let text = session.save().expect("the run is saved");
-    assert!(text.contains("expect = \"violates O"), "{text}");
+    assert!(text.contains("expect = \"violates isolation"), "{text}");
     assert_eq!(replay(&text), None);
 }
 
@@ -278,8 +278,12 @@ fn offered_steps(world: &Value) -> Vec<String> {
     let mut steps =
         vec!["wait".to_owned(), "crash-broker b0".to_owned(), "start-broker b0".to_owned()];
     for name in names("messages").filter_map(|name| name.as_str().map(str::to_owned)) {
-        let verbs = ["deliver", "deliver", "deliver", "deliver", "drop", "duplicate"];
-        steps.extend(verbs.map(|verb| format!("{verb} {name}")));
+        let faults: &[&str] = match name.split(' ').nth(2) {
+            Some("request") => &["lose-request", "duplicate-request"],
+            Some("response") => &["lose-response"],
+            _ => &[],
+        };
+        steps.extend(["deliver"; 4].iter().chain(faults).map(|action| format!("{action} {name}")));
         steps.push(format!("delay {name} by 1500"));
     }
     for name in names("clients").filter_map(|name| name.as_str().map(str::to_owned)) {

@@ -266,6 +266,13 @@ impl InMemoryDisk {
     /// Simulates a power loss in which `keep` decides on each unsynced sector, and on each creation,
     /// rename and removal of a file. A directory survives if one of its files does.
     pub fn crash(&mut self, mut keep: impl FnMut() -> bool) {
+        // A recreated directory is a new inode, so its name leads to the old files or to the new ones.
+        let removed = self.unlinked.iter().filter(|(_, file)| file.entry == DirEntry::InRemovedDir);
+        let removed: BTreeSet<String> = removed.map(|(path, _)| parent(path).into()).collect();
+        for dir in removed.intersection(&self.dirs) {
+            let lost = if keep() { &mut self.unlinked } else { &mut self.files };
+            lost.retain(|path, _| !is_below(path, dir));
+        }
         self.crash_files(&mut keep);
         self.renamed_dirs.clear();
         self.dirs = self.files.keys().map(|path| parent(path).into()).collect();

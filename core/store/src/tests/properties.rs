@@ -284,3 +284,30 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn power_loss_while_a_recreated_topic_takes_over_its_directory_is_no_damage() {
+    use StoreTestAction::{Crash, Create, Delete, Steps};
+    let append = |records, bytes, logs| StoreTestAction::Append { log: 0, records, bytes, logs };
+    let actions = [
+        Create { name: 0 },
+        append(2, 393, 2),
+        append(2, 164, 3),
+        Steps { lane: 0, count: 1 },
+        Crash { random: 0, during: 0 },
+        append(2, 96, 3),
+        Steps { lane: 0, count: 1 },
+        append(2, 96, 3),
+        append(3, 584, 2),
+        Delete { log: 0 },
+        Create { name: 0 },
+        append(1, 648, 3),
+        append(1, 71, 1),
+        Steps { lane: 3, count: 4 },
+        append(3, 331, 2),
+        Steps { lane: 1, count: 4 },
+    ];
+    for random in (0..40).chain([10_739_300_069_698_512_365]) {
+        run_and_crash(CONFIG, &actions, random);
+    }
+}

@@ -2,6 +2,7 @@
 
     python3 .ci/record_api.py CHECKOUT > .ci/released-api/RELEASE.uses
 
+It leaves out hidden items, internal crates and the uses that an earlier record has.
 It reads rustdoc's unstable JSON output, so it needs Rust 1.95. A use that does not compile against the
 release itself is reported and left out, for example if its signature has a type without a public name.
 """
@@ -16,9 +17,10 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from released_api import compile_errors, libraries
+from released_api import RECORDS, compile_errors, libraries
 
 Json = Any
+INTERNAL = "This crate is internal"
 # The derived helpers of these traits change with the compiler, or cannot be named.
 UNSTABLE_TRAITS = {
     "StructuralPartialEq",
@@ -237,6 +239,10 @@ def uses_of(crate: Json, path: str, item: Json) -> Iterator[str]:
         yield from uses_of_impls(crate, members(crate, it["impls"]))
 
 
+def is_internal(crate: Json) -> bool:
+    return INTERNAL in " ".join((crate["index"][str(crate["root"])]["docs"] or "").split())
+
+
 def exported(crates: dict[str, Json]) -> Iterator[tuple[str, str, Json, Json]]:
     """Yields each public path, with the defining path, crate and item. Shorter paths come first."""
     defined = {
@@ -246,6 +252,8 @@ def exported(crates: dict[str, Json]) -> Iterator[tuple[str, str, Json, Json]]:
         if it["crate_id"] == 0 and key in crate["index"]
     }
     pending = deque((name, crate, crate["index"][str(crate["root"])]) for name, crate in sorted(crates.items()))
+    # An item of an internal crate counts only under a path that another crate gives it.
+    pending = deque(root for root in pending if not is_internal(root[1]))
     while pending:
         prefix, crate, module = pending.popleft()
         for item in members(crate, module["inner"]["module"]["items"]):
@@ -289,12 +297,17 @@ def main() -> None:
     names |= {name: public for index, (name, public) in enumerate(candidates) if index not in errors}
     lines = sorted({re.sub("«(.*?)»", lambda found: names.get(found[1], "_"), line) for line in lines})
 
+    # A supported type can implement a trait that only an internal crate can name.
+    for name in (name for name, crate in crates.items() if is_internal(crate)):
+        lines = [re.sub(rf"\+({name}::[\w:]+|[\w:]+<{name}::[\w:]+>)", "", line) for line in lines]
+
     # The compiler checks types only after all names resolve.
     while errors := compile_errors(lines, built):
         for index, error in sorted(errors.items()):
             print(f"left out: {error}: {lines[index]}", file=sys.stderr)
         lines = [line for index, line in enumerate(lines) if index not in errors]
-    print("\n".join(lines))
+    recorded = {line for record in RECORDS.glob("*.uses") for line in record.read_text().splitlines()}
+    print("\n".join(line for line in lines if line not in recorded))
 
 
 if __name__ == "__main__":

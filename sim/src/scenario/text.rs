@@ -205,7 +205,7 @@ mod tests {
             let clients =
                 file.get_mut("client").into_iter().flat_map(|list| list.as_array_mut().unwrap());
             clients.for_each(|client| {
-                client.as_table_mut().unwrap().retain(|_, value| !is_empty(value))
+                client.as_table_mut().unwrap().retain(|_, value| !is_empty(value));
             });
             assert_eq!(text.parse::<Table>().unwrap(), file, "{path:?}");
         }

@@ -8,7 +8,7 @@
 //! * *Audit*: once every transaction has ended, the auditor reads all partitions.
 //! * *Follow*: consumers that use a fetch session must reach the same end offsets.
 //!
-//! Some worlds then check their [`steady_state`] and run [`conformance`] checks. Finally the
+//! Some worlds then check their steady state and run conformance checks. Finally the
 //! oracles check the history.
 
 pub(crate) mod broker;

@@ -233,11 +233,11 @@ fn paused_member_becomes_a_zombie_beside_its_pending_offset() {
         const group = () => texts('#groups p').join(' | ');
         while (!group().includes('pending: orders-0')) await click('#next');
         const seen = [texts('#groups .faint')[0], texts('#clients .faint')[1], texts('.batch b')];
-        await step('pause billing-1');
+        await step('pause-client billing-1');
         await step('advance-clock 1000');
         await step('advance-clock 1000');
         seen.push(texts('#clients .badge'), group());
-        await step('resume billing-1');
+        await step('resume-client billing-1');
         await step('crash-client billing-1');
         await step('advance-clock 10000');
         return [...seen, texts('#groups p')[1], texts('#oracles .good').length];";

@@ -60,7 +60,10 @@ fn random_crash_becomes_one_crash_at_a_named_event() {
 fn lost_response_becomes_a_drop_of_that_response() {
     let mark = mark("partition.dedup.hit");
     let text = convert(&run_with_fault(Label::ResponseLost, mark), mark);
-    assert!(text.contains("response = \"Produce\"") && text.contains("do = \"drop\""), "{text}");
+    assert!(
+        text.contains("response = \"Produce\"") && text.contains("do = \"lose-response\""),
+        "{text}"
+    );
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn cluster_scenarios_hold_with_a_bucket() {
         ("cluster.confirm.fenced", "cluster.broker.sealed"),
         ("cluster.leadership.moved_away", "cluster.broker.sealed"),
         ("late 2000\"", "late 20000\""),
-        ("delay 800\"", "delay 9000\""),
+        ("delay-request 800\"", "delay-request 9000\""),
         // The check sees only the partitions that the coordinator leads. O11 checks the offset.
         ("group_offsets = { g0 = { p0 = \"second\" } }", ""),
     ];

@@ -99,7 +99,7 @@ pub(super) fn start_and_stop(
 ) -> (SimDisk, bool) {
     let mut shadow = ShadowNode::new(Node::new(config.clone()), disk, wall_ms);
     shadow.start_despite_errors();
-    shadow.run_until_idle([Input::Stop]);
+    shadow.handle(Input::Stop);
     shadow.run_until(|shadow| shadow.in_flight.is_empty());
     shadow.disk.kill(&mut shadow.choices);
     (shadow.disk, shadow.ready)
@@ -115,9 +115,9 @@ pub(crate) fn lead(
     let config = BrokerConfig { node_id: 1, ..config.clone() };
     let mut shadow = ShadowNode::new(Node::member(config), SimDisk::default(), wall_ms);
     shadow.is_clustered = true;
-    shadow.run_until_idle([Input::Start]);
+    shadow.handle(Input::Start);
     for input in inputs {
-        shadow.run_until_idle([Input::Cluster(Box::new(input))]);
+        shadow.handle(Input::Cluster(Box::new(input)));
     }
     shadow.run_until(|shadow| shadow.ready);
     shadow.read_all(parts)
@@ -184,7 +184,7 @@ fn collect_garbage(config: &BrokerConfig, bucket: SimBucket, wall_ms: i64) -> Si
             break;
         }
     }
-    shadow.run_until_idle([Input::Stop]);
+    shadow.handle(Input::Stop);
     // A turn may still be waiting for its PUT.
     shadow.sleep(1_000 * lease_ms);
 
@@ -215,14 +215,21 @@ impl ShadowNode {
         }
     }
 
+    /// Runs the node until it is idle. Most inputs have no immediate result, and then allocate no queue.
+    fn handle(&mut self, input: Input) {
+        let mut results = std::collections::VecDeque::new();
+        self.step(input, &mut results);
+        self.run_until_idle(results);
+    }
+
     fn start(&mut self) {
-        self.run_until_idle([Input::Start]);
+        self.handle(Input::Start);
         self.run_until(|shadow| shadow.ready);
     }
 
     /// A node reports an offline log as a fatal error, and still serves the others.
     fn start_despite_errors(&mut self) {
-        self.run_until_idle([Input::Start]);
+        self.handle(Input::Start);
         while !self.ready && !self.in_flight.is_empty() {
             self.fatal_error = None;
             self.run_until(|shadow| shadow.ready || shadow.in_flight.is_empty());
@@ -321,7 +328,7 @@ impl ShadowNode {
         self.requests_sent += 1;
         let id = RequestId(self.requests_sent);
         let client_id = "shadow".into();
-        self.run_until_idle([Input::Request { id, conn: ConnId(1), version, client_id, request }]);
+        self.handle(Input::Request { id, conn: ConnId(1), version, client_id, request });
         self.run_until(|shadow| shadow.response.is_some());
         self.response.take()
     }
@@ -350,7 +357,7 @@ impl ShadowNode {
                 }
                 (_, Some(due_us)) => {
                     self.now_us = self.now_us.max(due_us);
-                    self.run_until_idle([Input::Tick]);
+                    self.handle(Input::Tick);
                 }
                 (_, None) => return,
             }
@@ -360,7 +367,7 @@ impl ShadowNode {
     fn file_done(&mut self, lane: IoQueue) {
         let done = self.disk.complete(self.now_us, lane, &self.profile, &mut self.choices);
         if let Some((ticket, _, result)) = done {
-            self.run_until_idle([Input::FileDone { ticket, result }]);
+            self.handle(Input::FileDone { ticket, result });
         }
     }
 }

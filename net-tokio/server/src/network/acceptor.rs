@@ -17,6 +17,9 @@ use crate::network::connection_quotas::{ConnectionQuotas, SlotPermit};
 /// The backoff after a failed accept, which is usually caused by a lack of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
+const BIND_BACKOFF: Duration = Duration::from_millis(20);
+const BIND_RETRIES: u32 = 100;
+
 /// The listen backlog. After a restart all clients connect at once, and a client that finds the
 /// backlog full retries only a second later.
 const BACKLOG: i32 = 4_096;
@@ -82,7 +85,22 @@ impl Acceptor {
 }
 
 /// Binds an address. If the host is empty, binds all interfaces, dual-stack if IPv6 is available.
+///
+/// It waits briefly for an address that is in use. A broker that restarts within its process can find
+/// its own closed socket still listening, because a child process holds a copy until it calls `exec`.
 pub(crate) async fn bind(address: &str) -> io::Result<(TcpListener, SocketAddr)> {
+    for _ in 0..BIND_RETRIES {
+        match bind_once(address).await {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                tokio::time::sleep(BIND_BACKOFF).await;
+            }
+            result => return result,
+        }
+    }
+    bind_once(address).await
+}
+
+async fn bind_once(address: &str) -> io::Result<(TcpListener, SocketAddr)> {
     let Some(port) = address.strip_prefix(':') else {
         let listener = TcpListener::bind(address).await?;
         runtime::set_backlog(&listener, BACKLOG);
@@ -151,7 +169,18 @@ fn listen_error(address: &str, error: io::Error) -> ServeError {
 #[cfg(test)]
 #[cfg(all(target_os = "linux", not(madsim)))]
 mod tests {
+    use verdict_transport::reserved_port::ReservedPort;
+
     use super::*;
+
+    #[tokio::test]
+    async fn bind_waits_until_a_copy_of_the_previous_socket_is_closed() {
+        let port = ReservedPort::new().unwrap();
+        let address = format!("127.0.0.1:{}", port.number());
+        let (copy, _) = bind(&address).await.unwrap();
+        let (bound, ()) = tokio::join!(biased; bind(&address), async { drop(copy) });
+        assert_eq!(bound.unwrap().1.port(), port.number());
+    }
 
     #[tokio::test]
     async fn backlog_holds_hundreds_of_simultaneous_connections() {

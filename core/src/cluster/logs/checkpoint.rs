@@ -174,8 +174,7 @@ impl TailWriter<'_> {
                 segments.push(segment);
             }
         }
-        let now_ms = policy.now_ms;
-        let expiry = policy.producer_expiry(now_ms);
+        let expiry = policy.producer_expiry();
         let log_state = prefix.log_state.after(id, *log_start, prefix.end, tail, expiry);
         let log_state_ref = if log_state.bytes() > policy.inline_log_state_bytes_max() {
             Some(self.write_state(leadership, number, &log_state))

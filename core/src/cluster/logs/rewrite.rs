@@ -262,8 +262,7 @@ fn plan_compaction(
     policy.segments_to_compact(image, log, prefix.end)?;
     // A new leader starts from the log state of the flushed prefix, so the new segments must be
     // consistent with that state.
-    let now_ms = policy.now_ms;
-    let expiry = policy.producer_expiry(now_ms);
+    let expiry = policy.producer_expiry();
     let at_prefix_end = prefix.log_state.partition(log.id(), image.log_start, prefix.end, expiry);
     let count = policy.segments_to_compact(image, log, at_prefix_end.last_stable_offset())?;
     let start = prefix.segments[0].base;

@@ -38,9 +38,9 @@ pub(crate) struct SizePolicy {
 }
 
 impl SizePolicy {
-    pub(super) const fn producer_expiry(&self, now_ms: i64) -> ProducerExpiry {
+    pub(super) const fn producer_expiry(&self) -> ProducerExpiry {
         ProducerExpiry {
-            now_ms,
+            now_ms: self.now_ms,
             expiration_ms: self.producer_id_expiration_ms,
             has_protections: self.has_protections,
         }

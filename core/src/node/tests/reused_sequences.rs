@@ -7,7 +7,17 @@ use crate::node::testing::TestNode;
 
 /// Writes one record. All have the same timestamp, so only their values differ.
 fn write(node: &mut TestNode, p: TestProducer, sequence: i32, value: &str) -> Result<i64, i16> {
-    let mut batch = BatchBuilder::new(1_000_000).producer(p.0, p.1, sequence).transactional();
+    write_at(node, p, sequence, value, 1_000_000)
+}
+
+fn write_at(
+    node: &mut TestNode,
+    p: TestProducer,
+    sequence: i32,
+    value: &str,
+    at_ms: i64,
+) -> Result<i64, i16> {
+    let mut batch = BatchBuilder::new(at_ms).producer(p.0, p.1, sequence).transactional();
     batch.push(None, Some(value.as_bytes()), &[]);
     assert_eq!(node.add(CLASSIC.add, "a", p, &["t-0"]), [0]);
     let request = produce(11, Some("a"), "t-0", ValidatedRecords::Batch(batch.build()));
@@ -72,13 +82,31 @@ fn batch_is_not_acknowledged_as_an_aborted_one_behind_a_late_batch() {
     assert_eq!(write(&mut node, p, 1, "new"), Err(UNKNOWN_PRODUCER_ID));
 }
 
-#[test]
-fn copy_of_a_committed_batch_is_deduplicated_with_log_append_time() {
+/// The times of a producer whose clock is behind the broker's, equal to it, and ahead of it.
+const PRODUCER_TIMES_MS: [i64; 3] = [5, 1_000_000, 4_000_000_000_000];
+
+fn after_commit_with_log_append_time(at_ms: i64) -> (TestNode, TestProducer) {
     let mut node = TestNode::open();
     node.topic_with("t", 1, &[("message.timestamp.type", "LogAppendTime")]);
     let p = node.init("a").unwrap();
     node.pass_ms(5);
-    write(&mut node, p, 0, "committed").unwrap();
+    write_at(&mut node, p, 0, "committed", at_ms).unwrap();
     node.end(4, "a", p, COMMIT).unwrap();
-    assert_eq!(write(&mut node, p, 0, "committed"), Ok(0));
+    (node, p)
+}
+
+#[test]
+fn copy_of_a_committed_batch_is_deduplicated_with_log_append_time() {
+    for at_ms in PRODUCER_TIMES_MS {
+        let (mut node, p) = after_commit_with_log_append_time(at_ms);
+        assert_eq!(write_at(&mut node, p, 0, "committed", at_ms), Ok(0), "{at_ms}");
+    }
+}
+
+#[test]
+fn new_batch_with_a_committed_sequence_is_stored_with_log_append_time() {
+    for at_ms in PRODUCER_TIMES_MS {
+        let (mut node, p) = after_commit_with_log_append_time(at_ms);
+        assert_eq!(write_at(&mut node, p, 0, "new", at_ms + 1), Ok(2), "{at_ms}");
+    }
 }

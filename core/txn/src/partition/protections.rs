@@ -12,9 +12,11 @@
 //! **Old timestamps.** A producer expires by the timestamp of its last record, so one that loads
 //! historical data would expire between a batch and its retry. The time of the append counts instead.
 
+use alloc::vec::Vec;
+
 use verdict_collections::ChunkMap;
 
-use super::producers::{ProducerStateEntry, is_sequence_after};
+use super::producers::{ProducerStateEntry, RETAINED_BATCHES_MAX, is_sequence_after};
 use super::recompression::RecompressedBatch;
 use super::{BatchSummary, Partition, TimestampType};
 use crate::batch::{BatchHeader, CheckedBatch};
@@ -41,6 +43,15 @@ pub(super) struct Protections {
     /// The producers whose last marker was an abort, each with the header of the batch that has opened
     /// its next transaction. The header is outdated if that append was rolled back.
     after_abort: ChunkMap<ProducerId, Option<BatchHeader>>,
+    /// The latest transactional batches of each producer that were stored with LogAppendTime, oldest first.
+    create_times: ChunkMap<ProducerId, Vec<CreateTime>>,
+}
+
+/// The producer's timestamp of a batch for which the producer state has only the broker's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct CreateTime {
+    last_offset: i64,
+    timestamp_ms: i64,
 }
 
 impl Protections {
@@ -48,7 +59,7 @@ impl Protections {
         if decision == TxnDecision::Abort {
             self.after_abort.entry(producer_id).or_default();
         } else {
-            self.forget(producer_id);
+            self.after_abort.remove(&producer_id);
         }
     }
 
@@ -58,7 +69,29 @@ impl Protections {
         }
     }
 
+    pub(super) fn on_batch(&mut self, stored: &BatchHeader) {
+        if !stored.is_transactional() || stored.timestamp_type() != TimestampType::LogAppendTime {
+            return;
+        }
+        let times = self.create_times.entry(stored.producer_id).or_default();
+        // An append that was rolled back has had the same offsets.
+        times.retain(|time| time.last_offset < stored.base_offset);
+        if times.len() == RETAINED_BATCHES_MAX {
+            times.remove(0);
+        }
+        times.push(CreateTime {
+            last_offset: stored.last_offset(),
+            timestamp_ms: stored.base_timestamp,
+        });
+    }
+
+    fn create_time_ms(&self, producer_id: ProducerId, last_offset: i64) -> Option<i64> {
+        let mut times = self.create_times.get(&producer_id)?.iter();
+        Some(times.find(|time| time.last_offset == last_offset)?.timestamp_ms)
+    }
+
     pub(super) fn forget(&mut self, producer_id: ProducerId) {
+        self.create_times.remove(&producer_id);
         self.after_abort.remove(&producer_id);
     }
 }
@@ -85,8 +118,11 @@ impl Partition {
             let Some(entry) = self.producers.get_mut(&header.producer_id) else { continue };
             if let Some((decision, _)) = marker {
                 protections.on_marker(header.producer_id, *decision);
-            } else if entry.current_txn_first_offset == Some(header.base_offset) {
-                protections.on_transaction_opened(header);
+            } else {
+                protections.on_batch(header);
+                if entry.current_txn_first_offset == Some(header.base_offset) {
+                    protections.on_transaction_opened(header);
+                }
             }
             // The log does not say when a batch was appended, but a tail is recent.
             if entry.window.last().is_some_and(|last| last.last_offset == header.last_offset()) {
@@ -166,11 +202,12 @@ impl Partition {
         // An exact copy of a committed batch is a duplicate, as in Kafka. So is one whose original has
         // been deleted, unless the last marker is known to be an abort.
         let Some(same) = entry.duplicate_of(header) else { return true };
-        // With LogAppendTime, only the time of the append is known. The records of a copy are older.
-        let has_other_records = if self.config.timestamp_type == TimestampType::LogAppendTime {
-            header.max_timestamp > same.timestamp_ms
-        } else {
-            header.max_timestamp != same.timestamp_ms
+        let create_time_ms = self.protections.as_ref().and_then(|protections| {
+            protections.create_time_ms(header.producer_id, same.last_offset)
+        });
+        let has_other_records = match create_time_ms {
+            Some(timestamp_ms) => header.base_timestamp != timestamp_ms,
+            None => header.max_timestamp != same.timestamp_ms,
         };
         has_other_records
             || self.aborted.contains(header.producer_id, same.last_offset)

@@ -21,6 +21,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "net-tokio/tests/support"))
+from broker_process import BrokerProcess
+
 ROOT = Path(__file__).resolve().parent.parent
 # Only a process that hangs reaches this limit. Its exit code is then 124.
 TIMEOUT = ["timeout", "--kill-after=60", "600"]
@@ -34,19 +37,12 @@ AUTHORIZER = [
 @contextmanager
 def broker(verdict: Path, *options: str) -> Iterator[tuple[str, str]]:
     """Runs an empty broker in a temporary directory, and yields its Kafka and HTTP addresses."""
-    command = [*TIMEOUT, str(verdict), "serve", "--listen=127.0.0.1:0", "--console=127.0.0.1:0", "--log=error"]
+    command = [str(verdict), "serve", "--listen=127.0.0.1:0", "--console=127.0.0.1:0", "--log=error", *options]
     with (
         tempfile.TemporaryDirectory() as directory,
-        subprocess.Popen([*command, *options], cwd=directory, stdout=subprocess.PIPE, encoding="utf-8") as process,
+        BrokerProcess([*command, f"--data={directory}/data"], Path(directory) / "log") as process,
     ):
-        try:
-            assert process.stdout
-            addresses = re.findall(r"127\.0\.0\.1:\d+", process.stdout.readline() + process.stdout.readline())
-            if len(addresses) != 2:
-                sys.exit("the broker did not start")
-            yield addresses[0], addresses[1]
-        finally:
-            process.terminate()
+        yield process.wait_until_ready(), process.wait_for_match(r"http://(127\.0\.0\.1:\d+)\D")[1]
 
 
 def blocks(text: str, language: str) -> list[str]:

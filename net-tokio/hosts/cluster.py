@@ -5,11 +5,15 @@ import os
 import re
 import signal
 import subprocess
+import sys
 import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Mapping
 from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests/support"))
+from broker_process import BrokerProcess
 
 BRIDGE_ADDRESS = "10.88.0.1"
 CLIENT_PORT, BROKER_PORT, HTTP_PORT = 9092, 9093, 9404
@@ -109,10 +113,7 @@ class Broker:
         command = ["ip", "netns", "exec", self.host.name, str(binary), "serve", "--bucket", cluster.bucket]
         command += ["--node-id", str(node), "--data", str(self.disk / "data")]
         command += [word for item in properties.items() for word in ("-o", "=".join(item))]
-        # With Python's handling of SIGXFSZ, a limit on the size of files makes writes fail. The pipe exempts the log.
-        with (cluster.work / f"{self.name}.log").open("a") as file:
-            log = subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=file).stdin
-        self.process = subprocess.Popen(command, env=cluster.environment, stdout=log, stderr=log, restore_signals=False)
+        self.process = BrokerProcess(command, cluster.work / f"{self.name}.log", cluster.environment).process
 
     def get(self, path: str) -> tuple[int, str]:
         return http_get(f"http://{self.host.address}:{HTTP_PORT}{path}")

@@ -7,6 +7,7 @@ is for `verdict torture --kill` and `--start`, so all state of a pair is in its 
 
 import contextlib
 import os
+import re
 import shutil
 import signal
 import socket
@@ -17,7 +18,9 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Self
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests/support"))
+from broker_process import BrokerProcess, free_port
 
 PASSWORD = "correct-horse"
 # PostgreSQL refuses to run as root.
@@ -31,14 +34,6 @@ def wait_until(description: str, condition: Callable[[], object], seconds: float
     while not condition():
         assert time.monotonic() < deadline, f"timed out waiting until {description}"
         time.sleep(0.05)
-
-
-def free_port() -> int:
-    """Returns a port below the ephemeral range, so that no connection takes it while its server is down."""
-    while True:
-        port = 10_000 + int.from_bytes(os.urandom(2), "big") % 10_000
-        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            return port
 
 
 def tool(name: str, *arguments: object) -> str:
@@ -146,31 +141,22 @@ def pair(is_synchronous: bool = True) -> Iterator[tuple[Server, Server]]:
             standby.kill()
 
 
-class Broker:
+class Broker(BrokerProcess):
     """A broker whose output goes to a file in `work`."""
 
     def __init__(self, binary: str, work: Path, bucket: str, *options: str) -> None:
         self.address = f"127.0.0.1:{free_port()}"
         self.http = f"127.0.0.1:{free_port()}"
-        self.log = work / f"broker-{self.address}.log"
         command = [binary, "serve", "--bucket", bucket, "--listen", self.address, "--data", str(work / "cache")]
         command += ["--node-id", "1", "-o", f"verdict.http.listen={self.http}", *options]
-        with self.log.open("w") as output:
-            self.process = subprocess.Popen(command, env=ENVIRONMENT, stdout=output, stderr=output)
-
-    def __enter__(self) -> Self:
-        return self
+        super().__init__(command, work / f"broker-{self.address}.log", ENVIRONMENT)
 
     def __exit__(self, error_type: object, *_: object) -> None:
-        self.process.kill()
-        self.process.wait()
-        if error_type:
-            print(*self.log.read_text().splitlines()[-20:], sep="\n", file=sys.stderr)
+        super().__exit__(error_type)
         assert PASSWORD not in self.log.read_text(), "the password is in the log"
 
     def wait_for(self, text: str = "verdict listens on") -> None:
-        wait_until(f"the broker logs '{text}'", lambda: self.process.poll() is not None or text in self.log.read_text())
-        assert text in self.log.read_text(), f"the broker has exited without logging '{text}'"
+        self.wait_for_match(re.escape(text))
 
     def assert_fails(self, text: str) -> None:
         assert self.process.wait(120) != 0

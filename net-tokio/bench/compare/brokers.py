@@ -5,6 +5,7 @@ import os
 import random
 import socket
 import subprocess
+import sys
 import threading
 import time
 import urllib.parse
@@ -12,6 +13,9 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/support"))
+from broker_process import BrokerProcess, free_port
 
 NO_REBALANCE_DELAY = "group.initial.rebalance.delay.ms=0"
 
@@ -40,11 +44,6 @@ class Broker:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
-
-
 @dataclass(frozen=True)
 class Launcher:
     cleanup: contextlib.ExitStack
@@ -53,15 +52,13 @@ class Launcher:
 
     def start(self, command: list[str], port: int) -> Broker:
         log = self.directory / f"{port}.log"
-        with log.open("w") as output:
-            process = self.cleanup.enter_context(subprocess.Popen(command, stdout=output, stderr=output))
-        self.cleanup.callback(process.kill)
+        process = self.cleanup.enter_context(BrokerProcess(command, log)).process
         deadline = time.monotonic() + 120
         while process.poll() is None and time.monotonic() < deadline:
             with contextlib.suppress(ConnectionRefusedError), socket.create_connection(("127.0.0.1", port)):
                 return Broker(f"127.0.0.1:{port}", process.pid, self.directory / str(port), command[0])
             time.sleep(0.05)
-        raise RuntimeError(f"{command[0]} did not start:\n{log.read_text()}")
+        raise RuntimeError(f"{command[0]} did not start")
 
     def verdict(self, binary: str, *flags: str) -> Broker:
         port = free_port()

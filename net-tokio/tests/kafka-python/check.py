@@ -1,12 +1,15 @@
 """Starts a broker and tests transactions, fencing and consumer groups with kafka-python."""
 
-import re
-import subprocess
 import sys
+import tempfile
+from pathlib import Path
 
 from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.admin import KafkaAdminClient, NewTopic
 from kafka.errors import KafkaError
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "support"))
+from broker_process import BrokerProcess
 
 # Limits every wait, so that a hung broker fails the checks.
 TIMEOUT_S = 60
@@ -118,18 +121,18 @@ def main():
         offsets_commit_with_transaction,
     ]
     serve = [sys.argv[1], "serve", "--ephemeral", "--listen", "127.0.0.1:0", "--log", "warn"]
-    with subprocess.Popen(serve, stdout=subprocess.PIPE, text=True) as server:
-        try:
-            broker = re.search(r"127\.0\.0\.1:\d+", server.stdout.readline())[0]
-            admin = KafkaAdminClient(bootstrap_servers=broker)
-            names = ["isolation", "open", "fencing", "source", "target"]
-            admin.create_topics([NewTopic(name, 1, 1) for name in names])
-            admin.close()
-            for check in checks:
-                check(broker)
-                print("ok", check.__name__.replace("_", " "))
-        finally:
-            server.terminate()
+    with tempfile.TemporaryDirectory() as work, BrokerProcess(serve, Path(work) / "log") as server:
+        broker = server.wait_until_ready()
+        admin = KafkaAdminClient(bootstrap_servers=broker)
+        names = ["isolation", "open", "fencing", "source", "target"]
+        admin.create_topics([NewTopic(name, 1, 1) for name in names])
+        admin.close()
+        for check in checks:
+            check(broker)
+            print("ok", check.__name__.replace("_", " "))
+        # Only a clean shutdown removes the ephemeral data.
+        server.process.terminate()
+        server.process.wait(TIMEOUT_S)
     print(f"kafka-python: {len(checks)} passed")
 
 

@@ -1,6 +1,6 @@
 //! A cluster of broker processes that share a directory as their bucket.
 
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use rdkafka::ClientConfig;
@@ -10,11 +10,11 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::message::Message;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::{Child, Command};
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
+use verdict_torture::serve_process::ServeProcess;
 
 use crate::support::TIMEOUT;
 
@@ -27,7 +27,7 @@ pub(crate) struct TestCluster {
     ports: Vec<u16>,
     properties: &'static [&'static str],
     /// The broker processes, indexed by node id minus 1.
-    pub brokers: Vec<Option<Child>>,
+    pub brokers: Vec<Option<ServeProcess>>,
 }
 
 impl TestCluster {
@@ -75,28 +75,25 @@ impl TestCluster {
     /// Starts a broker and waits until it is ready.
     pub(crate) async fn start_broker(&mut self, id: usize) {
         let dir = self.dir.path().display();
-        let mut broker = Command::new(env!("CARGO_BIN_EXE_verdict"))
+        let mut command = Command::new(env!("CARGO_BIN_EXE_verdict"));
+        command
             .args(["serve", "--log", "warn", "--bucket", &format!("{dir}/bucket")])
             .args(["--node-id", &id.to_string(), "--data", &format!("{dir}/cache-{id}")])
             .args(["--listen", &format!("127.0.0.1:{}", self.ports[id - 1])])
             .args(["-o", "verdict.lease.ms=1500"])
             .args(self.properties.iter().flat_map(|property| ["-o", property]))
-            .stdout(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()
-            .expect("it starts");
-        let stdout = broker.stdout.take().expect("it is piped");
-        let mut lines = BufReader::new(stdout).lines();
-        let line = timeout(TIMEOUT, lines.next_line()).await.expect("the broker is ready in time");
-        let line = line.expect("text").expect("the broker is ready");
-        assert!(line.ends_with(&format!("(broker {id})")), "{line}");
+            .stdout(Stdio::piped());
+        let mut broker = ServeProcess::spawn(&mut command).expect("it starts");
+        let started = spawn_blocking(move || (broker.read_line().expect("it prints text"), broker));
+        let (line, broker) =
+            timeout(TIMEOUT, started).await.expect("the broker is ready in time").unwrap();
+        assert!(line.trim_end().ends_with(&format!("(broker {id})")), "{line}");
         self.brokers[id - 1] = Some(broker);
     }
 
-    fn signal(&mut self, id: usize, signal: Signal) -> Child {
-        let broker = self.brokers[id - 1].take().expect("it runs");
-        let pid = broker.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
-        kill_process(pid.expect("it runs"), signal).expect("the child process can be signalled");
+    fn signal(&mut self, id: usize, signal: Signal) -> ServeProcess {
+        let mut broker = self.brokers[id - 1].take().expect("it runs");
+        broker.signal(signal).expect("the child process can be signalled");
         broker
     }
 
@@ -108,7 +105,10 @@ impl TestCluster {
     /// Sends SIGTERM to a broker and waits for a clean exit.
     pub(crate) async fn stop(&mut self, id: usize) {
         let mut broker = self.signal(id, Signal::TERM);
-        let status = timeout(TIMEOUT, broker.wait()).await.expect("it ends in time");
+        let status = timeout(TIMEOUT, spawn_blocking(move || broker.wait()))
+            .await
+            .expect("it ends in time")
+            .unwrap();
         assert!(status.expect("known").success());
     }
 

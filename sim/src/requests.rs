@@ -63,14 +63,6 @@ pub(crate) fn produce_to(
     Request::Produce(produce_request(id, timeout_ms, [(topic, vec![(part.into(), records)])]))
 }
 
-pub(crate) fn add_partition(
-    id: &str,
-    identity: ProducerIdAndEpoch,
-    part: PartitionNumber,
-) -> Request {
-    add_partitions(id, identity, &[part])
-}
-
 pub(crate) fn add_partitions(
     id: &str,
     identity: ProducerIdAndEpoch,
@@ -95,25 +87,15 @@ pub(crate) fn txn_offset_commit(
     id: &str,
     identity: ProducerIdAndEpoch,
     group: &str,
-    part: PartitionNumber,
-    offset: i64,
+    offsets: &[(PartitionNumber, i64)],
 ) -> Request {
-    let mut request = txn_offsets_request(id, identity, group, TOPIC, Vec::new());
-    add_txn_offsets(&mut request, &[(part, offset)]);
-    request
-}
-
-/// Adds offsets of the main topic to a TxnOffsetCommit request.
-pub(crate) fn add_txn_offsets(request: &mut Request, offsets: &[(PartitionNumber, i64)]) {
-    let Request::TxnOffsetCommit(commit) = request else { unreachable!("it commits offsets") };
-    commit.topics[0].partitions.extend(offsets.iter().map(|&(part, offset)| {
-        TxnOffsetCommitPartition {
-            partition: i32::from(part),
-            committed_offset: offset,
-            committed_leader_epoch: -1,
-            committed_metadata: None,
-        }
-    }));
+    let partitions = offsets.iter().map(|&(part, offset)| TxnOffsetCommitPartition {
+        partition: i32::from(part),
+        committed_offset: offset,
+        committed_leader_epoch: -1,
+        committed_metadata: None,
+    });
+    txn_offsets_request(id, identity, group, TOPIC, partitions.collect())
 }
 
 /// Builds a WriteTxnMarkers request, as sent by `kafka-transactions abort` or a faulty coordinator.

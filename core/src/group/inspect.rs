@@ -34,7 +34,7 @@ pub struct MemberView {
     pub client_id: Arc<str>,
     /// The client address.
     pub client_host: Arc<str>,
-    /// The assigned partitions, by topic. Empty if the assignment cannot be decoded.
+    /// The assigned partitions, by topic. Empty unless the assignment is a consumer's.
     pub partitions: Vec<(TopicName, Vec<i32>)>,
 }
 
@@ -182,14 +182,18 @@ impl GroupCoordinator {
             });
             return views.collect();
         }
-        let found = self.describe(&group.id);
-        let members = found.into_iter().flat_map(|found| found.members);
-        let views = members.map(|member| MemberView {
+        let Ok(found) = self.describe(&group.id) else { return Vec::new() };
+        let is_consumer = &*found.protocol_type == super::ids::CONSUMER;
+        let views = found.members.into_iter().map(|member| MemberView {
             id: member.id,
             instance: member.instance,
             client_id: member.client_id,
             client_host: member.client_host,
-            partitions: super::consumer::assigned_partitions(&member.assignment),
+            partitions: if is_consumer {
+                super::consumer::assigned_partitions(&member.assignment)
+            } else {
+                Vec::new()
+            },
         });
         views.collect()
     }

@@ -33,13 +33,14 @@ pub trait NodeHost {
     fn observe(&mut self, output: Output);
 
     /// Handles these inputs, and all that result from them.
-    fn run_until_idle(&mut self, inputs: impl Into<VecDeque<Input>>) {
-        let mut inputs = inputs.into();
+    fn run_until_idle(&mut self, inputs: impl IntoIterator<Item = Input>) {
+        let mut inputs = inputs.into_iter().fuse();
+        let mut results = VecDeque::new();
         let mut steps = 0_u32;
-        while let Some(input) = inputs.pop_front() {
+        while let Some(input) = inputs.next().or_else(|| results.pop_front()) {
             steps += 1;
             assert!(steps < 100_000_000, "the node never becomes idle");
-            self.step(input, &mut inputs);
+            self.step(input, &mut results);
         }
     }
 

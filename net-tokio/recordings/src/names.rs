@@ -47,6 +47,8 @@ pub struct SymbolTable {
     pub looks: BatchDetail,
     /// The highest transaction coordinator epoch seen in a response.
     pub coordinator_epoch: i32,
+    /// Whether the current step prints the protocols, members and assignments of a group response.
+    pub(crate) is_full: bool,
 }
 
 /// Converts `text` to a protocol string.

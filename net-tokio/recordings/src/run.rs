@@ -32,6 +32,8 @@ use crate::steps::VersionedRequest;
 const ONCE: &str = "once";
 /// Step flag that defers reading the response to an `answer` step.
 const LATER: &str = "later";
+/// Step flag that prints more fields of a group response.
+const FULL: &str = "full";
 /// Prefix of the argument that repeats a step. The first and last responses are printed.
 const TIMES: &str = "times=";
 /// Name of the connection used for the runner's own requests.
@@ -83,6 +85,17 @@ pub fn run(
     peer: &mut dyn Peer,
     suffix: &str,
 ) -> Result<Vec<StepResult>, RunError> {
+    let mut results = Vec::new();
+    run_steps(recording, peer, suffix, |result| results.push(result))?;
+    Ok(results)
+}
+
+fn run_steps(
+    recording: &Recording,
+    peer: &mut dyn Peer,
+    suffix: &str,
+    mut on_result: impl FnMut(StepResult),
+) -> Result<(), RunError> {
     let names = SymbolTable::new(suffix, peer.wall_ms());
     let mut runner = Runner {
         peer,
@@ -90,16 +103,34 @@ pub fn run(
         known_coordinators: BTreeSet::new(),
         retry_timeout_ms: RETRY_TIMEOUT_MS,
     };
-    let mut results = Vec::new();
     for (number, line) in (1..).zip(&recording.lines) {
         let answer = runner.line(line).map_err(|fault| RunError {
             file: format!("{}.txt", recording.name),
             line: number,
             fault,
         })?;
-        results.extend(answer.map(|answer| StepResult { line: number, answer }));
+        if let Some(answer) = answer {
+            on_result(StepResult { line: number, answer });
+        }
     }
-    Ok(results)
+    Ok(())
+}
+
+/// Replays a recording, and describes each response that differs from the one expected of Verdict.
+#[doc(hidden)]
+pub fn differences(recording: &Recording, peer: &mut dyn Peer, suffix: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    let ended = run_steps(recording, peer, suffix, |StepResult { line, answer }| {
+        let step = &recording.lines[line - 1];
+        if let RecordingLine::Ask(ask) = step
+            && ask.expected() != answer
+        {
+            let location = format!("{}.txt:{line}: {}", recording.name, step.question());
+            found.push(format!("{location}\n  - {}\n  + {answer}", ask.expected()));
+        }
+    });
+    found.extend(ended.err().map(text));
+    found
 }
 
 struct Runner<'a> {
@@ -147,13 +178,14 @@ impl Runner<'_> {
 
     fn run_request(&mut self, ask: &RequestStep) -> Result<Option<String>, String> {
         let flag = |flag: &str| ask.words.iter().any(|word| word == flag);
+        self.names.is_full = flag(FULL);
         if ask.verb == steps::ANSWER {
             let version = ask.words.iter().find_map(|word| word.strip_prefix('v')?.parse().ok());
             return self.receive(&ask.conn, version.unwrap_or(i16::MAX)).map(Some);
         }
         let words = ask.words.iter().map(String::as_str);
         let (times, words): (Vec<&str>, Vec<&str>) = words
-            .filter(|word| ![ONCE, LATER].contains(word))
+            .filter(|word| ![ONCE, LATER, FULL].contains(word))
             .partition(|word| word.starts_with(TIMES));
         let times = times.first().map(|word| word[TIMES.len()..].parse::<u32>()).transpose();
         let times = times.map_err(|error| format!("{TIMES}N: {error}"))?;

@@ -215,11 +215,8 @@ impl ShadowNode {
         }
     }
 
-    /// Runs the node until it is idle. Most inputs have no immediate result, and then allocate no queue.
     fn handle(&mut self, input: Input) {
-        let mut results = std::collections::VecDeque::new();
-        self.step(input, &mut results);
-        self.run_until_idle(results);
+        self.run_until_idle([input]);
     }
 
     fn start(&mut self) {

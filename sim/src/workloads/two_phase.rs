@@ -15,25 +15,15 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 
 use super::client::connections::{ClientCall, ClientSession};
-use super::client::error_codes::{ErrorReaction, ProducerApi, is_outcome_unknown, react};
+use super::client::error_codes::{ErrorReaction, is_outcome_unknown};
 use super::code_of;
 use crate::env::Env;
 use crate::faults::choices::{Choices, Label};
-use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
-use crate::requests as ask;
-use crate::requests::{ProducerIdAndEpoch, base_offset};
-use crate::workloads::client::transaction::{NewBatch, ProducerSession, note_outcome};
+use crate::history::{ClientId, Event, PartitionNumber, TxnNumber};
+use crate::requests::ProducerIdAndEpoch;
+use crate::workloads::client::transaction::{NewBatch, ProducerSession, TxnCall};
 use crate::workloads::spec::Keys;
-use crate::workloads::{Role, Workload};
-
-/// The purpose of a request.
-#[derive(Clone, Debug)]
-enum TwoPhaseCall {
-    Find,
-    Init,
-    Produce(u64),
-    End,
-}
+use crate::workloads::{ProducerKind, Role, Workload};
 
 /// The client's next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +41,7 @@ enum TwoPhaseStage {
     /// The database has decided.
     Decided { txn: TxnNumber, commit: bool },
     /// EndTxn is in flight.
-    Ending { txn: TxnNumber, commit: bool },
+    Ending,
 }
 
 /// The maximum number of restarts during fault injection.
@@ -64,7 +54,7 @@ pub struct TwoPhaseClient {
     /// The transactional ID and its number in the history.
     id: (String, u32),
     parts: PartitionNumber,
-    session: ClientSession<TwoPhaseCall>,
+    session: ClientSession<TxnCall>,
     stage: TwoPhaseStage,
     instance: u32,
     writer: ProducerSession,
@@ -94,12 +84,13 @@ impl TwoPhaseClient {
     ) -> Self {
         Self {
             client,
+            writer: ProducerSession::new(client, ProducerKind::V2, Some(id.clone())),
             id,
             parts,
             session: ClientSession::new(client, 5),
             stage: TwoPhaseStage::Starting,
             instance: 0,
-            writer: ProducerSession::default(),
+
             failed: false,
             planned_commits: planned_commits.into(),
             plans_commit: false,
@@ -125,30 +116,36 @@ impl TwoPhaseClient {
         env.wake(self.client, env.now_us);
     }
 
-    fn on_success(&mut self, env: &mut Env, call: &ClientCall<TwoPhaseCall>, response: &Response) {
+    fn on_success(&mut self, env: &mut Env, call: &ClientCall<TxnCall>, response: &Response) {
+        self.writer.on_success(env, &call.kind, response);
         match call.kind {
-            TwoPhaseCall::Find => self.stage = TwoPhaseStage::InitProducerId,
-            TwoPhaseCall::Init => self.initialized(env, call.asked_us, response),
-            TwoPhaseCall::Produce(app) => {
-                note_outcome(env, self.client, [app], OpOutcome::Ok, base_offset(response));
+            TxnCall::Find => self.stage = TwoPhaseStage::InitProducerId,
+            TxnCall::Init => self.initialized(env, call.asked_us, response),
+            TxnCall::End { commit, .. } => {
+                self.stage = TwoPhaseStage::Idle;
+                self.checking_liveness &= !commit;
             }
-            TwoPhaseCall::End => self.on_txn_ended(env, response),
+            _ => {}
         }
+    }
+
+    fn init(&mut self, env: &mut Env) {
+        let mut next = self.writer.init(1_000, false);
+        if let Request::InitProducerId(init) = &mut next.request {
+            init.enable2_pc = true;
+            init.keep_prepared_txn = true;
+            next.version = 6;
+        }
+        self.session.call(env, next.call, next.version, next.request);
     }
 
     fn initialized(&mut self, env: &mut Env, asked_us: u64, response: &Response) {
         let Response::InitProducerId(data) = response else { return };
-        let pid = data.producer_id;
-        let epoch = data.producer_epoch;
-        self.writer.begin_epoch(pid, epoch);
-        self.failed = false;
-        env.trace_line(self.client, || format!("is initialized as producer {pid} epoch {epoch}"));
+        self.writer.trace_identity(env);
         let found =
             ProducerIdAndEpoch::new(data.ongoing_txn_producer_id, data.ongoing_txn_producer_epoch);
         let id = self.id.1;
         if found.pid < 0 {
-            // All markers have been written, so the partition leaders know about the fencing too.
-            env.note(self.client, Event::Initialized { id, pid, epoch });
             self.stage = TwoPhaseStage::Idle;
             return;
         }
@@ -170,28 +167,11 @@ impl TwoPhaseClient {
         }
     }
 
-    fn on_txn_ended(&mut self, env: &mut Env, response: &Response) {
-        let (Response::EndTxn(data), TwoPhaseStage::Ending { txn, commit }) =
-            (response, self.stage)
-        else {
-            return;
-        };
-        env.note(self.client, Event::Ended { txn, commit, outcome: OpOutcome::Ok });
-        self.writer.begin_epoch(data.producer_id, data.producer_epoch);
-        self.failed = false;
-        self.stage = TwoPhaseStage::Idle;
-        self.checking_liveness &= !commit;
-    }
-
-    fn identity(&self) -> ProducerIdAndEpoch {
-        self.writer.identity.expect("the producer is initialized")
-    }
-
     /// Handles a call that failed permanently.
-    fn on_failure(&mut self, env: &mut Env, call: &ClientCall<TwoPhaseCall>) {
+    fn on_failure(&mut self, env: &mut Env, call: &ClientCall<TxnCall>) {
         env.trace_line(self.client, || format!("gives up on {:?}", call.kind));
-        if let TwoPhaseCall::Produce(app) = call.kind {
-            note_outcome(env, self.client, [app], call.failure(), None);
+        if let TxnCall::Produce { .. } = call.kind {
+            call.kind.note(env, self.client, call.failure());
             self.failed = true;
         } else {
             self.restart(env);
@@ -201,10 +181,11 @@ impl TwoPhaseClient {
     /// Discards all client state. Only the database survives.
     fn restart(&mut self, env: &mut Env) {
         for call in self.session.abandon(env) {
-            if let TwoPhaseCall::Produce(app) = call.kind {
-                note_outcome(env, self.client, [app], call.failure(), None);
+            if let TxnCall::Produce { .. } = call.kind {
+                call.kind.note(env, self.client, call.failure());
             }
         }
+        self.writer.restart();
         self.restarts += 1;
         self.done = self.restarts >= MAX_RESTARTS && !self.healed;
         self.stage = TwoPhaseStage::Starting;
@@ -239,13 +220,9 @@ impl TwoPhaseClient {
             match self.stage {
                 TwoPhaseStage::Starting => {
                     self.instance = env.outside.take_over(self.id.1);
-                    let find = ask::find_coordinator(&self.id.0, 1);
-                    return self.session.call(env, TwoPhaseCall::Find, 4, find);
+                    return self.init(env);
                 }
-                TwoPhaseStage::InitProducerId => {
-                    let request = keep_prepared(&self.id.0);
-                    return self.session.call(env, TwoPhaseCall::Init, 6, request);
-                }
+                TwoPhaseStage::InitProducerId => return self.init(env),
                 TwoPhaseStage::Idle => self.begin(env),
                 TwoPhaseStage::Open { txn, left: 0 } => {
                     self.stage = TwoPhaseStage::Prepared { txn }
@@ -255,15 +232,14 @@ impl TwoPhaseClient {
                     self.send(env, txn);
                 }
                 TwoPhaseStage::Prepared { txn } => {
-                    self.decide(env, txn, self.identity(), self.plans_commit && !self.failed);
+                    self.decide(env, txn, self.writer.current(), self.plans_commit && !self.failed);
                 }
                 TwoPhaseStage::Decided { txn, commit } => {
-                    self.stage = TwoPhaseStage::Ending { txn, commit };
-                    env.note(self.client, Event::EndAsked { txn, commit });
-                    let request = ask::end_txn(&self.id.0, self.identity(), commit);
-                    return self.session.call(env, TwoPhaseCall::End, 5, request);
+                    self.stage = TwoPhaseStage::Ending;
+                    let end = self.writer.end(env, txn, commit);
+                    return self.session.call(env, end.call, end.version, end.request);
                 }
-                TwoPhaseStage::Ending { .. } => return,
+                TwoPhaseStage::Ending => return,
             }
         }
     }
@@ -276,10 +252,9 @@ impl TwoPhaseClient {
             return;
         };
         self.plans_commit = plans_commit;
-        let txn = env.next_txn();
-        let id = self.id.1;
-        env.note(self.client, Event::Begun { txn, id });
-        env.outside.begin(id, self.identity(), txn);
+        self.failed = false;
+        let txn = self.writer.begin(env);
+        env.outside.begin(self.id.1, self.writer.current(), txn);
         let left = 1 + env.choices.of(self.client).below(Label::Count, 5);
         self.stage = TwoPhaseStage::Open { txn, left };
     }
@@ -287,11 +262,9 @@ impl TwoPhaseClient {
     fn send(&mut self, env: &mut Env, txn: TxnNumber) {
         let part = env.choices.of(self.client).below(Label::Target, u32::from(self.parts))
             as PartitionNumber;
-        let records = [env.next_app()];
-        let batch =
-            NewBatch::new(self.client, part, &records, 12).within(Some(&self.id.0), Some(txn));
-        let request = self.writer.produce(env, batch, |_, _| {});
-        self.session.call(env, TwoPhaseCall::Produce(records[0]), 12, request);
+        let batch = NewBatch::new(Some(txn), part, vec![env.next_app()]);
+        let produce = self.writer.produce(env, batch, |_, _| {});
+        self.session.call(env, produce.call, produce.version, produce.request);
     }
 }
 
@@ -331,13 +304,7 @@ impl Workload for TwoPhaseClient {
         let code = code_of(&response);
         call.maybe_applied |= is_outcome_unknown(env, code);
         self.last_code = code;
-        let api = match call.kind {
-            TwoPhaseCall::Find => ProducerApi::Other,
-            TwoPhaseCall::Init => ProducerApi::InitProducerId,
-            TwoPhaseCall::Produce(_) => ProducerApi::Produce,
-            TwoPhaseCall::End => ProducerApi::EndTxn,
-        };
-        match react(api, code) {
+        match call.kind.reaction(code) {
             ErrorReaction::Retry => self.session.retry(env, index, call),
             ErrorReaction::Done => self.on_success(env, &call, &response),
             ErrorReaction::Abort | ErrorReaction::Fatal => self.on_failure(env, &call),
@@ -386,14 +353,4 @@ impl Workload for TwoPhaseClient {
     fn properties(&self) -> Vec<(&'static str, &'static str)> {
         vec![("transaction.two.phase.commit.enable", "true")]
     }
-}
-
-/// Builds the InitProducerId request of a new instance, with `keepPreparedTxn` set.
-fn keep_prepared(id: &str) -> Request {
-    let mut request = ask::init_producer_id(Some(id), 1_000, ProducerIdAndEpoch::NONE);
-    if let Request::InitProducerId(init) = &mut request {
-        init.enable2_pc = true;
-        init.keep_prepared_txn = true;
-    }
-    request
 }

@@ -40,6 +40,28 @@ pub(super) struct PermanentFault {
     checked_us: u64,
 }
 
+/// The state in which a permanent fault leaves a broker.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Permanent {
+    Down,
+    WithoutBucket,
+    Partitioned,
+    FullDisk,
+    Unresolvable,
+    BrokenLinks,
+    DownWithSlowListings,
+}
+
+const PERMANENT_FAULTS: [(u32, Permanent); 7] = [
+    (1, Permanent::Down),
+    (1, Permanent::WithoutBucket),
+    (1, Permanent::Partitioned),
+    (1, Permanent::FullDisk),
+    (1, Permanent::Unresolvable),
+    (1, Permanent::BrokenLinks),
+    (1, Permanent::DownWithSlowListings),
+];
+
 impl World {
     /// Returns whether a long outage extends the work phase. In the middle of the outage, the
     /// clients and the other faults are paused, so that only the brokers' retries are simulated.
@@ -77,32 +99,32 @@ impl World {
         let broker = env.choices.below(Label::PermanentKind, count as u32) as usize;
         let others: Vec<usize> = (0..count).filter(|other| *other != broker).collect();
         let mut full_disk = None;
-        let kind = env.choices.below(Label::PermanentKind, 7);
-        let has_slow_listings = kind == 6;
+        let kind = env.choices.weighted(Label::PermanentKind, &PERMANENT_FAULTS);
+        let has_slow_listings = kind == Permanent::DownWithSlowListings;
         if env.exempts(Exemption::SlowListings, has_slow_listings) {
             env.with_bucket(|bucket, _| bucket.delay_listings(SLOW_LIST_US));
         }
         let (fault, serves_clients) = match kind {
-            0 | 6 => {
+            Permanent::Down | Permanent::DownWithSlowListings => {
                 self.brokers[broker].stays_down = true;
                 self.brokers[broker].crash(env, NO_RESTART);
                 (if has_slow_listings { "is down, and LISTs are slow," } else { "is down" }, false)
             }
-            1 => {
+            Permanent::WithoutBucket => {
                 env.with_bucket(|bucket, scheduler| bucket.cut_off(scheduler, broker, u64::MAX));
                 ("cannot reach the bucket", false)
             }
-            3 => {
+            Permanent::FullDisk => {
                 self.brokers[broker].disk.fill_until(u64::MAX);
                 full_disk = Some(broker);
                 ("has a full disk", true)
             }
-            4 => {
+            Permanent::Unresolvable => {
                 let peers = &mut env.cluster.as_mut().expect("the world has a bucket").peers;
                 others.iter().for_each(|other| peers.make_unreachable(*other, broker, u64::MAX));
                 ("has a name that does not resolve", true)
             }
-            5 => {
+            Permanent::BrokenLinks => {
                 let peers = &mut env.cluster.as_mut().expect("the world has a bucket").peers;
                 peers.make_unreachable(broker, others[0], u64::MAX);
                 for (from, to) in links(count) {
@@ -112,7 +134,7 @@ impl World {
                 }
                 ("and maybe others cannot reach some brokers", true)
             }
-            _ => {
+            Permanent::Partitioned => {
                 env.with_cluster(|cluster, scheduler| {
                     cluster.peers.cut(scheduler, broker, &others, u64::MAX);
                 });

@@ -141,6 +141,8 @@ impl Peer for NodePeer {
             bytes.truncate(length.unwrap_or_default());
             length.is_some()
         });
+        // A new process does not repeat the member ids of the last.
+        self.machine.config.entropy = self.machine.config.entropy.wrapping_add(1);
         self.machine = self.machine.crashed();
         Ok(())
     }

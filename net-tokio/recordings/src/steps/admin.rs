@@ -1,5 +1,7 @@
-//! Steps that create topics, delete topics and delete records.
+//! Steps that create, grow and delete topics, and delete records.
 
+use kacrab_protocol::generated::CreatePartitionsRequestData;
+use kacrab_protocol::generated::create_partitions_request::CreatePartitionsTopic;
 use kacrab_protocol::generated::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kacrab_protocol::generated::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
@@ -37,6 +39,20 @@ pub(crate) fn create_topic(
         CreateTopicsRequestData::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     args.finish()?;
     Ok((name.to_owned(), VersionedRequest::new(5, Request::CreateTopics(data))))
+}
+
+/// `partitions NAME COUNT`: CreatePartitions.
+pub(super) fn create_partitions(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
+    let topic = CreatePartitionsTopic::default()
+        .with_name(names.outside(args.word("a topic")?))
+        .with_count(args.find(|word| word.parse().ok()).ok_or("a count is missing")?)
+        .with_assignments(None);
+    let data =
+        CreatePartitionsRequestData::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+    Ok(VersionedRequest::new(args.version(3), Request::CreatePartitions(data)))
 }
 
 /// `delete-topic NAME`: DeleteTopics.

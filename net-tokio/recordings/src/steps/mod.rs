@@ -6,14 +6,17 @@
 
 mod admin;
 mod cluster;
+mod consumer_protocol;
 mod coordinator;
 mod group;
+mod group_admin;
 mod markers;
 mod offsets;
 mod produce;
 mod read;
 mod transaction;
 
+use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::ErrorCode;
 use verdict_core::wire::{Request, Response};
 
@@ -49,8 +52,12 @@ const STEPS: &[(&str, BuildRequest)] = &[
     ("beat", group::heartbeat),
     ("commit", offsets::commit),
     ("committed", offsets::committed),
+    ("delete-group", group_admin::delete),
+    ("delete-offsets", group_admin::delete_offsets),
     ("delete-records", admin::delete_records),
     ("delete-topic", admin::delete_topic),
+    ("describe-consumers", group_admin::describe_consumers),
+    ("describe-group", group_admin::describe),
     ("describe-txn", transaction::describe),
     ("end", transaction::end),
     ("features", cluster::update_features),
@@ -60,10 +67,12 @@ const STEPS: &[(&str, BuildRequest)] = &[
     ("join", group::join),
     ("leave", group::leave),
     ("list", read::list),
+    ("list-groups", group_admin::list),
     ("list-txns", transaction::list),
     ("markers", markers::write),
     ("member", group::consumer_group_heartbeat),
     ("offsets-to", transaction::offsets_to),
+    ("partitions", admin::create_partitions),
     ("produce", produce::produce),
     ("producers", markers::producers),
     ("read", read::fetch),
@@ -120,10 +129,20 @@ pub fn show(
         Response::WriteTxnMarkers(data) => markers::show_written(data, names),
         Response::DescribeProducers(data) => markers::show_producers(data, names),
         Response::JoinGroup(data) => group::show_join(data, names),
-        Response::SyncGroup(data) => code(data.error_code),
+        Response::SyncGroup(data) => group::show_sync(data, names),
         Response::Heartbeat(data) => code(data.error_code),
         Response::LeaveGroup(data) => group::show_leave(version, data, names),
-        Response::ConsumerGroupHeartbeat(data) => group::show_member(data),
+        Response::ConsumerGroupHeartbeat(data) => group::show_member(data, names),
+        Response::DescribeGroups(data) => group_admin::show_described(data, names),
+        Response::ConsumerGroupDescribe(data) => group_admin::show_consumers(data, names),
+        Response::ListGroups(data) => group_admin::show_list(data, names),
+        Response::DeleteGroups(data) => {
+            sorted(data.results.iter().map(|group| code(group.error_code)))
+        }
+        Response::OffsetDelete(data) => group_admin::show_deleted_offsets(data, names),
+        Response::CreatePartitions(data) => {
+            sorted(data.results.iter().map(|topic| code(topic.error_code)))
+        }
         Response::FindCoordinator(data) => coordinator::show(version, data, names),
         Response::DeleteRecords(data) => admin::show_deleted_records(data, names),
         Response::DeleteTopics(data) => admin::show_deleted_topics(data, names),
@@ -162,6 +181,23 @@ fn each(mut results: Vec<(String, String)>) -> String {
     let all: Vec<String> =
         results.iter().map(|(name, result)| format!("{name} {result}")).collect();
     if all.is_empty() { "nothing".to_owned() } else { all.join(", ") }
+}
+
+/// Formats the elements of a list whose order is unspecified.
+fn sorted(items: impl Iterator<Item = String>) -> String {
+    let mut items: Vec<_> = items.collect();
+    items.sort();
+    items.join(", ")
+}
+
+/// Formats a field as ` name=value`, unless it is null.
+fn optional(name: &str, value: Option<&KafkaString>) -> String {
+    value.map(|value| format!(" {name}={value}")).unwrap_or_default()
+}
+
+/// Takes a named argument that is sent as it is.
+fn named_text(args: &mut Args<'_>, name: &str) -> Result<Option<KafkaString>, StepError> {
+    Ok(args.named::<String>(name)?.map(KafkaString::from))
 }
 
 /// Per-partition values, grouped by topic.

@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use verdict_recordings::run::differences;
 
 use verdict_core::in_memory;
 use verdict_core::wire::Request;
@@ -42,22 +43,6 @@ fn recordings() -> Vec<Recording> {
     files().iter().map(|file| read(file).unwrap_or_else(|error| panic!("{error}"))).collect()
 }
 
-/// Returns the responses of `peer` that differ from the recording.
-fn differences(recording: &Recording, peer: &mut dyn Peer) -> Vec<String> {
-    let result = match run(recording, peer, "") {
-        Ok(result) => result,
-        Err(error) => return vec![error.to_string()],
-    };
-    let differing = result.into_iter().filter_map(|result| {
-        let RecordingLine::Ask(ask) = &recording.lines[result.line - 1] else { return None };
-        let (request, expected) = (recording.lines[result.line - 1].question(), ask.expected());
-        let location = format!("{}.txt:{}", recording.name, result.line);
-        (expected != result.answer)
-            .then(|| format!("{location}: {request}\n  - {expected}\n  + {}", result.answer))
-    });
-    differing.collect()
-}
-
 fn assert_none(differences: &[String]) {
     assert!(differences.is_empty(), "\n{}\n", differences.join("\n"));
 }
@@ -85,7 +70,7 @@ fn in_process_node_matches_the_recordings_in_both_orders() {
     for config in [in_memory::small().with_server_defaults(), in_memory::small()] {
         for recording in recordings().iter().filter(|recording| !takes_too_long(recording)) {
             let peer = NodePeer::start_from(config.clone(), recording.settings());
-            all.extend(differences(recording, &mut peer.expect("the config is valid")));
+            all.extend(differences(recording, &mut peer.expect("the config is valid"), ""));
         }
     }
     assert_none(&all);
@@ -182,7 +167,7 @@ fn over_a_socket(recording: &Recording) -> Vec<String> {
         Ok(())
     };
     let socket = SocketPeer::new(address, Some(Box::new(restart)));
-    differences(recording, &mut ManualClockPeer { socket, clock, expected_requests: 0 })
+    differences(recording, &mut ManualClockPeer { socket, clock, expected_requests: 0 }, "")
 }
 
 /// Returns whether a step is repeated so often that it needs optimization, and no real disk.

@@ -8,6 +8,7 @@ use super::consumer_group::{
 use super::harness::{check_eq, check_that};
 use super::request_helpers::text;
 use super::{BrokerHarness, CheckResult, metrics};
+use crate::faults::choices::one_of;
 
 /// The subscriptions to choose from.
 const SUBSCRIPTIONS: [&[usize]; 5] = [&[0, 1], &[0, 1], &[0, 1], &[0], &[1]];
@@ -31,7 +32,7 @@ pub(crate) fn random_changes(harness: &mut BrokerHarness<'_>) -> CheckResult {
         } else {
             check_uniform(&before, &clients, &topics)?;
         }
-        check_description(harness, &clients, &topics, "Stable", epoch, assignor)?;
+        check_description(harness, &clients, &topics, epoch, assignor)?;
     }
     metrics::check_metrics(harness)
 }
@@ -53,8 +54,8 @@ fn change(
     let subscription = SUBSCRIPTIONS[harness.pick(5) as usize];
     let mut heartbeat = clients[at].heartbeat_request(topics);
     let mut changed = false;
-    match harness.pick(6) {
-        0..3 if clients.len() < 3 => {
+    one_of! { |sum| harness.pick(sum);
+        weight 3 if clients.len() < 3 => {
             let mut client = ConsumerMember::new(
                 &clients[0].group,
                 &format!("{}-{step}", harness.pick(9)),
@@ -63,18 +64,18 @@ fn change(
             client.heartbeat(harness, topics)?;
             clients.push(client);
             return Ok(true);
-        }
-        0..3 => return clients.remove(at).leave(harness, -1).map(|()| true),
-        3 => {
+        },
+        weight 1 => {
             clients[at].assignor = Some(["uniform", "range"][harness.pick(2) as usize]);
             heartbeat.server_assignor = clients[at].assignor.map(text);
-        }
-        _ => {
+        },
+        weight 2 => {
             changed =
                 core::mem::replace(&mut clients[at].topics, subscription.to_vec()) != subscription;
             heartbeat.subscribed_topic_names =
                 Some(subscription.iter().map(|at| text(&topics[*at].name)).collect());
-        }
+        },
+        else => return clients.remove(at).leave(harness, -1).map(|()| true),
     }
     clients[at].send_heartbeat(harness, topics, heartbeat).map(|_| changed)
 }

@@ -1,20 +1,13 @@
-//! Consumer groups (KIP-848): assignments, epochs and the admin APIs.
+//! A member of a consumer group (KIP-848), and the checks of its assignment and its description.
 
 use kacrab_protocol::generated as k;
 use kacrab_protocol::uuid::KafkaUuid;
 use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 use verdict_core::wire::Request;
 
-use super::classic_group::list_group;
 use super::harness::{check_eq, check_that, request};
 use super::request_helpers::{create, text};
 use super::{BrokerHarness, CheckFailure, CheckResult};
-use crate::requests::delete_groups;
-use crate::workloads::client::error_codes::{
-    FENCED_INSTANCE_ID, FENCED_MEMBER_EPOCH, GROUP_ID_NOT_FOUND, GROUP_MAX_SIZE_REACHED,
-    INVALID_REGULAR_EXPRESSION, INVALID_REQUEST, NON_EMPTY_GROUP, NONE, UNKNOWN_MEMBER_ID,
-    UNRELEASED_INSTANCE_ID, UNSUPPORTED_ASSIGNOR,
-};
 
 /// An assignment: partitions by the index of their topic in the check's topic list.
 pub(crate) type TopicAssignment = ChunkMap<usize, ChunkSet<i32>>;
@@ -32,8 +25,7 @@ pub(crate) struct TestTopic {
 pub(super) struct ConsumerMember {
     pub(crate) group: String,
     pub(crate) member: String,
-    pub(super) instance: Option<String>,
-    pub(crate) rack: Option<&'static str>,
+
     pub(super) epoch: i32,
     /// The indexes of the topics that the member subscribes to by name.
     pub(crate) topics: Vec<usize>,
@@ -53,8 +45,7 @@ impl ConsumerMember {
         Self {
             group: group.to_owned(),
             member: member.to_owned(),
-            instance: None,
-            rack: None,
+
             epoch: 0,
             topics: topics.to_vec(),
             pattern: None,
@@ -84,8 +75,7 @@ impl ConsumerMember {
             group_id: text(&self.group),
             member_id: text(&self.member),
             member_epoch: self.epoch,
-            instance_id: self.instance.as_deref().map(text),
-            rack_id: self.rack.filter(|_| joins).map(text),
+
             rebalance_timeout_ms: if joins { REBALANCE_MS } else { -1 },
             subscribed_topic_names: named.then_some(names),
             subscribed_topic_regex: self.pattern.as_deref().filter(|_| joins).map(text),
@@ -144,7 +134,7 @@ impl ConsumerMember {
             group_id: text(&self.group),
             member_id: text(&self.member),
             member_epoch: epoch,
-            instance_id: self.instance.as_deref().map(text),
+
             rebalance_timeout_ms: -1,
             ..Default::default()
         };
@@ -219,7 +209,7 @@ pub(crate) fn check_description(
     harness: &mut BrokerHarness<'_>,
     clients: &[ConsumerMember],
     topics: &[TestTopic],
-    state: &str,
+
     epoch: i32,
     assignor: &str,
 ) -> CheckResult {
@@ -244,8 +234,7 @@ pub(crate) fn check_description(
             names.order_by(|a, b| a.as_str().cmp(b.as_str()));
             k::consumer_group_describe_response::Member {
                 member_id: text(&client.member),
-                instance_id: client.instance.as_deref().map(text),
-                rack_id: client.rack.map(text),
+
                 member_epoch: client.epoch,
                 client_id: text("sim"),
                 subscribed_topic_names: names,
@@ -260,11 +249,11 @@ pub(crate) fn check_description(
     members.order_by(|a, b| a.member_id.as_str().cmp(b.member_id.as_str()));
     let expected = k::consumer_group_describe_response::DescribedGroup {
         group_id: group,
-        group_state: text(state),
+        group_state: text("Stable"),
         group_epoch: epoch,
         assignment_epoch: epoch,
         assignor_name: text(assignor),
-        members: if state == "Empty" { Vec::new() } else { members },
+        members,
         authorized_operations: i32::MIN,
         ..Default::default()
     };
@@ -335,35 +324,6 @@ pub(crate) fn check_balanced(
     Ok(())
 }
 
-/// Checks that all partitions are assigned and, if all subscriptions are equal, that the assignment
-/// is balanced.
-fn check_assignment(
-    clients: &[ConsumerMember],
-    topics: &[TestTopic],
-    assignor: &str,
-    is_mixed: bool,
-) -> CheckResult {
-    if is_mixed {
-        check_complete(clients, topics)
-    } else {
-        check_balanced(clients, topics, assignor)
-    }
-}
-
-/// Returns the number of partitions that stayed with the same member.
-fn retained_count(before: &[ConsumerMember], after: &[ConsumerMember]) -> usize {
-    let pairs = |client: &ConsumerMember| -> ChunkSet<(usize, i32)> {
-        client.owned.iter().flat_map(|(at, all)| all.iter().map(move |part| (*at, *part))).collect()
-    };
-    let of = |client: &ConsumerMember| {
-        after.iter().find(|other| other.member == client.member).map(pairs)
-    };
-    before
-        .iter()
-        .map(|client| of(client).map_or(0, |now| now.intersection(&pairs(client)).count()))
-        .sum()
-}
-
 pub(super) fn create_topics(
     harness: &mut BrokerHarness<'_>,
     sizes: &[i32],
@@ -375,277 +335,4 @@ pub(super) fn create_topics(
         topics.push(TestTopic { name, id, partitions: *partitions });
     }
     Ok(topics)
-}
-
-/// Checks the lifecycle of a group: members join, are rejected, change their subscription, time out
-/// and leave.
-pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
-    let group = harness.name("consumers");
-    let topics = create_topics(harness, &[5, 3])?;
-    let (assignor, mixed) =
-        [("uniform", false), ("range", false), ("uniform", true)][harness.pick(3) as usize];
-    let client = |member: &str, subscription: &[usize]| ConsumerMember {
-        assignor: Some(assignor),
-        ..ConsumerMember::new(&group, member, subscription)
-    };
-    let mut clients = vec![client("m1", &[0, 1])];
-    clients[0].rack = Some("here");
-    let first = stabilize(harness, &mut clients, &topics)?;
-    check_balanced(&clients, &topics, assignor)?;
-    check_description(harness, &clients, &topics, "Stable", first, assignor)?;
-    let before = clients.clone();
-    clients.push(client("m2", if mixed { &[1] } else { &[0, 1] }));
-    let second = stabilize(harness, &mut clients, &topics)?;
-    check_eq("group epoch after a second member joined", second, first + 1)?;
-    check_assignment(&clients, &topics, assignor, mixed)?;
-    if assignor == "uniform" {
-        check_eq(
-            "number of partitions that the first member retained",
-            retained_count(&before, &clients),
-            partition_count(&clients[0]),
-        )?;
-    }
-    harness.maybe_restart()?;
-    check_description(harness, &clients, &topics, "Stable", second, assignor)?;
-    let before = clients.clone();
-    clients.push(client("m0", &[0, 1]));
-    let third = stabilize(harness, &mut clients, &topics)?;
-    if assignor == "uniform" {
-        let others = clients[..2].iter().map(partition_count).sum();
-        check_eq(
-            "number of partitions that the existing members retained",
-            retained_count(&before, &clients),
-            others,
-        )?;
-    }
-    check_assignment(&clients, &topics, assignor, mixed)?;
-    check_rejections(harness, &clients, &topics)?;
-    check_eq(
-        "group epoch after rejected requests",
-        stabilize(harness, &mut clients, &topics)?,
-        third,
-    )?;
-    // One member subscribes to fewer topics.
-    clients[0].topics = vec![0];
-    let fewer = k::ConsumerGroupHeartbeatRequestData {
-        subscribed_topic_names: Some(vec![text(&topics[0].name)]),
-        ..clients[0].heartbeat_request(&topics)
-    };
-    clients[0].send_heartbeat(harness, &topics, fewer)?;
-    let fourth = stabilize(harness, &mut clients, &topics)?;
-    check_eq("group epoch after a subscription change", fourth, third + 1)?;
-    check_complete(&clients, &topics)?;
-    check_description(harness, &clients, &topics, "Stable", fourth, assignor)?;
-    check_expiry_and_leave(harness, clients, &topics, fourth, assignor)
-}
-
-/// Checks that invalid requests are rejected without changing the group.
-fn check_rejections(
-    harness: &mut BrokerHarness<'_>,
-    clients: &[ConsumerMember],
-    topics: &[TestTopic],
-) -> CheckResult {
-    let one = &clients[0];
-    ConsumerMember { epoch: one.epoch + 1, ..one.clone() }.expect_heartbeat_code(
-        harness,
-        topics,
-        FENCED_MEMBER_EPOCH,
-    )?;
-    ConsumerMember {
-        epoch: 1,
-        owned: TopicAssignment::from([(0, ChunkSet::from([77]))]),
-        ..one.clone()
-    }
-    .expect_heartbeat_code(harness, topics, FENCED_MEMBER_EPOCH)?;
-    ConsumerMember { member: "nobody".to_owned(), ..one.clone() }.expect_heartbeat_code(
-        harness,
-        topics,
-        GROUP_MAX_SIZE_REACHED,
-    )?;
-    ConsumerMember::new(&one.group, "m9", &[0]).expect_heartbeat_code(
-        harness,
-        topics,
-        GROUP_MAX_SIZE_REACHED,
-    )?;
-    let unknown =
-        ConsumerMember { assignor: Some("unknown"), ..ConsumerMember::new(&one.group, "m9", &[0]) };
-    unknown.expect_heartbeat_code(harness, topics, UNSUPPORTED_ASSIGNOR)?;
-    let unknown_group = ConsumerMember { group: "nowhere".to_owned(), ..one.clone() };
-    unknown_group.expect_heartbeat_code(harness, topics, GROUP_ID_NOT_FOUND)?;
-    let early = k::ConsumerGroupHeartbeatRequestData {
-        rebalance_timeout_ms: -1,
-        ..ConsumerMember::new(&one.group, "m9", &[0]).heartbeat_request(topics)
-    };
-    harness.expect_code(1, Request::ConsumerGroupHeartbeat(early), INVALID_REQUEST)?;
-    harness.expect_code(2, delete_groups(&[&one.group]), NON_EMPTY_GROUP)
-}
-
-/// The session of one member expires, and the others leave.
-fn check_expiry_and_leave(
-    harness: &mut BrokerHarness<'_>,
-    mut clients: Vec<ConsumerMember>,
-    topics: &[TestTopic],
-    epoch: i32,
-    assignor: &str,
-) -> CheckResult {
-    let as_listed =
-        |state: &str| Some(("consumer".to_owned(), state.to_owned(), "consumer".to_owned()));
-    let group = clients[0].group.clone();
-    check_eq(
-        "ListGroups with matching filters",
-        list_group(harness, &group, "Stable", "consumer")?,
-        as_listed("Stable"),
-    )?;
-    for _ in 0..4 {
-        harness.sleep(700)?;
-        for client in &mut clients[1..] {
-            check_that(
-                "epoch and assignment must not change before a session expires",
-                !client.heartbeat(harness, topics)?,
-            )?;
-        }
-    }
-    harness.sleep(250)?;
-    clients[0].expect_heartbeat_code(harness, topics, UNKNOWN_MEMBER_ID)?;
-    clients.remove(0);
-    let next = stabilize(harness, &mut clients, topics)?;
-    check_eq("group epoch after a session expired", next, epoch + 1)?;
-    check_complete(&clients, topics)?;
-    clients[0].leave(harness, -1)?;
-    let gone = clients.remove(0);
-    gone.expect_heartbeat_code(harness, topics, UNKNOWN_MEMBER_ID)?;
-    let next = stabilize(harness, &mut clients, topics)?;
-    check_complete(&clients, topics)?;
-    check_description(harness, &clients, topics, "Stable", next, assignor)?;
-    clients[0].leave(harness, -1)?;
-    harness.maybe_restart()?;
-    check_description(harness, &clients, topics, "Empty", next + 1, "uniform")?;
-    check_eq(
-        "ListGroups after all members left",
-        list_group(harness, &group, "", "")?,
-        as_listed("Empty"),
-    )?;
-    harness.expect_code(2, delete_groups(&[&group]), NONE)?;
-    harness.maybe_restart()?;
-    check_eq("ListGroups after DeleteGroups", list_group(harness, &group, "", "")?, None)
-}
-
-/// Checks that a static member keeps its assignment while it is away, and that a regex subscription
-/// picks up new topics.
-pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> CheckResult {
-    let group = harness.name("patterns");
-    let mut topics = create_topics(harness, &[2, 3])?;
-    let pattern = harness.name("topic-.*");
-    let bad = ConsumerMember {
-        pattern: Some("a)(b".to_owned()),
-        ..ConsumerMember::new(&group, "m1", &[])
-    };
-    bad.expect_heartbeat_code(harness, &topics, INVALID_REGULAR_EXPRESSION)?;
-    let mut clients = vec![
-        ConsumerMember { pattern: Some(pattern), ..ConsumerMember::new(&group, "m1", &[]) },
-        ConsumerMember {
-            instance: Some("i".to_owned()),
-            ..ConsumerMember::new(&group, "m2", &[0, 1])
-        },
-    ];
-    let epoch = stabilize_with_regex(harness, &mut clients, &topics, &[0, 1])?;
-    harness.maybe_restart()?;
-    check_description(harness, &clients, &topics, "Stable", epoch, "uniform")?;
-    // The static member leaves temporarily and rejoins with a new member id.
-    let taken = ConsumerMember {
-        member: "m3".to_owned(),
-        epoch: 0,
-        owned: TopicAssignment::new(),
-        ..clients[1].clone()
-    };
-    taken.expect_heartbeat_code(harness, &topics, UNRELEASED_INSTANCE_ID)?;
-    clients[1].leave(harness, -2)?;
-    let had = clients[1].clone();
-    harness.maybe_restart()?;
-    clients[1] = ConsumerMember { assigned: TopicAssignment::new(), ..taken };
-    clients[1].heartbeat(harness, &topics)?;
-    check_eq(
-        "assignment and epoch after a static member rejoins",
-        (&clients[1].owned, clients[1].epoch),
-        (&had.owned, had.epoch),
-    )?;
-    had.expect_heartbeat_code(harness, &topics, FENCED_INSTANCE_ID)?;
-    check_eq(
-        "group epoch after a static member rejoins",
-        stabilize(harness, &mut clients, &topics)?,
-        epoch,
-    )?;
-    // A new topic is eventually matched by the regex subscription.
-    let name = harness.name("topic-later");
-    let id = create(harness, &name, 4, &[])?;
-    topics.push(TestTopic { name, id, partitions: 4 });
-    for _ in 0..24 {
-        harness.sleep(500)?;
-        for client in &mut clients {
-            client.heartbeat(harness, &topics)?;
-        }
-    }
-    let epoch = stabilize_with_regex(harness, &mut clients, &topics, &[0, 1, 2])?;
-    check_description(harness, &clients, &topics, "Stable", epoch, "uniform")?;
-    // Adding partitions to a topic triggers a new assignment.
-    increase_partitions(harness, &mut topics[0], 4)?;
-    stabilize_with_regex(harness, &mut clients, &topics, &[0, 1, 2])?;
-    let delete = super::offsets::offset_delete_request(&clients[0].group, &topics[2].name, 0);
-    harness.expect_code(
-        0,
-        delete,
-        crate::workloads::client::error_codes::GROUP_SUBSCRIBED_TO_TOPIC,
-    )?;
-    // The member switches from a regex to topic names.
-    (clients[0].pattern, clients[0].topics) = (None, vec![1]);
-    let named = k::ConsumerGroupHeartbeatRequestData {
-        subscribed_topic_names: Some(vec![text(&topics[1].name)]),
-        subscribed_topic_regex: Some(text("")),
-        ..clients[0].heartbeat_request(&topics)
-    };
-    clients[0].send_heartbeat(harness, &topics, named)?;
-    let epoch = stabilize(harness, &mut clients, &topics)?;
-    check_complete(&clients, &topics)?;
-    check_description(harness, &clients, &topics, "Stable", epoch, "uniform")
-}
-
-/// Increases the partition count of a topic to `count` with CreatePartitions.
-fn increase_partitions(
-    harness: &mut BrokerHarness<'_>,
-    topic: &mut TestTopic,
-    count: i32,
-) -> CheckResult {
-    let grown = k::create_partitions_request::CreatePartitionsTopic {
-        name: text(&topic.name),
-        count,
-        ..Default::default()
-    };
-    let request = k::CreatePartitionsRequestData {
-        topics: vec![grown],
-        timeout_ms: 5_000,
-        ..Default::default()
-    };
-    check_eq(
-        "error code of CreatePartitions",
-        request!(harness, 3, CreatePartitions(request)).results[0].error_code,
-        0,
-    )?;
-    topic.partitions = count;
-    Ok(())
-}
-
-/// Like [`stabilize`], for a group whose first member has a regex that matches the topics in
-/// `matched`.
-fn stabilize_with_regex(
-    harness: &mut BrokerHarness<'_>,
-    clients: &mut [ConsumerMember],
-    topics: &[TestTopic],
-    matched: &[usize],
-) -> CheckResult<i32> {
-    stabilize(harness, clients, topics)?;
-    let epoch = stabilize(harness, clients, topics)?;
-    let mut named = clients.to_vec();
-    named[0].topics = matched.to_vec();
-    check_complete(&named, topics)?;
-    Ok(epoch)
 }

@@ -3,13 +3,12 @@
 use kacrab_protocol::generated::ConsumerGroupHeartbeatRequestData as Beat;
 use verdict_core::wire::Request;
 
-use super::classic_group::list_group;
 use super::consumer_group::{
     ConsumerMember, REBALANCE_MS, TestTopic, create_topics, partition_count, stabilize,
 };
 use super::dynamic_config::{GROUP, alter_config};
 use super::harness::{check_eq, request};
-use super::request_helpers::{create, delete, text};
+use super::request_helpers::{create, delete, list_group, text};
 use super::{BrokerHarness, CheckResult};
 use crate::workloads::client::error_codes::{
     FENCED_MEMBER_EPOCH, INVALID_REQUEST, NONE, UNKNOWN_MEMBER_ID,
@@ -120,8 +119,8 @@ fn check_assignment_interval(
         )?;
         check_eq(
             "group state",
-            list_group(harness, &group, "", "")?.map(|(_, state, _)| state).as_deref(),
-            Some(state),
+            list_group(harness, &group)?.map(|group| group.group_state),
+            Some(text(state)),
         )?;
         harness.advance_clock(15_000);
     }

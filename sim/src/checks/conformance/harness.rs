@@ -13,7 +13,7 @@ use super::{CHECK_CONFIG, CheckFailure, CheckResult};
 use crate::env::Env;
 use crate::env::disk::MigrationMethod;
 use crate::env::event_queue::ScheduledEvent;
-use crate::faults::choices::{Choices, Label};
+use crate::faults::choices::{Choices, Label, one_of};
 use crate::history::{ClientId, Exemption};
 use crate::requests::find_coordinator;
 use crate::trace::timeline::display::api_name;
@@ -173,6 +173,15 @@ impl<'w> BrokerHarness<'w> {
         format!("x{}-{what}", self.check_count)
     }
 
+    /// Returns the suffix that makes the names of a recording unique to the current check.
+    pub(super) fn suffix(&self) -> String {
+        format!(".x{}", self.check_count)
+    }
+
+    pub(super) fn owns(&self, name: &str) -> bool {
+        name.starts_with(&self.name("")) || name.ends_with(&self.suffix())
+    }
+
     /// Returns a random number below `n`.
     pub(super) fn pick(&mut self, n: u32) -> u32 {
         self.world.env.choices.below(Label::Exam, n)
@@ -217,10 +226,10 @@ impl<'w> BrokerHarness<'w> {
     /// In one run in four, crashes and restarts the broker. In another one in four, shuts it down
     /// and migrates its logs to a new disk through Apache Kafka's format.
     pub(super) fn maybe_restart_or_migrate(&mut self) -> CheckResult {
-        match self.pick(4) {
-            3 => self.migrate(),
-            2 => self.restart(10),
-            _ => Ok(()),
+        one_of! { |sum| self.pick(sum);
+            weight 2 => Ok(()),
+            weight 1 => self.restart(10),
+            weight 1 => self.migrate(),
         }
     }
 
@@ -347,7 +356,7 @@ impl<'w> BrokerHarness<'w> {
     }
 
     /// Takes the response to a request, if it has arrived.
-    pub(super) fn try_response(&mut self, sent: RequestHandle) -> Option<Response> {
+    fn try_response(&mut self, sent: RequestHandle) -> Option<Response> {
         let client = self.world.clients[usize::from(self.client)].get_mut::<ConformanceClient>()?;
         let response = client.take(sent.conn, sent.corr)?;
         if !client.is_closed(sent.conn) {

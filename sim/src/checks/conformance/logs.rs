@@ -5,7 +5,7 @@ use kacrab_protocol::generated as k;
 use verdict_core::wire::{Request, Response};
 
 use super::harness::{check_eq, check_that, request};
-use super::request_helpers::{NO_PRODUCER, TopicPartitionRef, create, produce, text};
+use super::request_helpers::{TopicPartitionRef, create, produce, text};
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::env::disk::BYSTANDER;
 use crate::history::ObservedFetch;
@@ -13,7 +13,7 @@ use crate::requests::{fetch_data, fetch_partition};
 use crate::workloads::client::error_codes::{
     INVALID_TIMESTAMP, NONE, NOT_ENOUGH_REPLICAS, OFFSET_OUT_OF_RANGE, OUT_OF_ORDER_SEQUENCE_NUMBER,
 };
-use crate::workloads::client::records::BatchProducer;
+use crate::workloads::client::records::{BatchProducer, NO_PRODUCER};
 use crate::workloads::read_fetch;
 
 /// A produced batch: its base offset, timestamp and record ids.

@@ -7,26 +7,20 @@ use verdict_core::node::{BrokerMetrics, GroupMetrics};
 
 use super::harness::{check_eq, check_that, request};
 use super::offsets::fetch_offsets;
-use super::request_helpers::text;
-use super::{BrokerHarness, CheckResult, classic_group};
+use super::request_helpers::{describe_group, text};
+use super::{BrokerHarness, CheckResult};
 use crate::env::disk::SimDisk;
 
 /// Returns the metrics of the current check's groups. Other groups can change at any time.
 fn own_groups(harness: &BrokerHarness<'_>, metrics: BrokerMetrics) -> Vec<GroupMetrics> {
-    let prefix = harness.name("");
-    metrics
-        .group_figures
-        .into_iter()
-        .filter(|observed| observed.group.id.starts_with(&prefix))
-        .collect()
+    metrics.group_figures.into_iter().filter(|observed| harness.owns(&observed.group.id)).collect()
 }
 
 /// Checks that the broker's metrics show the groups, members, offsets and open transactions of the
 /// current check.
 pub(super) fn check_metrics(harness: &mut BrokerHarness<'_>) -> CheckResult {
-    let prefix = harness.name("");
     let mut listed = request!(harness, 5, ListGroups(Default::default())).groups;
-    listed.retain(|group| group.group_id.as_str().starts_with(&prefix));
+    listed.retain(|group| harness.owns(group.group_id.as_str()));
     let every = k::ListTransactionsRequestData { duration_filter: -1, ..Default::default() };
     let ids = request!(harness, 2, ListTransactions(every)).transaction_states;
     let metrics = harness.metrics();
@@ -34,7 +28,7 @@ pub(super) fn check_metrics(harness: &mut BrokerHarness<'_>) -> CheckResult {
         "metrics must include the state of groups and transactions",
         metrics.knows_groups && metrics.knows_transactions,
     )?;
-    for id in ids.iter().filter(|id| id.transactional_id.as_str().starts_with(&prefix)) {
+    for id in ids.iter().filter(|id| harness.owns(id.transactional_id.as_str())) {
         let observed = metrics.transactions.iter().find(|open| open.producer_id == id.producer_id);
         let expected = (id.transaction_state.as_str() == "Ongoing").then_some(true);
         check_eq(
@@ -82,7 +76,7 @@ fn check_members(harness: &mut BrokerHarness<'_>, observed: &GroupMetrics) -> Ch
             })
             .collect()
     } else {
-        let reported = classic_group::describe(harness, &observed.group.id)?;
+        let reported = describe_group(harness, &observed.group.id)?;
         let is_unreadable = reported.protocol_type.as_str() != "consumer";
         reported
             .members

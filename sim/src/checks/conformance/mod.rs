@@ -8,23 +8,24 @@
 //! restarts with a different configuration. Its logs, coordinators and checkpoints are the ones
 //! that the run left behind. At the end the broker is shut down and its [`files`] are verified.
 //!
+//! Write a new check as a [`recorded`] one, unless it needs random requests or days of time.
+//!
 //! The checks of the [`storage_model`] engine and of [`imports`] do not need a broker.
 
 mod bucket_damage;
-mod classic_group;
-mod classic_rebalances;
+
 mod consumer_churn;
 mod consumer_group;
 mod consumer_heartbeats;
 mod dynamic_config;
 mod files;
-mod group_migration;
 mod harness;
 mod imports;
 mod logs;
 mod metrics;
 mod offsets;
 mod record_validation;
+mod recorded;
 mod report;
 mod request_helpers;
 mod single_broker;
@@ -33,6 +34,7 @@ mod storage_model;
 mod transactions;
 
 use self::harness::BrokerHarness;
+use self::recorded::recording;
 use crate::env::Env;
 use crate::env::settings::has_lasting_damage;
 use crate::faults::choices::{Choices, Label};
@@ -54,30 +56,27 @@ type BrokerCheck = fn(&mut BrokerHarness<'_>) -> CheckResult;
 
 /// All broker checks. Scenarios refer to them by name.
 const BROKER_CHECKS: [(&str, BrokerCheck); 22] = [
-    ("classic group lifecycle", classic_group::lifecycle),
-    ("classic group static membership", classic_group::static_membership),
-    ("consumer group lifecycle", consumer_group::lifecycle),
+    ("classic group lifecycle", recorded::classic_lifecycle),
+    ("classic group static membership", recording!("group-classic-static-members")),
+    ("consumer group lifecycle", recording!("group-consumer-lifecycle")),
     (
         "consumer group regex subscriptions and static membership",
-        consumer_group::regex_and_static_members,
+        recording!("group-consumer-regex-and-static-members"),
     ),
     ("committed offset lifecycle", offsets::lifecycle),
     ("transaction lifecycle", transactions::lifecycle),
     ("producer id and transactional id expiration", transactions::expiration),
     ("Fetch and ListOffsets", logs::fetch_and_list_offsets),
     ("DeleteRecords and retention", logs::deletion_and_retention),
-    ("group protocol migration", group_migration::upgrade_and_downgrade),
+    ("group protocol migration", recording!("group-migration")),
     ("dynamic group configuration", dynamic_config::group_config),
     ("consumer group offset commits", offsets::consumer_group_offsets),
     ("producer sequences in a recreated topic", logs::recreated_topic),
     ("consumer group membership churn", consumer_churn::random_changes),
     ("consumer group heartbeat handling", consumer_heartbeats::heartbeat_handling),
     ("regex subscription refresh", consumer_heartbeats::regex_refresh),
-    ("classic group rebalances", classic_rebalances::rebalances),
-    (
-        "group protocol migration of static members",
-        group_migration::static_members::rolling_migration,
-    ),
+    ("classic group rebalances", recorded::classic_rebalances),
+    ("group protocol migration of static members", recording!("group-migration-of-static-members")),
     ("record validation", record_validation::validation),
     ("log compaction scheduling", record_validation::compaction_schedule),
     ("producer epoch exhaustion", transactions::epoch_exhaustion::epoch_exhaustion),

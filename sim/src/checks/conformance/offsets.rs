@@ -5,10 +5,9 @@ use kacrab_protocol::generated as k;
 use verdict_collections::IndirectSort;
 use verdict_core::wire::{Request, TxnOffsetCommitPartition};
 
-use super::classic_group::list_group;
 use super::consumer_group::{ConsumerMember, create_topics, stabilize};
 use super::harness::{check_eq, request};
-use super::request_helpers::{create, delete, text};
+use super::request_helpers::{create, delete, list_group, text};
 use super::transactions::{TxnEnd, TxnProducer};
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::requests::{add_offsets, txn_offsets_request};
@@ -166,11 +165,12 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
     expect_offsets(harness, &group, &[&a0, &a1, &most, &b0])?;
     expect_offsets(harness, &other, &[])?;
     super::metrics::check_metrics(harness)?;
-    let as_listed = Some((String::new(), "Empty".to_owned(), "classic".to_owned()));
+    let listed = list_group(harness, &group)?
+        .map(|group| [group.protocol_type, group.group_state, group.group_type]);
     check_eq(
         "ListGroups for a group with only offsets",
-        list_group(harness, &group, "", "")?,
-        as_listed,
+        listed,
+        Some(["", "Empty", "classic"].map(text)),
     )?;
     let a0 = check_pending_offset(harness, &group, a0, &[&a1, &most, &b0])?;
     harness.expect_code(0, offset_delete_request("nowhere", &a, 2), GROUP_ID_NOT_FOUND)?;
@@ -197,13 +197,13 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
     expect_offsets(harness, &other, &[])?;
     check_eq(
         "ListGroups after the group's last offset was deleted",
-        list_group(harness, &other, "", "")?,
+        list_group(harness, &other)?,
         None,
     )
 }
 
 /// Builds an OffsetDelete request.
-pub(super) fn offset_delete_request(group: &str, topic: &str, partition: i32) -> Request {
+fn offset_delete_request(group: &str, topic: &str, partition: i32) -> Request {
     let partition = k::offset_delete_request::OffsetDeleteRequestPartition {
         partition_index: partition,
         ..Default::default()
@@ -310,7 +310,7 @@ fn check_expiration(
     harness.restart(22 * HOUR_MS)?;
     harness.sleep(1_500)?;
     expect_offsets(harness, group, &[])?;
-    check_eq("ListGroups after all offsets expired", list_group(harness, group, "", "")?, None)
+    check_eq("ListGroups after all offsets expired", list_group(harness, group)?, None)
 }
 
 /// Checks that a consumer group validates the member id and epoch of offset commits and fetches,
@@ -414,7 +414,7 @@ fn check_empty_group(
     harness.restart(3 * HOUR_MS)?;
     harness.sleep(1_500)?;
     expect_offsets(harness, group, &[])?;
-    check_eq("ListGroups after all offsets expired", list_group(harness, group, "", "")?, None)
+    check_eq("ListGroups after all offsets expired", list_group(harness, group)?, None)
 }
 
 /// Checks that an offset does not expire while the commit that renews it is being written, or is

@@ -8,15 +8,13 @@ use verdict_core::wire::Response;
 use super::dynamic_config::{TOPIC, alter_config};
 use super::harness::{check_eq, check_that};
 use super::logs::read;
-use super::request_helpers::{
-    NO_PRODUCER, TopicPartitionRef, create, delete, produce, produce_bytes,
-};
+use super::request_helpers::{TopicPartitionRef, create, delete, produce, produce_bytes};
 use super::transactions::TxnProducer;
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::workloads::client::error_codes::{
     MESSAGE_TOO_LARGE, NONE, NOT_ENOUGH_REPLICAS, OUT_OF_ORDER_SEQUENCE_NUMBER,
 };
-use crate::workloads::client::records::BatchProducer;
+use crate::workloads::client::records::{BatchProducer, NO_PRODUCER};
 
 const MINUTE_MS: i64 = 60_000;
 

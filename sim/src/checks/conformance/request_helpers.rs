@@ -2,17 +2,15 @@
 
 use kacrab_protocol::generated as k;
 use kacrab_protocol::uuid::KafkaUuid;
+use verdict_collections::IndirectSort;
 use verdict_core::wire::Request;
 
 use super::harness::request;
-use super::{BrokerHarness, CheckResult};
+use super::{BrokerHarness, CheckFailure, CheckResult};
 pub(super) use crate::requests::text;
 use crate::requests::{creatable_topic, delete_topic, produce_request};
 use crate::workloads::client::error_codes::NONE;
 use crate::workloads::client::records::{BatchProducer, padded, validated};
-
-pub(super) const NO_PRODUCER: BatchProducer =
-    BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
 
 /// A partition of a topic, with a borrowed topic name.
 #[derive(Clone, Copy, Debug)]
@@ -71,4 +69,27 @@ pub(super) fn produce_bytes(
     let TopicPartitionRef { topic, partition } = at;
     let records = validated(batch, 11);
     Request::Produce(produce_request(id, 5_000, [(topic, vec![(partition, records)])]))
+}
+
+pub(super) fn describe_group(
+    harness: &mut BrokerHarness<'_>,
+    group: &str,
+) -> CheckResult<k::describe_groups_response::DescribedGroup> {
+    let request = k::DescribeGroupsRequestData { groups: vec![text(group)], ..Default::default() };
+    let mut actual = request!(harness, 6, DescribeGroups(request));
+    let mut actual = actual
+        .groups
+        .pop()
+        .ok_or_else(|| CheckFailure("DescribeGroups response contains no group".to_owned()))?;
+    actual.members.order_by(|a, b| a.member_id.as_str().cmp(b.member_id.as_str()));
+    Ok(actual)
+}
+
+/// Returns the protocol type, state and type of a group, if it is listed.
+pub(super) fn list_group(
+    harness: &mut BrokerHarness<'_>,
+    group: &str,
+) -> CheckResult<Option<k::list_groups_response::ListedGroup>> {
+    let groups = request!(harness, 5, ListGroups(Default::default())).groups;
+    Ok(groups.into_iter().find(|listed| listed.group_id.as_str() == group))
 }

@@ -6,7 +6,7 @@ use super::CheckResult;
 use super::days::LiveState;
 use crate::env::configs::Resource;
 use crate::env::final_read::{FinalRead, StoredRecord};
-use crate::faults::choices::{Choices, Label};
+use crate::faults::choices::{Choices, Label, one_of};
 use crate::history::key_of;
 use crate::requests::TOPIC;
 use crate::workloads::{Auditor, ModelTopics, Operator, Producer};
@@ -32,11 +32,13 @@ impl World {
         }
         // Client 1 is a producer.
         self.stop_clients(|index| index <= 1 || index == operator);
-        match self.env.choices.below(Label::Days, 6) {
-            1 => self.check_retention(operator),
-            2 => self.check_producer_expiration(operator),
-            3 | 4 if may_compact => self.check_compaction(operator, &read),
-            _ => Ok(()),
+        one_of! { |sum| self.env.choices.below(Label::Days, sum);
+            weight 1 => Ok(()),
+            weight 1 => self.check_retention(operator),
+            weight 1 => self.check_producer_expiration(operator),
+            weight 2 if may_compact => self.check_compaction(operator, &read),
+            weight 1 => Ok(()),
+            else => Ok(()),
         }
     }
 

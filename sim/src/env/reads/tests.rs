@@ -32,7 +32,7 @@ fn check_at(
         partitions: vec![partition],
         ..Default::default()
     }];
-    let writer = BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
+    let writer = NO_PRODUCER;
     response.records = vec![vec![has_record.then(|| batch(writer, 0, &[1])).into_iter().collect()]];
     model.on_response(
         &read,

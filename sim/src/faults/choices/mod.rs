@@ -41,3 +41,24 @@ pub trait Choices {
         unreachable!("the choice is below the sum of the weights")
     }
 }
+
+/// Like [`Choices::weighted`], for options that are code: runs one row of a weighted table. The first
+/// argument draws a number below the sum of the weights. A row whose condition fails runs the `else` row.
+macro_rules! one_of {
+    (
+        |$sum:ident| $draw:expr;
+        $(weight $weight:literal $(if $condition:expr)? => $row:expr,)+
+        $(else => $fallback:expr,)?
+    ) => {{
+        let $sum = [$($weight),+].into_iter().sum();
+        let mut left = $draw as i64;
+        let mut is_drawn = |weight: i64| {
+            left -= weight;
+            (-weight..0).contains(&left)
+        };
+        $(if is_drawn($weight) $(&& $condition)? { $row } else)+ { one_of!(@else $($fallback)?) }
+    }};
+    (@else $fallback:expr) => { $fallback };
+    (@else) => { unreachable!("a table with a condition has an `else` row") };
+}
+pub(crate) use one_of;

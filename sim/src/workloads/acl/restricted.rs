@@ -15,7 +15,7 @@ use crate::workloads::client::error_codes::{
     NONE, OFFSET_OUT_OF_RANGE, TOPIC_AUTHORIZATION_FAILED,
 };
 use crate::workloads::client::fetching::{fetch, read_fetch};
-use crate::workloads::client::transaction::{NewBatch, produce_plain};
+use crate::workloads::client::transaction::{NewBatch, ProducerSession};
 use crate::workloads::spec::{Keys, Setup, Spec};
 use crate::workloads::{Client, Role, Workload, code_of};
 
@@ -103,7 +103,8 @@ impl Workload for RestrictedClient {
             );
         }
         let app = env.next_app();
-        let request = produce_plain(env, NewBatch::new(self.client, part, &[app], 9));
+        let batch = NewBatch { version: Some(9), ..NewBatch::new(None, part, vec![app]) };
+        let request = ProducerSession::plain(self.client).produce(env, batch, |_, _| {}).request;
         self.session.call_within(env, RestrictedCall::Write { app }, 9, request, 0);
     }
 

@@ -18,13 +18,13 @@ use self::script::AdminOp;
 use super::client::connections::ClientSession;
 use super::client::error_codes::{GROUP_ID_NOT_FOUND, INVALID_PARTITIONS, NONE};
 use super::client::records::{BatchProducer, padded, validated};
-use super::client::transaction::{NewBatch, produce_plain};
+use super::client::transaction::NewBatch;
 use super::modelled::outcome_of;
 use super::modelled::topics::create_partitions;
 use super::share;
 use super::share::requests;
 use crate::env::Env;
-use crate::faults::choices::{Choices, Label};
+use crate::faults::choices::{Choices, Label, one_of};
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
 use crate::oracles::HarnessCheck;
 use crate::requests as ask;
@@ -32,6 +32,8 @@ use crate::requests::{
     DOWNGRADE, SIDE_PARTS, SIDE_TOPIC, TOPIC, UPGRADE, delete_records, list_offsets, text,
     update_level,
 };
+use crate::workloads::client::records::NO_PRODUCER;
+use crate::workloads::client::transaction::ProducerSession;
 use crate::workloads::spec::Keys;
 use crate::workloads::{Role, Workload};
 
@@ -221,25 +223,25 @@ impl AdminClient {
                 offset_commit(&group, 0, retention_ms),
             );
         }
-        let (version, request) = match env.choices.of(self.client).below(Label::Operation, 14) {
-            0..=2 => (7, create_side_topic()),
-            3 => (5, ask::delete_topic(SIDE_TOPIC)),
-            4 | 5 => (9, self.side_produce_request(env, -1)),
-            6 => return self.produce_without_acks(env),
-            7 => return self.produce_future_timestamp(env, part),
-            8 => {
+        let (version, request) = one_of! { |sum| env.choices.of(self.client).below(Label::Operation, sum);
+            weight 3 => (7, create_side_topic()),
+            weight 1 => (5, ask::delete_topic(SIDE_TOPIC)),
+            weight 2 => (9, self.side_produce_request(env, -1)),
+            weight 1 => return self.produce_without_acks(env),
+            weight 1 => return self.produce_future_timestamp(env, part),
+            weight 1 => {
                 let back_ms = i64::from(env.choices.of(self.client).below(Label::Count, 30_000));
                 (7, list_offsets(TOPIC, part, env.wall_ms() - back_ms))
-            }
-            9 if self.trims => {
+            },
+            weight 1 if self.trims => {
                 let offset = i64::from(env.choices.of(self.client).below(Label::Count, 40));
                 (2, delete_records(TOPIC, part, offset))
-            }
-            9 => (2, delete_records(SIDE_TOPIC, part, -1)),
-            10 => (8, offset_commit(SIDE_GROUP, 0, -1)),
-            11 => (8, ask::offset_fetch_of(SIDE_TOPIC, SIDE_GROUP, 0, false)),
-            12 => (4, offset_commit("gx", 0, 500)),
-            _ => (8, offset_commit(SIDE_GROUP, 1, -2)),
+            },
+            weight 1 => (8, offset_commit(SIDE_GROUP, 0, -1)),
+            weight 1 => (8, ask::offset_fetch_of(SIDE_TOPIC, SIDE_GROUP, 0, false)),
+            weight 1 => (4, offset_commit("gx", 0, 500)),
+            weight 1 => (8, offset_commit(SIDE_GROUP, 1, -2)),
+            else => (2, delete_records(SIDE_TOPIC, part, -1)),
         };
         self.session.call(env, AdminCall::Other, version, request);
     }
@@ -258,7 +260,7 @@ impl AdminClient {
 
     /// Builds a Produce request with a record for every partition of the side topic.
     fn side_produce_request(&mut self, env: &mut Env, acks: i16) -> Request {
-        let mut writer = BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
+        let mut writer = NO_PRODUCER;
         let mut at_ms = env.wall_ms();
         if self.uses_many_groups {
             writer =
@@ -289,9 +291,12 @@ impl AdminClient {
     /// Produces a record with a timestamp two days in the future to the main topic.
     fn produce_future_timestamp(&mut self, env: &mut Env, part: PartitionNumber) {
         let app = env.next_app();
-        let records = [app];
-        let batch = NewBatch::new(self.client, part, &records, 9);
-        let request = produce_plain(env, NewBatch { age_ms: -2 * DAY_MS, ..batch });
+        let batch = NewBatch {
+            version: Some(9),
+            age_ms: -2 * DAY_MS,
+            ..NewBatch::new(None, part, vec![app])
+        };
+        let request = ProducerSession::plain(self.client).produce(env, batch, |_, _| {}).request;
         self.session.call(env, AdminCall::InvalidRecord(app), 9, request);
     }
 }

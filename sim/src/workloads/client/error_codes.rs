@@ -39,14 +39,8 @@ pub(crate) const NOT_ENOUGH_REPLICAS: i16 = 19;
 pub(crate) const NOT_ENOUGH_REPLICAS_AFTER_APPEND: i16 = 20;
 /// `ErrorCode::IllegalGeneration`.
 pub(crate) const ILLEGAL_GENERATION: i16 = 22;
-/// `ErrorCode::InconsistentGroupProtocol`.
-pub(crate) const INCONSISTENT_GROUP_PROTOCOL: i16 = 23;
-/// `ErrorCode::InvalidGroupId`.
-pub(crate) const INVALID_GROUP_ID: i16 = 24;
 /// `ErrorCode::UnknownMemberId`.
 pub(crate) const UNKNOWN_MEMBER_ID: i16 = 25;
-/// `ErrorCode::InvalidSessionTimeout`.
-pub(crate) const INVALID_SESSION_TIMEOUT: i16 = 26;
 /// `ErrorCode::RebalanceInProgress`.
 pub(crate) const REBALANCE_IN_PROGRESS: i16 = 27;
 /// `ErrorCode::TopicAuthorizationFailed`.
@@ -85,8 +79,6 @@ pub(crate) const OPERATION_NOT_ATTEMPTED: i16 = 55;
 pub(crate) const KAFKA_STORAGE_ERROR: i16 = 56;
 /// `ErrorCode::UnknownProducerId`.
 pub(crate) const UNKNOWN_PRODUCER_ID: i16 = 59;
-/// `ErrorCode::NonEmptyGroup`.
-pub(crate) const NON_EMPTY_GROUP: i16 = 68;
 /// `ErrorCode::GroupIdNotFound`.
 pub(crate) const GROUP_ID_NOT_FOUND: i16 = 69;
 /// `ErrorCode::FetchSessionIdNotFound`.

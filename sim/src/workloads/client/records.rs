@@ -85,6 +85,9 @@ pub(crate) fn validated(bytes: Bytes, version: i16) -> ValidatedRecords {
     )
 }
 
+pub(crate) const NO_PRODUCER: BatchProducer =
+    BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,7 +5,7 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 
 use crate::env::Env;
-use crate::faults::choices::{Choices, Label};
+use crate::faults::choices::{Choices, Label, one_of};
 use crate::history::{ClientId, Event, PartitionNumber};
 use crate::requests::{TOPIC, list_end, list_offsets, listed_offset};
 use crate::workloads::client::connections::ClientSession;
@@ -168,11 +168,11 @@ impl Workload for SimpleConsumer {
             fetch.max_bytes = 50 << 20;
             fetch.topics[0].partitions[0].partition_max_bytes = 1 << 20;
         } else if varies && let Request::Fetch(fetch) = &mut request {
-            match env.choices.of(self.client).below(Label::Read, 10) {
-                7 => fetch.min_bytes = 150,
-                8 => fetch.max_bytes = 50,
-                9 => fetch.topics[0].partitions[0].partition_max_bytes = max / 16,
-                _ => {}
+            one_of! { |sum| env.choices.of(self.client).below(Label::Read, sum);
+                weight 7 => {},
+                weight 1 => fetch.min_bytes = 150,
+                weight 1 => fetch.max_bytes = 50,
+                weight 1 => fetch.topics[0].partitions[0].partition_max_bytes = max / 16,
             }
         }
         self.add_partitions(env, &mut request);

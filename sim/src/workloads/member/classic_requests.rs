@@ -1,11 +1,11 @@
 //! Builds the requests of classic group members and extracts values from the responses.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kacrab_protocol::generated as k;
+use kacrab_protocol::{KafkaString, generated as k};
 use verdict_core::wire::Request;
 
 use crate::history::PartitionNumber;
-use crate::requests::{self, ProducerIdAndEpoch, TOPIC, text};
+use crate::requests::{TOPIC, text};
 
 /// The name of the only assignor.
 const PROTOCOL: &str = "spread";
@@ -32,7 +32,7 @@ pub struct MemberTimeouts {
 /// Builds a JoinGroup request. `variant` goes into the user data, so the coordinator sees each
 /// value as a different subscription.
 pub(super) fn join(membership: &MemberIdentity, timeouts: MemberTimeouts, variant: i32) -> Request {
-    let mut metadata = BytesMut::new();
+    let mut metadata = BytesMut::with_capacity(16 + TOPIC.len());
     metadata.put_i16(0);
     metadata.put_i32(1);
     metadata.put_i16(TOPIC.len() as i16);
@@ -40,7 +40,7 @@ pub(super) fn join(membership: &MemberIdentity, timeouts: MemberTimeouts, varian
     metadata.put_i32(4);
     metadata.put_i32(variant);
     let protocol = k::join_group_request::JoinGroupRequestProtocol {
-        name: text(PROTOCOL),
+        name: KafkaString::from_static(PROTOCOL),
         metadata: metadata.freeze(),
         ..Default::default()
     };
@@ -50,7 +50,7 @@ pub(super) fn join(membership: &MemberIdentity, timeouts: MemberTimeouts, varian
         rebalance_timeout_ms: timeouts.rebalance_ms,
         member_id: text(&membership.member),
         group_instance_id: membership.instance.as_deref().map(text),
-        protocol_type: text("consumer"),
+        protocol_type: KafkaString::from_static("consumer"),
         protocols: vec![protocol],
         ..Default::default()
     })
@@ -72,8 +72,8 @@ pub(super) fn sync(
         generation_id: membership.generation,
         member_id: text(&membership.member),
         group_instance_id: membership.instance.as_deref().map(text),
-        protocol_type: Some(text("consumer")),
-        protocol_name: Some(text(PROTOCOL)),
+        protocol_type: Some(KafkaString::from_static("consumer")),
+        protocol_name: Some(KafkaString::from_static(PROTOCOL)),
         assignments: assignments.collect(),
         ..Default::default()
     })
@@ -102,21 +102,12 @@ pub(super) fn leave(membership: &MemberIdentity) -> Request {
     })
 }
 
-/// Builds a TxnOffsetCommit request that includes the member ID and generation.
-pub(super) fn txn_offset_commit(
-    id: &str,
-    identity: ProducerIdAndEpoch,
-    membership: &MemberIdentity,
-    part: PartitionNumber,
-    offset: i64,
-) -> Request {
-    let mut request = requests::txn_offset_commit(id, identity, &membership.group, part, offset);
-    if let Request::TxnOffsetCommit(commit) = &mut request {
-        commit.generation_id = membership.generation;
-        commit.member_id = text(&membership.member);
-        commit.group_instance_id = membership.instance.as_deref().map(text);
-    }
-    request
+/// Adds the member ID and the generation to a TxnOffsetCommit request (KIP-447).
+pub(super) fn add_group_metadata(request: &mut Request, membership: &MemberIdentity) {
+    let Request::TxnOffsetCommit(commit) = request else { unreachable!("it commits offsets") };
+    commit.generation_id = membership.generation;
+    commit.member_id = text(&membership.member);
+    commit.group_instance_id = membership.instance.as_deref().map(text);
 }
 
 /// Encodes a `ConsumerProtocolAssignment` of version 0, which the coordinator parses when it

@@ -121,7 +121,7 @@ pub struct Member {
     positions: ChunkMap<PartitionNumber, i64>,
     drained: ChunkSet<PartitionNumber>,
     round: usize,
-    coordinator_found: bool,
+
     writer: ProducerSession,
     transform_txn: Option<TransformTxn>,
     next_fetch_us: u64,
@@ -161,6 +161,7 @@ impl Member {
             protocol: plan.protocol,
             consumer_state: ConsumerProtocolState::default(),
             topic: None,
+            writer: ProducerSession::new(client, plan.kind, Some(plan.id.clone())),
             plan,
             stage: JoinStage::Unjoined,
             membership,
@@ -174,8 +175,7 @@ impl Member {
             positions: ChunkMap::new(),
             drained: ChunkSet::new(),
             round: 0,
-            coordinator_found: false,
-            writer: ProducerSession::default(),
+
             transform_txn: None,
             next_fetch_us: 0,
             asleep_until_us: 0,

@@ -8,19 +8,13 @@ use super::{JoinStage, Member, classic_requests as ask};
 use crate::env::Env;
 use crate::faults::choices::{Choices, Label};
 use crate::history::{Event, GroupProtocol, OpOutcome, PartitionNumber, TxnNumber, deliver};
-use crate::requests::{
-    ProducerIdAndEpoch, TOPIC, add_offsets, add_partition, add_txn_offsets, base_offset, end_txn,
-    fetched_offset, find_coordinator, init_producer_id, list_offsets, listed_offset, metadata,
-    offset_fetch,
-};
-use crate::workloads::ProducerKind;
+use crate::requests::{TOPIC, fetched_offset, list_offsets, listed_offset, metadata, offset_fetch};
 use crate::workloads::client::connections::ClientCall;
 use crate::workloads::client::error_codes::{
-    DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, NONE, OFFSET_OUT_OF_RANGE, ProducerApi,
-    STALE_MEMBER_EPOCH, UNKNOWN_MEMBER_ID, react,
+    ErrorReaction, NONE, OFFSET_OUT_OF_RANGE, STALE_MEMBER_EPOCH, UNKNOWN_MEMBER_ID,
 };
 use crate::workloads::client::fetching::{fetch, read_fetch};
-use crate::workloads::client::transaction::{NewBatch, note_outcome};
+use crate::workloads::client::transaction::{NewBatch, TxnCall, TxnRequest};
 
 /// The purpose of a request. The number after a partition is the assignment under which the request
 /// was sent.
@@ -28,20 +22,16 @@ use crate::workloads::client::transaction::{NewBatch, note_outcome};
 pub(super) enum TransformCall {
     /// Looks up the topic ID, which the consumer protocol needs.
     Topic,
-    Find,
-    Init,
     Committed(PartitionNumber, u64),
     Earliest(PartitionNumber, u64),
     Fetch(PartitionNumber, u64),
-    TxnStep(TxnStep),
+    Txn(TxnCall),
 }
 
 /// The steps of a transaction, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TxnStep {
-    AddPartition,
     Produce,
-    AddOffsets,
     Offsets,
     End(bool),
 }
@@ -65,12 +55,6 @@ pub(super) struct TransformTxn {
     step: TxnStep,
 }
 
-impl TransformTxn {
-    fn offsets(&self) -> impl Iterator<Item = (PartitionNumber, i64)> {
-        [(self.part, self.next)].into_iter().chain(self.others.iter().copied())
-    }
-}
-
 impl Member {
     /// Sends the next request of the loop, if there is one.
     pub(super) fn poll_transform(&mut self, env: &mut Env) {
@@ -86,18 +70,12 @@ impl Member {
         if self.is_service() {
             return self.poll_service(env);
         }
-        let (id, _) = &self.plan.id;
-        if !self.coordinator_found {
-            return self.work.call(env, TransformCall::Find, 4, find_coordinator(id, 1));
-        }
-        if self.writer.identity.is_none() {
-            let request =
-                init_producer_id(Some(id), self.plan.timeout_ms, ProducerIdAndEpoch::NONE);
-            return self.work.call(env, TransformCall::Init, 4, request);
-        }
-        if let Some(transform) = &self.transform_txn {
-            let step = transform.step;
-            return self.send_step(env, step);
+        let next = match self.writer.identity {
+            None => Some(self.writer.init(self.plan.timeout_ms, false)),
+            Some(_) => self.next_txn_request(env),
+        };
+        if let Some(next) = next {
+            return self.work.call(env, TransformCall::Txn(next.call), next.version, next.request);
         }
         if self.stage == JoinStage::Member && !self.is_drained(env) {
             self.read(env);
@@ -145,55 +123,30 @@ impl Member {
         self.work.call(env, TransformCall::Fetch(part, assignment), 12, request);
     }
 
-    /// Sends the request for a step of the current transaction.
-    fn send_step(&mut self, env: &mut Env, step: TxnStep) {
-        let (Some(identity), Some(transform)) = (self.writer.identity, &self.transform_txn) else {
-            return;
-        };
-        let id = &self.plan.id.0;
-        let group = &transform.membership.group;
-        let v2 = self.plan.kind == ProducerKind::V2;
-        let (version, request) = match step {
-            TxnStep::AddPartition => (3, add_partition(id, identity, transform.output)),
-            TxnStep::Produce => return self.produce(env),
-            TxnStep::AddOffsets => (3, add_offsets(id, identity, group)),
-            TxnStep::Offsets => {
-                let part = transform.part;
-                let offset = transform.next;
-                let txn = Some(transform.txn);
-                let group = self.plan.group;
+    /// Returns the next request of the current transaction, if there is one.
+    fn next_txn_request(&mut self, env: &mut Env) -> Option<TxnRequest> {
+        let transform = self.transform_txn.as_ref()?;
+        let TransformTxn { txn, output, .. } = *transform;
+        let group = self.plan.group;
+        Some(match transform.step {
+            TxnStep::Produce => self.writer.add_partition(output, []).unwrap_or_else(|| {
+                let apps = transform.apps.iter().map(|&(app, _)| app).collect();
+                self.writer.produce(env, NewBatch::new(Some(txn), output, apps), |env, index| {
+                    let (app, from) = transform.apps[index];
+                    env.note(self.client, Event::Derived { app, group, from });
+                })
+            }),
+            TxnStep::Offsets => self.writer.add_group(group).unwrap_or_else(|| {
+                let offsets = [&[(transform.part, transform.next)], &transform.others[..]].concat();
                 let owner = self.sends_group_metadata.then_some(transform.owner);
-                for (part, offset) in transform.offsets() {
-                    env.note(self.client, Event::OffsetAsked { group, part, offset, txn, owner });
+                let mut commit = self.writer.commit_offsets(env, txn, group, offsets, owner);
+                if self.sends_group_metadata {
+                    ask::add_group_metadata(&mut commit.request, &transform.membership);
                 }
-                let of = &transform.membership;
-                let mut request = if self.sends_group_metadata {
-                    ask::txn_offset_commit(id, identity, of, part, offset)
-                } else {
-                    crate::requests::txn_offset_commit(id, identity, &of.group, part, offset)
-                };
-                add_txn_offsets(&mut request, &transform.others);
-                (if v2 { 5 } else { 3 }, request)
-            }
-            TxnStep::End(commit) => {
-                env.note(self.client, Event::EndAsked { txn: transform.txn, commit });
-                (if v2 { 5 } else { 4 }, end_txn(id, identity, commit))
-            }
-        };
-        self.work.call(env, TransformCall::TxnStep(step), version, request);
-    }
-
-    fn produce(&mut self, env: &mut Env) {
-        let Some(transform) = &self.transform_txn else { return };
-        let apps: Vec<u64> = transform.apps.iter().map(|&(app, _)| app).collect();
-        let version = self.plan.kind.produce_version();
-        let batch = NewBatch::new(self.client, transform.output, &apps, version)
-            .within(Some(&self.plan.id.0), Some(transform.txn));
-        let request = self.writer.produce(env, batch, |env, index| {
-            let (app, from) = transform.apps[index];
-            env.note(self.client, Event::Derived { app, group: self.plan.group, from });
-        });
-        self.work.call(env, TransformCall::TxnStep(TxnStep::Produce), version, request);
+                commit
+            }),
+            TxnStep::End(commit) => self.writer.end(env, txn, commit),
+        })
     }
 
     /// Handles a response to a request of the loop.
@@ -213,13 +166,13 @@ impl Member {
                 let request = list_offsets(TOPIC, part, -2);
                 return self.work.call(env, TransformCall::Earliest(part, of), 7, request);
             }
-            (&TransformCall::TxnStep(step), _) => {
-                return self.on_step_response(env, index, call, step, code, response);
-            }
-            (TransformCall::Init, code)
-                if react(ProducerApi::InitProducerId, code) == ErrorReaction::Fatal =>
-            {
-                return self.crash(env);
+            (TransformCall::Txn(kind), _) => {
+                return match kind.reaction(code) {
+                    ErrorReaction::Done => self.on_txn_success(env, kind, response),
+                    ErrorReaction::Retry => self.work.retry(env, index, call),
+                    ErrorReaction::Abort => self.on_txn_failure(env, kind, call.failure(), false),
+                    ErrorReaction::Fatal => self.on_txn_failure(env, kind, call.failure(), true),
+                };
             }
             // A deposed coordinator that has not been notified yet returns a stale offset. The Java
             // client asks the coordinator that it joined through. This client retries until the
@@ -237,8 +190,7 @@ impl Member {
         }
         match call.kind {
             TransformCall::Topic => self.topic = topic_id(response),
-            TransformCall::Find => self.coordinator_found = true,
-            TransformCall::Init => self.initialized(env, response),
+
             TransformCall::Committed(part, of) => {
                 self.on_committed_offset(env, part, of, response, call.asked_us);
             }
@@ -248,16 +200,8 @@ impl Member {
             TransformCall::Fetch(part, of) => {
                 self.on_fetched(env, part, of, response, call.asked_us);
             }
-            TransformCall::Earliest(..) | TransformCall::TxnStep(_) => {}
+            TransformCall::Earliest(..) | TransformCall::Txn(_) => {}
         }
-    }
-
-    fn initialized(&mut self, env: &mut Env, response: &Response) {
-        let Response::InitProducerId(data) = response else { return };
-        let pid = data.producer_id;
-        let epoch = data.producer_epoch;
-        self.writer.begin_epoch(pid, epoch);
-        env.note(self.client, Event::Initialized { id: self.plan.id.1, pid, epoch });
     }
 
     fn on_committed_offset(
@@ -318,9 +262,7 @@ impl Member {
             return;
         }
         let (first, count) = self.plan.outputs;
-        let txn = env.next_txn();
-        env.note(self.client, Event::Begun { txn, id: self.plan.id.1 });
-        let v2 = self.plan.kind == ProducerKind::V2;
+        let txn = self.writer.begin(env);
         let commits_all = env.draws_batch(self.client);
         let others = self.positions.iter().map(|(other, position)| (*other, *position));
         let others = others
@@ -337,41 +279,24 @@ impl Member {
             assignment: of,
             apps: inputs.into_iter().map(|from| (env.next_app(), from)).collect(),
             next,
-            step: if v2 { TxnStep::Produce } else { TxnStep::AddPartition },
+            step: TxnStep::Produce,
         });
     }
 
-    /// Handles the response to a step of the current transaction.
-    fn on_step_response(
+    /// Handles a call of the producer that has failed for good.
+    fn on_txn_failure(
         &mut self,
         env: &mut Env,
-        index: usize,
-        call: ClientCall<TransformCall>,
-        step: TxnStep,
-        code: i16,
-        response: &Response,
+        call: &TxnCall,
+        outcome: OpOutcome,
+        is_fatal: bool,
     ) {
-        let api = match step {
-            TxnStep::AddPartition | TxnStep::AddOffsets => ProducerApi::AddToTxn,
-            TxnStep::Produce => ProducerApi::Produce,
-            TxnStep::Offsets => ProducerApi::TxnOffsetCommit,
-            TxnStep::End(_) => ProducerApi::EndTxn,
-        };
-        let failed = call.failure();
-        let duplicate = code == DUPLICATE_SEQUENCE_NUMBER;
-        match react(api, code) {
-            _ if duplicate => self.on_step_success(env, step, response),
-            ErrorReaction::Done => self.on_step_success(env, step, response),
-            ErrorReaction::Retry => self.work.retry(env, index, call),
-            ErrorReaction::Abort if step != TxnStep::End(false) => {
-                self.record_outcome(env, step, failed, None);
-                self.set_step(TxnStep::End(false));
-            }
-            ErrorReaction::Abort | ErrorReaction::Fatal => {
-                self.record_outcome(env, step, failed, None);
-                self.transform_txn = None;
-                self.crash(env);
-            }
+        call.note(env, self.client, outcome);
+        if is_fatal || matches!(call, TxnCall::End { commit: false, .. }) {
+            self.transform_txn = None;
+            self.crash(env);
+        } else {
+            self.set_step(TxnStep::End(false));
         }
     }
 
@@ -387,23 +312,20 @@ impl Member {
         }
     }
 
-    fn on_step_success(&mut self, env: &mut Env, step: TxnStep, response: &Response) {
-        let base = base_offset(response).filter(|&base| base >= 0);
-        self.record_outcome(env, step, OpOutcome::Ok, base);
-        let v2 = self.plan.kind == ProducerKind::V2;
-        let next = match step {
-            TxnStep::AddPartition => TxnStep::Produce,
-            TxnStep::Produce if v2 => TxnStep::Offsets,
-            TxnStep::Produce => TxnStep::AddOffsets,
-            TxnStep::AddOffsets => TxnStep::Offsets,
-            TxnStep::Offsets => TxnStep::End(
+    fn on_txn_success(&mut self, env: &mut Env, call: &TxnCall, response: &Response) {
+        let has_new_epoch = self.writer.on_success(env, call, response);
+        match *call {
+            TxnCall::Produce { .. } | TxnCall::AddOffsets(_) => {
+                self.set_step(TxnStep::Offsets);
+                if self.writer.has_group(self.plan.group) {
+                    self.maybe_stall(env);
+                }
+            }
+            TxnCall::Offsets { .. } => self.set_step(TxnStep::End(
                 self.healed || env.choices.of(self.client).below(Label::Decision, 10) != 9,
-            ),
-            TxnStep::End(commit) => return self.on_txn_ended(commit, response),
-        };
-        self.set_step(next);
-        if next == TxnStep::Offsets {
-            self.maybe_stall(env);
+            )),
+            TxnCall::End { commit, .. } => self.on_txn_ended(commit, has_new_epoch),
+            TxnCall::Find | TxnCall::Init | TxnCall::Add(_) => {}
         }
     }
 
@@ -426,7 +348,7 @@ impl Member {
     }
 
     /// Updates the position and the producer epoch after the transaction has ended.
-    fn on_txn_ended(&mut self, commit: bool, response: &Response) {
+    fn on_txn_ended(&mut self, commit: bool, has_new_epoch: bool) {
         let Some(transform) = self.transform_txn.take() else { return };
         if self.is_assigned(transform.part, transform.assignment) {
             if commit {
@@ -435,58 +357,18 @@ impl Member {
                 self.positions.remove(&transform.part);
             }
         }
-        let v2 = self.plan.kind == ProducerKind::V2;
-        let has_new_epoch = v2 && self.writer.on_ended(response);
+
         if !has_new_epoch && !commit {
             // The sequence numbers are uncertain after an abort, so initialize the producer again.
             self.writer.identity = None;
         }
     }
 
-    /// Records the outcome of a step in the history.
-    fn record_outcome(
-        &mut self,
-        env: &mut Env,
-        step: TxnStep,
-        outcome: OpOutcome,
-        base: Option<i64>,
-    ) {
-        let Some(transform) = &self.transform_txn else { return };
-        match step {
-            TxnStep::Produce => {
-                note_outcome(
-                    env,
-                    self.client,
-                    transform.apps.iter().map(|&(app, _)| app),
-                    outcome,
-                    base,
-                );
-            }
-            TxnStep::Offsets => {
-                let group = self.plan.group;
-                for (part, offset) in transform.offsets() {
-                    env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
-                }
-            }
-            TxnStep::End(commit) => {
-                env.note(self.client, Event::Ended { txn: transform.txn, commit, outcome });
-            }
-            TxnStep::AddPartition | TxnStep::AddOffsets => {}
-        }
-    }
-
     /// Handles a call whose deadline has passed.
     pub(super) fn on_deadline(&mut self, env: &mut Env, call: &ClientCall<TransformCall>) {
         env.trace_line(self.client, || format!("gives up on {:?}", call.kind));
-        let outcome = call.failure();
-        let TransformCall::TxnStep(step) = call.kind else { return };
-        self.record_outcome(env, step, outcome, None);
-        match step {
-            TxnStep::End(_) => {
-                self.transform_txn = None;
-                self.crash(env);
-            }
-            _ => self.set_step(TxnStep::End(false)),
+        if let TransformCall::Txn(kind) = &call.kind {
+            self.on_txn_failure(env, kind, call.failure(), matches!(kind, TxnCall::End { .. }));
         }
     }
 
@@ -494,14 +376,11 @@ impl Member {
     /// not have been applied.
     pub(super) fn reset_producer(&mut self, env: &mut Env) {
         for call in self.work.abandon(env) {
-            if let TransformCall::TxnStep(step) = call.kind {
-                let outcome = call.failure();
-                self.record_outcome(env, step, outcome, None);
+            if let TransformCall::Txn(kind) = &call.kind {
+                kind.note(env, self.client, call.failure());
             }
         }
         self.transform_txn = None;
-        self.coordinator_found = false;
-        self.writer.identity = None;
-        self.writer.sequences.clear();
+        self.writer.restart();
     }
 }

@@ -10,7 +10,7 @@ use super::topics::{During, Target, draw_topics};
 use super::{Draws, ModelResult, code, outcome_of};
 use crate::history::{OpOutcome, key_of};
 use crate::requests::{fetch_data, fetch_partition, produce_request, text};
-use crate::workloads::client::records::{BatchProducer, padded, validated};
+use crate::workloads::client::records::{NO_PRODUCER, padded, validated};
 
 /// It is between the limits on timestamps, by more than any clock is wrong.
 const SKEW_MS: i64 = 2 * 86_400_000;
@@ -146,7 +146,7 @@ impl LogModel {
             let key = key_of(self.last_record);
             let skew_ms = draws.pick(&[0, 0, 0, 0, SKEW_MS, -SKEW_MS]);
             let timestamp = draws.env.wall_ms() + skew_ms;
-            let writer = BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
+            let writer = NO_PRODUCER;
             let batch = padded(writer, timestamp, &[self.last_record], draws.pick(&PADDINGS));
             self.log(target).unknown.push(key);
             self.in_flight.push(SentBatch {

@@ -10,6 +10,7 @@ use super::{Draws, Exchange, Model, ModelResult, ModelTopics, UNKNOWN_TOPIC, cod
 use crate::env::Env;
 use crate::env::configs::ConfigModel;
 use crate::env::configs::catalog::{KEEPS_RECORDS, MODEL_TOPICS};
+use crate::faults::choices::one_of;
 use crate::history::OpOutcome;
 use crate::requests::{
     MODEL_GROUPS, ProducerIdAndEpoch, creatable_topic, create_topics, find_coordinator,
@@ -188,12 +189,12 @@ impl Model for TopicWorkload {
                 .map(|name| creatable_topic(name, 1 + draws.below(2) as i32, &KEEPS_RECORDS));
             return (7, create_topics(topics.collect()));
         }
-        match draws.below(24) {
-            0..5 => (9, self.logs.produce(draws)),
-            5..8 => (12, self.logs.fetch(draws)),
-            8..11 => (7, self.logs.list_offsets(draws)),
-            11..13 => (2, self.logs.delete_records(draws)),
-            13 => {
+        one_of! { |sum| draws.below(sum);
+            weight 5 => (9, self.logs.produce(draws)),
+            weight 3 => (12, self.logs.fetch(draws)),
+            weight 3 => (7, self.logs.list_offsets(draws)),
+            weight 2 => (2, self.logs.delete_records(draws)),
+            weight 1 => {
                 let names = draws.some(vec![MODEL_TOPICS[0], MODEL_TOPICS[1], UNKNOWN_TOPIC]);
                 (
                     3,
@@ -201,13 +202,13 @@ impl Model for TopicWorkload {
                         names.into_iter().map(|name| (name, draws.pick(&[2, PARTITIONS_MAX]))),
                     ),
                 )
-            }
-            14 => (6, keep_prepared()),
-            _ if !self.has_coordinator => (4, find_coordinator(MODEL_GROUPS[0], 0)),
-            15..19 => (8, self.offsets.commit(draws)),
-            19..22 => (8, OffsetModel::fetch(draws)),
-            22 => (0, self.offsets.delete(draws)),
-            _ => (2, self.offsets.delete_groups(draws)),
+            },
+            weight 1 => (6, keep_prepared()),
+            weight 4 if self.has_coordinator => (8, self.offsets.commit(draws)),
+            weight 3 if self.has_coordinator => (8, OffsetModel::fetch(draws)),
+            weight 1 if self.has_coordinator => (0, self.offsets.delete(draws)),
+            weight 1 if self.has_coordinator => (2, self.offsets.delete_groups(draws)),
+            else => (4, find_coordinator(MODEL_GROUPS[0], 0)),
         }
     }
 

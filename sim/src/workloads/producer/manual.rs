@@ -10,6 +10,7 @@ use super::{Producer, ProducerCall, ProducerKind};
 use crate::env::Env;
 use crate::history::{ClientId, PartitionNumber, TxnNumber};
 use crate::workloads::ClientOp;
+use crate::workloads::client::transaction::TxnCall;
 
 /// The state of a producer, as the producer itself knows it.
 #[derive(Debug, Serialize)]
@@ -32,7 +33,7 @@ pub(crate) struct ProducerView {
 impl Producer {
     pub(crate) fn view(&self) -> ProducerView {
         ProducerView {
-            transactional_id: self.id.as_ref().map(|(id, _)| id.clone()),
+            transactional_id: self.writer.id.as_ref().map(|(id, _)| id.clone()),
             producer_id: self.writer.identity.map(|identity| identity.pid),
             epoch: self.writer.identity.map(|identity| identity.epoch),
             sequences: self.writer.sequences.clone(),
@@ -45,10 +46,12 @@ impl Producer {
 
     /// Returns whether a transaction is open after the queued operations.
     pub(crate) fn ends_in_transaction(&self) -> bool {
-        let is_ending =
-            self.session.calls().any(|call| matches!(call.kind, ProducerCall::End { .. }));
+        let is_ending = self
+            .session
+            .calls()
+            .any(|call| matches!(call.kind, ProducerCall::Txn(TxnCall::End { .. })));
         self.ops.iter().fold(self.open.is_some() && !is_ending, |is_open, op| match op {
-            ClientOp::Begin => self.id.is_some(),
+            ClientOp::Begin => self.writer.id.is_some(),
             ClientOp::Commit | ClientOp::Abort | ClientOp::Init | ClientOp::Die => false,
             _ => is_open,
         })
@@ -74,7 +77,7 @@ impl Producer {
 
     /// Returns a new process with the same configuration, which begins a transaction.
     pub(crate) fn new_instance(&self, client: ClientId) -> Option<Self> {
-        let id = Some(self.id.clone()?);
+        let id = Some(self.writer.id.clone()?);
         Some(Self::new(client, self.kind, id, self.timeout_ms, vec![ClientOp::Begin]))
     }
 

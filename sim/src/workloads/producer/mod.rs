@@ -24,8 +24,9 @@ pub(crate) use self::manual::ProducerView;
 use self::ops::ClientOp;
 use super::client::connections::{ClientCall, ClientSession, ClientTimeouts};
 use super::client::error_codes::{
-    DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, NONE, OUT_OF_ORDER_SEQUENCE_NUMBER, ProducerApi,
-    UNKNOWN_TOPIC_OR_PARTITION, is_outcome_unknown, last_response, react,
+    DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, INVALID_PRODUCER_ID_MAPPING, NONE,
+    OUT_OF_ORDER_SEQUENCE_NUMBER, ProducerApi, UNKNOWN_PRODUCER_ID, UNKNOWN_TOPIC_OR_PARTITION,
+    is_outcome_unknown, last_response, react,
 };
 use super::code_of;
 use crate::env::Env;
@@ -33,7 +34,7 @@ use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Event, Exemption, OpOutcome, PartitionNumber, TxnNumber};
 use crate::oracles::HarnessCheck;
 use crate::requests::ProducerIdAndEpoch;
-use crate::workloads::client::transaction::ProducerSession;
+use crate::workloads::client::transaction::{ProducerSession, TxnCall};
 use crate::workloads::spec::Keys;
 use crate::workloads::{Role, Workload};
 
@@ -65,24 +66,10 @@ impl ProducerKind {
 /// The purpose of a request.
 #[derive(Clone, Debug)]
 enum ProducerCall {
-    Find,
+    Txn(TxnCall),
     /// FindCoordinator for a group.
     FindGroup(u16),
-    Init,
-    Add(Vec<PartitionNumber>),
-    Produce {
-        part: PartitionNumber,
-        apps: Vec<u64>,
-    },
-    AddOffsets(u16),
-    Offsets {
-        group: u16,
-        offsets: Vec<(PartitionNumber, i64)>,
-    },
-    End {
-        txn: TxnNumber,
-        commit: bool,
-    },
+
     CoordinatorEpoch,
     /// A non-transactional batch that must be rejected.
     Plain {
@@ -97,25 +84,16 @@ enum ProducerCall {
 }
 
 impl ProducerCall {
-    const fn api(&self) -> ProducerApi {
+    fn reaction(&self, code: i16) -> ErrorReaction {
         match self {
-            Self::Init => ProducerApi::InitProducerId,
-            Self::Add(_) | Self::AddOffsets(_) => ProducerApi::AddToTxn,
-            Self::Produce { .. } => ProducerApi::Produce,
-            Self::Offsets { .. } => ProducerApi::TxnOffsetCommit,
-            Self::End { .. } => ProducerApi::EndTxn,
-            Self::Find
-            | Self::FindGroup(_)
-            | Self::CoordinatorEpoch
-            | Self::Plain { .. }
-            | Self::Contradict { .. }
-            | Self::Other => ProducerApi::Other,
+            Self::Txn(call) => call.reaction(code),
+            _ => react(ProducerApi::Other, code),
         }
     }
 
     /// Returns whether the producer must wait for this request before it starts another operation.
     const fn blocks(&self) -> bool {
-        !matches!(self, Self::Produce { .. })
+        !matches!(self, Self::Txn(TxnCall::Produce { .. }))
     }
 }
 
@@ -123,8 +101,7 @@ impl ProducerCall {
 #[derive(Clone, Debug)]
 struct OpenTransaction {
     txn: TxnNumber,
-    parts: BTreeSet<PartitionNumber>,
-    groups: BTreeSet<u16>,
+
     /// Whether a request was sent, so that the coordinator may know about the transaction.
     touched: bool,
     failed: bool,
@@ -135,12 +112,11 @@ struct OpenTransaction {
 pub struct Producer {
     client: ClientId,
     kind: ProducerKind,
-    /// The transactional ID and its number in the history.
-    id: Option<(String, u32)>,
+
     timeout_ms: i32,
     session: ClientSession<ProducerCall>,
     ops: VecDeque<ClientOp>,
-    coordinator_found: bool,
+
     /// The groups whose coordinator has been found.
     groups_found: BTreeSet<u16>,
     writer: ProducerSession,
@@ -218,13 +194,12 @@ impl Producer {
         Self {
             client,
             kind,
-            id,
             timeout_ms,
             session: ClientSession::new(client, 5),
             ops: ops.into(),
-            coordinator_found: false,
+
             groups_found: BTreeSet::new(),
-            writer: ProducerSession::default(),
+            writer: ProducerSession::new(client, kind, id),
             accepted_parts: BTreeSet::new(),
             open: None,
             bump: false,
@@ -362,14 +337,22 @@ impl Producer {
     /// Records a rejection for O13.
     fn record_rejection(&self, env: &mut Env, kind: &ProducerCall, code: i16) {
         let Some(ProducerIdAndEpoch { pid, epoch }) = self.writer.identity else { return };
-        if !matches!(code, OUT_OF_ORDER_SEQUENCE_NUMBER | 46 | 49 | 59) {
+        if !matches!(
+            code,
+            OUT_OF_ORDER_SEQUENCE_NUMBER
+                | DUPLICATE_SEQUENCE_NUMBER
+                | INVALID_PRODUCER_ID_MAPPING
+                | UNKNOWN_PRODUCER_ID
+        ) {
             return;
         }
         let batch = match kind {
-            ProducerCall::Produce { part, apps } => apps.first().map(|&app| (app, *part)),
+            ProducerCall::Txn(TxnCall::Produce { part, apps }) => {
+                apps.first().map(|&app| (app, *part))
+            }
             _ => None,
         };
-        let id = self.id.as_ref().map(|&(_, id)| id);
+        let id = self.writer.id.as_ref().map(|&(_, id)| id);
         env.note(self.client, Event::Refused { code, id, pid, epoch, batch });
     }
 
@@ -390,10 +373,8 @@ impl Producer {
             self.record_outcome(env, &call, outcome);
         }
         self.skip |= self.open.take().is_some();
-        self.writer.identity = None;
-        self.coordinator_found = false;
+        self.writer.restart();
         self.groups_found.clear();
-        self.writer.sequences.clear();
         self.accepted_parts.clear();
         self.side_sequences.clear();
         self.last_ends = [None; 2];
@@ -421,26 +402,18 @@ impl Producer {
         outcome: OpOutcome,
     ) {
         match &call.kind {
-            ProducerCall::Produce { apps, .. } => {
-                for &app in apps {
-                    env.note(self.client, Event::SendEnded { app, outcome, offset: None });
-                }
-            }
             &ProducerCall::Plain { app } => {
                 env.note(self.client, Event::SendEnded { app, outcome, offset: None });
             }
-            &ProducerCall::Offsets { group, ref offsets } => {
-                for &(part, offset) in offsets {
-                    env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
-                }
-            }
-            &ProducerCall::End { txn, commit } => {
+
+            ProducerCall::Txn(end @ TxnCall::End { txn, .. }) => {
                 // The instance that saved the transaction may have ended it.
-                let is_unknown = outcome == OpOutcome::Failed && self.script.resumed == Some(txn);
+                let is_unknown = outcome == OpOutcome::Failed && self.script.resumed == Some(*txn);
                 let outcome = if is_unknown { OpOutcome::Maybe } else { outcome };
-                env.note(self.client, Event::Ended { txn, commit, outcome });
+                end.note(env, self.client, outcome);
                 self.open = None;
             }
+            ProducerCall::Txn(call) => call.note(env, self.client, outcome),
             _ => {}
         }
     }
@@ -494,7 +467,7 @@ impl Workload for Producer {
     }
 
     fn transactional_id(&self) -> Option<(String, u32)> {
-        self.id.clone()
+        self.writer.id.clone()
     }
 
     fn wake(&mut self, env: &mut Env) {
@@ -537,14 +510,12 @@ impl Workload for Producer {
         call.maybe_applied |= is_outcome_unknown(env, code);
         // The offsets of the partitions that exist have been accepted.
         call.maybe_applied |= code == UNKNOWN_TOPIC_OR_PARTITION
-            && matches!(&call.kind, ProducerCall::Offsets { offsets, .. } if offsets.len() > 1);
-        let mut reaction = react(call.kind.api(), code);
+            && matches!(&call.kind, ProducerCall::Txn(TxnCall::Offsets { offsets, .. }) if offsets.len() > 1);
+        let mut reaction = call.kind.reaction(code);
         if code == OUT_OF_ORDER_SEQUENCE_NUMBER && index > 0 {
             reaction = ErrorReaction::Retry;
         }
-        if code == DUPLICATE_SEQUENCE_NUMBER {
-            reaction = ErrorReaction::Done;
-        }
+
         if reaction != ErrorReaction::Retry {
             self.record_rejection(env, &call.kind, code);
         }

@@ -1,6 +1,6 @@
 //! Producer operations, either generated from a seed or parsed from a scenario.
 
-use crate::faults::choices::{Choices, Label};
+use crate::faults::choices::{Choices, Label, one_of};
 use crate::history::PartitionNumber;
 
 /// The maximum number of records in the batch of a `send`.
@@ -208,12 +208,13 @@ pub(crate) fn draw_sends(
             Some(part) if choices.below(Label::Target, 4) == 3 => ClientOp::Send { part, count: 1 },
             _ => draw_send(choices, parts),
         });
-        match choices.below(Label::Operation, 8) {
+        one_of! { |sum| choices.below(Label::Operation, sum);
+            weight 4 => {},
             // A new epoch starts at sequence 0.
-            4 if !high && choices.below(Label::EpochBump, 3) == 1 => ops.push(ClientOp::Bump),
-            5 => ops.push(ClientOp::Flush),
-            6 | 7 => ops.push(draw_sleep(choices)),
-            _ => {}
+            weight 1 if !high && choices.below(Label::EpochBump, 3) == 1 => ops.push(ClientOp::Bump),
+            weight 1 => ops.push(ClientOp::Flush),
+            weight 2 => ops.push(draw_sleep(choices)),
+            else => {},
         }
     }
     ops.push(ClientOp::Flush);
@@ -259,26 +260,22 @@ pub(crate) fn draw_transactions(choices: &mut impl Choices, of: TxnWorkload) -> 
     for _ in 0..count {
         ops.push(ClientOp::Begin);
         for _ in 0..choices.below(Label::Count, 5) + 1 {
-            match choices.below(Label::Operation, 14) {
-                12 if v2 => {
+            one_of! { |sum| choices.below(Label::Operation, sum);
+                weight 9 => ops.push(draw_send(choices, parts)),
+                weight 1 if groups > 0 => ops.push(ClientOp::Offsets {
+                    group: choices.below(Label::Target, u32::from(groups)) as u16,
+                    part: choices.below(Label::Target, u32::from(parts)) as PartitionNumber,
+                }),
+                weight 1 => ops.push(draw_sleep(choices)),
+                weight 1 => ops.push(ClientOp::Flush),
+                weight 1 if v2 => {
                     let send = draw_send(choices, parts);
                     if let ClientOp::Send { part, .. } = send {
                         ops.extend([send, ClientOp::Flush, ClientOp::Plain { part }]);
                     }
-                }
-                13 if !v2 => ops.push(ClientOp::AddBad {
-                    part: choices.below(Label::Target, u32::from(parts)) as PartitionNumber,
-                }),
-                13 if v2 => ops.push(ClientOp::Side {
-                    part: choices.below(Label::Target, 3) as PartitionNumber,
-                }),
-                9 if groups > 0 => ops.push(ClientOp::Offsets {
-                    group: choices.below(Label::Target, u32::from(groups)) as u16,
-                    part: choices.below(Label::Target, u32::from(parts)) as PartitionNumber,
-                }),
-                10 => ops.push(draw_sleep(choices)),
-                11 => ops.push(ClientOp::Flush),
-                _ => ops.push(draw_send(choices, parts)),
+                },
+                weight 1 => ops.push(draw_unusual_partition(choices, v2, parts)),
+                else => ops.push(draw_send(choices, parts)),
             }
         }
         if !v2 && choices.below(Label::Operation, 6) == 5 {
@@ -303,12 +300,13 @@ pub(crate) fn draw_transactions(choices: &mut impl Choices, of: TxnWorkload) -> 
         if v2 && choices.below(Label::Operation, late_markers) + 1 == late_markers {
             ops.push(draw_late_marker(choices, parts));
         }
-        match choices.below(Label::Operation, 20) {
-            0..=9 => {}
-            17 if !v2 || choices.below(Label::EpochBump, 2) == 1 => ops.push(ClientOp::Bump),
-            18 => ops.push(ClientOp::Describe),
-            19 => ops.push(ClientOp::Init),
-            _ => ops.push(draw_sleep(choices)),
+        one_of! { |sum| choices.below(Label::Operation, sum);
+            weight 10 => {},
+            weight 7 => ops.push(draw_sleep(choices)),
+            weight 1 if !v2 || choices.below(Label::EpochBump, 2) == 1 => ops.push(ClientOp::Bump),
+            weight 1 => ops.push(ClientOp::Describe),
+            weight 1 => ops.push(ClientOp::Init),
+            else => ops.push(draw_sleep(choices)),
         }
     }
     ops
@@ -403,6 +401,16 @@ pub(super) fn op_text(op: &ClientOp) -> String {
             format!("marker p{part} {end} {epoch_delta:+} v{version}")
         }
     }
+}
+
+/// Draws a write to the side topic, or for a classic producer the addition of a missing partition.
+fn draw_unusual_partition(
+    choices: &mut impl Choices,
+    v2: bool,
+    parts: PartitionNumber,
+) -> ClientOp {
+    let part = choices.below(Label::Target, if v2 { 3 } else { parts.into() }) as PartitionNumber;
+    if v2 { ClientOp::Side { part } } else { ClientOp::AddBad { part } }
 }
 
 #[cfg(test)]

@@ -5,10 +5,10 @@ use verdict_core::wire::Response;
 use super::ops::ClientOp;
 use super::{Producer, ProducerCall, ProducerKind};
 use crate::env::Env;
-use crate::history::{Event, OpOutcome};
-use crate::requests::{base_offset, coordinator_epoch};
+use crate::history::OpOutcome;
+use crate::requests::coordinator_epoch;
 use crate::workloads::client::connections::ClientCall;
-use crate::workloads::client::transaction::note_outcome;
+use crate::workloads::client::transaction::TxnCall;
 
 /// The coordinator epoch of a producer for which no marker has been written.
 pub(super) const NO_COORDINATOR_EPOCH: i32 = 0;
@@ -22,37 +22,9 @@ impl Producer {
         response: &Response,
     ) {
         match call.kind {
-            ProducerCall::Find => self.coordinator_found = true,
+            ProducerCall::Txn(call) => self.on_txn_success(env, &call, response),
             ProducerCall::FindGroup(group) => {
                 self.groups_found.insert(group);
-            }
-            ProducerCall::Init => self.initialized(env, response),
-            ProducerCall::Add(parts) => {
-                if let Some(open) = &mut self.open {
-                    open.parts.extend(parts);
-                }
-            }
-            ProducerCall::AddOffsets(group) => {
-                if let Some(open) = &mut self.open {
-                    open.groups.insert(group);
-                }
-            }
-            ProducerCall::Produce { part, apps } => {
-                self.accepted_parts.insert(part);
-                env.pipelined_batches.on_accepted(self.client, part);
-                self.written_parts.insert(part);
-                note_outcome(env, self.client, apps, OpOutcome::Ok, base_offset(response));
-            }
-            ProducerCall::Offsets { .. } => self.record_outcome(env, &call, OpOutcome::Ok),
-            ProducerCall::End { txn, commit } => {
-                self.last_txn = Some((txn, commit));
-                self.record_outcome(env, &call, OpOutcome::Ok);
-                self.transaction_ended(response);
-                if let (ProducerCall::End { commit, .. }, Some(identity)) =
-                    (&call.kind, self.writer.identity)
-                {
-                    self.last_ends = [Some((*commit, identity)), self.last_ends[0]];
-                }
             }
             ProducerCall::CoordinatorEpoch => {
                 let pid = self.writer.identity.map_or(-1, |identity| identity.pid);
@@ -63,26 +35,27 @@ impl Producer {
         }
     }
 
-    fn initialized(&mut self, env: &mut Env, response: &Response) {
-        let Response::InitProducerId(data) = response else { return };
-        let pid = data.producer_id;
-        let epoch = data.producer_epoch;
-        env.trace_line(self.client, || format!("is initialized as producer {pid} epoch {epoch}"));
-        self.writer.begin_epoch(pid, epoch);
-        self.side_sequences.clear();
-        self.accepted_parts.clear();
-        self.bump = false;
-        if let Some((_, id)) = &self.id {
-            let id = *id;
-            env.note(self.client, Event::Initialized { id, pid, epoch });
-        }
-    }
-
-    fn transaction_ended(&mut self, response: &Response) {
-        self.open = None;
-        if self.kind == ProducerKind::V2 && self.writer.on_ended(response) {
+    fn on_txn_success(&mut self, env: &mut Env, call: &TxnCall, response: &Response) {
+        if self.writer.on_success(env, call, response) {
             self.side_sequences.clear();
             self.accepted_parts.clear();
+        }
+        match *call {
+            TxnCall::Init => {
+                self.writer.trace_identity(env);
+                self.bump = false;
+            }
+            TxnCall::Produce { part, .. } => {
+                self.accepted_parts.insert(part);
+                env.pipelined_batches.on_accepted(self.client, part);
+                self.written_parts.insert(part);
+            }
+            TxnCall::End { txn, commit } => {
+                self.last_txn = Some((txn, commit));
+                self.open = None;
+                self.last_ends = [Some((commit, self.writer.current())), self.last_ends[0]];
+            }
+            _ => {}
         }
     }
 
@@ -94,14 +67,14 @@ impl Producer {
         self.open = open;
         match (&mut self.open, &call.kind) {
             (None, _) => self.restart(env),
-            (Some(_), ProducerCall::End { commit: false, .. }) => {
+            (Some(_), ProducerCall::Txn(TxnCall::End { commit: false, .. })) => {
                 self.open = None;
                 self.restart(env);
             }
             (Some(open), kind) => {
                 open.failed = true;
                 self.bump |= self.kind == ProducerKind::Classic;
-                if matches!(kind, ProducerCall::End { .. }) {
+                if matches!(kind, ProducerCall::Txn(TxnCall::End { .. })) {
                     self.ops.push_front(ClientOp::Abort);
                 }
             }
@@ -113,14 +86,14 @@ impl Producer {
         env.trace_line(self.client, || format!("gives up on {:?}", call.kind));
         let outcome = call.failure();
         match (&call.kind, &mut self.open) {
-            (ProducerCall::Produce { .. } | ProducerCall::Offsets { .. }, Some(open)) => {
+            (ProducerCall::Txn(TxnCall::Produce { .. } | TxnCall::Offsets { .. }), Some(open)) => {
                 open.failed = true;
                 self.bump |= self.kind == ProducerKind::Classic;
                 self.record_outcome(env, &call, outcome);
             }
             (ProducerCall::Plain { .. }, _) => self.record_outcome(env, &call, OpOutcome::Failed),
             (
-                ProducerCall::Find
+                ProducerCall::Txn(TxnCall::Find)
                 | ProducerCall::FindGroup(_)
                 | ProducerCall::Other
                 | ProducerCall::Contradict { .. }

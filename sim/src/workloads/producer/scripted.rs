@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use super::steps::OpProgress;
-use super::{OpenTransaction, Producer, ProducerIdAndEpoch};
+use super::{OpenTransaction, Producer};
 use crate::env::Env;
 use crate::history::{PartitionNumber, TxnNumber, is_tombstone, key_of};
+use crate::workloads::client::transaction::ProducerSession;
 
 /// What an application stores in its checkpoint to continue a transaction after a restart.
 #[derive(Clone, Debug)]
 struct SavedTransaction {
-    identity: ProducerIdAndEpoch,
+    writer: ProducerSession,
     open: OpenTransaction,
-    sequences: BTreeMap<PartitionNumber, i32>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -127,11 +127,10 @@ impl Producer {
         if !self.session.is_idle() {
             return OpProgress::Wait;
         }
-        if let (Some(identity), Some(open)) = (self.writer.identity, self.open.clone())
+        if let Some(open) = self.open.clone()
             && !open.failed
         {
-            let sequences = self.writer.sequences.clone();
-            self.script.saved = Some(SavedTransaction { identity, open, sequences });
+            self.script.saved = Some(SavedTransaction { writer: self.writer.clone(), open });
             env.trace_line(self.client, || "saves its transaction".to_owned());
             env.observations.on_save();
         }
@@ -145,13 +144,13 @@ impl Producer {
         let saved = self.script.saved.clone();
         // A fault may have ended the transaction before it was saved.
         self.skip = saved.is_none();
-        self.writer.identity = saved.as_ref().map(|saved| saved.identity);
+        self.writer.identity = None;
         self.open = None;
         self.bump = false;
-        if let Some(SavedTransaction { open, sequences, .. }) = saved {
+        if let Some(SavedTransaction { open, writer }) = saved {
             self.script.resumed = Some(open.txn);
             self.open = Some(open);
-            self.writer.sequences = sequences;
+            self.writer.resume(writer);
         }
         OpProgress::Next
     }

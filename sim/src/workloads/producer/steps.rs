@@ -1,7 +1,5 @@
 //! Executes a producer's operations.
 
-use std::collections::BTreeSet;
-
 use verdict_core::wire::Request;
 
 use super::ops::{ClientOp, MAX_BATCH_RECORDS};
@@ -13,7 +11,7 @@ use crate::history::{Event, PartitionNumber};
 use crate::requests as ask;
 use crate::requests::{ProducerIdAndEpoch, SIDE_TOPIC};
 use crate::workloads::client::records::{BatchProducer, batch, validated};
-use crate::workloads::client::transaction::NewBatch;
+use crate::workloads::client::transaction::{NewBatch, TxnCall, TxnRequest};
 
 /// Longer than the producer ID expiration in worlds where producers expire during a run.
 const LONG_SLEEP_US: u64 = 16_000_000;
@@ -71,7 +69,7 @@ impl Producer {
         let may_pass_offsets =
             self.overlaps_requests(env) && matches!(self.ops.front(), Some(ClientOp::Send { .. }));
         self.session.calls().any(|call| match call.kind {
-            ProducerCall::Offsets { .. } => !may_pass_offsets,
+            ProducerCall::Txn(TxnCall::Offsets { .. }) => !may_pass_offsets,
             ref kind => kind.blocks(),
         })
     }
@@ -131,7 +129,8 @@ impl Producer {
                 self.writer.identity = None;
                 self.open = None;
                 self.ops.push_front(ClientOp::Flush);
-                return OpProgress::Wait.also(|| self.init_producer(env));
+                self.init_producer(env);
+                return OpProgress::Wait;
             }
             ClientOp::Save => return self.save(env),
             ClientOp::Resume => return self.resume(),
@@ -188,7 +187,7 @@ impl Producer {
     /// Returns `false` for an operation that a Kafka producer rejects without sending a request.
     /// Executing it would make the history disagree with what the broker was asked to do.
     fn allows(&self, op: &ClientOp) -> bool {
-        let is_transactional = self.kind != ProducerKind::Idempotent && self.id.is_some();
+        let is_transactional = self.kind != ProducerKind::Idempotent && self.writer.id.is_some();
         match op {
             ClientOp::Begin | ClientOp::Contradict => is_transactional && self.open.is_none(),
             ClientOp::Send { count, .. } => {
@@ -222,19 +221,7 @@ impl Producer {
             self.writer.identity = Some(ProducerIdAndEpoch::NONE);
             return env.wake(self.client, env.now_us);
         }
-        let id = self.id.as_ref().map(|(id, _)| id.as_str());
-        if let Some(id) = id
-            && !self.coordinator_found
-        {
-            return self.session.call(env, ProducerCall::Find, 4, ask::find_coordinator(id, 1));
-        }
-        let known = if self.bump {
-            self.writer.identity.unwrap_or(ProducerIdAndEpoch::NONE)
-        } else {
-            ProducerIdAndEpoch::NONE
-        };
-        let request = ask::init_producer_id(id, self.timeout_ms, known);
-        self.session.call(env, ProducerCall::Init, 4, request);
+        self.call(env, self.writer.init(self.timeout_ms, self.bump));
     }
 
     /// Starts the next epoch without a request, as an idempotent producer does (KIP-360).
@@ -242,8 +229,7 @@ impl Producer {
         if !self.session.is_idle() {
             return OpProgress::Wait;
         }
-        let ProducerIdAndEpoch { pid, epoch } =
-            self.writer.identity.expect("the producer is initialized");
+        let ProducerIdAndEpoch { pid, epoch } = self.writer.current();
         self.writer.identity =
             epoch.checked_add(1).map(|epoch| ProducerIdAndEpoch::new(pid, epoch));
         self.writer.sequences.clear();
@@ -252,46 +238,41 @@ impl Producer {
     }
 
     fn begin_transaction(&mut self, env: &mut Env) -> OpProgress {
-        let Some(&(_, id)) = self.id.as_ref() else { return OpProgress::Next };
-        let txn = env.next_txn();
-        env.note(self.client, Event::Begun { txn, id });
-        self.open = Some(OpenTransaction {
-            txn,
-            parts: BTreeSet::new(),
-            groups: BTreeSet::new(),
-            touched: false,
-            failed: false,
-        });
+        let txn = self.writer.begin(env);
+        self.open = Some(OpenTransaction { txn, touched: false, failed: false });
         OpProgress::Next
     }
 
-    fn send(&mut self, env: &mut Env, part: PartitionNumber, count: u32) -> OpProgress {
-        let Some(ProducerIdAndEpoch { pid, epoch }) = self.writer.identity else {
-            return OpProgress::Wait;
+    fn call(&mut self, env: &mut Env, next: TxnRequest) {
+        let timeout_us = match next.call {
+            TxnCall::Produce { .. } => Some(self.delivery_us),
+            TxnCall::Offsets { .. } => self.script.give_up_us,
+            _ => None,
         };
-        let overlaps = self.overlaps_requests(env);
-        let id = self.id.as_ref().map(|(id, _)| id.as_str());
-        if let (Some(open), Some(id)) = (&mut self.open, id) {
+        let call = ProducerCall::Txn(next.call);
+        match timeout_us {
+            Some(us) => self.session.call_within(env, call, next.version, next.request, us),
+            None => self.session.call(env, call, next.version, next.request),
+        }
+    }
+
+    fn send(&mut self, env: &mut Env, part: PartitionNumber, count: u32) -> OpProgress {
+        let pid = self.writer.current().pid;
+        if let Some(open) = &mut self.open {
             open.touched = true;
-            if self.kind == ProducerKind::Classic && !open.parts.contains(&part) {
-                let mut parts = vec![part];
-                // A real producer adds the partitions of all records that it has queued.
-                for op in self.ops.iter().filter(|_| env.batches_requests) {
-                    let &ClientOp::Send { part, .. } = op else { break };
-                    if !parts.contains(&part) {
-                        parts.push(part);
-                    }
-                }
-                let identity = ProducerIdAndEpoch::new(pid, epoch);
-                let request = ask::add_partitions(id, identity, &parts);
-                self.session.call(env, ProducerCall::Add(parts), 3, request);
+            // A real producer adds the partitions of all records that it has queued.
+            let queued = self.ops.iter().map_while(|op| match *op {
+                ClientOp::Send { part, .. } if env.batches_requests => Some(part),
+                _ => None,
+            });
+            if let Some(add) = self.writer.add_partition(part, queued) {
+                self.call(env, add);
                 let next = self.ops.iter().find(|op| !matches!(op, ClientOp::Send { .. }));
                 if let Some(&ClientOp::Offsets { group, .. }) = next
-                    && overlaps
-                    && !open.groups.contains(&group)
+                    && self.overlaps_requests(env)
+                    && let Some(add) = self.writer.add_group(group)
                 {
-                    let request = ask::add_offsets(id, identity, &format!("g{group}"));
-                    self.session.call(env, ProducerCall::AddOffsets(group), 3, request);
+                    self.call(env, add);
                 }
                 return OpProgress::Wait;
             }
@@ -306,7 +287,7 @@ impl Producer {
             }
             env.pipelined_batches.on_send(self.client, part);
         }
-        let transactional = self.open.is_some();
+
         let first = if self.high_sequences && self.written_parts.contains(&part) {
             i32::MAX - 3
         } else {
@@ -315,16 +296,14 @@ impl Producer {
         self.writer.sequences.entry(part).or_insert(first);
         let apps: Vec<u64> = (0..count).map(|_| self.next_record(env)).collect();
         let txn = self.open.as_ref().map(|open| open.txn);
-        let version = if self.uses_old_produce { 9 } else { self.kind.produce_version() };
         let batch = NewBatch {
+            version: self.uses_old_produce.then_some(9),
             age_ms: self.script.record_age_ms,
             timeout_ms: self.produce_timeout_ms,
-            ..NewBatch::new(self.client, part, &apps, version)
-                .within(id.filter(|_| transactional), txn)
+            ..NewBatch::new(txn, part, apps)
         };
-        let request = self.writer.produce(env, batch, |_, _| {});
-        let kind = ProducerCall::Produce { part, apps };
-        self.session.call_within(env, kind, version, request, self.delivery_us);
+        let produce = self.writer.produce(env, batch, |_, _| {});
+        self.call(env, produce);
         OpProgress::Next
     }
 
@@ -332,7 +311,7 @@ impl Producer {
     /// epoch bumped. Waits for all earlier responses first, so that the batch overtakes nothing.
     fn send_straggler(&mut self, env: &mut Env, part: PartitionNumber, us: u64) -> OpProgress {
         let (Some(ProducerIdAndEpoch { pid, epoch }), Some((id, _)), Some(open)) =
-            (self.writer.identity, &self.id, &mut self.open)
+            (self.writer.identity, &self.writer.id, &mut self.open)
         else {
             return OpProgress::Next;
         };
@@ -343,9 +322,8 @@ impl Producer {
             return OpProgress::Wait;
         }
         open.touched = true;
-        if !open.parts.contains(&part) {
-            let request = ask::add_partition(id, ProducerIdAndEpoch::new(pid, epoch), part);
-            self.session.call(env, ProducerCall::Add(vec![part]), 3, request);
+        if let Some(add) = self.writer.add_partition(part, []) {
+            self.call(env, add);
             return OpProgress::Wait;
         }
         open.failed = true;
@@ -391,7 +369,7 @@ impl Producer {
     /// Tries to commit the transaction that was just aborted.
     fn commit_aborted(&mut self, env: &mut Env) -> OpProgress {
         let (Some(identity), Some((id, _)), Some((txn, false))) =
-            (self.writer.identity, &self.id, self.last_txn.take())
+            (self.writer.identity, &self.writer.id, self.last_txn.take())
         else {
             return OpProgress::Next;
         };
@@ -404,7 +382,8 @@ impl Producer {
 
     /// Sends AddPartitionsToTxn with one existing and one nonexistent partition.
     fn add_bad(&mut self, env: &mut Env, part: PartitionNumber) -> OpProgress {
-        let (Some(identity), Some((id, _)), Some(_)) = (self.writer.identity, &self.id, &self.open)
+        let (Some(identity), Some((id, _)), Some(_)) =
+            (self.writer.identity, &self.writer.id, &self.open)
         else {
             return OpProgress::Next;
         };
@@ -417,7 +396,7 @@ impl Producer {
 
     fn send_to_side_topic(&mut self, env: &mut Env, part: PartitionNumber) -> OpProgress {
         let (Some(ProducerIdAndEpoch { pid, epoch }), Some((id, _)), Some(open)) =
-            (self.writer.identity, &self.id, &mut self.open)
+            (self.writer.identity, &self.writer.id, &mut self.open)
         else {
             return OpProgress::Next;
         };
@@ -462,12 +441,7 @@ impl Producer {
         if self.kind != ProducerKind::V2 || env.forgets_producers() {
             return OpProgress::Next;
         }
-        // If producers expire, a cached coordinator epoch may be older than any that the log knows.
-        let cached = self.coordinator_epoch;
-        if env.forgets_producers() {
-            self.coordinator_epoch = None;
-        }
-        let Some(coordinator_epoch) = cached else {
+        let Some(coordinator_epoch) = self.coordinator_epoch else {
             self.session.call(
                 env,
                 ProducerCall::CoordinatorEpoch,
@@ -489,41 +463,25 @@ impl Producer {
     }
 
     fn offsets(&mut self, env: &mut Env, group: u16, part: PartitionNumber) -> OpProgress {
-        let (Some(identity), Some((id, _)), Some(open)) =
-            (self.writer.identity, &self.id, &mut self.open)
-        else {
-            return OpProgress::Next;
-        };
+        let Some(open) = &mut self.open else { return OpProgress::Next };
         open.touched = true;
-        let name = format!("g{group}");
-        if self.kind == ProducerKind::Classic && !open.groups.contains(&group) {
-            let request = ask::add_offsets(id, identity, &name);
-            self.session.call(env, ProducerCall::AddOffsets(group), 3, request);
+        if let Some(add) = self.writer.add_group(group) {
+            self.call(env, add);
             return OpProgress::Wait;
         }
         if env.finds_groups() && !self.groups_found.contains(&group) {
-            let request = ask::find_coordinator(&name, 0);
+            let request = ask::find_coordinator(&format!("g{group}"), 0);
             self.session.call(env, ProducerCall::FindGroup(group), 4, request);
             return OpProgress::Wait;
         }
         let chosen = self.script.values.get(&self.ops.len());
         let offset = chosen.map_or_else(|| env.next_offset(), |offset| (*offset).into());
-        let txn = Some(open.txn);
         let mut offsets = vec![(part, offset)];
         if env.draws_batch(self.client) {
             offsets.extend((0..part).map(|other| (other, env.next_offset())));
         }
-        for &(part, offset) in &offsets {
-            env.note(self.client, Event::OffsetAsked { group, part, offset, txn, owner: None });
-        }
-        let mut request = ask::txn_offset_commit(id, identity, &name, part, offset);
-        ask::add_txn_offsets(&mut request, &offsets[1..]);
-        let version = if self.kind == ProducerKind::V2 { 5 } else { 3 };
-        let call = ProducerCall::Offsets { group, offsets };
-        match self.script.give_up_us {
-            Some(us) => self.session.call_within(env, call, version, request, us),
-            None => self.session.call(env, call, version, request),
-        }
+        let commit = self.writer.commit_offsets(env, open.txn, group, offsets, None);
+        self.call(env, commit);
         OpProgress::Next
     }
 
@@ -531,7 +489,7 @@ impl Producer {
     fn abandon_batches(&mut self, env: &mut Env) {
         // The last assignment for a partition is that of its first batch.
         for call in self.session.abandon(env).into_iter().rev() {
-            if let (ProducerCall::Produce { part, .. }, Request::Produce(produce)) =
+            if let (ProducerCall::Txn(TxnCall::Produce { part, .. }), Request::Produce(produce)) =
                 (&call.kind, &call.request)
             {
                 let header =
@@ -551,25 +509,18 @@ impl Producer {
         if !self.session.is_idle() {
             return OpProgress::Wait;
         }
-        let (Some(identity), Some((id, _)), Some(open)) =
-            (self.writer.identity, &self.id, &self.open)
-        else {
-            return OpProgress::Next;
-        };
+        let Some(open) = &self.open else { return OpProgress::Next };
         if !open.touched && !self.script.values.contains_key(&self.ops.len()) {
             self.open = None;
             return OpProgress::Next;
         }
-        let txn = open.txn;
-        env.note(self.client, Event::EndAsked { txn, commit });
-        let version = if self.kind == ProducerKind::V2 { 5 } else { 4 };
-        let request = ask::end_txn(id, identity, commit);
-        self.session.call(env, ProducerCall::End { txn, commit }, version, request);
+        let end = self.writer.end(env, open.txn, commit);
+        self.call(env, end);
         OpProgress::Next
     }
 
     fn describe(&mut self, env: &mut Env) -> OpProgress {
-        if let Some((id, _)) = &self.id {
+        if let Some((id, _)) = &self.writer.id {
             self.session.call(env, ProducerCall::Other, 0, ask::describe_transaction(id));
         }
         OpProgress::Next
@@ -601,12 +552,5 @@ impl Producer {
         let api_version = if version >= 2 { 2 } else { 1 };
         self.session.call(env, ProducerCall::Other, api_version, request);
         OpProgress::Next
-    }
-}
-
-impl OpProgress {
-    fn also(self, act: impl FnOnce()) -> Self {
-        act();
-        self
     }
 }

@@ -68,7 +68,7 @@ impl BrokerCopy<'_> {
     fn run(&mut self, input: Option<Input>) {
         let profile = FaultProfile::no_faults();
         let mut choices = ChoiceSource::all_default();
-        self.run_until_idle(Vec::from_iter(input));
+        self.run_until_idle(input);
         for _ in 0..MAX_INPUTS {
             let done = [IoQueue::Journal, IoQueue::Data, IoQueue::Sync]
                 .into_iter()

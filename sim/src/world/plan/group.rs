@@ -134,11 +134,7 @@ fn draw_consumer_config(
     if choices.below(Label::Property, 5) == 4 {
         set("group.consumer.max.size", (members - 1).to_string());
     }
-    let policy = match choices.below(Label::Property, 8) {
-        5 => "upgrade",
-        6 => "downgrade",
-        7 => "disabled",
-        _ => "bidirectional",
-    };
+    let policies = [(5, "bidirectional"), (1, "upgrade"), (1, "downgrade"), (1, "disabled")];
+    let policy = choices.weighted(Label::Property, &policies);
     set("group.consumer.migration.policy", policy.to_owned());
 }

@@ -22,7 +22,7 @@ use self::restart_config::{draw_restart_overrides, is_override};
 use self::size::{SizeRanges, WorldOverrides, WorldSize, draw_in_range};
 use self::two_phase::{draw_levels, draw_two_phase};
 use crate::env::cluster::SimCluster;
-use crate::faults::choices::{ChoiceSource, Choices, Label};
+use crate::faults::choices::{ChoiceSource, Choices, Label, one_of};
 use crate::faults::{Fault, FaultProfile, Pacing};
 use crate::history::{ClientId, PartitionNumber};
 use crate::workloads::modelled::RETENTION_CHECKS;
@@ -650,17 +650,18 @@ fn draw_store(choices: &mut ChoiceSource, scale: &SizeRanges, set: &mut impl FnM
 /// the end.
 fn draw_deletion(choices: &mut ChoiceSource, allowed: bool, set: &mut impl FnMut(&str, String)) {
     let roll_ms = [300, 2_000];
-    match choices.below(Label::Property, 8) {
-        5 => set("log.roll.ms", roll_ms[choices.below(Label::Property, 2) as usize].to_string()),
-        6 if allowed => {
+    one_of! { |sum| choices.below(Label::Property, sum);
+        weight 5 => {},
+        weight 1 => set("log.roll.ms", roll_ms[choices.below(Label::Property, 2) as usize].to_string()),
+        weight 1 if allowed => {
             set("log.roll.ms", "300".to_owned());
             set(
                 "log.retention.ms",
                 [1_500, 5_000][choices.below(Label::Property, 2) as usize].to_string(),
             );
-        }
-        7 if allowed => set("log.retention.bytes", "6000".to_owned()),
-        _ => {}
+        },
+        weight 1 if allowed => set("log.retention.bytes", "6000".to_owned()),
+        else => {},
     }
     for (key, value) in RETENTION_CHECKS {
         set(key, value.to_owned());

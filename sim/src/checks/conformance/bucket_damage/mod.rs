@@ -20,7 +20,7 @@ use super::harness::{check_eq, check_that};
 use super::single_broker::{LEASE_MS, SingleBroker, TOPIC};
 use super::{CheckFailure, CheckResult};
 use crate::env::Env;
-use crate::faults::choices::{Choices, Label};
+use crate::faults::choices::{Choices, Label, one_of};
 
 /// The number of transactional producers.
 const PRODUCERS: u32 = 2;
@@ -104,11 +104,11 @@ fn check_misplaced_seal(bucket: InMemoryBucket) -> CheckResult {
 
 fn run_step(env: &mut Env, workload: &mut Workload, broker: &mut SingleBroker) -> CheckResult {
     let name = pick(env, PRODUCERS as usize) as u32;
-    match pick(env, 12) {
-        0..=3 => workload.write(broker, None, pick(env, PARTITIONS)).map(drop),
-        4..=8 => workload.write(broker, Some(name), pick(env, PARTITIONS)).map(drop),
-        9 | 10 => workload.end(broker, name, pick(env, 2) == 0),
-        _ => broker.pass_ms(LEASE_MS),
+    one_of! { |sum| pick(env, sum);
+        weight 4 => workload.write(broker, None, pick(env, PARTITIONS)).map(drop),
+        weight 5 => workload.write(broker, Some(name), pick(env, PARTITIONS)).map(drop),
+        weight 2 => workload.end(broker, name, pick(env, 2) == 0),
+        weight 1 => broker.pass_ms(LEASE_MS),
     }
 }
 

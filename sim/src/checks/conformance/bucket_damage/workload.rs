@@ -6,13 +6,13 @@ use verdict_core::batch::BatchHeader;
 use verdict_core::types::{Offset, ProducerId};
 use verdict_core::wire::{Request, Response};
 
-use crate::checks::conformance::request_helpers::{NO_PRODUCER, TopicPartitionRef, produce_bytes};
+use crate::checks::conformance::request_helpers::{TopicPartitionRef, produce_bytes};
 use crate::checks::conformance::single_broker::{SingleBroker, TOPIC};
 use crate::checks::conformance::{CheckFailure, CheckResult};
 use crate::requests::{
     ProducerIdAndEpoch, creatable_topic, create_topics, end_txn, find_coordinator, init_producer_id,
 };
-use crate::workloads::client::records::{BatchProducer, padded};
+use crate::workloads::client::records::{BatchProducer, NO_PRODUCER, padded};
 
 pub(super) const PARTITIONS: usize = 2;
 

@@ -19,7 +19,7 @@ use super::harness::check_eq;
 use super::{CheckFailure, CheckResult};
 use crate::env::Env;
 use crate::env::disk::LogDirCopy;
-use crate::faults::choices::{Choices, Label};
+use crate::faults::choices::{Choices, Label, one_of};
 
 /// A reason to reject a log.
 #[derive(Clone, Copy)]
@@ -98,14 +98,14 @@ fn check_after_clean_shutdown(
         let beyond = [[0; 4], (segment.size() as u32).to_be_bytes()].concat();
         let index = dir.bytes(&file_name(segment.base, "index"));
         let again = index[index.len().saturating_sub(8)..].to_vec();
-        match pick(env, 9) {
-            3 => drop(dir.0.remove(&file_name(segment.base, "timeindex"))),
-            4 => dir.append(file_name(segment.base, "timeindex"), &[0; 5]),
-            5 => dir.append(file_name(segment.base, "index"), &[0; 3]),
-            6 => dir.append(file_name(segment.base, "index"), &[0; 8]),
-            7 => dir.append(file_name(segment.base, "index"), &beyond),
-            8 => dir.append(file_name(segment.base, "index"), &again),
-            _ => {}
+        one_of! { |sum| pick(env, sum);
+            weight 3 => {},
+            weight 1 => drop(dir.0.remove(&file_name(segment.base, "timeindex"))),
+            weight 1 => dir.append(file_name(segment.base, "timeindex"), &[0; 5]),
+            weight 1 => dir.append(file_name(segment.base, "index"), &[0; 3]),
+            weight 1 => dir.append(file_name(segment.base, "index"), &[0; 8]),
+            weight 1 => dir.append(file_name(segment.base, "index"), &beyond),
+            weight 1 => dir.append(file_name(segment.base, "index"), &again),
         }
     }
     if pick(env, 2) == 1 {

@@ -7,6 +7,7 @@ use super::json::{int, to_bytes};
 use super::table::Table;
 use super::topics::Partition;
 use super::{CheckResult, Run, check_code, check_eq, check_that, topics, transactions};
+use crate::faults::choices::one_of;
 
 const OFFSET_OUT_OF_RANGE: i64 = 1;
 const UNKNOWN_LEADER_EPOCH: i64 = 75;
@@ -42,11 +43,11 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
         check_eq("error code of a fetch session", int(&response["error_code"]), 0)?;
         session.request["session_id"] = response["session_id"].clone();
         session.check_response(run, &response)?;
-        match run.below(6) {
-            0 => topics::delete_records(run)?,
-            1 | 2 => topics::produce(run)?,
-            3 => transactions::continue_transaction(run)?,
-            _ => {}
+        one_of! { |sum| run.below(sum);
+            weight 1 => topics::delete_records(run)?,
+            weight 2 => topics::produce(run)?,
+            weight 1 => transactions::continue_transaction(run)?,
+            weight 2 => {},
         }
         run.broker.pass_ms(1)?;
     }

@@ -8,6 +8,7 @@ use super::reconfigured::Setting;
 use super::table::Table;
 use super::topics::{Partition, create_with, send_batch};
 use super::{CheckResult, LATEST, Run, check_eq, check_that, reconfigured, transitions};
+use crate::faults::choices::one_of;
 
 const GROUP: &str = "pair";
 const MEMBERS: [&str; 2] = ["one", "two"];
@@ -58,28 +59,28 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     let mut model = set_up(run)?;
     for _ in 0..40 {
         let member = run.pick(&[0, 1]);
-        match run.below(19) {
-            _ if model.epochs[member] == 0 => model.fetch(run, member)?,
-            0..4 => model.fetch(run, member)?,
-            4..10 => model.acknowledge(run, member)?,
-            10 => {
+        let has_session = model.epochs[member] != 0;
+        one_of! { |sum| run.below(sum);
+            weight 4 => model.fetch(run, member)?,
+            weight 6 if has_session => model.acknowledge(run, member)?,
+            weight 1 if has_session => {
                 model.epochs[member] = -1;
                 run.call("ShareAcknowledge", 0, &model.request(member))?;
                 model.release_all(member);
-            }
-            11 => {
+            },
+            weight 1 if has_session => {
                 model.delivery_limit = 2 + run.below(3);
                 reconfigured::set_for_group(run, GROUP, LIMIT, &model.delivery_limit)?;
-            }
-            12 => {
+            },
+            weight 1 if has_session => {
                 model.locks_max = run.pick(&[3, 6, 100]);
                 reconfigured::set_for_group(run, GROUP, LOCKS_MAX, &model.locks_max)?;
-            }
-            13 | 14 => {
+            },
+            weight 2 if has_session => {
                 model.lock_ms = LOCK_MS + LONG_LOCK_MS - model.lock_ms;
                 reconfigured::set_for_group(run, GROUP, DURATION, &model.lock_ms)?;
-            }
-            _ => {
+            },
+            weight 4 if has_session => {
                 run.broker.pass_ms(STEP_MS as u64)?;
                 for record in &mut model.records {
                     record.lock_ms -= STEP_MS;
@@ -87,7 +88,8 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
                         record.release(model.delivery_limit);
                     }
                 }
-            }
+            },
+            else => model.fetch(run, member)?,
         }
         run.broker.pass_ms(2)?;
     }

@@ -9,6 +9,7 @@ use super::{
     CheckResult, Run, SingleBroker, TOPICS, check_code, check_eq, configs, transactions,
     transitions,
 };
+use crate::faults::choices::one_of;
 
 const LIST: &str = "leader.replication.throttled.replicas";
 const TOPIC_ALREADY_EXISTS: i64 = 36;
@@ -27,8 +28,8 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     let mut created = Vec::new();
     for step in 0..12 {
         switch(run, &mut other);
-        match run.below(4) {
-            0 => {
+        one_of! { |sum| run.below(sum);
+            weight 1 => {
                 let count = partitions + run.pick(&[1, 0, 2]);
                 let mut request =
                     json!({"topics": {"name": topic, "count": count}, "timeout_ms": 5_000});
@@ -44,26 +45,26 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
                 let code = if count > partitions { 0 } else { INVALID_PARTITIONS };
                 check_code("CreatePartitions", &run.send("CreatePartitions", 0, &request)?, code)?;
                 partitions = count;
-            }
-            1 => {
+            },
+            weight 1 => {
                 list.push(format!("{step}:1"));
                 let request = json!({"resources": {"resource_type": configs::TOPIC, "resource_name": topic,
                     "configs": {"name": LIST, "config_operation": configs::APPEND, "value": list.last()}}});
                 run.call("IncrementalAlterConfigs", 0, &request)?;
-            }
-            2 => {
+            },
+            weight 1 => {
                 let name = run.pick(&TOPICS);
                 let request = json!({"timeout_ms": 5_000,
                     "topics": {"name": name, "num_partitions": 1, "replication_factor": 1}});
                 let code = if created.contains(&name) { TOPIC_ALREADY_EXISTS } else { 0 };
                 check_code("CreateTopics", &run.send("CreateTopics", 0, &request)?, code)?;
                 created.push(name);
-            }
-            _ => {
+            },
+            weight 1 => {
                 let request = json!({"producer_id": -1, "producer_epoch": -1});
                 let response = run.call("InitProducerId", 0, &request)?;
                 transactions::new_producer(run, &response)?;
-            }
+            },
         }
     }
     for _ in 0..2 {

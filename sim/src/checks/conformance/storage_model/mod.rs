@@ -23,7 +23,7 @@ use self::workload::{JOURNAL_ENTRY_OVERHEAD, UNIT};
 use super::CheckResult;
 use crate::env::Env;
 use crate::env::disk::SimDisk;
-use crate::faults::choices::{Choices, Label};
+use crate::faults::choices::{Choices, Label, one_of};
 
 /// Creates a store with a random configuration and two logs.
 fn draw(env: &mut Env) -> CheckResult<StoreHarness<'_>> {
@@ -74,11 +74,11 @@ pub(super) fn without_faults(env: &mut Env) -> CheckResult {
     for _ in 0..3 {
         harness.run_workload()?;
         harness.check_idle()?;
-        match harness.pick(6) {
-            0 => harness.check_single_compaction()?,
-            1 => harness.check_clean_restart()?,
-            2 => harness.check_group_commit()?,
-            _ => harness.check_single_batch()?,
+        one_of! { |sum| harness.pick(sum);
+            weight 1 => harness.check_single_compaction()?,
+            weight 1 => harness.check_clean_restart()?,
+            weight 1 => harness.check_group_commit()?,
+            weight 3 => harness.check_single_batch()?,
         }
     }
     harness.run_until_idle()?;

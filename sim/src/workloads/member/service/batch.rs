@@ -10,10 +10,8 @@ use super::config::{
 use super::{ERROR_BACKOFF_US, MemberAction, Owned, ProducerState, Service, ServiceCall};
 use crate::env::Env;
 use crate::env::application::SideEffect;
-use crate::history::{Event, PartitionNumber, TxnNumber};
-use crate::requests as ask;
-use crate::requests::ProducerIdAndEpoch;
-use crate::workloads::client::transaction::NewBatch;
+use crate::history::{PartitionNumber, TxnNumber};
+use crate::workloads::client::transaction::{NewBatch, TxnCall, TxnRequest};
 use crate::workloads::member::classic_requests;
 use crate::workloads::member::classic_requests::MemberIdentity;
 
@@ -22,11 +20,9 @@ pub(super) enum Step {
     CommitOffset,
     SideEffect,
     Begin,
-    /// This step and the next have the index of an output topic.
-    AddPartition(usize),
+    /// Writes to the output topic with this index.
     Produce(usize),
     Process,
-    AddOffsets,
     TxnOffsets,
     Commit,
     Abort,
@@ -66,12 +62,9 @@ pub(super) fn processing_steps(config: &ServiceConfig) -> VecDeque<Step> {
     let mut steps = VecDeque::new();
     steps.extend(effect(SideEffectTime::BeforeWrite));
     steps.extend(config.is_transactional().then_some(Step::Begin));
-    for topic in 0..config.outputs.len() {
-        steps.extend(config.is_classic().then_some(Step::AddPartition(topic)));
-        steps.push_back(Step::Produce(topic));
-    }
+    steps.extend((0..config.outputs.len()).map(Step::Produce));
     steps.push_back(Step::Process);
-    steps.extend((has_txn_offsets && config.is_classic()).then_some(Step::AddOffsets));
+
     steps.extend(has_txn_offsets.then_some(Step::TxnOffsets));
     steps.extend(effect(SideEffectTime::BeforeCommit));
     steps.push_back(Step::Commit);
@@ -162,24 +155,10 @@ impl Service {
                 self.commit_offset(env, &identity, part, offset);
             }
             Step::SideEffect => self.perform_side_effect(env),
-            Step::Begin => {
-                let txn = env.next_txn();
-                let id = self.producer().id.as_ref().expect("the producer is transactional").1;
-                env.note(self.client, Event::Begun { txn, id });
-                self.batch().txn = Some(txn);
-            }
-            Step::AddPartition(topic) => {
-                let (id, identity) = self.transactional_identity();
-                let request = ask::add_partition(&id, identity, self.output_partition(topic));
-                self.session.call(env, ServiceCall::AddToTxn, 3, request);
-            }
+            Step::Begin => self.batch().txn = Some(self.producer().writer.begin(env)),
             Step::Produce(topic) => self.produce(env, topic),
             Step::Process => self.process(env),
-            Step::AddOffsets => {
-                let (id, identity) = self.transactional_identity();
-                let request = ask::add_offsets(&id, identity, &self.batch().identity.group);
-                self.session.call(env, ServiceCall::AddToTxn, 3, request);
-            }
+
             Step::TxnOffsets => self.send_txn_offsets(env, part, offset),
             Step::Commit => self.end_transaction(env, true),
             Step::Abort => {
@@ -194,10 +173,17 @@ impl Service {
         None
     }
 
-    fn transactional_identity(&mut self) -> (String, ProducerIdAndEpoch) {
-        let producer = self.producer();
-        let id = producer.id.as_ref().expect("the producer is transactional").0.clone();
-        (id, producer.writer.identity.expect("the producer is initialized"))
+    /// Sends a request of the batch's producer.
+    fn send(&mut self, env: &mut Env, next: TxnRequest) {
+        let input = self.batch().input;
+        let is_commit = matches!(next.call, TxnCall::End { commit: true, .. });
+        let call = ServiceCall::Txn(self.producer_key(Some(input)), next.call);
+        if is_commit {
+            let timeout_us = self.config.commit_timeout_us;
+            self.session.call_within(env, call, next.version, next.request, timeout_us);
+        } else {
+            self.session.call(env, call, next.version, next.request);
+        }
     }
 
     fn output_partition(&mut self, topic: usize) -> PartitionNumber {
@@ -209,9 +195,13 @@ impl Service {
 
     fn produce(&mut self, env: &mut Env, topic: usize) {
         let part = self.output_partition(topic);
+        if let Some(add) = self.producer().writer.add_partition(part, []) {
+            self.batch().steps.push_front(Step::Produce(topic));
+            return self.send(env, add);
+        }
         let txn = self.batch().txn;
         let inputs = self.batch().records.clone();
-        let id = self.producer().id.as_ref().map(|(id, _)| id.clone());
+
         let mut apps = Vec::new();
         for input in inputs {
             let app = env.next_app();
@@ -222,46 +212,34 @@ impl Service {
             apps.push(app);
         }
         self.batch().last_output = apps.last().copied();
-        let version = if self.config.is_classic() { 11 } else { 12 };
-        let batch = NewBatch::new(self.client, part, &apps, version).within(id.as_deref(), txn);
-        let request = self.producer().writer.produce(env, batch, |_, _| {});
-        self.session.call(env, ServiceCall::Produce { apps, topic }, version, request);
+        let batch = NewBatch::new(txn, part, apps);
+        let produce = self.producer().writer.produce(env, batch, |_, _| {});
+        self.send(env, produce);
     }
 
     fn send_txn_offsets(&mut self, env: &mut Env, part: PartitionNumber, offset: i64) {
-        let (id, identity) = self.transactional_identity();
-        let is_member =
-            self.config.sends_group_metadata && self.config.assignment == AssignmentMode::Group;
-        let batch = self.batch();
-        let txn = batch.txn.expect("the transaction has begun");
-        let request = if is_member {
-            classic_requests::txn_offset_commit(&id, identity, &batch.identity, part, offset)
-        } else {
-            ask::txn_offset_commit(&id, identity, &batch.identity.group, part, offset)
-        };
         let group = self.config.group;
-        env.note(
-            self.client,
-            Event::OffsetAsked { group, part, offset, txn: Some(txn), owner: None },
-        );
-        let version = if self.config.is_v2() { 5 } else { 3 };
-        self.session.call(env, ServiceCall::TxnOffsets { part, offset }, version, request);
+        if let Some(add) = self.producer().writer.add_group(group) {
+            self.batch().steps.push_front(Step::TxnOffsets);
+            return self.send(env, add);
+        }
+        let txn = self.batch().txn.expect("the transaction has begun");
+        let mut commit =
+            self.producer().writer.commit_offsets(env, txn, group, vec![(part, offset)], None);
+        if self.config.sends_group_metadata && self.config.assignment == AssignmentMode::Group {
+            classic_requests::add_group_metadata(&mut commit.request, &self.batch().identity);
+        }
+        self.send(env, commit);
     }
 
     fn end_transaction(&mut self, env: &mut Env, commit: bool) {
         let Some(txn) = self.batch().txn else { return };
-        let (id, identity) = self.transactional_identity();
-        if !(commit && self.batch().is_commit_unknown) {
-            env.note(self.client, Event::EndAsked { txn, commit });
-        }
-        let version = if self.config.is_v2() { 5 } else { 4 };
-        let request = ask::end_txn(&id, identity, commit);
-        let call = ServiceCall::End { txn, commit };
-        if commit {
-            self.session.call_within(env, call, version, request, self.config.commit_timeout_us);
+        let end = if commit && self.batch().is_commit_unknown {
+            self.producer().writer.end_again(txn, commit)
         } else {
-            self.session.call(env, call, version, request);
-        }
+            self.producer().writer.end(env, txn, commit)
+        };
+        self.send(env, end);
     }
 
     fn perform_side_effect(&mut self, env: &mut Env) {

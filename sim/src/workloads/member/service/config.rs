@@ -175,11 +175,8 @@ impl ServiceConfig {
         matches!(self.producer, Some(ServiceProducer::V2 | ServiceProducer::Classic))
     }
 
-    pub(super) fn is_v2(&self) -> bool {
-        self.producer == Some(ServiceProducer::V2)
-    }
-
-    pub(super) fn is_classic(&self) -> bool {
-        self.producer == Some(ServiceProducer::Classic)
+    pub(super) fn output_name(&self, part: PartitionNumber) -> &str {
+        let topic = self.outputs.iter().find(|topic| topic.parts.contains(&part));
+        &topic.expect("the service writes only to its outputs").name
     }
 }

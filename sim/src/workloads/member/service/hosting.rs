@@ -13,6 +13,7 @@ use crate::env::Env;
 use crate::history::{ClientId, PartitionNumber};
 use crate::workloads::client::connections::ClientSession;
 use crate::workloads::client::error_codes::UNRELEASED_INSTANCE_ID;
+use crate::workloads::client::transaction::TxnCall;
 use crate::workloads::member::view::{MemberView, PositionView};
 use crate::workloads::member::{JoinStage, Member, MemberPlan};
 
@@ -45,7 +46,7 @@ impl Service {
         }
         let producers = self.process.producers.values();
         let known = producers.filter_map(|producer| {
-            Some((producer.id.as_ref()?.0.clone(), producer.writer.identity?.epoch))
+            Some((producer.writer.id.as_ref()?.0.clone(), producer.writer.identity?.epoch))
         });
         view.producers = known.collect();
     }
@@ -245,9 +246,11 @@ impl Member {
         service.session.drop_in_flight(env);
         for call in service.session.abandon(env) {
             match call.kind {
-                ServiceCall::End { commit: true, .. } => service.tell_unknown(env, "called commit"),
-                ServiceCall::Produce { topic, .. } => {
-                    let text = format!("sent a record to {}", service.config.outputs[topic].name);
+                ServiceCall::Txn(_, TxnCall::End { commit: true, .. }) => {
+                    service.tell_unknown(env, "called commit")
+                }
+                ServiceCall::Txn(_, TxnCall::Produce { part, .. }) => {
+                    let text = format!("sent a record to {}", service.config.output_name(part));
                     service.tell_unknown(env, &text);
                 }
                 _ => {}

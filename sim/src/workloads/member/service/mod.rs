@@ -20,12 +20,12 @@ use self::config::{
 };
 use super::classic_requests::MemberIdentity;
 use crate::env::Env;
-use crate::history::{ClientId, Event, PartitionNumber, TxnNumber};
+use crate::history::{ClientId, Event, PartitionNumber};
 use crate::requests as ask;
-use crate::requests::ProducerIdAndEpoch;
+use crate::workloads::ProducerKind;
 use crate::workloads::client::connections::ClientSession;
 use crate::workloads::client::fetching::fetch;
-use crate::workloads::client::transaction::ProducerSession;
+use crate::workloads::client::transaction::{ProducerSession, TxnCall};
 
 /// The time that an application waits after an error, so that its heartbeats can resolve the cause.
 const ERROR_BACKOFF_US: u64 = 100_000;
@@ -61,23 +61,15 @@ type ProducerKey = Option<Owned>;
 /// The purpose of a request.
 #[derive(Clone, Debug)]
 enum ServiceCall {
-    Find(ProducerKey),
-    Init(ProducerKey),
+    Txn(ProducerKey, TxnCall),
     Committed(Owned),
     Reset(Owned),
     Fetch(Owned),
     OffsetCommit { part: PartitionNumber, offset: i64 },
-    AddToTxn,
-    Produce { apps: Vec<u64>, topic: usize },
-    TxnOffsets { part: PartitionNumber, offset: i64 },
-    End { txn: TxnNumber, commit: bool },
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 struct ProducerState {
-    /// The transactional ID and its number in the history.
-    id: Option<(String, u32)>,
-    has_coordinator: bool,
     writer: ProducerSession,
     /// Whether a failed batch has left the sequence numbers uncertain (KIP-360).
     needs_bump: bool,
@@ -244,15 +236,14 @@ impl Service {
         }
         if !self.process.producers.contains_key(&key) {
             let id = self.config.is_transactional().then(|| self.new_id(env, key));
-            let identity = (kind == ServiceProducer::Plain).then_some(ProducerIdAndEpoch::NONE);
-            self.process.producers.insert(
-                key,
-                ProducerState {
-                    id,
-                    writer: ProducerSession { identity, ..ProducerSession::default() },
-                    ..ProducerState::default()
-                },
-            );
+            let new = |kind| ProducerSession::new(self.client, kind, id);
+            let writer = match kind {
+                ServiceProducer::V2 => new(ProducerKind::V2),
+                ServiceProducer::Classic => new(ProducerKind::Classic),
+                ServiceProducer::Idempotent => new(ProducerKind::Idempotent),
+                ServiceProducer::Plain => ProducerSession::plain(self.client),
+            };
+            self.process.producers.insert(key, ProducerState { writer, needs_bump: false });
         }
         let producer = &self.process.producers[&key];
         let is_in_transaction =
@@ -260,15 +251,8 @@ impl Service {
         if producer.writer.identity.is_some() && (!producer.needs_bump || is_in_transaction) {
             return true;
         }
-        let id = producer.id.as_ref().map(|(id, _)| id.as_str());
-        if let Some(id) = id.filter(|_| !producer.has_coordinator) {
-            self.session.call(env, ServiceCall::Find(key), 4, ask::find_coordinator(id, 1));
-        } else {
-            let known = producer.writer.identity.filter(|_| id.is_some());
-            let known = known.unwrap_or(ProducerIdAndEpoch::NONE);
-            let request = ask::init_producer_id(id, self.config.timeout_ms, known);
-            self.session.call(env, ServiceCall::Init(key), 4, request);
-        }
+        let next = producer.writer.init(self.config.timeout_ms, self.config.is_transactional());
+        self.session.call(env, ServiceCall::Txn(key, next.call), next.version, next.request);
         false
     }
 

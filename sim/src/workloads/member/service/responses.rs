@@ -8,31 +8,24 @@ use super::{Assignment, ERROR_BACKOFF_US, MemberAction, Owned, ProducerKey, Serv
 use crate::env::Env;
 use crate::history::{Event, OpOutcome, deliver};
 use crate::requests::{
-    ProducerIdAndEpoch, TOPIC, base_offset, fetched_offset, list_end, list_offsets, listed_offset,
+    ProducerIdAndEpoch, TOPIC, fetched_offset, list_end, list_offsets, listed_offset,
 };
 use crate::workloads::client::connections::ClientCall;
 use crate::workloads::client::error_codes::{
-    DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, INVALID_PRODUCER_EPOCH, NONE, OFFSET_OUT_OF_RANGE,
-    PRODUCER_FENCED, ProducerApi, UNSTABLE_OFFSET_COMMIT, is_outcome_unknown, react,
+    ErrorReaction, INVALID_PRODUCER_EPOCH, NONE, OFFSET_OUT_OF_RANGE, PRODUCER_FENCED, ProducerApi,
+    UNSTABLE_OFFSET_COMMIT, is_outcome_unknown, react,
 };
 use crate::workloads::client::fetching::{malformed_batches, read_fetch};
-use crate::workloads::client::transaction::note_outcome;
+use crate::workloads::client::transaction::TxnCall;
 use crate::workloads::code_of;
 
 impl ServiceCall {
     fn reaction(&self, code: i16) -> ErrorReaction {
         match self {
-            Self::Init(_) => react(ProducerApi::InitProducerId, code),
-            Self::AddToTxn => react(ProducerApi::AddToTxn, code),
-            Self::Produce { .. } if code == DUPLICATE_SEQUENCE_NUMBER => ErrorReaction::Done,
-            Self::Produce { .. } => react(ProducerApi::Produce, code),
-            Self::TxnOffsets { .. } => react(ProducerApi::TxnOffsetCommit, code),
-            Self::End { .. } => react(ProducerApi::EndTxn, code),
+            Self::Txn(_, call) => call.reaction(code),
             Self::OffsetCommit { .. } => react(ProducerApi::Other, code),
             _ if code == NONE => ErrorReaction::Done,
-            Self::Find(_) | Self::Committed(_) | Self::Reset(_) | Self::Fetch(_) => {
-                ErrorReaction::Retry
-            }
+            Self::Committed(_) | Self::Reset(_) | Self::Fetch(_) => ErrorReaction::Retry,
         }
     }
 }
@@ -73,12 +66,8 @@ impl Service {
         call: &ClientCall<ServiceCall>,
         response: &Response,
     ) {
-        self.record_outcome(env, call, OpOutcome::Ok, base_offset(response));
         match call.kind {
-            ServiceCall::Find(key) => {
-                self.process.producers.entry(key).or_default().has_coordinator = true;
-            }
-            ServiceCall::Init(key) => self.on_initialized(env, key, response),
+            ServiceCall::Txn(key, ref call) => self.on_txn_success(env, key, call, response),
             ServiceCall::Committed(owned) => {
                 let offset = fetched_offset(response).unwrap_or(-1);
                 let ClientCall { asked_us, .. } = *call;
@@ -108,13 +97,9 @@ impl Service {
                 self.on_fetched(env, group, owned, call.asked_us, response);
             }
             ServiceCall::OffsetCommit { part, offset } => {
+                self.record_outcome(env, call, OpOutcome::Ok);
                 self.tell_about_offset(env, part, format!("committed offset {offset}"));
             }
-            ServiceCall::Produce { topic, .. } => {
-                self.tell_about_batch(env, format!("wrote to {}", self.config.outputs[topic].name));
-            }
-            ServiceCall::End { commit, .. } => self.on_ended(env, commit, response),
-            ServiceCall::AddToTxn | ServiceCall::TxnOffsets { .. } => {}
         }
     }
 
@@ -133,15 +118,21 @@ impl Service {
         self.session.call(env, ServiceCall::Reset(owned), 7, request);
     }
 
-    fn on_initialized(&mut self, env: &mut Env, key: ProducerKey, response: &Response) {
-        let Response::InitProducerId(data) = response else { return };
-        let pid = data.producer_id;
-        let epoch = data.producer_epoch;
-        let producer = self.process.producers.entry(key).or_default();
-        producer.writer.begin_epoch(pid, epoch);
-        producer.needs_bump = false;
-        if let Some((_, id)) = producer.id {
-            env.note(self.client, Event::Initialized { id, pid, epoch });
+    fn on_txn_success(
+        &mut self,
+        env: &mut Env,
+        key: ProducerKey,
+        call: &TxnCall,
+        response: &Response,
+    ) {
+        let producer = self.process.producers.get_mut(&key).expect("the call has a producer");
+        producer.needs_bump &= !producer.writer.on_success(env, call, response);
+        match *call {
+            TxnCall::Produce { part, .. } => {
+                self.tell_about_batch(env, format!("wrote to {}", self.config.output_name(part)));
+            }
+            TxnCall::End { commit, .. } => self.on_ended(env, commit),
+            _ => {}
         }
     }
 
@@ -204,11 +195,8 @@ impl Service {
         });
     }
 
-    fn on_ended(&mut self, env: &mut Env, commit: bool, response: &Response) {
+    fn on_ended(&mut self, env: &mut Env, commit: bool) {
         self.batch().txn = None;
-        if self.config.is_v2() && self.producer().writer.on_ended(response) {
-            self.producer().needs_bump = false;
-        }
         if commit && self.config.offsets == OffsetPolicy::InTransaction {
             let part = self.batch().input.part;
             let text = format!("committed a transaction with offset {}", self.committed_offset());
@@ -230,7 +218,10 @@ impl Service {
         }
         let is_fatal = match call.kind {
             ServiceCall::OffsetCommit { .. } => false,
-            ServiceCall::Init(_) | ServiceCall::End { commit: false, .. } => true,
+            ServiceCall::Txn(
+                _,
+                TxnCall::Find | TxnCall::Init | TxnCall::End { commit: false, .. },
+            ) => true,
             _ => reaction == ErrorReaction::Fatal,
         };
         let text = format!("got {} for {:?}", code_name(code), call.request.api_key());
@@ -260,7 +251,7 @@ impl Service {
 
     /// Closes the producer whose call has failed, and gives up on its batch.
     fn replace_producer(&mut self, env: &mut Env, call: &ServiceCall) {
-        if let ServiceCall::Init(key) = call {
+        if let ServiceCall::Txn(key, TxnCall::Find | TxnCall::Init) = call {
             self.process.producers.remove(key);
             return;
         }
@@ -282,14 +273,13 @@ impl Service {
                 self.process.positions.remove(&input);
                 self.finish_batch(env, false);
             }
-            ServiceCall::Produce { .. } => {
+            ServiceCall::Txn(_, TxnCall::Produce { .. }) => {
                 let is_plain = self.producer().writer.identity == Some(ProducerIdAndEpoch::NONE);
                 self.producer().needs_bump = !is_plain;
                 self.abort_batch();
             }
-            ServiceCall::AddToTxn | ServiceCall::TxnOffsets { .. } | ServiceCall::End { .. } => {
-                self.abort_batch();
-            }
+            ServiceCall::Txn(_, TxnCall::Find | TxnCall::Init) => {}
+            ServiceCall::Txn(..) => self.abort_batch(),
             _ => {}
         }
     }
@@ -300,7 +290,7 @@ impl Service {
         env: &mut Env,
         call: &ClientCall<ServiceCall>,
     ) -> Option<MemberAction> {
-        if let ServiceCall::End { commit: true, .. } = call.kind {
+        if let ServiceCall::Txn(_, TxnCall::End { commit: true, .. }) = call.kind {
             return self.on_commit_timeout(env, call);
         }
         self.record_failure(env, call);
@@ -308,7 +298,7 @@ impl Service {
             return None;
         }
         self.tell_about_batch(env, format!("timed out in {:?}", call.request.api_key()));
-        if let ServiceCall::End { .. } = call.kind {
+        if let ServiceCall::Txn(_, TxnCall::End { .. }) = call.kind {
             return Some(MemberAction::Exit);
         }
         self.give_up(env, &call.kind);
@@ -363,22 +353,13 @@ impl Service {
             env,
             call,
             if is_unknown { OpOutcome::Maybe } else { OpOutcome::Failed },
-            None,
         );
     }
 
-    fn record_outcome(
-        &self,
-        env: &mut Env,
-        call: &ClientCall<ServiceCall>,
-        outcome: OpOutcome,
-        base: Option<i64>,
-    ) {
+    fn record_outcome(&self, env: &mut Env, call: &ClientCall<ServiceCall>, outcome: OpOutcome) {
         let group = self.config.group;
         match call.kind {
-            ServiceCall::Produce { ref apps, .. } => {
-                note_outcome(env, self.client, apps.iter().copied(), outcome, base);
-            }
+            ServiceCall::Txn(_, ref call) => call.note(env, self.client, outcome),
             ServiceCall::OffsetCommit { part, offset } => {
                 env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
                 // An attempt without a response may still arrive, and move the offset back.
@@ -386,12 +367,7 @@ impl Service {
                     env.note(0, Event::OffsetAsked { group, part, offset, txn: None, owner: None });
                 }
             }
-            ServiceCall::TxnOffsets { part, offset } => {
-                env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
-            }
-            ServiceCall::End { txn, commit } => {
-                env.note(self.client, Event::Ended { txn, commit, outcome });
-            }
+
             _ => {}
         }
     }
@@ -401,7 +377,7 @@ impl Service {
 const fn is_read(call: &ServiceCall) -> bool {
     matches!(
         call,
-        ServiceCall::Find(_)
+        ServiceCall::Txn(_, TxnCall::Find)
             | ServiceCall::Committed(_)
             | ServiceCall::Reset(_)
             | ServiceCall::Fetch(_)

@@ -65,7 +65,9 @@ fn o13_violation(builder: &HistoryBuilder) -> Option<String> {
 
 fn modelled() -> impl Iterator<Item = Recording> {
     let is_known = |name: &str| NOT_MODELLED.iter().all(|(other, _)| *other != name);
-    recordings().into_iter().filter(move |recording| is_known(&recording.name))
+    // The recordings of the group protocols have no transactions.
+    let transactional = recordings().into_iter().filter(|it| !it.name.starts_with("group-"));
+    transactional.filter(move |recording| is_known(&recording.name))
 }
 
 #[test]

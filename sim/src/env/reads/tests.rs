@@ -1,7 +1,7 @@
 use verdict_core::wire::FetchResponse;
 
 use super::*;
-use crate::workloads::client::records::{BatchProducer, batch};
+use crate::workloads::client::records::{NO_PRODUCER, batch};
 use crate::workloads::fetch;
 
 /// Checks the response to a Fetch from offset 0 of a log that is known to have one record.

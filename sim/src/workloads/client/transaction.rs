@@ -13,7 +13,31 @@ use super::records::{BatchProducer, batch, validated};
 use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
 use crate::requests::{self, ProducerIdAndEpoch};
-use crate::workloads::ProducerKind;
+
+/// The kind of producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ProducerKind {
+    /// No transactions; up to five batches in flight.
+    Idempotent,
+    /// AddPartitionsToTxn before the data, EndTxn v4.
+    Classic,
+    /// Produce v12 adds partitions implicitly, and EndTxn v5 bumps the epoch.
+    V2,
+}
+
+impl ProducerKind {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Idempotent => "idempotent",
+            Self::Classic => "classic",
+            Self::V2 => "v2",
+        }
+    }
+
+    pub(crate) const fn produce_version(self) -> i16 {
+        if matches!(self, Self::Classic) { 11 } else { 12 }
+    }
+}
 
 /// The purpose of a producer's request.
 #[derive(Clone, Debug)]

@@ -34,34 +34,9 @@ use crate::faults::choices::{Choices, Label};
 use crate::history::{ClientId, Event, Exemption, OpOutcome, PartitionNumber, TxnNumber};
 use crate::oracles::HarnessCheck;
 use crate::requests::ProducerIdAndEpoch;
-use crate::workloads::client::transaction::{ProducerSession, TxnCall};
+use crate::workloads::client::transaction::{ProducerKind, ProducerSession, TxnCall};
 use crate::workloads::spec::Keys;
 use crate::workloads::{Role, Workload};
-
-/// The kind of producer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ProducerKind {
-    /// No transactions; up to five batches in flight.
-    Idempotent,
-    /// AddPartitionsToTxn before the data, EndTxn v4.
-    Classic,
-    /// Produce v12 adds partitions implicitly, and EndTxn v5 bumps the epoch.
-    V2,
-}
-
-impl ProducerKind {
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Idempotent => "idempotent",
-            Self::Classic => "classic",
-            Self::V2 => "v2",
-        }
-    }
-
-    pub(super) const fn produce_version(self) -> i16 {
-        if matches!(self, Self::Classic) { 11 } else { 12 }
-    }
-}
 
 /// The purpose of a request.
 #[derive(Clone, Debug)]

@@ -247,7 +247,7 @@ impl Member {
         for call in service.session.abandon(env) {
             match call.kind {
                 ServiceCall::Txn(_, TxnCall::End { commit: true, .. }) => {
-                    service.tell_unknown(env, "called commit")
+                    service.tell_unknown(env, "called commit");
                 }
                 ServiceCall::Txn(_, TxnCall::Produce { part, .. }) => {
                     let text = format!("sent a record to {}", service.config.output_name(part));

@@ -19,6 +19,7 @@
 
 use alloc::format;
 use alloc::string::String;
+use core::fmt::{self, Write};
 
 use verdict_collections::ChunkSet;
 
@@ -42,12 +43,28 @@ pub(super) const QUARANTINE: &str = "quarantine";
 
 /// Returns the key prefix of an incarnation's objects.
 pub(super) fn incarnation(life: Incarnation) -> String {
-    format!("{INCARNATIONS}/{}", spread(life))
+    format!("{INCARNATIONS}/{}", Hashed(life))
 }
 
-fn spread(incarnation: Incarnation) -> String {
-    let hash = incarnation.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
-    format!("{hash:02x}-{}", incarnation.0)
+/// Displays an incarnation as it appears in keys.
+struct Hashed(Incarnation);
+
+impl fmt::Display for Hashed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(Incarnation(number)) = self;
+        let hash = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
+        write!(f, "{hash:02x}-{number}")
+    }
+}
+
+/// Returns `prefix/NUMBER` with 20 digits. Brokers poll such keys, and `{:020}` would reallocate
+/// and pad one character at a time.
+fn numbered(prefix: impl fmt::Display, number: u64) -> String {
+    const ZEROS: &str = "0000000000000000000";
+    let padding = &ZEROS[number.checked_ilog10().unwrap_or(0) as usize..];
+    let mut key = String::with_capacity(64);
+    write!(key, "{prefix}/{padding}{number}").expect("writing to a string cannot fail");
+    key
 }
 
 /// Returns the incarnation that an object belongs to.
@@ -75,13 +92,13 @@ pub(super) fn numbers(prefix: &str, keys: &[String]) -> ChunkSet<u64> {
 
 /// Returns the key of a journal object.
 pub(super) fn journal(of: Incarnation, number: u64) -> String {
-    format!("{}/journal/{number:020}", incarnation(of))
+    numbered(format_args!("{INCARNATIONS}/{}/journal", Hashed(of)), number)
 }
 
 /// Returns the key of a checkpoint, which is named after the first journal object that it does not
 /// cover.
 pub(super) fn checkpoint(of: Incarnation, number: u64) -> String {
-    format!("{}/checkpoint/{number:020}", incarnation(of))
+    numbered(format_args!("{INCARNATIONS}/{}/checkpoint", Hashed(of)), number)
 }
 
 /// Returns the key of a checkpoint, or that of the first journal object if there is none.
@@ -91,12 +108,12 @@ pub(super) fn base(of: Incarnation, newest_checkpoint: Option<u64>) -> String {
 
 /// Returns the key of a metadata object.
 pub(super) fn metadata(number: u64) -> String {
-    format!("{METADATA}/{number:020}")
+    numbered(METADATA, number)
 }
 
 /// Returns the key of the second copy of a metadata object.
 pub(super) fn metadata_copy(number: u64) -> String {
-    format!("{}.copy", metadata(number))
+    metadata(number) + ".copy"
 }
 
 /// Returns the key of a remote segment. `epoch` and `number` are specific to the writer, so no
@@ -142,7 +159,7 @@ pub(crate) struct SharedObjectId {
 
 impl SharedObjectId {
     pub(super) fn key(self) -> String {
-        format!("{SHARED}/{}/{:020}", spread(self.owner), self.number)
+        format!("{SHARED}/{}/{:020}", Hashed(self.owner), self.number)
     }
 
     /// Parses a key. Returns `None` if it is not that of a shared object.
@@ -176,12 +193,12 @@ pub(super) fn topic(id: TopicId) -> String {
 /// Returns the key of a metadata snapshot, which is named after the first object that it does not
 /// cover.
 pub(super) fn snapshot(number: u64) -> String {
-    format!("{SNAPSHOTS}/{number:020}")
+    numbered(SNAPSHOTS, number)
 }
 
 /// Returns the key of a metadata bundle.
 pub(super) fn bundle(number: u64) -> String {
-    format!("{BUNDLES}/{number:020}")
+    numbered(BUNDLES, number)
 }
 
 /// Returns a unique key for probing the bucket.
@@ -254,6 +271,14 @@ mod tests {
                 JournalListing { checkpoint, end },
                 "{keys:?}"
             );
+        }
+    }
+
+    #[test]
+    fn numbers_of_every_length_have_20_digits() {
+        let powers = (0..20).map(|exponent| 10_u64.pow(exponent));
+        for number in powers.flat_map(|power| [power - 1, power]).chain([u64::MAX]) {
+            assert_eq!(metadata(number), format!("metadata/{number:020}"));
         }
     }
 }

@@ -28,6 +28,8 @@ pub enum HealthProblem {
     PeerUnreachable,
     /// The broker has given up its partitions, and does not take any yet.
     Isolated,
+    /// A limit on state rejects new producers, transactional ids, groups or transactions.
+    StateLimit,
 }
 
 pub(crate) const fn of_writes(problem: WriteProblem) -> HealthProblem {
@@ -52,6 +54,7 @@ impl HealthProblem {
         Self::Unreachable,
         Self::PeerUnreachable,
         Self::Isolated,
+        Self::StateLimit,
     ];
 
     /// Returns the name of the problem in metrics and logs.
@@ -69,6 +72,7 @@ impl HealthProblem {
             Self::Unreachable => "unreachable",
             Self::PeerUnreachable => "peer_unreachable",
             Self::Isolated => "isolated",
+            Self::StateLimit => "state_limit",
         }
     }
 
@@ -92,6 +96,9 @@ impl HealthProblem {
             Self::PeerUnreachable => "this broker cannot reach another broker",
             Self::Isolated => {
                 "the broker leads no partitions until it has been healthy for a while"
+            }
+            Self::StateLimit => {
+                "the broker rejects new state; raise the verdict.memory setting that its log names"
             }
         }
     }

@@ -87,7 +87,10 @@ pub struct StateCreator {
 /// The limit and the creators of one kind of state.
 #[derive(Clone, Debug)]
 pub(crate) struct StateLimit {
+    /// The limit in effect: that of a dynamic config, or else the static one.
     pub(crate) bytes_max: u64,
+    static_bytes: u64,
+    is_dynamic: bool,
     pub(crate) rejected: u64,
     pub(crate) warned_at: Option<Timestamp>,
     pub(crate) creators: Vec<StateCreator>,
@@ -95,11 +98,30 @@ pub(crate) struct StateLimit {
 
 impl Default for StateLimit {
     fn default() -> Self {
-        Self { bytes_max: u64::MAX, rejected: 0, warned_at: None, creators: Vec::new() }
+        Self {
+            bytes_max: u64::MAX,
+            static_bytes: u64::MAX,
+            is_dynamic: false,
+            rejected: 0,
+            warned_at: None,
+            creators: Vec::new(),
+        }
     }
 }
 
 impl StateLimit {
+    pub(crate) const fn set_static(&mut self, bytes: u64) {
+        self.static_bytes = bytes;
+        if !self.is_dynamic {
+            self.bytes_max = bytes;
+        }
+    }
+
+    pub(crate) fn set_dynamic(&mut self, bytes: Option<u64>) {
+        self.is_dynamic = bytes.is_some();
+        self.bytes_max = bytes.unwrap_or(self.static_bytes);
+    }
+
     pub(crate) const fn has_reserve(&self, bytes: u64) -> bool {
         bytes < self.bytes_max.saturating_add(self.bytes_max / RESERVE_PARTS)
     }

@@ -20,7 +20,6 @@ use crate::config::{AuthorizerClass, BrokerConfig, LogLevels};
 use crate::io::{ConnId, RequestId};
 use crate::outstanding::OutstandingWork;
 use crate::quota::{QuotaEntityKey, QuotaMeters};
-use crate::state_limits::{StateKind, StateLimit};
 use crate::time::Timestamp;
 
 /// The broker together with the state of the API layer.
@@ -86,8 +85,6 @@ pub(crate) struct ApiState {
     pub(super) authorizer: Option<Authorizer>,
     /// Authorization state of in-flight requests, kept until the response is sent.
     pub(super) pending_authorizations: ChunkMap<RequestId, PendingAuthorization>,
-    /// Indexed by [`StateKind`].
-    pub(super) state_limits: [StateLimit; StateKind::ALL.len()],
     /// The open connections that the driver has reported.
     connections: ChunkMap<ConnId, ConnectionInfo>,
     /// The defaults for connections that the driver has not reported.
@@ -112,7 +109,6 @@ impl ApiState {
             muted: ChunkMap::new(),
             authorizer: authorizer(config),
             pending_authorizations: ChunkMap::new(),
-            state_limits: Default::default(),
             connections: ChunkMap::new(),
             default_connection: ConnectionInfo::default(),
         }

@@ -1,5 +1,5 @@
-//! Rejects new state at its memory limit, and tracks the clients that create it. Nothing is evicted,
-//! and stored state always loads.
+//! Rejects new state at its memory limit, and tracks the clients that create it. Only idle
+//! transactional ids expire early, and stored state always loads.
 //!
 //! Existing producers and groups can still add partitions, until they have used up a reserve. Members
 //! and aborted transactions are limited in the groups and partitions that have many of them.
@@ -25,6 +25,11 @@ const SHARE_PARTITION_BYTES: u64 = 1_000;
 const GROUP_PARTS: u64 = 100;
 const PARTITION_PARTS: u64 = 1_000;
 const WARNING_INTERVAL_MS: u64 = 10_000;
+/// A limit is a health problem for about this long after a rejection.
+const PROBLEM_MS: u64 = 60_000;
+/// The idle time from which a transactional id can expire to admit a new one. Until then, a recovering
+/// application can repeat its last commit.
+const EARLY_EXPIRY_MS: i64 = 3_600_000;
 
 /// The error for state that a broker has no memory for.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -91,7 +96,15 @@ struct Join<'a> {
 
 impl ApiBroker {
     pub(crate) const fn set_state_limit(&mut self, kind: StateKind, bytes: u64) {
-        self.api.state_limits[kind as usize].bytes_max = bytes;
+        self.state_limits[kind as usize].set_static(bytes);
+    }
+
+    /// Returns whether a limit that is still reached has rejected a request recently.
+    pub(crate) fn is_rejecting_state(&self) -> bool {
+        let is_recent = |at| self.now.at.ms_since(at) < PROBLEM_MS;
+        StateKind::ALL
+            .iter()
+            .any(|&kind| self.limit(kind).warned_at.is_some_and(is_recent) && !self.has_room(kind))
     }
 
     pub(crate) fn state_usage(&self, kind: StateKind) -> StateUsage {
@@ -107,7 +120,7 @@ impl ApiBroker {
     }
 
     const fn limit(&self, kind: StateKind) -> &StateLimit {
-        &self.api.state_limits[kind as usize]
+        &self.state_limits[kind as usize]
     }
 
     fn state_bytes(&self, kind: StateKind) -> u64 {
@@ -211,10 +224,13 @@ impl ApiBroker {
         }
         self.count_creator(context, StateKind::TransactionalIds);
         // Its producer would use the reserve.
-        for kind in [StateKind::TransactionalIds, StateKind::Producers] {
-            if !self.has_room(kind) {
-                return Err(self.reject_state(context, kind));
-            }
+        if !self.has_room(StateKind::Producers) {
+            return Err(self.reject_state(context, StateKind::Producers));
+        }
+        if !self.has_room(StateKind::TransactionalIds)
+            && !self.txn.expire_for_new_id(self.now, id, EARLY_EXPIRY_MS)
+        {
+            return Err(self.reject_state(context, StateKind::TransactionalIds));
         }
         Ok(())
     }
@@ -257,7 +273,7 @@ impl ApiBroker {
 
     fn count_creator(&mut self, context: &RequestContext, kind: StateKind) {
         let requester = self.api.requester(context.conn).clone();
-        self.api.state_limits[kind as usize].count(StateCreator {
+        self.state_limits[kind as usize].count(StateCreator {
             host: requester.host,
             principal: requester.principal,
             client_id: context.client_id.clone(),
@@ -266,7 +282,7 @@ impl ApiBroker {
     }
 
     fn reject_state(&mut self, context: &RequestContext, kind: StateKind) -> StateLimitReached {
-        let limit = &mut self.api.state_limits[kind as usize];
+        let limit = &mut self.state_limits[kind as usize];
         limit.rejected += 1;
         if limit.warned_at.is_none_or(|at| self.now.at.ms_since(at) >= WARNING_INTERVAL_MS) {
             limit.warned_at = Some(self.now.at);

@@ -8,11 +8,12 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::internal_topics::metadata_log_config;
-use super::{AppendRejection, Broker, BrokerEvent, OnPersisted, component_configs};
+use super::{AppendRejection, Broker, BrokerEvent, BrokerTimer, OnPersisted, component_configs};
 use crate::config::{check_names, check_value, is_dynamic};
 use crate::group::GroupKind;
 use crate::io::RequestId;
 use crate::partition::LogConfig;
+use crate::state_limits::StateKind;
 use crate::types::{METADATA_TOPIC, PartitionId, TopicName};
 
 impl<A> Broker<A> {
@@ -113,6 +114,21 @@ impl<A> Broker<A> {
         self.group.set_assignment_interval(config.group_consumer_assignment_interval_ms);
         self.group.set_share_assignment_interval(config.group_share_assignment_interval_ms);
         self.group.set_streams_assignment_interval(config.group_streams_assignment_interval_ms);
+        for &kind in StateKind::ALL {
+            // The config of this broker follows the cluster's default.
+            let values = self.meta.dynamic_configs().filter(|(name, _)| *name == kind.property());
+            let bytes = values.last().and_then(|(_, value)| value.trim().parse().ok());
+            self.state_limits[kind as usize].set_dynamic(bytes);
+        }
+        self.txn.set_id_expiration(self.now, config.transactional_id_expiration_ms.into());
+        self.group.set_offsets_retention(config.offsets_retention_ms());
+        // An operator who frees memory should not wait for the next periodic check.
+        if config.producer_id_expiration_ms < self.config.producer_id_expiration_ms {
+            self.timers.run_by(self.now.at.after_ms(1), BrokerTimer::ExpireProducers(None));
+        }
+        if config.offsets_retention_ms() < self.config.offsets_retention_ms() {
+            self.timers.run_by(self.now.at.after_ms(1), BrokerTimer::ExpireOffsets);
+        }
         self.config = config;
     }
 }

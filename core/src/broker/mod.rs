@@ -69,6 +69,7 @@ use crate::io::Output;
 use crate::metadata::MetadataImage;
 use crate::outstanding::OutstandingWork;
 use crate::share::ShareCoordinator;
+use crate::state_limits::{StateKind, StateLimit};
 use crate::store::Store;
 use crate::time::{Now, Timestamp};
 use crate::txn::TxnCoordinator;
@@ -85,6 +86,7 @@ pub(crate) struct Broker<A> {
     static_config: BrokerConfig,
     /// Whether a change to configs or partition counts is being written.
     change_in_flight: bool,
+    pub(crate) state_limits: [StateLimit; StateKind::ALL.len()],
     pub(crate) now: Now,
     phase: BrokerPhase,
     pub(crate) boot: BootState,
@@ -159,6 +161,7 @@ impl<A> Broker<A> {
             opened_connections: 0,
             reserved_producer_ids: 0..0,
             change_in_flight: false,
+            state_limits: Default::default(),
             static_config: config.clone(),
             config,
         };

@@ -59,6 +59,15 @@ impl BrokerTimerQueue {
         self.due.remove(&(at, timer));
     }
 
+    /// Brings a timer forward, if it is set for a later time.
+    pub(super) fn run_by(&mut self, at: Timestamp, timer: BrokerTimer) {
+        if let Some(&(later, _)) = self.due.iter().find(|(due, other)| *other == timer && *due > at)
+        {
+            self.cancel(later, timer);
+            self.set(at, timer);
+        }
+    }
+
     pub(crate) fn next(&self) -> Option<Timestamp> {
         self.due.first().map(|(at, _)| *at)
     }

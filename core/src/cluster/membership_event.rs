@@ -48,28 +48,34 @@ pub(crate) struct UploadedSegments {
     pub(crate) aborted: Option<Vec<AbortedTxn>>,
 }
 
-/// A broker that has crashed or left. librdkafka hangs if a coordinator in its cache disappears from
+/// A broker that has crashed. librdkafka hangs if a coordinator in its cache disappears from
 /// Metadata responses (confluentinc/librdkafka#5511), so those to that client still list it.
 #[derive(Clone, Debug)]
 pub(crate) struct DepartedBroker {
     pub(crate) registration: BrokerRegistration,
     pub(crate) at: Timestamp,
-    pub(crate) has_crashed: bool,
 }
 
 impl DepartedBroker {
-    /// Longer than librdkafka caches an unused coordinator by default (`metadata.max.age.ms`).
-    const IDLE_PRODUCER_MS: u64 = 16 * 60_000;
     /// Longer than a busy producer needs to look up the coordinator again after a takeover
     /// (`reconnect.backoff.max.ms`).
     const BUSY_PRODUCER_MS: u64 = 20_000;
 
-    /// Returns whether a Metadata response lists the broker. A producer names its topics, unlike an
-    /// admin client that is about to send a request to every broker.
-    pub(crate) fn is_listed(&self, now: Timestamp, names_topics: bool) -> bool {
-        let age_ms = now.ms_since(self.at);
-        (names_topics && age_ms < Self::IDLE_PRODUCER_MS)
-            || (self.has_crashed && age_ms < Self::BUSY_PRODUCER_MS)
+    /// Returns whether a Metadata response lists the broker. A longer time would stall admin clients,
+    /// which send some requests to every broker.
+    pub(crate) fn is_listed(&self, now: Timestamp) -> bool {
+        now.ms_since(self.at) < Self::BUSY_PRODUCER_MS
+    }
+
+    /// Returns whether a broker has its id or one of its addresses. librdkafka takes two ids with one address
+    /// for one broker.
+    pub(crate) fn is_replaced_by(&self, live: &BrokerRegistration) -> bool {
+        let own = &self.registration;
+        let is_taken =
+            |listener| live.listeners.split_terminator(',').any(|other| other == listener);
+        own.id == live.id
+            || (&own.host, own.port) == (&live.host, live.port)
+            || own.listeners.split_terminator(',').any(is_taken)
     }
 }
 
@@ -113,7 +119,7 @@ pub(crate) enum MembershipEvent {
     Isolated(Vec<NodeId>),
     /// The requests in flight to this broker will probably get no response.
     ConnectionsReset(NodeId),
-    /// The brokers that have crashed or left recently.
+    /// The brokers that have crashed recently.
     Departed(Vec<DepartedBroker>),
     /// An incarnation of this broker has ended, possibly long before this broker started.
     Ended(NodeId),

@@ -48,6 +48,15 @@ pub const DYNAMIC: &[&str] = &[
     "transaction.partition.verification.enable",
 ];
 
+/// The expiration times that are dynamic only in Verdict, because they free memory at a limit on state.
+const EXPIRATIONS: [&str; 2] = ["offsets.retention.minutes", "transactional.id.expiration.ms"];
+const STATE_LIMITS: [&str; 4] = [
+    "verdict.memory.aborted.transactions.bytes",
+    "verdict.memory.groups.bytes",
+    "verdict.memory.producers.bytes",
+    "verdict.memory.transactional.ids.bytes",
+];
+
 /// Dynamic properties that have no effect in Verdict, sorted by name. They are accepted and
 /// reported by DescribeConfigs.
 const DYNAMIC_WITHOUT_EFFECT: &[&str] = &[
@@ -122,6 +131,8 @@ pub fn dynamic_without_effect() -> impl Iterator<Item = &'static str> {
 #[must_use]
 pub fn is_dynamic(name: &str) -> bool {
     DYNAMIC.binary_search(&name).is_ok()
+        || EXPIRATIONS.contains(&name)
+        || STATE_LIMITS.contains(&name)
         || DYNAMIC_WITHOUT_EFFECT.binary_search(&name).is_ok()
         || strip_listener_prefix(name).is_some_and(|unprefixed| {
             is_dynamic_per_listener(unprefixed)
@@ -159,6 +170,11 @@ fn has_key_suffix(name: &str, last: &str) -> bool {
 
 /// Validates the value of a property in [`DESCRIBE_ONLY_CONFIGS`] or of a property with a listener prefix.
 pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
+    if STATE_LIMITS.contains(&name) && value.trim().parse::<core::num::NonZeroU64>().is_err() {
+        return Err(alloc::format!(
+            "Invalid value {value} for configuration {name}: Not a positive number"
+        ));
+    }
     let general = strip_listener_prefix(name).unwrap_or(name);
     let other = find_describe_only(name);
     if other.is_none() && general != name {

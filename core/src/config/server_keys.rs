@@ -62,7 +62,7 @@ pub const SERVER_KEYS: &[(&str, &str)] = &[
     ("verdict.memory.bytes", "The [memory limit](operations.md#memory) from which the broker derives the sizes of its buffers, in bytes. Default: the limit of the cgroup or the process."),
     ("verdict.memory.groups.bytes", "The memory for groups, their offsets and their members from which the broker [rejects new ones](operations.md#limits-on-state), in bytes. Default: 1/8 of the memory limit."),
     ("verdict.memory.producers.bytes", "The memory for the state of producers in all partitions from which the broker [rejects new ones](operations.md#limits-on-state), in bytes. Default: 3/16 of the memory limit."),
-    ("verdict.memory.transactional.ids.bytes", "The memory for transactional ids from which the broker [rejects new ones](operations.md#limits-on-state), in bytes. Default: 1/16 of the memory limit."),
+    ("verdict.memory.transactional.ids.bytes", "The memory for transactional ids from which the broker [expires idle ones early](operations.md#limits-on-state), in bytes. Default: 1/8 of the memory limit."),
     ("verdict.scram.users", "SCRAM users in the syntax of PLAIN's JAAS configuration: `MODULE required user_NAME=\"PASSWORD\";`. A credential in the metadata takes precedence."),
 ];
 

@@ -521,6 +521,10 @@ impl GroupCoordinator {
         self.config.consumer.assignment_interval_ms = ms;
     }
 
+    pub(crate) const fn set_offsets_retention(&mut self, ms: i64) {
+        self.config.offsets_retention_ms = ms;
+    }
+
     /// Returns the effective configuration of a consumer, share or streams group.
     fn membership_config(&self, kind: GroupKind, group: &GroupId) -> ConsumerConfig {
         let defaults = match kind {

@@ -25,8 +25,8 @@ pub struct InvalidDeclaration {
 enum Problem {
     #[error("{0}")]
     Rejected(#[from] MetadataError),
-    #[error("the broker creates its internal topics itself")]
-    Internal,
+    #[error("the only options are --config KEY=VALUE and --if-not-exists")]
+    Option,
     #[error("the {name} must be a number from 1 to {max}")]
     Count { name: &'static str, max: usize },
     #[error("an earlier entry declares {0}")]
@@ -43,7 +43,7 @@ impl DeclaredTopics {
     pub const PROPERTY: &'static str = "verdict.create.topics";
 
     /// Parses entries of the form `NAME[:PARTITIONS[:REPLICAS[:POLICY or KEY=VALUE]...]]`. Commas or line
-    /// breaks separate them, unless the text has a semicolon.
+    /// breaks separate them, unless the text has a semicolon. Options of `kafka-topics.sh` may follow an entry.
     ///
     /// # Errors
     /// Returns the first entry that no broker could create.
@@ -52,7 +52,7 @@ impl DeclaredTopics {
         let mut topics = Vec::new();
         for entry in text.split(separators).map(str::trim).filter(|entry| !entry.is_empty()) {
             let parsed = parse_entry(entry, &topics);
-            topics.push(
+            topics.extend(
                 parsed
                     .map_err(|problem| InvalidDeclaration { entry: entry.to_string(), problem })?,
             );
@@ -61,12 +61,25 @@ impl DeclaredTopics {
     }
 }
 
-fn parse_entry(entry: &str, earlier: &[TopicSpec]) -> Result<TopicSpec, Problem> {
+/// Returns `None` for a topic that exists without this entry. The image wurstmeister/kafka accepts those,
+/// and passes each entry through a shell to `kafka-topics.sh`.
+fn parse_entry(entry: &str, earlier: &[TopicSpec]) -> Result<Option<TopicSpec>, Problem> {
+    let unquoted = entry.replace(['"', '\''], "");
+    let mut options = unquoted.split(" --").map(str::trim);
+    let entry = options.next().unwrap_or_default();
     let mut fields = entry.split(':').map(str::trim);
     let name = fields.next().unwrap_or_default();
     check_topic_name(name)?;
     if name == METADATA_TOPIC || TopicName::from(name).is_internal() {
-        return Err(Problem::Internal);
+        tracing::warn!(
+            entry,
+            "ignored a declared topic; the broker creates its internal topics itself"
+        );
+        return Ok(None);
+    }
+    if earlier.iter().any(|other| other.name == name) {
+        tracing::warn!(entry, "ignored a declared topic, because an earlier entry has its name");
+        return Ok(None);
     }
     let follows_config = earlier.last().is_some_and(|topic| !topic.configs.is_empty());
     if follows_config
@@ -88,8 +101,16 @@ fn parse_entry(entry: &str, earlier: &[TopicSpec]) -> Result<TopicSpec, Problem>
         let (key, value) = field.split_once('=').unwrap_or(("cleanup.policy", field));
         topic.configs.push((key.trim().into(), Some(value.trim().into())));
     }
+    for option in options.filter(|option| *option != "if-not-exists") {
+        let Some(("config", config)) = option.split_once(['=', ' ']) else {
+            return Err(Problem::Option);
+        };
+        let (key, value) = config.split_once('=').ok_or(Problem::Option)?;
+        topic.configs.retain(|(earlier, _)| earlier != key.trim());
+        topic.configs.push((key.trim().into(), Some(value.trim().into())));
+    }
     check_configs(&topic.configs)?;
-    Ok(topic)
+    Ok(Some(topic))
 }
 
 /// Returns -1, which selects the broker's default, for a field that is missing or empty.
@@ -137,6 +158,21 @@ mod tests {
     }
 
     #[test]
+    fn options_of_the_topic_tool_and_quotes_are_accepted() {
+        assert_eq!(
+            parsed(
+                "a:2:1:compact --config=segment.ms=5,b:1:1 --if-not-exists --config 'retention.ms=6'"
+            ),
+            ["a 2 1 cleanup.policy=compact segment.ms=5", "b 1 1 retention.ms=6"]
+        );
+    }
+
+    #[test]
+    fn internal_and_repeated_topics_are_skipped() {
+        assert_eq!(parsed("a:1:1,__consumer_offsets:50:1,a:2:1"), ["a 1 1"]);
+    }
+
+    #[test]
     fn invalid_entry_is_named_with_its_problem() {
         for (text, expected) in [
             ("a,b!", "\"b!\""),
@@ -147,7 +183,7 @@ mod tests {
             ("a:1:1:retension.ms=1", "retension.ms"),
             ("a:1:1:compact,delete", "semicolon"),
             ("a.b,a_b", "declares a.b"),
-            ("__consumer_offsets:1:1", "internal"),
+            ("a:1:1 --force", "--config KEY=VALUE"),
         ] {
             let error = DeclaredTopics::parse(text).expect_err(text).to_string();
             assert!(error.contains(expected), "{error}");

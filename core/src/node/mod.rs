@@ -416,6 +416,7 @@ impl<'a> NodeView<'a> {
             health.set(crate::health::of_writes(problem), true);
         }
         health.set(HealthProblem::CorruptData, has_damage);
+        health.set(HealthProblem::StateLimit, self.broker.is_rejecting_state());
         health.is_ready = health.is_live();
         if let Some(cluster) = self.cluster {
             cluster.report_health(&mut health);

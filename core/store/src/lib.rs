@@ -133,9 +133,26 @@ struct WriteRetryState {
     last_error: StorageError,
     /// The time of the last failure, and whether a retry had failed then.
     last_failure: Option<(Timestamp, bool)>,
+    /// The failed writes to the journal since the last successful one. Only clients retry them.
+    journal_failures: Option<FailureStreak>,
     is_disk_full: bool,
     /// The number of retries that were scheduled during shutdown.
     failed_while_stopping: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct FailureStreak {
+    first_at: Timestamp,
+    last_at: Timestamp,
+}
+
+impl WriteRetryState {
+    fn on_journal_write(&mut self, now: Timestamp, result: &FileResult) {
+        // A lack of space is a problem of its own.
+        let has_failed = result.as_ref().is_err_and(|error| *error != FileError::NoSpace);
+        let first_at = self.journal_failures.map_or(now, |streak| streak.first_at);
+        self.journal_failures = has_failed.then_some(FailureStreak { first_at, last_at: now });
+    }
 }
 
 /// The conditions that stop or delay background work.
@@ -203,6 +220,7 @@ impl Store {
                     at: None,
                     last_error: StorageError::Io,
                     last_failure: None,
+                    journal_failures: None,
                     is_disk_full: false,
                     failed_while_stopping: 0,
                 },
@@ -313,7 +331,10 @@ impl Store {
         result: FileResult,
     ) -> Result<(), WriteFailure> {
         match purpose {
-            FileOpPurpose::Journal => self.journal_done(&result),
+            FileOpPurpose::Journal => {
+                self.status.retries.on_journal_write(now, &result);
+                self.journal_done(&result);
+            }
             FileOpPurpose::DirectWrite => self.direct_write_done(now, &result),
             FileOpPurpose::Writeback(id) => self.write_done(now, id, &result),
             FileOpPurpose::Removal => {
@@ -478,7 +499,12 @@ impl Store {
         } else {
             let is_failing = self.recent_failure(now) == Some(true)
                 && self.status.retries.last_error != StorageError::NoSpace;
-            is_failing.then_some(WriteProblem::DiskFailing)
+            let retry_ms = self.config.retry_ms;
+            let is_journal_failing = self.status.retries.journal_failures.is_some_and(|streak| {
+                streak.last_at.ms_since(streak.first_at) >= retry_ms
+                    && now.ms_since(streak.last_at) < 3 * retry_ms
+            });
+            (is_failing || is_journal_failing).then_some(WriteProblem::DiskFailing)
         }
     }
 

@@ -42,7 +42,7 @@ use crate::metrics::ServerMetrics;
 use crate::network::acceptor::{AcceptedConnection, Acceptor};
 use crate::network::advertised_listener::AdvertisedListener;
 use crate::network::connection::ConnectionContext;
-use crate::network::connection_quotas::{ConnectionQuotas, QuotaRejection, SlotPermit};
+use crate::network::connection_quotas::{ConnectionQuotas, QuotaRejection};
 use crate::network::listener_state::{ListenerState, ListenerStates};
 use crate::network::{connection, credential_reload, reconfiguration};
 use crate::node_driver;
@@ -103,13 +103,7 @@ async fn run(
     hooks: Option<Arc<dyn Hooks>>,
 ) -> Result<(), ServeError> {
     let securities = listener_security(&settings);
-    let listener_limits = securities
-        .iter()
-        .map(|security| (security.connections_max, security.connection_rate_max))
-        .collect();
-    let (rates, max_connections) = (IpConnectionRates::default(), settings.connections_max);
-    let limits = ConnectionLimits::read(&settings.broker, listener_limits, rates, max_connections);
-    let quotas = Arc::new(ConnectionQuotas::new(limits));
+    let quotas = Arc::new(connection_quotas(&settings, &securities));
     let mut acceptor = Acceptor::open(&settings, &quotas).await?;
     let mut server = RunningServer::start(
         &settings,
@@ -145,8 +139,8 @@ async fn run(
             () = reached(&mut phase, state.next_phase()) => state.on_phase_reached(),
             next = handover_timeout(state.handover_deadline) => next,
             notice = server.notices.recv() => state.on_notice(notice),
-            (free, incoming) = next_connection(&server.quotas, &mut acceptor) => {
-                server.spawn_connection(free, incoming);
+            incoming = acceptor.next() => {
+                server.spawn_connection(incoming);
                 AcceptLoopAction::Continue
             }
         };
@@ -212,12 +206,32 @@ fn bootstrap_info(settings: &ServerConfig, local_addresses: &[SocketAddr]) -> Bo
     }
 }
 
-/// Waits for a free connection slot and then for the next connection. Cancel safe.
-async fn next_connection(
-    quotas: &ConnectionQuotas,
-    acceptor: &mut Acceptor,
-) -> (SlotPermit, AcceptedConnection) {
-    (quotas.acquire_broker_permit().await, acceptor.next().await)
+fn connection_quotas(
+    settings: &ServerConfig,
+    securities: &[Arc<ListenerSecurity>],
+) -> ConnectionQuotas {
+    let listener_limits = securities
+        .iter()
+        .map(|security| (security.connections_max, security.connection_rate_max))
+        .collect();
+    let (rates, max_connections) = (IpConnectionRates::default(), settings.connections_max);
+    let limits = ConnectionLimits::read(&settings.broker, listener_limits, rates, max_connections);
+    let mut quotas = ConnectionQuotas::new(limits);
+    if let Some(listener) = separate_inter_broker_listener(settings) {
+        quotas
+            .reserve(listener, crate::config::resources::connections_for_brokers(max_connections));
+    }
+    quotas
+}
+
+/// Returns the index of the inter-broker listener, if clients have another one.
+fn separate_inter_broker_listener(settings: &ServerConfig) -> Option<usize> {
+    if settings.bucket().is_none() || settings.further.is_empty() {
+        return None;
+    }
+    // A clustered broker does not start with an invalid configuration.
+    let name = InterBrokerConfig::read(settings).ok()?.listener;
+    settings.listener_protocols().iter().position(|(listener, _)| *listener == name)
 }
 
 /// A running server: the node, its worker threads and its connections.
@@ -319,9 +333,9 @@ impl RunningServer {
         })
     }
 
-    fn spawn_connection(&mut self, global_permit: SlotPermit, incoming: AcceptedConnection) {
-        let AcceptedConnection { stream, peer, listener_index, permit } = incoming;
-        let slot = match self.quotas.admit(global_permit, peer.ip()) {
+    fn spawn_connection(&mut self, incoming: AcceptedConnection) {
+        let AcceptedConnection { stream, peer, listener_index, permit, broker_permit } = incoming;
+        let slot = match self.quotas.admit(broker_permit, peer.ip()) {
             Ok(slot) => slot,
             Err(QuotaRejection::TooMany) => {
                 let reason = "the client address has reached max.connections.per.ip";

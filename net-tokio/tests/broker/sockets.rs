@@ -2,9 +2,13 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::sync::Arc;
 use std::time::Duration;
 
+use kacrab_protocol::generated::FetchRequestData;
+use kacrab_protocol::generated::fetch_request::FetchTopic;
 use verdict_core::wire::{ApiVersionsRequest, Request, client};
+use verdict_testkit::manual_clock::ManualClock;
 use verdict_testkit::test_broker::TestBroker;
 
 use crate::support::TIMEOUT;
@@ -21,6 +25,13 @@ fn connect(broker: &TestBroker) -> TcpStream {
 fn api_versions(correlation_id: i32) -> bytes::Bytes {
     let request = Request::ApiVersions(ApiVersionsRequest::default());
     client::encode_request(&request, 2, correlation_id, Some("sockets")).expect("encodable")
+}
+
+/// Encodes a request that is large enough to need memory from the pool.
+fn pooled_request(correlation_id: i32) -> bytes::Bytes {
+    let request = Request::ApiVersions(ApiVersionsRequest::default());
+    client::encode_request(&request, 2, correlation_id, Some(&"c".repeat(20_000)))
+        .expect("encodable")
 }
 
 /// Reads the next response and returns its correlation id.
@@ -121,11 +132,34 @@ fn idle_connection_is_closed() {
 }
 
 #[test]
+fn small_request_is_served_while_other_requests_hold_all_memory() {
+    let clock = Arc::<ManualClock>::default();
+    let properties = [("verdict.inflight.bytes", "1"), ("verdict.create.topics", "t")];
+    let broker = TestBroker::start_with_clock(&properties, &clock);
+    let topic = FetchTopic::default()
+        .with_topic("t".to_owned().into())
+        .with_partitions(vec![Default::default()]);
+    let fetch = FetchRequestData::default()
+        .with_min_bytes(1)
+        .with_max_wait_ms(60_000)
+        .with_topics(vec![topic]);
+    let large =
+        client::encode_request(&Request::Fetch(fetch), 12, 0, Some(&"c".repeat(30_000))).unwrap();
+    // One has the pool, and one exceeds it. Their time does not pass.
+    let mut waiting = [connect(&broker), connect(&broker)];
+    waiting.iter_mut().for_each(|stream| stream.write_all(&large).unwrap());
+    clock.wait_for_requests(2);
+    let mut stream = connect(&broker);
+    stream.write_all(&api_versions(7)).unwrap();
+    assert_eq!(read_correlation_id(&mut stream), 7);
+}
+
+#[test]
 fn frame_larger_than_the_memory_pool_is_served() {
     let broker = TestBroker::start_with(&[("verdict.inflight.bytes", "1")]);
     let mut streams: Vec<TcpStream> = (0..20).map(|_| connect(&broker)).collect();
     for stream in &mut streams {
-        stream.write_all(&api_versions(3)).expect("written");
+        stream.write_all(&pooled_request(3)).expect("written");
     }
     for stream in &mut streams {
         assert_eq!(read_correlation_id(stream), 3);
@@ -156,7 +190,7 @@ fn announced_frame_sizes_do_not_block_other_clients() {
     }
     let mut other = connect(&broker);
     for id in 0..10 {
-        other.write_all(&api_versions(id)).expect("written");
+        other.write_all(&pooled_request(id)).expect("written");
         assert_eq!(read_correlation_id(&mut other), id);
     }
 }
@@ -173,7 +207,7 @@ fn stalled_frames_release_their_memory_on_disconnect() {
     let mut other = connect(&broker);
     drop(stalled);
     for id in 0..10 {
-        other.write_all(&api_versions(id)).expect("written");
+        other.write_all(&pooled_request(id)).expect("written");
         assert_eq!(read_correlation_id(&mut other), id);
     }
 }

@@ -41,7 +41,9 @@ fn stalled_senders_are_disconnected_when_others_wait_for_memory() {
         stream.write_all(&vec![0; 400_000]).expect("written");
     }
     let request = Request::ApiVersions(ApiVersionsRequest::default());
-    let request = client::encode_request(&request, 2, 1, Some("other")).expect("encodable");
+    // A smaller request would not wait for memory.
+    let client_id = "c".repeat(30_000);
+    let request = client::encode_request(&request, 2, 1, Some(&client_id)).expect("encodable");
     let mut other = connect(&broker);
     for _ in 0..10 {
         other.write_all(&request).expect("written");

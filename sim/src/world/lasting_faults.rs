@@ -29,7 +29,7 @@ const SLOW_LISTS_US: u64 = 120_000_000;
 
 /// A fault that remains after the work phase.
 #[derive(Clone, Debug)]
-pub(super) struct PermanentFault {
+pub(crate) struct PermanentFault {
     pub(super) description: String,
     /// The broker whose disk is full.
     full_disk: Option<usize>,

@@ -128,7 +128,7 @@ pub struct World {
     events_max: u64,
     /// The fault rates to restore at the end of a long outage.
     paused_profile: Option<FaultProfile>,
-    permanent_fault: Option<lasting_faults::PermanentFault>,
+    pub(crate) permanent_fault: Option<lasting_faults::PermanentFault>,
     pub(crate) steady_state: SteadyStateChecks,
     /// The channels that the exhaustive search is delaying.
     delayed_channels: Vec<stepper::EventChannel>,

@@ -136,9 +136,8 @@ pub(super) fn respond(
     }
     let mut brokers = broker.placement().members();
     if broker.api.is_librdkafka(context.conn) {
-        let names_topics = !all && !topics.is_empty();
         let departed = broker.placement().departed().iter();
-        let listed = departed.filter(|it| it.is_listed(broker.now.at, names_topics));
+        let listed = departed.filter(|it| it.is_listed(broker.now.at));
         brokers.extend(listed.map(|it| (&it.registration).into()));
     }
     let data = MetadataResponseData {

@@ -161,6 +161,11 @@ impl<A> Broker<A> {
         self.output(Output::Cluster(ClusterOutput::Resigned { partition: id, epoch }));
     }
 
+    /// Returns whether the broker is writing the log of a partition that it is about to lead.
+    pub(crate) fn is_loading_log(&self, id: PartitionId) -> bool {
+        self.cluster.leader_loads.is_loading(id)
+    }
+
     fn forget_leader(&mut self, id: PartitionId) {
         self.forget_placement(id);
         self.stop_leading(id);

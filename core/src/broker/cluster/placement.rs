@@ -134,7 +134,7 @@ impl<'a> PlacementView<'a> {
         }
     }
 
-    /// Returns the brokers that have crashed or left recently.
+    /// Returns the brokers that have crashed recently.
     pub(crate) fn departed(&self) -> &'a [DepartedBroker] {
         &self.known.departed
     }

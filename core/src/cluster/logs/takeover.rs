@@ -114,6 +114,14 @@ impl Takeover {
             && self.complete.is_empty()
     }
 
+    /// Returns whether a log is being read, and is not known to be damaged.
+    pub(crate) fn is_reading(&self, log: Leadership) -> bool {
+        let is_pending = self.wanted.contains_key(&log)
+            || self.read.contains_key(&log)
+            || self.reading_state.contains_key(&log);
+        is_pending && !self.is_damaged(log)
+    }
+
     /// Returns whether a log has been found damaged and has not completed since.
     pub(crate) fn is_damaged(&self, leadership: Leadership) -> bool {
         self.failures.get(&leadership).is_some_and(|failures| *failures > 1)

@@ -22,8 +22,9 @@ use self::repair::RepairPlan;
 use super::{BucketOp, BucketOutcome};
 use crate::damage::{CheckReport, Damage, Progress, RepairReport};
 
-/// The maximum number of times that a check reads a bucket that keeps changing.
-const PASSES_MAX: usize = 8;
+/// The maximum number of times that a check reads a bucket that keeps changing. Most passes over a
+/// busy cluster can meet a checkpoint, and a further one reads no verified segment again.
+const PASSES_MAX: usize = 32;
 
 /// Performs a bucket operation, or returns the reason why it failed.
 pub type PerformOp<'a> = dyn FnMut(BucketOp) -> Result<BucketOutcome, String> + 'a;

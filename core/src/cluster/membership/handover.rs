@@ -10,7 +10,7 @@ use super::join_and_leave::MembershipPhase;
 use super::outbox::Outbox;
 use super::view::ClusterView;
 use super::{Membership, OpenPartitionMap};
-use crate::cluster::metadata::balance::{self, LeaderRacks, PartitionLoads};
+use crate::cluster::metadata::balance::{self, LeaderRacks, PartitionLoads, PlannedMoves};
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{Leadership, MembershipEvent, NodeId};
 use crate::outstanding::OutstandingWork;
@@ -19,8 +19,12 @@ use crate::types::{CONSUMER_OFFSETS_TOPIC, PartitionId};
 
 /// The fixed load, in bytes, added for each batch, because small batches also cost work.
 const BATCH_WEIGHT_BYTES: u64 = 512;
-/// The load is evaluated once every this many leases.
+/// Past writes lose half of their weight once in this many leases. A cluster with negligible load also
+/// checks it this often, and any other once in a lease.
 const LOAD_CHECK_LEASES: u64 = 5;
+/// A broker waits this long before it gives away a surplus of load. The others have reported their own
+/// load by then, which may have risen too.
+const SURPLUS_LEASES: u64 = LOAD_CHECK_LEASES + 1;
 
 /// A producer that has committed offsets within this time is likely to do so again soon.
 const BUSY_PRODUCER_MS: i64 = 15_000;
@@ -39,6 +43,9 @@ pub(super) struct Handover {
     /// The time of the next exact rebalance, which tolerates no imbalance in partition counts.
     balance_at: Option<Timestamp>,
     load_check_at: Timestamp,
+    decay_at: Timestamp,
+    /// The time since which every check has found a surplus of load.
+    surplus_since: Option<Timestamp>,
     /// The bytes written to each partition, and the start of the measurement.
     written: ChunkMap<PartitionId, (u64, Timestamp)>,
 }
@@ -90,6 +97,22 @@ impl Membership {
         }
         self.view.hand_over(moves);
         self.leave_at = Some(self.now.at.after_ms(REDIRECT_MS_MAX.min(self.view.config.lease_ms)));
+    }
+
+    /// Returns whether this broker is handing over all its partitions.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.view.phase.is_leaving() && !self.has_left()
+    }
+
+    /// Returns whether a partition has no leader to which a client could turn yet, because it is moving to or
+    /// from this broker. `is_loading` says whether the broker is writing its log to the disk.
+    pub(crate) fn is_moving(&self, id: PartitionId, is_loading: bool) -> bool {
+        let Some(placement) = self.view.state.partitions().get(&id) else { return false };
+        let log = Leadership::new(id, placement.epoch);
+        is_loading
+            || self.is_leaving()
+            || self.view.handover.has(id)
+            || self.takeovers.values().any(|takeover| takeover.is_reading(log))
     }
 
     /// Returns the time of the next rebalance, or `None` while partitions are moving to or from
@@ -182,14 +205,25 @@ impl ClusterView {
             return out.metadata.submit_as(incarnation, MetadataEntry::Load { node: own, change });
         }
         if handover.load_check_at <= now {
-            handover.load_check_at = now.after_ms(LOAD_CHECK_LEASES * lease_ms);
+            let leases =
+                if balance::has_load(&self.state, &weights) { 1 } else { LOAD_CHECK_LEASES };
+            handover.load_check_at = now.after_ms(leases * lease_ms);
+        }
+        if handover.decay_at <= now {
+            handover.decay_at = now.after_ms(LOAD_CHECK_LEASES * lease_ms);
             // Halve the weight of past writes.
             for (bytes, since) in handover.written.values_mut() {
                 (*bytes, *since) = (*bytes / 2, Timestamp(since.0.midpoint(now.0)));
             }
         }
         let is_exact = handover.balance_at.take_if(|at| *at <= now).is_some();
-        let mut moves = balance::moves(&self.state, topics, own, &weights, is_exact);
+        let PlannedMoves { mut moves, is_for_load } =
+            balance::moves(&self.state, topics, own, &weights, is_exact);
+        handover.surplus_since = is_for_load.then(|| handover.surplus_since.unwrap_or(now));
+        let surplus_ms = handover.surplus_since.map(|since| now.ms_since(since));
+        if !is_exact && surplus_ms.is_some_and(|ms| ms < SURPLUS_LEASES * lease_ms) {
+            return;
+        }
         let planned = moves.len();
         // A broker that does not respond may have crashed, or be about to isolate itself.
         moves.retain(|(_, to)| responsive.contains(to) || !self.state.can_lead(own));

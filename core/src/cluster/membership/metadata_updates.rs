@@ -138,13 +138,12 @@ impl Membership {
             let MetadataEntry::End { incarnation, .. } = entry else { continue };
             let Some(node) = state.node_of(*incarnation) else { continue };
             self.out.notify_broker(MembershipEvent::Ended(node));
-            if self.view.journal.is_some() {
+            // A broker that leaves records its own end, without being a member any more.
+            if self.view.journal.is_some() && state.is_live(writer) {
                 self.departed.retain(|broker| broker.registration.id != node);
                 self.departed.push(DepartedBroker {
                     registration: state.members()[&node].registration.clone(),
                     at: now,
-                    // A broker that leaves records its own end, without being a member any more.
-                    has_crashed: state.is_live(writer),
                 });
             }
         }
@@ -276,8 +275,8 @@ impl Membership {
     fn notify_departed_brokers(&mut self) {
         let had_any = !self.departed.is_empty();
         self.departed.retain(|broker| {
-            broker.is_listed(self.now.at, true)
-                && !self.view.state.members().contains_key(&broker.registration.id)
+            broker.is_listed(self.now.at)
+                && !self.brokers.iter().any(|live| broker.is_replaced_by(live))
         });
         let departed = self.departed.iter().map(|broker| &broker.registration);
         self.advertised = self.brokers.iter().chain(departed).cloned().collect();

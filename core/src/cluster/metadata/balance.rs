@@ -39,6 +39,12 @@ pub(crate) struct PartitionLoads {
 
 type PartitionMoves = Vec<(PartitionId, NodeId)>;
 
+pub(crate) struct PlannedMoves {
+    pub(crate) moves: PartitionMoves,
+    /// Whether rule 2 has chosen them.
+    pub(crate) is_for_load: bool,
+}
+
 /// Returns the difference between a broker's measured load and its load in the metadata, if it is
 /// significant.
 pub(crate) fn load_change_to_report(
@@ -70,7 +76,7 @@ pub(crate) fn load_changes(
     changes
 }
 
-fn has_load(state: &ClusterMetadata, loads: &PartitionLoads) -> bool {
+pub(crate) fn has_load(state: &ClusterMetadata, loads: &PartitionLoads) -> bool {
     state.members().values().map(|broker| broker.load).sum::<u64>() >= loads.load_min
 }
 
@@ -82,7 +88,7 @@ pub(crate) fn moves(
     own: NodeId,
     loads: &PartitionLoads,
     is_exact: bool,
-) -> PartitionMoves {
+) -> PlannedMoves {
     let mut moves = Vec::new();
     let mut free = Vec::new();
     let mut in_racks = ChunkMap::new();
@@ -105,9 +111,15 @@ pub(crate) fn moves(
         let (busy, idle): (Vec<_>, Vec<_>) =
             weighed.partition(|(rate, _)| *rate > loads.load_min / IDLE_DIVISOR);
         moves = by_load(state, own, busy);
+        if !moves.is_empty() {
+            return PlannedMoves { moves, is_for_load: true };
+        }
         free = idle.into_iter().map(|(_, id)| id).collect();
     }
-    if moves.is_empty() { by_count(state, own, &free, is_exact) } else { moves }
+    if moves.is_empty() {
+        moves = by_count(state, own, &free, is_exact);
+    }
+    PlannedMoves { moves, is_for_load: false }
 }
 
 /// The topic configs that affect leadership.

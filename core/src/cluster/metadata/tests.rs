@@ -132,7 +132,7 @@ fn balanced(members: NodeId, rates: &[u64]) -> Vec<(u64, u64)> {
             if let Some(change) = load_change_to_report(&state, own, &weights) {
                 apply(&mut state, incarnation, MetadataEntry::Load { node: own, change });
             }
-            let to = moves(&state, &no_topics(), own, &weights, true);
+            let to = moves(&state, &no_topics(), own, &weights, true).moves;
             for (node, change) in load_changes(&state, own, &weights, &to) {
                 apply(&mut state, incarnation, MetadataEntry::Load { node, change });
             }

@@ -5,6 +5,11 @@
 //!
 //! Before each PUT the broker reads the copy of that object. If the object was written and then
 //! lost, the PUT would succeed and create a second history.
+//!
+//! The loser of a race starts the next one later than its winner, so a busy broker would win them all.
+//! Such a broker therefore delays its admin changes at every [`ROUND_OBJECTS`]th number, until another
+//! broker has had the time to take it. At every second of these numbers, all brokers delay their admin changes,
+//! or several busy ones could take turns. This also serves a broker that has not joined yet.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -24,6 +29,13 @@ use crate::time::Timestamp;
 
 /// The maximum number of entries in one object.
 const ENTRIES_MAX: usize = 1_000;
+const ROUND_OBJECTS: u64 = 8;
+/// A broker is busy if it has written this many objects with admin changes in one round.
+const BUSY_OBJECTS: u32 = 2;
+/// The delay, as a multiple of the duration of a write. Another broker may have to lose a race, and to
+/// read two objects, before its own write.
+const YIELD_WRITES: u64 = 4;
+const YIELD_MS_MAX: u64 = 2_000;
 
 /// A broker's reader and writer of the metadata chain.
 #[derive(Clone, Debug, Default)]
@@ -48,6 +60,42 @@ pub(crate) struct MetadataChain {
     /// Whether a ping has announced a new object since the last poll started.
     is_announced: bool,
     backoff: Backoff,
+    round: WriteRound,
+}
+
+/// This broker's admin changes in the current round of [`ROUND_OBJECTS`] objects.
+#[derive(Clone, Copy, Debug, Default)]
+struct WriteRound {
+    objects: u32,
+    /// The start of the read that precedes the latest PUT.
+    write_started_at: Timestamp,
+    write_ms: u64,
+    /// The time before which the next object is left to other brokers.
+    yield_until: Timestamp,
+}
+
+impl WriteRound {
+    fn on_object(&mut self, now: Timestamp, number: u64, object: &MetadataObject) {
+        if let MetadataObject::Own(_, _, entries) = object
+            && entries.iter().any(is_admin_change)
+        {
+            self.objects += 1;
+        }
+        self.yield_until = Timestamp::default();
+        let next = number + 1;
+        if !next.is_multiple_of(ROUND_OBJECTS) {
+            return;
+        }
+        if core::mem::take(&mut self.objects) >= BUSY_OBJECTS
+            || next.is_multiple_of(2 * ROUND_OBJECTS)
+        {
+            self.yield_until = now.after_ms((YIELD_WRITES * self.write_ms).min(YIELD_MS_MAX));
+        }
+    }
+}
+
+const fn is_admin_change(entry: &MetadataEntry) -> bool {
+    matches!(entry, MetadataEntry::Records { .. })
 }
 
 #[derive(Clone, Debug)]
@@ -155,7 +203,7 @@ impl MetadataChain {
         }
         self.pending
             .retain(|(incarnation, _)| incarnation.is_none_or(|incarnation| incarnation == writer));
-        let is_for_write = self.is_current && !self.pending.is_empty();
+        let is_for_write = self.write_at().is_some_and(|at| at <= now);
         // A conditional PUT also succeeds if the object was written and then lost. Its redundant copy
         // would show that, so a write must directly follow the read that found no copy.
         let may_write = core::mem::take(&mut self.may_write);
@@ -171,6 +219,7 @@ impl MetadataChain {
             return Some(op);
         }
         let step = if is_for_write {
+            self.round.write_started_at = now;
             LookupStep::Copy(None)
         } else if self.next_at > now {
             return None;
@@ -189,15 +238,43 @@ impl MetadataChain {
         Some(op)
     }
 
+    /// Returns the time from which the pending entries may be written, if there are any.
+    fn write_at(&self) -> Option<Timestamp> {
+        if !self.is_current || self.pending.is_empty() {
+            return None;
+        }
+        let can_wait = self.pending.iter().all(|(_, entry)| is_admin_change(entry));
+        Some(if can_wait { self.round.yield_until } else { Timestamp::default() })
+    }
+
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
+        if self.is_busy {
+            return None;
+        }
         let is_retrying = self.writing.is_some() || self.reading.is_some();
-        let waits = !is_retrying && self.is_current && !self.pending.is_empty();
-        (!self.is_busy).then(|| if waits { Timestamp::default() } else { self.next_at })
+        match self.write_at() {
+            Some(at) if !is_retrying => Some(at.min(self.next_at)),
+            _ => Some(self.next_at),
+        }
     }
 
     /// Handles the result of the last operation. Returns either an operation to perform immediately
     /// or the next object of the chain, if any.
     pub(crate) fn on_result(
+        &mut self,
+        now: Timestamp,
+        number: u64,
+        poll_ms: u64,
+        result: BucketResult,
+    ) -> (Option<BucketOp>, Option<MetadataObject>) {
+        let (op, object) = self.advance(now, number, poll_ms, result);
+        if let Some(object) = &object {
+            self.round.on_object(now, number, object);
+        }
+        (op, object)
+    }
+
+    fn advance(
         &mut self,
         now: Timestamp,
         number: u64,
@@ -234,6 +311,7 @@ impl MetadataChain {
                 self.on_read(now, number, poll_ms, BucketOutcome::Bytes(bytes))
             }
         };
+        self.round.write_ms = now.ms_since(self.round.write_started_at);
         self.writing = None;
         self.next_at = now;
         (None, object)
@@ -321,6 +399,61 @@ mod tests {
         };
         assert_eq!(entries, [ENTRY]);
         assert!(chain.is_idle());
+    }
+
+    /// A chain whose operations take time, and the number of its next object.
+    #[derive(Default)]
+    struct TimedWriter {
+        chain: MetadataChain,
+        number: u64,
+        in_flight: Option<(u64, BucketOp)>,
+    }
+
+    impl TimedWriter {
+        fn step(&mut self, ms: u64, id: u64, put_ms: u64, bucket: &mut InMemoryBucket) {
+            let now = Timestamp(1).after_ms(ms);
+            let mut next = None;
+            if let Some((_, op)) = self.in_flight.take_if(|(at, _)| *at <= ms) {
+                let (op, object) =
+                    self.chain.on_result(now, self.number, POLL_MS, Ok(bucket.perform(op)));
+                if let Some(MetadataObject::Own(bytes, ..)) = &object {
+                    bucket.objects.insert(keys::metadata_copy(self.number), bytes.clone());
+                }
+                self.number += u64::from(object.is_some());
+                next = op;
+            }
+            let nonce = || u128::from(id) << 64 | u128::from(id);
+            if let Some(op) =
+                next.or_else(|| self.chain.poll_op(now, self.number, Incarnation(id), nonce))
+            {
+                let latency_ms = if matches!(op, BucketOp::Create { .. }) { put_ms } else { 20 };
+                self.in_flight = Some((ms + latency_ms, op));
+            }
+        }
+    }
+
+    #[test]
+    fn entry_is_written_soon_while_other_brokers_write_admin_changes_without_pause() {
+        for (busy_count, put_ms) in [(1, 20), (1, 40), (2, 40), (3, 300)] {
+            let mut bucket = InMemoryBucket::default();
+            let mut busy: Vec<_> = (0..busy_count).map(|_| TimedWriter::default()).collect();
+            let mut other = TimedWriter::default();
+            for ms in 0..1_000 + 4 * ROUND_OBJECTS * (put_ms + 20) {
+                for (id, writer) in (2..).zip(&mut busy) {
+                    if writer.chain.is_idle() {
+                        writer
+                            .chain
+                            .submit(MetadataEntry::Records { proposal: ms, records: Vec::new() });
+                    }
+                    writer.step(ms, id, put_ms, &mut bucket);
+                }
+                if ms == 1_000 {
+                    other.chain.submit(ENTRY);
+                }
+                other.step(ms, 1, put_ms + 5, &mut bucket);
+            }
+            assert!(other.chain.is_idle(), "{busy_count} busy brokers, PUTs of {put_ms} ms");
+        }
     }
 
     #[test]

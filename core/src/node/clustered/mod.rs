@@ -3,6 +3,7 @@
 //! The broker's cluster outputs go to its [`Membership`], and membership events are fed back to the
 //! broker like inputs. All other outputs of the broker pass through the [`output_barrier`].
 
+mod delayed_rejections;
 mod disk_probe;
 mod output_barrier;
 mod unverified_requests;
@@ -28,6 +29,7 @@ use crate::metadata::MetadataImage;
 use crate::outstanding::OutstandingWork;
 use crate::time::{Now, Timestamp};
 use crate::types::TopicId;
+use crate::wire::Request;
 
 /// Added to the ids of requests and jobs that membership issues, to distinguish them from the
 /// broker's, which never get this high.
@@ -119,7 +121,7 @@ impl ClusterRuntime {
                     membership.on_ping(now.at, id.0, ping);
                     return None;
                 }
-                self.barrier.on_request(id, conn);
+                self.barrier.on_request(id, conn, matches!(request, Request::Produce(_)));
                 broker.cluster.uncommitted.set_backlogged(membership.is_backlogged());
                 // Other brokers must be able to connect, to learn whether they share an outage.
                 let is_served = !membership.is_cut_off(now.at) || peer_ping::is_handshake(request);
@@ -142,12 +144,12 @@ impl ClusterRuntime {
 
     /// Registers a request that the node rejects itself, so that its outcome passes the barrier.
     pub(super) fn on_rejected_request(&mut self, id: RequestId, conn: ConnId) {
-        self.barrier.on_request(id, conn);
+        self.barrier.on_request(id, conn, false);
     }
 
     pub(super) fn poll_output(&mut self, broker: &mut ApiBroker, now: Now) -> Option<Output> {
         loop {
-            match self.barrier.poll() {
+            match self.barrier.poll(now.at, broker, &self.membership) {
                 // The broker abandoned this request while it was held, and may have sent it again
                 // since.
                 Some(Output::Cluster(ClusterOutput::Request { id, .. }))
@@ -194,6 +196,9 @@ impl ClusterRuntime {
             if !self.barrier.is_drained() {
                 continue;
             }
+            if let Some(output) = self.barrier.poll_delayed(now.at, broker, &self.membership) {
+                return Some(output);
+            }
             match self.unverified.poll(now.at, &self.membership) {
                 Some(Verification::Rejected(output)) => return Some(output),
                 Some(Verification::Accepted(input)) => {
@@ -215,6 +220,7 @@ impl ClusterRuntime {
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
         let timeouts = [
             self.membership.next_timeout(),
+            self.barrier.next_timeout(),
             self.unverified.next_timeout(),
             self.disk_probe.next_timeout(),
         ];

@@ -9,6 +9,7 @@
 //! If a response can never be sent safely, its connection is closed, so that the client retries on
 //! another broker.
 
+use super::delayed_rejections::{DelayedRejections, must_delay};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
@@ -26,25 +27,31 @@ use crate::wire::{Request, Response};
 /// An output and the time at which the broker produced it.
 type HeldOutput = (Timestamp, Output);
 
+#[derive(Clone, Copy, Debug)]
+struct InFlightRequest {
+    conn: ConnId,
+    is_produce: bool,
+}
+
 /// The queues of outputs that have not been passed to the driver yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OutputBarrier {
-    /// In-flight requests and their connections.
-    in_flight: ChunkMap<RequestId, ConnId>,
+    in_flight: ChunkMap<RequestId, InFlightRequest>,
     uncommitted: ChunkMap<ConfirmId, Vec<HeldOutput>>,
     /// Responses to metadata changes, each with the metadata end that the other brokers must reach.
     awaiting_propagation: VecDeque<(u64, HeldOutput)>,
     awaiting_lease: VecDeque<HeldOutput>,
     released: VecDeque<Output>,
+    delayed: DelayedRejections,
 }
 
 impl OutputBarrier {
-    pub(super) fn on_request(&mut self, id: RequestId, conn: ConnId) {
-        self.in_flight.insert(id, conn);
+    pub(super) fn on_request(&mut self, id: RequestId, conn: ConnId, is_produce: bool) {
+        self.in_flight.insert(id, InFlightRequest { conn, is_produce });
     }
 
     pub(super) fn on_connection_closed(&mut self, conn: ConnId) {
-        self.in_flight.retain(|_, of| *of != conn);
+        self.in_flight.retain(|_, request| request.conn != conn);
     }
 
     /// Queues an output. `changed` is the metadata end if the output results from this broker's own
@@ -154,19 +161,63 @@ impl OutputBarrier {
     }
 
     /// Returns the next released output, skipping outcomes of requests that have already completed.
-    pub(super) fn poll(&mut self) -> Option<Output> {
-        core::iter::from_fn(|| self.released.pop_front()).find(|output| match output {
+    pub(super) fn poll(
+        &mut self,
+        now: Timestamp,
+        broker: &ApiBroker,
+        membership: &Membership,
+    ) -> Option<Output> {
+        while let Some(output) = self.released.pop_front() {
+            let closes_producer =
+                matches!(&output, Output::Disconnect { id, .. } if self.is_produce(*id));
+            let may_wait = closes_producer || matches!(output, Output::Respond { .. });
+            if may_wait && must_delay(now, &output, broker, membership) {
+                self.delayed.push(now, output, broker);
+            } else if self.completes(&output) {
+                return Some(output);
+            }
+        }
+        None
+    }
+
+    /// Returns the next outcome whose partition has moved. The broker must have handled all events.
+    pub(super) fn poll_delayed(
+        &mut self,
+        now: Timestamp,
+        broker: &ApiBroker,
+        membership: &Membership,
+    ) -> Option<Output> {
+        while let Some(output) = self.delayed.poll(now, broker, membership) {
+            if self.completes(&output) {
+                return Some(output);
+            }
+        }
+        None
+    }
+
+    fn is_produce(&self, id: RequestId) -> bool {
+        self.in_flight.get(&id).is_some_and(|request| request.is_produce)
+    }
+
+    /// Ends the request of an output. Returns `false` if it has ended before.
+    fn completes(&mut self, output: &Output) -> bool {
+        match output {
             Output::Respond { id, .. } | Output::Silent { id } | Output::Disconnect { id, .. } => {
                 self.in_flight.remove(id).is_some()
             }
             _ => true,
-        })
+        }
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+        self.delayed.next_timeout()
     }
 
     pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
         work.add("requests without a response", self.in_flight.len());
         work.add("outputs waiting for a commit", self.uncommitted.len());
         work.add("responses waiting for metadata propagation", self.awaiting_propagation.len());
+        work.add("responses waiting for a move", self.delayed.len());
         work.add("responses waiting for the lease", self.awaiting_lease.len());
     }
 }

@@ -23,11 +23,11 @@ use crate::node::testing::TestNode;
 use crate::wire::{Request, Response};
 
 const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
+pub(super) const BROKER: i8 = 4;
 const LOGGERS: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
-const SET: i8 = 0;
-const DELETE: i8 = 1;
+pub(super) const SET: i8 = 0;
+pub(super) const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 

@@ -6,7 +6,10 @@ use alloc::vec::Vec;
 use kacrab_protocol::generated::join_group_request::JoinGroupRequestProtocol;
 use kacrab_protocol::generated::{DeleteGroupsRequestData, JoinGroupRequestData};
 
+use super::dynamic_config::{BROKER, DELETE, SET};
+use super::error_codes::INVALID_PRODUCER_ID_MAPPING;
 use super::requests::{COMMIT, TV2, TestProducer, text};
+use crate::health::HealthProblem;
 use crate::node::StateKind;
 use crate::node::testing::TestNode;
 use crate::wire::{Request, Response};
@@ -84,6 +87,78 @@ fn only_new_transactional_ids_are_rejected_at_the_limit() {
     node.write_as(TV2, "old", "t-0", producer, 0, 1).unwrap();
     node.end(5, "old", producer, COMMIT).unwrap();
     assert_eq!(node.count(StateKind::TransactionalIds), 1);
+}
+
+#[test]
+fn new_transactional_id_replaces_the_one_that_has_been_idle_the_longest() {
+    let mut node = with_producers(0);
+    let producers = ["c", "a", "b"].map(|id| {
+        node.pass_ms(1_000);
+        node.init(id).unwrap()
+    });
+    node.limit(StateKind::TransactionalIds);
+    node.pass_ms(3_600_000);
+    node.init("d").unwrap();
+    let mut node = node.restart();
+    assert_eq!(node.count(StateKind::TransactionalIds), 3);
+    assert_eq!(
+        node.write_as(TV2, "c", "t-0", producers[0], 0, 1),
+        Err(INVALID_PRODUCER_ID_MAPPING)
+    );
+    assert_eq!(node.write_as(TV2, "a", "t-0", producers[1], 0, 1), Ok(0));
+}
+
+#[test]
+fn open_transaction_does_not_expire_for_a_new_transactional_id() {
+    let mut node = with_producers(0);
+    let producer = node.init("old").unwrap();
+    node.write_as(TV2, "old", "t-0", producer, 0, 1).unwrap();
+    node.limit(StateKind::TransactionalIds);
+    node.now.wall_ms += 2 * 3_600_000;
+    assert_eq!(node.init("new"), Err(POLICY_VIOLATION));
+    node.end(5, "old", producer, COMMIT).unwrap();
+}
+
+#[test]
+fn dynamic_limit_overrides_the_static_one_across_a_restart() {
+    for &kind in StateKind::ALL {
+        let mut node = TestNode::open();
+        assert_ne!(node.alter(BROKER, "", &[(kind.property(), SET, Some("0"))]), 0);
+        assert_eq!(node.alter(BROKER, "", &[(kind.property(), SET, Some("700"))]), 0);
+        let mut node = node.restart();
+        node.inner.set_state_limit(kind, 5);
+        assert_eq!(node.inner.view().state_usage(kind).bytes_max, 700);
+        assert_eq!(node.alter(BROKER, "", &[(kind.property(), DELETE, None)]), 0);
+        assert_eq!(node.inner.view().state_usage(kind).bytes_max, 5);
+    }
+}
+
+#[test]
+fn shorter_expiration_frees_state_within_a_second() {
+    for (kind, name) in [
+        (StateKind::Producers, "producer.id.expiration.ms"),
+        (StateKind::TransactionalIds, "transactional.id.expiration.ms"),
+        (StateKind::Groups, "offsets.retention.minutes"),
+    ] {
+        let mut node = with_groups(2);
+        node.pass_ms(70_000);
+        assert_ne!(node.count(kind), 0);
+        assert_eq!(node.alter(BROKER, "", &[(name, SET, Some("1"))]), 0);
+        node.pass_ms(1_000);
+        assert_eq!(node.count(kind), 0, "{name}");
+    }
+}
+
+#[test]
+fn rejection_is_a_health_problem_until_the_limit_is_raised() {
+    let mut node = with_producers(1);
+    node.limit(StateKind::Producers);
+    assert!(!node.inner.view().health().has(HealthProblem::StateLimit));
+    node.write("t-0", TestProducer(2_000, 0), 0, 1).unwrap_err();
+    let health = node.inner.view().health();
+    assert!(health.has(HealthProblem::StateLimit) && health.is_ready());
+    node.inner.set_state_limit(StateKind::Producers, 1 << 20);
+    assert!(!node.inner.view().health().has(HealthProblem::StateLimit));
 }
 
 #[test]

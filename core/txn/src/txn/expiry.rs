@@ -7,6 +7,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::in_flight::TxnAppendPurpose;
+use super::open_transactions::ENTRY_BYTES;
 use super::shard::PendingTransition;
 use super::{
     AppendId, SWEEP_PAUSE_MS, SWEPT_IDS_MAX, TransactionalId, TxnCoordinator, TxnState, records,
@@ -38,6 +39,36 @@ impl TxnCoordinator {
         }
         self.expiry_sweep_at = (left == 0).then(|| now.at.after_ms(SWEEP_PAUSE_MS));
         self.schedule_sweeps(now);
+    }
+
+    /// Changes `transactional.id.expiration.ms`. A shorter time applies at once.
+    #[doc(hidden)]
+    pub fn set_id_expiration(&mut self, now: Now, ms: i64) {
+        if ms < self.config.id_expiration_ms && self.expiry_sweep_at.is_some() {
+            self.expiry_sweep_at = Some(now.at);
+        }
+        self.config.id_expiration_ms = ms;
+    }
+
+    /// Expires the ids that have been idle the longest, and at least for `idle_ms_min`, until they free the
+    /// memory of a new one. Returns whether there were enough.
+    #[doc(hidden)]
+    pub fn expire_for_new_id(&mut self, now: Now, new_id: &str, idle_ms_min: i64) -> bool {
+        let bound_ms = now.wall_ms.saturating_sub(idle_ms_min);
+        let mut missing = ENTRY_BYTES + new_id.len() as u64;
+        while missing > 0 {
+            let shards = self.shards.iter().filter(|(_, shard)| shard.has_idle());
+            let oldest = shards.filter_map(|(partition, shard)| {
+                let mut entries =
+                    shard.idle_since(bound_ms).filter_map(|id| Some((id, shard.get(id)?)));
+                let (id, entry) = entries.find(|(_, entry)| entry.pending.is_none())?;
+                Some((entry.metadata.last_update_ms, *partition, id))
+            });
+            let Some((_, partition, id)) = oldest.min() else { return false };
+            missing = missing.saturating_sub(ENTRY_BYTES + id.len() as u64);
+            self.append_tombstones(partition, alloc::vec![Arc::clone(id)]);
+        }
+        true
     }
 
     fn expire(&mut self, partition: i32, ids: Vec<TransactionalId>) {

@@ -27,8 +27,9 @@ pub struct OpenTransaction {
     pub partitions: usize,
 }
 
-/// The memory of a transactional id with its index entries, apart from its text.
-const ENTRY_BYTES: u64 = 1_024;
+/// The memory of a transactional id with its index entries, apart from its text. An open transaction
+/// counts as much again.
+pub(super) const ENTRY_BYTES: u64 = 512;
 
 impl TxnCoordinator {
     /// Returns the number of transactional ids.
@@ -40,7 +41,10 @@ impl TxnCoordinator {
     /// Returns an estimate of the memory that the transactional ids take, in bytes.
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
-        self.shards.values().map(|shard| shard.len() as u64 * ENTRY_BYTES + shard.id_bytes).sum()
+        self.shards
+            .values()
+            .map(|shard| (shard.len() + shard.open_count()) as u64 * ENTRY_BYTES + shard.id_bytes)
+            .sum()
     }
 
     /// Returns whether this coordinator serves a transactional id, and has no state for it.

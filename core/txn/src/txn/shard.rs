@@ -3,6 +3,7 @@
 //! All indexed metadata fields change through [`TxnShard::put`], which keeps the indexes up to date.
 //! The cost of a sweep therefore depends on the number of due ids, not on the total.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -80,7 +81,8 @@ pub(crate) struct TxnShard {
     pub(super) load_started: Now,
     /// Topics that were created during loading.
     pub(super) recreated: ChunkSet<TopicName>,
-    entries: ChunkMap<Arc<str>, TxnEntry>,
+    /// The entries are boxed, because up to half of the capacity of the map is unused.
+    entries: ChunkMap<Arc<str>, Box<TxnEntry>>,
     /// The total length of the ids.
     pub(super) id_bytes: u64,
     /// Open transactions ordered by deadline. Deadlines are in ms of the monotonic clock, because
@@ -110,7 +112,7 @@ impl TxnShard {
     }
 
     pub(crate) fn get(&self, id: &str) -> Option<&TxnEntry> {
-        self.entries.get(id)
+        self.entries.get(id).map(Box::as_ref)
     }
 
     /// Iterates over the ids that may have a partition of a topic in a current or pending transaction.
@@ -119,16 +121,21 @@ impl TxnShard {
         topic: &TopicName,
     ) -> impl Iterator<Item = (&Arc<str>, &TxnEntry)> {
         let from = self.by_topic.range((topic.clone(), Arc::from(""))..);
-        from.take_while(move |(of, _)| of == topic).map(|(_, id)| (id, &self.entries[id]))
+        from.take_while(move |(of, _)| of == topic).map(|(_, id)| (id, &*self.entries[id]))
     }
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&Arc<str>, &TxnEntry)> {
-        self.entries.iter()
+        self.entries.iter().map(|(id, entry)| (id, &**entry))
     }
 
     /// Returns the number of ids.
     pub(crate) fn len(&self) -> usize {
         self.entries.len()
+    }
+
+    /// Returns the number of ids that have an open transaction.
+    pub(super) fn open_count(&self) -> usize {
+        self.entries.len() - self.idle.len()
     }
 
     /// Inserts or replaces an id's metadata. Any pending transition is kept.
@@ -165,7 +172,7 @@ impl TxnShard {
                     topics: Vec::new(),
                 };
                 entry.index_topics(id, &mut self.by_topic);
-                self.entries.insert(id.clone(), entry);
+                self.entries.insert(id.clone(), Box::new(entry));
                 self.id_bytes += id.len() as u64;
             }
         }
@@ -288,7 +295,7 @@ impl TxnShard {
         let mut idle = 0;
         let mut topics = 0;
         for (id, entry) in &self.entries {
-            let TxnEntry { metadata, due_ms, .. } = entry;
+            let TxnEntry { metadata, due_ms, .. } = &**entry;
             assert_eq!(
                 due_ms.is_some(),
                 metadata.remaining_timeout_ms(0).is_some(),

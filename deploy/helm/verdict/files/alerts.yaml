@@ -57,7 +57,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The broker {{ $labels.pod }} will soon reject new {{ $labels.kind }}. Its console names the clients that create them.
+          summary: The broker {{ $labels.pod }} will soon reach its limit on {{ $labels.kind }}. Its console names the clients that create them.
       - alert: VerdictDiskAlmostFull
         expr: verdict_disk_free_bytes{$SELECTOR} / verdict_disk_total_bytes{$SELECTOR} < 0.15
         for: 10m

@@ -26,7 +26,7 @@ const DEAD_AFTER_MIN: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub(crate) struct InterBrokerConfig {
     /// The name of the inter-broker listener.
-    listener: String,
+    pub(crate) listener: String,
     pub(super) security: ClientSecurity,
     /// The time without an acknowledgement after which a connection is closed.
     dead_after: Duration,

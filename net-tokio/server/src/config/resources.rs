@@ -41,6 +41,7 @@ const BUFFER_SIZES: [&str; 7] = [
 const BASE_FILES: u64 = 192;
 /// The file descriptors of a clustered broker for its bucket and the other brokers.
 const CLUSTER_FILES: u64 = 320;
+const BROKER_CONNECTIONS_MAX: usize = 1_024;
 
 /// Returns the lowest memory limit of this process's cgroups and of the process itself.
 pub(super) fn detect_memory_limit() -> Option<u64> {
@@ -98,11 +99,7 @@ pub(super) fn divide_memory(broker: &mut BrokerConfig, limit: u64) -> Vec<String
 
 /// Returns the default memory for a kind of state.
 pub(super) fn state_bytes(kind: StateKind, limit: Option<u64>) -> u64 {
-    let shares = match kind {
-        StateKind::Producers => 3,
-        StateKind::Groups | StateKind::AbortedTransactions => 2,
-        _ => 1,
-    };
+    let shares = if kind == StateKind::Producers { 3 } else { 2 };
     share_bytes(limit) * shares
 }
 
@@ -124,7 +121,14 @@ pub(crate) fn open_regions_max() -> u64 {
 /// Returns the number of connections that leave enough file descriptors for everything else.
 pub(super) fn connections_for_files(is_clustered: bool) -> Option<u64> {
     let reserved = BASE_FILES + open_regions_max() + if is_clustered { CLUSTER_FILES } else { 0 };
-    Some(getrlimit(Resource::Nofile).current?.saturating_sub(reserved))
+    let all = getrlimit(Resource::Nofile).current?.saturating_sub(reserved);
+    Some(if is_clustered { all - (all / 5).min(BROKER_CONNECTIONS_MAX as u64) } else { all })
+}
+
+/// Returns the connections that other brokers can open in addition to those of clients. They are at most
+/// a fifth of all.
+pub(crate) fn connections_for_brokers(for_clients: usize) -> usize {
+    (for_clients / 4).min(BROKER_CONNECTIONS_MAX)
 }
 
 #[cfg(test)]

@@ -41,6 +41,8 @@ pub(crate) struct AcceptedConnection {
     pub(crate) listener_index: usize,
     /// The permit that counts against the listener's connection limit.
     pub(crate) permit: SlotPermit,
+    /// The permit that counts against the broker's.
+    pub(crate) broker_permit: SlotPermit,
 }
 
 impl Acceptor {
@@ -127,27 +129,28 @@ async fn accept(
     loop {
         let next = async {
             let permit = quotas.acquire_listener_permit(listener_index).await;
-            let accepted = listener.accept().await;
-            if accepted.is_ok() {
-                // As in Apache Kafka, exceeding the connection creation rate pauses the listener.
-                tokio::time::sleep(quotas.record_connection(listener_index)).await;
-            }
-            (accepted, permit)
+            let (stream, mut peer) = listener.accept().await?;
+            // As in Apache Kafka, exceeding the connection creation rate pauses the listener.
+            tokio::time::sleep(quotas.record_connection(listener_index)).await;
+            let broker_permit = quotas.acquire_permit_for(listener_index).await;
+            // A dual-stack socket reports IPv4 clients with IPv4-mapped IPv6 addresses.
+            peer.set_ip(peer.ip().to_canonical());
+            io::Result::Ok(AcceptedConnection {
+                stream,
+                peer,
+                listener_index,
+                permit,
+                broker_permit,
+            })
         };
-        let (accepted, permit) = tokio::select! {
+        let accepted = tokio::select! {
             biased;
             () = incoming.closed() => return,
             next = next => next,
         };
         match accepted {
-            Ok((stream, mut peer)) => {
-                // A dual-stack socket reports IPv4 clients with IPv4-mapped IPv6 addresses.
-                peer.set_ip(peer.ip().to_canonical());
-                if incoming
-                    .send(AcceptedConnection { stream, peer, listener_index, permit })
-                    .await
-                    .is_err()
-                {
+            Ok(connection) => {
+                if incoming.send(connection).await.is_err() {
                     return;
                 }
             }

@@ -1,11 +1,12 @@
 //! Checks what the brokers keep after the final read, without a restart or a takeover that would
 //! clean up first: state expires when [`days`] pass, changed [`settings`] take effect, and an idle
-//! broker has no [`leaks`].
+//! broker has no [`leaks`] and no health problem.
 
 mod days;
 mod leaks;
 mod settings;
 
+use verdict_core::health::HealthProblem;
 use verdict_core::node::{Node, NodeView};
 
 use crate::env::event_queue::ScheduledEvent;
@@ -56,6 +57,9 @@ impl World {
             self.env.note_checked(Oracle::Leaks);
             result = self.check_leaks().map_err(|what| HarnessCheck::LEAKS.failed(&what));
         }
+        if leaks && result.is_ok() && self.permanent_fault.is_none() {
+            result = self.eventually(Self::check_service).map_err(|reason| Event::Stuck { reason });
+        }
         // The other oracles compare the history with the final read, which is out of date now.
         let later = self.env.history.entries.split_off(began_at).into_iter();
         self.env.history.entries.extend(later.filter(|entry| {
@@ -72,6 +76,23 @@ impl World {
             self.env.note(0, finding);
         }
         self.enter(RunPhase::Over);
+    }
+
+    /// Checks that every broker is back in service. The clients finish even if only one is.
+    fn check_service(&self) -> CheckResult {
+        for (index, node) in self.working_nodes() {
+            let health = node.health();
+            // A failed read stays reported until a client needs the same records from the disk.
+            let problems = health.problems().filter(|it| *it != HealthProblem::CorruptData);
+            let problems: Vec<_> = problems.map(HealthProblem::name).collect();
+            if !health.is_ready() || !problems.is_empty() {
+                let state = if health.is_ready() { "ready" } else { "not ready" };
+                return Err(format!(
+                    "long after the last fault, b{index} is {state} and reports {problems:?}"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Closes all connections and removes the clients of the workload, except for those that

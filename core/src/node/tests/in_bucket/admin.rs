@@ -15,9 +15,10 @@ use kacrab_protocol::generated::{
 use super::test_cluster::TestCluster;
 use crate::error::ErrorCode;
 use crate::node::tests::requests::{
-    ABORT, COMMIT, delete_topics, end, ended, find_coordinator, text, txn_offset, txn_offsets,
+    ABORT, COMMIT, delete_topics, end, ended, find_coordinator, produced, text, txn_offset,
+    txn_offsets,
 };
-use crate::types::CONSUMER_OFFSETS_TOPIC;
+use crate::types::{CONSUMER_OFFSETS_TOPIC, TopicPartition};
 use crate::wire::{Request, Response};
 
 /// Reassigns `t-0`, or cancels its reassignment if `replicas` is `None`.
@@ -156,6 +157,50 @@ fn two_busy_partitions_are_moved_to_separate_brokers_once() {
     }
     leaders.dedup();
     assert_eq!(leaders, [[1, 1], [1, 2]]);
+}
+
+#[test]
+fn traffic_that_rises_on_all_partitions_moves_none() {
+    for idle_ms in [7_000, 19_000, 28_000] {
+        let mut cluster = TestCluster::start(&[1]);
+        for node in [2, 3] {
+            cluster.pass_ms(4_000);
+            cluster.join(node);
+        }
+        cluster.create(12, &[]);
+        cluster.pass_ms(idle_ms);
+        let names: Vec<_> = (0..12).map(|partition| format!("t-{partition}")).collect();
+        let leaders =
+            |cluster: &TestCluster| Vec::from_iter(names.iter().map(|name| cluster.leader(name)));
+        let before = leaders(&cluster);
+        for second in (0..120).step_by(2) {
+            for name in &names {
+                cluster.produce_record(name, 0, 10_000);
+            }
+            cluster.pass_ms(2_000);
+            assert_eq!(leaders(&cluster), before, "{second} s after an idle time of {idle_ms} ms");
+        }
+    }
+}
+
+#[test]
+fn producer_needs_at_most_two_retries_while_its_partition_moves() {
+    let mut cluster = TestCluster::with(&[1], |config| config.holds_txn_requests = true);
+    cluster.create(2, &[]);
+    cluster.join(2);
+    cluster.put_latency_ms = 400;
+    let mut leader = 1;
+    let mut failures = 0;
+    for _ in 0..30 {
+        if produced(cluster.call(leader, 12, cluster.record("t-1", 0, 1))).is_err() {
+            failures += 1;
+            cluster.pass_ms(100);
+            leader =
+                cluster.broker(2).inner.view().leader_of(&TopicPartition::new("t", 1)).unwrap();
+        }
+    }
+    assert_eq!(leader, 2);
+    assert!(failures <= 2, "{failures}");
 }
 
 #[test]

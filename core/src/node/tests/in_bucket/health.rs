@@ -278,12 +278,39 @@ fn only_librdkafka_sees_a_crashed_broker_until_it_has_reconnected() {
 }
 
 #[test]
-fn idle_librdkafka_producer_sees_departed_brokers_until_its_coordinator_cache_expires() {
+fn admin_client_that_names_a_topic_does_not_see_departed_brokers() {
     let mut cluster = after_departures();
-    cluster.pass_ms(15 * 60_000);
-    assert_eq!(listed(&mut cluster, "librdkafka", Some("t")), [1, 2, 3]);
-    cluster.pass_ms(60_000);
+    cluster.pass_ms(20_000);
     assert_eq!(listed(&mut cluster, "librdkafka", Some("t")), [1]);
+}
+
+#[test]
+fn crashed_broker_is_not_listed_once_another_has_its_address() {
+    let mut cluster = TestCluster::start(&[1]);
+    cluster.configure = |config| {
+        config.advertised_host = "reused".into();
+        config.advertised_port = 1;
+    };
+    cluster.join(2);
+    cluster.brokers.remove(&2);
+    cluster.pass_ms(2 * LEASE_MS);
+    cluster.join(3);
+    assert_eq!(listed(&mut cluster, "librdkafka", None), [1, 3]);
+}
+
+#[test]
+fn broker_whose_journal_writes_keep_failing_hands_over_its_partitions() {
+    let mut cluster = TestCluster::start(&[1, 2]);
+    cluster.create(2, &[]);
+    cluster.pass_ms(2 * LEASE_MS);
+    let node = cluster.leader("t-0");
+    cluster.broker(node).files.fail(FailingOps::Journal, FileError::Io, None);
+    for _ in 0..6 {
+        cluster.call(node, 12, cluster.record("t-0", 0, 1));
+        cluster.pass_ms(500);
+    }
+    assert_eq!(problems(&cluster, node), [HealthProblem::DiskFailing, HealthProblem::Isolated]);
+    assert_eq!(cluster.produce_record("t-0", 0, 1), 0);
 }
 
 #[test]

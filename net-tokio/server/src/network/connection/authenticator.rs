@@ -117,7 +117,7 @@ impl<'s> Connection<'s> {
         let context = self.context;
         let pool =
             if previous.is_some() { &context.request_pool } else { &context.unauthenticated_pool };
-        self.next_frame(length, pool).await
+        self.next_frame(length, pool, previous.map_or(0, |_| super::OWN_REQUEST_BYTES_MAX)).await
     }
 
     /// Passes an ApiVersions request to the node and sends the response. Returns whether it

@@ -63,6 +63,10 @@ const PIPELINE_BYTES_MAX: usize = 16 << 20;
 /// The size that a request counts as at least, which covers its decoded form and its response.
 const REQUEST_BYTES_MIN: usize = 4 << 10;
 
+/// The size of one request that each connection can have in flight without the shared pool. Pings,
+/// markers, heartbeats and admin requests therefore do not wait for the batches of other connections.
+const OWN_REQUEST_BYTES_MAX: usize = 16 << 10;
+
 /// The number of requests and responses after which a connection yields to other tasks. Without it,
 /// a producer that always had a request ready kept its thread for tokio's budget of 128 operations,
 /// which delayed other connections by 4 ms.
@@ -416,18 +420,23 @@ impl<'s> Connection<'s> {
 
     /// Reads and decodes a request of the given length. Cancel safe.
     async fn next_request(&mut self, length: usize) -> Result<QueuedRequest<'s>, CloseReason> {
-        let (frame, reservation) = self.next_frame(length, &self.context.request_pool).await?;
+        let pool = &self.context.request_pool;
+        let is_own = self.in_flight_bytes == 0 && length <= OWN_REQUEST_BYTES_MAX;
+        let (frame, reservation) =
+            self.next_frame(length, pool, if is_own { length } else { 0 }).await?;
         let decoded = wire::decode_request(frame, &self.context.limits)?;
         self.last_header = Some(decoded.header.clone());
         let size_class = self.classifier.classify(&decoded.request, length as u64);
         Ok(QueuedRequest { decoded, length, size_class, reservation })
     }
 
-    /// Reads a frame of the given length, reserving memory from a pool as it arrives. Cancel safe.
+    /// Reads a frame of the given length, reserving memory from a pool as it arrives, apart from its first
+    /// `own_bytes`. Cancel safe.
     async fn next_frame(
         &mut self,
         length: usize,
         pool: &'s MemoryPool,
+        own_bytes: usize,
     ) -> Result<(Bytes, MemoryReservation<'s>), CloseReason> {
         let mut reservation = pool.empty_reservation();
         let mut reading = Duration::ZERO;
@@ -435,7 +444,9 @@ impl<'s> Connection<'s> {
         loop {
             let missing = self.frames.missing(length);
             let arrived = length.saturating_sub(missing);
-            reservation.grow_to(arrived + self.frames.step(length)).await;
+            reservation
+                .grow_to((arrived + self.frames.step(length)).saturating_sub(own_bytes))
+                .await;
             if missing == 0 {
                 break;
             }
@@ -445,7 +456,8 @@ impl<'s> Connection<'s> {
                 read?;
             }
             reading += start.elapsed();
-            let is_blocking_others = progress.was_slow(reading, arrived) && pool.has_waiters();
+            let is_blocking_others =
+                length > own_bytes && progress.was_slow(reading, arrived) && pool.has_waiters();
             if is_blocking_others || reading > transfer_timeout(arrived) {
                 return Err(CloseReason::SlowPeer);
             }

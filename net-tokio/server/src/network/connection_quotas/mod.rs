@@ -21,7 +21,14 @@ use crate::config::connection_limits::ConnectionLimits;
 pub(crate) struct ConnectionQuotas {
     broker_slots: Arc<SlotLimit>,
     listener_slots: Vec<Arc<SlotLimit>>,
+    reserve: Option<BrokerReserve>,
     state: Arc<Mutex<QuotaState>>,
+}
+
+/// The connections that only the inter-broker listener can use, in addition to `max.connections`.
+struct BrokerReserve {
+    listener: usize,
+    slots: Arc<SlotLimit>,
 }
 
 #[derive(Debug)]
@@ -58,7 +65,34 @@ impl ConnectionQuotas {
         let listener_slots = limits.listeners.iter().map(|(max, _)| SlotLimit::new(*max)).collect();
         let all = SlotLimit::new(limits.max_connections);
         let state = QuotaState { limits, by_ip: ChunkMap::new(), rates: ConnectionRates::new() };
-        Self { broker_slots: all, listener_slots, state: Arc::new(Mutex::new(state)) }
+        Self {
+            broker_slots: all,
+            listener_slots,
+            reserve: None,
+            state: Arc::new(Mutex::new(state)),
+        }
+    }
+
+    /// Gives a listener connections of its own, and exempts it from the broker's creation rate (KIP-402).
+    pub(crate) fn reserve(&mut self, listener: usize, connections: usize) {
+        self.reserve = Some(BrokerReserve { listener, slots: SlotLimit::new(connections) });
+    }
+
+    fn reserved_slots(&self, listener: usize) -> Option<&Arc<SlotLimit>> {
+        let reserve = self.reserve.as_ref()?;
+        (reserve.listener == listener).then_some(&reserve.slots)
+    }
+
+    /// Waits until the broker has room for a connection of a listener. Cancel safe.
+    pub(crate) async fn acquire_permit_for(&self, listener: usize) -> SlotPermit {
+        let Some(reserved) = self.reserved_slots(listener) else {
+            return self.acquire_broker_permit().await;
+        };
+        tokio::select! {
+            biased;
+            permit = reserved.acquire() => permit,
+            permit = self.acquire_broker_permit() => permit,
+        }
     }
 
     /// Applies new limits. Existing connections stay open.
@@ -79,7 +113,8 @@ impl ConnectionQuotas {
     pub(crate) fn record_connection(&self, listener: usize) -> Duration {
         let mut state = lock(&self.state);
         let QuotaState { limits, rates, .. } = &mut *state;
-        let broker_throttle = limits.rate.map(|limit| rates.record("", limit, limits.window));
+        let rate = limits.rate.filter(|_| self.reserved_slots(listener).is_none());
+        let broker_throttle = rate.map(|limit| rates.record("", limit, limits.window));
         let listener_throttle = limits.listeners[listener].1.map(|limit| {
             let name = format!("listener {listener}");
             rates.record(&name, limit, limits.window)
@@ -93,11 +128,12 @@ impl ConnectionQuotas {
 
     /// Waits until the broker is below `max.connections`. As in Apache Kafka, a client over the
     /// limit is not rejected but waits until another disconnects. Cancel safe.
-    pub(crate) async fn acquire_broker_permit(&self) -> SlotPermit {
+    async fn acquire_broker_permit(&self) -> SlotPermit {
         if self.broker_slots.is_full() {
             tracing::warn!(
-                "connection limit reached (max.connections or the open file limit); new \
-                 connections wait until others close"
+                "connection limit reached (max.connections, the memory limit or the open file \
+                 limit); new connections wait until others close, including those of other \
+                 brokers unless they have their own listener (inter.broker.listener.name)"
             );
         }
         self.broker_slots.acquire().await

@@ -117,3 +117,13 @@ async fn connections_over_the_creation_rate_are_throttled() {
     assert_eq!(waits[..2], [Duration::ZERO; 2]);
     assert!(waits[2] > Duration::ZERO && waits[3] > waits[2], "{waits:?}");
 }
+
+#[tokio::test]
+async fn only_the_inter_broker_listener_uses_its_bounded_reserve() {
+    let mut quotas = ConnectionQuotas::new(limits(&[("max.connections", "1")], usize::MAX));
+    quotas.reserve(1, 1);
+    let acquire =
+        |listener| futures_util::FutureExt::now_or_never(quotas.acquire_permit_for(listener));
+    let permits = [0, 0, 1, 1].map(acquire);
+    assert_eq!(permits.map(|permit| permit.is_some()), [true, false, true, false]);
+}

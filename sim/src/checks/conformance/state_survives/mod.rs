@@ -16,6 +16,7 @@ mod describe;
 mod elements;
 mod fetch_sessions;
 mod groups;
+mod id_limit;
 mod json;
 mod memberships;
 mod reconfigured;
@@ -175,13 +176,14 @@ struct Model {
 /// Compares one feature of a new broker with a detailed model.
 pub(super) fn feature_model(env: &mut Env) -> CheckResult {
     let mut run = new_run(env)?;
-    let checks: [Step; 6] = [
+    let checks: [Step; 7] = [
         memberships::check_assignment_interval,
         compaction::check,
         compaction::check,
         share_locks::check,
         stale_brokers::check,
         deadlines::check_erasure_in_bucket,
+        id_limit::check,
     ];
     run.pick(&checks)(&mut run).map_err(|failure| run.explain(failure))
 }

@@ -75,6 +75,12 @@ pub(super) fn group(run: &mut Run<'_>, group: &str, settings: &[Setting]) -> Che
     change_all(run, settings, sources.collect())
 }
 
+/// Makes a setting apply to the broker, as its own or as the cluster's default.
+pub(super) fn broker(run: &mut Run<'_>, setting: Setting) -> CheckResult {
+    let sources = ["1", ""].map(|resource| Source { kind: BROKER, resource, name: &setting.name });
+    change_all(run, core::slice::from_ref(&setting), vec![sources.into()])
+}
+
 /// Returns the sources of a setting in order of precedence.
 fn with_defaults<'a>(own: Source<'a>, synonym: Option<&'a str>) -> Vec<Source<'a>> {
     let defaults =

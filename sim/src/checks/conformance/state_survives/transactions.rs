@@ -17,7 +17,7 @@ pub(super) struct Producer {
 }
 
 impl Producer {
-    fn of(response: &Value) -> Self {
+    pub(super) fn of(response: &Value) -> Self {
         Self { id: int(&response["producer_id"]), epoch: int(&response["producer_epoch"]) as i16 }
     }
 }
@@ -127,7 +127,7 @@ fn init(run: &mut Run<'_>, id: &str, txn: &mut Transaction) -> CheckResult {
     Ok(())
 }
 
-fn request_of(id: &str, producer: Producer) -> Value {
+pub(super) fn request_of(id: &str, producer: Producer) -> Value {
     json!({"transactional_id": id, "producer_id": producer.id, "producer_epoch": producer.epoch})
 }
 

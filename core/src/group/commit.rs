@@ -163,6 +163,10 @@ impl GroupCoordinator {
             GroupState::Empty if commit.generation < 0 => return Ok(()),
             _ => {}
         }
+        // The producer epoch does not fence a consumer that has lost its partitions, because the
+        // new owner can have another transactional id (KIP-447). If a member pauses in generation 5
+        // and another takes over in 6, both process the same input. Rejecting the offsets of
+        // generation 5 makes the first one abort its output.
         if commit.generation >= 0 || !is_anonymous {
             group.check_member(&commit.member, commit.instance.as_deref())?;
             if commit.generation != group.generation {

@@ -151,6 +151,9 @@ fn fetch_one(
         return FetchedOffset::Unstable;
     }
     let Some(group) = group else { return FetchedOffset::None };
+    // Suppose that offset 100 is committed and 150 is pending. A new owner that started at 100
+    // would repeat 50 records if the transaction commits, and one that started at 150 would skip
+    // them if it aborts. The consumer must retry until the marker arrives (KIP-447).
     if require_stable && group.pending_producers.contains_key(tp) {
         return FetchedOffset::Unstable;
     }

@@ -288,6 +288,7 @@ impl GroupShard {
     pub(super) fn marker(&mut self, producer: ProducerId, decision: TxnDecision) {
         for ((group, tp), stored) in self.pending.remove(&producer).unwrap_or_default() {
             let Some(entry) = self.groups.get_mut(&group) else { continue };
+            // The partition stays unstable while another producer has a pending offset for it.
             if let Some(open) = entry.pending_producers.get_mut(&tp) {
                 open.remove(&producer);
                 if open.is_empty() {
@@ -299,6 +300,9 @@ impl GroupShard {
                 self.unindex_if_unused(&group, &tp.topic);
                 continue;
             }
+            // The order of the offset records decides, not that of the markers. With a pending
+            // offset at log offset 20, a plain commit at 21 and the marker at 22, the plain commit
+            // wins. Compaction keeps only record 21, so any other result would change on a reload.
             match entry.committed.get(&tp) {
                 Some(newer) if newer.record_offset > stored.record_offset => {
                     crate::mark!(GroupPendingOlderThanCommitted);

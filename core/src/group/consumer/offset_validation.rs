@@ -37,6 +37,9 @@ impl ConsumerGroup {
         if epoch > member.current.epoch {
             return Err(stale);
         }
+        // A heartbeat can raise the member's epoch while its commit is in flight. A member now at
+        // epoch 7 may commit with epoch 6 for a partition that it has owned since 5. It may not for
+        // one that it received at 7, whose previous owner may have committed a later offset.
         let is_older = epoch < member.current.epoch;
         let was_assigned_by_epoch = |one: &crate::group::CommitPartition| {
             let key = self.assignment_key(&one.tp.topic, one.topic_id);

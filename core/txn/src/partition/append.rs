@@ -123,6 +123,9 @@ impl Partition {
             log_validator::validate_keys_and_timestamps(&self.config, &self.topic, now_ms, batch)?;
         }
         self.check_segment_bytes(batch.size())?;
+        // Duplicates are detected before the sequence check, which a retry would fail. If sequences
+        // 0-4 and 5-9 are in the log and the first response was lost, the retry starts at 0
+        // although 10 is expected. It must get its original offsets instead of an error.
         let entry = self.producers.get(&header.producer_id).filter(|_| header.has_producer());
         let is_client = origin == AppendOrigin::Client;
         let reuses_sequence = is_client && entry.is_some_and(|it| self.reuses_sequence(header, it));
@@ -276,10 +279,23 @@ impl Partition {
         entry: &ProducerStateEntry,
         guard: Option<VerificationGuard>,
     ) -> Result<(), AppendError> {
+        // Only the first batch needs verification. While the transaction is open here, its marker
+        // is still to come, and will cover this batch too.
         if !header.is_transactional() || entry.has_open_transaction(header.producer_epoch) {
             return Ok(());
         }
+        // The epoch comes first, so that a fenced producer gets INVALID_PRODUCER_EPOCH instead of
+        // INVALID_TXN_STATE.
         check_producer_epoch(header.producer_id, header.producer_epoch, entry)?;
+        // The coordinator's confirmation can be outdated when it arrives. For a classic producer:
+        //
+        // 1. Batch A gets guard 1, and the coordinator confirms its transaction.
+        // 2. The producer aborts. The marker keeps the epoch, but removes guard 1.
+        // 3. Batch B of the next transaction gets guard 2.
+        // 4. The confirmation for A arrives.
+        //
+        // Appending A would put an aborted record into the next transaction or, without step 3,
+        // open a transaction that no marker ends. So the guard must both exist and be the same.
         let verified = self.verifications.get(header.producer_id).map(|state| state.guard);
         if self.config.verification_enabled && (guard.is_none() || guard != verified) {
             mark!(GuardRefused);
@@ -416,6 +432,7 @@ impl Partition {
         marker_offset: Offset,
         decision: TxnDecision,
     ) {
+        // The marker may be a repeat, or the producer added the partition but never wrote to it.
         let Some(first_offset) = first_offset else {
             mark!(MarkerWithoutTransaction);
             return;

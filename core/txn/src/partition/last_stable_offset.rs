@@ -71,6 +71,12 @@ impl UnstableTransactions {
 
     /// Returns the first unstable offset, without capping it at the high watermark.
     pub(super) fn first_unstable(&self) -> Option<Offset> {
+        // A marker counts only once it is durable. Suppose that a transaction has offsets 10 and
+        // 11, its marker is at 12, and the high watermark is 12. The result stays 10, because a
+        // failed write or a crash can still remove the marker and reopen the transaction, after
+        // consumers would have read it.
+        //
+        // The queue is in marker order, so its first entry need not have the lowest first offset.
         let completed = self.unreplicated.iter().map(|done| done.first_offset).min();
         self.oldest_open().into_iter().chain(completed).min()
     }

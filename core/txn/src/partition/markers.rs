@@ -34,6 +34,10 @@ pub(super) fn validate_marker(
     // Rows 4 and 5: a marker with the producer's current epoch is a late marker of the previous
     // transaction, unless no transaction is open (a retry) or the epoch could not be bumped
     // further.
+    //
+    // For example, records at epoch 4 get a marker at 5, and the next transaction writes at 5. A
+    // copy of that marker must not end it. Before that transaction opens, the copy must succeed,
+    // because a reloaded coordinator would otherwise give up and never complete the first one.
     if marker.transaction_version >= STRICT_TRANSACTION_VERSION
         && marker.producer_epoch == entry.producer_epoch
     {

@@ -213,6 +213,8 @@ impl Partition {
     /// are complete (`docs/protocol.md` §8.1).
     #[must_use]
     pub fn last_stable_offset(&self) -> Offset {
+        // A transaction's first record may already be deleted, or not yet persisted. The lower
+        // bound is `deleted_to`, because a new leader can still revert the log start offset.
         match self.transactions.first_unstable() {
             Some(first) => first.max(self.deleted_to).min(self.high_watermark),
             None => self.high_watermark,

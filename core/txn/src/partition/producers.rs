@@ -15,6 +15,8 @@ pub const RETAINED_BATCHES_MAX: usize = 5;
 /// Returns whether `sequence` is later than `other`, given that sequences wrap.
 #[must_use]
 pub const fn is_sequence_after(sequence: i32, other: i32) -> bool {
+    // This is the forward distance modulo 2^31, and less than half the range counts as later.
+    // Sequence 1 is therefore after 2147483646, at a distance of 3.
     let distance = sequence.wrapping_sub(other) & i32::MAX;
     distance > 0 && distance < i32::MAX / 2
 }
@@ -39,6 +41,7 @@ impl BatchMeta {
         if self.last_sequence < 0 {
             self.last_sequence
         } else {
+            // A batch can span the wrap: three records that end at 0 begin at 2147483646.
             self.last_sequence.wrapping_sub(self.offset_delta) & i32::MAX
         }
     }
@@ -161,6 +164,7 @@ impl ProducerStateEntry {
 
     /// Returns the retained batch that `batch` duplicates (`docs/protocol.md` §2.1, row 23).
     pub(super) fn duplicate_of(&self, batch: &BatchHeader) -> Option<&BatchMeta> {
+        // Sequences restart in each epoch, so 0-4 in epoch 6 is not a retry of 0-4 in epoch 5.
         if self.producer_epoch != batch.producer_epoch {
             return None;
         }
@@ -186,15 +190,22 @@ impl ProducerStateEntry {
     ) -> bool {
         let first = batch.base_sequence;
         if let Some(verification) = verification {
+            // Every TV2 transaction has a new epoch and so starts at 0, even if the partition has
+            // no state for the producer.
             if verification.supports_epoch_bump && first != 0 && self.window.last().is_none() {
                 mark!(SequenceUnknownTv2);
                 return false;
             }
+            // Suppose that the verification of batch 0-4 fails with a retriable error, and that of
+            // 5-9 succeeds. An unknown producer could start at 5, and the retry of 0-4 would then
+            // always be out of order.
             if first > verification.lowest_sequence && !self.is_due_to_recovery(verification) {
                 mark!(SequenceAboveVerified);
                 return false;
             }
         }
+        // An unknown producer may be one whose state has expired, so it can continue at any
+        // sequence. That explanation does not hold in a log that has never held a record.
         if self.producer_epoch == -1 {
             let accepted =
                 initial_sequences.is_none_or(|initial_sequences| initial_sequences.accept(batch));
@@ -205,6 +216,7 @@ impl ProducerStateEntry {
             }
             return accepted;
         }
+        // An outdated entry may lack the latest batches, so a gap does not prove that one was lost.
         let is_outdated = self.coordinator_epoch == Self::OUTDATED;
         if self.producer_epoch != batch.producer_epoch {
             return first == 0 || is_outdated;
@@ -272,6 +284,8 @@ impl ProducerStateEntry {
 
     /// Returns whether the producer has been idle long enough to expire (`docs/protocol.md` §2.6).
     pub(super) const fn is_expired(&self, now_ms: i64, expiration_ms: i64) -> bool {
+        // The marker finds the open transaction through this entry. Without the entry, it could not
+        // end that transaction, and the last stable offset would stay blocked.
         self.current_txn_first_offset.is_none()
             && now_ms.saturating_sub(self.last_timestamp_ms) >= expiration_ms
     }

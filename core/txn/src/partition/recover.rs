@@ -31,6 +31,8 @@ impl Partition {
         log: &RecoveredLog,
         now_ms: i64,
     ) -> Self {
+        // A snapshot beyond the log end offset lists batches that the log no longer has. Their
+        // retries would be acknowledged as duplicates.
         let snapshot = log.snapshot.as_ref().filter(|(offset, _)| *offset <= log.log_end);
         let decoded = snapshot.and_then(|(offset, bytes)| match snapshot::decode_map(bytes) {
             Ok(entries) => Some((*offset, entries)),
@@ -40,6 +42,8 @@ impl Partition {
         });
         let (replay_from, producers) = decoded.unwrap_or_default();
         let known_below = log.aborted.iter().map(|entry| entry.last_offset).max();
+        // The replay below adds the aborted transactions from `replay_from` on, including those
+        // that had not reached the index files.
         let kept = log
             .aborted
             .iter()
@@ -82,6 +86,8 @@ impl Partition {
         for batch in log.tail.iter().filter(|batch| batch.header.last_offset() >= replay_from) {
             partition.replay(batch);
         }
+        // The replayed markers are already durable, so they must not hold back the last stable
+        // offset until the next append.
         partition.transactions.replicated(log.log_end);
         partition.aborted.undrain_from(known_below.map_or(replay_from, |known| known + 1));
         partition.leader_epochs.assign(leader_epoch, log.log_end);

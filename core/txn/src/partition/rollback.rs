@@ -68,6 +68,9 @@ impl Partition {
             return;
         }
         mark!(PartitionRolledBack);
+        // The producer state must be restored too, or the retry of a lost batch would be
+        // acknowledged as a duplicate. Each undo record has the state before its own append, so the
+        // newest is applied first.
         while let Some(undo) = self.undo.pop_back_if(|undo| undo.last_offset >= from) {
             let Some(undo) = undo.producer else { continue };
             match undo.transaction {
@@ -96,6 +99,8 @@ impl Partition {
     /// Returns the producer state at [`Partition::high_watermark`], in Kafka's snapshot format.
     #[must_use]
     pub fn snapshot(&self) -> Bytes {
+        // A crash can lose a batch that is in flight. If the snapshot listed it, the recovered
+        // partition would acknowledge its retry as a duplicate, and the records would be lost.
         let before = self.entries_before_appends();
         let expired = self.expired_entry();
         if before.is_empty() {

@@ -69,11 +69,15 @@ impl TxnCoordinator {
     ) -> Result<bool, TxnError> {
         let ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch } = producer;
         let (partition, entry) = self.lookup_entry(transactional_id)?;
+        // This precedes the owner check. After a rotation, the producer can use its new id before
+        // the completion record installs it, and must get a retriable error instead of a fatal one.
         if entry.pending.is_some() {
             return Err(TxnError::ConcurrentTransactions);
         }
         let metadata = &entry.metadata;
         metadata.check_owner(producer_id, producer_epoch)?;
+        // The decision fixes the set of partitions that get a marker. This request can only join
+        // the next transaction, so the client must retry.
         if metadata.state.is_prepared() {
             return Err(TxnError::ConcurrentTransactions);
         }

@@ -84,6 +84,8 @@ impl TxnCoordinator {
         else {
             return;
         };
+        // The partition may have been unloaded and loaded again during the append. Its state then
+        // comes from the log and may have advanced, so this result must not be applied to it.
         let owned = match self.shards.get(&partition) {
             None => Err(TxnError::NotCoordinator),
             Some(shard) if shard.loading => Err(TxnError::LoadInProgress),

@@ -78,6 +78,8 @@ impl TxnCoordinator {
                 mark!(TxnVersionNotEnabled);
                 return Err(TxnError::VersionNotEnabled);
             }
+            // The producer may abort before its first batch has reached a leader. There is no
+            // marker to write, but the bump keeps that batch from opening a transaction later.
             if metadata.state != TxnState::Ongoing {
                 mark!(TxnEndEmptyAbort);
             }
@@ -132,6 +134,10 @@ impl TxnCoordinator {
         match (metadata.is_exhausted(), metadata.is_kept()) {
             (true, kept) => {
                 mark!(TxnPidRotated);
+                // Epoch 32767 is reserved for the markers. If producer 7 commits at 32766, its
+                // markers carry (7, 32767) and it continues as, say, (8, 0). The decision record
+                // stores the new id, because the producer can receive it before the completion
+                // record is durable, and a reloaded coordinator must complete with the same id.
                 Ok((self.take_producer_id()?, if kept { 0 } else { NO_PRODUCER_EPOCH }))
             }
             (false, true) => {
@@ -176,6 +182,8 @@ impl TxnCoordinator {
                 self.reply(TxnReplyTo::Client(to), TxnReply::EndTxn(Ok(producer)));
             }
             EndInitiator::Fence(to) => {
+                // The new instance gets no epoch until the abort is complete, so it must retry. If
+                // the old instance had epoch 4, the markers carry 5 and the retry gets 6.
                 let retry_reply = TxnReply::InitProducerId(Err(TxnError::ConcurrentTransactions));
                 self.reply(TxnReplyTo::Client(to), retry_reply);
             }
@@ -204,6 +212,9 @@ pub(crate) fn validate_end_classic(
         return Err(TxnError::ConcurrentTransactions);
     }
     match (metadata.state, decision) {
+        // All transactions of a classic producer share one epoch, so only the state reveals a
+        // retry. A retry that arrives in the next transaction looks like a new request here, and
+        // the caller must filter it out (`docs/manual/protections.md`).
         (TxnState::Ongoing, _) => Ok(EndTxnAction::Append),
         (TxnState::CompleteCommit, Commit) | (TxnState::CompleteAbort, Abort) => {
             Ok(EndTxnAction::Done)
@@ -232,10 +243,15 @@ pub(crate) fn validate_end_bumped(
 ) -> Result<EndTxnAction, TxnError> {
     let ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch } = producer;
     use TxnDecision::{Abort, Commit};
+    // This precedes the producer checks, because the producer can be ahead of the metadata. After a
+    // rotation it already has its new id, while the metadata keeps the old one until the completion
+    // record is durable. The checks below would return a fatal error to it.
     if pending {
         return Err(TxnError::ConcurrentTransactions);
     }
     let (owner_id, owner_epoch) = metadata.client();
+    // A commit by (7, 32766) leaves the metadata at, say, (8, 0). If the response is lost, the
+    // retry still carries producer id 7, and must succeed so that the producer learns its new id.
     let overflow_retry = metadata.previous_producer_id == producer_id
         && producer_epoch == EXHAUSTED_EPOCH
         && owner_epoch == 0
@@ -250,6 +266,13 @@ pub(crate) fn validate_end_bumped(
     let bump_retry =
         metadata.client_version >= 2 && i32::from(owner_epoch) == i32::from(producer_epoch) + 1;
     let retry = bump_retry || overflow_retry;
+    // Suppose that a commit at epoch 4 has bumped the epoch to 5. Another EndTxn then means:
+    //
+    //   state           epoch 4                     epoch 5
+    //   CompleteCommit  a retry                     the end of an empty transaction
+    //   Ongoing         a late copy, to be fenced   the end of the next transaction
+    //
+    // Accepting the late copy would commit the next transaction with only some of its records.
     let valid = match metadata.state {
         TxnState::Ongoing | TxnState::Empty => same,
         TxnState::PrepareCommit | TxnState::PrepareAbort => bump_retry,

@@ -92,6 +92,8 @@ impl TxnCoordinator {
             (NO_PRODUCER_ID, _) | (_, NO_PRODUCER_EPOCH) => return Err(TxnError::InvalidRequest),
             (id, epoch) => Some(ProducerIdAndEpoch::new(id, epoch)),
         };
+        // A producer that is only idempotent has no earlier instance to fence, so an unused
+        // producer id suffices and the transaction log needs no record.
         let Some(id) = request.transactional_id else {
             return self.take_producer_id().map(Some);
         };
@@ -115,6 +117,8 @@ impl TxnCoordinator {
         if shard.get(&id).is_none() {
             let mut metadata =
                 TransactionMetadata::new(self.take_producer_id()?, timeout_ms, now.wall_ms);
+            // The entry starts one epoch early, normally at -1, so that the ordinary bump in
+            // `init_known` writes its first record.
             metadata.producer_epoch = self.first_epoch - 1;
             if let Some(shard) = self.shards.get_mut(&partition) {
                 shard.put(now, &id, metadata);
@@ -156,6 +160,8 @@ impl TxnCoordinator {
             return Err(TxnError::ProducerFenced);
         }
         match metadata.state {
+            // The decision is final, but markers may be missing. Moving to Empty would drop the
+            // partitions that still need one, and their transactions would stay open.
             TxnState::PrepareCommit | TxnState::PrepareAbort => {
                 Err(TxnError::ConcurrentTransactions)
             }
@@ -195,6 +201,9 @@ impl TxnCoordinator {
         expected: Option<ProducerIdAndEpoch>,
     ) -> Result<(ProducerId, (ProducerEpoch, ProducerEpoch)), TxnError> {
         let epoch = metadata.producer_epoch;
+        // A producer never gets epoch 32767, because the coordinator needs one more epoch to fence
+        // it. A request with an outdated epoch must not rotate the id, which would fence the
+        // current producer.
         let rotates =
             metadata.is_exhausted() && expected.is_none_or(|expected| expected.epoch == epoch);
         if rotates {
@@ -244,8 +253,13 @@ fn increment_epoch(
         return Err(TxnError::Unknown);
     }
     match expected {
+        // A new instance. Clearing the last epoch keeps the instance that it replaces from being
+        // treated as a retry below, which would give both the same epoch.
         None => Ok((epoch + 1, NO_PRODUCER_EPOCH)),
+        // The id has no record, for example because it expired while the producer was idle.
         Some(_) if epoch == NO_PRODUCER_EPOCH => Ok((0, NO_PRODUCER_EPOCH)),
+        // A running producer bumps its own epoch after an error (KIP-360). A request with epoch 4
+        // stores (5, 4). If the response is lost, the retry matches the last epoch and also gets 5.
         Some(expected) if expected.epoch == epoch => Ok((epoch + 1, epoch)),
         Some(expected) if expected.epoch == metadata.last_producer_epoch => {
             mark!(TxnInitRetryAnswered);

@@ -68,6 +68,7 @@ impl TxnCoordinator {
             return;
         };
         shard.loading = false;
+        // This precedes the markers, so that a new topic gets none for the deleted one of its name.
         self.remove_recreated_topics(partition);
         let Some(shard) = self.shards.get(&partition) else {
             return impossible("the shard is not loaded");
@@ -77,6 +78,8 @@ impl TxnCoordinator {
             .filter(|(_, entry)| entry.metadata.state.is_prepared())
             .map(|(id, entry)| (id.clone(), entry.metadata.clone()))
             .collect();
+        // The coordinator does not log each acknowledged marker, so it sends them all again. The
+        // producer cannot have begun its next transaction, which needs the completion record.
         for (id, metadata) in decided {
             match metadata.state {
                 TxnState::PrepareCommit => mark!(TxnRecoveryPrepareCommit),

@@ -159,6 +159,8 @@ impl TxnCoordinator {
         let Some(shard) = self.shards.get_mut(&task.partition) else {
             return impossible("the shard is not loaded");
         };
+        // The completion record waits for the last marker. A reload resends markers only in a
+        // prepared state, so a marker that was still missing would never be written.
         if !shard.marker_written(&task.id, &task.to) {
             return;
         }

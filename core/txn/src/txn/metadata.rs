@@ -237,6 +237,8 @@ impl TransactionMetadata {
         now_ms: i64,
     ) -> Self {
         let mut next = self.next(TxnState::Ongoing, now_ms);
+        // The timeout runs from the first partition. Otherwise a producer could hold back the last
+        // stable offset for longer by adding more partitions.
         if self.state != TxnState::Ongoing {
             next.start_ms = now_ms;
         }
@@ -290,8 +292,12 @@ impl TransactionMetadata {
         // The state is PrepareEpochFence only within this call, and then PrepareAbort.
         TxnState::PrepareEpochFence.assert_may_follow(self.state);
         let fenced = Self { state: TxnState::PrepareEpochFence, ..self.clone() };
+        // Both branches bump the epoch. Otherwise the producer, unaware of the abort, could open a
+        // new transaction with its remaining records and commit only those.
         let mut next = if cluster_version >= TV2 {
             Self {
+                // `prepare_end_bumped` resets these two, because it treats every state other than
+                // Ongoing as an empty transaction.
                 start_ms: self.start_ms,
                 partitions: self.partitions.clone(),
                 ..fenced.prepare_end_bumped(TxnDecision::Abort, after, cluster_version, now_ms)
@@ -314,6 +320,7 @@ impl TransactionMetadata {
             _ => TxnState::CompleteAbort,
         };
         state.assert_may_follow(self.state);
+        // The producer id changes only now, because the markers need the id of the records.
         let rotates = self.client_version == TV2 && self.next_producer_id != NO_PRODUCER_ID;
         Self {
             producer_id: if rotates { self.next_producer_id } else { self.producer_id },

@@ -17,6 +17,8 @@ impl TxnCoordinator {
         }
         let mut overdue: Vec<(i32, TransactionalId)> = Vec::new();
         for (partition, shard) in self.shards.iter().filter(|(_, shard)| shard.has_deadlines()) {
+            // An id can have only one transition in flight, and that one may be the producer's
+            // commit. If the transaction is still open afterwards, a later sweep aborts it.
             let is_idle =
                 |id: &&Arc<str>| shard.get(id).is_some_and(|entry| entry.pending.is_none());
             let ids =

@@ -199,7 +199,7 @@ impl ProducerStateEntry {
             // Suppose that the verification of batch 0-4 fails with a retriable error, and that of
             // 5-9 succeeds. An unknown producer could start at 5, and the retry of 0-4 would then
             // always be out of order.
-            if first > verification.lowest_sequence && !self.is_due_to_recovery(verification) {
+            if self.has_overtaken(first, verification) && !self.is_due_to_recovery(verification) {
                 mark!(SequenceAboveVerified);
                 return false;
             }
@@ -223,6 +223,16 @@ impl ProducerStateEntry {
         }
         first == self.next_sequence()
             || (is_outdated && is_sequence_after(first, self.next_sequence()))
+    }
+
+    /// Returns whether an earlier batch has waited for the verification. If sequences wrap, a later
+    /// batch has the lowest one. Both batches and all their retries would then be rejected.
+    fn has_overtaken(&self, first: i32, verification: &VerificationState) -> bool {
+        let lowest = verification.lowest_sequence;
+        first > lowest
+            && !(verification.producer_epoch == self.producer_epoch
+                && first == self.next_sequence()
+                && is_sequence_after(lowest, first))
     }
 
     /// Returns whether a retry has started the verification only because a recovery has dropped its

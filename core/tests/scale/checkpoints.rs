@@ -3,13 +3,9 @@
 use super::test_cluster::TestCluster;
 use crate::node::tests::requests::{ABORT, TestProducer, create_topics, end, ended, init, inited};
 
-const OTHER_LOG_PERCENT: usize = 150;
-/// A larger state of the active log keeps its tail in the layers for longer, where merges copy it.
-const ACTIVE_LOG_PERCENT: usize = 180;
-
-/// Asserts that with ten times the idle state, 100 checkpoints write at most `percent` of the bytes,
+/// Asserts that with ten times the idle state, 100 checkpoints write at most 1.5 times the bytes,
 /// while `t-0` gets small records.
-fn assert_growth(percent: usize, size: i32, fill: fn(&mut TestCluster, i32)) {
+fn assert_growth(size: i32, fill: fn(&mut TestCluster, i32)) {
     let [small, large] = [size, 10 * size].map(|size| {
         let mut cluster = TestCluster::with(&[1], |config| config.verdict_journal_bytes = 8 << 20);
         cluster.create(1, &[]);
@@ -21,7 +17,7 @@ fn assert_growth(percent: usize, size: i32, fill: fn(&mut TestCluster, i32)) {
         cluster.checkpoint_bytes / 100
     });
     println!("{small} and {large} bytes for each checkpoint");
-    assert!(large * 100 <= small * percent);
+    assert!(large * 2 <= small * 3);
 }
 
 fn write_with_new_producer(cluster: &mut TestCluster, topic: &str, partitions: i32) {
@@ -32,7 +28,7 @@ fn write_with_new_producer(cluster: &mut TestCluster, topic: &str, partitions: i
 
 #[test]
 fn idle_partitions_and_their_producers() {
-    assert_growth(OTHER_LOG_PERCENT, 200, |cluster, partitions| {
+    assert_growth(200, |cluster, partitions| {
         cluster.call(1, 7, create_topics("idle", partitions, &[]));
         (0..20).for_each(|_| write_with_new_producer(cluster, "idle", partitions));
     });
@@ -40,14 +36,14 @@ fn idle_partitions_and_their_producers() {
 
 #[test]
 fn idle_producers_of_the_active_partition() {
-    assert_growth(ACTIVE_LOG_PERCENT, 2_000, |cluster, count| {
+    assert_growth(2_000, |cluster, count| {
         (0..count).for_each(|_| write_with_new_producer(cluster, "t", 1));
     });
 }
 
 #[test]
 fn aborted_transactions_of_the_active_partition() {
-    assert_growth(ACTIVE_LOG_PERCENT, 2_000, |cluster, count| {
+    assert_growth(2_000, |cluster, count| {
         let mut producer = cluster.init("a");
         for _ in 0..count {
             cluster.write("t-0", Some("a"), producer, 0).unwrap();
@@ -58,7 +54,7 @@ fn aborted_transactions_of_the_active_partition() {
 
 #[test]
 fn segments() {
-    assert_growth(OTHER_LOG_PERCENT, 2_000, |cluster, count| {
+    assert_growth(2_000, |cluster, count| {
         cluster.call(1, 7, create_topics("old", 1, &[("segment.ms", "1")]));
         for _ in 0..count {
             cluster.pass_ms(10);

@@ -36,6 +36,8 @@ use crate::types::{PartitionId, TopicId};
 
 /// The usual size of a part's header.
 const HEADER_BYTES: u64 = 24;
+/// Fewer layers are not merged for their size. A merge copies them, but a takeover needs a GET for each.
+const MERGED_LAYERS_MIN: usize = 10;
 
 #[derive(Clone, Debug)]
 struct Layer {
@@ -194,7 +196,8 @@ impl CheckpointLayers {
         parts
     }
 
-    /// Returns the number of the oldest layers that stay. Each is at least half in use, and more than half as large as all later ones together.
+    /// Returns the number of the oldest layers that stay. Each is at least half in use. If there are
+    /// many, each is also more than half as large as all later ones together.
     fn layers_to_keep(&self, parts: &[Part], now_ms: i64) -> u8 {
         let mut used = alloc::vec![0; self.layers.len()];
         for part in parts {
@@ -203,10 +206,12 @@ impl CheckpointLayers {
             }
         }
         let mut later: u64 = used.iter().sum();
+        let has_many = self.layers.len() >= MERGED_LAYERS_MIN;
         let mut kept = 0;
         for (layer, used) in self.layers.iter().zip(used) {
             later -= used;
-            if used * 2 < layer.bytes || used * 2 <= later || layer.is_overdue(now_ms) {
+            if used * 2 < layer.bytes || (has_many && used * 2 <= later) || layer.is_overdue(now_ms)
+            {
                 break;
             }
             kept += 1;

@@ -18,7 +18,8 @@ fn filled(
             crate::requests::create_topics(&topic, TOPIC_PARTITIONS.min(partitions - first), &[]),
         );
     }
-    cluster.pass_ms(2_000);
+    // Right after a join, brokers move partitions for any difference in load.
+    cluster.pass_ms(20_000);
     assert_next_offsets(&mut cluster, partitions, record_bytes, 0);
     cluster
 }
@@ -110,39 +111,73 @@ fn broker_that_stays_alone_after_a_cold_start_serves_all_partitions() {
 }
 
 #[test]
-#[ignore = "prints a table of docs/manual/cluster-sizing.md; the last size takes very long"]
-fn print_costs_of_a_large_cluster() {
-    [10, 30, 100].into_iter().for_each(print_costs);
+fn ten_brokers_survive_restarts_within_their_memory() {
+    survive_restarts(10);
 }
 
-fn print_costs(brokers: i32) {
+#[test]
+#[ignore = "prints a table of docs/manual/cluster-sizing.md, and needs 9 GB of memory"]
+fn hundred_brokers_survive_restarts_within_their_memory() {
+    survive_restarts(100);
+}
+
+/// The memory limit for which the server chooses a journal of 8 MiB.
+const MEMORY_BYTES: i64 = 128 << 20;
+
+/// The most that one broker has held.
+#[derive(Default)]
+struct Peak {
+    partitions: usize,
+    bytes: i64,
+}
+
+impl Peak {
+    /// Measures the broker with the most partitions. A copy shares the buffers of records, so they are not counted.
+    fn sample(&mut self, cluster: &TestCluster) {
+        let counts =
+            cluster.brokers.values().map(|it| (it.inner.view().partitions().count(), &it.inner));
+        let (partitions, node) = counts.max_by_key(|(count, _)| *count).unwrap();
+        let copy = allocation_counter::measure(|| drop(std::hint::black_box(node.clone())));
+        self.partitions = self.partitions.max(partitions);
+        self.bytes = self.bytes.max(copy.bytes_max.cast_signed());
+    }
+}
+
+fn survive_restarts(brokers: i32) {
     let partitions = 1_000 * brokers;
     let mut cluster =
         filled(brokers, partitions, 100, |config| config.verdict_journal_bytes = 8 << 20);
     let mut offset = 0;
-    let mut measure = |name: &str, seconds, event: &dyn Fn(&mut TestCluster)| {
+    let mut measure = |name: &str, seconds, event: &dyn Fn(&mut TestCluster, &mut Peak)| {
         cluster.bucket_ops.clear();
         cluster.read_bytes = 0;
-        event(&mut cluster);
-        let peak = peak_partitions(&mut cluster, seconds);
+        let mut peak = Peak::default();
+        event(&mut cluster, &mut peak);
+        for _ in 0..seconds {
+            cluster.pass_ms(1_000);
+            peak.sample(&cluster);
+        }
         let [puts, lists, gets, reads] =
             ["create", "list", "get", "read"].map(|op| cluster.count(op, ""));
         println!(
-            "| {brokers} | {name} | {seconds} | {puts} | {lists} | {} | {} | {peak} |",
+            "| {brokers} | {name} | {seconds} | {puts} | {lists} | {} | {} | {} | {} |",
             gets + reads,
-            cluster.read_bytes / 1_000_000
+            cluster.read_bytes / 1_000_000,
+            peak.partitions,
+            peak.bytes >> 20
         );
+        assert!(peak.bytes <= MEMORY_BYTES);
         offset += 1;
         assert_next_offsets(&mut cluster, partitions, 100, offset);
     };
-    measure("idle", 20, &|_| {});
-    measure("crash", 20, &|cluster| _ = cluster.brokers.remove(&1));
-    measure("return", 20, &|cluster| cluster.spawn(1));
-    measure("cold start", 60, &|cluster| {
+    measure("idle", 20, &|_, _| {});
+    measure("crash", 20, &|cluster, _| _ = cluster.brokers.remove(&1));
+    measure("return", 20, &|cluster, _| cluster.spawn(1));
+    measure("cold start", 60, &|cluster, _| {
         stop_all(cluster);
         (1..=brokers).for_each(|node| cluster.spawn(node));
     });
-    measure("rolling restart", 20, &|cluster| {
+    measure("rolling restart", 20, &|cluster, peak| {
         for node in 1..=brokers {
             cluster.broker(node).input(Input::Stop);
             while !cluster.broker(node).stopped {
@@ -152,6 +187,7 @@ fn print_costs(brokers: i32) {
             while !cluster.broker(node).inner.view().health().is_ready() {
                 cluster.pass_ms(10);
             }
+            peak.sample(cluster);
         }
     });
 }

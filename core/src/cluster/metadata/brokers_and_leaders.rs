@@ -101,6 +101,9 @@ pub(crate) struct ClusterMetadata {
     /// Deleted topics that are not yet garbage collected.
     pub(super) removed: ChunkSet<TopicId>,
     pub(super) partitions: ChunkMap<PartitionId, PartitionPlacement>,
+    /// The partitions that have a leader and previous spans. After a crash, every broker records a
+    /// checkpoint, and each of these entries would otherwise make every broker visit all partitions.
+    pub(super) inherited: ChunkSet<(NodeId, PartitionId)>,
     pub(super) next_producer_id: ProducerId,
     /// The Kafka metadata records that still have an effect.
     pub(super) log: CompactedLog,
@@ -319,9 +322,9 @@ impl ClusterMetadata {
                 broker.is_isolated = false;
             }
         }
-        for placement in
-            self.partitions.values_mut().filter(|placement| placement.leader == Some(node))
+        for (id, placement) in self.partitions.iter_mut().filter(|(_, it)| it.leader == Some(node))
         {
+            self.inherited.remove(&(node, *id));
             placement.previous_spans.push(JournalSpan { incarnation, epoch: placement.epoch, end });
             placement.leader = None;
         }
@@ -355,6 +358,7 @@ impl ClusterMetadata {
                 end,
             });
             placement.leader = None;
+            self.inherited.remove(&(from, *id));
             if let Some(broker) = self.members.get_mut(&from) {
                 broker.leader_count -= 1;
             }
@@ -366,9 +370,14 @@ impl ClusterMetadata {
 
     fn apply_checkpointed(&mut self, writer: Incarnation, through: u64) {
         let Some(node) = self.node_of(writer) else { return };
-        for placement in self.partitions.values_mut() {
-            if placement.leader == Some(node) && placement.since < through {
-                placement.previous_spans.clear();
+        let first = PartitionId { topic_id: TopicId(0), partition: i32::MIN };
+        let of_node =
+            self.inherited.range((node, first)..).take_while(|(leader, _)| *leader == node);
+        for id in Vec::from_iter(of_node.map(|(_, id)| *id)) {
+            let placement = self.partitions.get_mut(&id).expect("an inherited partition exists");
+            if placement.since < through {
+                placement.previous_spans = Vec::new();
+                self.inherited.remove(&(node, id));
             }
         }
     }
@@ -419,9 +428,12 @@ impl ClusterMetadata {
         let Some((_, count)) = self.topics.remove(&topic_id) else { return };
         self.removed.insert(topic_id);
         for partition in 0..count {
-            let placement = self.partitions.remove(&PartitionId { topic_id, partition });
-            let leader = placement.and_then(|placement| placement.leader);
-            if let Some(broker) = leader.and_then(|leader| self.members.get_mut(&leader)) {
+            let id = PartitionId { topic_id, partition };
+            let Some(leader) = self.partitions.remove(&id).and_then(|it| it.leader) else {
+                continue;
+            };
+            self.inherited.remove(&(leader, id));
+            if let Some(broker) = self.members.get_mut(&leader) {
                 broker.leader_count -= 1;
             }
         }
@@ -456,6 +468,9 @@ impl ClusterMetadata {
         placement.leader = Some(node);
         placement.epoch = placement.epoch.saturating_add(1);
         placement.since = self.next;
+        if !placement.previous_spans.is_empty() {
+            self.inherited.insert((node, id));
+        }
         let leader = PartitionLeader { node, epoch: placement.epoch };
         if let Some(broker) = self.members.get_mut(&node) {
             broker.leader_count += 1;

@@ -83,6 +83,7 @@ pub(crate) fn encode(state: &ClusterMetadata) -> Bytes {
         topics,
         removed,
         partitions,
+        inherited: _,
         next_producer_id,
         log,
     } = state;
@@ -168,6 +169,7 @@ pub(crate) fn decode(bytes: &Bytes, number: u64) -> Result<ClusterMetadata, Obje
         topics: reader.compact_array(topic)?.into_iter().collect(),
         removed: reader.compact_array(RecordReader::uuid)?.into_iter().map(TopicId).collect(),
         partitions: reader.compact_array(decode_partition)?.into_iter().collect(),
+        inherited: ChunkSet::new(),
         log: CompactedLog::default(),
     };
     let mut end = 0;
@@ -187,13 +189,16 @@ pub(crate) fn decode(bytes: &Bytes, number: u64) -> Result<ClusterMetadata, Obje
     is_valid.then_some(state).ok_or(ObjectError::Unknown)
 }
 
-/// Sets the number of partitions of each broker. Fails if a partition has an unknown topic or
+/// Counts and indexes the partitions of each broker. Fails if a partition has an unknown topic or
 /// leader.
 fn count_leaders(state: &mut ClusterMetadata) -> Option<()> {
     for (id, placement) in &state.partitions {
         state.topics.get(&id.topic_id).filter(|(_, count)| id.partition < *count)?;
         if let Some(leader) = placement.leader {
             state.members.get_mut(&leader)?.leader_count += 1;
+            if !placement.previous_spans.is_empty() {
+                state.inherited.insert((leader, *id));
+            }
         }
     }
     Some(())

@@ -120,6 +120,16 @@ impl<K, V> Chunks<K, V> {
         &mut self.chunk_mut(at.chunk).insert_mut(at.index, entry).1
     }
 
+    /// Adds an entry whose key is above all others.
+    #[inline]
+    pub(crate) fn push(&mut self, entry: (K, V)) {
+        if self.last.len() == Self::CAPACITY {
+            self.split(self.end());
+        }
+        self.len += 1;
+        self.last.push(entry);
+    }
+
     /// Splits a full chunk before an insertion, and returns the new position of that insertion.
     #[cold]
     fn split(&mut self, at: Position) -> Position {

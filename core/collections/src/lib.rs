@@ -22,3 +22,12 @@ pub use self::indexed::IndexedMap;
 pub use self::map::ChunkMap;
 pub use self::set::ChunkSet;
 pub use self::sort::IndirectSort;
+
+/// Like `Vec::append`, for a short-lived vector that is likely to get more such appends. It skips the
+/// first doublings, each of which would copy the elements.
+#[doc(hidden)]
+#[inline]
+pub fn append_to_batch<T>(batch: &mut alloc::vec::Vec<T>, new: &mut alloc::vec::Vec<T>) {
+    batch.reserve(32_usize.saturating_sub(batch.len()));
+    batch.append(new);
+}

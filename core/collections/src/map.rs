@@ -174,6 +174,11 @@ impl<K: Ord, V> ChunkMap<K, V> {
     /// Sets the value of a key, and returns the previous one.
     #[inline(never)]
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+        // Request ids and deadlines are usually inserted and removed in ascending order.
+        if self.0.last.last().is_none_or(|(last, _)| *last < key) {
+            self.0.push((key, value));
+            return None;
+        }
         match self.entry(key) {
             Entry::Occupied(entry) => Some(mem::replace(entry.into_mut(), value)),
             Entry::Vacant(entry) => {
@@ -189,7 +194,12 @@ impl<K: Ord, V> ChunkMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        Some(self.0.remove(self.0.search(key).ok()?).1)
+        let at = match key.cmp(self.0.chunk(0).first()?.0.borrow()) {
+            Ordering::Less => return None,
+            Ordering::Equal => Position::default(),
+            Ordering::Greater => self.0.search(key).ok()?,
+        };
+        Some(self.0.remove(at).1)
     }
 
     /// Removes a key and returns its entry.

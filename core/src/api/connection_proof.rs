@@ -29,6 +29,10 @@ pub(super) struct ConnectionProof {
 }
 
 impl ConnectionProof {
+    pub(super) const fn number(&self) -> u64 {
+        self.number
+    }
+
     /// Returns the number with which the connection counts from the request with this hash on.
     pub(super) fn on_request(&mut self, request: u64) -> u64 {
         if let Some(retry) = self.expected.take_if(|it| it.request == request) {

@@ -38,6 +38,7 @@ use crate::wire::Request;
 /// Handles a new request. While the node is not serving, a partition or coordinator request gets a
 /// retriable error. A cluster-level request waits instead, because it has no suitable error code
 /// that clients understand.
+#[inline]
 pub(crate) fn dispatch(broker: &mut ApiBroker, context: RequestContext, request: Request) {
     if !broker.meta.quotas().is_empty() {
         broker.meter_request(&context, &request);
@@ -46,6 +47,7 @@ pub(crate) fn dispatch(broker: &mut ApiBroker, context: RequestContext, request:
 }
 
 /// Like [`dispatch`], for a request that has already been counted for the request quota.
+#[inline]
 pub(super) fn route(broker: &mut ApiBroker, context: RequestContext, request: Request) {
     if broker.is_serving() || is_stateless(&request) {
         return resume(broker, context, request);
@@ -72,12 +74,19 @@ const fn is_stateless(request: &Request) -> bool {
 }
 
 /// Authorizes a new or resumed request, applies quotas and runs its handler.
-pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, request: Request) {
-    let Some(request) = authorization::authorize(broker, &mut context, request) else { return };
+pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, mut request: Request) {
+    // A request is large, so it is moved only into the steps that can split it.
+    if !core::mem::replace(&mut context.authorized, true) && broker.api.authorizer.is_some() {
+        let Some(rest) = authorization::authorize(broker, &context, request) else { return };
+        request = rest;
+    }
     if stale_requests::reject(broker, &context, &request) {
         return;
     }
-    let Some(request) = quotas::admit(broker, &mut context, request) else { return };
+    if !core::mem::replace(&mut context.charged, true) && !broker.meta.quotas().is_empty() {
+        let Some(rest) = quotas::admit(broker, &context, request) else { return };
+        request = rest;
+    }
     if let Some(code) = precheck::check(context.version, &request) {
         return reject(broker, &context, &request, code);
     }

@@ -33,10 +33,16 @@ pub(super) enum ReadTarget {
     DeadLetters { id: RequestId, first: crate::types::Offset },
 }
 
+/// The number of slots that an empty purgatory may keep.
+const SPARE_SLOTS_MAX: usize = 1_024;
+
 /// All delayed requests.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Purgatory {
-    requests: ChunkMap<RequestId, (RequestContext, DelayedRequest)>,
+    /// The index in `slots` of each request. The map moves its entries, and requests are large.
+    requests: ChunkMap<RequestId, usize>,
+    slots: Vec<Option<(RequestContext, DelayedRequest)>>,
+    free_slots: Vec<usize>,
     connections: ChunkSet<(ConnId, RequestId)>,
     /// Requests that wait for verification by the transaction coordinator.
     pub(super) verifications: ChunkMap<VerifyId, RequestId>,
@@ -60,23 +66,41 @@ impl Purgatory {
     pub(super) fn insert(&mut self, context: RequestContext, delayed: DelayedRequest) {
         self.connections.insert((context.conn, context.id));
         self.memory_bytes += delayed.memory_bytes();
-        self.requests.insert(context.id, (context, delayed));
+        let slot = self.free_slots.pop().unwrap_or(self.slots.len());
+        if slot == self.slots.len() {
+            self.slots.push(None);
+        }
+        if let Some(replaced) = self.requests.insert(context.id, slot) {
+            self.slots[replaced] = None;
+            self.free_slots.push(replaced);
+        }
+        self.slots[slot] = Some((context, delayed));
     }
 
     /// Removes a request for processing. Returns `None` if it is no longer waiting.
     pub(super) fn take(&mut self, id: RequestId) -> Option<(RequestContext, DelayedRequest)> {
-        let (context, delayed) = self.requests.remove(&id)?;
+        let slot = self.requests.remove(&id)?;
+        let (context, delayed) = self.slots[slot].as_ref().expect("the slot is in use");
         self.connections.remove(&(context.conn, id));
         self.memory_bytes -= delayed.memory_bytes();
-        Some((context, delayed))
+        if self.requests.is_empty() && self.slots.len() > SPARE_SLOTS_MAX {
+            self.free_slots = Vec::new();
+            return core::mem::take(&mut self.slots).swap_remove(slot);
+        }
+        self.free_slots.push(slot);
+        self.slots[slot].take()
+    }
+
+    fn entry(&self, id: RequestId) -> Option<&(RequestContext, DelayedRequest)> {
+        self.slots[*self.requests.get(&id)?].as_ref()
     }
 
     pub(super) fn get(&self, id: RequestId) -> Option<&DelayedRequest> {
-        self.requests.get(&id).map(|(_, delayed)| delayed)
+        self.entry(id).map(|(_, delayed)| delayed)
     }
 
     pub(super) fn get_mut(&mut self, id: RequestId) -> Option<&mut DelayedRequest> {
-        self.requests.get_mut(&id).map(|(_, delayed)| delayed)
+        self.slots[*self.requests.get(&id)?].as_mut().map(|(_, delayed)| delayed)
     }
 
     /// Updates a delayed request in place, and removes it if the closure returns `true`.
@@ -85,8 +109,7 @@ impl Purgatory {
         id: RequestId,
         update: impl FnOnce(&mut DelayedRequest) -> bool,
     ) -> Option<(RequestContext, DelayedRequest)> {
-        let (_, delayed) = self.requests.get_mut(&id)?;
-        if update(delayed) { self.take(id) } else { None }
+        if update(self.get_mut(id)?) { self.take(id) } else { None }
     }
 
     pub(super) fn request_ids_of(&self, conn: ConnId) -> Vec<RequestId> {
@@ -100,7 +123,7 @@ impl Purgatory {
         conn: ConnId,
     ) -> impl Iterator<Item = &(RequestContext, DelayedRequest)> {
         let all = (conn, RequestId(0))..=(conn, RequestId(u64::MAX));
-        self.connections.range(all).filter_map(|(_, id)| self.requests.get(id))
+        self.connections.range(all).filter_map(|(_, id)| self.entry(*id))
     }
 
     pub(super) fn insert_concurrent(&mut self, transactional_id: String, id: RequestId) {
@@ -154,7 +177,9 @@ impl Purgatory {
     pub(super) fn check_invariants(&self, timers: &BrokerTimerQueue) {
         assert_eq!(self.connections.len(), self.requests.len(), "requests indexed by connection");
         let mut memory_bytes = 0;
-        for (&id, (context, delayed)) in &self.requests {
+        assert_eq!(self.slots.len(), self.requests.len() + self.free_slots.len(), "slots");
+        for &id in self.requests.keys() {
+            let (context, delayed) = self.entry(id).expect("the slot is in use");
             assert!(self.connections.contains(&(context.conn, id)), "{id:?} is not indexed");
             memory_bytes += delayed.memory_bytes();
             if let DelayedRequest::Fetch(fetch) = delayed {

@@ -173,6 +173,7 @@ fn check(
     let Some(sender) = sender_of(context.version, request) else { return Ok(()) };
     let Some(connection) = broker.api.connection_number(context.conn) else { return Ok(()) };
     broker.api.stale_requests.senders.admit(&sender, connection)?;
+    let connection = broker.api.proof(context.conn).map_or(0, |it| it.number()).max(connection);
     // The sender may have retried on another broker, before the partition moved here.
     if broker.mode.is_clustered() && has_moved_since(broker, request, sender, connection) {
         return Err(StaleRequest::Unverifiable);

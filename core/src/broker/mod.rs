@@ -214,16 +214,13 @@ impl<A> Broker<A> {
             return None;
         }
         let unopened = self.boot.has_logs_to_open().then_some(self.now.at);
-        [
+        Timestamp::earliest(&[
             self.timers.next(),
             self.txn.next_timeout(),
             self.group.next_timeout(),
             self.store.next_timeout(),
             unopened,
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        ])
     }
 
     /// Queues an output for the driver.

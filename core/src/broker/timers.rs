@@ -48,18 +48,26 @@ pub(crate) enum BrokerTimer {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct BrokerTimerQueue {
     due: ChunkSet<(Timestamp, BrokerTimer)>,
+    /// Most requests set and cancel a deadline, so these have small entries of their own.
+    deadlines: ChunkSet<(Timestamp, RequestId)>,
 }
 
 impl BrokerTimerQueue {
     pub(crate) fn set(&mut self, at: Timestamp, timer: BrokerTimer) {
-        self.due.insert((at, timer));
+        match timer {
+            BrokerTimer::Deadline(id) => self.deadlines.insert((at, id)),
+            _ => self.due.insert((at, timer)),
+        };
     }
 
     pub(crate) fn cancel(&mut self, at: Timestamp, timer: BrokerTimer) {
-        self.due.remove(&(at, timer));
+        match timer {
+            BrokerTimer::Deadline(id) => self.deadlines.remove(&(at, id)),
+            _ => self.due.remove(&(at, timer)),
+        };
     }
 
-    /// Brings a timer forward, if it is set for a later time.
+    /// Brings a periodic timer forward, if it is set for a later time.
     pub(super) fn run_by(&mut self, at: Timestamp, timer: BrokerTimer) {
         if let Some(&(later, _)) = self.due.iter().find(|(due, other)| *other == timer && *due > at)
         {
@@ -69,18 +77,23 @@ impl BrokerTimerQueue {
     }
 
     pub(crate) fn next(&self) -> Option<Timestamp> {
-        self.due.first().map(|(at, _)| *at)
+        Timestamp::earliest(&[
+            self.due.first().map(|(at, _)| *at),
+            self.deadlines.first().map(|(at, _)| *at),
+        ])
     }
 
     /// Removes and returns one timer that has expired at `now`.
     pub(crate) fn pop(&mut self, now: Timestamp) -> Option<BrokerTimer> {
-        if self.next()? > now {
-            return None;
+        let next = self.next().filter(|at| *at <= now)?;
+        if self.deadlines.first().is_some_and(|(at, _)| *at == next) {
+            return self.deadlines.pop_first().map(|(_, id)| BrokerTimer::Deadline(id));
         }
         self.due.pop_first().map(|(_, timer)| timer)
     }
 
     pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("request timers", self.deadlines.len());
         let mut periodic = alloc::vec::Vec::new();
         for (_, timer) in &self.due {
             let kind = match timer {
@@ -108,6 +121,6 @@ impl BrokerTimerQueue {
     }
 
     pub(crate) fn has_deadline(&self, at: Timestamp, id: RequestId) -> bool {
-        self.due.contains(&(at, BrokerTimer::Deadline(id)))
+        self.deadlines.contains(&(at, id))
     }
 }

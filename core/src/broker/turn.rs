@@ -116,15 +116,30 @@ impl<A> Broker<A> {
     /// yet persisted. Its actions wait for the newest pending turn, or run immediately if there is
     /// none.
     pub(super) fn close_turn(&mut self) -> bool {
-        let waiting = self.turns.take_open();
+        // Requests that share a write to the disk also share a journal object. As one turn, they need
+        // one frame and one confirmation, like the partitions of a single request.
+        let is_mergeable = self.mode.is_in_bucket() && self.turns.has_only_batches();
+        if is_mergeable
+            && let Some(turn) = self.turns.newest_mergeable()
+            && self.store.extend_turn(turn)
+        {
+            mark!(TurnsMerged);
+            self.turns.merge_open();
+            self.cluster.uncommitted.turn_closed(turn);
+            return true;
+        }
         if let Some(turn) = self.store.end_turn() {
-            self.turns.push_closed(turn, waiting);
+            self.turns.close(turn, is_mergeable);
             if self.mode.is_clustered() {
                 self.cluster.uncommitted.turn_closed(turn);
             }
-        } else if waiting.is_empty() {
+            return true;
+        }
+        if !self.turns.has_open_actions() {
             return false;
-        } else if let Some(newest) = self.turns.newest_waiting() {
+        }
+        let waiting = self.turns.take_open();
+        if let Some(newest) = self.turns.newest_waiting() {
             newest.extend(waiting);
         } else if let Some(newest) = self.cluster.uncommitted.newest_unconfirmed() {
             newest.extend(waiting);

@@ -11,6 +11,8 @@ use crate::store::TurnId;
 pub(super) struct ClosedTurn {
     pub(super) id: TurnId,
     pub(super) waiting: Vec<OnPersisted>,
+    /// Whether it was closed with nothing but the batches of Produce requests.
+    is_mergeable: bool,
 }
 
 /// The open turn, and the closed turns that are not yet persisted.
@@ -36,8 +38,30 @@ impl TurnQueue {
         self.open_turn.reserve(actions);
     }
 
-    pub(super) fn push_closed(&mut self, id: TurnId, waiting: Vec<OnPersisted>) {
-        self.unpersisted.push_back(ClosedTurn { id, waiting });
+    pub(super) fn close(&mut self, id: TurnId, is_mergeable: bool) {
+        let waiting = self.take_open();
+        self.unpersisted.push_back(ClosedTurn { id, waiting, is_mergeable });
+    }
+
+    pub(super) const fn has_open_actions(&self) -> bool {
+        !self.open_turn.is_empty()
+    }
+
+    /// Returns whether the open turn has nothing but the batches of Produce requests.
+    pub(super) fn has_only_batches(&self) -> bool {
+        self.has_open_actions()
+            && self.open_turn.iter().all(|action| {
+                matches!(action, OnPersisted::HighWatermark { .. } | OnPersisted::Part { .. })
+            })
+    }
+
+    pub(super) fn newest_mergeable(&self) -> Option<TurnId> {
+        self.unpersisted.back().filter(|turn| turn.is_mergeable).map(|turn| turn.id)
+    }
+
+    pub(super) fn merge_open(&mut self) {
+        let newest = self.unpersisted.back_mut().expect("the store has extended a turn");
+        verdict_collections::append_to_batch(&mut newest.waiting, &mut self.open_turn);
     }
 
     pub(super) fn oldest(&self) -> Option<TurnId> {

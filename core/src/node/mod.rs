@@ -173,7 +173,7 @@ impl Node {
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {
         let cluster = self.cluster.as_ref().and_then(|cluster| cluster.next_timeout());
-        self.broker.next_timeout().into_iter().chain(cluster).min()
+        Timestamp::earliest(&[self.broker.next_timeout(), cluster])
     }
 
     /// Returns a read-only view for oracles and tools.

@@ -264,7 +264,9 @@ impl Store {
     pub fn flush(&mut self) {
         self.checkpoints.root_dirty |=
             self.erasure.advance(&self.status, &mut self.journal, &mut self.out);
-        self.write_journal();
+        if self.journal.wants_write() {
+            self.write_journal();
+        }
         self.pump();
     }
 
@@ -396,7 +398,7 @@ impl Store {
     pub fn next_timeout(&self) -> Option<Timestamp> {
         let due = (self.has_changes() && self.may_checkpoint())
             .then(|| self.checkpoints.last_at.after_ms(self.config.checkpoint_interval_ms));
-        [self.status.retries.at, self.logs.damage.rereads.at, due].into_iter().flatten().min()
+        Timestamp::earliest(&[self.status.retries.at, self.logs.damage.rereads.at, due])
     }
 
     /// Handles the expiry of the deadline returned by [`Store::next_timeout`].

@@ -110,6 +110,12 @@ impl Store {
         turn
     }
 
+    /// Makes the changes of the open turn a part of `turn`. Returns `false` if that is no longer possible.
+    #[doc(hidden)]
+    pub fn extend_turn(&mut self, turn: TurnId) -> bool {
+        self.journal.extend_turn(turn)
+    }
+
     /// Returns the maximum size of a turn in the journal. A larger turn fails entirely.
     #[must_use]
     pub fn max_turn_bytes(&self) -> u64 {

@@ -659,6 +659,8 @@ marks! {
     MemberDrained = "cluster.member.drained",
     /// A retry showed that a connection has been in use since a move.
     ConnectionVerifiedByRetry = "api.stale.verified_by_retry",
+    /// The batches of a Produce request were added to a turn that was waiting for the disk.
+    TurnsMerged = "node.turns_merged",
 }
 
 impl Mark {

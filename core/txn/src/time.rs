@@ -12,6 +12,22 @@ use core::ops::Add;
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
+    /// Returns the earliest of some deadlines. It runs after every input, where `flatten` costs several times as much.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn earliest(deadlines: &[Option<Self>]) -> Option<Self> {
+        let mut earliest = None;
+        for &deadline in deadlines {
+            if let Some(at) = deadline
+                && earliest.is_none_or(|it| at < it)
+            {
+                earliest = deadline;
+            }
+        }
+        earliest
+    }
+
     /// Returns the number of whole milliseconds since the clock started.
     #[must_use]
     pub const fn as_ms(self) -> u64 {

@@ -119,12 +119,9 @@ impl<'a> Permissions<'a> {
 /// was rejected.
 pub(super) fn authorize(
     broker: &mut ApiBroker,
-    context: &mut RequestContext,
+    context: &RequestContext,
     request: Request,
 ) -> Option<Request> {
-    if core::mem::replace(&mut context.authorized, true) {
-        return Some(request);
-    }
     let Some(permissions) = broker.permissions(context.conn) else { return Some(request) };
     let id = context.id;
     let version = context.version;

@@ -70,25 +70,31 @@ pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, produce:
         });
     }
     let version = context.version;
-    let node_endpoints = if version >= 10 { endpoints(broker, &produce.parts) } else { Vec::new() };
+    let node_endpoints = if version >= 10 && produce.parts.iter().any(is_not_leader) {
+        endpoints(broker, &produce.parts)
+    } else {
+        Vec::new()
+    };
     let mut parts = produce.parts.as_slice();
-    let responses = produce
-        .topics
-        .into_iter()
-        .map(|(name, topic_id, partitions)| TopicProduceResponse {
+    let mut responses = Vec::with_capacity(produce.topics.len());
+    for (name, topic_id, partitions) in &produce.topics {
+        let mut partition_responses = Vec::with_capacity(*partitions);
+        for part in parts.split_off(..*partitions).expect("each topic has its partitions") {
+            partition_responses.push(partition_response(broker, part, version));
+        }
+        responses.push(TopicProduceResponse {
             name: name.to_kafka(),
             topic_id: topic_id.to_kafka(),
-            partition_responses: parts
-                .split_off(..partitions)
-                .expect("each topic has its partitions")
-                .iter()
-                .map(|part| partition_response(broker, part, version))
-                .collect(),
-            ..Default::default()
-        })
-        .collect();
-    let data =
-        ProduceResponseData { responses, node_endpoints, throttle_time_ms, ..Default::default() };
+            partition_responses,
+            _unknown_tagged_fields: Vec::new(),
+        });
+    }
+    let data = ProduceResponseData {
+        responses,
+        node_endpoints,
+        throttle_time_ms,
+        _unknown_tagged_fields: Vec::new(),
+    };
     broker.respond(id, Response::Produce(data));
 }
 

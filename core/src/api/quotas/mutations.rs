@@ -20,12 +20,9 @@ use crate::wire::{self, Request};
 /// Returns `None` if the whole request was rejected and the response has been sent.
 pub(in crate::api) fn admit(
     broker: &mut ApiBroker,
-    context: &mut RequestContext,
+    context: &RequestContext,
     mut request: Request,
 ) -> Option<Request> {
-    if core::mem::replace(&mut context.charged, true) || broker.meta.quotas().is_empty() {
-        return Some(request);
-    }
     let (costs, is_strict) = costs(broker, context.version, &request);
     let mut throttle_ms = 0;
     let rejected: Vec<bool> = costs

@@ -45,9 +45,10 @@ pub(crate) struct UncommittedTurns {
 
 impl UncommittedTurns {
     pub(in crate::broker) fn turn_closed(&mut self, turn: TurnId) {
-        let changes = core::mem::take(&mut self.open_changes);
-        if !changes.is_empty() {
-            self.closed_changes.push_back((turn, changes));
+        if let Some((_, changes)) = self.closed_changes.back_mut().filter(|(id, _)| *id == turn) {
+            verdict_collections::append_to_batch(changes, &mut self.open_changes);
+        } else if !self.open_changes.is_empty() {
+            self.closed_changes.push_back((turn, core::mem::take(&mut self.open_changes)));
         }
     }
 

@@ -45,7 +45,7 @@ pub(crate) struct PendingTurn {
     pub(crate) id: ConfirmId,
     /// The partitions whose changes were rejected.
     pub(crate) fenced: Vec<PartitionId>,
-    /// The partitions whose changes were accepted.
+    /// The partition of each change that was accepted.
     pub(crate) changed: Vec<PartitionId>,
 }
 

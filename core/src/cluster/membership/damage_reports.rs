@@ -35,6 +35,9 @@ impl DamageReports {
         view: &ClusterView,
         out: &mut Outbox,
     ) {
+        if takeovers.is_empty() && self.pending.is_empty() && self.offline.is_empty() {
+            return;
+        }
         let known = self.pending.len();
         for takeover in takeovers.values_mut() {
             self.pending.extend(takeover.take_harmless());

@@ -103,6 +103,7 @@ impl Membership {
     /// until their busy producers have received `NOT_COORDINATOR`. librdkafka hangs if a coordinator
     /// in its cache disappears from Metadata responses (confluentinc/librdkafka#5511).
     pub(crate) fn begin_shutdown(&mut self, open: &OpenPartitionMap) {
+        self.wake();
         let since_ms = self.now.wall_ms.saturating_sub(BUSY_PRODUCER_MS);
         let cached = open.values().filter(|log| {
             log.topic().topic.as_str() == CONSUMER_OFFSETS_TOPIC

@@ -59,6 +59,7 @@ impl Membership {
         if by_wall_ms <= now.at.ms_since(before.at) + self.view.leases.own_ms / 20 {
             return;
         }
+        self.wake();
         if let Some(journal) = &mut self.view.journal {
             journal.invalidate_lease(now.at);
         }

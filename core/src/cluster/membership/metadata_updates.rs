@@ -189,6 +189,7 @@ impl Membership {
     /// Submits a metadata change from the broker. It is rejected if it conflicts with a change that
     /// the broker has not yet received.
     pub(crate) fn propose(&mut self, id: ProposalId, records: Vec<Bytes>) {
+        self.wake();
         let touched = conflicts::touched(&self.view.state, &records);
         let is_outdated = self.out.outputs.iter().any(|output| match output {
             MembershipOutput::Event(MembershipEvent::Metadata { records, .. }) => {

@@ -55,6 +55,7 @@ use self::led_logs::LedLogs;
 use self::metadata_integrity::MetadataIntegrity;
 use self::metadata_prefetch::MetadataPrefetch;
 use self::op_kind::{BucketOpKind, RetriedOpKind};
+use self::ops::IdleState;
 use self::outbox::Outbox;
 use self::probe::ProbeCleanup;
 use self::reachability::Reachability;
@@ -161,6 +162,8 @@ pub(crate) struct Membership {
     /// The time at which a broker that is shutting down begins to leave.
     leave_at: Option<Timestamp>,
     succession: Succession,
+    /// Set while only the journal can have work. Every input other than a turn clears it.
+    idle: Option<IdleState>,
     out: Outbox,
 }
 
@@ -196,6 +199,7 @@ impl Membership {
             retry_at: Timestamp::default(),
             leave_at: None,
             succession: Succession::default(),
+            idle: None,
             out: Outbox::new(),
             view: ClusterView::new(config),
         }
@@ -213,18 +217,25 @@ impl Membership {
         self.out.outputs.pop_front()
     }
 
+    /// Makes the next poll look for due work in all components.
+    pub(crate) const fn wake(&mut self) {
+        self.idle = None;
+    }
+
     /// Applies the dynamic configs to the checkpoints and rewrites that begin from now on.
     pub(crate) fn reconfigure(&mut self, config: &BrokerConfig, open: &OpenPartitionMap) {
         if i64::from(config.producer_id_expiration_ms)
             > self.view.config.policy.producer_id_expiration_ms
         {
             self.led.renew_producer_states(open);
+            self.wake();
         }
         self.view.config.apply_dynamic(config);
     }
 
     /// Handles a completed compaction job.
     pub(crate) fn job_done(&mut self, number: u64, done: CleanerJobResult) {
+        self.wake();
         self.led.on_job_done(number, done, &mut self.out);
     }
 
@@ -253,6 +264,7 @@ impl Membership {
 
     /// Looks for new metadata objects without waiting for the next poll.
     pub(crate) fn refresh_metadata(&mut self) {
+        self.wake();
         self.out.metadata.poll_now();
     }
 
@@ -265,11 +277,15 @@ impl Membership {
         match output {
             ClusterOutput::Confirm { id, changes } => self.confirm(now, id, changes),
             ClusterOutput::WantProducerIds => {
+                self.wake();
                 let count =
                     PRODUCER_IDS + core::mem::take(&mut self.view.config.skipped_producer_ids);
                 self.out.metadata.submit(MetadataEntry::ProducerIds { count });
             }
-            ClusterOutput::Resigned { partition, epoch } => self.view.resigned(partition, epoch),
+            ClusterOutput::Resigned { partition, epoch } => {
+                self.wake();
+                self.view.resigned(partition, epoch);
+            }
             output @ (ClusterOutput::Request { .. } | ClusterOutput::Bucket { .. }) => {
                 return Some(output);
             }
@@ -281,15 +297,17 @@ impl Membership {
     /// no longer leads.
     fn confirm(&mut self, now: Timestamp, id: ConfirmId, mut changes: Vec<SharedChange>) {
         let mut fenced = ChunkSet::new();
-        let mut changed = ChunkSet::new();
+        let mut changed = Vec::with_capacity(changes.len());
         changes.retain(|change| {
             let leads = self.view.leads(Leadership::new(change.partition, change.epoch));
-            let of = if leads { &mut changed } else { &mut fenced };
-            of.insert(change.partition);
+            if leads {
+                changed.push(change.partition);
+            } else {
+                fenced.insert(change.partition);
+            }
             leads
         });
-        let [fenced, changed] = [fenced, changed].map(|ids| ids.into_iter().collect());
-        let turn = PendingTurn { id, fenced, changed };
+        let turn = PendingTurn { id, fenced: fenced.into_iter().collect(), changed };
         if changes.is_empty() {
             return self.out.confirmed([turn]);
         }
@@ -304,6 +322,7 @@ impl Membership {
             self.out.outputs.push_back(MembershipOutput::Event(MembershipEvent::TurnSequenced(id)));
         }
         journal.add(now, turn, changes);
+        self.on_journal_changed();
     }
 
     /// Begins a graceful leave, which ends this incarnation and passes its partitions to other
@@ -355,6 +374,7 @@ impl Membership {
     }
 
     pub(crate) fn check_invariants(&self) {
+        self.check_idle_state();
         let is_in_flight = |kind: BucketOpKind| self.out.in_flight.values().any(|it| *it == kind);
         self.out
             .retries

@@ -12,9 +12,56 @@ use crate::cluster::{BucketOp, BucketOutcome, BucketResult, BucketTicket, Member
 use crate::time::Timestamp;
 use verdict_io::{FilePath, FileResult};
 
+/// The conditions under which all components were last found to have no work.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct IdleState {
+    until: Timestamp,
+    is_loading_logs: bool,
+    /// The timeout of the journal, which each turn can change.
+    journal_at: Option<Timestamp>,
+}
+
 impl Membership {
     /// Starts all work that is due.
+    ///
+    /// This runs after every request, so it skips the components that have had no input. None of them
+    /// can depend on requests to make progress, because a broker without clients gets none.
     pub(super) fn run_due_work(&mut self, now: Timestamp, node: BrokerView<'_>) {
+        if let Some(journal) = &mut self.view.journal
+            && journal.expects_more != node.has_more
+        {
+            journal.expects_more = node.has_more;
+            self.on_journal_changed();
+        }
+        let is_loading_logs = node.is_loading_logs;
+        if let Some(idle) = self.idle
+            && now < idle.until
+            && idle.is_loading_logs == is_loading_logs
+            && idle.journal_at.is_none_or(|at| now < at)
+        {
+            return;
+        }
+        self.idle = None;
+        self.advance_components(now, node);
+        if self.out.outputs.is_empty() && matches!(self.view.phase, MembershipPhase::Joined) {
+            self.idle = self.components_timeout().filter(|until| now < *until).map(|until| {
+                IdleState { until, is_loading_logs, journal_at: self.journal_timeout() }
+            });
+        }
+    }
+
+    pub(super) fn on_journal_changed(&mut self) {
+        self.idle = self.idle.map(|idle| IdleState { journal_at: self.journal_timeout(), ..idle });
+    }
+
+    pub(super) fn check_idle_state(&self) {
+        if let Some(idle) = self.idle {
+            assert_eq!(idle.journal_at, self.journal_timeout(), "the journal has changed");
+            assert_eq!(Some(idle.until), self.components_timeout(), "an input did not call `wake`");
+        }
+    }
+
+    fn advance_components(&mut self, now: Timestamp, node: BrokerView<'_>) {
         if matches!(self.view.phase, MembershipPhase::BucketUnusable) {
             return;
         }
@@ -44,9 +91,6 @@ impl Membership {
             {
                 self.out.emit(BucketOpKind::Metadata, op);
             }
-        }
-        if let Some(journal) = &mut self.view.journal {
-            journal.expects_more = node.has_more;
         }
         self.write_journal(now);
         self.hand_over_due(now, node.topics);
@@ -92,6 +136,7 @@ impl Membership {
         part: (u64, u32),
     ) -> bool {
         let Some(file) = path.object_range() else { return false };
+        self.wake();
         let (position, length) = part;
         self.reads.begin(ticket, file, position..position + u64::from(length));
         true
@@ -99,6 +144,7 @@ impl Membership {
 
     /// Handles the result of an operation on the file of downloaded blocks.
     pub(crate) fn on_file_result(&mut self, number: u64, result: FileResult) {
+        self.wake();
         self.reads.on_file_result(number, result);
     }
 
@@ -119,8 +165,19 @@ impl Membership {
 
     /// Returns the time at which work is next due, not counting results from the bucket.
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
+        match self.idle {
+            Some(idle) => Timestamp::earliest(&[Some(idle.until), idle.journal_at]),
+            None if matches!(self.view.phase, MembershipPhase::BucketUnusable) => None,
+            None => Timestamp::earliest(&[self.components_timeout(), self.journal_timeout()]),
+        }
+    }
+
+    fn journal_timeout(&self) -> Option<Timestamp> {
+        self.view.journal.as_ref()?.next_timeout(self.view.heartbeat_ms())
+    }
+
+    fn components_timeout(&self) -> Option<Timestamp> {
         let of_phase = match &self.view.phase {
-            MembershipPhase::BucketUnusable => return None,
             MembershipPhase::Starting => Some(Timestamp::default()),
             MembershipPhase::Probing(probe) => probe.next_timeout(),
             MembershipPhase::Leaving(Some(_)) => {
@@ -134,18 +191,14 @@ impl Membership {
         let is_prefetching = self.prefetch.stage != PrefetchStage::Done;
         let metadata =
             if is_probing || is_prefetching { None } else { self.out.metadata.next_timeout() };
-        let journal = self
-            .view
-            .journal
-            .as_ref()
-            .and_then(|journal| journal.next_timeout(self.view.heartbeat_ms()));
+
         let detectors = self.view.detectors.values().filter_map(FailureDetector::next_timeout);
-        let others = [
+        Timestamp::earliest(&[
             of_phase,
             self.leave_at,
             self.probe_cleanup.next_timeout(),
             metadata,
-            journal,
+            detectors.min(),
             self.balance_at(),
             self.view.handover.next_timeout(),
             self.reachability.next_timeout(),
@@ -154,8 +207,7 @@ impl Membership {
             self.takeovers.values().filter_map(Takeover::next_timeout).min(),
             self.takeover_queue.next_timeout(),
             self.out.retries.next_timeout(),
-        ];
-        others.into_iter().flatten().chain(detectors).min()
+        ])
     }
 
     /// Handles the result of a bucket operation.
@@ -165,6 +217,7 @@ impl Membership {
         ticket: BucketTicket,
         result: BucketResult,
     ) {
+        self.wake();
         let Some(kind) = self.out.in_flight.remove(&ticket) else { return };
         let next = match kind.clone() {
             BucketOpKind::Metadata => {

@@ -349,6 +349,7 @@ impl Membership {
         number: u64,
         response: Option<PingResponse>,
     ) {
+        self.wake();
         for peer in self.reachability.peers.values_mut() {
             if let Some(ping) = peer.in_flight.filter(|ping| ping.number == number) {
                 peer.complete_ping(now, ping.end, response);
@@ -362,6 +363,7 @@ impl Membership {
 
     /// Handles a ping from another broker.
     pub(crate) fn on_ping(&mut self, now: Timestamp, id: u64, ping: Ping) {
+        self.wake();
         let reachability = &mut self.reachability;
         reachability.pinged_at = now;
         reachability.is_unreached = false;

@@ -128,11 +128,17 @@ impl ClusterRuntime {
                 broker.cluster.uncommitted.set_backlogged(membership.is_backlogged());
                 // Other brokers must be able to connect, to learn whether they share an outage.
                 let is_served = !membership.is_cut_off(now.at) || peer_ping::is_handshake(request);
-                return is_served.then_some(input);
+                if is_served {
+                    return Some(input);
+                }
             }
             Input::ConnectionClosed { conn } => {
                 self.barrier.on_connection_closed(conn);
                 self.unverified.on_connection_closed(conn);
+                return Some(input);
+            }
+            Input::Tick => {
+                membership.wake();
                 return Some(input);
             }
             // Hand over the partitions before stopping.
@@ -222,13 +228,12 @@ impl ClusterRuntime {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
-        let timeouts = [
+        Timestamp::earliest(&[
             self.membership.next_timeout(),
             self.barrier.next_timeout(),
             self.unverified.next_timeout(),
             self.disk_probe.next_timeout(),
-        ];
-        timeouts.into_iter().flatten().min()
+        ])
     }
 
     /// Adds the problems of a clustered broker, and clears its readiness if it should get no clients.

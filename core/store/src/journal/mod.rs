@@ -25,6 +25,8 @@ use crate::events::{StorageError, TurnId};
 /// Maximum number of generations assigned since the last durable checkpoint: one per file. Recovery
 /// may not see them, because a power loss can lose a file's first frame and keep later ones.
 pub(crate) const GENERATIONS_UNREAD_MAX: u64 = 2;
+/// The size up to which a queued turn can be extended.
+const EXTENDED_BYTES_MAX: u64 = 64 << 10;
 
 /// The state of one of the two journal files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -297,6 +299,35 @@ impl Journal {
             self.waiting.push_back(EndedTurn { sequence, entries, bytes });
         }
         Some(TurnId(sequence))
+    }
+
+    /// Moves the entries of the open turn into `turn`, if that is the newest one, still waits for its
+    /// write and stays small. Returns whether it did.
+    pub(crate) fn extend_turn(&mut self, turn: TurnId) -> bool {
+        let bytes = self.open_bytes - frame::HEADER_BYTES;
+        // A frame that does not fit into the rest of a file wastes that rest.
+        let bytes_max = EXTENDED_BYTES_MAX.min(self.max_turn_bytes() / 16);
+        let is_accepted = self.pending_failure.is_none()
+            && self.faulted.is_none()
+            && self.waiting_bytes.saturating_add(bytes) <= self.queued_bytes_max();
+        let Some(newest) = self.waiting.back_mut() else { return false };
+        if !is_accepted
+            || bytes == 0
+            || newest.sequence != turn.0
+            || newest.bytes + bytes > bytes_max
+        {
+            return false;
+        }
+        verdict_collections::append_to_batch(&mut newest.entries, &mut self.open);
+        newest.bytes += bytes;
+        self.waiting_bytes += bytes;
+        self.open_bytes = frame::HEADER_BYTES;
+        true
+    }
+
+    /// Returns whether a turn waits and no write is in flight.
+    pub(crate) fn wants_write(&self) -> bool {
+        self.writing.is_none() && !self.waiting.is_empty()
     }
 
     /// Returns the maximum total size of the queued turns, which is the size of one file.

@@ -298,14 +298,11 @@ impl TxnCoordinator {
     pub fn next_timeout(&self) -> Option<Timestamp> {
         let open = self.shards.values().any(TxnShard::has_deadlines);
         let idle = self.shards.values().any(TxnShard::has_idle);
-        [
+        Timestamp::earliest(&[
             self.timers.first().map(|(at, _)| *at),
             self.abort_sweep_at.filter(|_| open),
             self.expiry_sweep_at.filter(|_| idle),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        ])
     }
 
     /// Runs the due retries, the timeout sweep and the expiration sweep.

@@ -84,6 +84,9 @@ impl LedLogs {
         view: &ClusterView,
         out: &mut Outbox,
     ) {
+        if self.rewriter.running.is_empty() && self.rewriter.candidates.is_empty() {
+            return;
+        }
         for leadership in self.rewriter.running.keys().copied().collect::<Vec<_>>() {
             if view.leads(leadership) {
                 self.finish_rewrite_if_written(leadership, out);

@@ -1,6 +1,9 @@
 //! Tests how many PUTs a transaction waits for, and that no result is visible before it is in the
 //! bucket.
 
+use crate::error::ErrorCode;
+use crate::io::FileError;
+use crate::node::testing::FailingOps;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -170,4 +173,33 @@ fn producer_that_alternates_between_partitions_causes_no_additional_marker() {
         write_in_turn(&mut cluster, &mut producer, &[to]);
     }
     assert_eq!(cluster.produce_record(&others, 0, 1), 2 * 2);
+}
+
+/// Sends three batches of an idempotent producer, of which the last two wait for the disk together.
+fn write_three(cluster: &mut TestCluster) -> Vec<Result<i64, i16>> {
+    let request =
+        |sequence| (12, produce(12, None, "t-0", batch(TestProducer(0, 0), sequence, 1, false)));
+    let ids = cluster.broker(1).send_at_once((0..3).map(request).collect());
+    ids.into_iter().map(|id| produced(cluster.await_response(1, id))).collect()
+}
+
+#[test]
+fn requests_that_wait_for_the_disk_share_a_turn() {
+    let mut cluster = TestCluster::start(&[1]);
+    cluster.create(1, &[]);
+    let (before, _) = cluster.broker(1).inner.view().turns();
+    assert_eq!(write_three(&mut cluster), [Ok(0), Ok(1), Ok(2)]);
+    assert_eq!(cluster.broker(1).inner.view().turns().0.0, before.0 + 2);
+    cluster.restart(1);
+    assert_eq!(cluster.read("t-0", 0), [0, 1, 2]);
+}
+
+#[test]
+fn requests_that_share_a_turn_are_rolled_back_together() {
+    let mut cluster = TestCluster::start(&[1]);
+    cluster.create(1, &[]);
+    cluster.broker(1).files.fail(FailingOps::Journal, FileError::NoSpace, Some(1));
+    assert_eq!(write_three(&mut cluster), [Err(ErrorCode::KafkaStorageError.code()); 3]);
+    cluster.restart(1);
+    assert_eq!(cluster.read("t-0", 0), []);
 }

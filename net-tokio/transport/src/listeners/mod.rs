@@ -92,6 +92,15 @@ impl ListenerProperties {
     /// One error for each invalid or unsupported value.
     pub fn all(&self) -> Result<Vec<Listener>, Vec<InvalidConfig>> {
         if !self.are_set() {
+            // The default listener is not secured, although Kafka's would be with this mapping.
+            let protocol = self.protocol(PLAINTEXT);
+            if protocol != PLAINTEXT {
+                let reason = format!(
+                    "must be set, because listener.security.protocol.map maps PLAINTEXT to \
+                     {protocol}; write listeners=PLAINTEXT://127.0.0.1:9092, for example"
+                );
+                return Err(vec![InvalidConfig::new(LISTENERS, reason)]);
+            }
             return Ok(Vec::new());
         }
         let (found, mut errors) = read(LISTENERS, self.listeners_or_default());

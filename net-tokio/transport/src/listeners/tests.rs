@@ -131,3 +131,10 @@ fn choose_selects_the_first_plaintext_listener() {
     assert_eq!(listeners(&[CONTROLLER]).choose(), Ok(None));
     assert!(listeners(&[("listeners", "SSL://h:1")]).choose().is_err());
 }
+
+#[test]
+fn default_listener_does_not_ignore_a_secure_protocol() {
+    let with = |map| listeners(&[("listener.security.protocol.map", map)]).all();
+    assert!(with("PLAINTEXT:SASL_PLAINTEXT").is_err());
+    assert!(with("PLAINTEXT:PLAINTEXT,SSL:SSL").is_ok());
+}

@@ -87,7 +87,7 @@ subcommands! {
     Txn(txn): "List, describe and abort transactions, and find hanging ones",
     Acl(acl): "Create, list and delete ACLs",
     User(user): "Create, list and delete SCRAM users",
-    Broker(broker): "List the brokers of a cluster",
+    Broker(broker): "List, drain and resume the brokers of a cluster",
     Import(import): "Create a data directory from the log directories of a stopped Kafka cluster",
     Mirror(mirror): "Copy a running Kafka cluster into a data directory, preserving offsets and groups",
     Compare(compare): "Compare the topics, records, offsets and ACLs of two running clusters",

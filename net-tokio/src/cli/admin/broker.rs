@@ -93,7 +93,7 @@ async fn drain(cluster: &mut Cluster, broker: i32) -> Result<Report, CliError> {
         )?;
         if !response.results.iter().all(|dir| dir.is_cordoned) {
             return Err(failure(format_args!(
-                "broker {broker} ignores cordoned.log.dirs; it needs a release after 0.2.0"
+                "broker {broker} ignores cordoned.log.dirs; it needs release 0.3.0 or later"
             )));
         }
         let open = response

@@ -106,6 +106,18 @@ impl Cluster {
         isolation: IsolationLevel,
     ) -> Result<Offsets, CliError> {
         let mut offsets = Offsets::new();
+        self.collect_offsets(partitions, timestamp, isolation, &mut offsets).await?;
+        Ok(offsets)
+    }
+
+    /// Like [`Self::list_offsets`]. If some partitions fail, `offsets` keeps those that were found.
+    pub(super) async fn collect_offsets(
+        &mut self,
+        partitions: &[TopicPartition],
+        timestamp: i64,
+        isolation: IsolationLevel,
+        offsets: &mut Offsets,
+    ) -> Result<(), CliError> {
         let request = |group: &[TopicPartition]| {
             Request::ListOffsets(list_offsets_request(group, timestamp, isolation))
         };
@@ -129,7 +141,7 @@ impl Cluster {
             Some(missing) => {
                 Err(failure(format_args!("the broker returned no offset for partition {missing}")))
             }
-            None => Ok(offsets),
+            None => Ok(()),
         }
     }
 

@@ -206,7 +206,12 @@ async fn describe(
             .filter(|(_, it)| it.leader_id >= 0)
             .map(|(partition, _)| partition.clone())
             .collect();
-        let starts = cluster.list_offsets(&led, EARLIEST, IsolationLevel::Uncommitted).await?;
+        // An offline partition must not hide the others.
+        let mut starts = super::offsets::Offsets::new();
+        let listed =
+            cluster.collect_offsets(&led, EARLIEST, IsolationLevel::Uncommitted, &mut starts).await;
+        report.errors.extend(listed.err().map(|error| error.message));
+        let led = Vec::from_iter(starts.keys().cloned());
         let stable = cluster.list_offsets(&led, LATEST, IsolationLevel::Committed).await?;
         let ends = cluster.list_offsets(&led, LATEST, IsolationLevel::Uncommitted).await?;
         for (key, it) in &all {
@@ -223,9 +228,20 @@ async fn describe(
             );
         }
     }
+    let configs = describe_configs(cluster, &topic, all_configs, &mut report).await?;
+    report.tables = vec![("partitions", table), ("configs", configs)];
+    Ok(report)
+}
+
+async fn describe_configs(
+    cluster: &mut Cluster,
+    topic: &str,
+    all_configs: bool,
+    report: &mut Report,
+) -> Result<Table, CliError> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(text(&topic))
+        .with_resource_name(text(topic))
         .with_configuration_keys(None);
     let request = DescribeConfigsRequestData::default().with_resources(vec![resource]);
     let mut configs = Table::new(&["config", "value", "source"]);
@@ -248,8 +264,7 @@ async fn describe(
             );
         }
     }
-    report.tables = vec![("partitions", table), ("configs", configs.sorted())];
-    Ok(report)
+    Ok(configs.sorted())
 }
 
 async fn alter(cluster: &mut Cluster, options: &AlterOptions) -> Result<Report, CliError> {
@@ -383,6 +398,11 @@ async fn check_deletion_policy(cluster: &mut Cluster, topic: &str) -> Result<(),
         .with_configuration_keys(Some(keys.map(text).into()));
     let request = DescribeConfigsRequestData::default().with_resources(vec![resource]);
     let response = call!(cluster, Target::Controller, DescribeConfigs 4, request);
+    if response.results.iter().any(|result| result.error_code != 0) {
+        super::warn(format_args!(
+            "the configs of topic {topic} cannot be read, and may forbid the deletion"
+        ));
+    }
     for config in response.results.iter().flat_map(|result| &result.configs) {
         if let Some(value) = &config.value
             && matches!(value.as_str(), "true" | "compact")

@@ -75,7 +75,8 @@ pub(super) struct ServeFlags {
     /// Serve the web console with its record browser, and the metrics [default address: 127.0.0.1:9404]
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = "127.0.0.1:9404", value_parser = console_address)]
     console: Option<String>,
-    /// Stop when stdin is closed, so that the broker exits with the test that started it
+    /// Stop when stdin is closed, so that the broker exits with the test that started it.
+    /// Requires --control
     #[arg(long, requires = "control", conflicts_with_all = STORAGE_FLAGS)]
     until_stdin_closes: bool,
     /// When to acknowledge writes: after they are synced to disk (fsync), or once they are in the

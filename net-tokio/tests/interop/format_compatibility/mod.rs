@@ -204,6 +204,29 @@ fn import_with_missing_partitions_fails_unless_a_flag_accepts_it() {
 }
 
 #[test]
+fn topic_with_an_offline_partition_is_still_described() {
+    let root = tempfile::tempdir().expect("a temporary directory");
+    unpack("kafka-dirs/stopped", root.path());
+    let verdict = || Command::new(env!("CARGO_BIN_EXE_verdict"));
+    let broker = open(|data| {
+        let import = verdict()
+            .arg("import")
+            .arg(root.path().join("disk-1"))
+            .args(["--allow-offline", "--data"])
+            .arg(data)
+            .output();
+        assert!(import.expect("it runs").status.success());
+    });
+    let output = verdict()
+        .args(["topic", "describe", "balances", "--timeout", "5s"])
+        .env("VERDICT_BOOTSTRAP", broker.bootstrap())
+        .output()
+        .expect("it runs");
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("END"), "{output:?}");
+}
+
+#[test]
 fn repair_does_not_promise_to_fix_a_partition_that_was_not_imported() {
     let root = tempfile::tempdir().expect("a temporary directory");
     unpack("kafka-dirs/stopped", root.path());

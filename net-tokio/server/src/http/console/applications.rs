@@ -59,6 +59,14 @@ pub(super) fn writers(context: &PageContext<'_>) -> Markup {
     }
 }
 
+pub(super) fn keeps_rebalancing(context: &PageContext<'_>, group: &str) -> bool {
+    context.snapshot.client_reports.iter().any(|it| {
+        it.kind == ClientReportKind::Rebalancing
+            && *it.object == *group
+            && exceeds_a_rolling_update(context, it)
+    })
+}
+
 fn link(page: &str, name: &str) -> Markup {
     html! { a href=(detail_url(page, name)) { bdi { (display_name(name)) } } }
 }

@@ -44,7 +44,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
     let content = html! {
         h1 { @if group.is_share { "Share group " } @else { "Group " } bdi { (name) } }
         p {
-            strong { "Total lag: " (number(group_lag.lag)) ". " } (lag_reason(group, group_lag)) ". "
+            strong { "Total lag: " (number(group_lag.lag)) ". " } (lag_reason(context, group, group_lag)) ". "
             "State: " (group.group.state) "."
         }
         @if deleted > 0 {

@@ -37,7 +37,11 @@ pub(super) fn loading_notice(snapshot: &BrokerSnapshot) -> Markup {
 }
 
 /// Renders the likely cause of a group's lag, as far as the broker can determine it.
-pub(super) fn lag_reason(group: &GroupMetrics, group_lag: GroupLag) -> Markup {
+pub(super) fn lag_reason(
+    context: &PageContext<'_>,
+    group: &GroupMetrics,
+    group_lag: GroupLag,
+) -> Markup {
     let state = group.group.state;
     html! {
         @if group.group.members == 0 {
@@ -54,6 +58,8 @@ pub(super) fn lag_reason(group: &GroupMetrics, group_lag: GroupLag) -> Markup {
             "Caught up"
         } @else if state != "Stable" {
             "Rebalancing (" (state) ")"
+        } @else if super::applications::keeps_rebalancing(context, &group.group.id) {
+            "Consuming between frequent rebalances"
         } @else {
             "Consuming"
         }
@@ -67,7 +73,12 @@ pub(super) fn link(group: &GroupMetrics) -> Markup {
 }
 
 /// Renders a table of groups. `headers` has the header cells of the name and lag columns.
-pub(super) fn table(rows: &[GroupRow<'_>], caption: &str, headers: &Markup) -> Markup {
+pub(super) fn table(
+    context: &PageContext<'_>,
+    rows: &[GroupRow<'_>],
+    caption: &str,
+    headers: &Markup,
+) -> Markup {
     layout::table(
         caption,
         &html! {
@@ -76,7 +87,7 @@ pub(super) fn table(rows: &[GroupRow<'_>], caption: &str, headers: &Markup) -> M
                 tr {
                     th scope="row" {
                         (link(group))
-                        div.why { @if group.is_share { "Share group. " } (lag_reason(group, *behind)) }
+                        div.why { @if group.is_share { "Share group. " } (lag_reason(context, group, *behind)) }
                     }
                     td.number { @if group.is_cut { "≥ " } (number(behind.lag)) }
                     td.number { (number(group.group.members as u64)) }
@@ -99,7 +110,7 @@ pub(super) fn list(context: &PageContext<'_>) -> Option<(String, Markup)> {
         (loading_notice(context.snapshot))
         (search_form(PATH, query, "Filter by group id"))
         (pagination(PATH, query, rows.len(), "group", "groups"))
-        (table(query.rows(&rows), "Groups", &html! {
+        (table(context, query.rows(&rows), "Groups", &html! {
             (sort_header(PATH, query, "name", false, "Group"))
             (sort_header(PATH, query, "lag", true, "Lag"))
         }))

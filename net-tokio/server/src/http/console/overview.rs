@@ -165,6 +165,7 @@ fn lag_section(context: &PageContext<'_>) -> Markup {
             (groups::loading_notice(context.snapshot))
             @if !lagging.is_empty() {
                 (groups::table(
+                    context,
                     &lagging[..lagging.len().min(GROUPS_MAX)],
                     "Groups with lag",
                     &html! { th scope="col" { "Group" } th.number scope="col" { "Lag" } },

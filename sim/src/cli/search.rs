@@ -67,6 +67,9 @@ impl SearchCommand<'_> {
         if self.args.protections {
             search = search.with_protections()?;
         }
+        if self.args.unreduced {
+            search = search.with_idle_requests()?;
+        }
         search.jobs = self.jobs;
         search.is_unreduced = self.args.unreduced;
         let is_random = matches!(self.strategy, Strategy::Random { .. });
@@ -243,6 +246,9 @@ fn print_scope(search: &Search, coverage: &Coverage) {
     }
     if !names(false).is_empty() {
         say!("not injected: {}", names(false));
+    }
+    if search.skips_idle_requests() {
+        say!("reduced: no idle requests and fewer checks of the broker (skip_idle_requests)");
     }
     say!("not covered: more faults, other records, clock jumps and damaged data");
 }

@@ -117,10 +117,6 @@ impl World {
             && second != kind
         {
             self.inject_permanent(&mut fault, (broker + 1) % count, second);
-            self.env.exempts(
-                Exemption::UnknownPeer,
-                kind == Permanent::WithoutBucket && second != Permanent::FullDisk,
-            );
         }
         self.permanent_fault = Some(fault);
         // Otherwise it could take the place of a broker that is down, at an address that is too.
@@ -220,6 +216,9 @@ impl World {
             return;
         }
         let obstacle = self.obstacle(fault).filter(|_| !self.is_recovering_from_other_faults());
+        let has_unknown_peer =
+            links(self.brokers.len()).any(|(from, to)| self.is_unknown_peer(from, to));
+        self.env.exempts(Exemption::UnknownPeer, has_unknown_peer);
         let fault = self.permanent_fault.as_mut().expect("it was just used");
         fault.checked_us = now_us;
         let Some(obstacle) = obstacle else {
@@ -247,6 +246,16 @@ impl World {
             let is_down = broker.node.is_none() || broker.fatal_error.is_some();
             broker.paused_until_us() > self.env.now_us || (is_down && Some(broker.index) != failed)
         })
+    }
+
+    /// Returns whether a broker lost the bucket before it learned of a broker that it cannot reach.
+    fn is_unknown_peer(&self, from: usize, to: usize) -> bool {
+        let (Some(cluster), Some(node)) = (&self.env.cluster, &self.brokers[from].node) else {
+            return false;
+        };
+        cluster.failed_broker == Some(from)
+            && cluster.peers.never_reaches(from, to)
+            && node.view().members().iter().all(|it| it.id != to as i32 + 1)
     }
 
     /// Describes how the fault still affects the leaders, or is not reported.
@@ -277,7 +286,7 @@ impl World {
                 if leaders.contains(&from) && leaders.contains(&to) {
                     return Some(format!("the leader b{from} cannot reach the leader b{to}"));
                 }
-                if !has_failed && !reports(HealthProblem::PeerUnreachable) {
+                if !reports(HealthProblem::PeerUnreachable) && !self.is_unknown_peer(from, to) {
                     return Some(format!("b{from} does not report that it cannot reach b{to}"));
                 }
             }

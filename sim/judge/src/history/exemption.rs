@@ -222,7 +222,7 @@ exemptions! {
         reason: "The broker cannot recognize its retries, so those invariants decide."
     }
     UnknownPeer = "unknown-peer" {
-        scope: "A broker that never reaches the bucket need not report a broker that it cannot reach either.",
+        scope: "A broker that never reaches the bucket need not report an unreachable broker that is not among its members.",
         reason: "It learns of other brokers only from the bucket, and reports that outage instead."
     }
 }

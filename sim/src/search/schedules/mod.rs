@@ -216,6 +216,28 @@ impl Search {
         Ok(Self { table: protected.table, scenario: protected.scenario, ..self })
     }
 
+    /// Searches with all requests and all checks of the broker, whatever the file says.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::new`].
+    #[doc(hidden)]
+    pub fn with_idle_requests(mut self) -> Result<Self, SearchError> {
+        if !self.skips_idle_requests() {
+            return Ok(self);
+        }
+        self.table["cluster"]["skip_idle_requests"] = false.into();
+        let full = Self::new(&self.table.to_string(), Bounds::default())?;
+        Ok(Self { scenario: full.scenario, ..self })
+    }
+
+    /// Returns whether `cluster.skip_idle_requests` is on.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn skips_idle_requests(&self) -> bool {
+        self.table.get("cluster").and_then(|it| it.get("skip_idle_requests")) == Some(&true.into())
+    }
+
     /// Returns the number of the scenario's own invariants.
     #[must_use]
     pub const fn invariants(&self) -> usize {

@@ -186,10 +186,11 @@ impl Shrinker<'_> {
         if self.attempt(candidate.clone()) {
             return true;
         }
-        (0..self.retries).any(|retry| {
-            let faults = self.timed_faults(&candidate, retry > 0);
-            !faults.is_empty() && self.attempt_timed(candidate.clone(), Some(faults))
-        })
+        !(self.time_is_up)()
+            && (0..self.retries).any(|retry| {
+                let faults = self.timed_faults(&candidate, retry > 0);
+                !faults.is_empty() && self.attempt_timed(candidate.clone(), Some(faults))
+            })
     }
 
     /// Like [`Self::attempt`]. If `faults` is set, they replace the faults of the candidate.
@@ -240,7 +241,8 @@ impl Shrinker<'_> {
         let mut size = items.len();
         while size >= least.max(1) && !(self.time_is_up)() {
             let mut end = items.len();
-            while end > 0 {
+            // Building a candidate copies the whole run, even if it is not tried.
+            while end > 0 && !(self.time_is_up)() {
                 let start = end.saturating_sub(size);
                 if remove(self, &items[start..end]) {
                     items = list(self);

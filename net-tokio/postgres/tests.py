@@ -294,8 +294,14 @@ class Tests:
                 assert "single_copy" not in broker.readiness()
 
     def test_database_of_release_0_2_0_opens(self) -> None:
+        self.assert_opens("6a4f516c.dump")
+
+    def test_database_of_release_0_3_0_opens(self) -> None:
+        self.assert_opens("0.3.0.dump")
+
+    def assert_opens(self, fixture: str) -> None:
         with pair() as (primary, _):
-            dump = shutil.copy(Path(__file__).with_name("6a4f516c.dump"), primary.data.with_name("fixture"))
+            dump = shutil.copy(Path(__file__).with_name(fixture), primary.data.with_name("fixture"))
             tool("pg_restore", *primary.login, "-d", "verdict", dump)
             with self.broker(url(primary)) as broker:
                 broker.wait_for()

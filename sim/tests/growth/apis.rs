@@ -8,10 +8,11 @@ use verdict_core::batch::BatchBuilder;
 use verdict_core::wire::APIS;
 
 use crate::Step;
+use crate::broker::Dimension;
 use crate::broker::Dimension::{
     Acls, Groups, Members, Partitions, Producers, Topics, TransactionalIds,
 };
-use crate::broker::{APPLICATION, Broker, Dimension, records};
+use crate::client::{APPLICATION, Client, records};
 use crate::json::{error_code, field, int};
 
 #[derive(Clone, Copy)]
@@ -46,10 +47,10 @@ const CALLS: &[Call] = &[
     call("SaslAuthenticate", 2, "{}").fails(34),
     call("DescribeCluster", 0, "{}"),
     call("DescribeQuorum", 0, r#"{"topics": {"topic_name": "__cluster_metadata", "partitions": {}}}"#),
-    call("UnregisterBroker", 0, r#"{"broker_id": 7}"#).fails(102),
-    call("UnregisterController", 0, r#"{"controller_id": 7}"#).fails(136),
-    call("AddRaftVoter", 0, r#"{"voter_id": 7, "timeout_ms": 1000}"#).fails(42),
-    call("RemoveRaftVoter", 0, r#"{"voter_id": 7}"#).fails(42),
+    call("UnregisterBroker", 0, r#"{"broker_id": 77}"#).fails(102),
+    call("UnregisterController", 0, r#"{"controller_id": 77}"#).fails(136),
+    call("AddRaftVoter", 0, r#"{"voter_id": 77, "timeout_ms": 1000}"#).fails(42),
+    call("RemoveRaftVoter", 0, r#"{"voter_id": 77}"#).fails(42),
     call("UpdateFeatures", 2, r#"{"timeout_ms": 1000, "feature_updates": {"feature": "transaction.version", "max_version_level": 2, "upgrade_type": 1}}"#),
 
     call("CreateTopics", 7, r#"{"timeout_ms": 1000, "topics": ["*", {"name": "t#", "num_partitions": 1, "replication_factor": 1}]}"#),
@@ -188,7 +189,7 @@ fn remember(api: &str, response: &Value, wall_ms: i64, known: &mut Map<String, V
     }
 }
 
-pub(crate) fn run(broker: &mut Broker, items: usize) -> Vec<Step> {
+pub(crate) fn run(broker: &mut impl Client, items: usize) -> Vec<Step> {
     (0..items).for_each(|number| broker.commit(&format!("leftover{number}"), "shared", 4));
     let mut known = Map::new();
     let run = |call: &Call| {
@@ -205,7 +206,7 @@ pub(crate) fn run(broker: &mut Broker, items: usize) -> Vec<Step> {
             call.name,
             response.to_string()
         );
-        remember(api, &response, broker.driver.now.wall_ms, &mut known);
+        remember(api, &response, broker.wall_ms(), &mut known);
         Step { name: call.name, grows_with: call.grows_with, inputs, removes_state: false }
     };
     CALLS.iter().map(run).collect()

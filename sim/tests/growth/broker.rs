@@ -1,32 +1,13 @@
-//! A broker that can be enlarged in each dimension, and a client that sends JSON requests to it.
+//! A standalone broker that can be enlarged in each dimension.
 
-use bytes::{Bytes, BytesMut};
-use serde_json::{Value, json};
-use verdict_core::access::Principal;
-use verdict_core::batch::BatchBuilder;
-use verdict_core::config::BrokerConfig;
+use serde_json::json;
 use verdict_core::in_memory::{InMemoryDriver, InMemoryFiles, StepMeter};
-use verdict_core::io::{ConnId, Input, RequestId};
 use verdict_core::time::{Now, Timestamp};
-use verdict_core::wire::{self, APIS, DecodeLimits};
+use verdict_core::wire::{Request, Response};
 
+use crate::client::{CONFIG, Client, logins};
 use crate::jobs;
-use crate::json::{self, Codec, error_code, field};
-
-/// The connection of a super user. The other one is subject to the ACLs.
-pub(crate) const ADMIN: u64 = 1;
-pub(crate) const APPLICATION: u64 = 2;
-const PROPERTIES: &str = "
-    authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
-    super.users=User:admin
-    delegation.token.secret.key=secret
-    offsets.topic.num.partitions=2
-    transaction.state.log.num.partitions=2
-    share.coordinator.state.topic.num.partitions=2
-    group.initial.rebalance.delay.ms=0
-    group.streams.initial.rebalance.delay.ms=0
-    group.share.assignment.interval.ms=0
-    group.streams.assignment.interval.ms=0";
+use crate::json::field;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dimension {
@@ -87,32 +68,17 @@ pub(crate) struct Broker {
 
 impl Broker {
     pub(crate) fn new(sizes: Sizes, meter: StepMeter) -> Self {
-        let mut config = BrokerConfig::default().with_server_defaults();
-        let given = PROPERTIES.split_whitespace().filter_map(|line| line.split_once('='));
-        for (name, value) in
-            given.map(|(name, value)| (name, value.to_owned())).chain(jobs::properties())
-        {
+        let mut config = CONFIG.clone();
+        for (name, value) in jobs::properties() {
             config.set(name, &value).expect("the property is valid");
         }
         let now = Now { at: Timestamp::default(), wall_ms: 1_000_000 };
         let mut driver = InMemoryDriver::start(config, InMemoryFiles::default(), now);
-        for (conn, user) in [(ADMIN, "admin"), (APPLICATION, "application")] {
-            driver.input(Input::ConnectionOpened { conn: ConnId(conn), host: "/127.0.0.1".into() });
-            driver.input(Input::LoggedIn { conn: ConnId(conn), principal: Principal::user(user) });
-        }
+        logins().for_each(|input| driver.input(input));
         let empty = Sizes([0; Dimension::ALL.len()]);
         let mut broker =
             Self { driver, meter, end_record: None, measured_inputs_max: 40, sizes: empty };
-        for (kind, name) in [(2, "*"), (3, "*"), (4, "kafka-cluster"), (5, "*")] {
-            broker.allow(kind, name, "User:application");
-        }
-        for (key_type, key) in [(0, "g"), (1, "t"), (2, "g:AAAAAAAAAAAAAAAAAAAAAQ:0")] {
-            let request = json!({"key_type": key_type, "coordinator_keys": key});
-            broker.call(ADMIN, "FindCoordinator", 6, &request);
-        }
-        broker.create("shared", 4);
-        broker.create("open", 1);
-        broker.create("unrelated", 1);
+        broker.prepare();
         for dimension in Dimension::ALL {
             broker.grow(dimension, sizes.of(dimension));
         }
@@ -150,49 +116,6 @@ impl Broker {
         self.driver.pass_ms(ms - self.driver.now.at.as_ms());
     }
 
-    /// Runs `work`, and returns the number of records of its inputs.
-    pub(crate) fn measure(&mut self, work: impl FnOnce(&mut Self)) -> usize {
-        self.driver.counted = 0;
-        self.driver.meter = Some(self.meter);
-        work(self);
-        self.driver.meter = None;
-        let records = self.end_record.map_or(self.driver.counted, |end_record| end_record());
-        usize::try_from(records).expect("the inputs are few")
-    }
-
-    fn allow(&mut self, resource_type: i8, name: &str, principal: &str) {
-        let creation = json!({"resource_type": resource_type, "resource_name": name,
-            "resource_pattern_type": 3, "principal": principal, "host": "*", "operation": 2,
-            "permission_type": 3});
-        self.succeed("CreateAcls", 3, &json!({"creations": creation}));
-    }
-
-    pub(crate) fn create(&mut self, name: &str, partitions: usize) {
-        let topic = json!({"name": name, "num_partitions": partitions, "replication_factor": 1});
-        self.succeed("CreateTopics", 7, &json!({"topics": topic, "timeout_ms": 1_000}));
-    }
-
-    pub(crate) fn commit(&mut self, group: &str, topic: &str, partitions: usize) {
-        let partitions: Vec<_> = (0..partitions).map(|it| json!({"partition_index": it})).collect();
-        let request = json!({"group_id": group, "generation_id_or_member_epoch": -1,
-            "topics": {"name": topic, "partitions": partitions}});
-        self.succeed("OffsetCommit", 8, &request);
-    }
-
-    fn join_crowd(&mut self, member: &str) {
-        let request = json!({"group_id": "crowd", "member_id": member, "rebalance_timeout_ms": 9_000_000,
-            "subscribed_topic_regex": "Topics-.*", "topic_partitions": []});
-        self.succeed("ConsumerGroupHeartbeat", 1, &request);
-    }
-
-    pub(crate) fn produce(&mut self, topic: &str, producer_id: i64, sequence: i32) {
-        let batch = BatchBuilder::new(self.driver.now.wall_ms).producer(producer_id, 0, sequence);
-        let partition = json!({"records": records(batch)});
-        let request =
-            json!({"acks": -1, "topic_data": {"name": topic, "partition_data": partition}});
-        self.succeed("Produce", 12, &request);
-    }
-
     fn begin_transaction(&mut self, id: &str) {
         let request = json!({"transactional_id": id, "transaction_timeout_ms": 1_000,
             "producer_id": -1, "producer_epoch": -1});
@@ -202,40 +125,27 @@ impl Broker {
             "v3_and_below_topics": {"name": "open", "partitions": 0}});
         self.succeed("AddPartitionsToTxn", 3, &request);
     }
-
-    pub(crate) fn succeed(&mut self, api: &str, version: i16, body: &Value) -> Value {
-        let response = self.call(ADMIN, api, version, body);
-        assert_eq!(error_code(&response), 0, "{api}: {response}");
-        response
-    }
-
-    pub(crate) fn call(&mut self, conn: u64, api: &str, version: i16, body: &Value) -> Value {
-        let key = APIS.iter().find(|it| it.name == api).expect("the API exists").key;
-        let (request_schema, response_schema) = wire::schemas_of(key).expect("the API exists");
-        let codec = Codec { version, is_flexible: version >= request_schema.flexible };
-        let mut frame = [key, version, 0, 0, 0].map(i16::to_be_bytes).concat();
-        frame.extend(codec.is_flexible.then_some(0));
-        codec.write(request_schema.fields, body, &mut frame);
-        let limits = DecodeLimits::from(&self.driver.config);
-        let decoded =
-            wire::decode_request(Bytes::from(frame), &limits).expect("the request is valid");
-        let id = self.driver.send(conn, version, decoded.request);
-        let mut out = BytesMut::new();
-        wire::encode_response(version, 0, &self.response(id, api), &mut out).expect("it fits");
-        let header_bytes = 8 + usize::from(codec.is_flexible && api != "ApiVersions");
-        codec.read(response_schema.fields, &mut out.freeze().slice(header_bytes..))
-    }
-
-    fn response(&mut self, id: RequestId, api: &str) -> wire::Response {
-        self.driver.take(id).unwrap_or_else(|| {
-            self.driver.pass_ms(1_000);
-            self.driver.take(id).unwrap_or_else(|| panic!("{api} got no response"))
-        })
-    }
 }
 
-/// Returns a batch with one record.
-pub(crate) fn records(mut batch: BatchBuilder) -> Value {
-    batch.push(Some(b"key"), Some(b"value"), &[]);
-    json::from_bytes(batch.build().bytes())
+impl Client for Broker {
+    fn wall_ms(&self) -> i64 {
+        self.driver.now.wall_ms
+    }
+
+    fn exchange(&mut self, conn: u64, version: i16, request: Request) -> Option<Response> {
+        let id = self.driver.send(conn, version, request);
+        self.driver.take(id).or_else(|| {
+            self.driver.pass_ms(1_000);
+            self.driver.take(id)
+        })
+    }
+
+    fn measure(&mut self, work: impl FnOnce(&mut Self)) -> usize {
+        self.driver.counted = 0;
+        self.driver.meter = Some(self.meter);
+        work(self);
+        self.driver.meter = None;
+        let records = self.end_record.map_or(self.driver.counted, |end_record| end_record());
+        usize::try_from(records).expect("the inputs are few")
+    }
 }

@@ -1,5 +1,6 @@
 //! The work that no request waits for. Each periodic job is due at a time of its own.
 
+use crate::client::Client;
 use serde_json::json;
 use verdict_core::io::Input;
 use verdict_core::node::StateKind;

@@ -5,9 +5,13 @@
 //!
 //! `cargo test --profile sim -p verdict-sim --test growth -- [full | time]` uses the sizes of CI, or
 //! the full sizes. `time` instead measures one broker that has the full size in every dimension.
+//! `cluster` runs the [same check on a cluster](cluster_steps).
 
 mod apis;
 mod broker;
+mod client;
+mod cluster;
+mod cluster_steps;
 mod jobs;
 #[allow(dead_code, reason = "the simulator uses the rest")]
 #[path = "../../src/checks/conformance/state_survives/json.rs"]
@@ -23,7 +27,7 @@ use self::broker::{Broker, Dimension, Sizes};
 
 /// The server's allocator. That of the C library sometimes works through all freed memory in one call.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: cap::Cap<mimalloc::MiMalloc> = cap::Cap::new(mimalloc::MiMalloc, usize::MAX);
 
 /// How much more the longest input of a step may cost, which allows for the depth of maps.
 const GROWTH_PERCENT_MAX: u64 = 50;
@@ -157,8 +161,8 @@ fn counts_without_allocator(dumps: impl BufRead) -> Vec<u64> {
     counts
 }
 
-/// Runs [`count`] under Valgrind.
-fn costs(mode: &str) -> Vec<Cost> {
+/// Runs the steps under Valgrind. Returns their output, and the instructions of each record.
+fn run_counted(mode: &str) -> (String, Vec<u64>) {
     let path = format!("{}/growth-{}.out", env!("CARGO_TARGET_TMPDIR"), std::process::id());
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--quiet", "--combine-dumps=yes", "--compress-strings=no"])
@@ -171,7 +175,12 @@ fn costs(mode: &str) -> Vec<Cost> {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let dumps = BufReader::new(File::open(&path).expect("Valgrind writes its counts"));
     std::fs::remove_file(&path).expect("the file exists");
-    let mut counts = counts_without_allocator(dumps).into_iter();
+    (String::from_utf8_lossy(&output.stdout).into_owned(), counts_without_allocator(dumps))
+}
+
+fn costs(mode: &str) -> Vec<Cost> {
+    let (output, counts) = run_counted(mode);
+    let mut counts = counts.into_iter();
     let cost = |line: &str| {
         let [inputs, name, grows_with, removes] = line.split('\t').collect::<Vec<_>>()[..] else {
             panic!("unexpected output: {line}")
@@ -190,7 +199,7 @@ fn costs(mode: &str) -> Vec<Cost> {
             total,
         }
     };
-    String::from_utf8_lossy(&output.stdout).lines().map(cost).collect()
+    output.lines().map(cost).collect()
 }
 
 /// Prints the steps that grow too much, and fails if there are any.
@@ -244,16 +253,25 @@ fn time() {
 fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1);
     let mode = arguments.next().unwrap_or_else(|| "quick".to_owned());
+    let is_counting = arguments.next().as_deref() == Some("count");
     let sizes = match mode.as_str() {
+        "cluster" if is_counting => {
+            cluster_steps::count();
+            return ExitCode::SUCCESS;
+        }
+        "cluster" => {
+            let (output, instructions) = run_counted(&mode);
+            return ExitCode::from(u8::from(!cluster_steps::check(&output, &instructions)));
+        }
         "quick" => Sizes::QUICK,
         "full" => Sizes::FULL,
         "time" => {
             time();
             return ExitCode::SUCCESS;
         }
-        _ => panic!("expected quick, full or time, not {mode}"),
+        _ => panic!("expected quick, full, time or cluster, not {mode}"),
     };
-    if arguments.next().as_deref() == Some("count") {
+    if is_counting {
         count(sizes);
         return ExitCode::SUCCESS;
     }

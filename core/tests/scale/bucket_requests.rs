@@ -68,15 +68,3 @@ fn rebalancing_to_a_new_broker_causes_few_metadata_conflicts() {
     // Each broker writes a test entry before its move, and may need a few attempts for the two.
     assert!(cluster.count("create", "metadata/") < 75, "{}", cluster.count("create", "metadata/"));
 }
-
-#[test]
-#[ignore = "prints the table of docs/manual/cluster-sizing.md"]
-fn print_bucket_request_costs() {
-    for (brokers, partitions) in [(10, 1_000), (10, 10_000), (100, 10_000)] {
-        let mut cluster = idle_cluster(brokers, partitions);
-        println!("{brokers} brokers, {partitions} partitions");
-        println!("  10 s: {:?}", cost_of(&mut cluster, |cluster| cluster.pass_ms(10_000)));
-        println!("  10 s after a crash: {:?}", cost_of(&mut cluster, crash_one_broker));
-        println!("  startup: {:?}", cost_of(&mut cluster, |cluster| cluster.join(1)));
-    }
-}

@@ -216,9 +216,7 @@ impl World {
             return;
         }
         let obstacle = self.obstacle(fault).filter(|_| !self.is_recovering_from_other_faults());
-        let has_unknown_peer =
-            links(self.brokers.len()).any(|(from, to)| self.is_unknown_peer(from, to));
-        self.env.exempts(Exemption::UnknownPeer, has_unknown_peer);
+        self.count_unknown_peers();
         let fault = self.permanent_fault.as_mut().expect("it was just used");
         fault.checked_us = now_us;
         let Some(obstacle) = obstacle else {
@@ -246,6 +244,12 @@ impl World {
             let is_down = broker.node.is_none() || broker.fatal_error.is_some();
             broker.paused_until_us() > self.env.now_us || (is_down && Some(broker.index) != failed)
         })
+    }
+
+    /// Counts the exemption that [`Self::obstacle`] applies to the current state.
+    pub(crate) fn count_unknown_peers(&mut self) {
+        let has_any = links(self.brokers.len()).any(|(from, to)| self.is_unknown_peer(from, to));
+        self.env.exempts(Exemption::UnknownPeer, has_any);
     }
 
     /// Returns whether a broker lost the bucket before it learned of a broker that it cannot reach.

@@ -131,7 +131,7 @@ fn run_steps(mut cluster: Cluster) {
     };
     measure("leases, retention and garbage collection", &|cluster| cluster.pass_ms(6 * LEASE_MS));
     measure("writes with checkpoints", &|cluster| {
-        (0..2).for_each(|_| write_until_checkpoint(cluster))
+        (0..2).for_each(|_| write_until_checkpoint(cluster));
     });
     measure("handover", &|cluster| {
         cluster.spawn(GUEST);

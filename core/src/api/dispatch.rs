@@ -38,7 +38,7 @@ use crate::wire::Request;
 /// Handles a new request. While the node is not serving, a partition or coordinator request gets a
 /// retriable error. A cluster-level request waits instead, because it has no suitable error code
 /// that clients understand.
-#[inline]
+#[inline(always)]
 pub(crate) fn dispatch(broker: &mut ApiBroker, context: RequestContext, request: Request) {
     if !broker.meta.quotas().is_empty() {
         broker.meter_request(&context, &request);
@@ -47,11 +47,16 @@ pub(crate) fn dispatch(broker: &mut ApiBroker, context: RequestContext, request:
 }
 
 /// Like [`dispatch`], for a request that has already been counted for the request quota.
-#[inline]
+#[inline(always)]
 pub(super) fn route(broker: &mut ApiBroker, context: RequestContext, request: Request) {
     if broker.is_serving() || is_stateless(&request) {
         return resume(broker, context, request);
     }
+    reject_or_wait_for_start(broker, context, request);
+}
+
+#[cold]
+fn reject_or_wait_for_start(broker: &mut ApiBroker, context: RequestContext, request: Request) {
     match not_serving_code(&request) {
         Some(code) => reject(broker, &context, &request, code),
         None => {
@@ -96,6 +101,7 @@ pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, mut re
     run_handler(broker, context, request);
 }
 
+#[inline(always)]
 fn run_handler(broker: &mut ApiBroker, context: RequestContext, request: Request) {
     client_diagnosis::on_request(broker, &context, &request);
     match request {

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use super::internal_topics::log_rejected_append;
 use super::message::{MarkerReply, Message};
 use super::on_persisted::OnPersisted;
-use super::{AppendRejection, Broker, BrokerEvent};
+use super::{AppendRejection, AppendedBatch, Broker, BrokerEvent};
 use crate::batch::{BatchBuilder, CheckedBatch};
 use crate::cluster::ClusterOutput;
 use crate::error::ErrorCode;
 use crate::group::GroupEffect;
 use crate::io::Output;
-use crate::partition::{AppendError, AppendOrigin, AppendOutcome, VerificationGuard};
+use crate::partition::{AppendError, AppendOrigin, VerificationGuard};
 use crate::store::StoreEvent;
 use crate::txn::{
     LogAppendError, TxnEffect, TxnProducer, TxnProtocol, TxnReply, TxnReplyTo, VerifyId,
@@ -162,7 +162,7 @@ impl<A> Broker<A> {
                 let batch = batch.build();
                 match self.append_internal(CONSUMER_OFFSETS_TOPIC, partition, &batch, guard) {
                     Ok((partition, appended)) => {
-                        let base_offset = appended.base_offset();
+                        let base_offset = appended.base_offset;
                         let done = OnPersisted::GroupLog { append: id, base_offset, partition };
                         self.turns.when_persisted(done);
                     }
@@ -183,7 +183,7 @@ impl<A> Broker<A> {
         partition: i32,
         batch: &CheckedBatch,
         guard: Option<VerificationGuard>,
-    ) -> Result<(PartitionId, AppendOutcome), AppendRejection> {
+    ) -> Result<(PartitionId, AppendedBatch), AppendRejection> {
         let to = TopicPartition::new(topic, partition);
         let id = self.meta.partition_id(&to).ok_or(AppendRejection::NotLeader)?;
         match self.append(id, batch, AppendOrigin::Coordinator, guard) {

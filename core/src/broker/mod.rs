@@ -61,6 +61,7 @@ pub(crate) use self::on_persisted::OnPersisted;
 pub(crate) use self::partitions::OpenPartitions;
 use self::phase::{BootState, BrokerPhase};
 pub(crate) use self::timers::{BrokerTimer, BrokerTimerQueue};
+pub(crate) use self::turn::AppendedBatch;
 use self::turn_queue::TurnQueue;
 use crate::config::BrokerConfig;
 use crate::group::GroupCoordinator;
@@ -254,6 +255,7 @@ impl<A> Broker<A> {
         if self.mode.is_standalone() {
             self.partitions.check_segment_limits(&self.config, &self.store);
         }
+        self.placement().check_invariants();
         self.txn.check_invariants();
         self.group.check_invariants();
         self.store.check_invariants();

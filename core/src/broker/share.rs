@@ -24,7 +24,7 @@ impl<A> Broker<A> {
                     Ok((partition, appended)) => {
                         self.turns.when_persisted(OnPersisted::ShareLog {
                             key: key.into(),
-                            base_offset: appended.base_offset(),
+                            base_offset: appended.base_offset,
                             partition,
                         });
                     }

@@ -38,7 +38,7 @@ impl<A> Broker<A> {
         let batch = batch.build();
         match self.append(PartitionId::METADATA, &batch, AppendOrigin::Coordinator, None) {
             Ok(appended) => {
-                let base_offset = appended.base_offset();
+                let base_offset = appended.base_offset;
                 self.turns.when_persisted(OnPersisted::Metadata { records, base_offset, origin });
                 Ok(())
             }

@@ -16,6 +16,15 @@ use crate::store::{StorageError, TurnId};
 use crate::txn::LogAppendError;
 use crate::types::{Offset, PartitionId, TxnDecision, TxnMarker};
 
+/// What a response or a coordinator needs to know about an append.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AppendedBatch {
+    pub(crate) base_offset: Offset,
+    pub(crate) log_append_time_ms: i64,
+    /// `false` for a duplicate.
+    pub(crate) is_new: bool,
+}
+
 /// Returns, for each partition, an offset within its first failed append.
 fn first_offsets(failed: &[Vec<OnPersisted>]) -> ChunkMap<PartitionId, Offset> {
     let mut first = ChunkMap::new();
@@ -36,7 +45,7 @@ impl<A> Broker<A> {
         batch: &CheckedBatch,
         origin: AppendOrigin,
         guard: Option<VerificationGuard>,
-    ) -> Result<AppendOutcome, AppendRejection> {
+    ) -> Result<AppendedBatch, AppendRejection> {
         self.append_produced(id, batch, origin, guard, None, &mut CopyBuffer::default())
     }
 
@@ -50,9 +59,9 @@ impl<A> Broker<A> {
         guard: Option<VerificationGuard>,
         recompressed: Option<&RecompressedBatch>,
         copies: &mut CopyBuffer,
-    ) -> Result<AppendOutcome, AppendRejection> {
+    ) -> Result<AppendedBatch, AppendRejection> {
         let now_ms = self.now.wall_ms;
-        let appended = self.partitions.update(id, |partition| {
+        let outcome = self.partitions.update(id, |partition| {
             if self.store.rejects_append(&partition.topic().topic) {
                 return Err(AppendRejection::DiskFull);
             }
@@ -60,12 +69,15 @@ impl<A> Broker<A> {
                 .append_produced(now_ms, batch, origin, guard, recompressed, copies)
                 .map_err(AppendRejection::Partition)
         });
-        let appended = appended.ok_or(AppendRejection::NotLeader)??;
-        match &appended {
-            AppendOutcome::New(new) => self.store_new(id, new),
-            AppendOutcome::Duplicate { .. } => mark!(DedupHit),
+        match outcome {
+            None => Err(AppendRejection::NotLeader),
+            Some(Err(rejection)) => Err(rejection),
+            Some(Ok(AppendOutcome::New(new))) => Ok(self.store_new(id, new)),
+            Some(Ok(AppendOutcome::Duplicate { base_offset, timestamp_ms, .. })) => {
+                mark!(DedupHit);
+                Ok(AppendedBatch { base_offset, log_append_time_ms: timestamp_ms, is_new: false })
+            }
         }
-        Ok(appended)
     }
 
     /// Appends a marker in the open turn.
@@ -73,21 +85,20 @@ impl<A> Broker<A> {
         &mut self,
         id: PartitionId,
         marker: &TxnMarker,
-    ) -> Result<NewBatch, AppendRejection> {
+    ) -> Result<AppendedBatch, AppendRejection> {
         let now_ms = self.now.wall_ms;
         let new = self.partitions.update(id, |partition| partition.append_marker(now_ms, marker));
         let new = new.ok_or(AppendRejection::NotLeader)?.map_err(AppendRejection::Partition)?;
-        self.store_new(id, &new);
-        Ok(new)
+        Ok(self.store_new(id, new))
     }
 
-    fn store_new(&mut self, id: PartitionId, new: &NewBatch) {
-        self.store.append(id, new.batch.clone());
-        self.share_append(id, &new.batch);
-        self.turns.when_persisted(OnPersisted::HighWatermark {
-            partition: id,
-            last_offset: new.last_offset,
-        });
+    #[inline(always)]
+    fn store_new(&mut self, id: PartitionId, new: NewBatch) -> AppendedBatch {
+        let NewBatch { batch, base_offset, last_offset, log_append_time_ms } = new;
+        self.share_append(id, &batch);
+        self.store.append(id, batch);
+        self.turns.when_persisted(OnPersisted::HighWatermark { partition: id, last_offset });
+        AppendedBatch { base_offset, log_append_time_ms, is_new: true }
     }
 
     /// Closes the open turn early if it is close to outgrowing a journal frame. Use only for work

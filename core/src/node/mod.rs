@@ -97,11 +97,9 @@ impl Node {
             return self.reject_reserved_id(&input);
         }
         if let Some(cluster) = &mut self.cluster {
-            match cluster.intercept_input(broker, now, input) {
-                Some(input) => route_input(broker, input),
-                None => return,
-            }
-        } else if let Input::Request { id, client_id, .. } = &input
+            return cluster.handle(broker, now, input);
+        }
+        if let Input::Request { id, client_id, .. } = &input
             && JoinId::from_client_id(client_id).is_some()
         {
             let reason = "the sender is a broker of a cluster, and this broker is standalone";
@@ -195,6 +193,7 @@ const fn has_reserved_id(input: &Input) -> bool {
 }
 
 /// Routes an input to the component that handles it.
+#[inline(always)]
 fn route_input(broker: &mut ApiBroker, input: Input) {
     let now = broker.now;
     match input {

@@ -424,7 +424,7 @@ impl Store {
     }
 
     fn may_checkpoint(&self) -> bool {
-        self.phase == StorePhase::Running
+        self.is_running()
             && self.checkpoints.current.is_none()
             && !self.checkpoints.requested
             && !self.status.faulted

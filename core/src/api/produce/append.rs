@@ -2,13 +2,13 @@
 
 use super::expected_batches::ProducedBatch;
 use super::first_batches;
-use super::partition_state::{AppendedBatch, DelayedProduce, ProducePartitionStatus};
+use super::partition_state::{DelayedProduce, ProducePartitionStatus};
 use super::result::ProducePartitionResult;
 use crate::api::context::{IMPLICIT_ADD_VERSION, RequestContext};
 use crate::api::state::ApiBroker;
 use crate::api::topic_stats::TopicTraffic;
 use crate::batch::{BatchError, BatchErrorScope, CheckedBatch, CopyBuffer, is_stored_shared};
-use crate::broker::{BrokerTimer, OnPersisted};
+use crate::broker::{AppendedBatch, BrokerTimer, OnPersisted};
 use crate::error::ErrorCode;
 use crate::io::RequestId;
 use crate::partition::{AppendOrigin, Partition};
@@ -181,7 +181,7 @@ fn append_partition(
         recompressed,
         copies,
     ) {
-        Ok(ref outcome) => AppendedBatch::of(outcome),
+        Ok(appended) => appended,
         Err(rejected) => {
             let log_start = broker.partitions.get(&partition).map(Partition::log_start);
             return Err(ProducePartitionResult::rejected(&rejected, log_start));

@@ -34,6 +34,9 @@ use crate::time::Timestamp;
 use crate::types::TopicPartition;
 use crate::wire::ProduceRequest;
 
+/// The first version that names topics by their ids.
+const TOPIC_ID_VERSION: i16 = 13;
+
 pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: ProduceRequest) {
     let sets = || request.topics.iter().flat_map(|topic| &topic.partitions).map(|(_, set)| set);
     let transactional = sets().any(ValidatedRecords::is_transactional);
@@ -75,24 +78,24 @@ fn prepare(
 ) -> DelayedProduce {
     let sets = request.topics.iter().flat_map(|topic| &topic.partitions).map(|(_, set)| set);
     let bytes = sets.map(ValidatedRecords::good_bytes).sum();
-    let mut topics = Vec::with_capacity(request.topics.len());
     let mut parts = Vec::with_capacity(request.topics.iter().map(|it| it.partitions.len()).sum());
     // As in Kafka, a topic without partitions is omitted from the response.
-    for topic in request.topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
-        let by_id = context.version >= 13;
+    let topics = request.topics.into_iter().filter(|topic| !topic.partitions.is_empty());
+    for (topic_position, topic) in topics.enumerate() {
+        let by_id = context.version >= TOPIC_ID_VERSION;
         let known = if by_id {
             broker.meta.topic_by_id(topic.topic_id)
         } else {
             broker.meta.topic(topic.name.as_str())
         };
         let is_named = !by_id || known.is_some();
-        let response_name = known.map_or(topic.name, |known| known.name.clone());
-        topics.push((response_name.clone(), topic.topic_id, topic.partitions.len()));
+        let response_name = known.map_or(&topic.name, |known| &known.name);
         let topic_id = known.map_or(topic.topic_id, |known| known.id);
         for (index, set) in topic.partitions {
             let partition = known.and_then(|known| known.partition_id(index));
             let part = parts.push_mut(ProducePartitionStatus {
                 index,
+                topic_position,
                 topic: response_name.clone(),
                 topic_id,
                 id: partition,
@@ -125,7 +128,6 @@ fn prepare(
         bytes,
         deadline: Timestamp::default(),
         verifying_since: None,
-        topics,
         parts,
         pending,
         retry_at: None,

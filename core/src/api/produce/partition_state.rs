@@ -7,11 +7,11 @@ use alloc::vec::Vec;
 use super::expected_batches::ProducedBatch;
 use super::result::ProducePartitionResult;
 use crate::batch::{BatchError, BatchHeader, CheckedBatch};
-use crate::broker::OpenPartitions;
+use crate::broker::{AppendedBatch, OpenPartitions};
 use crate::error::ErrorCode;
-use crate::partition::{AppendOutcome, Partition, RecompressedBatch, VerificationGuard};
+use crate::partition::{Partition, RecompressedBatch, VerificationGuard};
 use crate::time::Timestamp;
-use crate::types::{Offset, PartitionId, TopicId, TopicName};
+use crate::types::{PartitionId, TopicId, TopicName};
 
 /// An in-flight Produce request.
 #[derive(Clone, Debug)]
@@ -23,8 +23,6 @@ pub(crate) struct DelayedProduce {
     pub(super) deadline: Timestamp,
     /// The time of the first verification attempt.
     pub(super) verifying_since: Option<Timestamp>,
-    /// The topics of the response: name, id and number of partitions.
-    pub(super) topics: Vec<(TopicName, TopicId, usize)>,
     pub(super) parts: Vec<ProducePartitionStatus>,
     /// The number of partitions whose result is unknown or cannot be sent yet.
     pub(super) pending: usize,
@@ -43,6 +41,8 @@ pub(crate) struct DelayedProduce {
 #[derive(Clone, Debug)]
 pub(super) struct ProducePartitionStatus {
     pub(super) index: i32,
+    /// The position of its topic in the response. A request can name a topic twice.
+    pub(super) topic_position: usize,
     pub(super) topic: TopicName,
     /// Zero if the request has an unknown topic name.
     pub(super) topic_id: TopicId,
@@ -60,26 +60,6 @@ pub(super) struct ProducePartitionStatus {
     pub(super) unused_header: Option<Box<BatchHeader>>,
     /// Whether [`first_batches`](super::first_batches) knows about the error in `result`.
     pub(super) is_error_recorded: bool,
-}
-
-/// What the response needs to know about an append.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct AppendedBatch {
-    base_offset: Offset,
-    log_append_time_ms: i64,
-    /// `false` for a duplicate.
-    pub(super) is_new: bool,
-}
-
-impl AppendedBatch {
-    pub(super) const fn of(outcome: &AppendOutcome) -> Self {
-        let log_append_time_ms = match outcome {
-            AppendOutcome::New(new) => new.log_append_time_ms,
-            AppendOutcome::Duplicate { timestamp_ms, .. } => *timestamp_ms,
-        };
-        let is_new = matches!(outcome, AppendOutcome::New(_));
-        Self { base_offset: outcome.base_offset(), log_append_time_ms, is_new }
-    }
 }
 
 impl ProducePartitionStatus {

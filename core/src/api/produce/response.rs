@@ -11,6 +11,7 @@ use kacrab_protocol::generated::produce_response::{
 };
 use verdict_collections::ChunkSet;
 
+use super::TOPIC_ID_VERSION;
 use super::partition_state::DelayedProduce;
 use super::partition_state::ProducePartitionStatus;
 use super::result::ProducePartitionResult;
@@ -20,6 +21,7 @@ use crate::cluster::PartitionLeader;
 use crate::error::ErrorCode;
 use crate::io::Output;
 use crate::mark;
+use crate::types::TopicId;
 use crate::wire::Response;
 
 /// Responds with the same error for every partition, replacing any earlier results.
@@ -75,15 +77,16 @@ pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, produce:
     } else {
         Vec::new()
     };
-    let mut parts = produce.parts.as_slice();
-    let mut responses = Vec::with_capacity(produce.topics.len());
-    for (name, topic_id, partitions) in &produce.topics {
-        let mut partition_responses = Vec::with_capacity(*partitions);
-        for part in parts.split_off(..*partitions).expect("each topic has its partitions") {
+    let topics = produce.parts.last().map_or(0, |last| last.topic_position + 1);
+    let mut responses = Vec::with_capacity(topics);
+    for parts in produce.parts.chunk_by(|a, b| a.topic_position == b.topic_position) {
+        let mut partition_responses = Vec::with_capacity(parts.len());
+        for part in parts {
             partition_responses.push(partition_response(broker, part, version));
         }
+        let topic_id = if version >= TOPIC_ID_VERSION { parts[0].topic_id } else { TopicId(0) };
         responses.push(TopicProduceResponse {
-            name: name.to_kafka(),
+            name: parts[0].topic.to_kafka(),
             topic_id: topic_id.to_kafka(),
             partition_responses,
             _unknown_tagged_fields: Vec::new(),

@@ -106,6 +106,9 @@ pub(super) fn respond(
         None => true,
         Some(topics) => topics.is_empty() && version == 0,
     };
+    if broker.placement().has_racks() {
+        cache_replicas(broker, request, all);
+    }
     let by_ids = uses_topic_ids(request);
     let mut seen = ChunkSet::new();
     let mut topics: Vec<MetadataResponseTopic> = if all {
@@ -170,6 +173,21 @@ pub(super) fn respond(
         ..Default::default()
     };
     broker.respond(context.id, Response::Metadata(data));
+}
+
+fn cache_replicas(broker: &mut ApiBroker, request: &MetadataRequestData, all: bool) {
+    let ids: Vec<TopicId> = if all {
+        broker.meta.topics().map(|topic| topic.id).collect()
+    } else {
+        let ids = request.topics.iter().flatten().map(|requested| {
+            let named = requested.name.as_ref().and_then(|name| broker.meta.topic(name.as_str()));
+            named.map_or(requested.topic_id.into(), |topic| topic.id)
+        });
+        ids.collect()
+    };
+    for id in ids {
+        broker.cache_replicas(id);
+    }
 }
 
 fn by_name(broker: &ApiBroker, name: &KafkaString, version: i16) -> MetadataResponseTopic {

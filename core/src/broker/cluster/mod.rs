@@ -29,7 +29,7 @@ use alloc::collections::BTreeSet;
 use super::on_persisted::PersistFailure;
 use super::{Broker, BrokerEvent};
 use crate::broker::mode::BrokerMode;
-use crate::cluster::{ClusterInput, ClusterOutput, LogChange, MembershipEvent};
+use crate::cluster::{ClusterInput, ClusterOutput, LogChange, MembershipEvent, SharedChange};
 use crate::config::BrokerConfig;
 use crate::damage::Impact;
 use crate::io::Output;
@@ -152,15 +152,22 @@ impl<A> Broker<A> {
     /// Records an appended batch as a change to be committed to the shared store.
     pub(super) fn share_append(&mut self, id: PartitionId, batch: &crate::batch::StoredBatch) {
         if self.mode.is_clustered() {
-            self.cluster.uncommitted.record(id, LogChange::Append(batch.clone()), &self.partitions);
+            self.cluster.uncommitted.record(SharedChange {
+                partition: id,
+                epoch: batch.header().partition_leader_epoch,
+                what: LogChange::Append(batch.clone()),
+            });
         }
     }
 
     /// Advances the log start offset in the open turn.
     pub(crate) fn move_log_start(&mut self, id: PartitionId, offset: Offset) {
         self.store.move_log_start(id, offset);
-        if self.mode.is_clustered() {
-            self.cluster.uncommitted.record(id, LogChange::LogStart(offset), &self.partitions);
+        if self.mode.is_clustered()
+            && let Some(epoch) = self.partitions.get(&id).map(Partition::leader_epoch)
+        {
+            let what = LogChange::LogStart(offset);
+            self.cluster.uncommitted.record(SharedChange { partition: id, epoch, what });
         }
     }
 

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use kacrab_protocol::KafkaString;
 use verdict_collections::ChunkMap;
 
-use super::replicas::{Candidates, ReplicaSet};
+use super::replicas::{Candidates, ReplicaSet, TopicReplicas};
 use crate::broker::mode::BrokerMode;
 use crate::broker::{Broker, Message};
 use crate::cluster::{BrokerEndpoint, ClusterPlacement, DepartedBroker, NodeId, PartitionLeader};
@@ -15,7 +15,7 @@ use crate::config::BrokerConfig;
 use crate::mark;
 use crate::metadata::MetadataImage;
 use crate::txn::TxnCoordinator;
-use crate::types::{PartitionId, TRANSACTION_STATE_TOPIC, TopicPartition};
+use crate::types::{PartitionId, TRANSACTION_STATE_TOPIC, TopicId, TopicPartition};
 
 /// More than any replication factor in practice.
 const FORMER_MEMBERS_MAX: usize = 100;
@@ -38,6 +38,9 @@ pub(in crate::broker) struct Placement {
     /// The racks of the live brokers that have one.
     racks: ChunkMap<NodeId, String>,
     candidates: Candidates,
+    /// The replicas of the topics that clients have asked for. With racks, choosing them visits every
+    /// broker for each partition.
+    cached_replicas: ChunkMap<TopicId, TopicReplicas>,
 }
 
 impl Placement {
@@ -65,7 +68,11 @@ impl Placement {
 
     fn update_candidates(&mut self) {
         let nodes = self.member_ids().filter(|node| !self.isolated.contains(node));
-        self.candidates = Candidates::new(nodes, |node| self.racks.get(&node).map(String::as_str));
+        let candidates = Candidates::new(nodes, |node| self.racks.get(&node).map(String::as_str));
+        if candidates != self.candidates {
+            self.candidates = candidates;
+            self.cached_replicas.clear();
+        }
     }
 
     fn member_ids(&self) -> impl Iterator<Item = NodeId> {
@@ -78,6 +85,7 @@ impl Placement {
 
     pub(super) fn set_leader(&mut self, id: PartitionId, leader: PartitionLeader) {
         self.leaders.insert(id, leader);
+        self.cached_replicas.remove(&id.topic_id);
     }
 
     pub(super) fn assign(&mut self, id: PartitionId, nodes: Vec<NodeId>) {
@@ -104,13 +112,18 @@ impl Placement {
     }
 
     pub(super) fn set_racks(&mut self, racks: ChunkMap<NodeId, String>) {
-        self.racks = racks;
-        self.update_candidates();
+        if racks != self.racks {
+            // The rack of an isolated leader matters too.
+            self.cached_replicas.clear();
+            self.racks = racks;
+            self.update_candidates();
+        }
     }
 
     /// Forgets the leader of a partition, and also its assignment if its topic was deleted.
     pub(super) fn forget(&mut self, id: PartitionId, meta: &MetadataImage) {
         self.leaders.remove(&id);
+        self.cached_replicas.remove(&id.topic_id);
         if !meta.has_partition(id) {
             self.assigned.remove(&id);
         }
@@ -214,7 +227,10 @@ impl<'a> PlacementView<'a> {
         let mut replicas = self.assigned(id).to_vec();
         let count = self.meta.replication_factor(id.topic_id);
         if replicas.is_empty() && count > 1 {
-            replicas = self.known.candidates.replicas(id, leader, self.rack_of(leader), count);
+            replicas = match self.cached_replicas(id, leader, count) {
+                Some(cached) => cached.clone(),
+                None => self.choose_replicas(id, leader, count),
+            };
             if replicas.len() < count && self.mode.is_clustered() {
                 self.add_unavailable_replicas(&mut replicas, id, count);
             }
@@ -229,6 +245,49 @@ impl<'a> PlacementView<'a> {
             .filter(|node| !in_sync.contains(node) && self.known.member(*node).is_none())
             .collect();
         ReplicaSet { replicas, in_sync, offline }
+    }
+
+    fn cached_replicas(
+        &self,
+        id: PartitionId,
+        leader: NodeId,
+        count: usize,
+    ) -> Option<&Vec<NodeId>> {
+        let topic = self.known.cached_replicas.get(&id.topic_id)?;
+        let replicas = topic.partitions.get(usize::try_from(id.partition).ok()?)?;
+        (topic.replication_factor == count && replicas.first() == Some(&leader)).then_some(replicas)
+    }
+
+    fn choose_replicas(&self, id: PartitionId, leader: NodeId, count: usize) -> Vec<NodeId> {
+        self.known.candidates.replicas(id, leader, self.rack_of(leader), count)
+    }
+
+    fn choose_topic_replicas(
+        &self,
+        topic_id: TopicId,
+        partitions: usize,
+        count: usize,
+    ) -> TopicReplicas {
+        let partitions = (0..).take(partitions).map(|partition| {
+            let id = PartitionId { topic_id, partition };
+            let leader = self.known.leader(id);
+            leader.map_or_else(Vec::new, |leader| self.choose_replicas(id, leader.node, count))
+        });
+        TopicReplicas { replication_factor: count, partitions: partitions.collect() }
+    }
+
+    /// Returns whether any live broker of a cluster has a rack.
+    pub(crate) fn has_racks(&self) -> bool {
+        self.known.has_racks()
+    }
+
+    pub(in crate::broker) fn check_invariants(&self) {
+        for (id, cached) in &self.known.cached_replicas {
+            let partitions = cached.partitions.len();
+            let chosen = self.choose_topic_replicas(*id, partitions, cached.replication_factor);
+            assert_eq!(*cached, chosen, "the cached replicas of {id:?}");
+            assert!(self.meta.topic_by_id(*id).is_some(), "a deleted topic has cached replicas");
+        }
     }
 
     /// Tools such as Terraform take the length of the list for the replication factor, so it must not
@@ -257,6 +316,20 @@ impl<'a> PlacementView<'a> {
 impl<A> Broker<A> {
     pub(crate) const fn placement(&self) -> PlacementView<'_> {
         self.cluster.placement.view(self.mode, &self.config, &self.meta)
+    }
+
+    /// Keeps the replicas of a topic until its leaders or the brokers change.
+    pub(crate) fn cache_replicas(&mut self, id: TopicId) {
+        let Some(topic) = self.meta.topic_by_id(id) else { return };
+        let partitions = topic.partitions.unsigned_abs() as usize;
+        let count = self.meta.replication_factor(id);
+        let cached = self.cluster.placement.cached_replicas.get(&id);
+        let is_current = cached
+            .is_some_and(|it| it.replication_factor == count && it.partitions.len() == partitions);
+        if count > 1 && !is_current {
+            let chosen = self.placement().choose_topic_replicas(id, partitions, count);
+            self.cluster.placement.cached_replicas.insert(id, chosen);
+        }
     }
 
     /// Applies the topics and leaders that the driver reports.

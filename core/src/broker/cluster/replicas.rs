@@ -21,8 +21,16 @@ pub(crate) struct ReplicaSet {
     pub(crate) offline: Vec<NodeId>,
 }
 
+/// The result of [`Candidates::replicas`] for each partition of a topic. It is empty for a partition
+/// without a leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct TopicReplicas {
+    pub(super) replication_factor: usize,
+    pub(super) partitions: Vec<Vec<NodeId>>,
+}
+
 /// The brokers that can lead, in the order of their ids, each with the number of its rack.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Candidates {
     brokers: Vec<(NodeId, usize)>,
     racks: Vec<Option<String>>,

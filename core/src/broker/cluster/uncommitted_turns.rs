@@ -6,11 +6,10 @@ use alloc::vec::Vec;
 
 use crate::broker::message::MessageQueue;
 use crate::broker::turn_queue::TurnQueue;
-use crate::broker::{Broker, MarkerReply, Message, OnPersisted, OpenPartitions};
-use crate::cluster::{ClusterOutput, ConfirmId, Leadership, LogChange, SharedChange};
+use crate::broker::{Broker, MarkerReply, Message, OnPersisted};
+use crate::cluster::{ClusterOutput, ConfirmId, Leadership, SharedChange};
 use crate::io::Output;
 use crate::outstanding::OutstandingWork;
-use crate::partition::Partition;
 use crate::store::TurnId;
 use crate::types::PartitionId;
 use crate::{mark, txn};
@@ -112,16 +111,10 @@ impl UncommittedTurns {
         self.unconfirmed.pop_front().map(|turn| turn.waiting)
     }
 
-    /// Adds a change to the open turn, if this broker leads the partition.
-    pub(super) fn record(
-        &mut self,
-        partition: PartitionId,
-        what: LogChange,
-        partitions: &OpenPartitions,
-    ) {
-        if let Some(epoch) = partitions.get(&partition).map(Partition::leader_epoch) {
-            self.open_changes.push(SharedChange { partition, epoch, what });
-        }
+    /// Adds a change to the open turn.
+    #[inline]
+    pub(super) fn record(&mut self, change: SharedChange) {
+        self.open_changes.push(change);
     }
 
     /// Discards the unsubmitted changes to a partition. Removes and returns all actions that wait

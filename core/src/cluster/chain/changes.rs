@@ -75,11 +75,11 @@ pub(crate) fn locate(changes: &[SharedChange]) -> BatchLocator {
 pub(crate) fn put_batch(parts: &mut Vec<Bytes>, open: &mut BytesMut, batch: &StoredBatch) {
     let size = u32::try_from(batch.size()).expect("a batch is at most 2 GiB");
     open.put_u32(size);
-    for part in batch.parts() {
+    for part in batch.as_parts() {
         if part.len() < SHARED_BYTES_MIN {
-            open.put_slice(&part);
+            open.put_slice(part);
         } else {
-            parts.extend([open.split().freeze(), part]);
+            parts.extend([open.split().freeze(), part.clone()]);
         }
     }
 }

@@ -70,16 +70,50 @@ impl ClusterRuntime {
         }
     }
 
-    /// Handles an input that is addressed to membership. Returns the input if the broker should
-    /// handle it.
-    pub(super) fn intercept_input(
+    /// Passes an input to membership or to the broker.
+    #[inline(always)]
+    pub(super) fn handle(&mut self, broker: &mut ApiBroker, now: Now, mut input: Input) {
+        self.membership.observe_clocks(now);
+        // An input is large, so a client's request is examined without moving it.
+        if let Input::Request { id, conn, client_id, request, .. } = &input
+            && JoinId::from_client_id(client_id).is_none()
+        {
+            if !self.admit_request(broker, now, *id, *conn, request) {
+                return;
+            }
+        } else {
+            let Some(rest) = self.intercept_input(broker, now, input) else { return };
+            input = rest;
+        }
+        super::route_input(broker, input);
+        broker.end_input();
+    }
+
+    /// Returns whether the broker should handle a request whose sender needs no verification.
+    fn admit_request(
         &mut self,
         broker: &mut ApiBroker,
         now: Now,
-        input: Input,
-    ) -> Option<Input> {
+        id: RequestId,
+        conn: ConnId,
+        request: &Request,
+    ) -> bool {
+        if let Some(ping) = peer_ping::read(request)
+            && broker.has_cluster_action(conn)
+        {
+            self.membership.on_ping(now.at, id.0, ping);
+            return false;
+        }
+        self.barrier.on_request(id, conn, matches!(request, Request::Produce(_)));
+        broker.cluster.uncommitted.set_backlogged(self.membership.is_backlogged());
+        // Other brokers must be able to connect, to learn whether they share an outage.
+        !self.membership.is_cut_off(now.at) || peer_ping::is_handshake(request)
+    }
+
+    /// Handles an input that is addressed to membership. Returns the input if the broker should
+    /// handle it.
+    fn intercept_input(&mut self, broker: &mut ApiBroker, now: Now, input: Input) -> Option<Input> {
         let membership = &mut self.membership;
-        membership.observe_clocks(now);
         match input {
             Input::Cluster(input) => match *input {
                 ClusterInput::Bucket { ticket, result } => {
@@ -118,17 +152,7 @@ impl ClusterRuntime {
                 self.unverified.push(request);
             }
             Input::Request { id, conn, ref request, .. } => {
-                if let Some(ping) = peer_ping::read(request)
-                    && broker.has_cluster_action(conn)
-                {
-                    membership.on_ping(now.at, id.0, ping);
-                    return None;
-                }
-                self.barrier.on_request(id, conn, matches!(request, Request::Produce(_)));
-                broker.cluster.uncommitted.set_backlogged(membership.is_backlogged());
-                // Other brokers must be able to connect, to learn whether they share an outage.
-                let is_served = !membership.is_cut_off(now.at) || peer_ping::is_handshake(request);
-                if is_served {
+                if self.admit_request(broker, now, id, conn, request) {
                     return Some(input);
                 }
             }
@@ -170,6 +194,11 @@ impl ClusterRuntime {
                 None => {}
             }
             if let Some(output) = broker.poll_output(now) {
+                if self.own_change_end.is_none()
+                    && self.barrier.passes_at_once(now.at, &output, broker, &self.membership)
+                {
+                    return Some(output);
+                }
                 self.on_broker_output(broker, now, output);
                 continue;
             }
@@ -211,12 +240,7 @@ impl ClusterRuntime {
             }
             match self.unverified.poll(now.at, &self.membership) {
                 Some(Verification::Rejected(output)) => return Some(output),
-                Some(Verification::Accepted(input)) => {
-                    if let Some(input) = self.intercept_input(broker, now, input) {
-                        super::route_input(broker, input);
-                        broker.end_input();
-                    }
-                }
+                Some(Verification::Accepted(input)) => self.handle_verified(broker, now, input),
                 None if self.stopping && self.membership.has_left() => {
                     self.stopping = false;
                     broker.stop();
@@ -225,6 +249,11 @@ impl ClusterRuntime {
                 None => return None,
             }
         }
+    }
+
+    #[inline(never)]
+    fn handle_verified(&mut self, broker: &mut ApiBroker, now: Now, input: Input) {
+        self.handle(broker, now, input);
     }
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {

@@ -54,6 +54,23 @@ impl OutputBarrier {
         self.in_flight.retain(|_, request| request.conn != conn);
     }
 
+    /// Ends the request of a response that has nothing to wait for, and returns whether it did. Most
+    /// responses thus bypass the queues, which must have been drained.
+    pub(super) fn passes_at_once(
+        &mut self,
+        now: Timestamp,
+        output: &Output,
+        broker: &ApiBroker,
+        membership: &Membership,
+    ) -> bool {
+        matches!(output, Output::Respond { .. })
+            && required_turn(broker, output).is_none()
+            && !membership.has_no_incarnation()
+            && membership.may_respond(now, now)
+            && !must_delay(now, output, broker, membership)
+            && self.completes(output)
+    }
+
     /// Queues an output. `changed` is the metadata end if the output results from this broker's own
     /// metadata change.
     pub(super) fn push(

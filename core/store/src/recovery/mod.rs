@@ -78,7 +78,7 @@ pub(crate) enum StorePhase {
 impl Store {
     /// Returns whether recovery has completed. The state that it read is durable.
     pub(super) fn is_running(&self) -> bool {
-        self.phase == StorePhase::Running
+        matches!(self.phase, StorePhase::Running)
     }
 
     /// Advances recovery until it needs the result of a file operation.

@@ -194,6 +194,13 @@ impl StoredBatch {
         self.parts.clone()
     }
 
+    /// Like [`Self::parts`], without cloning them.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn as_parts(&self) -> &[Bytes; 2] {
+        &self.parts
+    }
+
     /// Converts the batch into its [`Self::parts`].
     #[must_use]
     #[inline]

@@ -296,12 +296,12 @@ impl TxnCoordinator {
     /// Returns when [`tick`](Self::tick) should next be called, if ever.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {
-        let open = self.shards.values().any(TxnShard::has_deadlines);
-        let idle = self.shards.values().any(TxnShard::has_idle);
+        // This runs after every input, so the partitions are visited only if a sweep is scheduled.
+        let shards = || self.shards.values();
         Timestamp::earliest(&[
             self.timers.first().map(|(at, _)| *at),
-            self.abort_sweep_at.filter(|_| open),
-            self.expiry_sweep_at.filter(|_| idle),
+            self.abort_sweep_at.filter(|_| shards().any(TxnShard::has_deadlines)),
+            self.expiry_sweep_at.filter(|_| shards().any(TxnShard::has_idle)),
         ])
     }
 

@@ -81,6 +81,18 @@ fn replicas_start_with_the_leader_and_cover_all_racks() {
 }
 
 #[test]
+fn earlier_metadata_requests_do_not_affect_the_replicas() {
+    let mut cluster = TestCluster::with(&[1, 2, 3], in_racks);
+    create(&mut cluster, 20, 3, &[]);
+    for node in [4, 5, 6] {
+        metadata(&mut cluster, 1);
+        cluster.join(node);
+        cluster.pass_ms(10_000);
+        assert_eq!(metadata(&mut cluster, 1).topics, metadata(&mut cluster, node).topics);
+    }
+}
+
+#[test]
 fn replica_count_grows_to_a_default_replication_factor_and_stays_there() {
     let mut cluster = TestCluster::with(&[1], in_racks);
     create(&mut cluster, 2, -1, &[]);

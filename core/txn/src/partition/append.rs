@@ -5,7 +5,7 @@ use verdict_collections::Entry;
 
 use super::error::AppendError;
 use super::last_stable_offset::UnstableTransactions;
-use super::producers::ProducerStateEntry;
+use super::producers::{ProducerStateEntry, is_sequence_after};
 use super::recompression::{RecompressedBatch, RecompressionTarget};
 use super::rollback::{AppendUndo, ProducerUndo, TxnChange};
 use super::verification::{VerificationGuard, VerificationRequirement};
@@ -336,7 +336,9 @@ impl Partition {
         let producer_id = header.producer_id;
         let sequence = header.base_sequence;
         let lowest = self.verifications.get(producer_id).map(|it| it.lowest_sequence);
-        if let Some(expected) = lowest.filter(|lowest| *lowest < sequence) {
+        // If sequences wrap, a later batch has the lowest one.
+        let is_earlier = |lowest: &i32| *lowest < sequence && !is_sequence_after(*lowest, sequence);
+        if let Some(expected) = lowest.filter(is_earlier) {
             return Err(AppendError::OutOfOrderSequence { producer_id, sequence, expected });
         }
         mark!(SequenceReused);

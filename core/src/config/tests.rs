@@ -73,6 +73,7 @@ fn error_message_names_the_offending_property() {
             "99999999999",
             "num.partitions: invalid value \"99999999999\", expected int",
         ),
+        ("num.partitions", "0", "num.partitions: 0 is outside the valid range 1 to 2147483647"),
         (
             "delete.topic.enable",
             "yes",

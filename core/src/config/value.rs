@@ -2,6 +2,7 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 
 /// An error from parsing a property value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +16,8 @@ pub(super) enum ValueError {
 /// A type that a property can have.
 pub(super) trait ConfigValue: Sized {
     const KIND: &'static str;
+    /// The range of a numeric type, which a property's own bounds can only narrow.
+    const RANGE: RangeInclusive<i64> = i64::MIN..=i64::MAX;
     fn parse(text: &str) -> Option<Self>;
     fn to_text(&self) -> String;
     /// Returns the number to check against the bounds, if the type is numeric.
@@ -29,6 +32,8 @@ pub(super) fn parse_bounded<V: ConfigValue>(
     max: i64,
 ) -> Result<V, ValueError> {
     let value = V::parse(text.trim()).ok_or(ValueError::WrongType(V::KIND))?;
+    let min = min.max(*V::RANGE.start());
+    let max = max.min(*V::RANGE.end());
     match value.number() {
         Some(number) if number < min || number > max => Err(ValueError::OutOfBounds { min, max }),
         _ => Ok(value),
@@ -36,9 +41,10 @@ pub(super) fn parse_bounded<V: ConfigValue>(
 }
 
 macro_rules! numbers {
-    ($($type:ty = $kind:literal,)*) => {$(
+    ($($type:ty = $kind:literal $range:expr,)*) => {$(
         impl ConfigValue for $type {
             const KIND: &'static str = $kind;
+            const RANGE: RangeInclusive<i64> = $range;
             fn parse(text: &str) -> Option<Self> {
                 text.parse().ok()
             }
@@ -51,10 +57,16 @@ macro_rules! numbers {
         }
     )*};
 }
-numbers! { i16 = "short", i32 = "int", i64 = "long", u64 = "long", }
+numbers! {
+    i16 = "short" i16::MIN as i64..=i16::MAX as i64,
+    i32 = "int" i32::MIN as i64..=i32::MAX as i64,
+    i64 = "long" i64::MIN..=i64::MAX,
+    u64 = "long" 0..=i64::MAX,
+}
 
 impl<V: ConfigValue> ConfigValue for Option<V> {
     const KIND: &'static str = V::KIND;
+    const RANGE: RangeInclusive<i64> = V::RANGE;
 
     fn parse(text: &str) -> Option<Self> {
         if text.is_empty() { Some(None) } else { V::parse(text).map(Some) }

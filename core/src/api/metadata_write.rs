@@ -76,7 +76,7 @@ fn plan(
 ) -> Result<PlannedChange, ErrorCode> {
     Ok(match request {
         Request::CreatePartitions(request) => topics::create_partitions(broker, request)?,
-        Request::AlterConfigs(request) => configs::alter(broker, request),
+        Request::AlterConfigs(request) => configs::alter(broker, context, request),
         Request::IncrementalAlterConfigs(request) => {
             configs::incremental_alter(broker, context, request)
         }

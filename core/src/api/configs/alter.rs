@@ -2,6 +2,7 @@
 //! and the response is sent once its records are persisted. Only one change is in flight at a time;
 //! later requests wait for it.
 
+use crate::api::client_diagnosis::log_rejection;
 use crate::api::context::RequestContext;
 use crate::audit::audit;
 use crate::metadata::protection::{PROTECTED, PlannedConfigs};
@@ -21,7 +22,7 @@ use verdict_collections::ChunkSet;
 
 use super::{
     BROKER, BROKER_LOGGER, CLIENT_METRICS, ConfigResourceError, GROUP, TOPIC, check_broker,
-    client_metrics, loggers, map_resources, unsupported,
+    client_metrics, loggers, map_resources, type_name, unsupported,
 };
 use crate::api::planned_change::PlannedChange;
 use crate::api::state::ApiBroker;
@@ -57,6 +58,8 @@ pub(crate) fn incremental_alter(
     let planned = protect_topics(broker, planned);
     if !request.validate_only {
         set_loggers(broker, context, request, &planned);
+        let resources = request.resources.iter().map(|one| (one.resource_type, &one.resource_name));
+        log_first_rejection(broker, context, resources, &planned);
     }
     let make_response = |outcome: ErrorCode| {
         let responses = request.resources.iter().zip(&planned).map(|(one, planned)| {
@@ -76,13 +79,21 @@ pub(crate) fn incremental_alter(
     plan_change(broker, request.validate_only, &planned, make_response)
 }
 
-pub(crate) fn alter(broker: &ApiBroker, request: &AlterConfigsRequestData) -> PlannedChange {
+pub(crate) fn alter(
+    broker: &ApiBroker,
+    context: &RequestContext,
+    request: &AlterConfigsRequestData,
+) -> PlannedChange {
     let planned = map_resources(
         &request.resources,
         |one| (one.resource_type, &one.resource_name),
         |one| plan_replace(broker, one),
     );
     let planned = protect_topics(broker, planned);
+    if !request.validate_only {
+        let resources = request.resources.iter().map(|one| (one.resource_type, &one.resource_name));
+        log_first_rejection(broker, context, resources, &planned);
+    }
     let make_response = |outcome: ErrorCode| {
         let responses = request.resources.iter().zip(&planned).map(|(one, planned)| {
             let (error_code, error_message) = error_fields(planned, outcome);
@@ -98,6 +109,21 @@ pub(crate) fn alter(broker: &ApiBroker, request: &AlterConfigsRequestData) -> Pl
         Response::AlterConfigs(AlterConfigsResponseData { responses, ..Default::default() })
     };
     plan_change(broker, request.validate_only, &planned, make_response)
+}
+
+/// The error's message is omitted, because it can quote a password.
+fn log_first_rejection<'a>(
+    broker: &ApiBroker,
+    context: &RequestContext,
+    resources: impl Iterator<Item = (i8, &'a KafkaString)>,
+    planned: &[PlannedConfigChange],
+) {
+    for ((kind, name), planned) in resources.zip(planned) {
+        if let Err(error) = planned {
+            let object = format_args!("config change of {} {:?}", type_name(kind), name.as_str());
+            return log_rejection(broker, context, error.code, object);
+        }
+    }
 }
 
 /// Rejects each change that, with those before it, would shorten the retention of a protected topic.

@@ -50,6 +50,17 @@ fn each_destructive_request_is_logged_with_its_client_and_the_former_value() {
 }
 
 #[test]
+fn rejected_config_change_is_logged_without_its_value() {
+    let broker = Broker::start("").with_orders();
+    broker.try_run("topic alter orders --config retention.ms=secret").unwrap_err();
+    assert_contains(
+        &broker.log(),
+        &["rejected a request: config change of TOPIC", "INVALID_CONFIG"],
+    );
+    assert!(!broker.log().contains("secret"));
+}
+
+#[test]
 fn rate_limit_drops_no_audit_event() {
     let broker = Broker::start("");
     let names = (0..120).map(|number| format!("t{number}")).collect::<Vec<_>>().join(" ");

@@ -5,20 +5,20 @@ use alloc::vec::Vec;
 
 use verdict_collections::ChunkMap;
 
-use crate::stale::{SenderConnections, StaleRequest};
+use crate::stale::SenderConnections;
 
 /// Clients choose their ids, so further ones are counted together.
 const COUNTED_CLIENTS_MAX: usize = 100;
 const COUNTED_ID_BYTES_MAX: usize = 200;
 
-/// The number of connections that were closed for one client id and one reason.
+/// The number of rejected requests of one client id, for one reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 #[non_exhaustive]
 pub struct StaleRequestCount {
     /// `None` stands for all clients that exceed the limit on counters.
     pub client_id: Option<Arc<str>>,
-    /// `superseded` or `unverifiable`.
+    /// `superseded` or `unverifiable` if the connection was closed, or else `retry_requested`.
     pub reason: &'static str,
     /// The number since the start.
     pub count: u64,
@@ -32,7 +32,7 @@ pub(crate) struct StaleRequests {
     /// must not displace the senders.
     pub(super) replaced_commits: SenderConnections,
     pub(super) coordinators: SenderConnections,
-    counts: ChunkMap<(Option<Arc<str>>, StaleRequest), u64>,
+    counts: ChunkMap<(Option<Arc<str>>, &'static str), u64>,
 }
 
 impl StaleRequests {
@@ -49,13 +49,13 @@ impl StaleRequests {
     pub(crate) fn counts(&self) -> Vec<StaleRequestCount> {
         let counts = self.counts.iter().map(|((client_id, reason), count)| StaleRequestCount {
             client_id: client_id.clone(),
-            reason: if *reason == StaleRequest::Superseded { "superseded" } else { "unverifiable" },
+            reason,
             count: *count,
         });
         counts.collect()
     }
 
-    pub(super) fn count(&mut self, client_id: &Arc<str>, reason: StaleRequest) {
+    pub(super) fn count(&mut self, client_id: &Arc<str>, reason: &'static str) {
         let mut key = (Some(client_id.clone()), reason);
         let is_full = self.counts.len() >= COUNTED_CLIENTS_MAX && !self.counts.contains_key(&key);
         if is_full || client_id.len() > COUNTED_ID_BYTES_MAX {

@@ -104,6 +104,7 @@ fn verify_by_retry(
     ) {
         return None;
     }
+    broker.api.stale_requests.count(&context.client_id, "retry_requested");
     let mut code = ErrorCode::CoordinatorLoadInProgress;
     if let Request::Produce(produce) = request {
         code = ErrorCode::NotEnoughReplicas;
@@ -145,7 +146,8 @@ fn close_on_error(
     result: Result<(), StaleRequest>,
 ) -> bool {
     let Err(error) = result else { return false };
-    broker.api.stale_requests.count(&context.client_id, error);
+    let label = if error == StaleRequest::Superseded { "superseded" } else { "unverifiable" };
+    broker.api.stale_requests.count(&context.client_id, label);
     // The driver logs the reason with the client and the API.
     let reason = if error == StaleRequest::Superseded {
         mark!(StaleRequestRejected);

@@ -1,5 +1,7 @@
 //! Tests the batches of a classic producer on a connection that is older than a move.
 
+use alloc::vec::Vec;
+
 use super::admin::assign;
 use super::test_cluster::TestCluster;
 use crate::io::{ConnId, Input};
@@ -63,6 +65,16 @@ fn librdkafka_keeps_its_connection_by_retrying() {
         [0, 1, 0, 1].map(|it| moved.send(it)),
         [NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS, 0, 0].map(Some)
     );
+}
+
+#[test]
+fn requested_retry_is_counted() {
+    let mut moved = Moved::with_client("librdkafka");
+    moved.send(0);
+    moved.send(0);
+    let counts = moved.cluster.broker(moved.node).inner.view().stale_requests();
+    let counts: Vec<_> = counts.iter().map(|it| (it.reason, it.count)).collect();
+    assert_eq!(counts, [("retry_requested", 1)]);
 }
 
 #[test]

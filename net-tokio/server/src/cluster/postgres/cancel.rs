@@ -4,18 +4,21 @@
 //! (pgbouncer/pgbouncer#846).
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::TryFutureExt as _;
-use futures_util::future::{MapOk, join_all};
+use futures_util::future::MapOk;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpStream, UnixStream, lookup_host};
+use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 use tokio_postgres::CancelToken;
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 use tokio_postgres_rustls::MakeRustlsConnect;
+
+use super::url::Host;
 
 /// Longer than the default of PgBouncer's `cancel_wait_timeout`.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -23,43 +26,36 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(15);
 /// A request to end the statement of one connection.
 pub(super) struct CancelRequest {
     pub(super) token: CancelToken,
-    pub(super) host: String,
-    pub(super) port: u16,
+    pub(super) host: Host,
+    /// The peer of that connection, unless it uses a Unix socket. After a failover, the name of the host
+    /// may lead to another server.
+    pub(super) address: Option<SocketAddr>,
     pub(super) tls: MakeRustlsConnect,
 }
 
 impl CancelRequest {
     pub(super) async fn send(self) {
         // The protocol has no response, so only the statement's own result shows whether this worked.
-        let _ = timeout(CANCEL_TIMEOUT, self.send_to_host()).await;
+        let _ = timeout(CANCEL_TIMEOUT, self.connect_and_send()).await;
     }
 
-    async fn send_to_host(&self) -> io::Result<()> {
-        if self.host.starts_with('/') {
-            return self
-                .send_on(
-                    UnixStream::connect(format!("{}/.s.PGSQL.{}", self.host, self.port)).await?,
-                )
-                .await;
+    async fn connect_and_send(&self) -> io::Result<()> {
+        if let Some(address) = self.address {
+            return self.send_on(TcpStream::connect(address).await?).await;
         }
-        // The library does not say which address it has used. Any other server ignores the key.
-        let addresses = lookup_host((self.host.as_str(), self.port)).await?;
-        join_all(
-            addresses.map(|address| async move {
-                self.send_on(TcpStream::connect(address).await?).await
-            }),
-        )
-        .await;
-        Ok(())
+        let path = format!("{}/.s.PGSQL.{}", self.host.name, self.host.port);
+        self.send_on(UnixStream::connect(path).await?).await
     }
 
     async fn send_on<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         &self,
         socket: S,
     ) -> io::Result<()> {
-        let tls =
-            MakeTlsConnect::<PassiveClose<S>>::make_tls_connect(&mut self.tls.clone(), &self.host)
-                .map_err(io::Error::other)?;
+        let tls = MakeTlsConnect::<PassiveClose<S>>::make_tls_connect(
+            &mut self.tls.clone(),
+            &self.host.name,
+        )
+        .map_err(io::Error::other)?;
         self.token
             .cancel_query_raw(PassiveClose(socket), PassiveClose(tls))
             .await

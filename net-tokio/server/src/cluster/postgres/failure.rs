@@ -17,6 +17,8 @@ const USE_SESSION_MODE: &str =
 pub(super) enum Failure {
     #[error("{}", describe(.0))]
     Client(#[from] tokio_postgres::Error),
+    #[error("cannot resolve the name of the host: {0}")]
+    Lookup(io::Error),
     #[error("the server did not respond in time")]
     TimedOut,
     #[error(transparent)]
@@ -136,6 +138,7 @@ impl Failure {
                 kinds.find(|kind| *kind != FailureKind::Transient).unwrap_or(FailureKind::Transient)
             }
             Self::TimedOut
+            | Self::Lookup(_)
             | Self::Rejected(_)
             | Self::Replaced
             | Self::Loading

@@ -224,9 +224,7 @@ impl Pool {
         }
         self.servers.is_in_doubt.store(true, Relaxed);
         let cancelled = async {
-            self.servers
-                .cancel(connection.primary.host, connection.session.client.cancel_token())
-                .await;
+            self.servers.cancel(connection.session.cancel_request()).await;
             response.await
         };
         timeout(self.servers.url.connect_timeout, cancelled).await.unwrap_or(Err(Failure::TimedOut))

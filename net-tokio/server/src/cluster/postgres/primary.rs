@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::join_all;
 use tokio::time::timeout;
-use tokio_postgres::{CancelToken, Config};
+use tokio_postgres::Config;
 use tokio_postgres_rustls::MakeRustlsConnect;
 use verdict_transport::entropy::entropy;
 use verdict_transport::tls;
@@ -16,7 +16,7 @@ use super::failure::{Failure, HostFailure};
 use super::history::{Choice, History, HostState, Primary, Rejection, ServerReport};
 use super::password;
 use super::session::Session;
-use super::url::{DatabaseUrl, Durability, InvalidUrl};
+use super::url::{DatabaseUrl, Durability, Host, InvalidUrl};
 use crate::metrics::database::DatabaseMonitor;
 
 struct ExaminedServer {
@@ -50,29 +50,21 @@ impl Servers {
 
     /// Asks the server to end a statement. One that waits for a lock or for the standby would outlive
     /// its connection, and repeated attempts would use up `max_connections`.
-    pub(super) async fn cancel(&self, host: usize, token: CancelToken) {
-        let host = &self.url.hosts[host];
-        let request = CancelRequest {
-            token,
-            host: host.name.clone(),
-            port: host.port,
-            tls: self.tls.clone(),
-        };
+    pub(super) async fn cancel(&self, request: CancelRequest) {
         // The task keeps its connection open if the server is slow.
         let _ = timeout(self.url.connect_timeout, tokio::spawn(request.send())).await;
     }
 
     async fn with_timeout<T>(
         &self,
-        host: usize,
-        token: CancelToken,
+        cancel: CancelRequest,
         statements: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
         // A pooler ignores the cancellation if the connection has already been closed.
         let mut statements = Box::pin(statements);
         let result = timeout(self.url.connect_timeout, &mut statements).await;
         if result.is_err() {
-            self.cancel(host, token).await;
+            self.cancel(cancel).await;
         }
         result.unwrap_or(Err(Failure::TimedOut))
     }
@@ -88,11 +80,9 @@ impl Servers {
                 && report.database.is_some()
                 && Primary::new(primary.host, &report) == primary
             {
-                let token = session.client.cancel_token();
                 return self
                     .with_timeout(
-                        primary.host,
-                        token,
+                        session.cancel_request(),
                         Connection::prepare(session, primary, self.url.durability),
                     )
                     .await;
@@ -110,8 +100,7 @@ impl Servers {
                 self.is_in_doubt.store(false, Relaxed);
                 let server = servers.swap_remove(primary.host)?;
                 self.with_timeout(
-                    primary.host,
-                    server.session.client.cancel_token(),
+                    server.session.cancel_request(),
                     self.adopt(server, primary, known != Some(primary)),
                 )
                 .await
@@ -120,12 +109,8 @@ impl Servers {
                 let session = servers.swap_remove(host)?.session;
                 let reason =
                     format!("{} lacks requests that a process has relied on", self.address(host));
-                self.with_timeout(
-                    host,
-                    session.client.cancel_token(),
-                    session.record_loss(&reason, after_us),
-                )
-                .await?;
+                self.with_timeout(session.cancel_request(), session.record_loss(&reason, after_us))
+                    .await?;
                 Err(Rejection::DataLost(reason).into())
             }
             Choice::FormerPrimary(host) => Err(Failure::FormerPrimary(self.address(host))),
@@ -164,16 +149,15 @@ impl Servers {
     async fn examine(&self, index: usize) -> Result<ExaminedServer, Failure> {
         let host = &self.url.hosts[index];
         let mut config = self.url.config.clone();
-        config.host(&host.name).port(host.port);
         if let Some(password) = password::read(&self.url, host)? {
             config.password(password);
         }
         let opened =
-            timeout(self.url.connect_timeout, Session::open(&config, self.tls.clone())).await;
+            timeout(self.url.connect_timeout, Session::open(&config, host, &self.tls)).await;
         let session = opened.unwrap_or(Err(Failure::TimedOut))?;
-        let report = self.with_timeout(index, session.client.cancel_token(), async {
+        let report = self.with_timeout(session.cancel_request(), async {
             if self.history().primary().is_none() {
-                self.reject_transaction_pooler(&session, &config).await?;
+                self.reject_transaction_pooler(&session, &config, host).await?;
             }
             let receipts = self.history().receipts();
             session.report(&self.url, &receipts).await
@@ -187,9 +171,10 @@ impl Servers {
         &self,
         session: &Session,
         config: &Config,
+        host: &Host,
     ) -> Result<(), Failure> {
         let own = session.backend().await?;
-        let other = async { Session::open(config, self.tls.clone()).await?.backend().await };
+        let other = async { Session::open(config, host, &self.tls).await?.backend().await };
         let other = timeout(self.url.connect_timeout / 3, other).await;
         if matches!(other, Ok(Ok(other)) if other == own) || session.backend().await? != own {
             return Err(Failure::TransactionPooler);

@@ -1,16 +1,20 @@
 //! A new connection to a server: its settings, what it finds there, and the creation of the tables.
 
 use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use tokio::net::lookup_host;
 use tokio::task::JoinHandle;
 use tokio_postgres::error::{Severity, SqlState};
 use tokio_postgres::{AsyncMessage, Client, Config, SimpleQueryMessage};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use super::cancel::CancelRequest;
 use super::failure::Failure;
 use super::history::{Lineage, Receipt, ServerReport};
-use super::url::{DatabaseUrl, Durability};
+use super::url::{DatabaseUrl, Durability, Host};
 
 /// * The server reports a commit that stopped waiting for the standby only with a warning.
 /// * A plan that was made while the table was small must not scan it later.
@@ -104,6 +108,9 @@ pub(super) fn columns(receipts: &[Receipt]) -> (Vec<i64>, Vec<i64>) {
 /// A connection on which no request has been prepared yet.
 pub(super) struct Session {
     pub(super) client: Client,
+    host: Host,
+    address: Option<SocketAddr>,
+    tls: MakeRustlsConnect,
     /// The last warning from the server.
     warning: Arc<Mutex<Option<String>>>,
     task: JoinHandle<()>,
@@ -117,8 +124,39 @@ impl Drop for Session {
 }
 
 impl Session {
-    pub(super) async fn open(config: &Config, tls: MakeRustlsConnect) -> Result<Self, Failure> {
-        let (client, mut connection) = config.connect(tls).await?;
+    /// Tries the addresses of a host in turn. The library would too, but does not say which one it has used.
+    pub(super) async fn open(
+        config: &Config,
+        host: &Host,
+        tls: &MakeRustlsConnect,
+    ) -> Result<Self, Failure> {
+        if host.name.starts_with('/') {
+            return Self::open_at(config, host, None, tls).await;
+        }
+        let mut failure = Failure::Lookup(io::Error::other("the name has no address"));
+        for address in
+            lookup_host((host.name.as_str(), host.port)).await.map_err(Failure::Lookup)?
+        {
+            match Self::open_at(config, host, Some(address), tls).await {
+                Ok(session) => return Ok(session),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    async fn open_at(
+        config: &Config,
+        host: &Host,
+        address: Option<SocketAddr>,
+        tls: &MakeRustlsConnect,
+    ) -> Result<Self, Failure> {
+        let mut config = config.clone();
+        config.host(&host.name).port(host.port);
+        if let Some(address) = address {
+            config.hostaddr(address.ip());
+        }
+        let (client, mut connection) = config.connect(tls.clone()).await?;
         let warning: Arc<Mutex<Option<String>>> = Arc::default();
         let last_warning = Arc::clone(&warning);
         // The library passes on a warning before the end of the response that follows it.
@@ -133,7 +171,16 @@ impl Session {
                 }
             }
         });
-        Ok(Self { client, warning, task })
+        Ok(Self { client, host: host.clone(), address, tls: tls.clone(), warning, task })
+    }
+
+    pub(super) fn cancel_request(&self) -> CancelRequest {
+        CancelRequest {
+            token: self.client.cancel_token(),
+            host: self.host.clone(),
+            address: self.address,
+            tls: self.tls.clone(),
+        }
     }
 
     pub(super) fn take_warning(&self) -> Option<String> {

@@ -34,6 +34,16 @@ pub struct ListenerSecurity {
     pub(crate) connection_rate_max: i32,
 }
 
+/// Rejects a custom principal builder, without which ACLs would apply to other principals.
+pub(super) fn check_principal_builder(scope: &PropertyScope<'_>) -> Result<(), InvalidConfig> {
+    if scope.get(PRINCIPAL_BUILDER).is_some_and(|class| class != DEFAULT_PRINCIPAL_BUILDER) {
+        let reason = "custom principal builders are not supported: remove this property to use \
+                      Kafka's default";
+        return Err(scope.invalid(PRINCIPAL_BUILDER, reason));
+    }
+    Ok(())
+}
+
 impl ListenerSecurity {
     /// Returns the configuration of a plaintext listener without authentication or limits.
     pub(crate) fn plaintext() -> Self {
@@ -56,12 +66,7 @@ impl ListenerSecurity {
         warnings: &mut Vec<String>,
     ) -> Result<Self, Vec<InvalidConfig>> {
         let scope = properties.for_listener(name);
-        let mut errors = Vec::new();
-        if scope.get(PRINCIPAL_BUILDER).is_some_and(|class| class != DEFAULT_PRINCIPAL_BUILDER) {
-            let reason = "custom principal builders are not supported: remove this property to use \
-                     Kafka's default";
-            errors.push(scope.invalid(PRINCIPAL_BUILDER, reason));
-        }
+        let mut errors = Vec::from_iter(check_principal_builder(&scope).err());
         let rules = SslPrincipalMapper::read(scope.get(MAPPING_RULES));
         let rules =
             rules.map_err(|error| errors.push(scope.invalid(MAPPING_RULES, error.to_string())));

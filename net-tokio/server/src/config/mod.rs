@@ -30,7 +30,9 @@ use verdict_transport::properties::Properties;
 pub use self::environment::ContainerEnvironment;
 pub use self::server_properties::ServerProperties;
 pub use self::sources::RawProperties;
-use crate::config::listener_security::{AuthRequirement, ListenerSecurity};
+use crate::config::listener_security::{
+    AuthRequirement, ListenerSecurity, check_principal_builder,
+};
 use crate::logging;
 
 /// The complete configuration of a server.
@@ -159,6 +161,11 @@ impl ServerConfig {
                 let properties = self.asked.properties();
                 warnings.extend(self.listeners.unknown_listener_warnings(properties));
                 self.guards.clear();
+                if all.is_empty() {
+                    errors.extend(
+                        check_principal_builder(&properties.for_listener("PLAINTEXT")).err(),
+                    );
+                }
                 for listener in &all {
                     let name = listener.name.as_str();
                     let protocol = listener.protocol;

@@ -317,6 +317,13 @@ mod tests {
     }
 
     #[test]
+    fn custom_principal_builder_is_rejected_without_listeners() {
+        let properties = raw_properties("principal.builder.class=x.Y\n", &[]);
+        let errors = properties.apply(&mut ServerConfig::default(), false).expect_err("rejected");
+        assert!(errors[0].contains("custom principal builders"), "{errors:?}");
+    }
+
+    #[test]
     fn overridden_value_is_not_validated() {
         let text =
             "num.partitions=x\nnum.partitions=2\nauthorizer.class.name=x.Y\nlog.dirs=/a,/b\n";

@@ -8,7 +8,7 @@ use kacrab_protocol::generated::{ErrorCode, FetchResponseData, OffsetFetchRespon
 use super::Response;
 
 /// Returns the first non-zero error code in a response, or 0 if there is none. Intended for
-/// requests about a single topic, partition or key. Returns 0 for APIs that it does not cover.
+/// requests about a single topic, partition or key.
 #[must_use]
 pub fn code_of(response: &Response) -> i16 {
     match response {
@@ -69,31 +69,11 @@ pub fn code_of(response: &Response) -> i16 {
             first(data.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code))
         }
         Response::ConsumerGroupDescribe(data) => first(data.groups.iter().map(|g| g.error_code)),
-        Response::ShareGroupHeartbeat(_)
-        | Response::StreamsGroupHeartbeat(_)
-        | Response::StreamsGroupDescribe(_)
-        | Response::ShareFetch(_)
-        | Response::ShareAcknowledge(_)
-        | Response::DescribeShareGroupOffsets(_) => {
+        other => {
             let mut first = None;
-            response.for_each_error(|code| _ = first.get_or_insert(code));
+            other.for_each_error(|code| _ = first.get_or_insert(code));
             first.unwrap_or(0)
         }
-        other => token_or_node_code(other),
-    }
-}
-
-const fn token_or_node_code(response: &Response) -> i16 {
-    match response {
-        Response::CreateDelegationToken(data) => data.error_code,
-        Response::RenewDelegationToken(data) => data.error_code,
-        Response::ExpireDelegationToken(data) => data.error_code,
-        Response::DescribeDelegationToken(data) => data.error_code,
-        Response::UnregisterBroker(data) => data.error_code,
-        Response::UnregisterController(data) => data.error_code,
-        Response::AddRaftVoter(data) => data.error_code,
-        Response::RemoveRaftVoter(data) => data.error_code,
-        _ => 0,
     }
 }
 
@@ -130,11 +110,25 @@ pub fn code_name(code: i16) -> String {
 
 #[cfg(test)]
 mod tests {
+    use kacrab_protocol::generated::IncrementalAlterConfigsResponseData;
+    use kacrab_protocol::generated::incremental_alter_configs_response::AlterConfigsResourceResponse;
+
     use super::*;
 
     #[test]
     fn error_code_names_match_kafka() {
         assert_eq!(code_name(16), "NOT_COORDINATOR");
         assert_eq!(code_name(45), "OUT_OF_ORDER_SEQUENCE_NUMBER");
+    }
+
+    #[test]
+    fn error_of_a_config_resource_is_found() {
+        let responses = [0, 40]
+            .map(|error_code| AlterConfigsResourceResponse { error_code, ..Default::default() });
+        let data = IncrementalAlterConfigsResponseData {
+            responses: responses.into(),
+            ..Default::default()
+        };
+        assert_eq!(code_of(&Response::IncrementalAlterConfigs(data)), 40);
     }
 }

@@ -6,7 +6,7 @@ use verdict_core::config::BrokerConfig;
 use verdict_core::io::ConnId;
 use verdict_core::node::BrokerMetrics;
 use verdict_core::txn::summary::TxnSummary;
-use verdict_core::wire::{Request, Response};
+use verdict_core::wire::{Request, Response, code_of};
 
 use super::report::{abbreviate, is_change, mismatch};
 use super::{CHECK_CONFIG, CheckFailure, CheckResult};
@@ -71,40 +71,6 @@ const RETRIABLE_CODES: [i16; 5] = [
     NOT_COORDINATOR,
     CONCURRENT_TRANSACTIONS,
 ];
-
-/// Returns the first error code in a response, or 0 if there is none.
-fn code_of(response: &Response) -> i16 {
-    let first = |mut codes: Vec<i16>| {
-        codes.retain(|code| *code != 0);
-        codes.first().copied().unwrap_or(0)
-    };
-    match response {
-        Response::DeleteGroups(data) => {
-            first(data.results.iter().map(|group| group.error_code).collect())
-        }
-        Response::DeleteTopics(data) => {
-            first(data.responses.iter().map(|topic| topic.error_code).collect())
-        }
-        Response::DeleteRecords(data) => {
-            let partitions = data.topics.iter().flat_map(|topic| &topic.partitions);
-            first(partitions.map(|partition| partition.error_code).collect())
-        }
-        Response::OffsetDelete(data) => {
-            let partitions = data.topics.iter().flat_map(|topic| &topic.partitions);
-            let codes = partitions.map(|partition| partition.error_code);
-            first(core::iter::once(data.error_code).chain(codes).collect())
-        }
-        Response::ListTransactions(data) => data.error_code,
-        Response::ListGroups(data) => data.error_code,
-        Response::DescribeGroups(data) => {
-            first(data.groups.iter().map(|group| group.error_code).collect())
-        }
-        Response::ConsumerGroupDescribe(data) => {
-            first(data.groups.iter().map(|group| group.error_code).collect())
-        }
-        other => verdict_core::wire::code_of(other),
-    }
-}
 
 /// Returns whether the timestamp of a producer may be this much later than that of its last record.
 fn may_postpone_expiry(

@@ -67,9 +67,6 @@ impl SearchCommand<'_> {
         if self.args.protections {
             search = search.with_protections()?;
         }
-        if self.args.unreduced {
-            search = search.with_idle_requests()?;
-        }
         search.jobs = self.jobs;
         search.is_unreduced = self.args.unreduced;
         let is_random = matches!(self.strategy, Strategy::Random { .. });

@@ -127,7 +127,7 @@ pub struct Search {
     pub ignored: Vec<&'static str>,
     /// The number of threads.
     pub jobs: usize,
-    /// Whether polls, reads and lease renewals are points too.
+    /// Whether polls, reads and lease renewals are points too, and `cluster.skip_idle_requests` is off.
     pub is_unreduced: bool,
     /// Whether the fault of an instance also ends at points that cannot affect it. Tests compare both searches.
     #[doc(hidden)]
@@ -216,26 +216,26 @@ impl Search {
         Ok(Self { table: protected.table, scenario: protected.scenario, ..self })
     }
 
-    /// Searches with all requests and all checks of the broker, whatever the file says.
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`Self::new`].
-    #[doc(hidden)]
-    pub fn with_idle_requests(mut self) -> Result<Self, SearchError> {
-        if !self.skips_idle_requests() {
-            return Ok(self);
+    /// Returns the search to run instead of this one, if `is_unreduced` overrides `cluster.skip_idle_requests`.
+    fn with_idle_requests(&self) -> Result<Option<Self>, SearchError> {
+        if !self.is_unreduced || !self.has_skip_idle_requests() {
+            return Ok(None);
         }
-        self.table["cluster"]["skip_idle_requests"] = false.into();
-        let full = Self::new(&self.table.to_string(), Bounds::default())?;
-        Ok(Self { scenario: full.scenario, ..self })
+        let mut table = self.table.clone();
+        table["cluster"]["skip_idle_requests"] = false.into();
+        let scenario = Self::new(&table.to_string(), Bounds::default())?.scenario;
+        Ok(Some(Self { table, scenario, kinds: self.kinds.clone(), ignored: Vec::new(), ..*self }))
     }
 
-    /// Returns whether `cluster.skip_idle_requests` is on.
+    fn has_skip_idle_requests(&self) -> bool {
+        self.table.get("cluster").and_then(|it| it.get("skip_idle_requests")) == Some(&true.into())
+    }
+
+    /// Returns whether the search omits idle requests and some checks of the broker.
     #[doc(hidden)]
     #[must_use]
     pub fn skips_idle_requests(&self) -> bool {
-        self.table.get("cluster").and_then(|it| it.get("skip_idle_requests")) == Some(&true.into())
+        !self.is_unreduced && self.has_skip_idle_requests()
     }
 
     /// Returns the number of the scenario's own invariants.
@@ -263,6 +263,9 @@ impl Search {
     ///
     /// Fails if a counterexample does not reproduce.
     pub fn sample(&self, faults: u8, observer: Observer<'_>) -> Result<SearchReport, SearchError> {
+        if let Some(full) = self.with_idle_requests()? {
+            return full.sample(faults, observer);
+        }
         let start = || Cursor::start(self, self.scenario.seed().map(|seed| seed.number));
         let first_faults = start()
             .and_then(|root| root.look_ahead(self, faults > 0))
@@ -281,6 +284,9 @@ impl Search {
     ///
     /// Fails if a counterexample does not reproduce.
     pub fn exhaust(&self, faults: u8, observer: Observer<'_>) -> Result<SearchReport, SearchError> {
+        if let Some(full) = self.with_idle_requests()? {
+            return full.exhaust(faults, observer);
+        }
         let start = || Cursor::start(self, self.scenario.seed().map(|seed| seed.number));
         let Ok((mut first_faults, _)) = start().and_then(|root| root.look_ahead(self, faults > 0))
         else {
@@ -315,6 +321,9 @@ impl Search {
         faults: u8,
         observer: Observer<'_>,
     ) -> Result<SearchReport, SearchError> {
+        if let Some(full) = self.with_idle_requests()? {
+            return full.explore(seeds, faults, observer);
+        }
         self.run_tasks(seeds.end.saturating_sub(seeds.start), observer, &|worker, task| {
             // A TOML integer is signed.
             let seed = (seeds.start + task) & i64::MAX as u64;

@@ -201,6 +201,18 @@ fn second_batch_does_not_overtake_a_failed_first_one() {
 }
 
 #[test]
+fn unreduced_search_skips_no_idle_request() {
+    let design =
+        include_str!("../../../../scenarios/catalogue/no-rewind-after-abort.protected.toml");
+    let events = |is_unreduced| {
+        let mut search = Search::new(design, Bounds::default()).unwrap();
+        search.is_unreduced = is_unreduced;
+        exhaust(&search, 0).coverage.events
+    };
+    assert!(events(true) > events(false));
+}
+
+#[test]
 fn search_around_services_needs_an_invariant() {
     let text = "title = 't'\n[[topic]]\nname = 'in'\nrecords = ['a']\n[[service]]\nname = 's'\nreads = ['in']";
     assert!(matches!(Search::new(text, Bounds::default()), Err(SearchError::NoInvariant)));

@@ -254,7 +254,7 @@ fn clustered() -> ClusteredDriver {
 }
 
 #[library_benchmark]
-#[bench::one(setup = clustered, config = node_at_most(19_000))]
+#[bench::one(setup = clustered, config = node_at_most(18_500))]
 fn clustered_produce_to(mut driver: ClusteredDriver) -> ClusteredDriver {
     let before = driver.acknowledged;
     driver.meter = node_step;

@@ -26,8 +26,9 @@ impl ApiBroker {
     }
 
     /// Returns the next output, or `None` once the input and all resulting messages have been
-    /// processed.
-    pub(crate) fn poll_output(&mut self, now: Now) -> Option<Output> {
+    /// processed. `is_put_delayed` says that the open turns could not be committed yet, even if they
+    /// were on the disk.
+    pub(crate) fn poll_output(&mut self, now: Now, is_put_delayed: bool) -> Option<Output> {
         self.now = now;
         loop {
             if let Some(output) = self.next_output() {
@@ -38,7 +39,11 @@ impl ApiBroker {
                 self.process_effects();
                 continue;
             }
-            self.store.flush();
+            if is_put_delayed && self.can_defer_write() {
+                self.store.flush_without_journal();
+            } else {
+                self.store.flush();
+            }
             if !self.store.has_events() {
                 return self.next_output();
             }

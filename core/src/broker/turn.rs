@@ -16,6 +16,9 @@ use crate::store::{StorageError, TurnId};
 use crate::txn::LogAppendError;
 use crate::types::{Offset, PartitionId, TxnDecision, TxnMarker};
 
+/// A larger write saves little by growing further.
+const DEFERRED_WRITE_BYTES_MAX: u64 = 32 * 1024;
+
 /// What a response or a coordinator needs to know about an append.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AppendedBatch {
@@ -158,6 +161,13 @@ impl<A> Broker<A> {
             self.complete(waiting);
         }
         true
+    }
+
+    /// Returns whether the next journal write can wait for more Produce requests, because it is small and
+    /// nothing but their commit depends on it.
+    pub(crate) fn can_defer_write(&self) -> bool {
+        self.turns.is_one_mergeable_turn()
+            && self.store.next_write_bytes().is_some_and(|bytes| bytes < DEFERRED_WRITE_BYTES_MAX)
     }
 
     pub(super) fn turns_persisted(&mut self, through: TurnId) {

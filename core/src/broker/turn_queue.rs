@@ -59,6 +59,11 @@ impl TurnQueue {
         self.unpersisted.back().filter(|turn| turn.is_mergeable).map(|turn| turn.id)
     }
 
+    /// Returns whether a single turn is unpersisted, with nothing but the batches of Produce requests.
+    pub(super) fn is_one_mergeable_turn(&self) -> bool {
+        self.unpersisted.len() == 1 && self.newest_mergeable().is_some()
+    }
+
     pub(super) fn merge_open(&mut self) {
         let newest = self.unpersisted.back_mut().expect("the store has extended a turn");
         verdict_collections::append_to_batch(&mut newest.waiting, &mut self.open_turn);

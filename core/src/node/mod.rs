@@ -163,7 +163,7 @@ impl Node {
     pub fn poll_output(&mut self, now: Now) -> Option<Output> {
         match &mut self.cluster {
             Some(cluster) => cluster.poll_output(&mut self.broker, now),
-            None => self.broker.poll_output(now),
+            None => self.broker.poll_output(now, false),
         }
     }
 

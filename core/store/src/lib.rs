@@ -270,6 +270,18 @@ impl Store {
         self.pump();
     }
 
+    /// Like [`Store::flush`], but leaves the queued turns for a later call.
+    #[doc(hidden)]
+    pub fn flush_without_journal(&mut self) {
+        self.pump();
+    }
+
+    /// Returns the size of the journal write that [`Store::flush`] would emit.
+    #[doc(hidden)]
+    pub fn next_write_bytes(&self) -> Option<u64> {
+        self.journal.wants_write().then(|| self.journal.waiting_bytes())
+    }
+
     /// Returns the last ended turn and the last persisted turn. After recovery has read the
     /// journal, the turns that it found count as persisted.
     #[must_use]

@@ -19,7 +19,7 @@ pub(crate) struct ClusteredDriver {
     now: Now,
     files: InMemoryFiles,
     bucket: InMemoryBucket,
-    /// The results of the I/O, which arrive in the next millisecond.
+    /// The results from the bucket, which arrive in the next millisecond.
     results: VecDeque<Input>,
     requests: u64,
     sequence: i32,
@@ -65,11 +65,13 @@ impl ClusteredDriver {
             }
             black_box(self.node.next_timeout());
         });
+        // Like the server's small writes, file operations complete before the next request.
+        let mut file_results = Vec::new();
         for output in outputs {
             match output {
-                Output::File { ticket, op } => self
-                    .results
-                    .push_back(Input::FileDone { ticket, result: self.files.perform(op) }),
+                Output::File { ticket, op } => {
+                    file_results.push(Input::FileDone { ticket, result: self.files.perform(op) });
+                }
                 Output::Cluster(ClusterOutput::Bucket { ticket, op }) => {
                     let result = Ok(self.bucket.perform(op));
                     self.results
@@ -81,6 +83,9 @@ impl ClusteredDriver {
                 }
                 _ => {}
             }
+        }
+        for result in file_results {
+            self.step(result);
         }
     }
 

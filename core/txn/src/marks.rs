@@ -661,6 +661,8 @@ marks! {
     ConnectionVerifiedByRetry = "api.stale.verified_by_retry",
     /// The batches of a Produce request were added to a turn that was waiting for the disk.
     TurnsMerged = "node.turns_merged",
+    /// Batches were written to the disk that had waited in memory for the next PUT.
+    DeferredWriteStarted = "node.deferred_write_started",
 }
 
 impl Mark {

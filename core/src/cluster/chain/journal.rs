@@ -69,6 +69,8 @@ struct OpenJournalObject {
     changes: Vec<SharedChange>,
     bytes: usize,
     since: Timestamp,
+    /// The time at which its PUT was due, if it then had to wait for a deferred write to the disk.
+    awaits_write_since: Option<Timestamp>,
 }
 
 /// The journal of an incarnation in the bucket.
@@ -232,7 +234,8 @@ impl BucketJournal {
         if self.next_put_at(heartbeat_ms)? > now {
             return None;
         }
-        let OpenJournalObject { turns, changes, bytes, since } = core::mem::take(&mut self.open);
+        let OpenJournalObject { turns, changes, bytes, since, .. } =
+            core::mem::take(&mut self.open);
         let waiting = (bytes, if turns.is_empty() { now } else { since });
         let number = self.next;
         let nonce = self.next_nonce();
@@ -261,6 +264,19 @@ impl BucketJournal {
         Some((number, op))
     }
 
+    /// Returns whether a turn whose write to the disk is deferred would still join the open object. An
+    /// object waits for such a write only once, so that a slow disk cannot postpone it for ever.
+    pub(crate) const fn can_await_write(&self) -> bool {
+        !self.open.turns.is_empty() && !self.expects_more && self.open.awaits_write_since.is_none()
+    }
+
+    /// Makes a PUT that is due wait briefly for the write that has just started.
+    pub(crate) fn await_write(&mut self, now: Timestamp, heartbeat_ms: u64) {
+        if self.can_await_write() && self.next_put_at(heartbeat_ms).is_some_and(|at| at <= now) {
+            self.open.awaits_write_since = Some(now);
+        }
+    }
+
     /// Returns the time at which the next PUT should start.
     fn next_put_at(&self, heartbeat_ms: u64) -> Option<Timestamp> {
         let in_flight = self.uncommitted.values().filter(|object| !object.is_written).count();
@@ -281,10 +297,12 @@ impl BucketJournal {
         let latency_ms = self.put_latency_us / 1_000;
         let overlap_ms = (latency_ms / IN_FLIGHT_MAX as u64).max(SPACING_MS_MIN);
         let spacing_ms = if in_flight == 0 { 0 } else { overlap_ms };
-        let more_turns_ms = if self.expects_more { MORE_TURNS_WAIT_MS } else { 0 };
         let linger_ms = if self.open.bytes < LINGER_BYTES_MAX { self.linger_ms } else { 0 };
-        let batched_at =
-            self.open.since.after_ms((latency_ms / BATCHING_DELAY_DIVISOR).max(more_turns_ms));
+        let mut batched_at = self.open.since.after_ms(latency_ms / BATCHING_DELAY_DIVISOR);
+        if self.expects_more {
+            let since = self.open.awaits_write_since.unwrap_or(self.open.since);
+            batched_at = batched_at.max(since.after_ms(MORE_TURNS_WAIT_MS));
+        }
         Some(
             self.last_put_at
                 .after_ms(spacing_ms.max(linger_ms))

@@ -5,6 +5,7 @@ use super::metadata_prefetch::PrefetchStage;
 use super::op_kind::{BucketOpKind, RetriedOpKind};
 use super::{BrokerView, Membership, MembershipOutput};
 use crate::cluster::chain::failure_detector::{FailureDetector, SealWriter};
+use crate::cluster::chain::journal::BucketJournal;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::metadata::snapshot;
@@ -47,6 +48,22 @@ impl Membership {
             self.idle = self.components_timeout().filter(|until| now < *until).map(|until| {
                 IdleState { until, is_loading_logs, journal_at: self.journal_timeout() }
             });
+        }
+    }
+
+    /// Returns whether earlier turns are waiting for a PUT that is not due. It is `false` after every
+    /// tick and every result from the bucket, because those can make the PUT due.
+    pub(crate) fn is_put_delayed(&self, now: Timestamp) -> bool {
+        self.idle.is_some_and(|idle| now < idle.until && idle.journal_at.is_none_or(|at| now < at))
+            && self.view.journal.as_ref().is_some_and(BucketJournal::can_await_write)
+    }
+
+    /// Lets the next PUT include the turn whose write was deferred while [`Self::is_put_delayed`].
+    pub(crate) fn on_deferred_write(&mut self, now: Timestamp) {
+        let heartbeat_ms = self.view.heartbeat_ms();
+        if let Some(journal) = &mut self.view.journal {
+            journal.await_write(now, heartbeat_ms);
+            self.on_journal_changed();
         }
     }
 

@@ -25,6 +25,7 @@ use crate::cluster::{
 };
 use crate::health::Health;
 use crate::io::{ConnId, FileError, FileOp, FileOutcome, Input, Output, RequestId, Ticket};
+use crate::mark;
 use crate::metadata::MetadataImage;
 use crate::outstanding::OutstandingWork;
 use crate::time::{Now, Timestamp};
@@ -46,6 +47,9 @@ pub(super) struct ClusterRuntime {
     unverified: UnverifiedRequests,
     /// The metadata end offset, set while the broker processes a metadata change that it proposed.
     own_change_end: Option<u64>,
+    /// Whether Produce requests are collecting in one turn, which is written to the disk just before
+    /// the next PUT. Otherwise each would need a write, a result and a confirmation of its own.
+    is_write_deferred: bool,
     /// Whether the node is waiting to hand over its partitions before it stops.
     stopping: bool,
 }
@@ -66,6 +70,7 @@ impl ClusterRuntime {
             disk_probe: DiskProbe::default(),
             unverified: UnverifiedRequests::default(),
             own_change_end: None,
+            is_write_deferred: false,
             stopping: false,
         }
     }
@@ -193,7 +198,8 @@ impl ClusterRuntime {
                 Some(output) => return Some(output),
                 None => {}
             }
-            if let Some(output) = broker.poll_output(now) {
+            let is_put_delayed = self.membership.is_put_delayed(now.at);
+            if let Some(output) = broker.poll_output(now, is_put_delayed) {
                 if self.own_change_end.is_none()
                     && self.barrier.passes_at_once(now.at, &output, broker, &self.membership)
                 {
@@ -203,6 +209,7 @@ impl ClusterRuntime {
                 continue;
             }
             self.own_change_end = None;
+            self.set_write_deferred(now, is_put_delayed && broker.can_defer_write());
             let store_problem = broker.store.problem(now.at).map(crate::health::of_writes);
             if let Some(op) = self.disk_probe.poll_op(now.at, store_problem, &broker.config) {
                 return Some(Output::File { ticket: PROBE_TICKET, op });
@@ -215,7 +222,8 @@ impl ClusterRuntime {
             let node = BrokerView {
                 open: &broker.partitions,
                 topics: &broker.meta,
-                has_more: broker.cluster.uncommitted.has_unsubmitted_turns(),
+                has_more: !self.is_write_deferred
+                    && broker.cluster.uncommitted.has_unsubmitted_turns(),
                 is_loading_logs: broker.has_pending_leader_loads(),
                 has_failing_disk: self.disk_probe.problem().is_some(),
                 is_cordoned: &|| broker.is_cordoned(),
@@ -249,6 +257,14 @@ impl ClusterRuntime {
                 None => return None,
             }
         }
+    }
+
+    fn set_write_deferred(&mut self, now: Now, is_deferred: bool) {
+        if self.is_write_deferred && !is_deferred {
+            mark!(DeferredWriteStarted);
+            self.membership.on_deferred_write(now.at);
+        }
+        self.is_write_deferred = is_deferred;
     }
 
     #[inline(never)]

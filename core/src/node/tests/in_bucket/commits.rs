@@ -203,3 +203,32 @@ fn requests_that_share_a_turn_are_rolled_back_together() {
     cluster.restart(1);
     assert_eq!(cluster.read("t-0", 0), []);
 }
+
+/// Sends ten requests one after another, while the next PUT waits for the linger time. Also
+/// returns the number of their turns.
+fn write_ten_before_a_put() -> (TestCluster, u64) {
+    let mut cluster = TestCluster::with(&[1], |config| config.verdict_bucket_linger_ms = 50);
+    cluster.create(1, &[]);
+    cluster.produce_record("t-0", 0, 1);
+    cluster.bucket_ops.clear();
+    let (before, _) = cluster.broker(1).inner.view().turns();
+    let requests: Vec<_> = (1..=10).map(|key| cluster.record("t-0", key, 1)).collect();
+    let ids: Vec<_> = requests.into_iter().map(|it| cluster.broker(1).send(12, it)).collect();
+    for (offset, id) in (1..).zip(ids) {
+        assert_eq!(produced(cluster.await_response(1, id)), Ok(offset));
+    }
+    let (after, _) = cluster.broker(1).inner.view().turns();
+    (cluster, after.0 - before.0)
+}
+
+#[test]
+fn requests_that_wait_for_the_same_put_share_a_turn() {
+    let (_, turns) = write_ten_before_a_put();
+    assert_eq!(turns, 2);
+}
+
+#[test]
+fn deferred_write_joins_the_put_that_it_has_waited_for() {
+    let (cluster, _) = write_ten_before_a_put();
+    assert_eq!(cluster.count("create", ""), 1);
+}

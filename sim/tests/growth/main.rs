@@ -68,6 +68,7 @@ fn recorded_input(work: &mut dyn FnMut()) -> u64 {
 }
 
 fn timed_input(work: &mut dyn FnMut()) -> u64 {
+    #[allow(clippy::disallowed_methods, reason = "elapsed time is only reported")]
     let start = Instant::now();
     work();
     let micros = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);

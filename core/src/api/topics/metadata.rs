@@ -106,9 +106,7 @@ pub(super) fn respond(
         None => true,
         Some(topics) => topics.is_empty() && version == 0,
     };
-    if broker.placement().has_racks() {
-        cache_replicas(broker, request, all);
-    }
+    cache_replicas(broker, request, all);
     let by_ids = uses_topic_ids(request);
     let mut seen = ChunkSet::new();
     let mut topics: Vec<MetadataResponseTopic> = if all {
@@ -176,6 +174,9 @@ pub(super) fn respond(
 }
 
 fn cache_replicas(broker: &mut ApiBroker, request: &MetadataRequestData, all: bool) {
+    if !broker.placement().has_racks() {
+        return;
+    }
     let ids: Vec<TopicId> = if all {
         broker.meta.topics().map(|topic| topic.id).collect()
     } else {

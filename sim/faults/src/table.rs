@@ -182,7 +182,7 @@ faults! {
         story: "the write stalls",
     }
     DerivedFileDamaged = "derived-file-damaged" {
-        effect: "A snapshot or an index is damaged while the broker is down.",
+        effect: "Snapshots, an index or a leader epoch checkpoint are damaged while the broker is down.",
         tools: &[(Random, "")],
         rate: Rate::per_occasion(Label::DerivedDamaged, 5_000),
     }

@@ -22,7 +22,7 @@ use super::phase::{BootStep, BrokerPhase, LoadTarget, MetadataLoad};
 use super::{Broker, BrokerEvent, BrokerTimer, BrokerTimerQueue};
 use crate::io::Output;
 use crate::mark;
-use crate::partition::{LogConfig, Partition};
+use crate::partition::{LogConfig, Partition, snapshot};
 use crate::store::{LogSnapshot, RecoveredLog, SnapshotKind};
 use crate::time::Now;
 use crate::types::{
@@ -102,7 +102,7 @@ impl<A> Broker<A> {
         let is_ours = |id| is_standalone && (id == PartitionId::METADATA || meta.has_partition(id));
         self.store.resolve_unknown_dirs(is_ours);
         let mut configs = ChunkMap::new();
-        for log in core::mem::take(&mut self.boot.recovered) {
+        for mut log in core::mem::take(&mut self.boot.recovered) {
             if !self.store.holds(log.id) {
                 continue;
             }
@@ -116,6 +116,7 @@ impl<A> Broker<A> {
                 segment_bytes(&config, &self.config),
                 config.segment_ms,
             );
+            self.postpone_expiry_in_rebuilt_snapshot(&mut log, config.producer_id_expiration_ms);
             let mut partition = Partition::recover(log.id, topic, config, epoch, &log, now_ms);
             if self.config.has_protections() {
                 partition.enable_protections(now_ms, &log.tail);
@@ -142,6 +143,20 @@ impl<A> Broker<A> {
             self.boot.checkpoint(&mut self.store);
         }
         self.write_boot_record();
+    }
+
+    /// Keeps the producers with old timestamps whose batches the store has replaced by a snapshot.
+    /// It does so for deleted batches and for a long scan, and knows neither the time nor the
+    /// protections.
+    fn postpone_expiry_in_rebuilt_snapshot(&self, log: &mut RecoveredLog, expiration_ms: i64) {
+        if !self.config.has_protections() || self.store.has_snapshot(log.id) {
+            return;
+        }
+        let Some((_, bytes)) = &mut log.snapshot else { return };
+        let now_ms = self.now.wall_ms;
+        if let Some(postponed) = snapshot::with_postponed_expiry(bytes, now_ms, expiration_ms) {
+            *bytes = postponed;
+        }
     }
 
     /// Writes the boot record, unless it is already persisted.

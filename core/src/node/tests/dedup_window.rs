@@ -356,6 +356,26 @@ fn retry_of_a_batch_with_old_timestamps_is_deduplicated() {
 }
 
 #[test]
+fn retry_with_old_timestamps_is_deduplicated_after_the_scan_of_a_long_log() {
+    let (mut node, p) = after_old_record();
+    // With a journal of 1 MiB, the scan replaces more than 256 batches by a snapshot.
+    for _ in 0..300 {
+        node.plain("t-0", 1);
+    }
+    let mut node = node.restart_after(|files| files.remove_all(".snapshot"));
+    assert_eq!(node.write("t-0", p, 0, 1), Ok(0));
+    assert_eq!(node.restart().write("t-0", p, 0, 1), Ok(0));
+}
+
+#[test]
+fn restart_with_an_intact_snapshot_does_not_postpone_expiry() {
+    let (mut node, _) = after_old_record();
+    node = node.restart();
+    node.now.wall_ms += 86_400_000;
+    assert_eq!(node.restart().producers("t-0").len(), 0);
+}
+
+#[test]
 fn producer_with_old_timestamps_expires_a_day_after_its_append() {
     let (mut node, _) = after_old_record();
     node.now.wall_ms += 86_400_000;

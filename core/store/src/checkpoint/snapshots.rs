@@ -77,6 +77,13 @@ impl Store {
         snapshot.is_some_and(|file| file.offset == offset)
     }
 
+    /// Returns whether the last checkpoint has a usable snapshot of a log. If it has none, the
+    /// snapshot of the recovered log was rebuilt from batches.
+    #[doc(hidden)]
+    pub fn has_snapshot(&self, id: PartitionId) -> bool {
+        self.logs.by_id.get(&id).is_some_and(|log| log.durable.snapshot.is_some())
+    }
+
     /// Returns whether a snapshot of this size is worth extending.
     #[doc(hidden)]
     pub const fn extends_snapshot(&self, bytes: usize) -> bool {

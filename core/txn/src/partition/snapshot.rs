@@ -244,6 +244,24 @@ pub fn with_lost_batches(snapshot: &[u8]) -> Option<Bytes> {
     Some(encode(entries.iter().map(|(id, entry)| (*id, entry))))
 }
 
+/// Returns a snapshot that was rebuilt from batches, with the expiry of its producers postponed as
+/// by [`enable_protections`](super::Partition::enable_protections). Batches do not say when they
+/// were appended, so a producer with old timestamps would otherwise expire at once.
+///
+/// Returns `None` if `snapshot` is unreadable.
+#[doc(hidden)]
+#[must_use]
+pub fn with_postponed_expiry(snapshot: &[u8], now_ms: i64, expiration_ms: i64) -> Option<Bytes> {
+    let mut entries = decode_map(snapshot).ok()?;
+    for entry in entries.values_mut() {
+        // An entry without batches has no retry to recognize, and may stand for expired producers.
+        if entry.window.last().is_some() {
+            entry.postpone_expiry(now_ms, expiration_ms);
+        }
+    }
+    Some(encode(entries.iter().map(|(id, entry)| (*id, entry))))
+}
+
 /// Returns the retained batches that Kafka's entry alone can represent.
 fn window_of(last: Option<&BatchMeta>, last_timestamp_ms: i64) -> RetainedBatches {
     let mut window = RetainedBatches::default();

@@ -34,7 +34,7 @@ use crate::world::file_regions;
 
 /// An upper bound on the steps of any recovery.
 const MAX_STEPS: u32 = 50_000;
-/// The maximum number of fetch attempts for a partition, which may not be served yet.
+/// The maximum number of fetch attempts at one offset of a partition, which may not be served yet.
 const MAX_ATTEMPTS: u32 = 200;
 const MAX_BYTES: i32 = 1 << 20;
 
@@ -246,9 +246,11 @@ impl ShadowNode {
 
     /// Reads a partition to its end.
     fn read(&mut self, part: PartitionNumber) -> Event {
-        let mut from = 0;
+        let mut from: i64 = 0;
         let mut batches = Vec::new();
-        for _ in 0..MAX_ATTEMPTS {
+        let mut attempts = 0;
+        while attempts < MAX_ATTEMPTS {
+            attempts += 1;
             let request = fetch(part, from, false, 0, MAX_BYTES);
             let Some(response) = self.request(12, request) else { break };
             match code_of(&response) {
@@ -256,7 +258,7 @@ impl ShadowNode {
                 // The earlier records were deleted.
                 OFFSET_OUT_OF_RANGE => {
                     let Some(found) = self.request(7, list_offsets(TOPIC, part, -2)) else { break };
-                    from = listed_offset(&found).unwrap_or(from);
+                    from = from.max(listed_offset(&found).unwrap_or(from));
                     continue;
                 }
                 // A clustered broker creates the topic asynchronously, so it is retried.
@@ -273,7 +275,12 @@ impl ShadowNode {
             else {
                 break;
             };
-            from = more.last().map_or(from, |batch| batch.last + 1);
+            let next = more.last().map_or(from, |batch| batch.last + 1);
+            // A Fetch may end with its segment, and a log can have any number of segments.
+            if next > from {
+                attempts = 0;
+            }
+            from = next;
             batches.extend(more);
             if from >= high_watermark {
                 return match self.find_unlisted_abort(part, log_start, &batches) {

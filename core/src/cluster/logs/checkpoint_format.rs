@@ -126,7 +126,10 @@ impl CheckpointEncoder {
                 put_segment_v2(open, segment);
             }
         }
-        self.cut(leadership, Section::State, 0, PART_BYTES_MIN);
+        // A repack changes the segments of idle logs, and must not rewrite their large states.
+        let has_large_state =
+            prefix.log_state_ref.is_none() && prefix.log_state.bytes() >= PART_BYTES_MIN;
+        self.cut(leadership, Section::State, 0, if has_large_state { 0 } else { PART_BYTES_MIN });
         let open = &mut self.open;
         open.put_i64(prefix.holes_end);
         open.put_i64(prefix.end);

@@ -3,7 +3,8 @@
 //! The [entry](super::checkpoint_format) of each log is divided into parts. A layer is a shared object
 //! with some parts. A checkpoint names its layers and holds the parts that differ from them, and the
 //! newest version of each part counts. Once these differences are large, they become a layer. Layers
-//! are merged as in a log-structured merge tree, so their number grows only logarithmically.
+//! are merged as in a log-structured merge tree, so their number grows only logarithmically. A layer
+//! that is mostly outdated is replaced alone, and the later ones stay.
 //!
 //! ```text
 //! checkpoint: [number of a layer u64], oldest first; parts
@@ -38,29 +39,41 @@ use crate::types::{PartitionId, TopicId};
 const HEADER_BYTES: u64 = 24;
 /// Fewer layers are not merged for their size. A merge copies them, but a takeover needs a GET for each.
 const MERGED_LAYERS_MIN: usize = 10;
+/// Each layer has one bit of a [`LayerSet`].
+const LAYERS_MAX: usize = LayerSet::BITS as usize;
+
+/// A set of layers, by their slots.
+type LayerSet = u32;
 
 #[derive(Clone, Debug)]
 struct Layer {
     id: SharedObjectId,
+    /// A number below [`LAYERS_MAX`] that no other current layer has.
+    slot: u8,
     bytes: u64,
     /// The wall clock time since which it holds records that are no longer in a tail.
     has_old_records_since_ms: Option<i64>,
 }
 
 impl Layer {
+    const fn is_in(&self, set: LayerSet) -> bool {
+        set & (1 << self.slot) != 0
+    }
+
     fn is_overdue(&self, now_ms: i64) -> bool {
         self.has_old_records_since_ms.is_some_and(|ms| now_ms.saturating_sub(ms) >= UNNEEDED_MS_MAX)
     }
 }
 
-/// A part that is in at least one layer.
+/// A part whose bytes are in at least one layer.
 #[derive(Clone, Copy, Debug)]
 struct StoredPart {
-    /// The hash of its newest version; `None` if a merge has dropped that version.
+    /// The hash of its newest version; `None` if the layer with that version has been replaced.
     hash: Option<[u8; 16]>,
-    /// The indexes of the first and (next field) the last layer with a version of it.
-    oldest: u8,
+    /// The slot of the layer with that version.
     newest: u8,
+    /// The layers with a version that is not empty.
+    layers: LayerSet,
 }
 
 /// A part of the checkpoint that is being written.
@@ -69,7 +82,7 @@ struct Part {
     /// Its place in the entries. It is empty for a part that has been removed.
     range: Range<u64>,
     hash: [u8; 16],
-    /// The layer that has this version.
+    /// The slot of the layer that has this version.
     layer: Option<u8>,
 }
 
@@ -132,9 +145,9 @@ impl CheckpointLayers {
         let entries = join(&core::mem::take(&mut encoded.content));
         let mut parts = self.compare(&entries, &cuts, policy.now_ms);
         let kept = self.layers_to_keep(&parts, policy.now_ms);
-        encoded.replaced = self.truncate(kept);
+        encoded.replaced = self.keep_only(kept);
         parts.retain(|part| {
-            part.layer.is_none_or(|at| at >= kept)
+            part.layer.is_none_or(|slot| kept & (1 << slot) == 0)
                 && (!part.range.is_empty() || self.stored.contains_key(&part.key))
         });
         let bytes = parts.iter().map(Part::bytes).sum();
@@ -149,11 +162,15 @@ impl CheckpointLayers {
             );
             let locations = locator.finish(&put, envelope::HEAD_BYTES);
             encoded.new_layer = Some((put, locations));
-            self.layers.push(Layer { id, bytes, has_old_records_since_ms: None });
+            let slot = u8::try_from(kept.trailing_ones()).expect("a slot is below 32");
+            self.layers.push(Layer { id, slot, bytes, has_old_records_since_ms: None });
             for part in parts.drain(..) {
-                let oldest = self.stored.get(&part.key).map_or(kept, |it| it.oldest);
+                let mut layers = self.stored.get(&part.key).map_or(0, |it| it.layers);
+                if !part.range.is_empty() {
+                    layers |= 1 << slot;
+                }
                 self.stored
-                    .insert(part.key, StoredPart { hash: Some(part.hash), oldest, newest: kept });
+                    .insert(part.key, StoredPart { hash: Some(part.hash), newest: slot, layers });
             }
         }
         if self.layers.is_empty() {
@@ -178,6 +195,7 @@ impl CheckpointLayers {
         let removed =
             self.stored.keys().filter(|key| cuts.binary_search_by_key(key, |(it, _)| it).is_err());
         let mut parts = Vec::with_capacity(cuts.len());
+        let mut with_old_records = 0;
         for (key, range) in current.chain(removed.map(|key| (*key, 0..0))) {
             let hash = XxHash3_128::oneshot(&entries[range.start as usize..range.end as usize])
                 .to_le_bytes();
@@ -186,51 +204,58 @@ impl CheckpointLayers {
                 && range.is_empty()
                 && key.has_records()
             {
-                self.layers[usize::from(stored.oldest)]
-                    .has_old_records_since_ms
-                    .get_or_insert(now_ms);
+                with_old_records |= stored.layers;
             }
             let layer = stored.filter(|it| it.hash == Some(hash)).map(|it| it.newest);
             parts.push(Part { key, range, hash, layer });
         }
+        for layer in self.layers.iter_mut().filter(|it| it.is_in(with_old_records)) {
+            layer.has_old_records_since_ms.get_or_insert(now_ms);
+        }
         parts
     }
 
-    /// Returns the number of the oldest layers that stay. Each is at least half in use. If there are
+    /// Returns the layers that stay, which leave a slot free. Each is at least half in use. If there are
     /// many, each is also more than half as large as all later ones together.
-    fn layers_to_keep(&self, parts: &[Part], now_ms: i64) -> u8 {
-        let mut used = alloc::vec![0; self.layers.len()];
+    fn layers_to_keep(&self, parts: &[Part], now_ms: i64) -> LayerSet {
+        let mut used = [0; LAYERS_MAX];
         for part in parts {
-            if let Some(at) = part.layer {
-                used[usize::from(at)] += part.bytes();
+            if let Some(slot) = part.layer {
+                used[usize::from(slot)] += part.bytes();
             }
         }
         let mut later: u64 = used.iter().sum();
         let has_many = self.layers.len() >= MERGED_LAYERS_MIN;
         let mut kept = 0;
-        for (layer, used) in self.layers.iter().zip(used) {
+        for layer in self.layers.iter().take(LAYERS_MAX - 1) {
+            let used = used[usize::from(layer.slot)];
             later -= used;
-            if used * 2 < layer.bytes || (has_many && used * 2 <= later) || layer.is_overdue(now_ms)
-            {
+            if used * 2 < layer.bytes || layer.is_overdue(now_ms) {
+                continue;
+            }
+            if has_many && used * 2 <= later {
                 break;
             }
-            kept += 1;
+            kept |= 1 << layer.slot;
         }
         kept
     }
 
-    /// Removes and returns the layers after the first `kept`.
-    fn truncate(&mut self, kept: u8) -> Vec<SharedObjectId> {
-        if usize::from(kept) < self.layers.len() {
+    /// Removes and returns the layers that are not in `kept`.
+    fn keep_only(&mut self, kept: LayerSet) -> Vec<SharedObjectId> {
+        let replaced: Vec<_> =
+            self.layers.extract_if(.., |layer| !layer.is_in(kept)).map(|layer| layer.id).collect();
+        if !replaced.is_empty() {
             mark!(CheckpointLayersMerged);
             self.stored.retain(|_, part| {
-                if part.newest >= kept {
+                if kept & (1 << part.newest) == 0 {
                     part.hash = None;
                 }
-                part.oldest < kept
+                part.layers &= kept;
+                part.layers != 0
             });
         }
-        self.layers.drain(usize::from(kept)..).map(|layer| layer.id).collect()
+        replaced
     }
 }
 
@@ -454,6 +479,30 @@ mod tests {
                 .sum::<u64>()
         });
         assert!(large * 2 < small * 3, "{small} and {large} bytes");
+    }
+
+    #[test]
+    fn later_layers_stay_when_a_small_one_is_outdated() {
+        let mut writer = Writer::default();
+        writer.append(0, &[7; 2_000]);
+        writer.checkpoint();
+        writer.add_segments(1, 5_000);
+        let large = writer.checkpoint();
+        writer.logs.remove(&log(0));
+        let bytes = writer.checkpoint();
+        assert!(bytes * 100 < large, "{bytes} of {large} bytes");
+    }
+
+    #[test]
+    fn a_log_state_is_not_written_again_when_only_a_segment_moves() {
+        let mut writer = Writer::default();
+        writer.add_segments(0, 1);
+        let prefix = &mut writer.logs.get_mut(&log(0)).unwrap().prefix;
+        prefix.log_state.producers = alloc::vec![7; 4_000].into();
+        let first = writer.checkpoint();
+        writer.logs.get_mut(&log(0)).unwrap().prefix.segments[0].number += 1;
+        let bytes = writer.checkpoint();
+        assert!(bytes * 10 < first, "{bytes} of {first} bytes");
     }
 
     #[test]

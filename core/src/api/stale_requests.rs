@@ -63,6 +63,14 @@ pub(super) fn reject(broker: &mut ApiBroker, context: &RequestContext, request: 
         return false;
     }
     let result = check(broker, context, request);
+    // librdkafka does not retry this request if the application aborts meanwhile, and its EndTxn then
+    // gets a fatal error. A late one adds no record and ends no transaction.
+    if result == Err(StaleRequest::Unverifiable)
+        && matches!(request, Request::AddPartitionsToTxn(_))
+        && broker.api.is_librdkafka(context.conn)
+    {
+        return false;
+    }
     if result == Err(StaleRequest::Unverifiable)
         && let Some(is_rejected) = verify_by_retry(broker, context, request)
     {

@@ -23,8 +23,18 @@ use crate::wire::{Request, Response};
 
 /// Reassigns `t-0`, or cancels its reassignment if `replicas` is `None`.
 pub(super) fn assign(cluster: &mut TestCluster, replicas: Option<Vec<i32>>) -> ErrorCode {
-    let partitions = vec![ReassignablePartition { replicas, ..Default::default() }];
-    let topics = vec![ReassignableTopic { name: text("t"), partitions, ..Default::default() }];
+    assign_partition(cluster, "t", 0, replicas)
+}
+
+pub(super) fn assign_partition(
+    cluster: &mut TestCluster,
+    topic: &str,
+    partition_index: i32,
+    replicas: Option<Vec<i32>>,
+) -> ErrorCode {
+    let partitions =
+        vec![ReassignablePartition { partition_index, replicas, ..Default::default() }];
+    let topics = vec![ReassignableTopic { name: text(topic), partitions, ..Default::default() }];
     let data = AlterPartitionReassignmentsRequestData { topics, ..Default::default() };
     let response = cluster.call(1, 1, Request::AlterPartitionReassignments(data));
     let Response::AlterPartitionReassignments(data) = response else { panic!("{response:?}") };

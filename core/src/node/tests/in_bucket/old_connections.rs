@@ -1,11 +1,12 @@
-//! Tests the batches of a classic producer on a connection that is older than a move.
+//! Tests the requests of a classic producer on a connection that is older than a move.
 
 use alloc::vec::Vec;
 
-use super::admin::assign;
+use super::admin::{assign, assign_partition};
 use super::test_cluster::TestCluster;
 use crate::io::{ConnId, Input};
-use crate::node::tests::requests::{TestProducer, add, batch, produce, text};
+use crate::node::tests::requests::{ABORT, TestProducer, add, batch, end, produce, text};
+use crate::types::TRANSACTION_STATE_TOPIC;
 use crate::wire::{ApiVersionsRequest, Request, code_of};
 
 const CONN: u64 = 77;
@@ -47,10 +48,27 @@ impl Moved {
         assert_eq!(self.cluster.leader("t-0"), node);
     }
 
-    /// Returns the error code, or `None` if the connection was closed.
+    fn move_coordinator_here(&mut self) {
+        let index = self.cluster.broker(1).inner.view().txn().partition_of("a");
+        for node in [3 - self.node, self.node] {
+            assign_partition(
+                &mut self.cluster,
+                TRANSACTION_STATE_TOPIC,
+                index,
+                Some([node].into()),
+            );
+            self.cluster.pass_ms(2_000);
+            assert_eq!(self.cluster.coordinator("a"), node);
+        }
+    }
+
     fn send(&mut self, sequence: i32) -> Option<i16> {
-        let request = produce(10, Some("a"), "t-0", batch(self.producer, sequence, 1, true));
-        let id = self.cluster.broker(self.node).send_over(CONN, 10, request);
+        self.call(10, produce(10, Some("a"), "t-0", batch(self.producer, sequence, 1, true)))
+    }
+
+    /// Returns the error code, or `None` if the connection was closed.
+    fn call(&mut self, version: i16, request: Request) -> Option<i16> {
+        let id = self.cluster.broker(self.node).send_over(CONN, version, request);
         if self.cluster.broker(self.node).was_disconnected(id) {
             return None;
         }
@@ -97,4 +115,21 @@ fn connection_is_closed_if_the_retry_never_arrives() {
 #[test]
 fn connection_of_another_client_is_closed() {
     assert_eq!(Moved::with_client("kafkajs").send(0), None);
+}
+
+#[test]
+fn only_librdkafka_may_add_a_partition_after_its_coordinator_has_moved() {
+    for (software, expected) in [("librdkafka", Some(0)), ("kafkajs", None)] {
+        let mut moved = Moved::with_client(software);
+        moved.move_coordinator_here();
+        assert_eq!(moved.call(3, add("a", moved.producer, &["t-0"])), expected);
+    }
+}
+
+#[test]
+fn added_partition_does_not_verify_the_connection() {
+    let mut moved = Moved::with_client("librdkafka");
+    moved.move_coordinator_here();
+    assert_eq!(moved.call(3, add("a", moved.producer, &["t-0"])), Some(0));
+    assert_eq!(moved.call(3, end("a", moved.producer, ABORT)), None);
 }

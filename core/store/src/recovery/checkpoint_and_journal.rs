@@ -273,6 +273,27 @@ impl RecoveryState {
         self.read_dirs_except(&known);
     }
 
+    /// Finds the log directories that belong to no log at the end of the tail. The turns in a gap
+    /// may have created their logs, also under the name of a log that the tail has deleted.
+    pub(super) fn find_dirs_without_live_log(&mut self) {
+        // A directory belongs to the newest log with its name, even without a deletion.
+        let mut owners: ChunkMap<TopicPartition, PartitionId> = ChunkMap::new();
+        let mut deleted: ChunkSet<PartitionId> = ChunkSet::new();
+        for log in self.checkpoint.iter().flat_map(|image| &image.logs) {
+            owners.insert(TopicPartition::new(log.topic.clone(), log.id.partition), log.id);
+        }
+        for entry in self.tail.iter().flat_map(|frame| &frame.entries) {
+            if let JournalEntry::Create { id, topic, .. } = entry {
+                owners.insert(TopicPartition::new(topic.clone(), id.partition), *id);
+            } else if let JournalEntry::Delete { id } = entry {
+                deleted.insert(*id);
+            }
+        }
+        let live = owners.iter().filter(|(_, id)| !deleted.contains(*id));
+        let known: ChunkSet<String> = live.map(|(topic, _)| files::dir_name(topic)).collect();
+        self.read_dirs_except(&known);
+    }
+
     /// Begins to read the topic ids of the other log directories.
     pub(super) fn read_dirs_except(&mut self, known: &ChunkSet<String>) {
         self.unknown = self

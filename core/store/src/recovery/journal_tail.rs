@@ -112,7 +112,7 @@ impl RecoveryState {
                 // The lost turns may have given the directory of a known log to a new topic.
                 self.read_dirs_except(&ChunkSet::new());
             } else {
-                self.find_unknown();
+                self.find_dirs_without_live_log();
             }
         } else if let Some(gap) = gaps.iter().find(|gap| gap.kind == GapKind::Damage) {
             let damage = gap.report("and there is no checkpoint", Impact::CannotStart);

@@ -245,6 +245,37 @@ fn journal_is_not_rebuilt_from_the_segment_of_another_topic_with_the_same_name()
 }
 
 #[test]
+fn creation_of_a_log_with_the_name_of_a_deleted_one_is_rebuilt_from_its_directory() {
+    for (is_checkpointed, journal) in [(false, "journal-0"), (true, "journal-1")] {
+        let (mut world, old) = with_journal(0);
+        let metadata = PartitionId::METADATA;
+        world.turn([ModelChange::Create(metadata, TopicPartition::new(METADATA_TOPIC, 0))].into());
+        world.settle();
+        if is_checkpointed {
+            world.advance_time(2 * CONFIG.checkpoint_interval_ms);
+            world.settle();
+        }
+        world.turn([ModelChange::Delete(old)].into());
+        world.settle();
+        // Recovery adopts a directory only if the metadata log has its topic id.
+        world.append(metadata, 1, &World::id(2).topic_id.0.to_be_bytes());
+        world.settle();
+        let new = world.create(2, "t");
+        world.settle();
+        let written = world.disk.file(journal).unwrap();
+        let frame = written.windows(4).rposition(|magic| magic == b"VJS2").unwrap();
+        world.append(new, 1, &[11; 60]);
+        world.settle();
+        world.disk.corrupt(journal, |bytes| bytes[frame + HEADER_BYTES as usize + 5] ^= 1);
+        world.restart();
+        world.settle();
+        assert_eq!(impacts(&world), [(Impact::Recovered, None)], "{journal}");
+        assert_eq!(world.store.log_range(old), None);
+        assert_eq!(world.read_all(new).unwrap().len(), 1);
+    }
+}
+
+#[test]
 fn undamaged_restarts_report_nothing() {
     let (mut world, _) = with_journal(0);
     for is_clean in [false, true, false] {

@@ -58,8 +58,12 @@ impl Membership {
     pub(crate) fn report_health(&self, health: &mut Health) {
         let now = self.now.at;
         let view = &self.view;
+        let has_failing_peer = self.reachability.has_failing_peer(now, view);
         if view.journal.is_none() {
-            health.set(HealthProblem::NotJoined, !view.phase.is_leaving());
+            let wants_to_join = !view.phase.is_leaving();
+            health.set(HealthProblem::NotJoined, wants_to_join);
+            // A sealed broker keeps pinging the others, and may be unable to join for a long time.
+            health.set(HealthProblem::PeerUnreachable, wants_to_join && has_failing_peer);
             health.is_ready = false;
             return;
         }
@@ -76,7 +80,7 @@ impl Membership {
         );
         health
             .set(HealthProblem::Unreachable, self.isolation.reports.is_unreachable(view.writer()));
-        health.set(HealthProblem::PeerUnreachable, self.reachability.has_failing_peer(now, view));
+        health.set(HealthProblem::PeerUnreachable, has_failing_peer);
         health.set(HealthProblem::Isolated, is_isolated);
         // Waiting for this keeps a rolling update from moving all partitions to unreachable brokers.
         // The brokers of a new cluster have none, and need not wait for their names to resolve.

@@ -202,6 +202,24 @@ fn broker_that_alone_loses_the_bucket_is_not_ready() {
 }
 
 #[test]
+fn sealed_broker_that_cannot_join_again_reports_an_unreachable_peer() {
+    let mut cluster = start(&[1, 2, 3]);
+    cluster.cut_off = Some(2);
+    cluster.pass_ms(3 * LEASE_MS);
+    // The broker finds its seal, but cannot write the entry with which it joins again.
+    cluster.held_key = Some("metadata/");
+    cluster.cut_off = None;
+    cluster.pass_ms(3 * LEASE_MS);
+    assert_eq!(problems(&cluster, 2), [HealthProblem::NotJoined]);
+    cluster.cuts.push((2, 1));
+    cluster.pass_ms(2 * LEASE_MS);
+    assert_eq!(problems(&cluster, 2), [HealthProblem::NotJoined, HealthProblem::PeerUnreachable]);
+    cluster.cuts.clear();
+    cluster.pass_ms(2 * LEASE_MS);
+    assert_eq!(problems(&cluster, 2), [HealthProblem::NotJoined]);
+}
+
+#[test]
 fn outage_of_the_bucket_leaves_all_brokers_ready() {
     let mut cluster = start(&[1, 2, 3]);
     cluster.is_bucket_down = true;

@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use super::files::checkpoint::{CheckpointImage, LogImage, SegmentImage};
 use super::files::{self, LogFileKind, SEGMENT_KINDS};
+use super::journal::end_marker::JournalState;
 use super::journal::frame::{FrameScanResult, FrameScanner};
 use crate::types::{Offset, PartitionId, TopicPartition};
 
@@ -65,16 +66,39 @@ pub struct ExportedLog {
 
 /// Returns the logs of a data directory, given the contents of its checkpoint and journal files.
 ///
+/// The remains of a failed journal write count as turns, because only the journal state shows that
+/// the broker stopped cleanly after that write.
+///
 /// # Errors
 /// [`ExportError`] if there is no readable checkpoint, or the journal has later turns.
 pub fn logs(checkpoints: &[Bytes], journals: Vec<Bytes>) -> Result<Vec<ExportedLog>, ExportError> {
+    logs_with_state(checkpoints, journals, &[])
+}
+
+/// Like [`logs`], with the contents of [`JOURNAL_STATE_FILE`], which may be empty or corrupt.
+///
+/// # Errors
+/// [`ExportError`] if there is no readable checkpoint, or the journal has later turns.
+#[doc(hidden)]
+pub fn logs_with_state(
+    checkpoints: &[Bytes],
+    journals: Vec<Bytes>,
+    state: &[u8],
+) -> Result<Vec<ExportedLog>, ExportError> {
     let images = checkpoints.iter().filter_map(|bytes| CheckpointImage::decode(bytes));
     let image = images.max_by_key(|image| image.sequence).ok_or(ExportError::NoCheckpoint)?;
+    let clean_stop = JournalState::decode(state).filter(|state| {
+        state.is_clean && state.generation >= image.generation && state.previous <= image.sequence
+    });
     for journal in journals {
         let mut scan = FrameScanner::default();
         scan.push(journal);
         while let FrameScanResult::JournalFrame(frame) = scan.next_frame() {
-            if frame.stamp.sequence > image.sequence && !frame.entries.is_empty() {
+            // A failed write can leave valid frames. Recovery ignores them after a clean shutdown.
+            let is_before_stop =
+                clean_stop.is_some_and(|state| frame.stamp.generation <= state.generation);
+            let is_covered = is_before_stop || frame.stamp.sequence <= image.sequence;
+            if !is_covered && !frame.entries.is_empty() {
                 return Err(ExportError::NotStopped);
             }
         }

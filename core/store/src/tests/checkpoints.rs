@@ -273,8 +273,45 @@ fn idle_store_covers_a_turn_persisted_during_a_checkpoint() {
     assert_eq!(exportable(&world), Ok(()));
 }
 
+/// Fails a journal write whose frame reaches the file, and then stops the store.
+fn stopped_after_failed_write() -> World {
+    let mut world = World::new(CONFIG);
+    let id = world.create(1, "t");
+    world.settle();
+    world.append(id, 1, b"a");
+    world.flush();
+    let write = world.next_op(0).unwrap().clone();
+    world.disk.perform(&write).unwrap();
+    world.step(0, Some(FileError::NoSpace));
+    world.store.stop();
+    world.settle();
+    world.advance_time(2000);
+    world.settle();
+    assert!(world.stopped);
+    world
+}
+
+#[test]
+fn export_ignores_a_failed_write_before_a_clean_stop() {
+    assert_eq!(exportable(&stopped_after_failed_write()), Ok(()));
+}
+
+#[test]
+fn export_rejects_later_turns_if_the_state_is_from_an_earlier_clean_stop() {
+    let mut world = stopped_after_failed_write();
+    let state = world.disk.file(files::JOURNAL_STATE).unwrap().to_vec();
+    world.restart();
+    world.recover();
+    world.append(World::id(1), 1, b"b");
+    world.settle();
+    world.disk.corrupt(files::JOURNAL_STATE, |bytes| *bytes = state);
+    assert_eq!(exportable(&world), Err(ExportError::NotStopped));
+}
+
 /// Export accepts a directory only if its checkpoint covers the whole journal.
 fn exportable(world: &World) -> Result<(), ExportError> {
     let read = |name: &str| Bytes::copy_from_slice(world.disk.file(name).unwrap());
-    export::logs(&files::CHECKPOINTS.map(read), files::JOURNAL.map(read).into()).map(drop)
+    let checkpoints = files::CHECKPOINTS.map(read);
+    let journals = files::JOURNAL.map(read).into();
+    export::logs_with_state(&checkpoints, journals, &read(files::JOURNAL_STATE)).map(drop)
 }

@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use bytes::Bytes;
-use verdict_core::store::export::{ExportedFile, ExportedLog, JOURNAL_FILES, logs};
+use verdict_core::store::export::{
+    ExportedFile, ExportedLog, JOURNAL_FILES, JOURNAL_STATE_FILE, logs_with_state,
+};
 use verdict_core::store::import::CHECKPOINT_FILES;
 use verdict_core::store::maintenance::read_metadata;
 use verdict_core::types::METADATA_TOPIC;
@@ -54,7 +56,7 @@ fn read_logs(root: &Path) -> Result<Vec<ExportedLog>, ExportFailure> {
     let checkpoints: Vec<Bytes> =
         CHECKPOINT_FILES.map(read).into_iter().collect::<Result<_, _>>()?;
     let journals = JOURNAL_FILES.map(read).into_iter().collect::<Result<_, _>>()?;
-    logs(&checkpoints, journals)
+    logs_with_state(&checkpoints, journals, &read(JOURNAL_STATE_FILE)?)
         .map_err(|error| ExportFailure::NotWhole { path: root.to_owned(), error })
 }
 

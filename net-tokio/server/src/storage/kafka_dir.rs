@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use verdict_core::store::export::{JOURNAL_FILES, logs};
+use verdict_core::store::export::{JOURNAL_FILES, JOURNAL_STATE_FILE, logs_with_state};
 use verdict_core::store::import::{CHECKPOINT_FILES, folder_name};
 use verdict_core::types::PartitionId;
 
@@ -54,7 +54,9 @@ fn is_modified_by_kafka(root: &Path) -> bool {
         return false;
     }
     let read = |name: &str| Bytes::from(std::fs::read(root.join(name)).unwrap_or_default());
-    let Ok(logs) = logs(&CHECKPOINT_FILES.map(read), JOURNAL_FILES.map(read).to_vec()) else {
+    let checkpoints = CHECKPOINT_FILES.map(read);
+    let journals = JOURNAL_FILES.map(read).to_vec();
+    let Ok(logs) = logs_with_state(&checkpoints, journals, &read(JOURNAL_STATE_FILE)) else {
         return false;
     };
     let Some(metadata) = logs.iter().find(|log| log.id == PartitionId::METADATA) else {

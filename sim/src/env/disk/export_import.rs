@@ -5,7 +5,9 @@ use bytes::Bytes;
 use verdict_collections::ChunkMap;
 use verdict_core::batch;
 use verdict_core::io::FilePath;
-use verdict_core::store::export::{ExportedLog, JOURNAL_FILES, logs};
+use verdict_core::store::export::{
+    ExportedLog, JOURNAL_FILES, JOURNAL_STATE_FILE, logs_with_state,
+};
 use verdict_core::store::import::{
     CHECKPOINT_FILES, CopiedLog, ImportedLog, KafkaLog, LogFolder, checkpoint, describe,
     folder_name, log_name,
@@ -41,7 +43,8 @@ impl SimDisk {
     /// Returns the logs of a stopped node, as `verdict export` finds them.
     pub(crate) fn logs(&self) -> Result<Vec<ExportedLog>, String> {
         let file = |name: &str| Bytes::copy_from_slice(self.bytes(name));
-        logs(&CHECKPOINT_FILES.map(file), JOURNAL_FILES.map(file).into())
+        let state = self.bytes(JOURNAL_STATE_FILE);
+        logs_with_state(&CHECKPOINT_FILES.map(file), JOURNAL_FILES.map(file).into(), state)
             .map_err(|error| format!("failed to export the logs: {error}"))
     }
 

@@ -16,7 +16,7 @@ use verdict_core::io::{ConnId, FileOp, FileOutcome, Input, IoQueue};
 use verdict_core::metadata::DeclaredTopics;
 use verdict_core::metadata::import::{KafkaMetadata, metadata_segment};
 use verdict_core::node::Node;
-use verdict_core::store::export::{self, ExportedLog, JOURNAL_FILES};
+use verdict_core::store::export::{self, ExportedLog, JOURNAL_FILES, JOURNAL_STATE_FILE};
 use verdict_core::store::import::{
     self, CHECKPOINT_FILES, CopiedLog, FileChange, ImportedLog, KafkaLog, LogFolder,
 };
@@ -399,7 +399,8 @@ fn export(mut files: InMemoryFiles) -> CheckResult<Exported> {
     };
     let [checkpoints, journals] = [CHECKPOINT_FILES, JOURNAL_FILES]
         .map(|names| names.map(|name| read(name, u32::MAX).unwrap_or_default()));
-    let logs = export::logs(&checkpoints, journals.into()).map_err(failure)?;
+    let state = read(JOURNAL_STATE_FILE, u32::MAX).unwrap_or_default();
+    let logs = export::logs_with_state(&checkpoints, journals.into(), &state).map_err(failure)?;
     let leader_epoch = logs.iter().map(|log| log.leader_epoch).max().unwrap_or(0);
     let logs = logs.into_iter().filter(|log| log.id != PartitionId::METADATA).map(|log| {
         let mut read = |name: &str, size| read(&format!("{}/{name}", log.topic), size as u32);

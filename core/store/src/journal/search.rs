@@ -5,12 +5,14 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::end_marker::WriteTrailer;
-use super::frame::{FrameScanResult, FrameScanner, JournalEntry, JournalFrame};
+use super::frame::{FrameScanResult, FrameScanner, HEADER_BYTES, JournalEntry, JournalFrame};
 use crate::log::block::LogBatch;
 use crate::types::PartitionId;
 
 /// Unused parts of a journal file are zeros, which the search skips in blocks.
 const ZERO_BLOCK: [u8; 512] = [0; _];
+/// The smallest unit that a disk stores independently of the rest of a write.
+const DISK_SECTOR_BYTES: u64 = 512;
 
 /// Consecutive frames, each of which names the preceding one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -20,6 +22,31 @@ pub struct FrameRun {
     /// The position after the last frame.
     pub(crate) end: u64,
     pub frames: Vec<JournalFrame>,
+}
+
+impl FrameRun {
+    /// Returns the highest turn that these frames prove to have been synced.
+    pub(crate) fn synced_turn(&self) -> Option<u64> {
+        let mut synced = None;
+        let mut position = self.start;
+        for frame in &self.frames {
+            if frame.stamp.follows_sync && !may_have_stale_magic(position) {
+                synced = Some(frame.stamp.previous);
+            }
+            position += HEADER_BYTES + frame.entries.iter().map(JournalEntry::size).sum::<u64>();
+        }
+        synced
+    }
+}
+
+/// Returns whether a valid frame at `position` can have the magic of an earlier frame.
+///
+/// The CRC does not cover the magic. If a sector ends after the magic and before the end of the
+/// CRC, a power loss can leave that sector as it was in an earlier use of the file, and store the
+/// rest of the frame.
+fn may_have_stale_magic(position: u64) -> bool {
+    let bytes_in_sector = DISK_SECTOR_BYTES - position % DISK_SECTOR_BYTES;
+    (4..12).contains(&bytes_in_sector)
 }
 
 /// The result of a search.
@@ -70,13 +97,15 @@ pub fn search(bytes: &Bytes, position: u64, accepts: impl Fn(u64) -> bool) -> Fo
 /// later write confirms it. Any other frame may be left from a turn that failed.
 pub(crate) fn persisted_batches(file: &Bytes, id: PartitionId) -> Vec<LogBatch> {
     let mut batches = Vec::new();
-    for FrameRun { mut frames, .. } in search(file, 0, |_| true).runs {
-        frames.truncate(frames.iter().rposition(|frame| frame.stamp.follows_sync).unwrap_or(0));
-        batches.extend(frames.into_iter().flat_map(|frame| frame.entries).filter_map(|entry| {
-            match entry {
-                JournalEntry::Append { id: of, block } if of == id => Some(block),
-                _ => None,
-            }
+    let FoundFrames { runs, trailers } = search(file, 0, |_| true);
+    for run in runs {
+        let last = run.frames.last().map(|frame| (frame.stamp.generation, frame.stamp.sequence));
+        let trailer = trailers.iter().find(|it| Some((it.generation, it.last)) == last);
+        let synced = run.synced_turn().max(trailer.map(|it| it.synced)).unwrap_or(0);
+        let frames = run.frames.into_iter().filter(|frame| frame.stamp.sequence <= synced);
+        batches.extend(frames.flat_map(|frame| frame.entries).filter_map(|entry| match entry {
+            JournalEntry::Append { id: of, block } if of == id => Some(block),
+            _ => None,
         }));
     }
     batches

@@ -256,8 +256,7 @@ impl UnreachedFrames<'_> {
 
     /// Returns the highest turn that is known to have been synced.
     fn synced(&self, runs: &[(usize, FrameRun)], trailer: Option<WriteTrailer>) -> u64 {
-        let stamps = runs.iter().flat_map(|(_, run)| &run.frames).map(|frame| frame.stamp);
-        let by_frames = stamps.filter(|stamp| stamp.follows_sync).map(|stamp| stamp.previous);
+        let by_frames = runs.iter().filter_map(|(_, run)| run.synced_turn());
         let by_switch = self.newer.first().filter(|_| self.was_synced).map(|it| it.stamp.previous);
         let state =
             self.journal.state.filter(|it| self.has_checkpoint && (it.syncs || it.is_clean));

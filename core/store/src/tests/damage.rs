@@ -131,6 +131,33 @@ fn torn_last_write_is_reported_and_kept_in_the_quarantine() {
     assert!(world.disk.file(kept).unwrap().windows(30).any(|bytes| bytes == [10; 30]));
 }
 
+#[test]
+fn magic_left_in_an_unwritten_sector_does_not_turn_a_torn_write_into_damage() {
+    // The size of a frame with one record, without the record's value.
+    const FRAME_OVERHEAD: usize = 147;
+    for bytes_in_sector in 4..12 {
+        let (mut world, id) = with_journal(u64::MAX);
+        let first = position_of(&world, 10) + 61;
+        let sector_end = (first + 1024).next_multiple_of(512);
+        let second = sector_end - bytes_in_sector;
+        world.append(id, 1, &alloc::vec![11; second - first - FRAME_OVERHEAD]);
+        world.append(id, 1, &[12; 60]);
+        world.flush();
+        let write = world.next_op(0).unwrap().clone();
+        world.disk.perform(&write).unwrap();
+        world.disk.corrupt("journal-0", |bytes| {
+            assert_eq!(&bytes[second..second + 4], b"VJF1", "both turns are in one write");
+            // In an earlier use of the file, a write began at the position of the second frame.
+            bytes[sector_end - 512..second].fill(0);
+            bytes[second..second + 4].copy_from_slice(b"VJS2");
+        });
+        world.restart();
+        world.settle();
+        assert_eq!(impacts(&world), [(Impact::Discarded, None)], "{bytes_in_sector} bytes");
+        assert_eq!(world.store.log_range(id), Some((0, 10)));
+    }
+}
+
 /// Tears the last write and restarts. Every write to the quarantine fails with `error`.
 fn with_failing_quarantine(error: FileError) -> World {
     let (mut world, _) = with_journal(u64::MAX);

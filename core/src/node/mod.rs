@@ -27,7 +27,7 @@ pub use crate::api::TopicTraffic;
 use crate::api::{self, ApiBroker, ApiState, RequestContext};
 pub use crate::api::{ShareCounters, ShareMetrics, SharePartitionMetrics};
 use crate::cluster::peer_identity::JoinId;
-use crate::cluster::{BrokerRegistration, BucketLag, NodeId};
+use crate::cluster::{BrokerRegistration, BucketLag, NodeId, PeerRequestId};
 use crate::config::{BrokerConfig, LogLevels};
 use crate::damage::DamageLog;
 use crate::health::{Health, HealthProblem};
@@ -419,6 +419,13 @@ impl<'a> NodeView<'a> {
     #[must_use]
     pub fn connection_generation(&self, to: NodeId) -> u64 {
         self.cluster.map_or(0, |cluster| cluster.membership.connection_generation(to))
+    }
+
+    /// Returns whether the node still waits for the result of a request to another broker.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaits_peer_request(&self, id: PeerRequestId) -> bool {
+        self.broker.cluster.peers.is_in_flight(id)
     }
 
     /// Returns the node's health as of its last input.

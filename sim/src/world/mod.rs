@@ -420,6 +420,11 @@ impl World {
                 }
             }
             ScheduledEvent::RequestArrives { conn, corr, version, request } => {
+                if let Some(sender) = env.peer(conn).map(|peer| &self.brokers[peer.from])
+                    && let Some(node) = &sender.node
+                {
+                    env.note_abandoned(conn, sender.incarnation, node.view());
+                }
                 let broker = env.broker_of(conn);
                 self.brokers[broker].arrive(env, conn, corr, version, request);
             }

@@ -37,8 +37,19 @@ pub(crate) struct PeerRequest {
     pub(crate) to: usize,
     /// The generation of the sender's connections.
     generation: u64,
-    /// Whether the sender has stopped waiting for the response.
-    pub(crate) given_up: bool,
+    /// Whether the harness sent the request in the broker's name.
+    is_from_harness: bool,
+    /// Whether the sender's driver has a result, such as a timeout.
+    given_up: bool,
+    /// Whether the sender's node no longer waits, although its driver may.
+    is_abandoned: bool,
+}
+
+impl PeerRequest {
+    /// Returns whether the sender may have sent a retry in place of this request.
+    pub(crate) const fn is_late(&self) -> bool {
+        self.given_up || self.is_abandoned
+    }
 }
 
 /// One generation of the connections from a process to a broker.
@@ -355,13 +366,32 @@ impl Env {
         let client_id = node.map(|node| node.inter_broker_client_id()).unwrap_or_default();
         let generation = node.map_or(0, |node| node.connection_generation(to));
         let to = to as usize - 1;
-        let peer =
-            PeerRequest { from, incarnation, id, to, generation, client_id, given_up: false };
+        let peer = PeerRequest {
+            from,
+            incarnation,
+            id,
+            to,
+            generation,
+            client_id,
+            is_from_harness: node.is_none(),
+            given_up: false,
+            is_abandoned: false,
+        };
         let held = self.with_cluster(|cluster, scheduler| {
             cluster.peers.send(scheduler, peer, version, request)
         });
         if let Some(held) = held {
             self.hold(held);
+        }
+    }
+
+    /// Records whether the sender's node has abandoned a request before its timeout. It does that when
+    /// it resets its connections, finds a broker isolated or loses its lease.
+    pub(crate) fn note_abandoned(&mut self, conn: ConnId, incarnation: u32, sender: NodeView<'_>) {
+        let peer = self.cluster_mut().peers.requests.get_mut(&conn);
+        let peer = peer.expect("the caller found the sender by this connection");
+        if peer.incarnation == incarnation && !peer.is_from_harness {
+            peer.is_abandoned = !sender.awaits_peer_request(peer.id);
         }
     }
 

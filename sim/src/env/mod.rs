@@ -300,7 +300,7 @@ impl Env {
 
     pub(crate) fn was_reset(&self, conn: ConnId) -> bool {
         let was_reset =
-            self.peer(conn).map_or_else(|| self.network.was_reset(conn), |peer| peer.is_late());
+            self.peer(conn).map_or_else(|| self.network.was_reset(conn), PeerRequest::is_late);
         was_reset && !self.held_requests.is_released(conn)
     }
 

@@ -28,6 +28,7 @@ pub(crate) mod run;
 mod stepper;
 mod stuck;
 
+use verdict_core::io::ConnId;
 use verdict_core::marks::Mark;
 use verdict_core::metadata::TRANSACTION_VERSION;
 use verdict_core::node::StateKind;
@@ -420,11 +421,7 @@ impl World {
                 }
             }
             ScheduledEvent::RequestArrives { conn, corr, version, request } => {
-                if let Some(sender) = env.peer(conn).map(|peer| &self.brokers[peer.from])
-                    && let Some(node) = &sender.node
-                {
-                    env.note_abandoned(conn, sender.incarnation, node.view());
-                }
+                note_if_abandoned(env, &self.brokers, conn);
                 let broker = env.broker_of(conn);
                 self.brokers[broker].arrive(env, conn, corr, version, request);
             }
@@ -743,5 +740,14 @@ impl SteadyStateChecks {
             days: profile.rate_of(Fault::DaysPass) > 0,
             leaks: profile.rate_of(Fault::LeakCheck) > 0,
         }
+    }
+}
+
+/// Asks the broker that has sent a request, if it is running, whether it still waits for the response.
+fn note_if_abandoned(env: &mut Env, brokers: &[Broker], conn: ConnId) {
+    if let Some(sender) = env.peer(conn).map(|peer| &brokers[peer.from])
+        && let Some(node) = &sender.node
+    {
+        env.note_abandoned(conn, sender.incarnation, node.view());
     }
 }

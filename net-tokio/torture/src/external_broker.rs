@@ -4,6 +4,7 @@ use std::io;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use tokio::net::TcpStream;
 use verdict_client::workload::WorkloadTarget;
 use verdict_transport::entropy::entropy;
 
@@ -11,7 +12,9 @@ use super::PARTITIONS;
 
 /// The timeout of a shell command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
-/// The interval at which a running command is polled for its exit.
+/// The longest wait for a killed broker to close its port.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval at which a running command or a killed broker is polled for its exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A broker that the torture test does not start itself.
@@ -44,7 +47,21 @@ impl ExternalBroker {
     pub(super) async fn kill_and_restart(&self) -> io::Result<()> {
         let Some(commands) = &self.deaths else { return Ok(()) };
         run_shell(&commands.kill).await?;
+        // `kill` returns before the process has released its port and its data directory. A proxy
+        // may accept connections all the time, so a timeout is no error.
+        _ = tokio::time::timeout(CLOSE_TIMEOUT, self.wait_for_a_closed_port()).await;
         run_shell(&commands.start).await
+    }
+
+    async fn wait_for_a_closed_port(&self) {
+        loop {
+            for address in self.address.split(',') {
+                if TcpStream::connect(address.trim()).await.is_err() {
+                    return;
+                }
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 }
 
@@ -90,5 +107,23 @@ mod tests {
         assert!(run_shell("true").await.is_ok());
         let error = run_shell("exit 3").await.expect_err("the command fails").to_string();
         assert!(error.contains("`exit 3` failed"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn broker_is_started_after_the_killed_one_has_closed_its_port() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let address = listener.local_addr().expect("it is bound").to_string();
+        let commands = KillCommands { kill: "true".into(), start: "true".into() };
+        let broker = ExternalBroker { address, deaths: Some(commands) };
+        let mut restart = std::pin::pin!(broker.kill_and_restart());
+        for _ in 0..2 {
+            tokio::select! {
+                biased;
+                _ = listener.accept() => {}
+                _ = &mut restart => panic!("the broker was started while its port was open"),
+            }
+        }
+        drop(listener);
+        restart.await.expect("both commands succeed");
     }
 }

@@ -8,7 +8,8 @@
 # profile and explored. The script prints one table row per mutant.
 # Without IDs it runs all mutants.
 #
-#   --check        Only check that the patches apply. .ci/run uses this option.
+#   --check        Only check that the patches apply, and that each file in seeds/ has one.
+#                  .ci/run uses this option.
 #   --seeds N      Explore up to N seeds from each start seed (default 2000).
 #   --repeat K     Use K start seeds: 0, 1,000,000, 2,000,000 and so on (default 1).
 #   --shrink S     Shrink each failing run for at most S seconds (default: do not shrink).
@@ -23,7 +24,7 @@
 #   # Worlds: OPTIONS  Pass OPTIONS, such as --os, to `verdict-sim explore`.
 #   # Scenario: NAME   Random worlds rarely trigger the bug, so scenarios/NAME.toml must fail.
 #   # Regression: NAME This is the bug that seeds/NAME.toml guards against. That file must report a
-#                      violation or a panic. It is not enough that it becomes stale.
+#                      violation or a panic. It is not enough that it becomes stale. The line may be repeated.
 #   # Test: NAME       Worlds rarely or never trigger the bug, so this unit test must fail.
 #
 # The exit status is 1 if a mutant survives from any start seed, or if a patch does not apply or
@@ -72,6 +73,10 @@ if [ -n "$check" ]; then
   while IFS= read -r name; do
     [ -f "$root/seeds/$name.toml" ] || { echo "a patch names the missing file seeds/$name.toml"; failed=1; }
   done < <(sed -n 's/^# Regression: //p' "${patches[@]}")
+  while IFS= read -r file; do
+    grep -qxF "# Regression: $(basename "$file" .toml)" "$here"/*.patch ||
+      { echo "no patch has a Regression header for $file"; failed=1; }
+  done < <(git -C "$root" ls-files 'seeds/*.toml')
   echo "checked ${#patches[@]} mutant patches"
   exit $failed
 fi
@@ -146,14 +151,16 @@ for patch in "${patches[@]}"; do
     sim=$CARGO_TARGET_DIR/sim/verdict-sim
     why=$(build "$patch" 2>"$log") || { echo "$row | $why, see $log | | | |"; failed=1; continue; }
   fi
-  file=$(sed -nE 's|^# Scenario: (.*)|scenarios/\1|p; s|^# Regression: (.*)|seeds/\1|p' "$patch")
-  if [ -n "$file" ]; then
-    # A file that cannot be loaded also fails, but that does not detect the bug.
-    kinds='O[0-9]+|panic'
-    [[ $file == seeds/* ]] || kinds+='|stale|expectation'
-    rm -f "$log.json"
-    "$sim" replay "$root/$file.toml" --json "$log.json" >"$log" 2>&1 || true
-    grep -qE "^ *\"kind\": \"($kinds)\"" "$log.json" || { failed=1; row+=" (SURVIVED, see $log)"; }
+  files=$(sed -nE 's|^# Scenario: (.*)|scenarios/\1|p; s|^# Regression: (.*)|seeds/\1|p' "$patch")
+  if [ -n "$files" ]; then
+    for file in $files; do
+      # A file that cannot be loaded also fails, but that does not detect the bug.
+      kinds='O[0-9]+|panic'
+      [[ $file == seeds/* ]] || kinds+='|stale|expectation'
+      rm -f "$log.json"
+      "$sim" replay "$root/$file.toml" --json "$log.json" >"$log" 2>&1 || true
+      grep -qE "^ *\"kind\": \"($kinds)\"" "$log.json" || { failed=1; row+=" (SURVIVED $file, see $log)"; break; }
+    done
     echo "$row | | | a scenario | |"
     continue
   fi

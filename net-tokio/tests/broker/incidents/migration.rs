@@ -10,6 +10,7 @@ use super::{ACLS, Broker, PROMPT, assert_contains, verdict, wait_until};
 
 const COMPACTED: &str = "--config cleanup.policy=compact --config segment.ms=20 --config delete.retention.ms=20 --config min.cleanable.dirty.ratio=0";
 const OPEN: &str = "--transaction open --transaction-timeout 15min --transactional-id";
+const DELETED_START: &str = "end the source's open transaction";
 
 fn mirror(source: &Broker, data: &Path, options: &str) -> Result<String, String> {
     verdict(
@@ -97,9 +98,29 @@ fn interrupted_mirror_of_a_random_workload_equals_its_source() {
             }
         }
         copy(&source, &data, true);
-        compare(&source, &Broker::on(&data, PROMPT))
-            .unwrap_or_else(|text| panic!("seed {seed}: {text}"));
+        let mut result = compare(&source, &Broker::on(&data, PROMPT));
+        if result.as_ref().is_err_and(|text| text.contains(DELETED_START)) {
+            println!("seed {seed}: ending a transaction whose records were deleted");
+            source.run("txn abort t");
+            let again = source.dir.path().join("second-copy");
+            copy(&source, &again, true);
+            result = compare(&source, &Broker::on(&again, PROMPT));
+        }
+        result.unwrap_or_else(|text| panic!("seed {seed}: {text}"));
     }
+}
+
+#[test]
+fn mirror_names_an_open_transaction_with_deleted_records_and_resumes_after_its_end() {
+    let source = Broker::start("");
+    let data = source.dir.path().join("copy");
+    source.run("topic create orders");
+    source.produce(&format!("orders {OPEN} t"), "a:open");
+    source.produce("orders", "b:deleted c:kept");
+    source.run("topic delete-records orders --before 2");
+    assert_contains(&mirror(&source, &data, "").unwrap_err(), &["orders-0", DELETED_START]);
+    source.run("txn abort t");
+    assert_contains(&mirror(&source, &data, "").unwrap(), &["verified: 1 record"]);
 }
 
 #[test]

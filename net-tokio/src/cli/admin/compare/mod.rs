@@ -157,6 +157,12 @@ pub(super) async fn compare(
         {
             comparison.diverged.push(partition.clone());
         }
+        // A copy learns of a transaction from its records, so copying again does not help.
+        let is_open_at_start = log.start > 0 && log.stable == log.start && log.stable < log.end;
+        if is_open_at_start && other.stable > log.stable {
+            let cause = "if its first records were deleted, a copy cannot have it";
+            add(Kind::LogEnd, format!("{partition}: end the source's open transaction; {cause}"));
+        }
         if let Some(text) = difference {
             add(Kind::Records, format!("{partition}: {text}"));
         }

@@ -98,13 +98,13 @@ fn interrupted_mirror_of_a_random_workload_equals_its_source() {
             }
         }
         copy(&source, &data, true);
-        let mut result = compare(&source, &Broker::on(&data, PROMPT));
+        let target = Broker::on(&data, PROMPT);
+        let mut result = compare(&source, &target);
         if result.as_ref().is_err_and(|text| text.contains(DELETED_START)) {
             println!("seed {seed}: ending a transaction whose records were deleted");
             source.run("txn abort t");
-            let again = source.dir.path().join("second-copy");
-            copy(&source, &again, true);
-            result = compare(&source, &Broker::on(&again, PROMPT));
+            target.run("txn abort t");
+            result = compare(&source, &target);
         }
         result.unwrap_or_else(|text| panic!("seed {seed}: {text}"));
     }

@@ -118,7 +118,9 @@ fn mirror_names_an_open_transaction_with_deleted_records_and_resumes_after_its_e
     source.produce(&format!("orders {OPEN} t"), "a:open");
     source.produce("orders", "b:deleted c:kept");
     source.run("topic delete-records orders --before 2");
-    assert_contains(&mirror(&source, &data, "").unwrap_err(), &["orders-0", DELETED_START]);
+    let error = mirror(&source, &data, "").unwrap_err();
+    assert_contains(&error, &["orders-0", DELETED_START]);
+    assert_contains(error.trim_end().lines().last().unwrap(), &["end the open transactions"]);
     source.run("txn abort t");
     assert_contains(&mirror(&source, &data, "").unwrap(), &["verified: 1 record"]);
 }

@@ -71,6 +71,8 @@ pub(super) struct Comparison {
     pub(super) differences: Vec<Difference>,
     /// The partitions that copying further records would not make equal.
     pub(super) diverged: Vec<TopicPartition>,
+    /// Whether the source has an open transaction whose start the copy cannot have.
+    pub(super) has_truncated_transaction: bool,
     pub(super) equal_records: u64,
 }
 
@@ -151,15 +153,17 @@ pub(super) async fn compare(
         let difference = records
             .compare(partition, first.max(log.start).max(other.start)..end, is_compacted)
             .await?;
+        // A copy learns of a transaction from its records, so copying again does not help.
+        let is_open_at_start = log.start > 0 && log.stable == log.start && log.stable < log.end;
+        let is_truncated = is_open_at_start && other.stable > log.stable;
         if difference.is_some()
             || other.end > log.end
-            || (other.end == log.end && other.stable != log.stable)
+            || (other.end == log.end && other.stable != log.stable && !is_truncated)
         {
             comparison.diverged.push(partition.clone());
         }
-        // A copy learns of a transaction from its records, so copying again does not help.
-        let is_open_at_start = log.start > 0 && log.stable == log.start && log.stable < log.end;
-        if is_open_at_start && other.stable > log.stable {
+        if is_truncated {
+            comparison.has_truncated_transaction = true;
             let cause = "if its first records were deleted, a copy cannot have it";
             add(Kind::LogEnd, format!("{partition}: end the source's open transaction; {cause}"));
         }

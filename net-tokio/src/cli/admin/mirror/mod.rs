@@ -73,7 +73,12 @@ pub(in crate::cli) fn run(
             };
             attempts += 1;
             if attempts == ATTEMPTS_MAX {
-                return Err(failure(format_args!("the copy differs from the source in {kinds}; stop all clients, and run the mirror again to resume it, or add --accept {kinds}")));
+                let remedy = if comparison.has_truncated_transaction {
+                    "end the open transactions named above, stop all clients"
+                } else {
+                    "stop all clients"
+                };
+                return Err(failure(format_args!("the copy differs from the source in {kinds}; {remedy}, and run the mirror again to resume it, or add --accept {kinds}")));
             }
             warn("copying what differs, and comparing again");
             copy.discard(&comparison.diverged)?;

@@ -392,6 +392,23 @@ fn broker_rejects_requests_from_a_copy_of_its_bucket() {
 }
 
 #[test]
+fn clustered_broker_logs_that_it_empties_its_cache() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let log = dir.path().join("log");
+    for is_restart in [false, true] {
+        let address = crate::support::reserved_address();
+        let line = format!("serve --node-id 1 --listen {address} --bucket bucket --data cache");
+        let mut command = verdict(&line.split(' ').collect::<Vec<_>>());
+        let file = std::fs::File::create(&log).expect("a log file");
+        let mut broker = spawn_broker(command.current_dir(&dir).stderr(file));
+        signal(&broker, "TERM");
+        broker.child.wait().expect("ended");
+        let text = std::fs::read_to_string(&log).expect("readable");
+        assert_eq!(text.contains("emptying the cache directory"), is_restart, "{text}");
+    }
+}
+
+#[test]
 fn version_names_the_commit() {
     let output = verdict(&["--version"]).output().expect("it runs");
     let text = String::from_utf8(output.stdout).expect("UTF-8");

@@ -33,7 +33,12 @@ pub(super) fn may_be_emptied(root: &Path) -> io::Result<bool> {
 pub(super) fn mark_and_clear(root: &Path, lock: &File) -> io::Result<()> {
     lock.set_len(0)?;
     lock.write_all_at(CACHE_MARKER, 0)?;
-    for entry in entries_except_lock(root)? {
+    let entries = entries_except_lock(root)?;
+    if !entries.is_empty() {
+        // This takes seconds with thousands of partitions, and precedes the broker's other output.
+        tracing::info!(path = %root.display(), entries = entries.len(), "emptying the cache directory");
+    }
+    for entry in entries {
         // Symbolic links are removed, not followed.
         if entry.file_type()?.is_dir() {
             fs::remove_dir_all(entry.path())?;

@@ -1,6 +1,9 @@
 //! Compares `exhaust` with single faults that are drawn without its points and durations, on generated
 //! designs. `VERDICT_DESIGNS=FIRST..END` selects their seeds.
 
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use verdict_sim::scenario::Scenario;
@@ -103,30 +106,58 @@ fn fault(random: &mut ChaCha8Rng, client: &str) -> String {
         .replace("MS", &format!("{ms}"))
 }
 
+enum Outcome {
+    Rejected,
+    Approved,
+    /// The search approved the design, but this random fault breaks it.
+    Missed(String),
+}
+
+fn try_design(seed: u64) -> Outcome {
+    let random = &mut ChaCha8Rng::seed_from_u64(seed);
+    let text =
+        std::iter::repeat_with(|| design(random)).find(|it| Scenario::parse(it).is_ok()).unwrap();
+    let search =
+        Search::new(&text, Bounds::default()).unwrap_or_else(|error| panic!("{error}\n{text}"));
+    if !(0..=1).all(|faults| search.exhaust(faults, &|_| true).unwrap().is_complete) {
+        return Outcome::Rejected;
+    }
+    let client = if text.contains("instances") { "s-1" } else { "s" };
+    for _ in 0..FAULTS_PER_DESIGN {
+        let text = text.clone() + &fault(random, client);
+        if let Some(failure) = Scenario::parse(&text).unwrap().run(Trace::quiet()).failure {
+            return Outcome::Missed(format!("design {seed}:\n{text}\n{failure}"));
+        }
+    }
+    Outcome::Approved
+}
+
 #[test]
 #[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn no_single_fault_breaks_a_design_that_the_search_approves() {
+    let seeds = Mutex::new(seeds());
+    let next = || seeds.lock().unwrap().next();
+    let outcomes = Mutex::new(BTreeMap::new());
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().unwrap().get() {
+            scope.spawn(|| {
+                while let Some(seed) = next() {
+                    let outcome = try_design(seed);
+                    outcomes.lock().unwrap().insert(seed, outcome);
+                }
+            });
+        }
+    });
     let mut approved = 0;
     let mut misses = Vec::new();
-    for seed in seeds() {
-        let random = &mut ChaCha8Rng::seed_from_u64(seed);
-        let text = std::iter::repeat_with(|| design(random))
-            .find(|it| Scenario::parse(it).is_ok())
-            .unwrap();
-        let search =
-            Search::new(&text, Bounds::default()).unwrap_or_else(|error| panic!("{error}\n{text}"));
-        if !(0..=1).all(|faults| search.exhaust(faults, &|_| true).unwrap().is_complete) {
-            continue;
+    for outcome in outcomes.into_inner().unwrap().into_values() {
+        match outcome {
+            Outcome::Rejected => {}
+            Outcome::Approved => approved += 1,
+            Outcome::Missed(miss) => misses.push(miss),
         }
-        approved += 1;
-        let client = if text.contains("instances") { "s-1" } else { "s" };
-        misses.extend((0..FAULTS_PER_DESIGN).find_map(|_| {
-            let text = text.clone() + &fault(random, client);
-            let failure = Scenario::parse(&text).unwrap().run(Trace::quiet()).failure?;
-            Some(format!("design {seed}:\n{text}\n{failure}"))
-        }));
     }
-    println!("{approved} designs were approved");
+    println!("{approved} designs were approved and withstood every fault");
     assert!(approved > 0 && misses.is_empty(), "{}", misses.join("\n\n"));
 }
 

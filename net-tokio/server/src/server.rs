@@ -4,8 +4,8 @@
 //! A clean shutdown has these steps:
 //!
 //! 1. A clustered broker hands over the partitions that it leads.
-//! 2. The listeners and the idle connections are closed.
-//! 3. Requests in flight get [`STOP_GRACE`] to complete.
+//! 2. The listeners are closed, and so are the connections that are idle or wait for other clients.
+//! 3. The other requests in flight get [`STOP_GRACE`] to complete.
 //! 4. The node writes its final checkpoint.
 
 use std::net::SocketAddr;

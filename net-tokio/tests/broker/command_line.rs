@@ -10,6 +10,9 @@ use std::process::Output;
 use std::process::Stdio;
 use std::time::Duration;
 
+use kacrab_protocol::generated::FetchRequestData;
+use kacrab_protocol::generated::fetch_request::FetchTopic;
+use verdict_core::wire::{Request, client};
 use verdict_torture::serve_process::ServeProcess;
 
 use crate::support::TIMEOUT;
@@ -71,6 +74,29 @@ fn broker_prints_its_address_and_stops_cleanly_on_a_signal() {
         assert_eq!(rest, "", "stdout has only one line");
         assert_eq!(broker.child.wait().expect("ended").code(), Some(0), "SIG{name}");
     }
+}
+
+/// A KafkaJS consumer crashes if its other connections are closed long before that of its Fetch.
+#[test]
+fn shutdown_does_not_wait_for_a_fetch_without_records() {
+    let topic = "verdict.create.topics=t";
+    let mut broker = start_broker(&["--listen", "127.0.0.1:0", "--ephemeral", "-o", topic]);
+    let address = broker.line.split_whitespace().nth(3).expect("an address").to_owned();
+    let topic = FetchTopic::default()
+        .with_topic("t".to_owned().into())
+        .with_partitions(vec![Default::default()]);
+    let fetch = FetchRequestData::default()
+        .with_min_bytes(1)
+        .with_max_wait_ms(600_000)
+        .with_topics(vec![topic]);
+    let fetch = client::encode_request(&Request::Fetch(fetch), 12, 0, None).expect("encodable");
+    let mut peer = TcpStream::connect(address).expect("connected");
+    peer.write_all(&[&API_VERSIONS[..], &fetch].concat()).expect("written");
+    peer.read_exact(&mut [0; 4]).expect("the broker has read the bytes");
+    signal(&broker, "TERM");
+    let mut log = String::new();
+    broker.child.stderr.take().expect("piped").read_to_string(&mut log).expect("readable");
+    assert!(log.contains("stopped") && !log.contains("grace period expired"), "{log}");
 }
 
 #[test]

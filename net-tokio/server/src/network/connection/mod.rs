@@ -243,11 +243,21 @@ struct InFlightRequest<'s> {
     /// The size that counts towards [`PIPELINE_BYTES_MAX`].
     bytes: usize,
     api_key: i16,
+    waits_for_other_clients: bool,
     submitted_at: Instant,
     completion: oneshot::Receiver<Completion>,
     reservation: MemoryReservation<'s>,
     /// Set if the test hooks want to see the response.
     interception: Option<Box<PendingInterception>>,
+}
+
+/// Returns whether a request may wait for records or for the members of a group. A stopping broker
+/// accepts neither, so it closes such a connection together with the idle ones, as Kafka does.
+const fn waits_for_other_clients(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::Fetch(_) | Request::ShareFetch(_) | Request::JoinGroup(_) | Request::SyncGroup(_)
+    )
 }
 
 /// A request that has been read but not yet submitted to the node.
@@ -353,10 +363,18 @@ impl<'s> Connection<'s> {
             && self.deferred_close.is_none()
             && self.muted.is_none()
             && self.in_flight_bytes < PIPELINE_BYTES_MAX;
+        let mut phase = oldest.waits_for_other_clients.then(|| self.phase.clone());
+        let shutdown = async {
+            match &mut phase {
+                Some(phase) => reached(phase, LifecycleState::Stop).await,
+                None => std::future::pending().await,
+            }
+        };
         let outcome = if may_read {
             tokio::select! {
                 biased;
                 answer = &mut oldest.completion => answer,
+                () = shutdown => return Err(CloseReason::Shutdown),
                 read = self.read_ahead() => {
                     match read {
                         Ok(held) => self.queued = Some(held),
@@ -371,6 +389,7 @@ impl<'s> Connection<'s> {
             tokio::select! {
                 biased;
                 answer = &mut oldest.completion => answer,
+                () = shutdown => return Err(CloseReason::Shutdown),
                 // An `acks=0` producer may send more requests and then close the connection.
                 () = self.frames.wait_for_disconnect(&mut self.stream), if oldest.class != PipelineClass::Produce => return Err(CloseReason::Peer),
             }
@@ -491,6 +510,7 @@ impl<'s> Connection<'s> {
             class: PipelineClass::of(&request),
             bytes: length.max(REQUEST_BYTES_MIN),
             api_key: header.api_key,
+            waits_for_other_clients: waits_for_other_clients(&request),
             submitted_at: Instant::now(),
             completion,
             reservation,

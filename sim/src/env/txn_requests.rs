@@ -240,10 +240,10 @@ impl Env {
         request: &Request,
     ) {
         self.note_static_join(key.conn, request);
-        if matches!(request, Request::DescribeProducers(_))
+        if let Request::DescribeProducers(describe) = request
             && let Some(from) = self.peer(key.conn).map(|peer| peer.from)
         {
-            self.cluster_mut().note_describe_forwarded(from);
+            self.cluster_mut().note_describe_forwarded(from, describe);
         }
         let coordinated = match &mut self.cluster {
             Some(cluster) => cluster.begin_request(self.now_us, process, key, request),

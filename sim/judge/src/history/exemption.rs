@@ -235,4 +235,14 @@ exemptions! {
                 none has succeeded at this one. An EndTxn is still delivered, unless it is from franz-go.",
         reason: "The broker cannot tell the request from that of a live client, which may not retry."
     }
+    ForwardedDescribe = "forwarded-describe" {
+        scope: "A broker responds to DescribeProducers for a partition that it does not lead, \
+                after it has sent that request to another broker.",
+        reason: "A listed replica passes on the response of the leader."
+    }
+    HeldFetch = "held-fetch" {
+        scope: "A healthy broker with a bucket closes the connection of a Fetch.",
+        reason: "A response that must wait for the lease is dropped if it refers to a file, \
+                which may be replaced meanwhile."
+    }
 }

@@ -5,6 +5,7 @@
 //! need that coincidence.
 
 use bytes::Bytes;
+use kacrab_protocol::generated::DescribeProducersRequestData;
 use verdict_collections::ChunkMap;
 use verdict_core::batch;
 use verdict_core::cluster::{MetadataObserver, PartitionLeader};
@@ -44,6 +45,8 @@ struct LedRequest {
     arrived_us: u64,
     is_heartbeat: bool,
     is_describe_producers: bool,
+    /// Whether the broker has asked the leader of the partition for the response.
+    is_forwarded: bool,
 }
 
 /// The true leases of the brokers, and the requests that depend on them.
@@ -105,9 +108,22 @@ impl SimCluster {
         self.leases.timeouts_us.insert(self.leases.host_of(process), lease_ms * 1_100);
     }
 
-    /// Records that a broker has asked a leader for DescribeProducers, so that its own lease does not matter.
-    pub(crate) fn note_describe_forwarded(&mut self, from: usize) {
-        self.leases.requests.retain(|_, it| !it.is_describe_producers || it.host.broker != from);
+    /// Records that a broker has sent a DescribeProducers request to another broker.
+    pub(crate) fn note_describe_forwarded(
+        &mut self,
+        from: usize,
+        sent: &DescribeProducersRequestData,
+    ) {
+        for topic in &sent.topics {
+            for index in &topic.partition_indexes {
+                let partition = self.partition_named(topic.name.as_str(), *index);
+                for request in self.leases.requests.values_mut() {
+                    request.is_forwarded |= request.is_describe_producers
+                        && request.host.broker == from
+                        && Some(request.partition) == partition;
+                }
+            }
+        }
     }
 
     /// Records that the successors of a process run on another host.
@@ -136,6 +152,7 @@ impl SimCluster {
             arrived_us: now_us,
             is_heartbeat,
             is_describe_producers,
+            is_forwarded: false,
         };
         self.leases.requests.insert((key.conn, key.corr), request);
     }
@@ -190,6 +207,7 @@ impl Env {
         self.note_checked(Oracle::Leases);
         if let Some(reason) = violation
             && !self.exempts(Exemption::UncheckedLease, is_exempt)
+            && !self.exempts(Exemption::ForwardedDescribe, request.is_forwarded)
         {
             let what = format!("b{} served a {api} request, but {reason}", request.host.broker);
             self.note(0, HarnessCheck::LEASES.failed(&what));
@@ -212,6 +230,7 @@ mod tests {
         cluster.lease_violation(LedRequest {
             is_heartbeat: false,
             is_describe_producers: false,
+            is_forwarded: false,
             host: Host { broker, is_replacement: false },
             partition,
             leader,
@@ -233,6 +252,7 @@ mod tests {
             let request = LedRequest {
                 is_heartbeat,
                 is_describe_producers: false,
+                is_forwarded: false,
                 host: Host { broker: 0, is_replacement: false },
                 partition,
                 leader: None,

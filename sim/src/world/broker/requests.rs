@@ -104,8 +104,6 @@ const fn may_be_closed(library: ClientLibrary, request: &Request) -> bool {
     match request {
         // Kafka reports an error in this way too.
         Request::Produce(produce) => produce.acks == 0,
-        // A response that waits for the lease is dropped if it refers to a file.
-        Request::Fetch(_) => true,
         _ => library.may_be_suspected(request),
     }
 }
@@ -352,10 +350,17 @@ impl Broker {
             if self.conns.get(&request.conn).is_some_and(|state| !state.has_responded) {
                 env.note_refused(request.conn);
             }
-        } else if env.has_protections && !request.may_be_closed {
+        } else if env.has_protections
+            && !request.may_be_closed
+            && !env.exempts(Exemption::HeldFetch, request.api == "Fetch" && self.has_bucket())
+        {
             env.check_close(request.conn, request.api);
         }
         env.break_link(request.conn);
+    }
+
+    fn has_bucket(&self) -> bool {
+        self.node.as_ref().is_some_and(|node| node.view().is_in_bucket())
     }
 
     /// Returns whether the node is neither starting, stopping nor cut off.

@@ -132,6 +132,15 @@ class Server:
         (self.data.parent / f".s.PGSQL.{self.port}.lock").unlink(missing_ok=True)
         wait_until("the port is closed", lambda: not self.accepts_connections())
 
+    def corrupt(self, relation: str, text: str) -> None:
+        """Flips a bit wherever the file of a table or an index has this text, while the server is stopped."""
+        path = self.data / self.sql(f"SELECT pg_relation_filepath('{relation}')")
+        tool("pg_ctl", "stop", "--pgdata", self.data)
+        data = path.read_bytes()
+        assert text.encode() in data
+        path.write_bytes(data.replace(text.encode(), f"{text[:-1]}{chr(ord(text[-1]) ^ 1)}".encode()))
+        self.start()
+
     def accepts_connections(self) -> bool:
         with socket.socket() as client:
             return client.connect_ex(("127.0.0.1", self.port)) == 0

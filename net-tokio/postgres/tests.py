@@ -308,6 +308,53 @@ class Tests:
                 self.write(broker, "new")
                 self.assert_contains(broker, ["checkpointed", "journaled", "new"])
 
+    def test_corrupt_page_is_damage_of_its_objects_and_no_outage(self) -> None:
+        with pair(is_synchronous=False) as (primary, _):
+            bucket = url(primary)
+            values = [f"{number:05}" * 200 for number in range(40)]
+            with self.broker(bucket) as broker:
+                broker.wait_for()
+                self.write(broker, "intact")
+                self.run("topic", "create", "large", "--bootstrap", broker.address)
+                self.run("topic", "produce", "large", "--bootstrap", broker.address, text="\n".join(values))
+                broker.stop()
+            toast = primary.sql("SELECT reltoastrelid::regclass FROM pg_class WHERE relname = 'verdict_objects'")
+            primary.corrupt(toast, values[20][:50])
+            assert "XX001" in self.run("check", "--bucket", bucket, succeeds=False)
+            self.run("repair", "--bucket", bucket, "--apply")
+            self.run("check", "--bucket", bucket)
+            with self.broker(bucket) as broker:
+                broker.wait_for()
+                self.assert_contains(broker, ["intact"])
+
+    def test_corrupt_page_of_rows_is_repaired_as_the_manual_says(self) -> None:
+        with pair(is_synchronous=False) as (primary, _):
+            with self.broker(url(primary)) as broker:
+                broker.wait_for()
+                self.write(broker, "intact")
+                broker.stop()
+            primary.sql("INSERT INTO verdict_objects VALUES ('other/key', 'a neighbour')")
+            primary.corrupt("verdict_objects", "a neighbour")
+            assert "A corrupt page" in self.run("check", "--bucket", url(primary), succeeds=False)
+            statements = ["-c", "SET ignore_checksum_failure = on", "-c", "VACUUM FULL verdict_objects"]
+            tool("psql", *primary.login, *statements, "verdict")
+            with self.broker(url(primary)) as broker:
+                broker.wait_for()
+                self.assert_contains(broker, ["intact"])
+
+    def test_corrupt_index_fails_with_a_remedy(self) -> None:
+        with pair(is_synchronous=False) as (primary, _):
+            with self.broker(url(primary)) as broker:
+                broker.wait_for()
+                self.write(broker, "kept")
+                broker.stop()
+            primary.corrupt("verdict_objects_pkey", "metadata/")
+            assert "the database is corrupt" in self.run("repair", "--bucket", url(primary), "--apply", succeeds=False)
+            primary.sql("REINDEX TABLE verdict_objects")
+            with self.broker(url(primary)) as broker:
+                broker.wait_for()
+                self.assert_contains(broker, ["kept"])
+
     def test_unsafe_server_is_refused(self) -> None:
         with pair() as (primary, standby):
             with self.broker(url(standby)) as broker:

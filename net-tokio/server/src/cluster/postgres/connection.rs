@@ -11,10 +11,27 @@ use super::url::Durability;
 
 /// A request.
 pub(super) enum Query {
-    Insert { key: String, data: Bytes },
-    Read { key: String, position: u64, length: u64 },
-    List { after: String, before: String, limit: usize },
-    Delete { keys: Vec<String> },
+    Insert {
+        key: String,
+        data: Bytes,
+    },
+    Read {
+        key: String,
+        position: u64,
+        length: u64,
+    },
+    List {
+        after: String,
+        before: String,
+        limit: usize,
+    },
+    Delete {
+        keys: Vec<String>,
+    },
+    /// Moves a row to a key that no listing includes, without reading its data.
+    Hide {
+        key: String,
+    },
 }
 
 /// The result of a [`Query`].
@@ -47,6 +64,7 @@ pub(super) struct Connection {
     read: Statement,
     list: Statement,
     delete: Statement,
+    hide: Statement,
 }
 
 impl Connection {
@@ -84,15 +102,20 @@ impl Connection {
         );
         let delete = format!("/* DELETE */ {start}, old AS (DELETE FROM verdict_objects WHERE key = ANY($6) AND EXISTS (SELECT {allowed}))
                 TABLE state");
+        let hide = format!(
+            "/* HIDE */ {start}, old AS (UPDATE verdict_objects SET key = chr(127) || 'corrupt/' || xmin || '/' || key
+                WHERE key = $6 AND EXISTS (SELECT {allowed})) TABLE state"
+        );
         let client = &session.client;
-        let (insert, read, list, delete) = tokio::try_join!(
+        let (insert, read, list, delete, hide) = tokio::try_join!(
             client.prepare(&insert),
             client.prepare(&read),
             client.prepare(&list),
-            client.prepare(&delete)
+            client.prepare(&delete),
+            client.prepare(&hide)
         )?;
         let backend = session.backend().await?;
-        Ok(Self { session, primary, backend, durability, insert, read, list, delete })
+        Ok(Self { session, primary, backend, durability, insert, read, list, delete, hide })
     }
 
     /// Runs a request and inserts its receipt, in one transaction.
@@ -129,6 +152,7 @@ impl Connection {
             Query::Delete { keys } => {
                 (self.commit(&self.delete, attempt, &[keys]).await?, Reply::Absent)
             }
+            Query::Hide { key } => (self.commit(&self.hide, attempt, &[key]).await?, Reply::Absent),
         };
         if self.backend != row.try_get("backend")? {
             return Err(Failure::TransactionPooler);

@@ -28,7 +28,23 @@ impl Deletes {
     }
 
     pub(super) async fn delete(&self, key: String) -> Result<(), Failure> {
-        self.join(key).await.map_err(Failure::Shared)
+        match self.join(key.clone()).await {
+            Err(failure) if failure.is_corruption() => self.delete_alone(key).await,
+            result => result.map_err(Failure::Shared),
+        }
+    }
+
+    /// One corrupt row fails the statement for all its keys. The server cannot delete that row,
+    /// because it has to read the chunks that it deletes, but it can rename it.
+    async fn delete_alone(&self, key: String) -> Result<(), Failure> {
+        match self.pool.run(Purpose::Other, Query::Delete { keys: vec![key.clone()] }).await {
+            Err(failure) if failure.is_corruption() => {
+                self.pool.run(Purpose::Other, Query::Hide { key: key.clone() }).await?;
+                tracing::warn!(key, error = %failure, "PostgreSQL cannot delete a corrupt row; renamed it instead");
+                Ok(())
+            }
+            result => result.map(drop),
+        }
     }
 
     fn join(&self, key: String) -> impl Future<Output = Result<(), Arc<Failure>>> + use<> {

@@ -11,6 +11,7 @@ use crate::cluster::bucket_error::{BucketError, FailureKind};
 
 const USE_SESSION_MODE: &str =
     "connect to the server directly, or through a pooler in session mode";
+pub(super) const CORRUPTION_REMEDY: &str = "the database is corrupt: promote a standby, which has its own copy, or follow \"A corrupt page\" in the manual";
 
 /// The reason why a request has no result. It may still have taken effect.
 #[derive(Debug, thiserror::Error)]
@@ -98,12 +99,18 @@ impl Failure {
         self.code().is_some_and(|code| codes.contains(code))
     }
 
+    /// Returns whether the server has found a corrupt page, or a value with missing parts.
+    pub(super) fn is_corruption(&self) -> bool {
+        self.code() == Some(&SqlState::DATA_CORRUPTED)
+    }
+
     pub(super) fn leaves_connection_usable(&self) -> bool {
         let codes = [
             SqlState::QUERY_CANCELED,
             SqlState::LOCK_NOT_AVAILABLE,
             SqlState::T_R_DEADLOCK_DETECTED,
             SqlState::DISK_FULL,
+            SqlState::DATA_CORRUPTED,
         ];
         matches!(self, Self::NoStandby | Self::Rejected(Rejection::Unconfirmed(_)))
             || self.code().is_some_and(|code| codes.contains(code))
@@ -175,6 +182,7 @@ fn remedy(error: &tokio_postgres::Error) -> Option<&'static str> {
             "use a prefix that the encoding of the database can hold"
         }
         SqlState::PROGRAM_LIMIT_EXCEEDED => "keep keys below 2 kB and objects below 1 GB",
+        SqlState::DATA_CORRUPTED | SqlState::INDEX_CORRUPTED => CORRUPTION_REMEDY,
         _ => return None,
     })
 }

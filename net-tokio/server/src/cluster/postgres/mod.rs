@@ -14,21 +14,21 @@ mod history;
 mod password;
 mod pool;
 mod primary;
+mod reads;
 mod session;
 mod url;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use verdict_core::batch::join;
-use verdict_core::cluster::{BucketOp, BucketOutcome, ObjectVersion};
+use verdict_core::cluster::{BucketOp, BucketOutcome};
 
 use self::connection::{Query, Reply};
 use self::deletes::Deletes;
-use self::failure::Failure;
 pub(super) use self::history::Evidence;
 pub use self::history::fuzz_database_evidence;
 use self::pool::{Pool, Purpose};
+use self::reads::ObjectReader;
 use self::url::DatabaseUrl;
 pub use self::url::fuzz_database_url;
 pub(super) use self::url::{InvalidUrl, SCHEMES, name_of};
@@ -36,8 +36,7 @@ use super::bucket_error::BucketError;
 use super::request::{Progress, ProgressFn, method};
 use crate::metrics::database::DatabaseMonitor;
 
-/// The bytes or keys that one statement returns. Each counts as progress of a long request.
-const READ_BYTES: u64 = 1 << 20;
+/// The keys that one statement returns. Each statement counts as progress of a long request.
 const LIST_KEYS: usize = 2_000;
 /// A larger request is an upload or a download.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
@@ -106,10 +105,12 @@ impl PostgresBucket {
                     _ => BucketOutcome::Exists,
                 })
             }
-            BucketOp::Get { .. } => self.read(purpose, key, 0..u64::MAX, progress).await,
+            BucketOp::Get { .. } => {
+                ObjectReader { pool: &self.pool, purpose, key }.read(0..u64::MAX, progress).await
+            }
             BucketOp::Read { position, length, .. } => {
-                self.read(purpose, key, position..position.saturating_add(length.into()), progress)
-                    .await
+                let range = position..position.saturating_add(length.into());
+                ObjectReader { pool: &self.pool, purpose, key }.read(range, progress).await
             }
             BucketOp::List { ref folder } => {
                 return self.list(prefix, folder, None, progress).await.map(BucketOutcome::Keys);
@@ -117,33 +118,6 @@ impl PostgresBucket {
             BucketOp::Delete { .. } => self.deletes.delete(key).await.map(|()| BucketOutcome::Done),
         };
         outcome.map_err(|failure| failure.into_error(&self.name, method(op)))
-    }
-
-    async fn read(
-        &self,
-        purpose: Purpose,
-        key: String,
-        mut range: std::ops::Range<u64>,
-        progress: ProgressFn<'_>,
-    ) -> Result<BucketOutcome, Failure> {
-        let mut first_version = None;
-        loop {
-            let length = READ_BYTES.min(range.end - range.start);
-            let query = Query::Read { key: key.clone(), position: range.start, length };
-            let Reply::Part { size, row_version, data } = self.pool.run(purpose, query).await?
-            else {
-                return Ok(BucketOutcome::Absent);
-            };
-            let version = ObjectVersion::new(size, row_version.as_bytes());
-            if *first_version.get_or_insert(version) != version {
-                return Err(Failure::Replaced);
-            }
-            progress(Progress::Data(version, data));
-            range.start += length;
-            if range.start >= range.end.min(size) {
-                return Ok(BucketOutcome::Bytes(Bytes::new()));
-            }
-        }
     }
 
     /// See [`Store::list`](super::store::Store::list).

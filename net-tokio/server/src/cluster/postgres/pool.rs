@@ -198,7 +198,7 @@ impl Pool {
     }
 
     fn on_request_failed(&self, connection: &Connection, failure: &Failure) {
-        if self.servers.history().primary() != Some(connection.primary) {
+        if self.servers.history().primary() != Some(connection.primary) || failure.is_corruption() {
             return;
         }
         self.servers.is_in_doubt.store(true, Relaxed);

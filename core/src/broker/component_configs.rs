@@ -121,8 +121,8 @@ pub(super) fn growth_limits(config: &BrokerConfig) -> GrowthLimits {
 
 /// Returns the minimum batch size for a direct segment write.
 ///
-/// With fsync, direct writes are off by default: each log in a turn would need its own sync before
-/// the journal's, which costs more than writing its batches twice.
+/// With fsync, the store writes nothing directly. It needs a configured size only to recover a
+/// corrupt journal of a release up to 0.3.0, which did.
 pub(super) fn direct_write_bytes_min(config: &BrokerConfig) -> u64 {
     match (config.verdict_place_bytes, config.verdict_durability) {
         (i64::MAX, _) | (..0, Durability::Fsync) => u64::MAX,
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn direct_segment_writes_default_to_on_only_without_fsync() {
+    fn size_of_direct_writes_has_a_default_only_without_fsync() {
         use Durability::{Fsync, Os};
         for (bytes, durability, min) in [
             (-1, Fsync, u64::MAX),

@@ -5,6 +5,7 @@
 
 use super::Broker;
 use super::component_configs::direct_write_bytes_min;
+use crate::config::Durability;
 
 impl<A> Broker<A> {
     /// Starts or stops holding back the markers of decided transactions.
@@ -25,7 +26,8 @@ impl<A> Broker<A> {
             && !self.messages.holds_markers();
         // A direct write reaches its segment before the earlier turns reach the journal. A recovery
         // without checkpoints could then find a marker without its decision.
-        let writes_directly = direct_write_bytes_min(&self.config) != u64::MAX;
+        let writes_directly = self.config.verdict_durability == Durability::Os
+            && direct_write_bytes_min(&self.config) != u64::MAX;
         self.txn.set_ordered_log(is_wanted && !writes_directly && self.mode.is_standalone());
     }
 }

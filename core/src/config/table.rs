@@ -472,9 +472,8 @@ properties! {
     /// only `verdict.journal.bytes` is set, the files do not grow.
     verdict_journal_max_bytes: u64 = 268435456, "268435456", "verdict.journal.max.bytes", [0, MAX];
     /// Minimum size of a batch that bypasses the journal, in bytes. Such a batch is written only to
-    /// its segment, and the journal stores a reference to it. With -1, the minimum is 8192 if
-    /// `verdict.durability` is `os`, and no batch bypasses the journal if it is `fsync`. A
-    /// clustered broker ignores this property.
+    /// its segment, and the journal stores a reference to it. With -1, the minimum is 8192. The
+    /// property has an effect only on a standalone broker with `verdict.durability=os`.
     verdict_place_bytes: i64 = -1, "-1", "verdict.place.bytes", [-1, MAX];
     /// Whether small requests take priority over checkpoints and over Produce requests of 64 KiB or
     /// more. With `false`, large batches get more throughput, but small requests wait longer.

@@ -50,8 +50,7 @@ impl Store {
             is_full: is_working && is_full,
             is_crowded,
             is_pressed: free_bytes < if is_long { journal_bytes } else { journal_bytes / 2 }
-                || self.status.stopping
-                || self.writing.deferred.as_ref().is_some_and(|held| held.syncs_dirs),
+                || self.status.stopping,
         }
     }
 

@@ -39,7 +39,8 @@ pub struct StoreConfig {
     /// Approximate maximum number of files that a checkpoint syncs at once.
     pub sync_files_max: usize,
     /// Minimum batch size for a direct write: the batch is written to its segment first, and the
-    /// journal stores only a reference. `u64::MAX` disables direct writes.
+    /// journal stores only a reference. `u64::MAX` disables direct writes, and so does
+    /// [`Durability::Fsync`].
     pub place_bytes_min: u64,
     /// Minimum size of a zero-copy read, which returns a file region instead of bytes. Also the
     /// spacing of the recorded batch boundaries at which such a region can begin. `u64::MAX`

@@ -195,7 +195,15 @@ impl Store {
     /// Creates a store. No file is read until [`Store::start`].
     #[must_use]
     pub fn new(config: StoreConfig) -> Self {
-        let mut journal = Journal::new(config.journal_bytes, config.place_bytes_min < u64::MAX);
+        let direct_bytes_min = match config.durability {
+            Durability::Fsync => u64::MAX,
+            Durability::Os => config.place_bytes_min,
+        };
+        Self::with_direct_writes(config, direct_bytes_min)
+    }
+
+    fn with_direct_writes(config: StoreConfig, direct_bytes_min: u64) -> Self {
+        let mut journal = Journal::new(config.journal_bytes, direct_bytes_min < u64::MAX);
         journal.syncs = config.durability == Durability::Fsync;
         Self {
             config,
@@ -206,7 +214,7 @@ impl Store {
             erasure: JournalErasure::default(),
             index_limit: IndexLimit::NONE,
             logs: LogRegistry::new(config.cache_bytes),
-            writing: WritebackState::default(),
+            writing: WritebackState { direct_bytes_min, ..WritebackState::default() },
             removals: RemovalQueue::default(),
             checkpoints: CheckpointState::default(),
             cleanings: CleaningState::default(),

@@ -5,6 +5,7 @@ python3 -m venv .venv && .venv/bin/pip install confluent-kafka
 .venv/bin/python make.py path/to/verdict . bucket       writes the same data to a bucket, then kills the broker
 .venv/bin/python make.py path/to/verdict . bucket wide  also causes the objects that bucket formats 3 and 4 have added
 .venv/bin/python make.py path/to/verdict . extended     also causes the snapshot that directory format 4 has added
+.venv/bin/python make.py path/to/verdict . direct       writes directly with fsync, which only releases up to 0.3.0 do
 
 BROKER=127.0.0.1:9092 .venv/bin/python make.py fill    writes it to a running Apache Kafka, for `../kafka-dirs`
 """
@@ -180,7 +181,8 @@ def main() -> None:
         return
     for name, end in (("stopped", signal.SIGTERM), ("killed", signal.SIGKILL)):
         data = Path(tempfile.mkdtemp())
-        broker = serve(verdict, data)
+        direct = ["-o", "verdict.direct.write.bytes=0", "-o", "verdict.checkpoint.interval.ms=3600000"]
+        broker = serve(verdict, data, *(direct if sys.argv[3:] == ["direct"] else []))
         still_open = fill()
         if sys.argv[3:] == ["extended"]:
             fill_extended_snapshot()

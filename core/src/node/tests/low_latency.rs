@@ -138,7 +138,10 @@ fn held_request_resumes_with_the_sync_that_completes_the_transaction() {
 
 #[test]
 fn markers_wait_for_the_decision_if_batches_are_written_directly() {
-    let mut node = TestNode::open_with(|config| config.verdict_place_bytes = 0);
+    let mut node = TestNode::open_with(|config| {
+        config.verdict_durability = crate::config::Durability::Os;
+        config.verdict_place_bytes = 0;
+    });
     node.topic("t", 1);
     let producer = node.init("a").unwrap();
     node.write_in(12, "a", "t-0", producer, 0, 1).unwrap();

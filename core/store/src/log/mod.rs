@@ -123,8 +123,6 @@ pub(crate) struct DurableLogState {
     /// segment, or `None` if no checkpoint includes the log.
     pub(crate) end: Offset,
     pub(crate) base: Option<Offset>,
-    /// The segment whose directory entry was synced for a direct write.
-    pub(crate) named_base: Option<Offset>,
     /// End offset of the last batch for which the journal has only a reference.
     pub(crate) direct_write_end: Offset,
     /// The segment that recovery truncated. The removed bytes must not reappear after a power loss.

@@ -107,6 +107,8 @@ pub struct World {
     pub disk: FakeDisk,
     pub store: Store,
     pub config: StoreConfig,
+    /// Creates the store at each start.
+    pub new_store: fn(StoreConfig) -> Store,
     pub now: Now,
     lanes: [VecDeque<(Ticket, FileOp)>; 3],
     /// The persisted state.
@@ -135,12 +137,19 @@ pub struct World {
     reads: ChunkMap<ReadId, Result<ReadBatches, StorageError>>,
 }
 
+/// Creates a store that also writes directly with `fsync`, if the configuration asks for it. Releases
+/// up to 0.3.0 did, and recovery must still read what they wrote.
+fn store_like_release_0_3(config: StoreConfig) -> Store {
+    Store::with_direct_writes(config, config.place_bytes_min)
+}
+
 impl World {
     pub fn new(config: StoreConfig) -> Self {
         let mut world = Self {
             disk: FakeDisk::default(),
-            store: Store::new(config),
+            store: store_like_release_0_3(config),
             config,
+            new_store: store_like_release_0_3,
             now: Now { at: Timestamp(0), wall_ms: 0 },
             lanes: Default::default(),
             confirmed: ModelState::new(),
@@ -318,11 +327,35 @@ impl World {
             None => self.disk.perform(&op),
             Some(error) => self.fail_halfway(&op, error),
         };
+        if result.is_ok() && self.config.durability == Durability::Fsync {
+            self.sync_direct_write(&op);
+        }
         self.power.done(&op, &result);
         self.store.done(self.now, ticket, result);
         self.poll();
         self.flush();
         true
+    }
+
+    /// Syncs a direct write of [`store_like_release_0_3`], with its directories.
+    fn sync_direct_write(&mut self, op: &FileOp) {
+        let FileOp::Write { path, position, lane: lane @ IoQueue::Journal, .. } = op else {
+            return;
+        };
+        if path.parent().is_empty() {
+            return;
+        }
+        let file = FileOp::Write {
+            path: path.clone(),
+            position: *position,
+            data: Vec::new(),
+            sync: true,
+            lane: *lane,
+        };
+        let dirs = [path.parent(), ""].map(|dir| FileOp::SyncFolder { folder: dir.into() });
+        for sync in core::iter::once(file).chain(dirs) {
+            self.disk.perform(&sync).expect("the file was just written");
+        }
     }
 
     fn fail_halfway(&mut self, op: &FileOp, error: FileError) -> FileResult {
@@ -398,7 +431,7 @@ impl World {
         self.reads.clear();
         (self.ready, self.stopped) = (false, false);
         self.faults.clear();
-        self.store = Store::new(self.config);
+        self.store = (self.new_store)(self.config);
         self.store.start();
         self.poll();
     }

@@ -2,13 +2,16 @@
 
 use alloc::vec::Vec;
 
+use super::disk_full::settle_without_space;
 use crate::io::{FileError, FileOp};
 use crate::testing::batch_at;
 use crate::testing::world::{CONFIG, ModelChange, World};
 use crate::types::PartitionId;
-use crate::{Durability, StoreConfig};
+use crate::{Durability, StorageError, Store, StoreConfig};
 
-const LARGE: StoreConfig = StoreConfig { place_bytes_min: 300, ..CONFIG };
+const LARGE: StoreConfig = StoreConfig { durability: Durability::Os, ..SYNCED };
+/// Writes what releases up to 0.3.0 wrote with `fsync`.
+const SYNCED: StoreConfig = StoreConfig { place_bytes_min: 300, ..CONFIG };
 
 /// Creates a log that is included in a durable checkpoint.
 fn checkpointed_log(config: StoreConfig) -> (World, PartitionId) {
@@ -60,50 +63,46 @@ fn small_batches_after_direct_write_are_direct_until_checkpoint() {
     assert_eq!(writes(&mut world).len(), 1, "the checkpoint covers the earlier batches");
 }
 
-/// Ends a turn with a large batch for each of two logs, and returns the first log.
-fn turn_with_two_logs() -> (World, PartitionId) {
-    let (mut world, first) = checkpointed_log(LARGE);
-    let second = world.create(2, "u");
-    world.settle();
-    let append = |id| ModelChange::Append(id, batch_at(0, 1, &[7; 600], 0));
-    world.turn(alloc::vec![append(first), append(second)]);
-    (world, first)
-}
-
 #[test]
-fn all_segments_are_written_before_the_first_is_synced() {
-    let (mut world, _) = turn_with_two_logs();
+fn large_batch_is_journaled_with_fsync() {
+    let (mut world, id) = checkpointed_log(SYNCED);
+    world.new_store = Store::new;
+    world.restart();
+    world.recover();
+    world.append(id, 1, &[7; 1000]);
     let writes = writes(&mut world);
-    let found: Vec<_> = writes.iter().map(|(path, bytes)| (&path[..1], *bytes > 0)).collect();
-    assert_eq!(found, [("t", true), ("u", true), ("t", false), ("u", false), ("j", true)]);
+    let is_journaled = |(path, bytes): &(alloc::string::String, usize)| {
+        path.starts_with("journal-") && *bytes > 1000
+    };
+    assert!(writes.iter().any(is_journaled), "{writes:?}");
 }
 
 #[test]
-fn failed_sync_of_a_segment_is_fatal_but_its_failed_write_is_not() {
-    for (failing, is_fatal) in [(0, false), (1, false), (2, true), (3, true)] {
-        let (mut world, id) = turn_with_two_logs();
-        world.flush();
-        for step in 0..4 {
-            world.step(0, (step == failing).then_some(FileError::Io));
-        }
-        while world.step(2, None) {}
-        assert_eq!(world.store.status.faulted, is_fatal, "operation {failing}");
-        assert_eq!(world.confirmed[&id].end, 0, "operation {failing}");
-    }
-}
-
-#[test]
-fn direct_writes_to_several_logs_survive_a_power_loss() {
-    let (mut world, id) = turn_with_two_logs();
+fn earlier_direct_writes_do_not_continue_with_fsync_on_a_full_disk() {
+    let (mut world, id) = checkpointed_log(SYNCED);
+    world.append(id, 1, &[7; 1000]);
     writes(&mut world);
+    world.new_store = Store::new;
+    world.restart();
+    settle_without_space(&mut world);
+    world.append(id, 1, &[8; 10]);
+    settle_without_space(&mut world);
+    assert_eq!(
+        (world.confirmed[&id].end, world.failures.last()),
+        (1, Some(&StorageError::NoSpace))
+    );
+    world.advance_time(100);
+    world.settle();
+    world.append(id, 1, &[9; 10]);
+    world.settle();
     world.crash(0);
     world.recover();
-    assert_eq!(world.read_all(id).unwrap().len(), 1);
+    assert_eq!(world.read_all(id).unwrap().len(), 2);
 }
 
 #[test]
 fn direct_write_includes_earlier_unwritten_batches() {
-    let (mut world, id) = checkpointed_log(LARGE);
+    let (mut world, id) = checkpointed_log(SYNCED);
     world.append(id, 1, &[7; 100]);
     writes(&mut world);
     world.append(id, 1, &[7; 1000]);
@@ -115,7 +114,7 @@ fn direct_write_includes_earlier_unwritten_batches() {
 
 #[test]
 fn new_log_allows_direct_writes_without_checkpoint() {
-    let mut world = World::new(LARGE);
+    let mut world = World::new(SYNCED);
     let id = world.create(1, "t");
     world.settle();
     world.append(id, 1, &[7; 10]);
@@ -134,7 +133,7 @@ fn new_log_allows_direct_writes_without_checkpoint() {
 
 #[test]
 fn recreated_log_with_direct_writes_ignores_files_of_deleted_log() {
-    let (mut world, old) = checkpointed_log(LARGE);
+    let (mut world, old) = checkpointed_log(SYNCED);
     for value in [1000, 900, 800, 700] {
         world.append(old, 1, &alloc::vec![7; value]);
         writes(&mut world);
@@ -196,7 +195,7 @@ fn failed_direct_write_fails_the_waiting_turns() {
 
 #[test]
 fn failed_frames_are_overwritten_before_segment_position_is_reused() {
-    let (mut world, id) = checkpointed_log(LARGE);
+    let (mut world, id) = checkpointed_log(SYNCED);
     world.append(id, 1, &[7; 1000]);
     world.flush();
     world.step(0, None);
@@ -220,7 +219,7 @@ fn failed_frames_are_overwritten_before_segment_position_is_reused() {
 
 #[test]
 fn direct_writes_across_segment_roll_are_recovered() {
-    let (mut world, id) = checkpointed_log(LARGE);
+    let (mut world, id) = checkpointed_log(SYNCED);
     for value in [1000, 900, 800, 700] {
         world.append(id, 1, &alloc::vec![7; value]);
         writes(&mut world);
@@ -258,7 +257,7 @@ fn missing_referenced_batch_is_corruption_only_with_fsync() {
 
 #[test]
 fn lost_unsynced_turn_is_not_corruption_after_switch_to_fsync() {
-    let (mut world, id) = checkpointed_log(StoreConfig { durability: Durability::Os, ..LARGE });
+    let (mut world, id) = checkpointed_log(LARGE);
     let other = world.create(2, "u");
     for (id, value) in [(id, 1000), (id, 800), (other, 10)] {
         world.append(id, 1, &alloc::vec![7; value]);
@@ -288,7 +287,7 @@ fn references_to_deleted_log_are_not_checked() {
 #[test]
 fn turn_with_direct_writes_to_two_logs_is_atomic() {
     for stop in 0..4 {
-        let (mut world, a) = checkpointed_log(LARGE);
+        let (mut world, a) = checkpointed_log(SYNCED);
         let b = world.create(2, "u");
         world.settle();
         world.advance_time(2000);
@@ -307,7 +306,7 @@ fn turn_with_direct_writes_to_two_logs_is_atomic() {
 
 #[test]
 fn without_checkpoint_journal_batch_supersedes_failed_direct_write() {
-    let (mut world, id) = checkpointed_log(LARGE);
+    let (mut world, id) = checkpointed_log(SYNCED);
     world.append(id, 3, &[7; 1000]);
     world.flush();
     world.step(0, None);
@@ -325,7 +324,7 @@ fn without_checkpoint_journal_batch_supersedes_failed_direct_write() {
 #[test]
 fn os_durability_checkpoint_syncs_referenced_batches_of_other_logs() {
     for random in 0..8 {
-        let mut world = World::new(StoreConfig { durability: Durability::Os, ..LARGE });
+        let mut world = World::new(LARGE);
         // More logs than a checkpoint processes at once, so the last one is captured late.
         let logs: Vec<_> = (0..18).map(|n| world.create(n, &alloc::format!("t{n}"))).collect();
         world.settle();
@@ -359,8 +358,7 @@ fn os_durability_checkpoint_syncs_referenced_batches_of_other_logs() {
 #[test]
 fn log_deleted_during_a_cleaning_stays_deleted_after_power_loss() {
     for random in 0..16 {
-        let (mut world, cleaned) =
-            checkpointed_log(StoreConfig { durability: Durability::Os, ..LARGE });
+        let (mut world, cleaned) = checkpointed_log(LARGE);
         let deleted = world.create(2, "u");
         world.append(deleted, 1, &[7; 10]);
         world.settle();
@@ -389,7 +387,7 @@ fn log_deleted_during_a_cleaning_stays_deleted_after_power_loss() {
 #[test]
 fn deleted_direct_batches_are_kept_until_checkpoint_covers_producers() {
     for (records_before, random) in [(0, 0), (0, u64::MAX), (1, 0), (1, u64::MAX)] {
-        let (mut world, id) = checkpointed_log(LARGE);
+        let (mut world, id) = checkpointed_log(SYNCED);
         if records_before > 0 {
             world.append(id, records_before, &[7; 10]);
             world.settle();
@@ -416,7 +414,7 @@ fn deleted_direct_batches_are_kept_until_checkpoint_covers_producers() {
 
 #[test]
 fn recovery_reports_direct_batches_below_log_start_offset() {
-    let (mut world, id) = checkpointed_log(LARGE);
+    let (mut world, id) = checkpointed_log(SYNCED);
     for value in [10, 1000, 900, 800, 700] {
         world.append(id, 1, &alloc::vec![7; value]);
         writes(&mut world);
@@ -434,7 +432,7 @@ fn recovery_reports_direct_batches_below_log_start_offset() {
 
 #[test]
 fn segment_rolled_by_direct_write_has_final_time_index_entry_after_crash() {
-    let (mut world, id) = checkpointed_log(LARGE);
+    let (mut world, id) = checkpointed_log(SYNCED);
     world.append(id, 1, &[7; 1500]);
     checkpoint(&mut world);
     world.append(id, 1, &[7; 1500]);
@@ -479,7 +477,7 @@ fn without_checkpoint_deleted_direct_batches_are_not_reported_missing() {
 
 #[test]
 fn without_checkpoint_recreated_log_keeps_its_files() {
-    let mut world = World::new(StoreConfig { journal_bytes: 1 << 16, ..LARGE });
+    let mut world = World::new(StoreConfig { journal_bytes: 1 << 16, ..SYNCED });
     let old = world.create(1, "t");
     world.turn(alloc::vec![ModelChange::Delete(old)]);
     let id = world.create(2, "t");
@@ -496,7 +494,7 @@ fn without_checkpoint_recreated_log_keeps_its_files() {
 fn without_checkpoint_recovery_never_removes_only_copy_of_direct_batch() {
     const FIRST: &str = "t-0/00000000000000000000.log";
     for is_gone in [false, true] {
-        let (mut world, id) = checkpointed_log(LARGE);
+        let (mut world, id) = checkpointed_log(SYNCED);
         for value in [100, 1900] {
             world.append(id, 1, &alloc::vec![7; value]);
             world.settle();
@@ -526,7 +524,7 @@ fn direct_write_is_not_confirmed_after_another_sync_has_failed() {
 #[test]
 fn without_checkpoint_batch_at_the_log_start_survives_a_deleted_direct_write() {
     for steps in 0..40 {
-        let (mut world, id) = checkpointed_log(LARGE);
+        let (mut world, id) = checkpointed_log(SYNCED);
         for value in [10, 1000] {
             world.append(id, 1, &alloc::vec![7; value]);
             writes(&mut world);

@@ -2,15 +2,15 @@
 //! references to them.
 //!
 //! Otherwise large batches would be written twice and fill the journal so fast that appends would
-//! wait for checkpoints. First the batches of a group of turns are written to their segments (and
-//! synced, with `fsync`). Then the group's frames are written to the journal, which persists the
+//! wait for checkpoints. First the batches of a group of turns are written to their segments.
+//! Then the group's frames are written to the journal, which persists the
 //! group. A crash before the frames are written only leaves bytes after the log end offset, as any
 //! segment write may. Recovery reads and verifies every referenced batch before accepting it
 //! (`recovery::direct_writes`).
 //!
 //! Rules:
-//! * The segments of up to [`LATER_SYNC_LOGS_MAX`] logs are all written before the first is synced, so
-//!   that the disk can work on them together.
+//! * There are no direct writes with `fsync`. The write and a checkpoint would both sync the segment,
+//!   and the kernel reports a lost write to only one of them.
 //! * After the last durable checkpoint, a log has one run of journaled batches followed by one run
 //!   of directly written batches, which includes markers and small batches. Recovery only has to
 //!   join these two runs.
@@ -50,8 +50,8 @@ use verdict_txn::invariants::impossible;
 /// switch to direct writes.
 const CHECKPOINT_REQUEST_DIVISOR: u64 = 16;
 
-/// Maximum number of logs whose syncs follow all their writes. The driver keeps their segments open.
-const LATER_SYNC_LOGS_MAX: usize = 32;
+/// The number of journal files whose size the referenced batches may reach before a checkpoint.
+const REFERENCED_JOURNAL_FILES_MAX: u64 = 16;
 
 /// The direct writes of one log for one group of turns.
 #[derive(Debug)]
@@ -63,8 +63,6 @@ struct LogDirectWrites {
     limits: RollPolicy,
     topic: TopicName,
     dir: String,
-    /// No durable checkpoint includes the directory, so its entry may not be durable.
-    is_new: bool,
     writes: Vec<DirectSegmentWrite>,
 }
 
@@ -72,8 +70,6 @@ struct LogDirectWrites {
 struct DirectSegmentWrite {
     location: SegmentLocation,
     data: Vec<Bytes>,
-    /// Whether the file's directory entry may not be durable.
-    creates: bool,
 }
 
 impl LogDirectWrites {
@@ -86,7 +82,6 @@ impl LogDirectWrites {
         let position = log.first_unwritten().map_or(active.size, |first| first.position);
         let data = unwritten.flat_map(|batch| batch.block.bytes().cloned()).collect();
         let location = SegmentLocation { segment: active.base, position };
-        let creates = active.durable == 0 && log.durable.named_base != Some(active.base);
         Self {
             tip,
             log_start: log.log_start,
@@ -94,9 +89,7 @@ impl LogDirectWrites {
             limits: log.limits,
             topic: log.topic.topic.clone(),
             dir: log.dir.name.clone(),
-            is_new: log.dir.state != LogDirState::Present { durable: true }
-                && log.durable.named_base.is_none(),
-            writes: alloc::vec![DirectSegmentWrite { location, data, creates }],
+            writes: alloc::vec![DirectSegmentWrite { location, data }],
         }
     }
 
@@ -117,7 +110,7 @@ impl LogDirectWrites {
             }
             _ => {
                 let data = block.bytes().cloned().collect();
-                self.writes.push(DirectSegmentWrite { location, data, creates: true });
+                self.writes.push(DirectSegmentWrite { location, data });
             }
         }
         location
@@ -220,14 +213,8 @@ fn allows_direct_writes(log: &Log) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct DeferredJournalWrite {
     journal: FileOp,
-    /// The logs being written, each with the last segment written to.
-    logs: ChunkMap<PartitionId, Offset>,
-    /// The syncs of the segments, to be emitted after the writes.
-    syncs: Vec<FileOp>,
-    /// Directories with a new file, to be synced after the writes.
-    dirs: ChunkSet<FilePath>,
-    /// The directory syncs have begun.
-    pub(crate) syncs_dirs: bool,
+    /// The logs being written.
+    logs: ChunkSet<PartitionId>,
     in_flight: usize,
     failed: Option<FileError>,
 }
@@ -235,7 +222,8 @@ pub(crate) struct DeferredJournalWrite {
 impl Store {
     /// Emits the next journal write, after its direct segment writes if it has any.
     pub(crate) fn write_journal(&mut self) {
-        let mut first = DirectWritePlanner::new(&self.logs.by_id, self.config.place_bytes_min);
+        let min_bytes = self.writing.direct_bytes_min;
+        let mut first = DirectWritePlanner::new(&self.logs.by_id, min_bytes);
         let max_bytes = self.config.journal_write_bytes;
         let Some(write) =
             self.journal.next_write(max_bytes, |turns| first.replace_with_references(turns))
@@ -256,8 +244,13 @@ impl Store {
         let journal = FileOp::Write { path, position, data, sync, lane: IoQueue::Journal };
         if runs.is_empty() {
             self.out.emit(FileOpPurpose::Journal, journal);
+        } else if sync && min_bytes == u64::MAX {
+            // Recovery has found direct writes to this log, and has had no space for the checkpoint
+            // that ends them. Until then, the log can use neither the journal nor its segment.
+            self.fail_turns(FileError::NoSpace);
+            self.report_failed_turns();
         } else {
-            self.writing.defer_journal_write(journal, runs, sync, &mut self.logs, &mut self.out);
+            self.writing.defer_journal_write(journal, runs, &mut self.logs, &mut self.out);
         }
         if needs_checkpoint && is_late {
             mark!(PlacingAsksForCheckpoint);
@@ -265,7 +258,7 @@ impl Store {
         }
     }
 
-    /// Handles the result of a direct write or of a sync that precedes a journal write.
+    /// Handles the result of a direct write.
     pub(crate) fn direct_write_done(&mut self, now: Timestamp, result: &FileResult) {
         let Some(deferred) = self.writing.deferred.as_mut() else {
             return impossible("no journal write is deferred");
@@ -280,30 +273,18 @@ impl Store {
         if deferred.in_flight > 0 {
             return;
         }
-        // The kernel reports a lost write only once, so another sync may have received its error.
+        // The kernel reports a lost write only once, so a checkpoint may have received its error.
         if self.status.faulted {
             deferred.failed.get_or_insert(FileError::Io);
-        }
-        if deferred.failed.is_none() && !(deferred.syncs.is_empty() && deferred.dirs.is_empty()) {
-            let mut syncs = core::mem::take(&mut deferred.syncs);
-            let dirs = core::mem::take(&mut deferred.dirs);
-            deferred.syncs_dirs = !dirs.is_empty();
-            syncs.extend(dirs.into_iter().map(|folder| FileOp::SyncFolder { folder }));
-            deferred.in_flight = syncs.len();
-            for sync in syncs {
-                self.out.emit(FileOpPurpose::DirectWrite, sync);
-            }
-            return;
         }
         let Some(deferred) = self.writing.deferred.take() else {
             return impossible("no journal write is deferred");
         };
-        for (id, segment) in &deferred.logs {
+        for id in &deferred.logs {
             let Some(log) = self.logs.by_id.get_mut(id) else { continue };
             log.recent.busy = false;
             if deferred.failed.is_none() {
                 super::advance(log);
-                log.durable.named_base = Some(*segment);
             } else {
                 log.recent.in_flight = 0;
             }
@@ -316,12 +297,7 @@ impl Store {
             }
             Some(error) => {
                 mark!(PlacingFailed);
-                if deferred.syncs.is_empty() {
-                    self.journal_write_failed(error);
-                } else {
-                    // The syncs were not emitted, so none of them can have failed.
-                    self.fail_turns(error);
-                }
+                self.fail_turns(error);
                 self.report_failed_turns();
                 if !self.status.faulted {
                     self.retry_later(now, error);
@@ -330,7 +306,7 @@ impl Store {
         }
     }
 
-    /// Handles the failure of a journal write, or of a direct write that preceded it.
+    /// Handles the failure of a journal write.
     pub(crate) fn journal_write_failed(&mut self, error: FileError) {
         // A combined write and sync does not report which part failed, so assume that the sync did.
         if error != FileError::NoSpace && self.config.durability == Durability::Fsync {
@@ -356,47 +332,31 @@ impl WritebackState {
         &mut self,
         journal: FileOp,
         runs: ChunkMap<PartitionId, LogDirectWrites>,
-        sync: bool,
         logs: &mut LogRegistry,
         out: &mut StoreOutbox,
     ) {
         mark!(BatchesPlaced);
-        let mut deferred = DeferredJournalWrite::new(journal);
-        let mut ops = Vec::new();
-        let syncs_later = sync && (2..=LATER_SYNC_LOGS_MAX).contains(&runs.len());
+        let mut deferred =
+            DeferredJournalWrite { journal, logs: ChunkSet::new(), in_flight: 0, failed: None };
         for (id, run) in runs {
             if let Some(log) = logs.by_id.get_mut(&id) {
                 log.recent.busy = true;
                 log.recent.in_flight = log.recent.unwritten;
             }
-            for DirectSegmentWrite { location, data, creates } in run.writes {
+            deferred.logs.insert(id);
+            for DirectSegmentWrite { location, data } in run.writes {
                 if data.is_empty() {
                     continue;
                 }
-                if creates && sync {
-                    deferred.dirs.insert(FilePath::from(run.dir.as_str()));
-                }
-                if run.is_new && sync {
-                    deferred.dirs.insert(FilePath::from(""));
-                }
-                deferred.logs.insert(id, location.segment);
                 let path = LogFileKind::Log.path(&run.dir, location.segment);
                 let position = location.position;
-                let lane = IoQueue::Journal;
-                if syncs_later {
-                    // Unlike `FileOp::Sync`, an empty write does not queue behind a checkpoint.
-                    let path = path.clone();
-                    let data = Vec::new();
-                    deferred.syncs.push(FileOp::Write { path, position, data, sync, lane });
-                }
-                ops.push(FileOp::Write { path, position, data, sync: sync && !syncs_later, lane });
+                let write =
+                    FileOp::Write { path, position, data, sync: false, lane: IoQueue::Journal };
+                out.emit(FileOpPurpose::DirectWrite, write);
+                deferred.in_flight += 1;
             }
         }
-        deferred.in_flight = ops.len();
         self.deferred = Some(alloc::boxed::Box::new(deferred));
-        for op in ops {
-            out.emit(FileOpPurpose::DirectWrite, op);
-        }
     }
 
     /// Applies a directly written batch to the in-memory log once its turn is persisted.
@@ -421,32 +381,15 @@ impl WritebackState {
     }
 
     /// Returns whether the journal references so much data that verifying it after a crash would
-    /// take long. The limit is higher with `durability=os`, where a checkpoint's sync is the only
-    /// thing that keeps the disk busy.
+    /// take long.
     pub(crate) const fn exceeds_direct_write_limit(&self, config: &StoreConfig) -> bool {
-        let journal_files = match config.durability {
-            Durability::Fsync => 4,
-            Durability::Os => 16,
-        };
-        self.direct_write_bytes > config.journal_bytes.saturating_mul(journal_files)
+        self.direct_write_bytes > config.journal_bytes.saturating_mul(REFERENCED_JOURNAL_FILES_MAX)
     }
 }
 
 impl DeferredJournalWrite {
     /// Returns whether the given log is being written.
     pub(crate) fn is_of(&self, id: PartitionId) -> bool {
-        self.logs.contains_key(&id)
-    }
-
-    const fn new(journal: FileOp) -> Self {
-        Self {
-            journal,
-            logs: ChunkMap::new(),
-            syncs: Vec::new(),
-            dirs: ChunkSet::new(),
-            syncs_dirs: false,
-            in_flight: 0,
-            failed: None,
-        }
+        self.logs.contains(&id)
     }
 }

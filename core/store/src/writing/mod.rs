@@ -45,6 +45,8 @@ pub(crate) struct WritebackState {
     pub(crate) copy_error: Option<crate::io::FileError>,
     /// A journal write that is waiting for its direct segment writes.
     pub(crate) deferred: Option<Box<DeferredJournalWrite>>,
+    /// The minimum size of a batch that starts a log's direct writes.
+    pub(crate) direct_bytes_min: u64,
     /// Bytes written directly to segments since the last checkpoint began.
     pub(crate) direct_write_bytes: u64,
 }

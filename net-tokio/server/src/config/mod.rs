@@ -156,6 +156,14 @@ impl ServerConfig {
         }
         let mut warnings = self.asked.warnings();
         warnings.extend(self.broker.adjustments.drain(..).map(|it| it.to_string()));
+        let asks_for_direct_writes = (0..i64::MAX).contains(&self.broker.verdict_place_bytes);
+        if asks_for_direct_writes && self.broker.verdict_durability == Durability::Fsync {
+            warnings.push(
+                "verdict.direct.write.bytes has no effect with verdict.durability=fsync: every batch \
+                 is written to the journal"
+                    .to_owned(),
+            );
+        }
         match self.listeners.all() {
             Ok(all) => {
                 let properties = self.asked.properties();
@@ -500,6 +508,16 @@ mod tests {
         assert_eq!(further, ["P"]);
         assert_eq!(config.data_dir(), Ok(Some(PathBuf::from("/tmp/kraft-combined-logs"))));
         assert_eq!(config.max_idle(), None);
+    }
+
+    #[test]
+    fn direct_write_size_warns_only_with_fsync() {
+        for (durability, count) in [("fsync", 1), ("os", 0)] {
+            let mut config = ServerConfig::default();
+            let text = format!("verdict.direct.write.bytes=0\nverdict.durability={durability}\n");
+            config.apply_properties(&text).expect("readable");
+            assert_eq!(config.finish().expect("usable").len(), count, "{durability}");
+        }
     }
 
     #[test]

@@ -4,7 +4,8 @@
 //! transactions, a compacted topic, deleted records, and a group of each protocol.
 //! `format-1/make.py` generated them, and also the fixtures of later formats: `format-2` with
 //! release 1a65ad1, `format-3` with the release after it, and `format-4`. `format-3/backups.tgz` holds what
-//! `verdict backup` made of `format-3/killed.tgz` and of `format-2/bucket.tgz`.
+//! `verdict backup` made of `format-3/killed.tgz` and of `format-2/bucket.tgz`. `format-4/direct-writes.tgz`
+//! is from a killed broker that wrote directly with `fsync`.
 
 mod buckets;
 mod share_groups;
@@ -163,6 +164,7 @@ async fn later_directory_formats_are_read_completely() {
         "format-3/stopped",
         "format-3/killed",
         "format-4/killed",
+        "format-4/direct-writes",
     ] {
         assert_fixture_data(open(|data| unpack(name, data)), name, 12).await;
     }

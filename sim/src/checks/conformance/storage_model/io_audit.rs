@@ -29,8 +29,6 @@ pub(crate) struct IoAudit {
     pub(crate) touched: Option<FilePath>,
     /// The files written since the store was last idle.
     written: ChunkSet<FilePath>,
-    /// The segments with a direct write that must be synced before the next journal write.
-    unsynced: ChunkSet<FilePath>,
 }
 
 impl IoAudit {
@@ -39,10 +37,9 @@ impl IoAudit {
         Self { is_strict: true, ..Self::default() }
     }
 
-    /// Records that an operation has failed. The store then abandons its direct writes in flight.
-    pub(super) fn on_failure(&mut self) {
+    /// Records that an operation has failed.
+    pub(super) const fn on_failure(&mut self) {
         self.is_strict = false;
-        self.unsynced.clear();
     }
 
     pub(super) fn on_submit(
@@ -64,8 +61,7 @@ impl IoAudit {
                     return Ok(());
                 }
                 let is_journal = path.as_str().starts_with("journal");
-                // A direct write may leave the sync of its segment to a later operation.
-                if *lane == IoQueue::Journal && (is_journal || *sync) {
+                if *lane == IoQueue::Journal {
                     check_eq(
                         "sync flag of a journal write",
                         *sync,
@@ -81,13 +77,7 @@ impl IoAudit {
                     );
                 }
                 if is_journal {
-                    check_eq("segment with an unsynced direct write", self.unsynced.first(), None)?;
                     return self.check_journal_write(*position, data, config);
-                }
-                if *sync {
-                    self.unsynced.remove(path);
-                } else if *lane == IoQueue::Journal && config.durability == Durability::Fsync {
-                    self.unsynced.insert(path.clone());
                 }
                 self.touch(path);
                 self.written.insert(path.clone());

@@ -1,8 +1,6 @@
 //! Checks the I/O that a single operation causes on an otherwise idle store, to verify that each
 //! config has its documented effect.
 
-use verdict_core::store::Durability;
-
 use super::harness::StoreHarness;
 use super::io_audit::{FRAME_HEADER, IoAudit};
 use super::workload::{JOURNAL_ENTRY_OVERHEAD, UNIT};
@@ -55,8 +53,7 @@ impl StoreHarness<'_> {
             audit.written_in(&dir).next(),
             expected,
         )?;
-        let syncs_dir = is_direct && rolls && config.durability == Durability::Fsync;
-        check_eq("number of directory syncs for the batch", audit.dir_syncs, syncs_dir.into())?;
+        check_eq("number of directory syncs for the batch", audit.dir_syncs, 0)?;
         check_eq("number of checkpoints before the checkpoint interval", audit.checkpoints, 0)?;
 
         self.run_until_idle()?;

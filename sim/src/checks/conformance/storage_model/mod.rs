@@ -28,7 +28,7 @@ use crate::faults::choices::{Choices, Label, one_of};
 /// Creates a store with a random configuration and two logs.
 fn draw(env: &mut Env) -> CheckResult<StoreHarness<'_>> {
     let mut of = |all: &[u64]| all[env.choices.below(Label::Exam, all.len() as u32) as usize];
-    let config = StoreConfig {
+    let mut config = StoreConfig {
         durability: if of(&[0, 0, 1]) == 1 { Durability::Os } else { Durability::Fsync },
         journal_bytes: of(&[8_000, 2_400]),
         journal_write_bytes: of(&[8_000, 600]),
@@ -41,6 +41,9 @@ fn draw(env: &mut Env) -> CheckResult<StoreHarness<'_>> {
         unread_bytes_min: of(&[1, 200, 300]),
         ..StoreConfig::default()
     };
+    if config.durability == Durability::Fsync {
+        config.place_bytes_min = u64::MAX;
+    }
     let segment_bytes = UNIT * of(&[6, 4, 10]) as u32;
     let mut harness = StoreHarness::new(env, config, SimDisk::default());
     harness.segment_bytes = segment_bytes;

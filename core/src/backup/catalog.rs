@@ -79,8 +79,15 @@ pub(super) fn read_manifest(
     number: u64,
 ) -> Result<Manifest, BackupError> {
     let key = manifest_key(number);
-    let bytes = get(backups, &key)?.ok_or(BackupError::UnknownBackup(number))?;
-    Manifest::decode(&bytes).map_err(|error| match error {
+    let mut read = || {
+        let bytes = get(backups, &key)?.ok_or(BackupError::UnknownBackup(number))?;
+        Ok::<_, BackupError>(Manifest::decode(&bytes))
+    };
+    let mut manifest = read()?;
+    if manifest.is_err() {
+        manifest = read()?;
+    }
+    manifest.map_err(|error| match error {
         ManifestError::Corrupt => BackupError::DamagedBackup { key, problem: "is corrupt" },
         ManifestError::UnsupportedFormat(format) => BackupError::UnsupportedFormat(format),
     })

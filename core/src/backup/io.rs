@@ -68,6 +68,22 @@ pub(crate) fn get(bucket: &mut BucketIo<'_>, key: &str) -> Result<Option<Bytes>,
     Ok(get_all(bucket, [key.into()])?.pop().flatten())
 }
 
+/// Like [`get_all`], with a second GET for each object that is not valid.
+pub(crate) fn get_all_valid(
+    bucket: &mut BucketIo<'_>,
+    keys: impl IntoIterator<Item = String>,
+    is_valid: impl Fn(&Bytes) -> bool,
+) -> Result<Vec<Option<Bytes>>, BackupError> {
+    let keys: Vec<_> = keys.into_iter().collect();
+    let mut objects = get_all(bucket, keys.iter().cloned())?;
+    for (key, object) in keys.iter().zip(&mut objects) {
+        if object.as_ref().is_some_and(|bytes| !is_valid(bytes)) {
+            *object = get(bucket, key)?;
+        }
+    }
+    Ok(objects)
+}
+
 pub(crate) fn keys_of(outcome: BucketOutcome) -> Vec<String> {
     if let BucketOutcome::Keys(keys) = outcome { keys } else { Vec::new() }
 }

@@ -95,7 +95,11 @@ impl<'a> BackupReader<'a, '_> {
             to_skip -= start;
             to_read -= count;
             if count > 0 && self.error.is_none() {
-                match self.read_chunk(*chunk) {
+                let mut read = self.read_chunk(*chunk);
+                if matches!(read, Err(BackupError::DamagedBackup { .. })) {
+                    read = self.read_chunk(*chunk);
+                }
+                match read {
                     Ok(bytes) => parts.push(bytes.slice(start..start + count)),
                     Err(error) => self.error = Some(error),
                 }

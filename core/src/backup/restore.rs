@@ -177,7 +177,11 @@ fn read_parts(
         let objects = get_all(backups, pieces.iter().map(|piece| piece.id.key()))?;
         let mut parts = Vec::new();
         for (piece, object) in pieces.iter().zip(objects) {
-            for (chunk, bytes) in verified_chunks(piece, object)? {
+            let chunks = match verified_chunks(piece, object) {
+                Ok(chunks) => chunks,
+                Err(_) => verified_chunks(piece, get(backups, &piece.id.key())?)?,
+            };
+            for (chunk, bytes) in chunks {
                 for (path, position) in uses.remove(&chunk).unwrap_or_default() {
                     progress.done_bytes += u64::from(chunk.length);
                     parts.push(FilePart { path, position, bytes: bytes.clone() });

@@ -132,6 +132,8 @@ pub(crate) enum MembershipEvent {
     BatchesLocated(super::batch_locations::BatchLocations),
     /// An object in the bucket is corrupt or missing.
     Damage(Damage),
+    /// The remote segment with this base offset could not be copied, because it is corrupt.
+    SegmentCorrupt(PartitionId, Offset),
     /// A partition that was offline because of damage is readable again, or has another leader.
     NoLongerOffline(TopicPartition),
 }

@@ -7,6 +7,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::Backoff;
 use super::bucket::{BucketOp, BucketOutcome, BucketResult};
+use super::metadata::lookup;
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 
@@ -21,6 +22,7 @@ struct RetryEntry<P> {
     op: BucketOp,
     /// Whether the outcome of the PUT is unknown, so that the next attempt is a GET of the key.
     verify_by_get: bool,
+    had_bad_read: bool,
     backoff: Backoff,
 }
 
@@ -46,6 +48,7 @@ impl<P> RetryQueue<P> {
                 purpose,
                 op,
                 verify_by_get: false,
+                had_bad_read: false,
                 backoff: Backoff::default(),
             },
         );
@@ -87,6 +90,11 @@ impl<P> RetryQueue<P> {
                     && entry.attempts == DELETE_ATTEMPTS_MAX =>
             {
                 BucketOutcome::Exists
+            }
+            Ok(outcome) if !entry.had_bad_read && lookup::is_bad_read(&entry.op, &outcome) => {
+                entry.had_bad_read = true;
+                self.due.insert((now, number));
+                return None;
             }
             Ok(outcome) if !is_put => outcome,
             Ok(BucketOutcome::Done | BucketOutcome::Bytes(_)) => BucketOutcome::Done,

@@ -1,5 +1,7 @@
 //! Verifies one segment, and restores its damaged parts from another copy if there is one.
 //!
+//! A range counts as damaged only if a second walk over the segment finds it too.
+//!
 //! The journal keeps turns after a checkpoint covers them, until its files are reused. The metadata
 //! log has a copy of its own, which an inspection also brings up to date.
 
@@ -17,6 +19,7 @@ use super::log::walk::{DamagedRange, SegmentPart, SegmentSpan, SegmentWalk};
 use crate::damage::{Damage, Impact};
 use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, IoQueue};
 use crate::mark;
+use crate::repeated_read::{Agreement, RepeatedRead};
 use crate::types::{Offset, TopicPartition};
 use verdict_txn::invariants::impossible;
 
@@ -38,6 +41,8 @@ enum InspectionOp {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct SegmentInspection {
     walk: SegmentWalk,
+    /// The damage that the earlier walks have found.
+    walks: RepeatedRead<Vec<DamagedRange>>,
     other: OtherCopy,
     chunk_bytes: u32,
     queue: VecDeque<(InspectionOp, FileOp)>,
@@ -52,9 +57,10 @@ pub(crate) struct SegmentInspection {
 }
 
 impl SegmentInspection {
-    pub(crate) const fn new(span: SegmentSpan, other: OtherCopy, chunk_bytes: u32) -> Self {
+    pub(crate) fn new(span: SegmentSpan, other: OtherCopy, chunk_bytes: u32) -> Self {
         Self {
             walk: SegmentWalk::new(span),
+            walks: RepeatedRead::default(),
             other,
             chunk_bytes,
             queue: VecDeque::new(),
@@ -77,7 +83,15 @@ impl SegmentInspection {
         if self.queue.is_empty() {
             if let Some((position, length)) = self.walk.next_read(self.chunk_bytes) {
                 self.read(InspectionOp::ReadSegment, self.span().path.clone(), position, length);
-            } else if !core::mem::replace(&mut self.has_searched, true) {
+            } else if !self.has_searched {
+                if !self.damaged.is_empty()
+                    && self.walks.add(self.damaged.clone()) == Agreement::ReadAgain
+                {
+                    self.damaged.clear();
+                    self.walk = SegmentWalk::new(self.span().clone());
+                    return self.next_op();
+                }
+                self.has_searched = true;
                 self.search_copies();
             }
         }

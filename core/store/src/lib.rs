@@ -80,6 +80,8 @@ mod metadata_log;
 mod outbox;
 mod reading;
 mod recovery;
+#[doc(hidden)]
+pub mod repeated_read;
 mod scrub;
 mod segment_cache;
 #[doc(hidden)]
@@ -418,7 +420,8 @@ impl Store {
     pub fn next_timeout(&self) -> Option<Timestamp> {
         let due = (self.has_changes() && self.may_checkpoint())
             .then(|| self.checkpoints.last_at.after_ms(self.config.checkpoint_interval_ms));
-        Timestamp::earliest(&[self.status.retries.at, self.logs.damage.rereads.at, due])
+        let rereads = &self.logs.damage.rereads;
+        Timestamp::earliest(&[self.status.retries.at, rereads.at, rereads.probe_at, due])
     }
 
     /// Handles the expiry of the deadline returned by [`Store::next_timeout`].
@@ -431,6 +434,12 @@ impl Store {
             && !self.status.stopping
         {
             self.reread_failed_segments();
+        }
+        if self.logs.damage.rereads.probe_at.take_if(|at| *at <= now.at).is_some()
+            && !self.status.stopping
+        {
+            self.probe_known_damage();
+            self.logs.damage.rereads.schedule(now.at);
         }
         let interval = self.checkpoints.last_at.after_ms(self.config.checkpoint_interval_ms);
         if self.has_changes() && interval <= now.at {

@@ -8,6 +8,7 @@ use verdict_collections::IndirectSort;
 use super::Store;
 use super::log::segment::Segment;
 use super::writing::removals::FileRemoval;
+use crate::damage::Impact;
 use crate::io::RemoteFile;
 use crate::mark;
 use crate::types::{Offset, PartitionId};
@@ -34,7 +35,16 @@ impl Store {
     ) {
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
         let remote = log.remote.get_or_insert_default();
-        log.cleaned.replaced = log.cleaned.replaced.wrapping_add(remote.insert(files).into());
+        let has_replaced = remote.insert(files);
+        log.cleaned.replaced = log.cleaned.replaced.wrapping_add(has_replaced.into());
+        if has_replaced && let (Some(first), Some(last)) = (files.first(), files.last()) {
+            // The new files were built from verified reads of the old ones.
+            self.logs.damage.log.resolve(&log.topic, |damage| {
+                let start = damage.offsets.as_ref().map(|offsets| offsets.start);
+                damage.impact == Impact::Unreadable
+                    && start.is_some_and(|start| (first.base..last.end).contains(&start))
+            });
+        }
         remote.forget_below(log.log_start);
         (remote.end, remote.holes_end) = (remote.end.max(end), remote.holes_end.max(holes_end));
         let outdated = remote.holes_end;

@@ -172,18 +172,24 @@ pub(super) fn complete(
     let found = match read {
         ObjectRead::Range(_, index, range) => {
             mark!(FollowerReadsRange);
-            bytes.and_then(|bytes| extract(&bytes, &range, end)).map(|(bytes, end)| {
+            let extracted = bytes.and_then(|bytes| extract(&bytes, &range, end));
+            if extracted.is_none() {
+                broker.store.suspect_download(&range.object);
+            }
+            extracted.map(|(bytes, end)| {
                 part.batches.parts[index] = bytes;
                 part.batches.end = part.batches.end.max(end);
             })
         }
-        ObjectRead::Index(target, mut scan, _) => {
+        ObjectRead::Index(target, mut scan, path) => {
             // The leader reports a corrupt index. Without one, the scan only takes longer.
             let SegmentLocation { base, end, bytes: size, .. } = scan.segment;
             if let Some(index) = bytes.and_then(|it| RemoteIndex::decode(&it, &(base..end), size)) {
                 let (from, _) = index.seek(base, part.offset, i64::MIN);
                 (scan.position, scan.next) =
                     (scan.position, scan.next).max((from.position, from.offset));
+            } else {
+                broker.store.suspect_download(&path);
             }
             emit(broker, ObjectRead::Segment(target, scan));
             return false;
@@ -199,7 +205,10 @@ pub(super) fn complete(
                     broker.api.followers.positions.remember(&scan);
                     without_empty_batches(part, &bytes).map(|found| part.batches = found)
                 }
-                None => None,
+                None => {
+                    broker.store.suspect_download(&scan.segment.path);
+                    None
+                }
             }
         }
     };

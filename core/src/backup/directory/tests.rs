@@ -5,7 +5,7 @@ use core::num::NonZeroUsize;
 
 use crate::backup::testing::{TestBackups, bucket_io};
 use crate::backup::{BackupError, BackupReport, Storage, prune};
-use crate::io::FileOp;
+use crate::io::{FileOp, FileOutcome};
 use crate::types::PartitionId;
 use verdict_store::testing::FakeDisk;
 use verdict_store::testing::world::{CONFIG, ModelChange, ModelState, World};
@@ -79,6 +79,37 @@ fn assert_backup_survives(change: impl Fn(&mut World, PartitionId)) {
         }
     }
     assert!(has_retried);
+}
+
+#[test]
+fn backup_does_not_store_a_bad_read() {
+    let (mut world, _) = filled(CONFIG);
+    // These are the base offset, the leader epoch and a record of a batch, and the end of a file.
+    for position in [7, 14, 100, usize::MAX] {
+        for bad_read in 0.. {
+            let mut backups = TestBackups::default();
+            let mut reads = 0;
+            let report = backups.create(Storage::Directory(&mut |op| {
+                let mut result = world.disk.perform(&op);
+                if let Ok(FileOutcome::Bytes(bytes)) = &mut result
+                    && !bytes.is_empty()
+                {
+                    let mut changed = bytes.to_vec();
+                    changed[position.min(bytes.len() - 1)] ^= u8::from(reads == bad_read);
+                    *bytes = changed.into();
+                    reads += 1;
+                }
+                result
+            }));
+            report.unwrap();
+            let mut copy = restored(&mut backups, CONFIG);
+            assert!(copy.read_all_logs() == world.confirmed, "byte {position} of read {bad_read}");
+            assert!(copy.disk.file(FIRST_SEGMENT) == world.disk.file(FIRST_SEGMENT));
+            if reads <= bad_read {
+                break;
+            }
+        }
+    }
 }
 
 #[test]

@@ -109,6 +109,9 @@ impl<A> Broker<A> {
                 self.fail_peer_requests(|_, _| true);
             }
             MembershipEvent::Damage(damage) => self.store.damage_mut().report(damage),
+            MembershipEvent::SegmentCorrupt(id, base) => {
+                self.store.inspect_remote_segment(id, base)
+            }
             MembershipEvent::NoLongerOffline(partition) => {
                 self.store.damage_mut().resolve(&partition, |it| it.impact == Impact::Offline);
             }

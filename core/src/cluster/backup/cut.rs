@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::metadata::MetadataCopy;
+use super::metadata::{MetadataCopy, get_checked};
 use crate::backup::error::{BackupError, CopyError, SourceProblem};
 use crate::backup::io::{BucketIo, NewObject, create_all, get, keys_of, perform_all};
 use crate::backup::writer::BackupWriter;
@@ -202,7 +202,7 @@ impl JournalCut {
     /// Fails if the last object of a journal shows that a missing object was committed.
     fn check_gaps(&self, bucket: &mut BucketIo<'_>) -> Result<(), CopyError> {
         for (incarnation, last) in self.gaps() {
-            let object = get(bucket, &keys::journal(incarnation, last))?;
+            let object = get_checked(bucket, &keys::journal(incarnation, last))?;
             let header =
                 object.and_then(|bytes| Some(evidence::unpack_journal(&bytes, last).ok()?.0));
             let end = self.end(incarnation);
@@ -276,7 +276,7 @@ fn request_pause(
         let number = metadata.state.next();
         // The object may have been lost, and its number must not be taken again.
         if get(bucket, &keys::metadata_copy(number))?.is_some() {
-            let object = get(bucket, &keys::metadata(number))?;
+            let object = get_checked(bucket, &keys::metadata(number))?;
             metadata.add(bucket, writer, object)?;
             continue;
         }

@@ -8,10 +8,11 @@ use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use crate::backup::error::{BackupError, CopyError, SourceProblem};
-use crate::backup::io::{BucketIo, get, get_all, list_keys};
+use crate::backup::io::{BucketIo, get_all_valid, list_keys};
 use crate::backup::manifest::{Chunk, FileEntry};
 use crate::backup::source_id::SourceId;
 use crate::backup::writer::{BackupWriter, KnownFile};
+use crate::cluster::chain::envelope;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::metadata::lookup::VerifiedObject;
@@ -57,7 +58,7 @@ impl MetadataCopy {
         let last = numbers.max().ok_or(BackupError::EmptySource)?;
         while self.state.next() <= last {
             let numbers = (self.state.next()..=last).take(READS_MAX);
-            for object in get_all(bucket, numbers.map(keys::metadata))? {
+            for object in get_all_checked(bucket, numbers.map(keys::metadata))? {
                 self.add(bucket, writer, object)?;
             }
         }
@@ -75,7 +76,7 @@ impl MetadataCopy {
         let listed = snapshot::listed(BucketOutcome::Keys(list_keys(bucket, keys::SNAPSHOTS)?));
         for end in listed.into_iter().rev() {
             let key = keys::snapshot(end);
-            let Some(bytes) = get(bucket, &key)? else { continue };
+            let Some(bytes) = get_checked(bucket, &key)? else { continue };
             let Ok(state) = snapshot::decode(&bytes, end) else {
                 self.warnings.push(format!("{key} is corrupt and was not copied"));
                 continue;
@@ -124,7 +125,7 @@ impl MetadataCopy {
             writer.end_piece()?;
         }
         for group in numbers.chunks(READS_MAX) {
-            let objects = get_all(bucket, group.iter().copied().map(keys::metadata))?;
+            let objects = get_all_checked(bucket, group.iter().copied().map(keys::metadata))?;
             for (&number, object) in group.iter().zip(objects) {
                 let object = valid_or_copy(bucket, number, object)?.unwrap_or_else(|| {
                     let lost = keys::metadata(number);
@@ -146,7 +147,7 @@ impl MetadataCopy {
         bucket: &mut BucketIo<'_>,
         writer: &mut BackupWriter<'_, '_>,
     ) -> Result<(), CopyError> {
-        while let Some(object) = get(bucket, &keys::metadata(self.state.next()))? {
+        while let Some(object) = get_checked(bucket, &keys::metadata(self.state.next()))? {
             self.add(bucket, writer, Some(object))?;
         }
         Ok(())
@@ -210,7 +211,7 @@ impl MetadataCopy {
 /// Identifies a bucket by its first metadata object or, if that is lost, by a snapshot.
 pub(crate) fn identify_bucket(bucket: &mut BucketIo<'_>) -> Result<SourceId, CopyError> {
     let mut id = SourceId::default();
-    let first = get(bucket, &keys::metadata(0))?;
+    let first = get_checked(bucket, &keys::metadata(0))?;
     if let Some(first) = valid_or_copy(bucket, 0, first)?
         && !scan::is_placeholder(&first.bytes)
     {
@@ -225,7 +226,7 @@ pub(crate) fn identify_bucket(bucket: &mut BucketIo<'_>) -> Result<SourceId, Cop
         return Ok(id);
     }
     for end in keys::numbers(keys::SNAPSHOTS, &list_keys(bucket, keys::SNAPSHOTS)?) {
-        let bytes = get(bucket, &keys::snapshot(end))?.unwrap_or_default();
+        let bytes = get_checked(bucket, &keys::snapshot(end))?.unwrap_or_default();
         if let Ok(state) = snapshot::decode(&bytes, end) {
             for (_, record) in &state.records() {
                 id.read_record(record);
@@ -249,13 +250,29 @@ fn valid_or_copy(
     if let Some(valid) = verify(object) {
         return Ok(Some(valid));
     }
-    if let Some(valid) = verify(get(bucket, &keys::metadata_copy(number))?) {
+    if let Some(valid) = verify(get_checked(bucket, &keys::metadata_copy(number))?) {
         return Ok(Some(valid));
     }
     // Release 1a65ad1 wrote bundles instead of copies.
     let index = number / bundle::OBJECTS;
     let position = number % bundle::OBJECTS;
-    let bundled = get(bucket, &keys::bundle(index))?.and_then(|it| bundle::decode(&it, index).ok());
+    let bundled =
+        get_checked(bucket, &keys::bundle(index))?.and_then(|it| bundle::decode(&it, index).ok());
     let found = bundled.and_then(|objects| objects.into_iter().nth(position as usize));
     Ok(found.map(|(writer, content)| scan::repack(number, writer, &content)))
+}
+
+/// Reads objects that have an envelope, and reads those again whose checksum is wrong.
+pub(super) fn get_all_checked(
+    bucket: &mut BucketIo<'_>,
+    keys: impl IntoIterator<Item = String>,
+) -> Result<Vec<Option<Bytes>>, BackupError> {
+    get_all_valid(bucket, keys, |bytes| envelope::unpack(bytes).is_ok())
+}
+
+pub(super) fn get_checked(
+    bucket: &mut BucketIo<'_>,
+    key: &str,
+) -> Result<Option<Bytes>, BackupError> {
+    Ok(get_all_checked(bucket, [key.into()])?.pop().flatten())
 }

@@ -18,14 +18,13 @@ use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
 use self::cut::JournalCut;
-use self::metadata::MetadataCopy;
 pub(crate) use self::metadata::identify_bucket;
+use self::metadata::{MetadataCopy, get_all_checked};
 pub(crate) use self::restored::end_incarnations;
 use crate::backup::error::{BackupError, CopyError, SourceProblem};
-use crate::backup::io::{BucketIo, get_all, list_keys};
+use crate::backup::io::{BucketIo, get, get_all, list_keys};
 use crate::backup::manifest::{FileEntry, digest};
 use crate::backup::writer::{Attempt, BackupWriter};
-use crate::batch::batches;
 use crate::cluster::chain::envelope::{self, BucketObjectKind};
 use crate::cluster::chain::evidence::UNCOMMITTED_MAX;
 use crate::cluster::logs::checkpoint_layers::layers_of;
@@ -38,6 +37,8 @@ use crate::cluster::{BucketOp, BucketOutcome, Leadership, keys};
 use crate::id_generator::IdGenerator;
 use crate::in_memory::InMemoryBucket;
 use crate::store::CORRUPT_INDEX;
+use crate::store::repeated_read::read_until_confirmed;
+use crate::types::Offset;
 
 /// The maximum number of remote segments that are read together, and (next constant) their size in
 /// units of the piece size.
@@ -59,7 +60,22 @@ struct SegmentObject {
     /// The size of its referenced batches.
     bytes: u64,
     /// The segments whose records are not deleted. If there are none, the object may be gone.
-    needed: Vec<RemoteSegment>,
+    needed: Vec<NeededSegment>,
+}
+
+struct NeededSegment {
+    segment: RemoteSegment,
+    holes_end: Offset,
+}
+
+/// The result of verifying one download of an object with segments, from the worst to the best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Integrity {
+    CorruptBatch,
+    CorruptIndex,
+    /// Only a second download can confirm the parts that no checksum has confirmed.
+    Unconfirmed,
+    Proven,
 }
 
 impl SegmentObject {
@@ -75,18 +91,28 @@ impl SegmentObject {
                     objects.entry(order).or_insert(Self { key, bytes: 0, needed: Vec::new() });
                 object.bytes += segment.bytes;
                 if segment.end > image.log_start {
-                    object.needed.push(*segment);
+                    let holes_end = image.holes_end();
+                    object.needed.push(NeededSegment { segment: *segment, holes_end });
                 }
             }
         }
         objects.into_values().collect()
     }
 
-    /// Returns whether `check` holds for every needed segment and its part of `object`.
-    fn holds(&self, object: &Bytes, check: impl Fn(&RemoteSegment, &Bytes) -> bool) -> bool {
-        let stored =
-            |it: &RemoteSegment| shared_object::slice(object, it.position(), it.stored_bytes());
-        self.needed.iter().all(|segment| check(segment, &stored(segment)))
+    fn verify(&self, object: &Bytes) -> Integrity {
+        let of_segment = |NeededSegment { segment, holes_end }: &NeededSegment| {
+            let stored = shared_object::slice(object, segment.position(), segment.stored_bytes());
+            match segment.verify(&shared_object::slice(&stored, 0, segment.bytes), *holes_end) {
+                None => Integrity::CorruptBatch,
+                Some(_) if !segment.is_index_valid(&stored) => Integrity::CorruptIndex,
+                Some(headers) if segment.is_proven_by(&headers) => Integrity::Proven,
+                Some(_) => Integrity::Unconfirmed,
+            }
+        };
+        let is_directory_valid =
+            !self.key.starts_with(keys::SHARED) || shared_object::decode_directory(object).is_ok();
+        let best = if is_directory_valid { Integrity::Proven } else { Integrity::Unconfirmed };
+        self.needed.iter().map(of_segment).fold(best, Integrity::min)
     }
 }
 
@@ -166,6 +192,7 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
             )
             .is_err()
             {
+                self.objects.objects.remove(&id.key());
                 return Err(SourceProblem::new(id.key(), "is corrupt", 0).into());
             }
         }
@@ -203,6 +230,8 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
                 continue;
             }
             if let Some(damage) = outcome.logs.values().flat_map(|log| &log.damage).next() {
+                // The next attempt must download the object again.
+                self.objects.objects.remove(&damage.file);
                 return Err(SourceProblem::new(&damage.file, &damage.problem, 0).into());
             }
             return Ok(outcome
@@ -245,7 +274,8 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
             writer.end_piece()?;
         }
         for group in candidates.chunks(SEGMENTS_MAX) {
-            for (key, object) in group.iter().zip(get_all(self.bucket, group.iter().cloned())?) {
+            let objects = get_all_checked(self.bucket, group.iter().cloned())?;
+            for (key, object) in group.iter().zip(objects) {
                 if let Some(seal) = object.filter(envelope::is_seal) {
                     entries.push(FileEntry {
                         version: SEAL_VERSION,
@@ -275,7 +305,8 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
                 continue;
             }
             // A shared object is read up to its last needed segment at least.
-            let ends = segment.needed.iter().map(|it| it.position() + it.stored_bytes());
+            let ends =
+                segment.needed.iter().map(|it| it.segment.position() + it.segment.stored_bytes());
             bytes += ends.max().unwrap_or(segment.bytes);
             group.push(segment);
             if group.len() >= SEGMENTS_MAX || bytes >= SEGMENT_PIECES_MAX * writer.piece_bytes {
@@ -294,17 +325,27 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
     ) -> Result<(), BackupError> {
         let objects = get_all(self.bucket, group.iter().map(|segment| segment.key.clone()))?;
         for (segment, object) in group.iter().zip(objects) {
-            match object {
-                Some(bytes)
-                    if segment.holds(&bytes, |it, stored| has_valid_batches(stored, it.bytes)) =>
-                {
-                    if !segment.holds(&bytes, |it, stored| it.is_index_valid(stored)) {
+            let mut first = Some(object);
+            let read = || {
+                let object = match first.take() {
+                    Some(object) => object,
+                    None => get(self.bucket, &segment.key)?,
+                };
+                Ok::<_, BackupError>(object.map(|bytes| (segment.verify(&bytes), bytes)))
+            };
+            // The next attempt looks for a missing object again.
+            let is_final = |object: &Option<(Integrity, Bytes)>| {
+                object.as_ref().is_none_or(|(integrity, _)| *integrity == Integrity::Proven)
+            };
+            match read_until_confirmed(read, is_final)? {
+                Some((integrity, bytes)) if integrity > Integrity::CorruptBatch => {
+                    if integrity == Integrity::CorruptIndex {
                         attempt.warnings.push(alloc::format!("{} {CORRUPT_INDEX}", segment.key));
                     }
                     attempt.files.push(add_object(writer, &segment.key, bytes)?);
                 }
                 _ if segment.needed.is_empty() => {}
-                Some(bytes) => {
+                Some((_, bytes)) => {
                     attempt.problems.push(SourceProblem::new(
                         &segment.key,
                         "is corrupt",
@@ -331,23 +372,4 @@ fn add_object(
     };
     writer.remember(&entry);
     Ok(entry)
-}
-
-/// Returns whether an object begins with `size` bytes of valid batches in offset order.
-fn has_valid_batches(object: &Bytes, size: u64) -> bool {
-    let Some(bytes) = usize::try_from(size).ok().and_then(|size| object.get(..size)) else {
-        return false;
-    };
-    let mut next_offset = 0;
-    let mut valid = 0;
-    for batch in batches(object.slice_ref(bytes)) {
-        match batch {
-            Ok(batch) if batch.header().base_offset >= next_offset => {
-                next_offset = batch.header().last_offset().saturating_add(1);
-                valid += batch.size();
-            }
-            _ => return false,
-        }
-    }
-    valid == bytes.len()
 }

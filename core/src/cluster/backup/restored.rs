@@ -8,9 +8,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::metadata::READS_MAX;
+use super::metadata::{READS_MAX, get_all_checked, get_checked};
 use crate::backup::error::BackupError;
-use crate::backup::io::{BucketIo, NewObject, get, get_all};
+use crate::backup::io::{BucketIo, NewObject};
 use crate::cluster::Incarnation;
 use crate::cluster::chain::envelope::{self, BucketObjectKind, ObjectHeader};
 use crate::cluster::chain::evidence;
@@ -34,7 +34,7 @@ pub(crate) fn end_incarnations(
     for broker in state.members().values() {
         let incarnation = broker.incarnation;
         let mut end = JournalListing::parse(incarnation, restored).end;
-        let last = get(copy, &keys::journal(incarnation, end.saturating_sub(1)))?;
+        let last = get_checked(copy, &keys::journal(incarnation, end.saturating_sub(1)))?;
         if end > 0 && last.as_ref().is_some_and(envelope::is_seal) {
             end -= 1;
         } else {
@@ -63,12 +63,12 @@ fn read_metadata(
     let mut state = ClusterMetadata::default();
     if let Some(number) = keys::numbers(keys::SNAPSHOTS, restored).pop_last() {
         let key = keys::snapshot(number);
-        let bytes = get(copy, &key)?.unwrap_or_default();
+        let bytes = get_checked(copy, &key)?.unwrap_or_default();
         state = snapshot::decode(&bytes, number).map_err(|error| unreadable(&key, &error))?;
     }
     let numbers = Vec::from_iter(keys::numbers(keys::METADATA, restored).split_off(&state.next()));
     for group in numbers.chunks(READS_MAX) {
-        for object in get_all(copy, group.iter().copied().map(keys::metadata))? {
+        for object in get_all_checked(copy, group.iter().copied().map(keys::metadata))? {
             apply(&mut state, object.unwrap_or_default())?;
         }
     }

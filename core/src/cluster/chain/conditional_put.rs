@@ -2,7 +2,8 @@
 //!
 //! After any result other than `Done`, the object is read back. This writer's nonce means that the
 //! PUT succeeded, and another nonce means that another writer won. If the object is absent, the
-//! same bytes are sent again.
+//! same bytes are sent again. An object with a wrong checksum is read once more, because it may be this
+//! writer's own.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -22,6 +23,7 @@ pub(crate) struct ConditionalPut {
     data: Vec<Bytes>,
     nonce: u128,
     verify_by_get: bool,
+    had_bad_read: bool,
     backoff: Backoff,
 }
 
@@ -42,7 +44,14 @@ impl ConditionalPut {
     pub(crate) fn new(key: String, header: ObjectHeader, content: Vec<Bytes>) -> Self {
         let ObjectHeader { nonce, .. } = header;
         let data = envelope::pack(header, content);
-        Self { key, data, nonce, verify_by_get: false, backoff: Backoff::default() }
+        Self {
+            key,
+            data,
+            nonce,
+            verify_by_get: false,
+            had_bad_read: false,
+            backoff: Backoff::default(),
+        }
     }
 
     /// Returns the whole object.
@@ -70,9 +79,14 @@ impl ConditionalPut {
             }
             (false, Err(_)) => self.verify_by_get = true,
             (true, Ok(BucketOutcome::Bytes(bytes))) => {
-                let own =
-                    envelope::unpack(&bytes).is_ok_and(|(stamp, _)| stamp.nonce == self.nonce);
-                return if own { PutStep::Won } else { PutStep::Lost(bytes) };
+                return match envelope::unpack(&bytes) {
+                    Ok((header, _)) if header.nonce == self.nonce => PutStep::Won,
+                    Err(_) if !self.had_bad_read => {
+                        self.had_bad_read = true;
+                        PutStep::Op(self.op())
+                    }
+                    _ => PutStep::Lost(bytes),
+                };
             }
             (true, Ok(_)) => self.verify_by_get = false,
             (true, Err(_)) => {}
@@ -121,6 +135,17 @@ mod tests {
         put.on_result(at, Ok(BucketOutcome::Exists));
         let others = Bytes::from_static(b"another's");
         let found = Ok(BucketOutcome::Bytes(others.clone()));
+        assert_eq!(put.on_result(at, found.clone()), PutStep::Op(put.op()));
         assert_eq!(put.on_result(at, found), PutStep::Lost(others));
+    }
+
+    #[test]
+    fn bad_read_of_the_own_object_does_not_lose_the_put() {
+        let mut put = new_put();
+        put.on_result(Timestamp(0), Ok(BucketOutcome::Exists));
+        let bad = Ok(BucketOutcome::Bytes(put.bytes().slice(1..)));
+        assert_eq!(put.on_result(Timestamp(0), bad), PutStep::Op(put.op()));
+        let good = Ok(BucketOutcome::Bytes(put.bytes()));
+        assert_eq!(put.on_result(Timestamp(0), good), PutStep::Won);
     }
 }

@@ -19,7 +19,7 @@ use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
 use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::chain::envelope::ObjectHeader;
-use crate::cluster::chain::envelope::is_seal;
+use crate::cluster::chain::envelope::{self, is_seal};
 use crate::cluster::chain::evidence;
 use crate::cluster::keys::{self, JournalListing};
 use crate::cluster::{Backoff, Incarnation};
@@ -85,6 +85,8 @@ pub(crate) struct FailureDetector {
     grace_until: Timestamp,
     step: DetectorStep,
     is_waiting: bool,
+    /// Whether the last operation read an object with a wrong checksum, and is being repeated.
+    is_second_read: bool,
     /// The start time of the last operation, unless the monotonic clock may have stopped since.
     sent_at: Option<Timestamp>,
     next_at: Timestamp,
@@ -108,6 +110,7 @@ impl FailureDetector {
             grace_until: Timestamp::default(),
             step: DetectorStep::Listing,
             is_waiting: false,
+            is_second_read: false,
             sent_at: None,
             next_at: Timestamp::default(),
             backoff: Backoff::default(),
@@ -208,6 +211,14 @@ impl FailureDetector {
             return None;
         };
         self.backoff = Backoff::default();
+        let reads_object =
+            matches!(self.step, DetectorStep::LookingPastGap(_) | DetectorStep::CheckingLastObject);
+        let is_bad_read = reads_object
+            && matches!(&outcome, BucketOutcome::Bytes(bytes) if envelope::unpack(bytes).is_err());
+        self.is_second_read = is_bad_read && !self.is_second_read;
+        if self.is_second_read {
+            return None;
+        }
         match (&self.step, outcome) {
             (DetectorStep::Probing(_), BucketOutcome::Absent) => self.wait(now),
             // An idle broker may write just after one check and again just before the next.
@@ -488,6 +499,20 @@ mod tests {
         }
         assert_eq!(watch(&mut detector, 10_000, 11_200, &mut bucket, |_, _| {}), None);
         assert!(watch(&mut detector, 11_200, 12_000, &mut bucket, |_, _| {}).is_some());
+    }
+
+    #[test]
+    fn bad_read_of_a_seal_does_not_cause_a_second_one() {
+        let mut bucket = InMemoryBucket::default();
+        let mut detector = FailureDetector::for_dead_process(INCARNATION);
+        let seal = crate::cluster::testing::seal_by_another_broker(0);
+        bucket.objects.insert(keys::journal(INCARNATION, 0), seal.clone());
+        let writer = SealWriter { incarnation: Incarnation(9), nonce: 1 };
+        let list = detector.poll_op(Timestamp(0)).unwrap();
+        detector.on_result(Timestamp(0), writer, Ok(bucket.perform(list)));
+        assert_eq!(detector.poll_op(Timestamp(0)).unwrap().name(), "get");
+        detector.on_result(Timestamp(0), writer, Ok(BucketOutcome::Bytes(seal.slice(1..))));
+        assert_eq!(watch(&mut detector, 0, 1, &mut bucket, |_, _| {}), Some((0, 0)));
     }
 
     #[test]

@@ -139,6 +139,21 @@ impl RemoteBlockCache {
         self.prefetch(next, file_end);
     }
 
+    /// Drops the blocks that overlap `file`, in memory and on disk. A download in flight stays,
+    /// because it is not the one that was found to be invalid.
+    pub(crate) fn forget(&mut self, file: ObjectRange<'_>) {
+        let start = BlockId { key: file.key.into(), position: file.position };
+        let end = BlockId { position: file.position + file.bytes, ..start.clone() };
+        self.disk.forget(&start, &end);
+        let first = self.block_at(&start).unwrap_or(start);
+        let downloaded = self.blocks.range(&first..&end).filter(|(_, it)| it.bytes.is_some());
+        for id in downloaded.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.set_held(&id, false);
+            self.evictable.remove(&(self.count, id.clone()));
+            self.remove(&id);
+        }
+    }
+
     /// Returns the block that contains a position.
     fn block_at(&self, at: &BlockId) -> Option<BlockId> {
         let (id, block) = self.blocks.range(..=at).next_back()?;
@@ -390,6 +405,39 @@ mod tests {
     fn later_readers_use_the_downloads_of_the_first() {
         let readers = (3..13).flat_map(|step| (0..BYTES).step_by(step).map(|at| at..at + 12));
         assert_eq!(read_all(BYTES, 0, readers).0, 201);
+    }
+
+    #[test]
+    fn forgotten_range_is_downloaded_again_wherever_it_was_cached() {
+        let file = ObjectRange { key: "a", position: 0, bytes: BYTES, index_bytes: 0 };
+        let mut cache = RemoteBlockCache::new(640, BYTES);
+        let mut files = InMemoryFiles::default();
+        let mut finish = |cache: &mut RemoteBlockCache, byte: u8| {
+            while let Some((number, op)) = cache.disk.poll_op(Timestamp(0)) {
+                cache.on_file_result(number, files.perform(op));
+            }
+            while let Some((id, BucketOp::Read { length, .. })) = cache.poll_op() {
+                cache.on_result(
+                    &id,
+                    BucketOutcome::Bytes(alloc::vec![byte; length as usize].into()),
+                );
+            }
+            cache.poll_completed().unwrap().1.unwrap()[0]
+        };
+        for at in 0..BYTES {
+            cache.begin(7, file, at..at + 1);
+            finish(&mut cache, 0);
+        }
+        cache.begin(7, file, 0..1);
+        cache.forget(file.part(5, 1));
+        assert_eq!(finish(&mut cache, 1), 1, "the block was being read from the disk");
+        cache.begin(7, file, 100..101);
+        assert_eq!(finish(&mut cache, 1), 0, "other blocks stay");
+        cache.forget(file);
+        for at in 0..BYTES {
+            cache.begin(7, file, at..at + 1);
+            assert_eq!(finish(&mut cache, 2), 2, "byte {at}");
+        }
     }
 
     #[test]

@@ -31,6 +31,8 @@ struct StoredBlock {
 #[derive(Clone, Debug)]
 enum Purpose {
     Read(BlockId, StoredBlock),
+    /// A read of a block that has been forgotten since.
+    OutdatedRead(BlockId),
     Write(u64),
     Remove,
 }
@@ -83,6 +85,28 @@ impl DownloadCache {
             },
         );
         Some((id, end))
+    }
+
+    /// Forgets the blocks that overlap a range of one object.
+    pub(super) fn forget(&mut self, start: &BlockId, end: &BlockId) {
+        let overlaps = |id: &BlockId, block: &StoredBlock| {
+            id.key == start.key
+                && id.position < end.position
+                && start.position < id.position + u64::from(block.length)
+        };
+        let before_end = self.blocks.range(..end).rev();
+        let ids =
+            before_end.take_while(|(id, block)| overlaps(id, block)).map(|(id, _)| id.clone());
+        for id in ids.collect::<Vec<_>>() {
+            self.blocks.remove(&id);
+        }
+        for purpose in self.in_flight.values_mut() {
+            if let Purpose::Read(id, block) = purpose
+                && overlaps(id, block)
+            {
+                *purpose = Purpose::OutdatedRead(id.clone());
+            }
+        }
     }
 
     /// Returns the start of the next stored block of the same object.
@@ -174,6 +198,7 @@ impl DownloadCache {
                 self.blocks.remove(&id);
                 return Some((id, None));
             }
+            Purpose::OutdatedRead(id) => return Some((id, None)),
             Purpose::Write(size) => {
                 self.write_budget += size;
                 if let Err(error) = result

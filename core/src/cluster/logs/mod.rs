@@ -14,6 +14,7 @@ pub(super) mod log_state;
 pub(super) mod remote_segment;
 pub(super) mod repack;
 pub(super) mod rewrite;
+pub(super) mod segment_download;
 pub(super) mod shared_object;
 pub(super) mod shared_registry;
 pub(super) mod size_policy;

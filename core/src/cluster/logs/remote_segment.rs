@@ -7,9 +7,11 @@ use alloc::vec::Vec;
 
 use bytes::{Bytes, BytesMut};
 
+use super::segment_download::VerifiedSegment;
 use crate::batch::{BatchHeader, ContinuityCheck, StoredBatch, batches};
 use crate::cluster::keys::SharedObjectId;
 use crate::cluster::{BucketOp, Leadership, keys};
+use crate::store::repeated_read::are_headers_proven;
 use crate::store::{RemoteIndex, RemoteIndexEntry};
 use crate::time::retention_time;
 use crate::types::{Offset, PartitionId};
@@ -127,6 +129,11 @@ impl RemoteSegment {
         (size == self.bytes && headers.last()?.last_offset() + 1 == self.end).then_some(headers)
     }
 
+    /// Returns whether verified headers need no second read to confirm the fields that no CRC covers.
+    pub(crate) fn is_proven_by(&self, headers: &[BatchHeader]) -> bool {
+        are_headers_proven(headers, self.base, |it| it.partition_leader_epoch == self.epoch)
+    }
+
     /// Returns whether the segment has no index or an intact one. `stored` begins with the batches.
     pub(crate) fn is_index_valid(&self, stored: &[u8]) -> bool {
         let from = usize::try_from(self.bytes).unwrap_or(usize::MAX);
@@ -148,8 +155,8 @@ pub(crate) struct RemoteSegmentBuilder {
     open: BytesMut,
     /// The distance between two index entries; `None` if the segments get no index.
     index_interval_bytes: Option<u64>,
-    /// The index of the current segment; `None` if that has a corrupt batch.
-    index: Option<RemoteIndex>,
+    /// The index of the current segment.
+    index: RemoteIndex,
 }
 
 impl RemoteSegmentBuilder {
@@ -176,7 +183,7 @@ impl RemoteSegmentBuilder {
         };
         let parts = Vec::new();
         let open = BytesMut::new();
-        let index = Some(RemoteIndex::default());
+        let index = RemoteIndex::default();
         Self { id, segment, parts, open, index_interval_bytes, index }
     }
 
@@ -205,48 +212,30 @@ impl RemoteSegmentBuilder {
         }
     }
 
-    /// Adds the batches of another segment, with the result of [`RemoteSegment::verify`].
-    pub(crate) fn add_segment(
-        &mut self,
-        segment: &RemoteSegment,
-        bytes: Bytes,
-        headers: Option<&[BatchHeader]>,
-    ) {
-        if let Some(headers) = headers {
-            for header in headers {
-                self.add_header(header);
-            }
-        } else {
-            self.index = None;
-            self.grow(segment.end, segment.bytes, segment.first_timestamp, segment.max_timestamp);
+    /// Adds the batches of another segment.
+    pub(crate) fn add_segment(&mut self, VerifiedSegment { bytes, headers }: VerifiedSegment) {
+        for header in &headers {
+            self.add_header(header);
         }
         self.parts.extend([self.open.split().freeze(), bytes]);
     }
 
     fn add_header(&mut self, header: &BatchHeader) {
-        if let Some(index) = &mut self.index
-            && let Some(interval) = self.index_interval_bytes
-        {
+        if let Some(interval) = self.index_interval_bytes {
             let offset = self.segment.end;
             let position = self.segment.bytes;
             let (max_timestamp, _) = self.segment.max_timestamp;
-            index.add(RemoteIndexEntry { offset, position, max_timestamp }, interval);
+            self.index.add(RemoteIndexEntry { offset, position, max_timestamp }, interval);
         }
-        let timestamp = header.max_timestamp;
-        let last = header.last_offset();
-        self.grow(last + 1, header.size() as u64, timestamp, (timestamp, last));
-    }
-
-    fn grow(&mut self, end: Offset, bytes: u64, first_timestamp: i64, max: (i64, Offset)) {
         let segment = &mut self.segment;
         if segment.bytes == 0 {
-            segment.first_timestamp = first_timestamp;
+            segment.first_timestamp = header.max_timestamp;
         }
-        if max.0 > segment.max_timestamp.0 {
-            segment.max_timestamp = max;
+        if header.max_timestamp > segment.max_timestamp.0 {
+            segment.max_timestamp = (header.max_timestamp, header.last_offset());
         }
-        segment.end = end;
-        segment.bytes += bytes;
+        segment.end = header.last_offset() + 1;
+        segment.bytes += header.size() as u64;
     }
 
     /// Finishes the current segment and returns it with its content, or `None` if it is empty. The
@@ -256,7 +245,7 @@ impl RemoteSegmentBuilder {
         let leadership = Leadership::new(self.id, segment.epoch);
         let next = Self::new(leadership, segment.number, segment.end, self.index_interval_bytes);
         let Self { parts: mut data, open, index, .. } = core::mem::replace(self, next);
-        let index = index.unwrap_or_default().encode(&(segment.base..segment.end), segment.bytes);
+        let index = index.encode(&(segment.base..segment.end), segment.bytes);
         segment.index_bytes = u32::try_from(index.len()).expect("an index is sparse");
         data.extend([open.freeze(), index]);
         data.retain(|part| !part.is_empty());

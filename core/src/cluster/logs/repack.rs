@@ -11,11 +11,10 @@ use verdict_collections::ChunkMap;
 
 use super::image::BucketLogImage;
 use super::remote_segment::{RemoteSegment, RemoteSegmentBuilder};
+use super::segment_download::{DownloadStep, SegmentDownload, UnreadableSegment, VerifiedSegment};
 use super::shared_object::{self, NewSharedObject, SharedObjectBuilder};
 use super::shared_registry::RepackSources;
 use super::size_policy::SizePolicy;
-use crate::batch::BatchHeader;
-use crate::cluster::chain::envelope::MISSING;
 use crate::cluster::keys::SharedObjectId;
 use crate::cluster::{BucketOp, BucketOutcome, Incarnation, Leadership};
 use crate::mark;
@@ -105,14 +104,6 @@ struct CombinedRead {
     sources: Vec<SourceIndex>,
 }
 
-/// A segment that could not be copied. It stays in its object.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct UnreadableSegment {
-    pub(crate) leadership: Leadership,
-    pub(crate) segment: RemoteSegment,
-    pub(crate) problem: &'static str,
-}
-
 /// A part of a repack: reads some groups, then writes the new segments.
 #[derive(Clone, Debug)]
 pub(crate) struct RepackJob {
@@ -120,11 +111,13 @@ pub(crate) struct RepackJob {
     reads: Vec<CombinedRead>,
     requested: usize,
     in_flight: usize,
+    /// The segments that are being read again.
+    downloads: ChunkMap<SourceIndex, SegmentDownload>,
     /// The segments that were read and verified.
-    intact: ChunkMap<SourceIndex, (Bytes, Vec<BatchHeader>)>,
+    intact: ChunkMap<SourceIndex, VerifiedSegment>,
     /// The PUTs that have not been sent; `None` until the new segments are built.
     unwritten: Option<Vec<BucketOp>>,
-    pub(crate) unreadable: Vec<UnreadableSegment>,
+    pub(crate) unreadable: Vec<(Leadership, UnreadableSegment)>,
     pub(crate) segments: Vec<(Leadership, RemoteSegment)>,
     pub(crate) objects: Vec<NewSharedObject>,
 }
@@ -161,6 +154,7 @@ impl RepackJob {
             reads,
             requested: 0,
             in_flight: 0,
+            downloads: ChunkMap::new(),
             intact,
             unwritten: None,
             unreadable,
@@ -193,23 +187,37 @@ impl RepackJob {
         let RepackOpKind::Read(at) = kind else { return };
         let read = &self.reads[at];
         let all = outcome.into_bytes();
+        let mut repeated: Option<CombinedRead> = None;
         for &source in &read.sources {
             let group = &self.groups[source.0];
-            let leadership = group.leadership;
             let segment = group.sources[source.1];
+            let start = segment.position();
             // Copy the bytes, so that the gaps between the segments are freed.
-            let verified = all.as_ref().and_then(|all| {
-                let bytes =
-                    shared_object::slice(all, segment.position() - read.range.start, segment.bytes);
-                Some((Bytes::copy_from_slice(&bytes), segment.verify(&bytes, group.holes_end)?))
+            let bytes = all.as_ref().map(|all| {
+                let part = shared_object::slice(all, start - read.range.start, segment.bytes);
+                Bytes::copy_from_slice(&part)
             });
-            if let Some(verified) = verified {
-                self.intact.insert(source, verified);
-            } else {
-                let problem = if all.is_some() { "is corrupt" } else { MISSING };
-                self.unreadable.push(UnreadableSegment { leadership, segment, problem });
+            let mut download = self.downloads.remove(&source).unwrap_or_default();
+            match download.on_read(&segment, group.holes_end, bytes) {
+                DownloadStep::Verified(verified) => {
+                    self.intact.insert(source, verified);
+                }
+                DownloadStep::ReadAgain => {
+                    self.downloads.insert(source, download);
+                    let next = repeated.get_or_insert(CombinedRead {
+                        object: read.object,
+                        range: start..start,
+                        sources: Vec::new(),
+                    });
+                    next.range.end = start + segment.bytes;
+                    next.sources.push(source);
+                }
+                DownloadStep::Unreadable(unreadable) => {
+                    self.unreadable.push((group.leadership, unreadable));
+                }
             }
         }
+        self.reads.extend(repeated);
     }
 
     /// Returns whether all reads have completed and the new segments are not built yet.
@@ -234,7 +242,7 @@ impl RepackJob {
                 |base| RemoteSegmentBuilder::new(group.leadership, group.number, base, interval);
             let mut builder = new(group.sources[0].base);
             for (index, source) in group.sources.iter().enumerate() {
-                let Some((bytes, headers)) = intact.remove(&(at, index)) else {
+                let Some(verified) = intact.remove(&(at, index)) else {
                     // A segment has no gaps, so a source that cannot be copied ends it.
                     if let Some(finished) = builder.finish() {
                         built.push((group, finished));
@@ -248,7 +256,7 @@ impl RepackJob {
                 if source.shared.is_some_and(|it| it.object.owner != owner) {
                     mark!(SharedSegmentInherited);
                 }
-                builder.add_segment(source, bytes, Some(&headers));
+                builder.add_segment(verified);
             }
             if let Some(finished) = builder.finish() {
                 built.push((group, finished));

@@ -5,16 +5,17 @@
 //! time, regardless of the size of the log.
 
 use alloc::boxed::Box;
-use alloc::string::String;
 use alloc::vec::Vec;
 
-use bytes::Bytes;
 use verdict_collections::ChunkMap;
 
 use super::image::BucketLogImage;
 use super::remote_segment::{RemoteSegment, RemoteSegmentBuilder};
+use super::segment_download::{
+    DownloadStep, SegmentDownload, SegmentProblem, UnreadableSegment, VerifiedSegment,
+};
 use super::size_policy::SizePolicy;
-use crate::clean::{CleanPlan, Cleaner, CleanerJob, CleanerJobResult, UnreadableBatch};
+use crate::clean::{CleanPlan, Cleaner, CleanerJob, CleanerJobResult};
 use crate::cluster::{BucketOp, BucketOutcome, Leadership, UploadedSegments};
 use crate::mark;
 use crate::partition::Partition;
@@ -51,7 +52,10 @@ pub(crate) struct SegmentRewrite {
     /// requested.
     at: usize,
     requested: usize,
-    read: ChunkMap<usize, Bytes>,
+    /// The segments that are being downloaded, and (next field) those that need another GET.
+    downloads: ChunkMap<usize, SegmentDownload>,
+    repeated: Vec<usize>,
+    read: ChunkMap<usize, VerifiedSegment>,
     /// The cleaner; `None` while a job owns it.
     cleaner: Option<Box<Cleaner>>,
     builder: RemoteSegmentBuilder,
@@ -62,6 +66,14 @@ pub(crate) struct SegmentRewrite {
     writing: usize,
 }
 
+/// What a rewrite must leave alone for now.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RewriteLimits<'a> {
+    pub(crate) may_merge: bool,
+    /// The base offsets of the segments that were recently unreadable.
+    pub(crate) unreadable: &'a [Offset],
+}
+
 impl SegmentRewrite {
     /// Begins a rewrite if the policy calls for compaction or a merge.
     pub(crate) fn begin(
@@ -69,11 +81,11 @@ impl SegmentRewrite {
         image: &mut BucketLogImage,
         log: &Partition,
         policy: &SizePolicy,
-        may_merge: bool,
+        RewriteLimits { may_merge, unreadable }: RewriteLimits<'_>,
     ) -> Option<Self> {
-        let (range, plan) = match plan_compaction(image, log, policy) {
+        let (range, plan) = match plan_compaction(image, log, policy, unreadable) {
             Some((count, plan)) => (0..count, Some(plan)),
-            None if may_merge => (policy.segments_to_merge(image, log)?, None),
+            None if may_merge => (policy.segments_to_merge(image, log, unreadable)?, None),
             None => return None,
         };
         let old = image.prefix.segments[range].to_vec();
@@ -96,6 +108,8 @@ impl SegmentRewrite {
             pass,
             at,
             requested: at,
+            downloads: ChunkMap::new(),
+            repeated: Vec::new(),
             read: ChunkMap::new(),
             cleaner: plan.map(|plan| Box::new(Cleaner::new(plan))),
             segment_bytes_max: policy.remote_segment_bytes_max(Some(log)),
@@ -109,15 +123,13 @@ impl SegmentRewrite {
         self.pass != RewritePass::Merge
     }
 
-    /// Returns the key of the object that holds the segment being processed.
-    pub(crate) fn current_key(&self) -> Option<String> {
-        self.old.get(self.at).map(|segment| segment.key(self.leadership.partition))
-    }
-
     /// Returns the next operation.
     pub(crate) fn poll_op(&mut self) -> Option<(RewriteOpKind, BucketOp)> {
         if let Some(op) = self.unwritten.pop() {
             return Some((RewriteOpKind::Write, op));
+        }
+        if let Some(at) = self.repeated.pop() {
+            return Some((RewriteOpKind::Read(at), self.old[at].read(self.leadership.partition)));
         }
         let piece = self.old.get(self.requested)?;
         let ahead = &self.old[self.at..self.requested];
@@ -134,27 +146,30 @@ impl SegmentRewrite {
         &mut self,
         kind: RewriteOpKind,
         outcome: BucketOutcome,
-    ) -> Result<(), UnreadableBatch> {
-        match (kind, outcome) {
-            (RewriteOpKind::Write, _) => self.writing -= 1,
-            (RewriteOpKind::Read(at), BucketOutcome::Bytes(bytes))
-                if bytes.len() as u64 == self.old[at].bytes =>
-            {
-                // Drop a segment that the previous pass requested; this pass requests it again.
-                if (self.at..self.requested).contains(&at) {
-                    self.read.insert(at, bytes);
-                }
-            }
-            (RewriteOpKind::Read(_), _) => return Err(UnreadableBatch),
+    ) -> Result<(), UnreadableSegment> {
+        let RewriteOpKind::Read(at) = kind else {
+            self.writing -= 1;
+            return Ok(());
+        };
+        // Drop a segment that the previous pass requested; this pass requests it again.
+        if !(self.at..self.requested).contains(&at) || self.read.contains_key(&at) {
+            return Ok(());
         }
-        while self.pass == RewritePass::Merge {
-            let Some(bytes) = self.read.remove(&self.at) else { break };
-            let headers = self.old[self.at].verify(&bytes, self.holes_end);
-            if headers.is_none() {
-                let object = self.current_key();
-                tracing::warn!(object, "merging a corrupt segment unchanged; run `verdict check`");
+        let mut download = self.downloads.remove(&at).unwrap_or_default();
+        match download.on_read(&self.old[at], self.holes_end, outcome.into_bytes()) {
+            DownloadStep::Verified(verified) => {
+                self.read.insert(at, verified);
             }
-            self.builder.add_segment(&self.old[self.at], bytes, headers.as_deref());
+            DownloadStep::ReadAgain => {
+                self.downloads.insert(at, download);
+                self.repeated.push(at);
+            }
+            DownloadStep::Unreadable(unreadable) => return Err(unreadable),
+        }
+        while self.pass == RewritePass::Merge
+            && let Some(verified) = self.read.remove(&self.at)
+        {
+            self.builder.add_segment(verified);
             self.next_segment();
         }
         Ok(())
@@ -165,7 +180,7 @@ impl SegmentRewrite {
         if self.writing > 0 {
             return None;
         }
-        let bytes = self.read.get(&self.at)?;
+        let bytes = &self.read.get(&self.at)?.bytes;
         let work = if self.pass == RewritePass::Collect {
             CleanerJob::collect
         } else {
@@ -178,14 +193,15 @@ impl SegmentRewrite {
     pub(crate) fn job_done(
         &mut self,
         CleanerJobResult { mut cleaner, piece }: CleanerJobResult,
-    ) -> Result<(), UnreadableBatch> {
-        let piece = piece?;
+    ) -> Result<(), UnreadableSegment> {
+        let segment = self.old[self.at];
+        let corrupt = UnreadableSegment { segment, problem: SegmentProblem::Corrupt };
+        let piece = piece.map_err(|_| corrupt)?;
         self.read.remove(&self.at);
         if self.pass == RewritePass::Filter {
-            // Corrupt bytes that look like a partial batch must not cause the rest of the segment
-            // to be dropped.
-            if piece.consumed != self.old[self.at].bytes {
-                return Err(UnreadableBatch);
+            // The cleaner must not drop the rest of the segment as a partial batch.
+            if piece.consumed != segment.bytes {
+                return Err(corrupt);
             }
             for batch in piece.kept {
                 self.builder.add_copy(&batch.into());
@@ -255,16 +271,21 @@ fn plan_compaction(
     image: &BucketLogImage,
     log: &Partition,
     policy: &SizePolicy,
+    unreadable: &[Offset],
 ) -> Option<(usize, CleanPlan)> {
     let prefix = &image.prefix;
     let map_bytes_max = policy.map_bytes_max?;
+    // A compaction rewrites the log from its start, so it must end before an unreadable segment.
+    let first_unreadable = prefix.segments.iter().find(|it| unreadable.contains(&it.base));
+    let readable_end = first_unreadable.map_or(prefix.end, |segment| segment.base);
     // Check this first, because rebuilding the producer state is more expensive.
-    policy.segments_to_compact(image, log, prefix.end)?;
+    policy.segments_to_compact(image, log, readable_end)?;
     // A new leader starts from the log state of the flushed prefix, so the new segments must be
     // consistent with that state.
     let expiry = policy.producer_expiry();
     let at_prefix_end = prefix.log_state.partition(log.id(), image.log_start, prefix.end, expiry);
-    let count = policy.segments_to_compact(image, log, at_prefix_end.last_stable_offset())?;
+    let bound = at_prefix_end.last_stable_offset().min(readable_end);
+    let count = policy.segments_to_compact(image, log, bound)?;
     let start = prefix.segments[0].base;
     let end = prefix.segments[count - 1].end;
     let (remembered, fenced) = at_prefix_end.remembered();

@@ -187,11 +187,12 @@ impl SizePolicy {
 
     /// Returns a range of small segments to merge. Each segment costs every reader a GET and takes
     /// an entry in every checkpoint. Segments in shared objects are merged by a
-    /// [repack](super::repack).
+    /// [repack](super::repack). The segments with a base offset in `unreadable` are left out.
     pub(crate) fn segments_to_merge(
         &self,
         image: &BucketLogImage,
         log: &Partition,
+        unreadable: &[i64],
     ) -> Option<Range<usize>> {
         let segments = &image.prefix.segments;
         let bytes_max = self.remote_segment_bytes_max(Some(log));
@@ -202,6 +203,7 @@ impl SizePolicy {
             for segment in segments[from..].iter().take(MERGED_SEGMENTS_MAX) {
                 if bytes + segment.bytes > bytes_max
                     || segment.shared.is_some()
+                    || unreadable.contains(&segment.base)
                     || !Self::may_merge(image, log, first, segment)
                 {
                     break;

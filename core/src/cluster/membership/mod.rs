@@ -236,7 +236,7 @@ impl Membership {
     /// Handles a completed compaction job.
     pub(crate) fn job_done(&mut self, number: u64, done: CleanerJobResult) {
         self.wake();
-        self.led.on_job_done(number, done, &mut self.out);
+        self.led.on_job_done(self.now.at, number, done, &mut self.out);
     }
 
     /// Returns the live brokers.

@@ -159,6 +159,11 @@ impl Membership {
         true
     }
 
+    /// Makes the next read of a range of an object go to the bucket.
+    pub(crate) fn forget_download(&mut self, path: &FilePath) {
+        self.reads.forget(path.object_range().expect("only objects are downloaded"));
+    }
+
     /// Handles the result of an operation on the file of downloaded blocks.
     pub(crate) fn on_file_result(&mut self, number: u64, result: FileResult) {
         self.wake();
@@ -354,7 +359,7 @@ impl Membership {
                 self.led.on_checkpoint_put_done(now, &self.view, &mut self.out);
             }
             RetriedOpKind::Rewrite(leadership, part) => {
-                self.led.on_rewrite_result(leadership, part, outcome, &mut self.out);
+                self.led.on_rewrite_result(now, leadership, part, outcome, &mut self.out);
             }
             RetriedOpKind::Repack(job, part) => self.led.on_repack_result(job, part, outcome),
             RetriedOpKind::DeleteGarbage(key) => {

@@ -45,6 +45,10 @@ impl MetadataScan {
     pub(crate) fn read<E>(
         perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
     ) -> Result<Self, E> {
+        let mut perform = |op: BucketOp| {
+            let outcome = perform(op.clone())?;
+            if lookup::is_bad_read(&op, &outcome) { perform(op) } else { Ok(outcome) }
+        };
         let mut scan = Self::default();
         let snapshots = snapshot::listed(perform(snapshot::list())?);
         for &number in &snapshots {

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::batch::StoredBatch;
+use crate::batch::{BatchHeader, StoredBatch, batches};
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::image::BucketLogImage;
 use crate::cluster::logs::log_state::ProducerExpiry;
@@ -17,6 +17,7 @@ use crate::cluster::{BucketOp, BucketOutcome, Leadership, NodeId, keys};
 use crate::damage::Damage;
 use crate::metadata::import::KafkaMetadata;
 use crate::metadata::records::MetadataRecord;
+use crate::store::repeated_read::{are_headers_proven, read_until_confirmed};
 use crate::types::{Offset, PartitionId, TopicPartition};
 
 /// The reason why the logs of a bucket cannot be downloaded.
@@ -65,6 +66,26 @@ pub struct DownloadableLog {
     pub tail: Vec<StoredBatch>,
     /// The producer snapshot at the end of the log; empty if there are no producers.
     pub producers: Bytes,
+}
+
+impl DownloadableLog {
+    /// Reads the segment that ends at offset `end`, again if the bytes may be those of a bad download.
+    ///
+    /// # Errors
+    /// Returns the errors of `read`.
+    #[doc(hidden)]
+    pub fn read_segment<E>(
+        end: Offset,
+        read: impl FnMut() -> Result<Bytes, E>,
+    ) -> Result<Bytes, E> {
+        read_until_confirmed(read, |bytes| {
+            let headers = batches(bytes.clone()).map(|batch| Some(*batch.ok()?.header()));
+            let headers: Vec<BatchHeader> = headers.collect::<Option<_>>().unwrap_or_default();
+            let first = headers.first().map_or(0, |header| header.base_offset);
+            headers.last().is_some_and(|last| last.last_offset() == end - 1)
+                && are_headers_proven(&headers, first, |_| false)
+        })
+    }
 }
 
 /// The metadata and logs of a bucket.

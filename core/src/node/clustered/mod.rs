@@ -205,6 +205,9 @@ impl ClusterRuntime {
                 {
                     return Some(output);
                 }
+                while let Some(path) = broker.store.poll_suspect_download() {
+                    self.membership.forget_download(&path);
+                }
                 self.on_broker_output(broker, now, output);
                 continue;
             }

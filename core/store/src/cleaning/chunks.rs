@@ -6,11 +6,13 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::{CleaningRun, CleaningStage, SourceSegment};
-use crate::batch::CheckedBatch;
+use crate::batch::{BatchHeader, CheckedBatch};
 use crate::clean::CleanedChunk;
 use crate::files::{self, LogFileKind, SEGMENT_KINDS, replace_ops};
 use crate::io::{FileOp, FilePath, IoQueue};
+use crate::log::registry::LogRegistry;
 use crate::log::segment::Segment;
+use crate::repeated_read::{Agreement, RepeatedRead, are_headers_proven, batch_headers};
 
 impl CleaningRun {
     /// Queues the read of the next chunk, or advances to the next segment or stage.
@@ -92,6 +94,27 @@ impl CleaningRun {
         }
         let dir = FilePath::from(dir.as_str());
         self.queue.push_back(FileOp::SyncFolder { folder: dir });
+    }
+
+    /// Decides whether a job may process the bytes that were read. The job verifies the CRCs, and
+    /// the base offsets outside of the range that has gaps.
+    pub(super) fn on_chunk_read(&mut self, bytes: &Bytes, logs: &LogRegistry) -> Agreement {
+        let headers = batch_headers(bytes);
+        let is_proven = logs.by_id.get(&self.id).is_some_and(|log| {
+            let epochs = &log.durable.leader_epochs;
+            let has_expected_epoch = |header: &BatchHeader| {
+                let begun = epochs.partition_point(|(_, start)| *start <= header.base_offset);
+                epochs[..begun].last().is_some_and(|it| it.0 == header.partition_leader_epoch)
+            };
+            let first = headers.first().map_or(0, |header| header.base_offset);
+            self.sources[self.source_index].base >= log.cleaned.holes_end
+                && are_headers_proven(&headers, first, has_expected_epoch)
+        });
+        if is_proven {
+            self.reads = RepeatedRead::default();
+            return Agreement::Confirmed;
+        }
+        self.reads.add(bytes.clone())
     }
 
     /// Processes the result of a job.

@@ -38,8 +38,13 @@ use crate::log::segment::Segment;
 use crate::mark;
 use crate::outbox::{StoreOutbox, WriteFailure};
 use crate::partition::AbortedTxn;
+use crate::repeated_read::{Agreement, RepeatedRead};
 use crate::types::{Offset, PartitionId};
 use verdict_txn::invariants::impossible;
+
+/// The number of failed runs after which a log without known damage is skipped until the next
+/// restart. A bad read fails only one.
+const FAILED_RUNS_MAX: u8 = 3;
 
 /// The cleanable range of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,6 +109,8 @@ pub(crate) struct CleaningRun {
     source_index: usize,
     position: u64,
     needed: u64,
+    /// The earlier reads of the current chunk.
+    reads: RepeatedRead<Bytes>,
     /// The new segment that is being written.
     output: Option<Segment>,
     outputs: Vec<Segment>,
@@ -120,7 +127,7 @@ impl Store {
     #[must_use]
     pub fn cleanable(&self, id: PartitionId, bound: Offset, old_ms: i64) -> Option<CleanableRange> {
         let log = self.logs.by_id.get(&id)?;
-        if log.offline || log.cleaned.uncleanable {
+        if log.offline || log.has_damaged_segment() || log.cleaned.failed_runs >= FAILED_RUNS_MAX {
             return None;
         }
         let count = cleanable_segments(log, bound, old_ms);
@@ -209,6 +216,7 @@ impl Store {
             stage: CleaningStage::Collect,
             position: 0,
             needed: 0,
+            reads: RepeatedRead::default(),
             output: None,
             outputs: Vec::new(),
             aborted: Vec::new(),
@@ -247,7 +255,7 @@ impl Store {
             } else {
                 mark!(CleaningFoundDamage);
                 if let Some(log) = self.logs.by_id.get_mut(&id) {
-                    log.cleaned.uncleanable = true;
+                    log.cleaned.failed_runs = log.cleaned.failed_runs.saturating_add(1);
                     if let Some(span) = source.and_then(|source| log.span_at(source.base, false)) {
                         self.reads.inspect(
                             id,
@@ -347,7 +355,14 @@ impl CleaningState {
         let op = cleaning.queue.pop_front().expect("the first operation was in flight");
         match (result, cleaning.stage) {
             (Ok(FileOutcome::Bytes(bytes)), CleaningStage::Collect | CleaningStage::Filter) => {
-                self.emit_job(&mut cleaning, bytes, out);
+                match cleaning.on_chunk_read(&bytes, logs) {
+                    Agreement::Confirmed => self.emit_job(&mut cleaning, bytes, out),
+                    Agreement::ReadAgain => cleaning.queue.push_front(op),
+                    Agreement::Unstable => {
+                        self.abandon(&cleaning, out);
+                        return Ok(());
+                    }
+                }
             }
             // `NotFound` means that an earlier attempt was reported as failed but did rename the
             // file.
@@ -461,6 +476,7 @@ impl LogRegistry {
         inherit_modification_times(&mut cleaning.outputs, &log.segments);
         log.segments = cleaning.outputs.iter().cloned().chain(rest).collect();
         log.cleaned.end = cleaning.clean_end;
+        log.cleaned.failed_runs = 0;
         log.cleaned.holes_end = cleaning.cleaned_to.0;
         log.cleaned.replaced = log.cleaned.replaced.wrapping_add(1);
         while log.recent.batches.front().is_some_and(|batch| batch.block.end() <= cleaning.end) {

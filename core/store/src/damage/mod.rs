@@ -1,6 +1,7 @@
 //! Reports of stored data that is corrupt or missing.
 
 mod findings;
+pub(crate) mod probe;
 pub(crate) mod rereads;
 
 use alloc::string::String;

@@ -1,5 +1,7 @@
 //! What each segment of a log must contain, and the parts that are known not to.
 
+use alloc::vec::Vec;
+
 use super::Log;
 use super::walk::{DamagedRange, SegmentSpan};
 use crate::io::{FilePath, RemoteFile};
@@ -14,6 +16,15 @@ pub(crate) enum OtherCopy {
     Journal(PartitionId),
     /// In the copy of a segment of the metadata log.
     Metadata,
+}
+
+/// A damaged range of a local or remote segment.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct KnownDamage {
+    path: FilePath,
+    /// The base offset of the segment.
+    base: Offset,
+    range: DamagedRange,
 }
 
 impl Log {
@@ -65,11 +76,42 @@ impl Log {
         }
     }
 
-    /// Replaces the known damage of a file. A damaged log is not compacted.
-    pub(crate) fn set_damaged(&mut self, path: &FilePath, ranges: &[DamagedRange]) {
-        self.damaged.retain(|(of, range)| of != path && range.offsets.end > self.log_start);
-        self.damaged.extend(ranges.iter().map(|range| (path.clone(), range.clone())));
-        self.cleaned.uncleanable |= !ranges.is_empty();
+    /// Replaces the known damage of a segment.
+    pub(crate) fn set_damaged(&mut self, span: &SegmentSpan, ranges: &[DamagedRange]) {
+        self.damaged.retain(|known| known.path != span.path);
+        self.damaged.extend(ranges.iter().map(|range| KnownDamage {
+            path: span.path.clone(),
+            base: span.offsets.start,
+            range: range.clone(),
+        }));
+        if !ranges.is_empty() {
+            self.cleaned.failed_runs = 0;
+        }
+    }
+
+    /// Returns the segments that have known damage, and forgets that of the segments which no
+    /// longer exist.
+    pub(crate) fn damaged_spans(&mut self) -> Vec<SegmentSpan> {
+        let mut spans = Vec::new();
+        for known in core::mem::take(&mut self.damaged) {
+            let span = self.span_at(known.base, known.path.is_object());
+            if let Some(span) = span.filter(|span| span.path == known.path) {
+                spans.push(span);
+                self.damaged.push(known);
+            }
+        }
+        spans.dedup();
+        spans
+    }
+
+    /// Returns whether one of the local segments has known damage.
+    pub(crate) fn has_damaged_segment(&self) -> bool {
+        self.damaged.iter().any(|it| !it.path.is_object() && self.index_of(it.base).is_some())
+    }
+
+    /// Returns whether `offset` is in a damaged range of a local or remote segment.
+    pub(crate) fn is_damaged_at(&self, offset: Offset) -> bool {
+        self.damaged.iter().any(|known| known.range.offsets.contains(&offset))
     }
 
     /// Returns the position in a file from which `offset` can be read without crossing damage, given
@@ -95,7 +137,7 @@ impl Log {
         ahead.map(|range| range.bytes.start).min()
     }
 
-    fn damage_in(&self, path: &FilePath) -> impl Iterator<Item = &DamagedRange> {
-        self.damaged.iter().filter(move |(of, _)| of == path).map(|(_, range)| range)
+    pub(crate) fn damage_in(&self, path: &FilePath) -> impl Iterator<Item = &DamagedRange> {
+        self.damaged.iter().filter(move |known| known.path == *path).map(|known| &known.range)
     }
 }

@@ -24,12 +24,11 @@ use bytes::Bytes;
 
 use crate::files;
 use crate::files::checkpoint::{LogImage, SegmentImage, SnapshotImage};
-use crate::io::{FilePath, RemoteFile};
+use crate::io::RemoteFile;
 use crate::log::block::LogBatch;
 use crate::log::boundaries::BatchBoundary;
 use crate::log::remote::RemoteSegments;
 use crate::log::segment::{RollPolicy, Segment};
-use crate::log::walk::DamagedRange;
 use crate::partition::AbortedTxn;
 use crate::time::retention_time;
 use crate::types::{Offset, PartitionId, TopicPartition};
@@ -138,8 +137,8 @@ pub(crate) struct LogCleaningState {
     pub(crate) holes_end: Offset,
     /// Incremented whenever the log's files are replaced. A read that began earlier must restart.
     pub(crate) replaced: u32,
-    /// The cleaner found an unreadable batch, so it skips the log until the next restart.
-    pub(crate) uncleanable: bool,
+    /// The consecutive runs that found an unreadable batch which no inspection has confirmed.
+    pub(crate) failed_runs: u8,
 }
 
 /// The in-memory state of a log.
@@ -168,7 +167,7 @@ pub(crate) struct Log {
     /// Set only while the registry lists the log as dirty, so that an append need not search there.
     pub(crate) is_marked_dirty: bool,
     /// The parts of its segments that are known to be unreadable.
-    pub(crate) damaged: Vec<(FilePath, DamagedRange)>,
+    pub(crate) damaged: Vec<damaged::KnownDamage>,
 }
 
 impl Log {

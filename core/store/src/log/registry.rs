@@ -18,6 +18,8 @@ pub(crate) struct DamageState {
     pub(crate) is_cache: bool,
     /// The logs whose cached segments are corrupt.
     pub(crate) corrupt_caches: Vec<PartitionId>,
+    /// The ranges of objects whose downloaded copies must not be used again.
+    pub(crate) suspect_downloads: Vec<crate::io::FilePath>,
     pub(crate) rereads: crate::damage::rereads::Rereads,
     /// Whether recovery may skip journal turns that cannot be rebuilt. Only a repair sets this.
     pub(crate) accepts_loss: bool,

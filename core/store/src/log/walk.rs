@@ -94,6 +94,11 @@ impl SegmentWalk {
         (!self.is_done).then_some((self.position, length))
     }
 
+    /// Returns whether the walk has passed invalid bytes, and not found the next valid batch yet.
+    pub(crate) const fn is_searching(&self) -> bool {
+        self.invalid_since.is_some()
+    }
+
     /// Processes the bytes of the last read. A missing file reads as no bytes.
     pub fn feed(&mut self, mut bytes: Bytes, mut visit: impl FnMut(SegmentPart)) {
         let read_end = self.position + bytes.len() as u64;

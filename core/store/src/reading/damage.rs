@@ -1,24 +1,25 @@
 //! Handles a read that finds corruption. The read waits while its segment is inspected, and is then
 //! repeated: it succeeds if the segment was restored or the damage is in another batch.
 
-use crate::damage::rereads::FailedSegment;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::PendingRead;
 use super::request::ReadRequest;
 use crate::config::StoreConfig;
+use crate::damage::probe::DamageProbe;
+use crate::damage::rereads::FailedSegment;
 use crate::damage::{Damage, DamageLog, Impact};
 use crate::events::{ReadId, ReadOutcome, StorageError};
 use crate::inspection::SegmentInspection;
-use crate::io::{FileError, FilePath, FileResult};
+use crate::io::{FileError, FileOp, FilePath, FileResult};
 use crate::log::damaged::OtherCopy;
-use crate::log::registry::LogRegistry;
+use crate::log::registry::{DamageState, LogRegistry};
 use crate::log::walk::SegmentSpan;
 use crate::mark;
 use crate::outbox::StoreOutbox;
 use crate::reading::LogReader;
-use crate::types::PartitionId;
+use crate::types::{Offset, PartitionId};
 use crate::{FileOpPurpose, Store};
 use verdict_txn::invariants::impossible;
 
@@ -35,6 +36,8 @@ pub(super) struct PendingInspection {
     id: PartitionId,
     /// The log's number and replacement count. If either changes, the file is no longer the same.
     version: (u64, u32),
+    /// If set, the inspection begins only once this finds that the known damage has changed.
+    probe: Option<DamageProbe>,
     inspection: SegmentInspection,
     reads: Vec<(ReadId, ReadRequest)>,
 }
@@ -67,6 +70,39 @@ impl Store {
         }
     }
 
+    pub(crate) fn probe_known_damage(&mut self) {
+        for id in core::mem::take(&mut self.logs.damage.rereads.damaged_logs) {
+            let Some(log) = self.logs.by_id.get_mut(&id) else { continue };
+            for span in log.damaged_spans() {
+                self.logs.damage.rereads.damaged_logs.insert(id);
+                self.reads.probe(id, span, &self.config, &mut self.logs, &mut self.out);
+            }
+        }
+    }
+
+    /// Inspects a remote segment that another reader has found corrupt, unless its damage is known.
+    #[doc(hidden)]
+    pub fn inspect_remote_segment(&mut self, id: PartitionId, base: Offset) {
+        if let Some(log) = self.logs.by_id.get(&id)
+            && let Some(span) = log.span_at(base, true)
+            && log.damage_in(&span.path).next().is_none()
+        {
+            self.reads.inspect(id, span, None, &self.config, &mut self.logs, &mut self.out);
+        }
+    }
+
+    /// Records that a read of this range of an object returned invalid bytes.
+    #[doc(hidden)]
+    pub fn suspect_download(&mut self, path: &FilePath) {
+        self.logs.damage.suspect_download(path);
+    }
+
+    /// Returns a range of an object that must be removed from the caches before the next read.
+    #[doc(hidden)]
+    pub fn poll_suspect_download(&mut self) -> Option<FilePath> {
+        self.logs.damage.suspect_downloads.pop()
+    }
+
     /// Declares that the local segments are a cache. Corruption in them is then reported through
     /// [`Store::poll_corrupt_cache`].
     #[doc(hidden)]
@@ -78,6 +114,23 @@ impl Store {
     #[doc(hidden)]
     pub fn poll_corrupt_cache(&mut self) -> Option<PartitionId> {
         self.logs.damage.corrupt_caches.pop()
+    }
+}
+
+impl DamageState {
+    pub(super) fn suspect_download(&mut self, path: &FilePath) {
+        if path.object_range().is_some() {
+            self.suspect_downloads.push(path.clone());
+        }
+    }
+}
+
+impl PendingInspection {
+    fn next_op(&mut self) -> Option<FileOp> {
+        match &mut self.probe {
+            Some(probe) => probe.next_op(),
+            None => self.inspection.next_op(),
+        }
     }
 }
 
@@ -126,6 +179,9 @@ impl LogReader {
                 out.end_read(read_id, Err(error.into()));
             }
             (FileError::NotFound, None) => self.on_corrupt_read(read_id, read, config, logs, out),
+            (FileError::NotFound, Some(_)) if !read.is_repeated => {
+                self.on_corrupt_read(read_id, read, config, logs, out);
+            }
             (FileError::NotFound, Some(_)) => {
                 logs.on_failed_read(read_id, read, error.into(), ReadProblem::Missing, out);
             }
@@ -145,7 +201,7 @@ impl LogReader {
     ) {
         let Some(log) = logs.by_id.get(&id) else { return };
         let version = (log.number, log.cleaned.replaced);
-        let mut pending = self.inspections.iter_mut();
+        let mut pending = self.inspections.iter_mut().filter(|it| it.probe.is_none());
         if let Some(same) =
             pending.find(|it| it.version == version && it.inspection.span().path == span.path)
         {
@@ -154,7 +210,38 @@ impl LogReader {
         let other = if logs.damage.is_cache { OtherCopy::None } else { log.other_copy() };
         let inspection = SegmentInspection::new(span, other, config.scan_chunk_bytes);
         let reads = read.into_iter().collect();
-        self.inspections.push_back(Box::new(PendingInspection { id, version, inspection, reads }));
+        let pending = PendingInspection { id, version, probe: None, inspection, reads };
+        self.enqueue(pending, config, logs, out);
+    }
+
+    /// Queues an inspection of a segment that takes place if its known damage has changed.
+    fn probe(
+        &mut self,
+        id: PartitionId,
+        span: SegmentSpan,
+        config: &StoreConfig,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
+        let Some(log) = logs.by_id.get(&id) else { return };
+        if self.inspections.iter().any(|it| it.inspection.span().path == span.path) {
+            return;
+        }
+        let version = (log.number, log.cleaned.replaced);
+        let probe = DamageProbe::new(&span, log.damage_in(&span.path));
+        let inspection = SegmentInspection::new(span, OtherCopy::None, config.scan_chunk_bytes);
+        let pending = PendingInspection { id, version, probe, inspection, reads: Vec::new() };
+        self.enqueue(pending, config, logs, out);
+    }
+
+    fn enqueue(
+        &mut self,
+        pending: PendingInspection,
+        config: &StoreConfig,
+        logs: &mut LogRegistry,
+        out: &mut StoreOutbox,
+    ) {
+        self.inspections.push_back(Box::new(pending));
         if self.inspections.len() == 1 {
             self.continue_inspections(config, logs, out);
         }
@@ -170,7 +257,12 @@ impl LogReader {
         let Some(first) = self.inspections.front_mut() else {
             return impossible("no inspection is in progress");
         };
-        if let Err(error) = first.inspection.on_result(result)
+        if let Some(probe) = &mut first.probe {
+            let has_changed = probe.on_result(result);
+            if has_changed {
+                first.probe = None;
+            }
+        } else if let Err(error) = first.inspection.on_result(result)
             && let Some(failed) = self.inspections.pop_front()
         {
             if let Some(log) = logs.by_id.get(&failed.id) {
@@ -197,16 +289,20 @@ impl LogReader {
                 (log.number, log.cleaned.replaced) == first.version
                     && log.log_start < first.inspection.span().offsets.end
             });
-            if let Some(op) = first.inspection.next_op()
+            if let Some(op) = first.next_op()
                 && is_current
             {
+                // Each walk over a remote segment, and each read of a probe, begins at position 0.
+                if let FileOp::Read { path, position: 0, .. } = &op {
+                    logs.damage.suspect_download(path);
+                }
                 out.emit(FileOpPurpose::Inspection, op);
                 return;
             }
             let Some(done) = self.inspections.pop_front() else {
                 return impossible("no inspection is in progress");
             };
-            if is_current {
+            if is_current && done.probe.is_none() {
                 logs.record_inspection(done.id, &done.inspection);
             }
             for (read_id, request) in done.reads {
@@ -234,13 +330,11 @@ impl LogRegistry {
         if let Some(log) = self.by_id.get(&read.id)
             && let Some(span) = log.span_at(read.segment, read.remote_path.is_some())
         {
+            self.damage.rereads.segments.insert(failed_segment(read.id, &span));
             let (text, start) = match problem {
                 ReadProblem::Corrupt => ("is corrupt", read.request.offset),
                 ReadProblem::Missing => ("is missing", span.offsets.start),
-                ReadProblem::Io => {
-                    self.damage.rereads.segments.insert(failed_segment(read.id, &span));
-                    ("returned an I/O error", read.request.offset)
-                }
+                ReadProblem::Io => ("returned an I/O error", read.request.offset),
             };
             let damage = Damage::new(span.path.display_name(), text, Impact::Unreadable);
             self.damage
@@ -254,6 +348,10 @@ impl LogRegistry {
     pub(super) fn on_successful_read(&mut self, read: &PendingRead) {
         let Some(log) = self.by_id.get(&read.id) else { return };
         let offset = read.request.offset;
+        // A read of a cached segment says nothing about the remote one.
+        if log.is_damaged_at(offset) {
+            return;
+        }
         self.damage.log.resolve(&log.topic, |damage| {
             damage.impact == Impact::Unreadable
                 && damage.offsets.as_ref().is_some_and(|offsets| offsets.contains(&offset))
@@ -287,7 +385,10 @@ impl LogRegistry {
         if is_cached && !inspection.damaged.is_empty() {
             self.damage.corrupt_caches.push(id);
         }
-        log.set_damaged(path, &inspection.damaged);
+        log.set_damaged(inspection.span(), &inspection.damaged);
+        if !inspection.damaged.is_empty() {
+            self.damage.rereads.damaged_logs.insert(id);
+        }
     }
 }
 

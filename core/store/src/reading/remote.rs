@@ -8,7 +8,7 @@ use crate::batch::ContinuityCheck;
 use crate::config::StoreConfig;
 use crate::damage::{Damage, Impact};
 use crate::events::{ReadId, ReadOutcome, StorageError};
-use crate::io::FileOp;
+use crate::io::{FileOp, FilePath};
 use crate::log::boundaries::SegmentBoundaries;
 use crate::log::registry::LogRegistry;
 use crate::log::remote_index::{CORRUPT_INDEX, RemoteIndex, RemoteIndexEntry};
@@ -24,7 +24,7 @@ pub(super) enum RemoteReadStep {
     /// Batches, with the blocks after them prefetched.
     Sequential,
     /// The index. Batches that are older than the timestamp may be skipped.
-    Index { timestamp: i64 },
+    Index { timestamp: i64, is_second_read: bool },
     /// The batches between this index entry and the next. Nothing is prefetched, because the reader
     /// may not continue.
     Interval(RemoteIndexEntry),
@@ -86,9 +86,7 @@ impl LogReader {
         };
         mark!(ReadFromElsewhere);
         let seeks = timestamp.is_some() || !remote.knows_position(file.base, request.offset);
-        let index =
-            if seeks { file.path.object_range().and_then(|range| range.index()) } else { None };
-        let index = index.map(|index| (index.path(), index.bytes));
+        let index_read = if seeks { read_of_index(&file.path) } else { None };
         let mut read = PendingRead {
             id,
             request,
@@ -101,10 +99,10 @@ impl LogReader {
             remote_step: RemoteReadStep::Sequential,
             is_repeated: false,
         };
-        if let Some((path, bytes)) = index {
-            read.remote_step = RemoteReadStep::Index { timestamp: timestamp.unwrap_or(i64::MIN) };
-            let length = u32::try_from(bytes).unwrap_or(u32::MAX);
-            out.emit(FileOpPurpose::Read(read_id), FileOp::Read { path, position: 0, length });
+        if let Some(index_read) = index_read {
+            let timestamp = timestamp.unwrap_or(i64::MIN);
+            read.remote_step = RemoteReadStep::Index { timestamp, is_second_read: false };
+            out.emit(FileOpPurpose::Read(read_id), index_read);
             self.pending.insert(read_id, read);
         } else {
             self.emit_remote_read(read_id, read, logs, out);
@@ -112,7 +110,8 @@ impl LogReader {
         ReadOutcome::Pending(read_id)
     }
 
-    /// Continues a read at the position that the index gives, or without the index if it is corrupt.
+    /// Continues a read at the position that the index gives, or without the index if a second read
+    /// finds it corrupt too.
     fn on_index_read(
         &mut self,
         id: ReadId,
@@ -129,10 +128,21 @@ impl LogReader {
         };
         if let Some(index) = RemoteIndex::decode(bytes, &span.offsets, span.size) {
             mark!(RemoteIndexUsed);
+            logs.damage.log.resolve(&log.topic, |damage| {
+                damage.offsets.is_none() && damage.file == span.path.display_name()
+            });
             let (from, to) = index.seek(read.segment, read.request.offset, timestamp);
             read.request.offset = read.request.offset.max(from.offset);
             (read.position, read.length) = (from.position, to.unwrap_or(span.size) - from.position);
             read.remote_step = RemoteReadStep::Interval(from);
+        } else if let RemoteReadStep::Index { is_second_read: false, .. } = read.remote_step
+            && let Some(index_read) = read_of_index(&span.path)
+        {
+            logs.damage.suspect_download(&index_read.path().into());
+            read.remote_step = RemoteReadStep::Index { timestamp, is_second_read: true };
+            out.emit(FileOpPurpose::Read(id), index_read);
+            self.pending.insert(id, read);
+            return;
         } else {
             let damage = Damage::new(span.path.display_name(), CORRUPT_INDEX, Impact::Recovered);
             logs.damage.log.report(damage.in_partition(&log.topic));
@@ -175,7 +185,7 @@ impl LogReader {
         out: &mut StoreOutbox,
     ) {
         let (first, is_exact) = match read.remote_step {
-            RemoteReadStep::Index { timestamp } => {
+            RemoteReadStep::Index { timestamp, .. } => {
                 return self.on_index_read(read_id, read, timestamp, &bytes, logs, out);
             }
             RemoteReadStep::Interval(from) if from.position == read.position => (from.offset, true),
@@ -217,4 +227,11 @@ impl LogReader {
         logs.on_successful_read(&read);
         out.end_read(read_id, found);
     }
+}
+
+/// Returns the read of the index of a remote file, if it has one.
+fn read_of_index(file: &FilePath) -> Option<FileOp> {
+    let index = file.object_range()?.index()?;
+    let length = u32::try_from(index.bytes).unwrap_or(u32::MAX);
+    Some(FileOp::Read { path: index.path(), position: 0, length })
 }

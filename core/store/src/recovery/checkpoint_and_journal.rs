@@ -110,6 +110,8 @@ pub(crate) struct RecoveryState {
     pub(super) names: Vec<String>,
     pub(super) checkpoint: Option<CheckpointImage>,
     checkpoint_bytes: BytesMut,
+    /// The checkpoint file that is being read for the second time.
+    reread_checkpoint: Option<usize>,
     /// The contents of the first checkpoint file, kept until the second has been read.
     first_checkpoint: Bytes,
     /// Index of the checkpoint file in use.
@@ -168,6 +170,9 @@ impl RecoveryState {
         let name_exists = self.names.iter().any(|existing| existing == name);
 
         if image.is_none() && name_exists {
+            if self.reread_checkpoint.replace(file) != Some(file) {
+                return Ok(());
+            }
             let problem = "is corrupt and will be replaced";
             self.reports.push(Damage::new(name, problem, Impact::Recovered));
         }
@@ -328,7 +333,7 @@ impl RecoveryState {
             let marked = files::path_in_dir(&dir, files::DAMAGED);
             let should_recover = !has_checkpoint || steps.length(&marked)?.is_some();
             let path = files::path_in_dir(&dir, files::PARTITION_METADATA);
-            Ok((should_recover, steps.read(&path, 0, METADATA_BYTES_MAX)?))
+            Ok((should_recover, steps.read_confirmed(&path, 0, METADATA_BYTES_MAX)?))
         })?;
         // There is only one metadata log, regardless of its `partition.metadata`.
         let is_metadata = topic.topic.as_str() == METADATA_TOPIC && topic.partition == 0;

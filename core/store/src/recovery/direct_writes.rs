@@ -74,7 +74,10 @@ impl ReferenceChecker {
         let path = LogFileKind::Log.path(&dir, at.location.segment);
         let length = u32::try_from(at.size).unwrap_or(u32::MAX);
         let (found, is_obsolete) = steps.run(|steps| {
-            let found = batch_at(steps.read(&path, at.location.position, length)?, &at);
+            let mut found = batch_at(steps.read(&path, at.location.position, length)?, &at);
+            if found.is_none() {
+                found = batch_at(steps.read(&path, at.location.position, length)?, &at);
+            }
             let may_be = found.is_none() && checkpoint.is_none();
             Ok((found, may_be && at.end <= obsolete_below(steps, &dir, id, tail)?))
         })?;
@@ -130,7 +133,8 @@ fn obsolete_below(
 ) -> Result<Offset, StepInterrupt> {
     /// Upper bound on the size of an offset file.
     const BYTES_MAX: u32 = 64;
-    let cleaned = steps.read(&files::path_in_dir(dir, files::CLEANED_TO), 0, BYTES_MAX)?;
+    let cleaned =
+        steps.read_confirmed(&files::path_in_dir(dir, files::CLEANED_TO), 0, BYTES_MAX)?;
     let starts = tail.iter().flat_map(|frame| &frame.entries).filter_map(|entry| match entry {
         JournalEntry::LogStart { id: of, offset } if *of == id => Some(*offset),
         _ => None,

@@ -178,7 +178,8 @@ impl GapHandler {
                 self.walks.pop_front();
                 return Ok(false);
             };
-            let bytes = steps.run(|steps| steps.read(&walk.span.path, position, length))?;
+            let bytes =
+                steps.run(|steps| steps.read_confirmed(&walk.span.path, position, length))?;
             let log = self.logs.get_mut(id).expect("every walk belongs to a log");
             walk.feed(bytes, |part| {
                 if let SegmentPart::Batch(batch) = part {
@@ -222,7 +223,7 @@ impl GapHandler {
     fn owns_dir(&self, steps: &mut StepResults, id: PartitionId) -> Result<bool, StepInterrupt> {
         let topic = &self.logs[&id].topic;
         let path = files::path_in_dir(&files::dir_name(topic), files::PARTITION_METADATA);
-        let text = steps.read(&path, 0, PARTITION_METADATA_BYTES_MAX)?;
+        let text = steps.read_confirmed(&path, 0, PARTITION_METADATA_BYTES_MAX)?;
         Ok(match files::parse_partition_metadata(&text) {
             Some(owner) => owner == id.topic_id,
             None => self.logs.iter().all(|(other, log)| *other == id || log.topic != *topic),

@@ -1,5 +1,6 @@
 //! Reads the two journal files. If nothing proves that a file ends where its valid frames end, the
-//! rest of it is searched for later frames.
+//! rest of it is searched for later frames, and the file is read again: a bad read would look like a
+//! torn write.
 
 use alloc::vec::Vec;
 
@@ -17,6 +18,7 @@ use crate::journal::frame::{
 };
 use crate::journal::search::{FoundFrames, search};
 use crate::mark;
+use crate::repeated_read::{Agreement, RepeatedRead};
 
 /// The number of chunks that are searched in a journal that was not synced. Gaps in it are normal
 /// after a power loss, so the whole file is not worth reading at every start.
@@ -64,6 +66,8 @@ pub(super) struct JournalFiles {
     /// The bytes after the leading frames, once those have ended.
     rest: Option<BytesMut>,
     read_bytes: u64,
+    /// The end of the leading frames and the CRC of the rest, in earlier reads of the file.
+    reads: RepeatedRead<(u64, u32)>,
 }
 
 impl JournalFiles {
@@ -79,7 +83,10 @@ impl JournalFiles {
         let position = self.read_bytes;
         let is_covered = position == 0 && self.is_covered(file, checkpoint);
         let length = if is_covered { HEADER_BYTES as u32 } else { chunk };
-        let part = steps.run(|steps| steps.read(&path, position, length))?;
+        let is_valid = |part: &Bytes| {
+            !is_covered || FrameScanner::peek(part).is_some() || part.iter().all(|it| *it == 0)
+        };
+        let part = steps.run(|steps| steps.read_valid(&path, position, length, is_valid))?;
         // Check the header even of a covered file, in case the last write of the state was lost.
         let generation = FrameScanner::peek(&part).map(|stamp| stamp.generation);
         if is_covered && generation <= self.state.map(|state| state.generation) {
@@ -106,11 +113,22 @@ impl JournalFiles {
             self.rest = Some(rest);
             return Ok(false);
         }
-        if !is_proven {
-            self.search_rest(file, rest.freeze(), is_at_end, checkpoint);
+        // Without a checkpoint, the proof is too weak to rule out a bad read. A new directory has
+        // neither a checkpoint nor journal files.
+        let is_suspect = if checkpoint.is_some() { !is_proven } else { self.read_bytes > 0 };
+        let needs_reread = is_suspect
+            && self.reads.add((self.contents[file].end, crc32c::crc32c(&rest)))
+                == Agreement::ReadAgain;
+        if needs_reread {
+            self.contents[file] = JournalFileContents::default();
+        } else {
+            self.reads = RepeatedRead::default();
+            if !is_proven {
+                self.search_rest(file, rest.freeze(), is_at_end, checkpoint);
+            }
         }
         (self.scan, self.read_bytes) = (FrameScanner::default(), 0);
-        Ok(true)
+        Ok(!needs_reread)
     }
 
     /// Returns an operation that writes the frames of the last write again. If its sync failed, the

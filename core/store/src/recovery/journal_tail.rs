@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::format;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 use verdict_collections::ChunkSet;
 
 use super::checkpoint_and_journal::{RebuiltJournal, RecoveryState, RecoveryStep};
@@ -39,8 +40,11 @@ impl RecoveryState {
         if has_rebuilt_file {
             self.rebuilt_journal = RebuiltJournal::Unused;
         }
+        let has_state_file = self.has_file(files::JOURNAL_STATE);
         let (bytes, rebuilt) = self.results.run(|steps| {
-            let state = steps.read(&files::JOURNAL_STATE.into(), 0, JournalState::BYTES)?;
+            let is_valid = |bytes: &Bytes| !has_state_file || JournalState::decode(bytes).is_some();
+            let state =
+                steps.read_valid(&files::JOURNAL_STATE.into(), 0, JournalState::BYTES, is_valid)?;
             let read = || steps.read_all(&files::REBUILT_JOURNAL.into(), u32::MAX);
             Ok((state, has_rebuilt_file.then(read).transpose()?.flatten()))
         })?;

@@ -394,7 +394,8 @@ impl LogRecovery {
             let length = image.file.length;
             let bytes = steps.run(|steps| {
                 // Read one extra byte to detect changes that no checkpoint has completed.
-                let bytes = steps.read(&path, 0, length.saturating_add(1))?;
+                let is_valid = |bytes: &Bytes| image.file.matching(bytes).is_some();
+                let bytes = steps.read_valid(&path, 0, length.saturating_add(1), is_valid)?;
                 if bytes.len() > length as usize && image.file.matching(&bytes).is_some() {
                     steps
                         .perform(FileOp::Truncate { path: path.clone(), length: length.into() })?;
@@ -495,7 +496,7 @@ impl LogRecovery {
         }
         let length = need.max(u64::from(config.scan_chunk_bytes)).min(left);
         let length = u32::try_from(length).unwrap_or(u32::MAX);
-        let mut bytes = steps.run(|steps| steps.read(&path, position, length))?;
+        let mut bytes = steps.run(|steps| steps.read_confirmed(&path, position, length))?;
         let whole = bytes.len() as u64 >= u64::from(length);
         let mut next = position;
         let stop = loop {

@@ -78,7 +78,7 @@ impl LogRecovery {
         // The snapshot has the state that a closed segment contributed, so the log can be served.
         let is_closed = at + 1 < self.plan.image.segments.len();
         if is_closed && !is_scanning && self.plan.id != PartitionId::METADATA {
-            self.log.set_damaged(&inspection.span().path, &inspection.damaged);
+            self.log.set_damaged(inspection.span(), &inspection.damaged);
         } else {
             let base = inspection.span().offsets.start;
             let problem = first.problem(&inspection.span().path);

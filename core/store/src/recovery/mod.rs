@@ -260,6 +260,9 @@ impl Store {
         let changed = changed || log.has_outdated_snapshot();
         log.durable.entry =
             log.image(log.durable.snapshot, log.durable.leader_epochs.clone()).entry();
+        if log.has_damaged_segment() && !offline {
+            self.logs.damage.rereads.damaged_logs.insert(id);
+        }
         self.logs.by_dir.insert(log.dir.name.clone(), id);
         self.logs.by_id.insert(id, log);
         if changed {

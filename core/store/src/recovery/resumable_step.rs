@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult};
+use crate::repeated_read::read_until_confirmed;
 
 /// The reason why a step did not complete.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,6 +102,28 @@ impl StepResults {
         }
     }
 
+    /// Like [`StepResults::read`], with a second read if the bytes of the first are not valid.
+    pub(crate) fn read_valid(
+        &mut self,
+        path: &FilePath,
+        position: u64,
+        length: u32,
+        is_valid: impl FnOnce(&Bytes) -> bool,
+    ) -> Result<Bytes, StepInterrupt> {
+        let bytes = self.read(path, position, length)?;
+        if is_valid(&bytes) { Ok(bytes) } else { self.read(path, position, length) }
+    }
+
+    /// Like [`StepResults::read`], until two reads agree. This is for bytes that no checksum covers.
+    pub(crate) fn read_confirmed(
+        &mut self,
+        path: &FilePath,
+        position: u64,
+        length: u32,
+    ) -> Result<Bytes, StepInterrupt> {
+        read_until_confirmed(|| self.read(path, position, length), |_| false)
+    }
+
     /// Reads a small file in full. Returns `None` if it does not exist or is longer than `limit`.
     pub(crate) fn read_all(
         &mut self,
@@ -109,7 +132,7 @@ impl StepResults {
     ) -> Result<Option<Bytes>, StepInterrupt> {
         match self.length(path)? {
             Some(length) if length <= u64::from(limit) => {
-                Ok(Some(self.read(path, 0, u32::try_from(length).unwrap_or(limit))?))
+                Ok(Some(self.read_confirmed(path, 0, u32::try_from(length).unwrap_or(limit))?))
             }
             _ => Ok(None),
         }

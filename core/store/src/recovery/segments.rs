@@ -147,7 +147,8 @@ pub(super) fn load_segment(
         let mut bytes = Bytes::new();
         if names.contains(path.name()) {
             // Read one extra byte to detect a file that is too long.
-            bytes = steps.read(&path, 0, file.length.saturating_add(1))?;
+            let is_valid = |bytes: &Bytes| file.matching(bytes).is_some();
+            bytes = steps.read_valid(&path, 0, file.length.saturating_add(1), is_valid)?;
         }
         let good = file.matching(&bytes).map(|good| bytes.slice_ref(good));
         if good.is_some() && bytes.len() > file.length as usize {

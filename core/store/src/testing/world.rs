@@ -10,7 +10,7 @@ use verdict_collections::ChunkMap;
 
 use super::power_loss::PowerLossModel;
 use crate::clean::CleanPlan;
-use crate::io::{FileError, FileOp, FileResult, IoQueue, Ticket};
+use crate::io::{FileError, FileOp, FileOutcome, FileResult, IoQueue, Ticket};
 use crate::log::block::LogBatch;
 use crate::testing::FakeDisk;
 use crate::time::{Now, Timestamp};
@@ -36,6 +36,15 @@ pub const CONFIG: StoreConfig = StoreConfig {
 };
 
 pub const SEGMENT_BYTES: u32 = 2048;
+
+/// One read in which a bit is flipped. The file stays intact.
+#[derive(Clone, Copy, Debug)]
+pub struct BadRead {
+    /// The number of reads that come first.
+    pub after: usize,
+    /// The byte to change, or the last one of a shorter read.
+    pub position: usize,
+}
 
 /// One change in the model.
 #[derive(Clone, Debug)]
@@ -127,6 +136,8 @@ pub struct World {
     pub stopped: bool,
     /// The error with which the next write of the journal state fails.
     pub state_write_error: Option<FileError>,
+    /// Unset once it has happened.
+    pub bad_read: Option<BadRead>,
     pub checkpoints: u32,
     /// The largest number of operations emitted in one poll.
     pub ops_at_once: usize,
@@ -163,6 +174,7 @@ impl World {
             failures: Vec::new(),
             stopped: false,
             state_write_error: None,
+            bad_read: None,
             checkpoints: 0,
             ops_at_once: 0,
             synced: Vec::new(),
@@ -323,12 +335,22 @@ impl World {
     /// Performs the next operation of an I/O queue. With a fault, a write is only half performed.
     pub fn step(&mut self, lane: usize, fault: Option<FileError>) -> bool {
         let Some((ticket, op)) = self.lanes[lane].pop_front() else { return false };
-        let result = match fault {
+        let mut result = match fault {
             None => self.disk.perform(&op),
             Some(error) => self.fail_halfway(&op, error),
         };
         if result.is_ok() && self.config.durability == Durability::Fsync {
             self.sync_direct_write(&op);
+        }
+        if let (Some(bad), Ok(FileOutcome::Bytes(bytes))) = (self.bad_read, &mut result)
+            && !bytes.is_empty()
+        {
+            self.bad_read = bad.after.checked_sub(1).map(|after| BadRead { after, ..bad });
+            if bad.after == 0 {
+                let mut changed = bytes.to_vec();
+                changed[bad.position.min(bytes.len() - 1)] ^= 1;
+                *bytes = changed.into();
+            }
         }
         self.power.done(&op, &result);
         self.store.done(self.now, ticket, result);

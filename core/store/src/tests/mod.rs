@@ -1,6 +1,7 @@
 //! Tests of the whole store on an in-memory disk.
 
 mod backpressure;
+mod bad_reads;
 mod checkpoints;
 mod cleaning;
 mod corruption;

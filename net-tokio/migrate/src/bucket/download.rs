@@ -51,7 +51,9 @@ fn download_log(
 ) -> Result<ImportedLog, MigrationError> {
     let mut copy = PartitionCopy::open(root, log.id, &log.topic, log.log_start)?;
     for (read, end) in &log.pieces {
-        let bytes = client.read(read)?.unwrap_or_default();
+        let bytes = DownloadableLog::read_segment(*end, || {
+            client.read(read).map(Option::unwrap_or_default)
+        })?;
         progress.add(bytes.len() as u64, TransferMethod::Copied);
         copy.append(bytes)?;
         if copy.next_offset() != *end {

@@ -235,9 +235,16 @@ impl DiskFiles {
     }
 
     fn read(&self, path: &FilePath, position: u64, length: u32) -> io::Result<FileOutcome> {
-        let file = self.file(path, false)?;
+        let mut file = self.file(path, false)?;
+        let mut metadata = file.metadata()?;
+        // An operator may have replaced a damaged file, and the open handle is still that of the old one.
+        if metadata.nlink() == 0 && self.resolve(path.as_str())?.exists() {
+            self.handles.forget(path.as_str());
+            file = self.file(path, false)?;
+            metadata = file.metadata()?;
+        }
         // The requested length may far exceed the file, so allocate only for the bytes that exist.
-        let available = file.metadata()?.len().saturating_sub(position).min(u64::from(length));
+        let available = metadata.len().saturating_sub(position).min(u64::from(length));
         let available = usize::try_from(available).unwrap_or(usize::MAX);
         let mut bytes = Vec::with_capacity(available);
         while bytes.len() < available {
@@ -604,6 +611,18 @@ mod tests {
         let read = FileOp::Read { path, position: 0, length: 99 };
         assert_eq!(files.perform(read), Ok(FileOutcome::Bytes(Bytes::from_static(b"0123"))));
         assert_eq!(fs::read(&kafka).expect("read"), b"0123456789");
+    }
+
+    #[test]
+    fn file_that_an_operator_has_replaced_is_opened_again() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let files = DiskFiles::new(DataDir::open(dir.path()).expect("open the data directory"));
+        for text in ["damaged", "intact"] {
+            fs::write(dir.path().join("copy"), text).expect("write the copy");
+            fs::rename(dir.path().join("copy"), dir.path().join("segment")).expect("rename");
+            let read = FileOp::Read { path: FilePath::from("segment"), position: 0, length: 99 };
+            assert_eq!(files.perform(read), Ok(FileOutcome::Bytes(text.into())));
+        }
     }
 
     #[test]

@@ -7,8 +7,9 @@ use core::ops::Bound;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::LedLogs;
-use crate::clean::{CleanerJobResult, UnreadableBatch};
-use crate::cluster::logs::rewrite::{self, SegmentRewrite};
+use crate::clean::CleanerJobResult;
+use crate::cluster::logs::rewrite::{self, RewriteLimits, SegmentRewrite};
+use crate::cluster::logs::segment_download::{SegmentProblem, UnreadableSegment};
 use crate::cluster::membership::BrokerView;
 use crate::cluster::membership::outbox::Outbox;
 use crate::cluster::membership::view::ClusterView;
@@ -17,11 +18,14 @@ use crate::cluster::{BucketOutcome, Leadership, MembershipEvent};
 use crate::mark;
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
+use crate::types::Offset;
 
 /// The time after the last download for a consumer during which merges are throttled.
 const CONSUMER_IDLE_MS: u64 = 2_000;
 /// The interval between throttled merges. They are not stopped, because a consumer may never finish.
 const THROTTLED_MERGE_INTERVAL_MS: u64 = 10_000;
+/// The time for which rewrites leave an unreadable segment alone.
+const UNREADABLE_SKIP_MS: u64 = 30_000;
 
 /// Keeps merges from taking the bandwidth of consumers that are catching up.
 #[derive(Clone, Copy, Debug, Default)]
@@ -54,11 +58,24 @@ pub(super) struct RewriteScheduler {
     pub(super) candidates: ChunkSet<Leadership>,
     last: Option<Leadership>,
     pub(super) throttle: MergeThrottle,
+    /// The segments that a rewrite could not read.
+    skipped: Vec<SkippedSegment>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct SkippedSegment {
+    leadership: Leadership,
+    base: Offset,
+    until: Timestamp,
 }
 
 impl RewriteScheduler {
     pub(super) fn is_running(&self, leadership: Leadership) -> bool {
         self.running.contains_key(&leadership)
+    }
+
+    fn skipped_segments(&self, leadership: Leadership) -> Vec<Offset> {
+        self.skipped.iter().filter(|it| it.leadership == leadership).map(|it| it.base).collect()
     }
 
     fn next_candidate(&mut self) -> Option<Leadership> {
@@ -94,17 +111,20 @@ impl LedLogs {
                 self.abort_rewrite(leadership, out);
             }
         }
+        self.rewriter.skipped.retain(|skipped| now < skipped.until);
         while self.rewriter.running.len() < view.config.rewrites_max
             && let Some(leadership) = self.rewriter.next_candidate()
         {
             let may_merge = self.rewriter.throttle.may_merge(now);
+            let unreadable = &self.rewriter.skipped_segments(leadership);
+            let limits = RewriteLimits { may_merge, unreadable };
             if view.leads(leadership)
                 && !self.repacker.busy.contains(&leadership)
                 && !(node.is_replaying)(leadership.partition)
                 && let Some(image) = self.logs.get_mut(&leadership)
                 && let Some(log) = node.open.get(&leadership.partition)
                 && let Some(rewrite) =
-                    SegmentRewrite::begin(leadership, image, log, &view.config.policy, may_merge)
+                    SegmentRewrite::begin(leadership, image, log, &view.config.policy, limits)
             {
                 if !rewrite.is_compaction() {
                     self.rewriter.throttle.on_merge_started(now);
@@ -151,6 +171,7 @@ impl LedLogs {
     /// Handles a completed compaction job.
     pub(in crate::cluster::membership) fn on_job_done(
         &mut self,
+        now: Timestamp,
         number: u64,
         done: CleanerJobResult,
         out: &mut Outbox,
@@ -158,28 +179,47 @@ impl LedLogs {
         // The rewrite may have been aborted while its job ran.
         let Some(leadership) = self.rewriter.jobs.remove(&number) else { return };
         let rewrite = self.rewriter.running.get_mut(&leadership).expect("a job has a rewrite");
-        let result = rewrite.job_done(done);
-        if result == Err(UnreadableBatch) {
-            let object = rewrite.current_key();
-            tracing::warn!(
-                object,
-                "log compaction aborted: a remote segment contains a corrupt batch"
-            );
-            self.abort_rewrite(leadership, out);
+        if let Err(unreadable) = rewrite.job_done(done) {
+            self.skip_unreadable(now, leadership, unreadable, out);
         }
     }
 
     pub(in crate::cluster::membership) fn on_rewrite_result(
         &mut self,
+        now: Timestamp,
         leadership: Leadership,
         part: rewrite::RewriteOpKind,
         outcome: BucketOutcome,
         out: &mut Outbox,
     ) {
-        let rewrite = self.rewriter.running.get_mut(&leadership);
-        // Retention may have deleted a segment in the meantime.
-        if rewrite.is_some_and(|it| it.on_result(part, outcome).is_err()) {
-            self.abort_rewrite(leadership, out);
+        if let Some(rewrite) = self.rewriter.running.get_mut(&leadership)
+            && let Err(unreadable) = rewrite.on_result(part, outcome)
+        {
+            self.skip_unreadable(now, leadership, unreadable, out);
+        }
+    }
+
+    /// Aborts a rewrite, and plans the next one without the segment that it could not read.
+    fn skip_unreadable(
+        &mut self,
+        now: Timestamp,
+        leadership: Leadership,
+        unreadable: UnreadableSegment,
+        out: &mut Outbox,
+    ) {
+        self.abort_rewrite(leadership, out);
+        let base = unreadable.segment.base;
+        let until = now.after_ms(UNREADABLE_SKIP_MS);
+        self.rewriter.skipped.push(SkippedSegment { leadership, base, until });
+        self.rewriter.candidates.insert(leadership);
+        // Retention or a later leader may have deleted a missing segment.
+        if unreadable.problem == SegmentProblem::Corrupt {
+            let object = unreadable.segment.key(leadership.partition);
+            tracing::warn!(
+                object,
+                "cannot compact or merge a corrupt segment; run `verdict check`"
+            );
+            out.notify_broker(MembershipEvent::SegmentCorrupt(leadership.partition, base));
         }
     }
 

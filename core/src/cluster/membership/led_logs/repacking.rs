@@ -12,7 +12,8 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::LedLogs;
 use crate::cluster::keys::SharedObjectId;
-use crate::cluster::logs::repack::{RepackJob, RepackOpKind, SegmentGroup, UnreadableSegment};
+use crate::cluster::logs::repack::{RepackJob, RepackOpKind, SegmentGroup};
+use crate::cluster::logs::segment_download::{SegmentProblem, UnreadableSegment};
 use crate::cluster::logs::shared_registry::Repack;
 use crate::cluster::membership::OpenPartitionMap;
 use crate::cluster::membership::RetriedOpKind;
@@ -168,8 +169,8 @@ impl LedLogs {
         for group in &job.groups {
             self.repacker.busy.remove(&group.leadership);
         }
-        for unreadable in &job.unreadable {
-            self.log_unreadable(unreadable, view);
+        for (leadership, unreadable) in job.unreadable {
+            self.report_unreadable(leadership, unreadable, view, out);
         }
         let mut uploaded = Vec::new();
         for (leadership, segment) in job.segments {
@@ -197,19 +198,27 @@ impl LedLogs {
         }
     }
 
-    fn log_unreadable(&mut self, unreadable: &UnreadableSegment, view: &ClusterView) {
-        let UnreadableSegment { leadership, segment, problem } = *unreadable;
+    fn report_unreadable(
+        &mut self,
+        leadership: Leadership,
+        UnreadableSegment { segment, problem }: UnreadableSegment,
+        view: &ClusterView,
+        out: &mut Outbox,
+    ) {
         // Retention may have deleted the segment in the meantime.
         let is_needed = self.logs.get(&leadership).is_some_and(|it| it.log_start < segment.end);
         if !is_needed || !view.leads(leadership) {
             return;
+        }
+        if problem == SegmentProblem::Corrupt {
+            out.notify_broker(MembershipEvent::SegmentCorrupt(leadership.partition, segment.base));
         }
         let Some(shared) = segment.shared else { return };
         let is_first_report = self.repacker.logged.insert(shared.object);
         if is_first_report {
             tracing::warn!(
                 object = segment.key(leadership.partition),
-                problem,
+                problem = problem.text(),
                 "failed to copy a segment from a shared object; run `verdict check`"
             );
         }

@@ -2,6 +2,7 @@
 
 mod admin;
 mod backup;
+mod bad_reads;
 mod commits;
 mod copies;
 mod credentials;

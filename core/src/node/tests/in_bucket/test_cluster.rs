@@ -32,6 +32,16 @@ use crate::wire::{Request, Response};
 /// The clock advances in steps of this many milliseconds.
 const STEP_MS: u64 = 10;
 
+/// One response in which a bit is flipped. The object stays intact.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct BadRead {
+    /// The start of the key, and (next field) the number of matching responses that come first.
+    pub(super) prefix: &'static str,
+    pub(super) after: usize,
+    /// The byte to change, or the last one of a shorter response.
+    pub(super) position: usize,
+}
+
 pub(super) struct TestCluster {
     /// The brokers, keyed by `node.id` unless a test overrides that config.
     pub(super) brokers: ChunkMap<i32, TestNode>,
@@ -65,6 +75,8 @@ pub(super) struct TestCluster {
     pub(super) lost_read: Option<Result<BucketTicket, &'static str>>,
     /// Every request for a key with this prefix fails.
     pub(super) failing_prefix: Option<&'static str>,
+    /// Unset once it has happened.
+    pub(super) bad_read: Option<BadRead>,
     /// A key whose DELETE fails.
     pub(super) undeletable: Option<String>,
     /// If set, DELETEs get no result, and are counted here.
@@ -99,6 +111,7 @@ impl TestCluster {
             held_key: None,
             lost_read: None,
             failing_prefix: None,
+            bad_read: None,
             undeletable: None,
             hanging_deletes: None,
             held_puts: Vec::new(),
@@ -258,7 +271,7 @@ impl TestCluster {
         let result = if is_denied || self.is_bucket_down || self.cut_off == Some(node) {
             Err(UnknownOutcome)
         } else {
-            Ok(self.bucket.perform(op))
+            Ok(self.respond(op))
         };
         if let Ok(BucketOutcome::Bytes(bytes)) = &result {
             self.read_bytes += bytes.len();
@@ -266,9 +279,23 @@ impl TestCluster {
         self.send_input(node, ClusterInput::Bucket { ticket, result });
     }
 
+    fn respond(&mut self, op: BucketOp) -> BucketOutcome {
+        let bad_read = self.bad_read.filter(|bad| op.key().starts_with(bad.prefix));
+        let mut outcome = self.bucket.perform(op);
+        if let (Some(bad), BucketOutcome::Bytes(bytes)) = (bad_read, &mut outcome) {
+            self.bad_read = bad.after.checked_sub(1).map(|after| BadRead { after, ..bad });
+            if bad.after == 0 {
+                let mut changed = bytes.to_vec();
+                changed[bad.position.min(bytes.len() - 1)] ^= 1;
+                *bytes = changed.into();
+            }
+        }
+        outcome
+    }
+
     pub(super) fn perform_for_tool(&mut self, op: BucketOp) -> BucketOutcome {
         self.bucket_ops.push((op.name(), op.key().into()));
-        let outcome = self.bucket.perform(op);
+        let outcome = self.respond(op);
         if let BucketOutcome::Bytes(bytes) = &outcome {
             self.read_bytes += bytes.len();
         }

@@ -1,0 +1,96 @@
+//! Tells a bad read from damage by reading again.
+//!
+//! A read is repeated if it fails its checksum. It is also repeated before a copy is made from it,
+//! unless the fields that the CRC of a batch does not cover are known: the base offset and the
+//! leader epoch.
+
+use alloc::vec::Vec;
+
+use crate::batch::{BatchHeader, ContinuityCheck};
+use crate::types::Offset;
+
+/// The number of reads among which two are equal if at most one is bad.
+const READS_MAX: usize = 3;
+
+/// How the result of a read compares with the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Agreement {
+    /// An earlier read had the same result.
+    Confirmed,
+    ReadAgain,
+    /// Every read had another result.
+    Unstable,
+}
+
+/// The results of earlier reads of the same data.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct RepeatedRead<T> {
+    earlier: Vec<T>,
+}
+
+impl<T> Default for RepeatedRead<T> {
+    fn default() -> Self {
+        Self { earlier: Vec::new() }
+    }
+}
+
+impl<T: PartialEq> RepeatedRead<T> {
+    /// Adds a result. Unless another read is needed, the next result begins a new comparison.
+    pub fn add(&mut self, result: T) -> Agreement {
+        let agreement = if self.earlier.contains(&result) {
+            Agreement::Confirmed
+        } else if self.earlier.len() + 1 == READS_MAX {
+            Agreement::Unstable
+        } else {
+            self.earlier.push(result);
+            return Agreement::ReadAgain;
+        };
+        self.earlier.clear();
+        agreement
+    }
+}
+
+/// Calls `read` until a result is proven by itself or equals an earlier one. If the results keep
+/// differing, it returns the last one.
+///
+/// # Errors
+/// Returns the first error of `read`.
+pub fn read_until_confirmed<T: Clone + PartialEq, E>(
+    mut read: impl FnMut() -> Result<T, E>,
+    is_proven: impl Fn(&T) -> bool,
+) -> Result<T, E> {
+    let mut reads = RepeatedRead::default();
+    loop {
+        let result = read()?;
+        if is_proven(&result) || reads.add(result.clone()) != Agreement::ReadAgain {
+            return Ok(result);
+        }
+    }
+}
+
+/// Returns the headers of the whole batches at the start of `bytes`, without verifying them.
+pub fn batch_headers(mut bytes: &[u8]) -> Vec<BatchHeader> {
+    let mut headers = Vec::new();
+    while let Some(header) = BatchHeader::decode(bytes)
+        && let Some(rest) = bytes.get(header.size().max(BatchHeader::LENGTH)..)
+    {
+        headers.push(header);
+        bytes = rest;
+    }
+    headers
+}
+
+/// Returns whether a single read proves the base offsets and leader epochs of the batches that begin
+/// at offset `first`. The offsets must have no gaps, and the epochs must agree with each other or be
+/// the expected ones.
+pub fn are_headers_proven(
+    headers: &[BatchHeader],
+    first: Offset,
+    has_expected_epoch: impl Fn(&BatchHeader) -> bool,
+) -> bool {
+    let mut order = ContinuityCheck::new(first, true, 0, Offset::MAX);
+    let is_uniform = headers.len() > 1
+        && headers.iter().all(|it| it.partition_leader_epoch == headers[0].partition_leader_epoch);
+    headers.iter().all(|header| order.accepts(header))
+        && (is_uniform || headers.iter().all(has_expected_epoch))
+}

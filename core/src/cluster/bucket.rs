@@ -7,6 +7,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_store::repeated_read::read_until_confirmed;
 
 /// The id of a bucket operation, assigned by the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -77,8 +78,10 @@ pub(crate) fn resolve_rejected_put(
     const RETRIES_MAX: u32 = 7;
     let BucketOp::Create { key, data } = put else { unreachable!("the operation is a PUT") };
     for _ in 0..RETRIES_MAX {
-        if let Some(existing) = perform(BucketOp::Get { key: key.clone() })?.into_bytes() {
-            return Ok(existing == data.concat());
+        let read = || perform(BucketOp::Get { key: key.clone() }).map(BucketOutcome::into_bytes);
+        let is_own = |existing: &Bytes| *existing == data.concat();
+        if let Some(existing) = read_until_confirmed(read, |it| it.as_ref().is_none_or(is_own))? {
+            return Ok(is_own(&existing));
         }
         if perform(put.clone())? == BucketOutcome::Done {
             return Ok(true);

@@ -3,6 +3,8 @@
 pub mod maintenance;
 
 // The rest of the core also uses the engine's other items.
+#[doc(hidden)]
+pub use verdict_store::repeated_read;
 pub(crate) use verdict_store::*;
 pub use verdict_store::{
     BatchSummary, CleanableRange, Durability, LogSnapshot, ReadBatches, ReadId, ReadOutcome,

@@ -1,4 +1,4 @@
-//! Tells a bad read from damage by reading again.
+//! Distinguishes a bad read from damage by reading again.
 //!
 //! A read is repeated if it fails its checksum. It is also repeated before a copy is made from it,
 //! unless the fields that the CRC of a batch does not cover are known: the base offset and the

@@ -465,7 +465,7 @@ mod tests {
         assert_eq!(complete_put(&mut journal, 1), []);
         let (op, _) = journal.on_result(Timestamp(0), 0, Ok(BucketOutcome::Exists));
         assert!(op.is_some());
-        let seal = Ok(BucketOutcome::Bytes(bytes::Bytes::from_static(b"seal")));
+        let seal = Ok(BucketOutcome::Bytes(crate::cluster::testing::seal_by_another_broker(0)));
         assert_eq!(journal.on_result(Timestamp(0), 0, seal), (None, Vec::new()));
         assert_eq!(journal.sealed_at(), Some(0));
         assert_eq!(begin(&mut journal, 1 << 40), None);

@@ -16,6 +16,7 @@ use verdict_core::config::BrokerConfig;
 use verdict_core::partition::snapshot;
 use verdict_core::store::export::ExportedLog;
 use verdict_core::store::import::data_dir_name;
+use verdict_core::store::repeated_read::read_until_confirmed;
 use verdict_server::storage::{DataDir, DirNames, MOVED_MARKER_FILE, is_cache, is_verdict_dir};
 use verdict_transport::entropy::entropy;
 
@@ -74,7 +75,8 @@ pub fn upload(
         sync_dir(root)?;
         client.put_if_absent(&first_put)?;
     }
-    let nonce = read_first_object()?.and_then(|object| founded_by(&object));
+    let read_nonce = || read_first_object().map(|it| it.and_then(|object| founded_by(&object)));
+    let nonce = read_until_confirmed(read_nonce, Option::is_some)?;
     if !nonce.is_some_and(|nonce| text.contains(&format!("{nonce:032x}"))) {
         if previous.is_none() && marker.exists() {
             fs::remove_file(&marker).map_err(ImportFailure::io(&marker))?;
@@ -132,6 +134,7 @@ fn upload_logs(
 /// state is rebuilt from the batches, as during recovery.
 fn read_snapshot(dir: &Path, log: &ExportedLog) -> Option<Bytes> {
     let file = log.files.iter().find(|file| file.target.ends_with(".snapshot"))?;
-    let bytes = Bytes::from(fs::read(source_path(dir, file)).ok()?);
-    snapshot::decode(&bytes).is_ok().then_some(bytes)
+    let is_valid = |bytes: &Bytes| snapshot::decode(bytes).is_ok();
+    let read = || fs::read(source_path(dir, file)).map(Bytes::from);
+    read_until_confirmed(read, is_valid).ok().filter(is_valid)
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
 use verdict_core::batch::{self, CheckedBatch};
+use verdict_core::store::repeated_read::read_until_confirmed;
 
 use super::error::ImportFailure;
 
@@ -44,10 +45,14 @@ impl FileBatches {
         if length == 0 || (was_short && length <= self.last_read_len) {
             return Ok(false);
         }
-        let mut bytes = BytesMut::zeroed(length);
-        self.file.read_exact_at(&mut bytes, self.position)?;
+        let read = || {
+            let mut bytes = BytesMut::zeroed(length);
+            self.file.read_exact_at(&mut bytes, self.position).map(|()| bytes.freeze())
+        };
+        // The CRC of a batch covers neither its base offset nor its leader epoch.
+        let bytes = read_until_confirmed(read, |_| false)?;
         self.last_read_len = length;
-        self.batches = batch::batches(bytes.freeze());
+        self.batches = batch::batches(bytes);
         Ok(true)
     }
 }

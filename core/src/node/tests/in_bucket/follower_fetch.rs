@@ -316,6 +316,22 @@ fn consumer_falls_back_to_the_leader_if_an_object_is_missing_or_corrupt() {
 }
 
 #[test]
+fn follower_does_not_keep_a_bad_download() {
+    let mut cluster = start(1, in_racks);
+    cluster.produce_record("t-0", 0, 500);
+    let request = || request(COMMITTED, &[("t-0", 0)]);
+    let mut objects = cluster.bucket.objects.iter();
+    let (key, _) = objects.find(|(_, it)| it.windows(500).any(|it| it == [b'x'; 500])).unwrap();
+    let prefix = key.clone().leak();
+    cluster.bad_read = Some(super::test_cluster::BadRead { prefix, after: 0, position: 300 });
+    assert_eq!(
+        fetch(&mut cluster, FOLLOWER, request()).code,
+        ErrorCode::NotLeaderOrFollower.code()
+    );
+    assert_eq!(fetch(&mut cluster, FOLLOWER, request()).records, [0]);
+}
+
+#[test]
 fn follower_that_cannot_reach_the_leader_fails_the_fetch() {
     let mut cluster = start(1, in_racks);
     let id = long_poll(&mut cluster, request(COMMITTED, &[("t-0", 0)]));

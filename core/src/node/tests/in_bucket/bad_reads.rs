@@ -88,11 +88,13 @@ fn stored_contents(cluster: &TestCluster, log: &str) -> Vec<u8> {
 
 #[test]
 fn merge_does_not_store_a_bad_download() {
-    let merged = |bad_read| {
+    let merged = |position: Option<usize>| {
         let mut cluster = TestCluster::start(&[1]);
         cluster.create(1, &[]);
-        cluster.bad_read = bad_read;
-        add_segments(&mut cluster, 20);
+        add_segments(&mut cluster, 3);
+        let prefix = &*own_segments(&cluster).remove(0).leak();
+        cluster.bad_read = position.map(|position| BadRead { prefix, after: 0, position });
+        add_segments(&mut cluster, 17);
         cluster.pass_ms(SETTLE_MS);
         assert_eq!((cluster.bad_read.is_some(), cluster.damage(1)), (false, Vec::new()));
         (own_segments(&cluster).len(), stored_contents(&cluster, "t-0"))
@@ -100,7 +102,7 @@ fn merge_does_not_store_a_bad_download() {
     let expected = merged(None);
     assert_eq!(expected.0, 1 + 4);
     for position in [BASE_OFFSET, LEADER_EPOCH, RECORD] {
-        assert!(merged(bad_segment_read(0, position)) == expected, "byte {position}");
+        assert!(merged(Some(position)) == expected, "byte {position}");
     }
 }
 

@@ -494,6 +494,21 @@ impl<'a> NodeView<'a> {
         self.broker.store.damage()
     }
 
+    /// Returns the number of damaged objects in the bucket that the node is replacing from memory.
+    /// Each is added to [`NodeView::damage`] once it has been replaced.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unhealed_objects(&self) -> usize {
+        self.cluster.map_or(0, |cluster| cluster.membership.unhealed_objects())
+    }
+
+    /// Returns the number of damaged objects that the node has replaced since it started.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn healed_objects(&self) -> u64 {
+        self.cluster.map_or(0, |cluster| cluster.membership.healed_objects())
+    }
+
     /// Returns whether the node rejects Produce requests because its disk is full.
     #[must_use]
     pub const fn is_disk_full(&self) -> bool {

@@ -501,6 +501,7 @@ impl NodeDriver {
         if log.count() > self.logged_damage {
             log.since(self.logged_damage).for_each(|damage| log_damage(damage, &self.location));
             self.logged_damage = log.count();
+            self.metrics.set_healed_objects(self.node.view().healed_objects());
         }
     }
 

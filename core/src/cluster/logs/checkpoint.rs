@@ -21,6 +21,7 @@ use super::remote_segment::RemoteSegmentBuilder;
 use super::shared_object::{NewSharedObject, SharedObjectBuilder};
 use super::shared_registry::SharedObjectRegistry;
 use super::size_policy::SizePolicy;
+use super::verification::CheckpointObjects;
 use crate::cluster::batch_locations::BatchLocations;
 use crate::cluster::chain::envelope;
 use crate::cluster::chain::envelope::BucketObjectKind;
@@ -56,6 +57,7 @@ pub(crate) struct BucketCheckpoint {
     checkpoint_put: Option<BucketOp>,
     /// The locations of the batches that are stored in the checkpoint object.
     pub(crate) locations: BatchLocations,
+    pub(crate) objects: CheckpointObjects,
     /// Objects that neither this checkpoint nor any later one references.
     unneeded: Vec<(Leadership, String)>,
     /// The references to shared objects that each log dropped before the checkpoint began.
@@ -129,6 +131,7 @@ struct TailWriter<'a> {
     /// Log states are kept apart, because the next flush makes them unneeded.
     states: SharedObjectBuilder,
     puts: Vec<BucketOp>,
+    objects: CheckpointObjects,
 }
 
 impl TailWriter<'_> {
@@ -217,7 +220,9 @@ impl TailWriter<'_> {
             return LogStateRef { key: location.object.key(), position: location.position, length };
         }
         let key = keys::log_state(leadership.partition, leadership.epoch, number);
-        self.puts.push(BucketOp::Create { key: key.clone(), data });
+        let put = BucketOp::Create { key: key.clone(), data };
+        self.objects.add_written(&put, self.context.policy);
+        self.puts.push(put);
         LogStateRef { key, position: 0, length }
     }
 }
@@ -238,8 +243,14 @@ impl BucketCheckpoint {
         let segments = SharedObjectBuilder::new(incarnation, policy.shared_object_bytes_max());
         let states = SharedObjectBuilder::new(incarnation, policy.shared_object_bytes_max());
         let last_shared_number = &mut shared.last_number;
-        let mut writer =
-            TailWriter { context, last_shared_number, segments, states, puts: Vec::new() };
+        let mut writer = TailWriter {
+            context,
+            last_shared_number,
+            segments,
+            states,
+            puts: Vec::new(),
+            objects: CheckpointObjects::default(),
+        };
         let mut encoder = CheckpointEncoder::new(policy.format);
         let mut flushed = Vec::new();
         let mut unneeded = Vec::new();
@@ -252,6 +263,9 @@ impl BucketCheckpoint {
                 flushed.push(FlushedTail { leadership, batches: image.tail.len(), prefix });
             } else {
                 encoder.put(leadership, image.log_start, &image.prefix, &image.tail);
+                if let Some(state) = &image.prefix.log_state_ref {
+                    writer.objects.keep(&state.key);
+                }
             }
             if led.contains(&leadership) {
                 unneeded.extend(image.unneeded.drain(..).map(|key| (leadership, key)));
@@ -260,6 +274,8 @@ impl BucketCheckpoint {
         }
         let (segment_objects, segment_puts) = writer.segments.finish();
         let (state_objects, state_puts) = writer.states.finish();
+        let mut objects = writer.objects;
+        state_puts.iter().for_each(|put| objects.add_written(put, policy));
         let mut unwritten: Vec<_> =
             writer.puts.into_iter().chain(segment_puts).chain(state_puts).collect();
         let encoded = layers.encode(encoder, policy, || shared.new_id(incarnation));
@@ -267,7 +283,10 @@ impl BucketCheckpoint {
         let data = envelope::pack(header, encoded.content);
         let put = BucketOp::Create { key: keys::checkpoint(incarnation, covers), data };
         let mut locations = encoded.locator.finish(&put, envelope::HEAD_BYTES);
+        objects.set_checkpoint(&put, policy);
+        layers.ids().for_each(|id| objects.keep(&id.key()));
         if let Some((layer, in_layer)) = encoded.new_layer {
+            objects.add_written(&layer, policy);
             unwritten.push(layer);
             locations.extend(in_layer);
         }
@@ -277,6 +296,7 @@ impl BucketCheckpoint {
             unwritten,
             in_flight: 0,
             locations,
+            objects,
             replaced_layers: encoded.replaced,
             checkpoint_put: Some(put),
             unneeded,

@@ -4,7 +4,7 @@
 //! with some parts. A checkpoint names its layers and holds the parts that differ from them, and the
 //! newest version of each part counts. Once these differences are large, they become a layer. Layers
 //! are merged as in a log-structured merge tree, so their number grows only logarithmically. A layer
-//! that is mostly outdated is replaced alone, and the later ones stay.
+//! that is mostly outdated or is damaged is replaced alone, and the later ones stay.
 //!
 //! ```text
 //! checkpoint: [number of a layer u64], oldest first; parts
@@ -53,6 +53,7 @@ struct Layer {
     bytes: u64,
     /// The wall clock time since which it holds records that are no longer in a tail.
     has_old_records_since_ms: Option<i64>,
+    is_damaged: bool,
 }
 
 impl Layer {
@@ -130,6 +131,17 @@ impl CheckpointLayers {
         self.layers.iter().any(|layer| layer.is_overdue(now_ms))
     }
 
+    /// Makes the next checkpoint replace an object, if it is a current layer.
+    pub(crate) fn mark_damaged(&mut self, id: SharedObjectId) {
+        if let Some(layer) = self.layers.iter_mut().find(|layer| layer.id == id) {
+            layer.is_damaged = true;
+        }
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = SharedObjectId> {
+        self.layers.iter().map(|layer| layer.id)
+    }
+
     /// Encodes the next checkpoint from the entries of all logs, which must be in order.
     pub(super) fn encode(
         &mut self,
@@ -163,7 +175,13 @@ impl CheckpointLayers {
             let locations = locator.finish(&put, envelope::HEAD_BYTES);
             encoded.new_layer = Some((put, locations));
             let slot = u8::try_from(kept.trailing_ones()).expect("a slot is below 32");
-            self.layers.push(Layer { id, slot, bytes, has_old_records_since_ms: None });
+            self.layers.push(Layer {
+                id,
+                slot,
+                bytes,
+                has_old_records_since_ms: None,
+                is_damaged: false,
+            });
             for part in parts.drain(..) {
                 let mut layers = self.stored.get(&part.key).map_or(0, |it| it.layers);
                 if !part.range.is_empty() {
@@ -230,7 +248,7 @@ impl CheckpointLayers {
         for layer in self.layers.iter().take(LAYERS_MAX - 1) {
             let used = used[usize::from(layer.slot)];
             later -= used;
-            if used * 2 < layer.bytes || layer.is_overdue(now_ms) {
+            if used * 2 < layer.bytes || layer.is_overdue(now_ms) || layer.is_damaged {
                 continue;
             }
             if has_many && used * 2 <= later {
@@ -526,7 +544,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
-        fn every_checkpoint_yields_the_current_logs(steps in prop::collection::vec((0..8, 0..6, 0..100_usize), 0..150)) {
+        fn every_checkpoint_yields_the_current_logs(steps in prop::collection::vec((0..9, 0..6, 0..100_usize), 0..150)) {
             let mut writer = Writer::default();
             for (action, partition, size) in steps {
                 match action {
@@ -536,6 +554,13 @@ mod tests {
                     4 => {
                         let segments = &mut writer.logs.entry(log(partition)).or_default().prefix.segments;
                         segments.drain(..size.min(segments.len()));
+                    }
+                    5 => {
+                        let damaged = writer.layers.ids().nth(size % 3);
+                        if let Some(id) = damaged {
+                            writer.bucket.objects.insert(id.key(), Bytes::new());
+                            writer.layers.mark_damaged(id);
+                        }
                     }
                     _ => _ = writer.checkpoint(),
                 }

@@ -20,3 +20,4 @@ pub(super) mod shared_registry;
 pub(super) mod size_policy;
 pub(super) mod takeover;
 pub(super) mod takeover_queue;
+pub(super) mod verification;

@@ -61,6 +61,11 @@ impl SizePolicy {
         (self.checkpoint_bytes / 2_048).max(1_024)
     }
 
+    /// Returns the size of one read that verifies a layer, a log state or a checkpoint.
+    pub(crate) fn verified_range_bytes(&self) -> u32 {
+        u32::try_from(self.checkpoint_bytes / 512).unwrap_or(u32::MAX).clamp(4 << 10, 128 << 10)
+    }
+
     /// Returns the distance between two index entries, if the bucket format has indexes.
     pub(crate) fn index_interval_bytes(&self) -> Option<u64> {
         self.may_share().then(|| (self.checkpoint_bytes / 256).max(256))

@@ -11,7 +11,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use super::join_and_leave::MembershipPhase;
 use super::outbox::Outbox;
 use super::view::ClusterView;
-use super::{Membership, OpenPartitionMap, RetriedOpKind};
+use super::{Membership, RetriedOpKind};
 use crate::cluster::keys::SharedObjectId;
 use crate::cluster::logs::handover_object;
 use crate::cluster::metadata::balance::{self, LeaderRacks, PartitionLoads, PlannedMoves};
@@ -20,7 +20,7 @@ use crate::cluster::{Leadership, MembershipEvent, NodeId};
 use crate::mark;
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
-use crate::types::{CONSUMER_OFFSETS_TOPIC, PartitionId};
+use crate::types::PartitionId;
 
 /// The fixed load, in bytes, added for each batch, because small batches also cost work.
 const BATCH_WEIGHT_BYTES: u64 = 512;
@@ -30,11 +30,6 @@ const LOAD_CHECK_LEASES: u64 = 5;
 /// A broker waits this long before it gives away a surplus of load. The others have reported their own
 /// load by then, which may have risen too.
 const SURPLUS_LEASES: u64 = LOAD_CHECK_LEASES + 1;
-
-/// A producer that has committed offsets within this time is likely to do so again soon.
-const BUSY_PRODUCER_MS: i64 = 15_000;
-/// The longest time for which a broker that is shutting down redirects such producers.
-const REDIRECT_MS_MAX: u64 = 3_000;
 
 /// The longest time for which a move waits for its handover objects, in ms. No broker serves the partitions meanwhile.
 const OBJECT_WAIT_MS_MAX: u64 = 500;
@@ -99,28 +94,6 @@ impl Handover {
 }
 
 impl Membership {
-    /// Leaves the cluster, but first moves the groups that commit offsets in transactions, and stays
-    /// until their busy producers have received `NOT_COORDINATOR`. librdkafka hangs if a coordinator
-    /// in its cache disappears from Metadata responses (confluentinc/librdkafka#5511).
-    pub(crate) fn begin_shutdown(&mut self, open: &OpenPartitionMap) {
-        self.wake();
-        let since_ms = self.now.wall_ms.saturating_sub(BUSY_PRODUCER_MS);
-        let cached = open.values().filter(|log| {
-            log.topic().topic.as_str() == CONSUMER_OFFSETS_TOPIC
-                && self.view.leads(Leadership::new(log.id(), log.leader_epoch()))
-                && log.producers().any(|it| it.last_timestamp_ms > since_ms)
-        });
-        let responsive = self.reachability.responsive();
-        let others = responsive.iter().copied().filter(|node| self.view.state.can_lead(*node));
-        let moves: ChunkMap<_, _> =
-            cached.map(crate::partition::Partition::id).zip(others.cycle()).collect();
-        if moves.is_empty() {
-            return self.leave();
-        }
-        self.view.hand_over(moves);
-        self.leave_at = Some(self.now.at.after_ms(REDIRECT_MS_MAX.min(self.view.config.lease_ms)));
-    }
-
     /// Returns whether this broker is handing over all its partitions.
     pub(crate) fn is_leaving(&self) -> bool {
         self.view.phase.is_leaving() && !self.has_left()
@@ -143,7 +116,7 @@ impl Membership {
     pub(super) fn balance_at(&self) -> Option<Timestamp> {
         let Handover { to, balance_at, load_check_at: weigh_at, .. } = &self.view.handover;
         let is_taking_over = self.takeovers.values().any(|takeover| !takeover.is_blocked());
-        let is_stable = self.leave_at.is_none()
+        let is_stable = self.shutdown.is_none()
             && to.is_empty()
             && !is_taking_over
             && self.out.metadata.is_idle();
@@ -222,7 +195,7 @@ impl ClusterView {
         }
     }
 
-    fn hand_over(&mut self, to: impl IntoIterator<Item = (PartitionId, NodeId)>) {
+    pub(super) fn hand_over(&mut self, to: impl IntoIterator<Item = (PartitionId, NodeId)>) {
         let Some(journal) = &self.journal else { return };
         self.handover.to.extend(to);
         self.handover.end = journal.end();

@@ -54,6 +54,16 @@ impl Membership {
         self.view.journal.as_ref().is_none_or(|it| now.ms_since(it.last_commit_at()) > overdue_ms)
     }
 
+    /// Returns the number of damaged objects that the broker is replacing from memory.
+    pub(crate) fn unhealed_objects(&self) -> usize {
+        self.led.unhealed().count()
+    }
+
+    /// Returns the number of damaged objects that the broker has replaced since it started.
+    pub(crate) const fn healed_objects(&self) -> u64 {
+        self.out.healed_objects
+    }
+
     /// Adds the problems with the bucket and the other brokers, and their effect on readiness.
     pub(crate) fn report_health(&self, health: &mut Health) {
         let now = self.now.at;
@@ -72,6 +82,7 @@ impl Membership {
         let is_isolated = !view.state.can_lead(view.config.member.id) && !self.isolation.is_drained;
         let is_stalled =
             |work: PendingWork| work.age_ms(now) > STALLED_LEASES * view.leases.longest_ms;
+        health.set(HealthProblem::CorruptData, self.unhealed_objects() > 0);
         health.set(HealthProblem::BucketUnreachable, is_cut_off);
         health.set(HealthProblem::MetadataStalled, is_stalled(self.stalls.metadata));
         health.set(

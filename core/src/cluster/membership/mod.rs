@@ -34,6 +34,7 @@ mod pause;
 pub(super) mod probe;
 mod reachability;
 mod replacement;
+mod shutdown;
 mod view;
 
 use alloc::string::String;
@@ -60,6 +61,7 @@ use self::outbox::Outbox;
 use self::probe::ProbeCleanup;
 use self::reachability::Reachability;
 use self::replacement::Succession;
+use self::shutdown::Shutdown;
 use self::view::ClusterView;
 use crate::clean::{CleanerJob, CleanerJobResult};
 use crate::cluster::bucket::{BucketOp, BucketTicket};
@@ -159,8 +161,8 @@ pub(crate) struct Membership {
     joins: JoinHistory,
     /// The time at which to retry the operation of the current phase.
     retry_at: Timestamp,
-    /// The time at which a broker that is shutting down begins to leave.
-    leave_at: Option<Timestamp>,
+    /// Set while a broker that is shutting down prepares to leave.
+    shutdown: Option<Shutdown>,
     succession: Succession,
     /// Set while only the journal can have work. Every input other than a turn clears it.
     idle: Option<IdleState>,
@@ -197,7 +199,7 @@ impl Membership {
             joined_as: None,
             joins: JoinHistory::default(),
             retry_at: Timestamp::default(),
-            leave_at: None,
+            shutdown: None,
             succession: Succession::default(),
             idle: None,
             out: Outbox::new(),
@@ -328,7 +330,7 @@ impl Membership {
     /// Begins a graceful leave, which ends this incarnation and passes its partitions to other
     /// brokers.
     fn leave(&mut self) {
-        self.leave_at = None;
+        self.shutdown = None;
         // A broker that is asked to stop while it leaves for a successor does not become a standby.
         self.succession.is_replaced = false;
         if self.view.phase.is_leaving() {

@@ -46,6 +46,8 @@ pub(super) enum RetriedOpKind {
     ReadHandover(SharedObjectId),
     WriteHandover(SharedObjectId),
     Checkpoint,
+    /// The read with this id, which verifies an object that this broker has written.
+    Verify(u64),
     Rewrite(Leadership, rewrite::RewriteOpKind),
     Repack(u64, repack::RepackOpKind),
     DeleteGarbage(String),

@@ -3,6 +3,7 @@
 use super::join_and_leave::MembershipPhase;
 use super::metadata_prefetch::PrefetchStage;
 use super::op_kind::{BucketOpKind, RetriedOpKind};
+use super::shutdown::Shutdown;
 use super::{BrokerView, Membership, MembershipOutput};
 use crate::cluster::chain::failure_detector::{FailureDetector, SealWriter};
 use crate::cluster::chain::journal::BucketJournal;
@@ -82,9 +83,7 @@ impl Membership {
         if matches!(self.view.phase, MembershipPhase::BucketUnusable) {
             return;
         }
-        if self.leave_at.is_some_and(|at| at <= now || self.view.journal.is_none()) {
-            self.leave();
-        }
+        self.advance_shutdown(now);
         self.advance(now);
         // A broker that is writing its own seal ends the incarnation when that PUT completes.
         if self.view.journal.as_ref().is_some_and(|journal| journal.sealed_at().is_some())
@@ -174,6 +173,9 @@ impl Membership {
         let heartbeat_ms = self.view.heartbeat_ms();
         loop {
             let Some(journal) = &mut self.view.journal else { return };
+            if !self.view.phase.is_leaving() && self.led.needs_journal_object(journal.end()) {
+                journal.write_now();
+            }
             journal.tracks_locations = self.view.config.properties.rack.is_some();
             let Some((number, op)) = journal.poll_op(now, heartbeat_ms) else {
                 return;
@@ -217,7 +219,7 @@ impl Membership {
         let detectors = self.view.detectors.values().filter_map(FailureDetector::next_timeout);
         Timestamp::earliest(&[
             of_phase,
-            self.leave_at,
+            self.shutdown.map(Shutdown::next_timeout),
             self.probe_cleanup.next_timeout(),
             metadata,
             detectors.min(),
@@ -357,6 +359,9 @@ impl Membership {
             }
             RetriedOpKind::Checkpoint => {
                 self.led.on_checkpoint_put_done(now, &self.view, &mut self.out);
+            }
+            RetriedOpKind::Verify(id) => {
+                self.led.on_verification_read(id, outcome, &self.view, &mut self.out);
             }
             RetriedOpKind::Rewrite(leadership, part) => {
                 self.led.on_rewrite_result(now, leadership, part, outcome, &mut self.out);

@@ -19,6 +19,8 @@ pub(super) struct Outbox {
     pub(super) retries: RetryQueue<RetriedOpKind>,
     pub(super) in_flight: ChunkMap<BucketTicket, BucketOpKind>,
     pub(super) outputs: VecDeque<MembershipOutput>,
+    /// The number of damaged objects that have been reported as replaced.
+    pub(super) healed_objects: u64,
     /// The last id assigned to an operation, job, ping or takeover.
     last_number: u64,
 }
@@ -30,6 +32,7 @@ impl Outbox {
             retries: RetryQueue::new(),
             in_flight: ChunkMap::new(),
             outputs: VecDeque::new(),
+            healed_objects: 0,
             last_number: 0,
         }
     }

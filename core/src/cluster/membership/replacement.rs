@@ -120,7 +120,7 @@ impl Membership {
 
     /// Begins to leave if a successor has asked for that.
     pub(super) fn leave_if_replaced(&mut self) {
-        if self.succession.asked_to_leave != self.succession.own || self.leave_at.is_some() {
+        if self.succession.asked_to_leave != self.succession.own || self.shutdown.is_some() {
             return;
         }
         mark!(MemberReplaced);

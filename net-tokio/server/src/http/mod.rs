@@ -223,6 +223,7 @@ async fn is_ready(State(state): State<AppState>) -> (StatusCode, String) {
         state.shared.metrics.overload.current().flat_map(|it| ["overload: ", it.remedy, "\n"]),
     );
     problems.extend(state.shared.metrics.databases().iter().filter_map(|it| it.describe()));
+    problems.extend(state.shared.metrics.storage_health().describe_healed());
     match obstacle {
         None => (StatusCode::OK, format!("ready\n{problems}")),
         Some(it) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {it}\n{problems}")),

@@ -116,6 +116,11 @@ impl ServerMetrics {
         *self.storage.lock().unwrap_or_else(PoisonError::into_inner) = health;
     }
 
+    /// Updates the count for the health check, which does not wait for a scan of the metrics.
+    pub(crate) fn set_healed_objects(&self, healed: u64) {
+        self.set_storage_health(StorageHealth { healed, ..self.storage_health() });
+    }
+
     pub(crate) fn storage_health(&self) -> StorageHealth {
         self.storage.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

@@ -15,6 +15,10 @@ pub(crate) struct StorageHealth {
     pub(crate) detected: u64,
     /// The number of reports that need the operator.
     pub(crate) unresolved: usize,
+    /// The number of damaged objects that are being replaced from memory.
+    pub(crate) healing: usize,
+    /// The number of damaged objects that have been replaced from memory since startup.
+    pub(crate) healed: u64,
     /// The first reports, those that need the operator first.
     pub(crate) reports: Vec<Damage>,
     pub(crate) is_disk_full: bool,
@@ -31,11 +35,19 @@ impl StorageHealth {
         Self {
             detected: view.damage().count(),
             unresolved: with(true).count(),
+            healing: view.unhealed_objects(),
+            healed: view.healed_objects(),
             reports: with(true).chain(with(false)).take(REPORTS_MAX).cloned().collect(),
             is_disk_full: view.is_disk_full(),
             volume,
             scrubbed_bytes: view.scrubbed_bytes(),
         }
+    }
+
+    /// Returns a line for the health check, if the broker has replaced any objects.
+    pub(crate) fn describe_healed(&self) -> Option<String> {
+        let healed = self.healed;
+        (healed > 0).then(|| format!("healed: damaged objects replaced from memory: {healed}\n"))
     }
 }
 

@@ -71,12 +71,12 @@ pub(super) struct BucketCheckpointer {
     /// Whether deletion or compaction is waiting for a checkpoint.
     pub(super) is_awaited: bool,
     /// The first journal object number that the newest checkpoint does not cover.
-    newest: Option<u64>,
+    pub(super) newest: Option<u64>,
     /// The checkpoint in progress. If the metadata object number is set, the checkpoint covers
     /// every partition assigned to this incarnation below that number.
     pub(super) checkpoint: Option<(BucketCheckpoint, Option<u64>)>,
     pub(super) shared: SharedObjectRegistry,
-    layers: CheckpointLayers,
+    pub(super) layers: CheckpointLayers,
     /// The size of the tails that were taken over since the last checkpoint began, and (next field) before the one in progress.
     pub(super) inherited_bytes: u64,
     flushing_bytes: u64,
@@ -128,7 +128,7 @@ impl BucketCheckpointer {
 }
 
 impl LedLogs {
-    /// Starts the checkpoints, rewrites and deletions that are due.
+    /// Starts the checkpoints, verifications, rewrites and deletions that are due.
     pub(in crate::cluster::membership) fn maintain(
         &mut self,
         now: Timestamp,
@@ -149,6 +149,7 @@ impl LedLogs {
         }
         self.advance_rewrites(now, node, view, out);
         self.advance_repacks(open, view, out);
+        self.healer.start_reads(committed, out);
         self.begin_checkpoint(open, is_taking_over, view);
         let checkpointer = &mut self.checkpointer;
         while let Some(op) =
@@ -253,6 +254,7 @@ impl LedLogs {
         let releases_other_journals = releases_other_journals && !self.repacker.has_inherited;
         let is_wanted = releases_other_journals
             || checkpointer.is_awaited
+            || self.healer.needs_checkpoint()
             || checkpointer.inherited_bytes > view.config.policy.inherited_bytes_max()
             || covers - checkpointer.newest.unwrap_or(0) > JOURNAL_OBJECTS_MAX
             || checkpointer.grown_bytes > view.config.policy.checkpoint_bytes;
@@ -289,6 +291,7 @@ impl LedLogs {
         checkpointer.grown_bytes = 0;
         checkpointer.is_awaited = false;
         checkpointer.flushing_bytes = core::mem::take(&mut checkpointer.inherited_bytes);
+        self.healer.on_checkpoint_begun();
     }
 
     /// Handles a completed PUT of the checkpoint in progress.
@@ -311,6 +314,7 @@ impl LedLogs {
         let Some(journal) = &view.journal else { return impossible("the broker has no journal") };
         let incarnation = journal.incarnation();
         let after_commit = journal.end();
+        self.healer.on_checkpoint_written(&mut checkpoint, out);
         let covers = checkpoint.covers;
         let replaced_layers = core::mem::take(&mut checkpoint.replaced_layers);
         self.checkpointer.flushing_bytes = 0;

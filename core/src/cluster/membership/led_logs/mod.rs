@@ -2,12 +2,14 @@
 
 mod checkpointing;
 mod compaction;
+mod healing;
 mod repacking;
 
 use verdict_collections::ChunkMap;
 
 use self::checkpointing::BucketCheckpointer;
 use self::compaction::RewriteScheduler;
+use self::healing::Healer;
 use self::repacking::RepackScheduler;
 use crate::cluster::chain::changes;
 use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
@@ -27,6 +29,7 @@ use crate::types::PartitionId;
 pub(super) struct LedLogs {
     logs: BucketLogImages,
     checkpointer: BucketCheckpointer,
+    healer: Healer,
     rewriter: RewriteScheduler,
     repacker: RepackScheduler,
 }
@@ -68,6 +71,7 @@ impl LedLogs {
         let not_led = self.logs.keys().filter(|leadership| !view.leads(**leadership));
         work.add("bucket logs that this broker no longer leads", not_led.count());
         self.checkpointer.count_outstanding(work);
+        self.healer.count_outstanding(work);
         self.rewriter.count_outstanding(work);
         self.repacker.count_outstanding(work);
     }
@@ -107,7 +111,11 @@ impl LedLogs {
     ) {
         let Leadership { partition: id, epoch } = leadership;
         let own = view.writer();
-        image.drop_shared_log_state(|object| object.owner != own);
+        // The next checkpoint writes the state again, because a broker verifies only what it has written.
+        image.drop_log_state_ref();
+        if epoch > 0 || image.end() > 0 {
+            self.healer.on_log_inherited();
+        }
         self.repacker.has_inherited |= image.shared_ranges().any(|(object, _)| object.owner != own);
         let BucketLogImage { log_start, prefix, tail, .. } = &image;
         let remote_prefix = (prefix.end > 0).then(|| RemotePrefix {

@@ -25,3 +25,4 @@ mod segment_index;
 mod shared_objects;
 mod snapshots;
 mod test_cluster;
+mod verification;

@@ -40,7 +40,8 @@ fn health_section(context: &PageContext<'_>) -> Markup {
     let metrics = &context.state.shared.metrics;
     let is_described = |problem: &HealthProblem| match problem {
         HealthProblem::DiskFull => metrics.storage_health().is_disk_full,
-        problem => *problem == HealthProblem::CorruptData,
+        HealthProblem::CorruptData => metrics.storage_health().healing == 0,
+        _ => false,
     };
     let problems: Vec<_> = metrics.health().problems().filter(|it| !is_described(it)).collect();
     html! {

@@ -8,6 +8,10 @@ pub(super) fn write(out: &mut MetricsWriter, health: &StorageHealth) {
     out.single("verdict_corruption_detected_total", "counter", help, health.detected);
     let help = "Corrupt or missing ranges that stay unavailable until they are repaired.";
     out.single("verdict_corruption_unresolved", "gauge", help, health.unresolved);
+    let help = "Damaged objects in the bucket that the broker is replacing from memory.";
+    out.single("verdict_corruption_healing", "gauge", help, health.healing);
+    let help = "Damaged objects in the bucket that the broker has replaced from memory.";
+    out.single("verdict_corruption_healed_total", "counter", help, health.healed);
     let help = "Bytes of segments that the scrubber has read.";
     out.single("verdict_scrub_bytes_total", "counter", help, health.scrubbed_bytes);
     let help = "1 while the broker rejects Produce requests because its disk is full.";

@@ -3,7 +3,7 @@
 //!
 //! A clean shutdown has these steps:
 //!
-//! 1. A clustered broker hands over the partitions that it leads.
+//! 1. A clustered broker verifies its objects in the bucket, and hands over the partitions that it leads.
 //! 2. The listeners are closed, and so are the connections that are idle or wait for other clients.
 //! 3. The other requests in flight get [`STOP_GRACE`] to complete.
 //! 4. The node writes its final checkpoint.

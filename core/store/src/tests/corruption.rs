@@ -5,7 +5,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::files::{CLEANED_TO, JOURNAL, LEADER_EPOCHS, format_offset_file};
+use crate::files::{
+    CHECKPOINTS, CLEANED_TO, JOURNAL, JOURNAL_STATE, LEADER_EPOCHS, format_offset_file,
+};
 use crate::io::{FileError, FileOp, FilePath, IoQueue};
 use crate::testing::batch;
 use crate::testing::world::{CONFIG, ModelChange, World};
@@ -553,5 +555,23 @@ fn corrupt_log_without_checkpoint_entry_keeps_files_across_restarts() {
                 "{durability:?}: the segment file still exists"
             );
         }
+    }
+}
+
+#[test]
+fn clean_stop_does_not_depend_on_the_journal_or_the_previous_checkpoint() {
+    let corruptions: [fn(&mut Vec<u8>); 3] =
+        [Vec::clear, |bytes| bytes.fill(0), |bytes| bytes.iter_mut().for_each(|it| *it ^= 1)];
+    for corruption in corruptions {
+        let (mut world, id) = with_unsynced_batches();
+        for name in JOURNAL.into_iter().chain(CHECKPOINTS).chain([JOURNAL_STATE]) {
+            world.disk.corrupt(name, corruption);
+        }
+        world.store.stop();
+        world.settle();
+        assert!(world.stopped);
+        world.restart();
+        world.recover();
+        assert_eq!(world.read_all(id).unwrap().len(), 100);
     }
 }

@@ -188,13 +188,17 @@ fn damage_is_a_health_problem_until_it_is_replaced() {
 
 #[test]
 fn each_checkpoint_reads_a_bounded_part_and_no_journal_object() {
-    let (mut cluster, layer) = layered(3_000);
+    let (mut cluster, layer) = layered(1_300);
     let size = cluster.bucket.objects[&layer].len();
     cluster.bucket_ops.clear();
     cluster.read_bytes = 0;
     cluster.run_checkpoints(1);
     assert_eq!((cluster.count("read", "segments/"), cluster.count("get", "lives/")), (8, 0));
-    assert!(cluster.read_bytes < size / 2, "{} of {size} bytes", cluster.read_bytes);
+    assert!(
+        cluster.read_bytes <= 8 * 4_097 && cluster.read_bytes < size,
+        "{} of {size} bytes",
+        cluster.read_bytes
+    );
 }
 
 #[test]

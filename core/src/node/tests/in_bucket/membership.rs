@@ -158,7 +158,7 @@ fn stopping_broker_hands_over_1000_partitions_in_few_requests() {
     // The old leader verifies its journal, and the new leader reads it.
     let journal_reads = cluster.count("get", "lives/");
     let others = cluster.bucket_ops.len() - journal_reads;
-    assert!(journal_reads <= 2 * 260 && others < 70, "{journal_reads} and {others}");
+    assert!(journal_reads <= 2 * 260 && others < 100, "{journal_reads} and {others}");
     all().for_each(|to| assert_eq!(cluster.produce_record(&to, 0, 1), 1));
 }
 

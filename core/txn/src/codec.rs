@@ -50,6 +50,12 @@ impl<'a> RecordReader<'a> {
         self.rest.is_empty()
     }
 
+    /// Returns the number of bytes that have not been consumed.
+    #[doc(hidden)]
+    pub const fn remaining(&self) -> usize {
+        self.rest.len()
+    }
+
     /// Reads the next `length` bytes.
     #[doc(hidden)]
     pub fn take(&mut self, length: usize) -> Result<&'a [u8], RecordDecodeError> {

@@ -58,7 +58,7 @@ pub(super) struct Options {
 
 pub(super) fn run(Options { storage, output }: Options) -> Result<(), CliError> {
     let storage = storage.location();
-    let CheckReport { damage, partitions, verified_bytes, bucket_format, .. } =
+    let CheckReport { damage, partitions, verified_bytes, bucket_format, rescue_advice, .. } =
         ProgressBar::show("check", |progress| maintenance::check(&storage, progress))?;
     // A crash can leave an incomplete last write, so that alone is not damage.
     let count = damage.iter().filter(|it| it.impact != Impact::Discarded).count();
@@ -81,7 +81,9 @@ pub(super) fn run(Options { storage, output }: Options) -> Result<(), CliError> 
         return Ok(());
     }
     let option = command_option(&storage);
-    let advice = if damage.iter().any(|it| it.impact.needs_operator()) {
+    let advice = if let Some(advice) = rescue_advice {
+        advice
+    } else if damage.iter().any(|it| it.impact.needs_operator()) {
         format!("put the original files back, or run `verdict repair {option}` to see its plan")
     } else {
         format!("no data is lost, and `verdict repair {option} --apply` rebuilds it")

@@ -16,8 +16,8 @@ use crate::cluster::{Leadership, LogChange, SharedChange};
 use crate::codec::{RecordDecodeError, RecordReader};
 use crate::types::{PartitionId, TopicId};
 
-const APPEND: i8 = 1;
-const LOG_START: i8 = 2;
+pub(in crate::cluster) const APPEND: i8 = 1;
+pub(in crate::cluster) const LOG_START: i8 = 2;
 /// The size of the header of a change.
 const HEAD_BYTES: usize = 16 + 4 + 4 + 1;
 /// Payloads of at least this size are shared instead of copied.

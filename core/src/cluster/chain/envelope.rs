@@ -15,7 +15,7 @@ use crate::codec::{RecordDecodeError, RecordReader};
 /// "VDB" followed by the format version.
 const MAGIC: u32 = u32::from_be_bytes([b'V', b'D', b'B', 1]);
 pub(crate) const HEAD_BYTES: usize = 4 + 1 + 8 + 16;
-const CRC_BYTES: usize = 4;
+pub(crate) const CRC_BYTES: usize = 4;
 
 /// The kind of a bucket object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -54,15 +54,25 @@ enum Section {
 
 /// Names a part of a log's entry by its first element. The parts in the order of their keys form the entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct PartKey {
-    pub(super) leadership: Leadership,
+pub(in crate::cluster) struct PartKey {
+    pub(in crate::cluster) leadership: Leadership,
     pub(super) section: i8,
     pub(super) offset: Offset,
 }
 
 impl PartKey {
-    pub(super) const fn has_records(self) -> bool {
+    pub(in crate::cluster) const fn has_records(self) -> bool {
         self.section == Section::Tail as i8
+    }
+
+    /// Returns the log start offset in this part, if it is the head of an entry.
+    pub(in crate::cluster) fn log_start(self, part: &[u8]) -> Option<Offset> {
+        if self.section != Section::Head as i8 {
+            return None;
+        }
+        let mut reader = RecordReader::new(part);
+        take_leadership(&mut reader).ok()?;
+        reader.i64().ok()
     }
 }
 
@@ -226,7 +236,7 @@ fn put_segment_v3(out: &mut BytesMut, segment: &RemoteSegment, previous: Option<
 }
 
 /// Decodes a zigzag varint.
-pub(super) fn take<T: TryFrom<i64>>(reader: &mut RecordReader<'_>) -> Result<T, RecordDecodeError> {
+fn take<T: TryFrom<i64>>(reader: &mut RecordReader<'_>) -> Result<T, RecordDecodeError> {
     reader.varlong()?.try_into().map_err(|_| RecordDecodeError::BadLength)
 }
 
@@ -274,18 +284,39 @@ pub(crate) fn decode(
     let mut reader = RecordReader::new(bytes);
     let mut logs = BucketLogImages::new();
     while !reader.is_empty() {
-        let topic_id = TopicId(reader.uuid()?);
-        let id = PartitionId { topic_id, partition: reader.i32()? };
-        let epoch = reader.i32()?;
-        let log_start = reader.i64()?;
-        let prefix = decode_prefix(&mut reader, id, kind)?;
-        let tail = reader.compact_array(|reader| take_batch(bytes, reader))?;
-        logs.insert(
-            Leadership::new(id, epoch),
-            BucketLogImage { log_start, prefix, tail, ..BucketLogImage::default() },
-        );
+        let (leadership, mut image) = take_entry_head(&mut reader, kind)?;
+        image.tail = reader.compact_array(|reader| take_batch(bytes, reader))?;
+        logs.insert(leadership, image);
     }
     Ok(logs)
+}
+
+pub(in crate::cluster) fn take_leadership(
+    reader: &mut RecordReader<'_>,
+) -> Result<Leadership, RecordDecodeError> {
+    let id = PartitionId { topic_id: TopicId(reader.uuid()?), partition: reader.i32()? };
+    Ok(Leadership::new(id, reader.i32()?))
+}
+
+/// Decodes the key and the length of a part in a [layer](super::checkpoint_layers).
+pub(in crate::cluster) fn take_part_header(
+    reader: &mut RecordReader<'_>,
+) -> Result<(PartKey, usize), RecordDecodeError> {
+    let id = PartitionId { topic_id: TopicId(reader.uuid()?), partition: take(reader)? };
+    let leadership = Leadership::new(id, take(reader)?);
+    let key = PartKey { leadership, section: take(reader)?, offset: take(reader)? };
+    Ok((key, take(reader)?))
+}
+
+/// Decodes an entry up to its tail.
+pub(in crate::cluster) fn take_entry_head(
+    reader: &mut RecordReader<'_>,
+    kind: BucketObjectKind,
+) -> Result<(Leadership, BucketLogImage), RecordDecodeError> {
+    let leadership = take_leadership(reader)?;
+    let log_start = reader.i64()?;
+    let prefix = decode_prefix(reader, leadership.partition, kind)?;
+    Ok((leadership, BucketLogImage { log_start, prefix, ..BucketLogImage::default() }))
 }
 
 fn decode_prefix(

@@ -21,7 +21,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use twox_hash::XxHash3_128;
 use verdict_collections::ChunkMap;
 
-use super::checkpoint_format::{self, CheckpointEncoder, PartKey, take};
+use super::checkpoint_format::{self, CheckpointEncoder, PartKey};
 use super::image::BucketLogImages;
 use super::shared_object;
 use super::shared_registry::UNNEEDED_MS_MAX;
@@ -33,7 +33,6 @@ use crate::cluster::keys::SharedObjectId;
 use crate::cluster::{BucketOp, Incarnation, Leadership};
 use crate::codec::{RecordDecodeError, RecordReader, put_compact_length};
 use crate::mark;
-use crate::types::{PartitionId, TopicId};
 
 /// The usual size of a part's header.
 const HEADER_BYTES: u64 = 24;
@@ -312,6 +311,14 @@ pub(crate) fn layers_of(object: &Bytes) -> Vec<SharedObjectId> {
     }
 }
 
+/// Decodes the list of layers with which a checkpoint begins.
+pub(in crate::cluster) fn take_layers(
+    owner: Incarnation,
+    reader: &mut RecordReader<'_>,
+) -> Result<Vec<SharedObjectId>, RecordDecodeError> {
+    reader.compact_array(|it| Ok(SharedObjectId { owner, number: it.i64()?.cast_unsigned() }))
+}
+
 /// Collects the parts of some logs from a checkpoint and then from its layers, the newest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LayerReader {
@@ -326,8 +333,7 @@ impl LayerReader {
         is_wanted: impl Fn(&Leadership) -> bool,
     ) -> Result<Self, RecordDecodeError> {
         let mut reader = RecordReader::new(checkpoint);
-        let unread = reader
-            .compact_array(|it| Ok(SharedObjectId { owner, number: it.i64()?.cast_unsigned() }))?;
+        let unread = take_layers(owner, &mut reader)?;
         let mut layers = Self { unread, parts: ChunkMap::new() };
         layers.add_parts(reader, is_wanted)?;
         Ok(layers)
@@ -355,13 +361,7 @@ impl LayerReader {
     ) -> Result<(), RecordDecodeError> {
         let reader = &mut reader;
         while !reader.is_empty() {
-            let id = PartitionId { topic_id: TopicId(reader.uuid()?), partition: take(reader)? };
-            let key = PartKey {
-                leadership: Leadership::new(id, take(reader)?),
-                section: take(reader)?,
-                offset: take(reader)?,
-            };
-            let length = take(reader)?;
+            let (key, length) = checkpoint_format::take_part_header(reader)?;
             let bytes = reader.take(length)?;
             if is_wanted(&key.leadership) {
                 self.parts.entry(key).or_insert_with(|| bytes.to_vec());
@@ -385,6 +385,7 @@ mod tests {
     use crate::cluster::chain::changes::tests::batch;
     use crate::cluster::logs::remote_segment::RemoteSegmentBuilder;
     use crate::in_memory::InMemoryBucket;
+    use crate::types::{PartitionId, TopicId};
 
     const OWNER: Incarnation = Incarnation(3);
 

@@ -20,6 +20,11 @@ pub(crate) const fn id(owner: Incarnation, end: u64, to: NodeId) -> SharedObject
     SharedObjectId { owner, number: (1 << 63) | (end << 31) | to.unsigned_abs() as u64 }
 }
 
+/// Returns the `end` in the id of a handover object, or `None` for another shared object.
+pub(in crate::cluster) const fn end_of(id: SharedObjectId) -> Option<u64> {
+    if id.number >> 63 == 1 { Some(id.number << 1 >> 32) } else { None }
+}
+
 pub(crate) fn put(id: SharedObjectId, entries: CheckpointEncoder) -> BucketOp {
     shared_object::put_single(id, BucketObjectKind::Handover, entries.finish())
 }

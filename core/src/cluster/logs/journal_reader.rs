@@ -276,9 +276,13 @@ impl JournalReader {
     }
 
     fn on_object_after_seal(&mut self, now: Timestamp, number: u64, bytes: Option<Bytes>) {
+        let key = keys::journal(self.incarnation, number);
         let header = match bytes.map(|bytes| evidence::unpack_journal(&bytes, number)) {
             None => None,
             Some(Ok((header, _))) => Some(header),
+            Some(Err(_)) if !self.is_known_damaged(&key) => {
+                return self.suspect_and_restart(now, &key);
+            }
             // No writer gets this far ahead of an object that it has not committed.
             Some(Err(_)) if number > self.next + UNCOMMITTED_MAX as u64 => {
                 self.misplaced_seal = Some(self.next);
@@ -290,11 +294,7 @@ impl JournalReader {
                     error.problem(),
                     self.next
                 );
-                self.unconfirmed_seal = Some(Damage::new(
-                    keys::journal(self.incarnation, number),
-                    problem,
-                    Impact::Discarded,
-                ));
+                self.unconfirmed_seal = Some(Damage::new(key, problem, Impact::Discarded));
                 None
             }
         };

@@ -10,14 +10,20 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::PerformOp;
 use crate::batch::{StoredBatch, batches, join};
+use crate::cluster::chain::envelope::{self, CRC_BYTES, HEAD_BYTES};
 use crate::cluster::keys::SharedObjectId;
-use crate::cluster::logs::remote_segment::RemoteSegment;
+use crate::cluster::logs::remote_segment::{RemoteSegment, SharedLocation};
 use crate::cluster::logs::shared_object::{self, DirectoryEntry};
 use crate::cluster::{BucketOp, BucketOutcome, NodeId, keys};
 use crate::damage::{Damage, Impact, Progress};
 use crate::store::{CORRUPT_INDEX, SegmentPart, SegmentSpan, SegmentWalk};
 use crate::types::{Offset, PartitionId};
 use verdict_io::FilePath;
+
+/// The maximum number of reads of an object whose content differs each time.
+const READS_MAX: usize = 8;
+/// The bytes after the envelope of a layer or a handover object: an empty directory and its size.
+pub(super) const EMPTY_DIRECTORY_BYTES: usize = HEAD_BYTES + CRC_BYTES + 4;
 
 /// The reason why a bucket could not be checked or repaired.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,6 +49,20 @@ pub enum MaintenanceError {
          start it and stop it again"
     )]
     Running(Vec<NodeId>),
+    /// Running brokers may hold an intact copy of damaged objects in memory.
+    #[error(
+        "brokers {running:?} have not left the cluster, and a repair may not be needed: {advice}"
+    )]
+    #[non_exhaustive]
+    SavableByBroker {
+        /// The brokers that are still in the cluster.
+        running: Vec<NodeId>,
+        /// The damaged objects, and the commands that make their brokers write them again.
+        advice: String,
+    },
+    /// Every read of this object returned other bytes, and none were valid.
+    #[error("reads of {0} keep returning different bytes; check the network and the object store")]
+    UnstableReads(String),
     /// Another process wrote this object, or changed it, during the repair.
     #[error("{0} changed during the repair; stop all brokers and run the repair again")]
     Conflict(String),
@@ -64,6 +84,23 @@ pub(super) struct SegmentContent {
 }
 
 impl SegmentContent {
+    /// Verifies the stored bytes of a segment. Compaction may have left gaps below `holes_end`.
+    pub(super) fn verify(
+        id: PartitionId,
+        segment: &RemoteSegment,
+        holes_end: Offset,
+        bytes: &Bytes,
+    ) -> Self {
+        let key = segment.key(id);
+        let offsets = segment.base..segment.end;
+        let span = SegmentSpan { path: segment.path(id), size: segment.bytes, offsets, holes_end };
+        let mut content = Self::parse(&key, bytes, span);
+        if content.damage.is_empty() && !segment.is_index_valid(bytes) {
+            content.damage.push(Damage::new(key, CORRUPT_INDEX, Impact::Recovered));
+        }
+        content
+    }
+
     /// Finds the valid batches and the damaged ranges of an object.
     pub(super) fn parse(key: &str, bytes: &Bytes, span: SegmentSpan) -> Self {
         let mut content = Self::default();
@@ -123,8 +160,26 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
         }
     }
 
-    pub(super) fn perform(&mut self, op: BucketOp) -> Result<BucketOutcome, MaintenanceError> {
+    fn perform_once(&mut self, op: BucketOp) -> Result<BucketOutcome, MaintenanceError> {
         (self.perform)(op).map_err(MaintenanceError::Bucket)
+    }
+
+    /// Performs an operation. A read is repeated until it returns an envelope with a valid checksum
+    /// or the same result twice, so that a bad response is neither taken for damage nor copied.
+    pub(super) fn perform(&mut self, op: BucketOp) -> Result<BucketOutcome, MaintenanceError> {
+        if !matches!(op, BucketOp::Get { .. } | BucketOp::Read { .. }) {
+            return self.perform_once(op);
+        }
+        let mut previous = None;
+        for _ in 0..READS_MAX {
+            let outcome = self.perform_once(op.clone())?;
+            let is_valid = matches!(&outcome, BucketOutcome::Bytes(it) if is_valid_envelope(it));
+            if is_valid || previous.as_ref() == Some(&outcome) {
+                return Ok(outcome);
+            }
+            previous = Some(outcome);
+        }
+        Err(MaintenanceError::UnstableReads(op.key().into()))
     }
 
     pub(super) fn get(&mut self, key: &str) -> Result<Option<Bytes>, MaintenanceError> {
@@ -159,7 +214,10 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
     ) -> Result<(), MaintenanceError> {
         if self.last_shared.as_ref().map(|(id, _)| *id) != object {
             self.last_shared = match object {
-                Some(id) => Some((id, self.get(&id.key())?.unwrap_or_default())),
+                Some(id) => {
+                    let outcome = self.perform_once(BucketOp::Get { key: id.key() })?;
+                    Some((id, outcome.into_bytes().unwrap_or_default()))
+                }
                 None => None,
             };
         }
@@ -169,16 +227,10 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
     /// Reads a range of a shared object. A missing object reads as no bytes.
     pub(super) fn read_shared(
         &mut self,
-        object: SharedObjectId,
-        position: u64,
+        location: SharedLocation,
         bytes: u64,
     ) -> Result<Bytes, MaintenanceError> {
-        if let Some((_, all)) = self.last_shared.as_ref().filter(|(id, _)| *id == object) {
-            return Ok(shared_object::slice(all, position, bytes));
-        }
-        let length = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let outcome = self.perform(BucketOp::Read { key: object.key(), position, length })?;
-        Ok(outcome.into_bytes().unwrap_or_default())
+        Ok(self.perform(range_read(location, bytes))?.into_bytes().unwrap_or_default())
     }
 
     /// Returns the segments of a log in all shared objects that have an intact directory.
@@ -211,24 +263,51 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
         segment: &RemoteSegment,
         holes_end: Offset,
     ) -> Result<SegmentContent, MaintenanceError> {
-        let key = segment.key(id);
-        let size = segment.bytes;
-        let path = segment.path(id);
-        let bytes = match segment.shared {
-            Some(at) => self.read_shared(at.object, at.position, segment.stored_bytes())?,
-            None => self.get(&key)?.unwrap_or_default(),
+        let read = match segment.shared {
+            Some(location) => range_read(location, segment.stored_bytes()),
+            None => BucketOp::Get { key: segment.key(id) },
         };
-        let span =
-            SegmentSpan { path: path.clone(), size, offsets: segment.base..segment.end, holes_end };
-        let mut content = SegmentContent::parse(&key, &bytes, span);
-        if content.damage.is_empty() && !segment.is_index_valid(&bytes) {
-            content.damage.push(Damage::new(key, CORRUPT_INDEX, Impact::Recovered));
+        let bytes = match (segment.shared, &self.last_shared) {
+            (Some(location), Some((object, all))) if location.object == *object => {
+                shared_object::slice(all, location.position, segment.stored_bytes())
+            }
+            _ => self.perform_once(read.clone())?.into_bytes().unwrap_or_default(),
+        };
+        let mut content = SegmentContent::verify(id, segment, holes_end, &bytes);
+        if !content.damage.is_empty() {
+            let bytes = self.perform(read)?.into_bytes().unwrap_or_default();
+            content = SegmentContent::verify(id, segment, holes_end, &bytes);
         }
         if content.damage.is_empty() {
-            self.intact.insert(path);
+            self.intact.insert(segment.path(id));
         }
-        self.progress.done_bytes += size;
+        self.progress.done_bytes += segment.bytes;
         self.expect_bytes(0);
         Ok(content)
     }
+
+    /// Returns the batches of a segment that has been found intact.
+    pub(super) fn read_intact_segment(
+        &mut self,
+        id: PartitionId,
+        segment: &RemoteSegment,
+    ) -> Result<Vec<StoredBatch>, MaintenanceError> {
+        let content = self.read_segment(id, segment, segment.end)?;
+        if !content.damage.is_empty() {
+            return Err(MaintenanceError::Conflict(segment.key(id)));
+        }
+        Ok(content.batches.into_iter().map(|(_, batch)| batch).collect())
+    }
+}
+
+fn range_read(location: SharedLocation, bytes: u64) -> BucketOp {
+    let length = u32::try_from(bytes).unwrap_or(u32::MAX);
+    BucketOp::Read { key: location.object.key(), position: location.position, length }
+}
+
+/// Returns whether the bytes are a valid envelope, alone or as a layer or a handover object.
+fn is_valid_envelope(bytes: &Bytes) -> bool {
+    let single = bytes.slice(..bytes.len().saturating_sub(EMPTY_DIRECTORY_BYTES));
+    envelope::unpack(bytes).is_ok()
+        || (envelope::unpack(&single).is_ok() && shared_object::decode_directory(bytes).is_ok())
 }

@@ -1,5 +1,6 @@
 //! One pass over everything in a bucket that the cluster needs.
 
+use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
@@ -7,14 +8,14 @@ use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
 use super::access::{BucketAccess, MaintenanceError};
 use crate::cluster::chain::evidence;
-use crate::cluster::keys::{self, JournalListing};
+use crate::cluster::keys::{self, JournalListing, SharedObjectId};
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::brokers_and_leaders::{ClusterMetadata, JournalSpan};
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::metadata::scan::{MetadataDamage, MetadataScan};
-use crate::cluster::{Incarnation, Leadership, NodeId};
-use crate::damage::{CheckReport, Damage};
+use crate::cluster::{BrokerRegistration, Incarnation, Leadership, NodeId};
+use crate::damage::{CheckReport, Damage, Impact};
 use crate::types::{PartitionId, TopicPartition};
 
 /// The node id and host with which a repair joins the cluster. No broker can advertise that host.
@@ -31,6 +32,8 @@ pub(super) struct Inspection {
     pub(super) metadata_damage: Vec<MetadataDamage>,
     /// Every log at its current epoch. Empty if metadata is lost.
     pub(super) logs: ChunkMap<Leadership, AssembledLog>,
+    /// The journal spans of those logs.
+    pub(super) spans: ChunkMap<Leadership, Vec<JournalSpan>>,
     /// The damaged checkpoints and journal objects that no log needs.
     pub(super) harmless: Vec<Damage>,
     /// The incarnations of repairs that did not finish.
@@ -48,7 +51,8 @@ impl Inspection {
             return Err(MaintenanceError::NoCluster);
         }
         inspection.apply_metadata(&scan)?;
-        let takeover = Takeover::new(inspection.spans(bucket)?);
+        inspection.spans = inspection.find_spans(bucket)?;
+        let takeover = Takeover::new(inspection.spans.clone());
         let outcome = takeover.run(|op| bucket.perform(op))?;
         inspection.logs = outcome.logs;
         inspection.harmless = outcome.harmless.into_iter().map(|(_, damage)| damage).collect();
@@ -81,7 +85,7 @@ impl Inspection {
     }
 
     /// Returns the journal spans of every log, including that of its current leader.
-    fn spans(
+    fn find_spans(
         &self,
         bucket: &mut BucketAccess<'_, '_>,
     ) -> Result<ChunkMap<Leadership, Vec<JournalSpan>>, MaintenanceError> {
@@ -127,8 +131,59 @@ impl Inspection {
         self.state.topic_partition(id).expect("every partition belongs to a topic")
     }
 
+    fn current(&self, id: PartitionId) -> Option<Leadership> {
+        Some(Leadership::new(id, self.state.partitions().get(&id)?.epoch))
+    }
+
+    pub(super) fn log(&self, id: PartitionId) -> Option<&AssembledLog> {
+        self.logs.get(&self.current(id)?)
+    }
+
+    /// Returns whether a log still needs what an incarnation wrote to it in this leader epoch.
+    pub(super) fn has_span(&self, incarnation: Incarnation, log: Leadership) -> bool {
+        let spans = self.current(log.partition).and_then(|current| self.spans.get(&current));
+        spans.into_iter().flatten().any(|it| it.incarnation == incarnation && it.epoch == log.epoch)
+    }
+
+    /// Returns how to save the logs that are damaged in the bucket, but that a running broker may
+    /// still hold in memory.
+    pub(super) fn rescue_advice(&self) -> Option<String> {
+        let mut files = ChunkSet::new();
+        let mut commands = ChunkSet::new();
+        for (current, log) in &self.logs {
+            let placement = &self.state.partitions()[&current.partition];
+            let leader = placement.leader.and_then(|node| self.state.members().get(&node));
+            let Some(leader) = leader.filter(|it| it.registration.host != REPAIR_HOST) else {
+                continue;
+            };
+            // A leader that had to read the damaged object has never loaded the log.
+            let was_inherited = |key: &str| {
+                let owner = SharedObjectId::parse(key).map(|id| id.owner);
+                let owner = owner.or_else(|| keys::incarnation_of(key));
+                !placement.previous_spans.is_empty() && owner != Some(leader.incarnation)
+            };
+            for damage in &log.damage {
+                if damage.impact == Impact::Offline && !was_inherited(&damage.file) {
+                    let BrokerRegistration { id, host, port, .. } = &leader.registration;
+                    files.insert(damage.file.as_str());
+                    commands.insert(format!("`verdict broker drain {id} -b {host}:{port}`"));
+                }
+            }
+        }
+        if files.is_empty() {
+            return None;
+        }
+        let files = Vec::from_iter(files).join(", ");
+        let commands = Vec::from_iter(commands).join(" and ");
+        Some(format!(
+            "a running broker may still have the data of {files} in memory, so do not kill it; to \
+             save the data, run {commands}, or stop the broker with SIGTERM, and then check again"
+        ))
+    }
+
     pub(super) fn report(&self) -> CheckReport {
         let mut report = CheckReport::default();
+        report.rescue_advice = self.rescue_advice();
         report.bucket_format = (self.state.next() > 0).then(|| self.state.format());
         report.damage.extend(self.metadata_damage.iter().map(|it| it.damage.clone()));
         report.damage.extend(self.harmless.iter().cloned());

@@ -6,9 +6,12 @@
 mod access;
 mod credentials;
 mod inspection;
+mod object_scan;
 mod pieces;
 mod rebuild;
+mod remains;
 mod repair;
+mod salvage;
 mod transactions;
 
 use alloc::string::String;

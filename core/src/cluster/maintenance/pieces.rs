@@ -1,5 +1,5 @@
-//! Collects what remains of a damaged log: its tail, its segments, and segments that no readable
-//! checkpoint references.
+//! Collects what remains of a damaged log: its tail, its segments, segments that no readable
+//! checkpoint references, and the copies of its batches in other objects.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -9,6 +9,7 @@ use core::ops::Range;
 use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
 use super::access::{BucketAccess, MaintenanceError, SegmentContent};
+use super::salvage::SalvagedLog;
 use crate::batch::StoredBatch;
 use crate::cluster::keys::{self, SegmentName};
 use crate::cluster::logs::assembly::AssembledLog;
@@ -37,6 +38,17 @@ impl Piece {
             Self::Batch(batch) => batch.last_offset() + 1,
         }
     }
+
+    pub(super) fn batches(
+        &self,
+        bucket: &mut BucketAccess<'_, '_>,
+        id: PartitionId,
+    ) -> Result<Vec<StoredBatch>, MaintenanceError> {
+        match self {
+            Self::Segment(segment) => bucket.read_intact_segment(id, segment),
+            Self::Batch(batch) => Ok(Vec::from([batch.clone()])),
+        }
+    }
 }
 
 /// A segment that no readable checkpoint references.
@@ -62,13 +74,16 @@ impl LogPieces {
     pub(super) fn collect(
         bucket: &mut BucketAccess<'_, '_>,
         id: PartitionId,
-        log: &AssembledLog,
+        salvaged: &SalvagedLog,
         interrupted: &ChunkSet<Incarnation>,
     ) -> Result<Self, MaintenanceError> {
+        let SalvagedLog { log, copies } = salvaged;
         let mut pieces = Self::default();
         let prefix = &log.image.prefix;
         for batch in &log.image.tail {
-            pieces.add_batch(batch.base_offset(), batch.clone());
+            if !copies.corrupt.contains(&batch.base_offset()) {
+                pieces.add_batch(batch.base_offset(), batch.clone());
+            }
         }
         let mut damaged_epoch = None;
         for segment in &prefix.segments {
@@ -83,13 +98,56 @@ impl LogPieces {
                 pieces.add_batch(offsets.start, batch);
             }
         }
+        let unreferenced = pieces.find_unreferenced(bucket, id, log, damaged_epoch, interrupted)?;
+        let segments_end = if log.is_checkpoint_lost { Offset::MAX } else { prefix.end };
+        // A later leader's version of an offset wins. A leader's segment wins over its other copies,
+        // which lack the effect of compaction.
+        let mut verified = copies.verified.iter().peekable();
+        for segment in unreferenced {
+            let epoch = segment.name.epoch;
+            while let Some((_, batch)) = verified.next_if(|((Reverse(it), _), _)| *it > epoch) {
+                pieces.add_copy(log, batch);
+            }
+            pieces.add_unreferenced(bucket, id, segment, segments_end)?;
+        }
+        for batch in verified.map(|(_, batch)| batch).chain(copies.unverified.values().flatten()) {
+            pieces.add_copy(log, batch);
+        }
+        Ok(pieces)
+    }
+
+    /// Adds a batch from a journal object, a checkpoint or a layer, if its offsets are missing.
+    fn add_copy(&mut self, log: &AssembledLog, batch: &StoredBatch) {
+        let header = batch.header();
+        let offset = header.base_offset;
+        let prefix = &log.image.prefix;
+        let may_exist = log.is_end_unknown || header.last_offset() < log.image.end();
+        // Compaction removes an aborted batch, and later the evidence of its abort.
+        let may_be_cleaned =
+            offset < prefix.clean_end && header.is_transactional() && !header.is_control();
+        if may_exist && !may_be_cleaned {
+            self.add_batch(offset, batch.clone());
+        }
+    }
+
+    /// Returns the unreferenced segments that may be used, the newest first. `damaged_epoch` is the
+    /// latest epoch of a damaged segment.
+    fn find_unreferenced(
+        &mut self,
+        bucket: &mut BucketAccess<'_, '_>,
+        id: PartitionId,
+        log: &AssembledLog,
+        damaged_epoch: Option<i32>,
+        interrupted: &ChunkSet<Incarnation>,
+    ) -> Result<Vec<UnreferencedSegment>, MaintenanceError> {
+        let prefix = &log.image.prefix;
         // An unreferenced segment can end in batches that were never committed, and whose offsets
         // a later leader assigned again. It is used only where that is impossible, or where the
         // checkpoint that may have referenced it is lost.
-        let (min_epoch, end) = match damaged_epoch {
-            _ if log.is_checkpoint_lost => (0, Offset::MAX),
-            Some(epoch) => (epoch, prefix.end),
-            None => return Ok(pieces),
+        let min_epoch = match damaged_epoch {
+            _ if log.is_checkpoint_lost => 0,
+            Some(epoch) => epoch,
+            None => return Ok(Vec::new()),
         };
         let referenced: ChunkSet<String> = log.image.object_keys(id).collect();
         let listed = bucket.list(&keys::log(id))?;
@@ -104,16 +162,13 @@ impl LogPieces {
                 found.push(UnreferencedSegment { name: entry.name, shared });
             }
         }
-        pieces.unreferenced.extend_from_slice(&bucket.corrupt_directories);
+        self.unreferenced.extend_from_slice(&bucket.corrupt_directories);
         found.retain(|UnreferencedSegment { name, .. }| {
             name.epoch >= min_epoch
                 && !interrupted.contains(&Incarnation(name.number ^ REPAIR_NUMBER))
         });
         found.order_by_key(|it| Reverse((it.name.epoch, it.name.number)));
-        for segment in found {
-            pieces.add_unreferenced(bucket, id, segment, end)?;
-        }
-        Ok(pieces)
+        Ok(found)
     }
 
     fn add_unreferenced(
@@ -126,7 +181,7 @@ impl LogPieces {
         let SegmentName { base, epoch, number } = name;
         let key = keys::segment(id, base, epoch, number);
         let bytes = if let Some((at, size)) = shared {
-            bucket.read_shared(at.object, at.position, size)?
+            bucket.read_shared(at, size)?
         } else {
             let Some(bytes) = bucket.get(&key)? else { return Ok(()) };
             self.unreferenced.push(key.clone());

@@ -108,7 +108,7 @@ impl LogRebuilder {
         let mut next = start;
         for (at, piece) in &pieces.by_start {
             self.lose(next..*at, true);
-            self.replay(&self.batches_of(bucket, piece)?);
+            self.replay(&piece.batches(bucket, self.id)?);
             next = piece.end();
         }
         let known_end = log.image.end().max(pieces.end()).max(self.log_start);
@@ -138,22 +138,6 @@ impl LogRebuilder {
         rebuilt.transactions = tracker.finish(end);
         rebuilt.lost.order_by_key(|lost| lost.offsets.start);
         Ok(rebuilt)
-    }
-
-    fn batches_of(
-        &self,
-        bucket: &mut BucketAccess<'_, '_>,
-        piece: &Piece,
-    ) -> Result<Vec<StoredBatch>, MaintenanceError> {
-        let segment = match piece {
-            Piece::Batch(batch) => return Ok(Vec::from([batch.clone()])),
-            Piece::Segment(segment) => segment,
-        };
-        let content = bucket.read_segment(self.id, segment, segment.end)?;
-        if !content.damage.is_empty() {
-            return Err(MaintenanceError::Conflict(segment.key(self.id)));
-        }
-        Ok(content.batches.into_iter().map(|(_, batch)| batch).collect())
     }
 
     fn replay(&mut self, batches: &[StoredBatch]) {
@@ -255,7 +239,7 @@ impl LogRebuilder {
                     RemoteSegmentBuilder::new(leadership, number, base, self.index_interval_bytes);
                 continue;
             }
-            for batch in self.batches_of(bucket, piece)? {
+            for batch in piece.batches(bucket, self.id)? {
                 builder.add(&self.keep_or_remove(batch));
             }
             let end = piece.end();

@@ -13,36 +13,57 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::access::{BucketAccess, MaintenanceError};
+use super::access::{BucketAccess, MaintenanceError, SegmentContent};
 use super::inspection::{Inspection, REPAIR_HOST, REPAIR_NODE};
 use super::pieces::{LogPieces, REPAIR_NUMBER};
 use super::rebuild::LogRebuilder;
+use super::salvage::{Salvage, SalvagedLog};
 use super::transactions::open_transactions;
 use crate::batch::{StoredBatch, join};
 use crate::cluster::chain::envelope::{self, BucketObjectKind, ObjectHeader};
 use crate::cluster::keys::SharedObjectId;
-use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
 use crate::cluster::logs::image::BucketLogImage;
 use crate::cluster::logs::log_state::ProducerExpiry;
+use crate::cluster::logs::remote_segment::RemoteSegment;
+use crate::cluster::logs::shared_object;
 use crate::cluster::metadata::entry::{self, BrokerProperties, MetadataEntry};
 use crate::cluster::metadata::scan::{MetadataDamage, is_placeholder, repack};
 use crate::cluster::{BrokerRegistration, BucketOp, Incarnation, Leadership, keys};
 use crate::damage::{AffectedTransaction, Impact, RepairReport};
 use crate::partition::snapshot::with_latest_producers_kept;
-use crate::types::TRANSACTION_STATE_TOPIC;
+use crate::types::{PartitionId, TRANSACTION_STATE_TOPIC};
 
 /// A change to the bucket.
 #[derive(Clone, Debug)]
 enum RepairStep {
     Create(String, Bytes),
     Delete(String),
-    Copy {
-        from: SharedObjectId,
-        to: SharedObjectId,
-    },
+    Copy(SharedObjectCopy),
     /// Seals the journal of a repair, unless a broker has already done so.
     Seal(Incarnation),
+}
+
+/// A copy of a shared object that belongs to the repair.
+#[derive(Clone, Debug)]
+struct SharedObjectCopy {
+    from: SharedObjectId,
+    to: SharedObjectId,
+    /// The segments in it that a log needs.
+    segments: Vec<(PartitionId, RemoteSegment)>,
+}
+
+impl SharedObjectCopy {
+    fn perform(&self, bucket: &mut BucketAccess<'_, '_>) -> Result<(), MaintenanceError> {
+        let bytes = bucket.get(&self.from.key())?.unwrap_or_default();
+        for (id, segment) in &self.segments {
+            let stored = shared_object::slice(&bytes, segment.position(), segment.stored_bytes());
+            if !SegmentContent::verify(*id, segment, segment.end, &stored).damage.is_empty() {
+                return Err(MaintenanceError::Conflict(self.from.key()));
+            }
+        }
+        bucket.create(&self.to.key(), &bytes)
+    }
 }
 
 /// The changes of a repair, in the order in which they are applied.
@@ -73,7 +94,10 @@ impl RepairPlan {
         let brokers = members.iter().filter(|(_, it)| it.registration.host != REPAIR_HOST);
         let brokers: Vec<_> = brokers.map(|(node, _)| *node).collect();
         if !brokers.is_empty() {
-            return Err(MaintenanceError::Running(brokers));
+            return Err(match inspection.rescue_advice() {
+                Some(advice) => MaintenanceError::SavableByBroker { running: brokers, advice },
+                None => MaintenanceError::Running(brokers),
+            });
         }
         for damage in plan.report.damage.clone() {
             plan.quarantine(bucket, damage.file)?;
@@ -121,6 +145,10 @@ impl RepairPlan {
         bucket: &mut BucketAccess<'_, '_>,
         inspection: &Inspection,
     ) -> Result<(), MaintenanceError> {
+        let salvage = Salvage::run(bucket, inspection)?;
+        for key in &salvage.incomplete_objects {
+            self.quarantine(bucket, key.clone())?;
+        }
         let incarnation = Incarnation(inspection.state.next());
         let mut entries = Vec::new();
         if let Some(interrupted) = inspection.state.members().get(&REPAIR_NODE) {
@@ -141,15 +169,16 @@ impl RepairPlan {
         let mut copies = ChunkMap::new();
         for (current, log) in &inspection.logs {
             let leadership = Leadership::new(current.partition, current.epoch.saturating_add(1));
-            let mut image = if log.damage.is_empty() {
-                log.image.clone()
-            } else {
-                self.rebuild_log(bucket, inspection, leadership, log)?
+            let mut image = match salvage.logs.get(current) {
+                None => log.image.clone(),
+                Some(salvaged) if salvaged.is_intact() => salvaged.log.image.clone(),
+                Some(salvaged) => self.rebuild_log(bucket, inspection, leadership, salvaged)?,
             };
-            self.copy_shared_objects(&mut image, incarnation, &mut copies);
+            reference_copies(current.partition, &mut image, incarnation, &mut copies);
             encoder.put(leadership, image.log_start, &image.prefix, &image.tail);
             open.extend(unfinished_transactions(inspection, leadership, &image));
         }
+        self.steps.extend(copies.into_values().map(RepairStep::Copy));
         // The coordinator may have lost the outcome of these, or their very existence.
         if self.report.lost.iter().any(|it| it.partition.topic.as_str() == TRANSACTION_STATE_TOPIC)
         {
@@ -167,25 +196,6 @@ impl RepairPlan {
         Ok(())
     }
 
-    /// Makes a log reference copies of its shared objects that belong to the repair, because the
-    /// originals are deleted with the journals. `copies` has the objects that are already copied.
-    fn copy_shared_objects(
-        &mut self,
-        image: &mut BucketLogImage,
-        owner: Incarnation,
-        copies: &mut ChunkMap<SharedObjectId, SharedObjectId>,
-    ) {
-        image.drop_shared_log_state(|_| true);
-        for location in image.prefix.segments.iter_mut().filter_map(|it| it.shared.as_mut()) {
-            let from = location.object;
-            let to = SharedObjectId { owner, number: copies.len() as u64 + 1 };
-            location.object = *copies.entry(from).or_insert_with(|| {
-                self.steps.push(RepairStep::Copy { from, to });
-                to
-            });
-        }
-    }
-
     fn append_metadata(&mut self, number: u64, writer: Incarnation, entries: &[MetadataEntry]) {
         let bytes = repack(number, writer, &entry::encode(entries)).bytes;
         self.steps.push(RepairStep::Create(keys::metadata(number), bytes.clone()));
@@ -197,17 +207,21 @@ impl RepairPlan {
         bucket: &mut BucketAccess<'_, '_>,
         inspection: &Inspection,
         leadership: Leadership,
-        log: &AssembledLog,
+        salvaged: &SalvagedLog,
     ) -> Result<BucketLogImage, MaintenanceError> {
+        let log = &salvaged.log;
         let Leadership { partition: id, epoch } = leadership;
         let partition = inspection.name(id);
         let number = REPAIR_NUMBER | inspection.state.next();
-        let pieces = LogPieces::collect(bucket, id, log, &inspection.interrupted)?;
+        let pieces = LogPieces::collect(bucket, id, salvaged, &inspection.interrupted)?;
         let before: Vec<_> = log.image.object_keys(id).chain(pieces.unreferenced.clone()).collect();
         let mut rebuilt = LogRebuilder::new(id, partition.clone(), log, inspection.state.format())
             .run(bucket, log, pieces, epoch, number)?;
         let producers = &mut rebuilt.image.prefix.log_state.producers;
         *producers = with_latest_producers_kept(core::mem::take(producers), self.now_ms);
+        for damage in &log.damage {
+            self.quarantine(bucket, damage.file.clone())?;
+        }
         let kept: ChunkSet<String> = rebuilt.image.object_keys(id).collect();
         for key in before.into_iter().filter(|key| !kept.contains(key)) {
             self.quarantine(bucket, key)?;
@@ -244,13 +258,7 @@ impl RepairPlan {
         for step in &self.steps {
             match step {
                 RepairStep::Create(key, bytes) => bucket.create(key, bytes)?,
-                RepairStep::Copy { from, to } => {
-                    let bytes = bucket.get(&from.key())?;
-                    bucket.create(
-                        &to.key(),
-                        &bytes.ok_or_else(|| MaintenanceError::Conflict(from.key()))?,
-                    )?;
-                }
+                RepairStep::Copy(copy) => copy.perform(bucket)?,
                 RepairStep::Delete(key) => {
                     bucket.perform(BucketOp::Delete { key: key.clone() })?;
                 }
@@ -264,6 +272,30 @@ impl RepairPlan {
             }
         }
         Ok(())
+    }
+}
+
+/// Makes a log reference copies of its shared objects that belong to the repair, because the
+/// originals are deleted with the journals. `copies` has the objects that are copied so far.
+fn reference_copies(
+    id: PartitionId,
+    image: &mut BucketLogImage,
+    owner: Incarnation,
+    copies: &mut ChunkMap<SharedObjectId, SharedObjectCopy>,
+) {
+    image.drop_shared_log_state(|_| true);
+    for segment in &mut image.prefix.segments {
+        let original = *segment;
+        let Some(location) = &mut segment.shared else { continue };
+        let from = location.object;
+        let to = SharedObjectId { owner, number: copies.len() as u64 + 1 };
+        let copy = copies.entry(from).or_insert_with(|| SharedObjectCopy {
+            from,
+            to,
+            segments: Vec::new(),
+        });
+        copy.segments.push((id, original));
+        location.object = copy.to;
     }
 }
 

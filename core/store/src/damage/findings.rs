@@ -28,6 +28,8 @@ pub struct CheckReport {
     pub verified_bytes: u64,
     /// The format of a bucket whose metadata is readable.
     pub bucket_format: Option<i16>,
+    /// How to save damaged data that a running broker may still have in memory.
+    pub rescue_advice: Option<String>,
 }
 
 /// What a repair does, and what remains lost afterwards.

@@ -87,7 +87,7 @@ pub fn check(
     let mut overlay = Overlay::default();
     let survey = Survey::take(&mut |op| overlay.perform(files, op), format, progress)?;
     let Survey { damage, partitions, verified_bytes, .. } = survey;
-    Ok(CheckReport { damage, partitions, verified_bytes, bucket_format: None })
+    Ok(CheckReport { damage, partitions, verified_bytes, ..CheckReport::default() })
 }
 
 /// Plans the repair of a data directory, and carries it out if `apply` is set. An interrupted repair

@@ -213,6 +213,9 @@ fn aborted_records_stay_hidden_when_their_marker_is_lost_from_the_journal() {
 #[test]
 fn abort_marker_that_is_lost_from_a_segment_is_written_again() {
     let (mut cluster, _) = aborted_then_committed(150);
+    cluster.restart(1);
+    cluster.pass_ms(SETTLE_MS);
+    cluster.stop(1);
     let key =
         cluster.keys("segments/").into_iter().max_by_key(|it| cluster.bucket.objects[it].len());
     let first = format!("{}/{:020}-", key.unwrap().rsplit_once('/').unwrap().0, 0);

@@ -21,6 +21,7 @@ mod membership;
 mod old_connections;
 mod racks;
 mod replacement;
+mod salvage;
 mod segment_index;
 mod shared_objects;
 mod snapshots;

@@ -255,6 +255,8 @@ fn damaged_shared_object_is_reported_and_kept_until_it_is_put_back() {
 #[test]
 fn repair_of_a_corrupt_shared_object_loses_only_the_corrupt_batch() {
     let mut cluster = filled(3);
+    // The old journal would have a copy of the batch.
+    cluster.pass_ms(10_000);
     cluster.stop(1);
     cluster.corrupt(&cluster.keys(SHARED)[0]);
     let [lost] = &cluster.repair_and_start().lost[..] else { panic!() };

@@ -1,0 +1,288 @@
+//! Tests that the repair of a bucket loses only what has no intact copy.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::damage::{SETTLE_MS, checkpointed, journaled};
+use super::test_cluster::TestCluster;
+use crate::batch::{BatchBuilder, ValidatedRecords};
+use crate::cluster::maintenance::{MaintenanceError, check, repair};
+use crate::cluster::{BucketOp, BucketOutcome};
+use crate::damage::RepairReport;
+use crate::node::tests::requests::{produce, produced};
+
+/// The number of partitions that [`layered`] fills before each of its checkpoints.
+const GROUP: usize = 10;
+const GROUPS: usize = 3;
+
+fn value(partition: usize) -> String {
+    format!("<record of t-{partition}>")
+}
+
+fn position(bytes: &[u8], part: &[u8]) -> Option<usize> {
+    bytes.windows(part.len()).position(|it| it == part)
+}
+
+impl TestCluster {
+    fn produce_marked(&mut self, partition: usize) {
+        let mut batch = BatchBuilder::new(self.now.wall_ms);
+        batch.push(None, Some(format!("{:x<600}", value(partition)).as_bytes()), &[]);
+        let to = format!("t-{partition}");
+        let request = produce(12, None, &to, ValidatedRecords::Batch(batch.build()));
+        produced(self.call(self.leader(&to), 12, request)).unwrap();
+    }
+
+    /// Writes to the last partition of [`layered`] until there is a new checkpoint.
+    fn run_checkpoint(&mut self) {
+        let before = self.keys("/checkpoint/").pop();
+        while self.keys("/checkpoint/").pop() == before {
+            self.produce_record(&format!("t-{}", GROUP * GROUPS), 0, 100_000);
+        }
+    }
+
+    /// Returns the keys of the objects with the record of a partition.
+    fn holders(&self, partition: usize) -> Vec<String> {
+        let value = value(partition);
+        let mut keys = self.keys("");
+        keys.retain(|key| position(&self.bucket.objects[key], value.as_bytes()).is_some());
+        keys
+    }
+
+    fn edit(&mut self, key: &str, change: impl FnOnce(&mut Vec<u8>)) {
+        let mut bytes = self.bucket.objects[key].to_vec();
+        change(&mut bytes);
+        self.bucket.objects.insert(key.into(), bytes.into());
+    }
+
+    /// Returns the partitions of [`layered`] that lack their record.
+    fn emptied(&mut self) -> Vec<usize> {
+        let mut emptied = Vec::new();
+        for at in 0..GROUP * GROUPS {
+            let name = format!("t-{at}");
+            let view = self.broker(1).inner.view();
+            let mut logs = view.partitions();
+            let start = logs.find(|it| it.topic().to_string() == name).unwrap().log_start();
+            drop(logs);
+            if self.read(&name, start) != [0] {
+                emptied.push(at);
+            }
+        }
+        emptied
+    }
+}
+
+/// Returns a running broker on which each group of partitions has its records in another layer.
+fn layered() -> TestCluster {
+    let mut cluster = TestCluster::with(&[1], |config| config.verdict_journal_bytes = 4 << 20);
+    cluster.create((GROUP * GROUPS + 1).try_into().unwrap(), &[]);
+    for group in 0..GROUPS {
+        (0..GROUP).for_each(|at| cluster.produce_marked(group * GROUP + at));
+        cluster.run_checkpoint();
+    }
+    cluster.pass_ms(SETTLE_MS);
+    assert_eq!(cluster.layers().len(), GROUPS);
+    for (group, layer) in cluster.layers().into_iter().enumerate() {
+        assert_eq!(cluster.holders(group * GROUP), [layer]);
+    }
+    cluster
+}
+
+fn stopped_with_layers() -> TestCluster {
+    let mut cluster = layered();
+    cluster.stop(1);
+    cluster
+}
+
+/// Returns the partitions in which a report lists offset 0 as lost.
+fn listed(report: &RepairReport) -> Vec<usize> {
+    let lost = report.lost.iter().filter(|it| it.offsets.contains(&0));
+    lost.map(|it| it.partition.partition.try_into().unwrap()).collect()
+}
+
+#[test]
+fn repair_of_a_missing_layer_keeps_the_records_of_the_other_layers() {
+    let intact = stopped_with_layers();
+    for (group, layer) in intact.layers().into_iter().enumerate() {
+        let mut cluster = intact.copy();
+        cluster.remove(&layer);
+        let report = cluster.repair_and_start();
+        cluster.pass_ms(SETTLE_MS);
+        let in_layer = Vec::from_iter(group * GROUP..(group + 1) * GROUP);
+        assert_eq!((cluster.emptied(), listed(&report)), (in_layer.clone(), in_layer));
+        for at in 0..GROUP * GROUPS {
+            let next = cluster.try_produce(&format!("t-{at}")).unwrap();
+            // Only a newer layer shows where a log ends.
+            assert_eq!(next == 1, at / GROUP > group, "t-{at} continues at {next}");
+            assert_ne!(next, 0);
+        }
+    }
+}
+
+#[test]
+fn flipped_bit_in_a_layer_costs_only_its_batch() {
+    let mut cluster = stopped_with_layers();
+    let layer = cluster.holders(13).remove(0);
+    cluster.edit(&layer, |bytes| {
+        let at = position(bytes, value(13).as_bytes()).unwrap();
+        bytes[at] ^= 1;
+    });
+    let report = cluster.repair_and_start();
+    assert_eq!((cluster.emptied(), listed(&report)), ([13].into(), [13].into()));
+    assert!(report.lost.iter().map(|it| &it.offsets).eq([&(0..1)]));
+    assert_eq!(cluster.try_produce("t-13"), Ok(1));
+    assert_eq!(cluster.keys(&format!("quarantine/{layer}")).len(), 1);
+}
+
+#[test]
+fn flipped_bit_outside_of_the_batches_costs_nothing() {
+    let intact = stopped_with_layers();
+    for key in [intact.layers().remove(1), intact.keys("/checkpoint/").remove(0)] {
+        let length = intact.bucket.objects[&key].len();
+        for at in [0, 4, 29, 30, 45, 46, 47, 48, 49, length - 1] {
+            let mut cluster = intact.copy();
+            cluster.edit(&key, |bytes| bytes[at] ^= 2);
+            assert_eq!(cluster.repair_and_start().lost, [], "byte {at} of {key}");
+            assert_eq!(cluster.emptied(), [0; 0]);
+        }
+    }
+}
+
+#[test]
+fn zeroed_sector_of_a_layer_costs_only_its_batch() {
+    let mut cluster = stopped_with_layers();
+    let layer = cluster.holders(13).remove(0);
+    cluster.edit(&layer, |bytes| {
+        let at = position(bytes, value(13).as_bytes()).unwrap();
+        bytes[at - 300..at + 212].fill(0);
+    });
+    let report = cluster.repair_and_start();
+    assert_eq!((cluster.emptied(), listed(&report)), ([12, 13].into(), [12, 13].into()));
+}
+
+#[test]
+fn repair_of_a_missing_checkpoint_keeps_and_quarantines_its_layers() {
+    let mut cluster = stopped_with_layers();
+    let layers = cluster.layers();
+    cluster.remove(&cluster.keys("/checkpoint/")[0]);
+    cluster.repair_and_start();
+    cluster.pass_ms(SETTLE_MS);
+    assert_eq!(cluster.emptied(), [0; 0]);
+    assert!(layers.iter().all(|key| cluster.keys(&format!("quarantine/{key}")).len() == 1));
+}
+
+#[test]
+fn repair_takes_the_batches_of_a_missing_segment_from_the_old_journal() {
+    let mut cluster = TestCluster::start(&[1]);
+    cluster.create(1, &[]);
+    let mut journal = Vec::new();
+    for key in 0..300 {
+        cluster.produce_record("t-0", key, 8_000);
+        let key = cluster.last_journal_object();
+        journal.push((key.clone(), cluster.bucket.objects[&key].clone()));
+    }
+    cluster.pass_ms(10_000);
+    cluster.stop(1);
+    cluster.bucket.objects.extend(journal);
+    cluster.remove(&cluster.keys("segments/")[1]);
+    assert_eq!(cluster.repair_and_start().lost, []);
+    assert!(cluster.read("t-0", 0).into_iter().eq(0..300));
+}
+
+#[test]
+fn repair_keeps_the_complete_batches_of_a_truncated_journal_object() {
+    let (mut cluster, objects) = journaled();
+    cluster.stop(1);
+    cluster.edit(&objects[1], |bytes| bytes.truncate(bytes.len() - 2));
+    assert_eq!(cluster.repair_and_start().lost, []);
+    assert_eq!(cluster.read("t-0", 0), [0, 1, 2, 3]);
+}
+
+#[test]
+fn check_and_dry_run_name_the_command_with_which_a_running_broker_saves_its_data() {
+    let mut cluster = layered();
+    let layer = cluster.layers().remove(0);
+    cluster.corrupt(&layer);
+    let error = cluster.try_repair(false).unwrap_err();
+    let MaintenanceError::SavableByBroker { advice, .. } = error else { panic!("{error}") };
+    assert!(advice.contains(&layer) && advice.contains("verdict broker drain 1 "), "{advice}");
+    let report = check(&mut |op| Ok(cluster.bucket.peek(&op)), &mut |_| {}).unwrap();
+    assert_eq!(report.rescue_advice, Some(advice));
+}
+
+#[test]
+fn broker_that_could_not_load_a_log_is_not_said_to_have_it() {
+    let mut cluster = stopped_with_layers();
+    cluster.corrupt(&cluster.layers()[0]);
+    cluster.restart(1);
+    assert_eq!(cluster.try_repair(false), Err(MaintenanceError::Running([1].into())));
+}
+
+/// Runs a repair in which the read with the number `bad` returns a flipped bit. Returns its report,
+/// and the number of reads.
+fn repair_with_bad_read(cluster: &mut TestCluster, bad: usize) -> (RepairReport, usize) {
+    let mut reads = 0;
+    let mut perform = |op| {
+        let outcome = cluster.bucket.perform(op);
+        let BucketOutcome::Bytes(bytes) = &outcome else { return Ok(outcome) };
+        let mut bytes = bytes.to_vec();
+        reads += 1;
+        if reads == bad {
+            let middle = bytes.len() / 2;
+            bytes[middle] ^= 4;
+        }
+        Ok(BucketOutcome::Bytes(bytes.into()))
+    };
+    let report = repair(&mut perform, true, &mut |_| {}).unwrap();
+    (report, reads)
+}
+
+#[test]
+fn one_bad_read_changes_nothing_about_a_repair() {
+    let mut damaged = TestCluster::with(&[1], |config| config.verdict_journal_bytes = 1 << 20);
+    damaged.create(40, &[]);
+    for key in 0..120 {
+        damaged.produce_record(&format!("t-{}", key % 40), key, 10_000);
+    }
+    damaged.pass_ms(SETTLE_MS);
+    let last = damaged.journal_record("t-0");
+    damaged.stop(1);
+    damaged.remove(&last);
+    let mut expected = damaged.copy();
+    let (report, reads) = repair_with_bad_read(&mut expected, 0);
+    let copied = expected.keys("segments/shared").len() - damaged.keys("segments/shared").len();
+    assert!(copied > 0, "the repair copies a shared object");
+    // The last reads are those of the copies.
+    for bad in (1..reads).step_by(7).chain(reads - 10..=reads) {
+        let mut cluster = damaged.copy();
+        assert_eq!(repair_with_bad_read(&mut cluster, bad).0, report, "read {bad}");
+        assert!(cluster.bucket == expected.bucket, "read {bad}");
+    }
+}
+
+#[test]
+fn bad_read_of_an_intact_bucket_is_not_repaired() {
+    let mut cluster = checkpointed();
+    let (_, reads) = repair_with_bad_read(&mut cluster, 0);
+    for bad in 1..=reads {
+        assert_eq!(repair_with_bad_read(&mut cluster, bad).0, RepairReport::default());
+    }
+}
+
+#[test]
+fn repair_fails_if_no_two_reads_of_an_object_agree() {
+    let mut cluster = checkpointed();
+    let key = cluster.keys("segments/").remove(0);
+    let mut reads = 0_u32;
+    let mut perform = |op: BucketOp| {
+        reads += 1;
+        if op.key() == key {
+            return Ok(BucketOutcome::Bytes(Bytes::copy_from_slice(&reads.to_be_bytes())));
+        }
+        Ok(cluster.bucket.perform(op))
+    };
+    let result = repair(&mut perform, true, &mut |_| {});
+    assert_eq!(result, Err(MaintenanceError::UnstableReads(key)));
+}

@@ -74,17 +74,24 @@ fn to_text(report: &RepairReport, apply: bool, option: &str) -> String {
     write_list(&mut text, "lost records", lost);
     let transactions = report.transactions.iter().map(|it| {
         let AffectedTransaction { partition, producer_id, offsets, is_visible } = it;
-        let rest =
-            if *is_visible { "stay visible if it commits or has committed" } else { "are aborted" };
+        let rest = if *is_visible {
+            "and in other partitions stay visible if it commits or has committed"
+        } else {
+            "are aborted, but stay visible in other partitions if it has committed"
+        };
         format!(
             "producer {producer_id} in {partition}, {}: its remaining records there {rest}",
             OffsetRange(offsets)
         )
     });
-    write_list(&mut text, "transactions that may be incomplete", transactions);
+    write_list(
+        &mut text,
+        "transactions that may be incomplete, and thus partly visible",
+        transactions,
+    );
     write_list(&mut text, "not repairable", &report.unrepairable);
     if !report.lost.is_empty() {
-        text += "A transaction that is entirely within the lost offsets cannot be listed, and keeps its records in other partitions.\n";
+        text += "A transaction that is entirely within the lost offsets is listed only if `__transaction_state` still has its commit. It keeps its records in other partitions.\n";
     }
     match (report.actions.is_empty(), apply) {
         (true, _) if report.unrepairable.is_empty() => text + "nothing to repair\n",

@@ -4,6 +4,7 @@
 //! until its outcome is known.
 
 mod access;
+mod coordinator_logs;
 mod credentials;
 mod inspection;
 mod object_scan;

@@ -18,7 +18,7 @@ use crate::cluster::chain::changes::{APPEND, LOG_START};
 use crate::cluster::chain::envelope::{BucketObjectKind, CRC_BYTES};
 use crate::cluster::logs::checkpoint_format::{self, PartKey};
 use crate::codec::{RecordDecodeError, RecordReader};
-use crate::types::{Offset, TopicId};
+use crate::types::{Offset, PartitionId, TopicId};
 
 /// The CRC-32C polynomial, in reflected bit order.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
@@ -78,7 +78,8 @@ pub(super) struct ObjectScan {
     pub(super) parts: Vec<(PartKey, Bytes)>,
     /// The position after the last valid element.
     valid_end: usize,
-    has_invalid_batch: bool,
+    /// The logs that have a batch with a wrong CRC.
+    with_invalid_batch: ChunkSet<PartitionId>,
     has_zeroed_range: bool,
 }
 
@@ -87,7 +88,7 @@ impl ObjectScan {
     /// `None` if one of them is invalid.
     pub(super) fn of_intact(object: &Bytes, content: Range<usize>, layout: Layout) -> Option<Self> {
         let scan = Self::run(object, content.clone(), layout);
-        (scan.valid_end == content.end && !scan.has_invalid_batch).then_some(scan)
+        (scan.valid_end == content.end && scan.with_invalid_batch.is_empty()).then_some(scan)
     }
 
     /// Returns the batches of a corrupt object that can be attributed to a log. After an invalid
@@ -103,7 +104,8 @@ impl ObjectScan {
             // A truncated object can have the beginning of the next element in place of its checksum.
             let checksum = object.get(content.end..content.end + CRC_BYTES).unwrap_or_default();
             let is_truncated = topics.iter().any(|id| id.0.to_be_bytes().starts_with(checksum));
-            let is_located = scan.has_invalid_batch || scan.has_zeroed_range || is_truncated;
+            let is_located =
+                !scan.with_invalid_batch.is_empty() || scan.has_zeroed_range || is_truncated;
             return if is_located { scan.batches } else { Vec::new() };
         }
         let mut start = scan.valid_end;
@@ -119,6 +121,17 @@ impl ObjectScan {
             start = next;
         }
         scan.batches
+    }
+
+    /// Returns the only logs that lose changes with a corrupt journal object, if all its damage is in
+    /// their batches.
+    pub(super) fn affected_logs(
+        object: &Bytes,
+        content: Range<usize>,
+    ) -> Option<ChunkSet<PartitionId>> {
+        let scan = Self::run(object, content.clone(), Layout::Changes);
+        let is_located = scan.valid_end == content.end && !scan.with_invalid_batch.is_empty();
+        is_located.then_some(scan.with_invalid_batch)
     }
 
     /// Scans up to the first invalid element.
@@ -218,7 +231,9 @@ impl Scanner<'_> {
                 let batch = batch.into();
                 self.found.batches.push(FoundBatch { leadership, batch, checksummed });
             }
-            _ => self.found.has_invalid_batch = true,
+            _ => {
+                self.found.with_invalid_batch.insert(leadership.partition);
+            }
         }
         Ok(())
     }
@@ -231,7 +246,6 @@ mod tests {
     use crate::cluster::chain::changes::{self, tests::batch};
     use crate::cluster::chain::envelope::{self, HEAD_BYTES, ObjectHeader};
     use crate::cluster::{Incarnation, LogChange, SharedChange};
-    use crate::types::PartitionId;
 
     /// Returns a journal object in which the partitions 0 to 7 have a batch at ten times their number.
     fn journal_object() -> Vec<u8> {
@@ -286,6 +300,27 @@ mod tests {
         let end = object.len();
         object[end - 130..].fill(0);
         assert_eq!(salvaged(object), 6);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn no_layout_panics_on_arbitrary_damage(
+            edits in proptest::collection::vec((0..1_200_usize, 0..=u8::MAX), 0..40),
+            length in 0..1_300_usize,
+        ) {
+            let mut object = journal_object();
+            object.resize(1_300, 0);
+            for (at, byte) in edits {
+                object[at] = byte;
+            }
+            let object = Bytes::from(object).slice(..length);
+            let topics = ChunkSet::from_iter([TopicId(u128::MAX / 7)]);
+            let entries = [BucketObjectKind::CheckpointV1, BucketObjectKind::CheckpointV3];
+            for layout in entries.map(Layout::Entries).into_iter().chain([Layout::Changes, Layout::Parts]) {
+                let content = HEAD_BYTES..length.saturating_sub(CRC_BYTES);
+                ObjectScan::batches_of_corrupt(&object, content, layout, &topics);
+            }
+        }
     }
 
     #[test]

@@ -5,8 +5,10 @@
 //!
 //! * Where the saved log state covers them, the outcome of every transaction is known, and a lost
 //!   ABORT marker is written again.
-//! * Elsewhere, the earlier batches of every open transaction are removed. They would otherwise
-//!   share the outcome of the producer's next transaction.
+//! * Elsewhere, an open transaction is kept if the coordinator's log shows that it was not aborted,
+//!   and a lost COMMIT marker is written again.
+//! * The earlier batches of any other open transaction are removed. They would otherwise share the
+//!   outcome of the producer's next transaction.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -16,7 +18,9 @@ use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 use super::access::{BucketAccess, MaintenanceError};
 use super::pieces::{LogPieces, Piece};
 use super::transactions::{OpenTransaction, TransactionTracker, open_transactions};
-use crate::batch::{BatchAttributes, BatchHeader, StoredBatch, control_batch, emptied};
+use crate::batch::{
+    BatchAttributes, BatchHeader, StoredBatch, control_batch, emptied, parse_marker,
+};
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::image::{BucketLogImage, FlushedPrefix};
 use crate::cluster::logs::log_state::ProducerExpiry;
@@ -24,6 +28,7 @@ use crate::cluster::logs::remote_segment::{DEFAULT_INDEX_INTERVAL_BYTES, RemoteS
 use crate::cluster::metadata::entry::FORMAT_2;
 use crate::cluster::{BucketOp, Leadership, LogStateSnapshot};
 use crate::damage::{AffectedTransaction, LostRecords};
+use crate::txn::history::{OpenTxnOutcome, RemainingMarkers, TxnHistory};
 use crate::types::{Offset, PartitionId, ProducerId, TopicPartition, TxnDecision, TxnMarker};
 
 /// The number of offsets that are skipped if the end of a log is unknown. It is far more than the
@@ -47,7 +52,7 @@ pub(super) struct RebuiltLog {
 
 /// The state of rebuilding one log.
 #[derive(Debug)]
-pub(super) struct LogRebuilder {
+pub(super) struct LogRebuilder<'a> {
     id: PartitionId,
     partition: TopicPartition,
     log_start: Offset,
@@ -55,6 +60,8 @@ pub(super) struct LogRebuilder {
     state: LogStateSnapshot,
     saved_end: Offset,
     tracker: TransactionTracker,
+    history: &'a TxnHistory,
+    remaining_markers: RemainingMarkers,
     /// The offsets of the transaction markers in the log.
     markers: ChunkSet<Offset>,
     /// The offsets at which the batches of each producer are removed.
@@ -68,17 +75,20 @@ pub(super) struct LogRebuilder {
     rebuilt: RebuiltLog,
 }
 
-impl LogRebuilder {
+impl<'a> LogRebuilder<'a> {
     pub(super) fn new(
         id: PartitionId,
         partition: TopicPartition,
         log: &AssembledLog,
         format: i16,
+        history: &'a TxnHistory,
     ) -> Self {
         let saved = if log.is_state_lost { None } else { Some(&log.image.prefix) };
         Self {
             id,
             tracker: TransactionTracker::new(partition.clone()),
+            history,
+            remaining_markers: RemainingMarkers::default(),
             partition,
             log_start: log.image.log_start,
             state: saved.map(|prefix| prefix.log_state.clone()).unwrap_or_default(),
@@ -103,6 +113,12 @@ impl LogRebuilder {
         number: u64,
     ) -> Result<RebuiltLog, MaintenanceError> {
         pieces.by_start.retain(|_, piece| piece.end() > self.log_start);
+        for piece in pieces.by_start.values() {
+            for batch in piece.batches(bucket, self.id)? {
+                let decision = parse_marker(&batch).map(|(decision, _)| decision);
+                self.remaining_markers.add(batch.header(), decision);
+            }
+        }
         let first = pieces.by_start.keys().next().copied();
         let start = first.unwrap_or(Offset::MAX).min(self.log_start);
         let mut next = start;
@@ -118,6 +134,7 @@ impl LogRebuilder {
         for filler in core::mem::take(&mut self.fillers) {
             pieces.add_batch(filler.base_offset(), filler);
         }
+        let untraced = self.untraced_transactions();
         // Lost offsets at the start become deleted offsets, as after retention.
         self.log_start = self.log_start.max(first.unwrap_or(end));
         self.write_segments(bucket, &pieces, Leadership::new(self.id, epoch), number)?;
@@ -136,8 +153,24 @@ impl LogRebuilder {
         };
         rebuilt.image = BucketLogImage { log_start, prefix, ..BucketLogImage::default() };
         rebuilt.transactions = tracker.finish(end);
+        rebuilt.transactions.extend(untraced);
         rebuilt.lost.order_by_key(|lost| lost.offsets.start);
         Ok(rebuilt)
+    }
+
+    /// Returns the transactions that may have lain entirely within the lost offsets.
+    fn untraced_transactions(&self) -> Vec<AffectedTransaction> {
+        let lost = &self.rebuilt.lost;
+        let Some((first, last)) = lost.first().zip(lost.last()) else { return Vec::new() };
+        let partition = &self.partition;
+        let producers = self.history.producers_without_trace(partition, &self.remaining_markers);
+        let transaction = |producer_id| AffectedTransaction {
+            partition: partition.clone(),
+            producer_id,
+            offsets: first.offsets.start..last.offsets.end,
+            is_visible: true,
+        };
+        producers.into_iter().map(transaction).collect()
     }
 
     fn replay(&mut self, batches: &[StoredBatch]) {
@@ -167,6 +200,7 @@ impl LogRebuilder {
         let is_saved = offsets.end <= self.saved_end;
         let open = if is_saved { Vec::new() } else { open_transactions(&self.state) };
         let aborted = self.state.aborted.clone();
+        let (open, commits_start) = self.keep_unaborted(open, &offsets);
         self.tracker.on_gap(&offsets, |producer_id, offset| {
             let mut aborted = aborted.iter().filter(|it| it.producer_id == producer_id);
             !aborted.any(|it| (it.first_offset..it.last_offset).contains(&offset))
@@ -179,27 +213,63 @@ impl LogRebuilder {
             let producer_epoch = self.tracker.epoch_of(producer_id);
             let transaction = OpenTransaction { producer_id, producer_epoch, first_offset };
             self.fill(next..aborted.last_offset);
-            self.fillers.push(self.abort_marker(transaction, aborted.last_offset));
+            self.fillers.push(self.marker(transaction, TxnDecision::Abort, aborted.last_offset));
             self.markers.insert(aborted.last_offset);
             next = aborted.last_offset + 1;
         }
-        self.fill(next..offsets.end);
+        self.fill(next..commits_start);
         for transaction in open {
             let removals = self.removals.entry(transaction.producer_id).or_default();
             removals.push(transaction.first_offset..offsets.end);
             // The marker only closes the transaction in the producer state. It is not written.
-            let marker = self.abort_marker(transaction, offsets.end - 1);
+            let marker = self.marker(transaction, TxnDecision::Abort, offsets.end - 1);
             self.state.producers = self.state_after(&[marker]).producers;
         }
         let partition = self.partition.clone();
         self.rebuilt.lost.push(LostRecords { partition, offsets, is_certain });
     }
 
-    fn abort_marker(&self, transaction: OpenTransaction, offset: Offset) -> StoredBatch {
+    /// Keeps the open transactions that are known not to be aborted. Returns the others, and the first
+    /// of the last lost offsets, which take the new COMMIT markers.
+    fn keep_unaborted(
+        &mut self,
+        open: Vec<OpenTransaction>,
+        lost: &Range<Offset>,
+    ) -> (Vec<OpenTransaction>, Offset) {
+        let aborts = self.state.aborted.iter().map(|it| it.last_offset);
+        let last_abort = aborts.filter(|offset| lost.contains(offset)).max();
+        let free_start = last_abort.map_or(lost.start, |offset| offset + 1).max(self.saved_end);
+        let mut unknown = Vec::new();
+        let mut committed = Vec::new();
+        let mut start = lost.end;
+        for transaction in open {
+            let producer = (transaction.producer_id, transaction.producer_epoch);
+            let markers = &self.remaining_markers;
+            match self.history.outcome(&self.partition, markers, producer, lost.end) {
+                OpenTxnOutcome::Continues => {}
+                OpenTxnOutcome::Committed if start > free_start => {
+                    start -= 1;
+                    committed.push(self.marker(transaction, TxnDecision::Commit, start));
+                }
+                OpenTxnOutcome::Committed | OpenTxnOutcome::Unknown => unknown.push(transaction),
+            }
+        }
+        committed.reverse();
+        self.state = self.state_after(&committed);
+        self.fillers.extend(committed);
+        (unknown, start)
+    }
+
+    fn marker(
+        &self,
+        transaction: OpenTransaction,
+        decision: TxnDecision,
+        offset: Offset,
+    ) -> StoredBatch {
         let marker = TxnMarker {
             producer_id: transaction.producer_id,
             producer_epoch: transaction.producer_epoch,
-            decision: TxnDecision::Abort,
+            decision,
             coordinator_epoch: 0,
             transaction_version: 0,
         };

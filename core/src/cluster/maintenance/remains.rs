@@ -39,6 +39,8 @@ pub(super) struct BatchCopies {
     pub(super) unverified: ChunkMap<Offset, Option<StoredBatch>>,
     /// The offsets of the batches that hold a flipped bit.
     pub(super) corrupt: ChunkSet<Offset>,
+    /// The keys of the corrupt journal objects in which all batches of this log are valid.
+    pub(super) complete_objects: ChunkSet<String>,
     pub(super) log_start: Offset,
 }
 
@@ -214,8 +216,18 @@ impl Search<'_, '_, '_> {
                 _ => return Ok(false),
             }
         }
-        if is_committed {
-            self.add(&object, HEAD_BYTES, Layout::Changes, true);
+        if !is_committed {
+            return Ok(false);
+        }
+        if self.add(&object, HEAD_BYTES, Layout::Changes, true).is_none()
+            && let Some(affected) =
+                ObjectScan::affected_logs(&object.bytes, HEAD_BYTES..object.content_end)
+        {
+            for (_, copies) in
+                self.remains.copies.iter_mut().filter(|(id, _)| !affected.contains(*id))
+            {
+                copies.complete_objects.insert(key.clone());
+            }
         }
         Ok(false)
     }

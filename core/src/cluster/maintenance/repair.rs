@@ -14,6 +14,7 @@ use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::access::{BucketAccess, MaintenanceError, SegmentContent};
+use super::coordinator_logs::read_history;
 use super::inspection::{Inspection, REPAIR_HOST, REPAIR_NODE};
 use super::pieces::{LogPieces, REPAIR_NUMBER};
 use super::rebuild::LogRebuilder;
@@ -32,6 +33,7 @@ use crate::cluster::metadata::scan::{MetadataDamage, is_placeholder, repack};
 use crate::cluster::{BrokerRegistration, BucketOp, Incarnation, Leadership, keys};
 use crate::damage::{AffectedTransaction, Impact, RepairReport};
 use crate::partition::snapshot::with_latest_producers_kept;
+use crate::txn::history::TxnHistory;
 use crate::types::{PartitionId, TRANSACTION_STATE_TOPIC};
 
 /// A change to the bucket.
@@ -149,6 +151,11 @@ impl RepairPlan {
         for key in &salvage.incomplete_objects {
             self.quarantine(bucket, key.clone())?;
         }
+        let history = if salvage.logs.values().all(SalvagedLog::is_intact) {
+            TxnHistory::default()
+        } else {
+            read_history(bucket, inspection, &salvage)?
+        };
         let incarnation = Incarnation(inspection.state.next());
         let mut entries = Vec::new();
         if let Some(interrupted) = inspection.state.members().get(&REPAIR_NODE) {
@@ -172,7 +179,9 @@ impl RepairPlan {
             let mut image = match salvage.logs.get(current) {
                 None => log.image.clone(),
                 Some(salvaged) if salvaged.is_intact() => salvaged.log.image.clone(),
-                Some(salvaged) => self.rebuild_log(bucket, inspection, leadership, salvaged)?,
+                Some(salvaged) => {
+                    self.rebuild_log(bucket, inspection, leadership, salvaged, &history)?
+                }
             };
             reference_copies(current.partition, &mut image, incarnation, &mut copies);
             encoder.put(leadership, image.log_start, &image.prefix, &image.tail);
@@ -208,6 +217,7 @@ impl RepairPlan {
         inspection: &Inspection,
         leadership: Leadership,
         salvaged: &SalvagedLog,
+        history: &TxnHistory,
     ) -> Result<BucketLogImage, MaintenanceError> {
         let log = &salvaged.log;
         let Leadership { partition: id, epoch } = leadership;
@@ -215,8 +225,9 @@ impl RepairPlan {
         let number = REPAIR_NUMBER | inspection.state.next();
         let pieces = LogPieces::collect(bucket, id, salvaged, &inspection.interrupted)?;
         let before: Vec<_> = log.image.object_keys(id).chain(pieces.unreferenced.clone()).collect();
-        let mut rebuilt = LogRebuilder::new(id, partition.clone(), log, inspection.state.format())
-            .run(bucket, log, pieces, epoch, number)?;
+        let mut rebuilt =
+            LogRebuilder::new(id, partition.clone(), log, inspection.state.format(), history)
+                .run(bucket, log, pieces, epoch, number)?;
         let producers = &mut rebuilt.image.prefix.log_state.producers;
         *producers = with_latest_producers_kept(core::mem::take(producers), self.now_ms);
         for damage in &log.damage {

@@ -43,6 +43,14 @@ impl SalvagedLog {
                 prefix.log_state.after(id, image.log_start, prefix.end, &image.tail, expiry);
             image.prefix.end = image.end();
         }
+        if log.is_end_unknown
+            && !log.is_checkpoint_lost
+            && log.damage.iter().all(|it| copies.complete_objects.contains(&it.file))
+        {
+            let later = copies.unverified.range(image.end()..);
+            image.tail.extend(later.filter_map(|(_, batch)| batch.clone()));
+            log.is_end_unknown = false;
+        }
         image.log_start = image.log_start.max(copies.log_start);
         Self { log, copies }
     }

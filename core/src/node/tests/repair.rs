@@ -1,10 +1,13 @@
 //! Tests the repair of a data directory.
 
-use super::requests::delete_topics;
+use super::requests::{COMMIT, TV2, delete_topics};
+use crate::io::FileOutcome;
 use crate::node::testing::TestNode;
 use crate::store::export::JOURNAL_STATE_FILE;
 use crate::store::maintenance::{check, repair};
 use alloc::vec::Vec;
+
+const SEGMENT: &str = "t-0/00000000000000000000.log";
 
 #[test]
 fn corrupt_journal_batch_that_was_deleted_is_repaired_without_loss() {
@@ -73,4 +76,83 @@ fn damaged_log_of_a_deleted_topic_is_repaired() {
     let report = repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
     assert_eq!(report.actions, ["drop t-0, which is not in the metadata"]);
     assert_eq!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
+}
+
+#[test]
+fn one_bad_read_changes_nothing_about_a_repair() {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    (0..3).for_each(|_| _ = node.plain("t-0", 3));
+    let mut damaged = node.restart().restart().files;
+    let mut segment = damaged.get(SEGMENT).unwrap().clone();
+    segment[70] ^= 1;
+    damaged.put(SEGMENT, segment);
+    let run = |bad: usize| {
+        let mut files = damaged.clone();
+        let mut reads = 0;
+        let mut perform = |op: crate::io::FileOp| {
+            let is_segment = op.path() == SEGMENT;
+            let result = files.perform(op);
+            let (Ok(FileOutcome::Bytes(bytes)), true) = (&result, is_segment) else {
+                return result;
+            };
+            let mut bytes = bytes.to_vec();
+            reads += 1;
+            if reads == bad
+                && let Some(last) = bytes.last_mut()
+            {
+                *last ^= 1;
+            }
+            Ok(FileOutcome::Bytes(bytes.into()))
+        };
+        let report = repair(&mut perform, true, &mut |_| {}).unwrap();
+        (report, files.get(SEGMENT).unwrap().clone(), reads)
+    };
+    let (expected, segment, reads) = run(0);
+    assert!(expected.lost.iter().map(|it| &it.offsets).eq([&(0..3)]), "{expected:?}");
+    for bad in 1..=reads {
+        let (report, repaired, _) = run(bad);
+        assert_eq!((&report, &repaired), (&expected, &segment), "read {bad}");
+    }
+}
+
+#[test]
+fn committed_transaction_that_is_entirely_within_lost_offsets_is_listed() {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    node.plain("t-0", 1);
+    let mut node = node.restart();
+    let before = node.files.get(SEGMENT).unwrap().len();
+    let producer = node.init_with_retries("a");
+    node.write_as(TV2, "a", "t-0", producer, 0, 1).unwrap();
+    node.end(TV2.end, "a", producer, COMMIT).unwrap();
+    let mut files = node.restart().restart().files;
+    let mut segment = files.get(SEGMENT).unwrap().clone();
+    segment[before..].fill(0xee);
+    files.put(SEGMENT, segment);
+    let report = repair(&mut |op| files.perform(op), false, &mut |_| {}).unwrap();
+    let listed = report.transactions.iter().map(|it| (it.producer_id, it.offsets.clone()));
+    assert_eq!(Vec::from_iter(listed), [(producer.0, 1..3)], "{report:?}");
+}
+
+#[test]
+fn committed_records_of_an_offline_log_stay_visible_when_their_marker_is_lost() {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    let producer = node.init_with_retries("a");
+    node.write_as(TV2, "a", "t-0", producer, 0, 1).unwrap();
+    node.end(TV2.end, "a", producer, COMMIT).unwrap();
+    node.plain("t-0", 1);
+    let mut files = node.restart().restart().files;
+    let mut segment = files.get(SEGMENT).unwrap().clone();
+    let batches = crate::batch::batches(segment.clone().into());
+    segment[batches.take(2).map(|it| it.unwrap().size()).sum::<usize>() - 1] ^= 1;
+    files.put(SEGMENT, segment);
+    // Without a snapshot, the state of the partition depends on the corrupt marker.
+    for path in files.paths("t-0/").into_iter().filter(|it| it.ends_with(".snapshot")) {
+        files.put(&path, Vec::new());
+    }
+    let report = repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    assert!(report.damage.iter().any(|it| it.impact == crate::damage::Impact::Offline));
+    assert!(report.actions.iter().any(|it| it.starts_with("restore the commit")), "{report:?}");
 }

@@ -12,6 +12,7 @@ use verdict_collections::ChunkMap;
 use crate::batch::BatchHeader;
 use crate::log::walk::{DamagedRange, SegmentPart};
 use crate::partition::Partition;
+use crate::txn::history::OpenTxnOutcome;
 use crate::types::{Offset, ProducerEpoch, ProducerId, TxnDecision};
 
 /// The size of a marker batch.
@@ -118,6 +119,24 @@ impl TransactionScan {
             }
         }
         self.range_count += 1;
+    }
+
+    /// Replaces the aborts that were chosen for lack of the partition's state, where `outcome` knows better.
+    pub(super) fn resolve(&mut self, outcome: impl Fn(&TransactionRun) -> OpenTxnOutcome) {
+        for run in &mut self.ended {
+            let Some(range) = run.marker_in else { continue };
+            let has_marker = self.next_markers.contains_key(&(run.producer_id, range));
+            match outcome(run) {
+                OpenTxnOutcome::Committed => run.decision = Some(TxnDecision::Commit),
+                OpenTxnOutcome::Continues if has_marker => run.decision = Some(TxnDecision::Commit),
+                OpenTxnOutcome::Continues if range + 1 == self.range_count => {
+                    run.decision = None;
+                    run.marker_in = None;
+                }
+                // An abort marker in a later range would hide the records without naming them.
+                OpenTxnOutcome::Continues | OpenTxnOutcome::Unknown => {}
+            }
+        }
     }
 
     /// Returns the affected and the open transactions. A marker is dropped from the plan if the

@@ -58,6 +58,24 @@ fn perform(files: &mut PerformFileOp<'_>, op: FileOp) -> Result<FileOutcome, Mai
     files(op).map_err(|error| MaintenanceError::File { operation, path, error })
 }
 
+/// Performs an operation. A read is repeated until it returns the same result twice, so that a bad
+/// read is neither taken for damage nor copied.
+fn perform_confirmed(files: &mut PerformFileOp<'_>, op: FileOp) -> FileResult {
+    const READS_MAX: usize = 8;
+    if !matches!(op, FileOp::Read { .. }) {
+        return files(op);
+    }
+    let mut previous = files(op.clone())?;
+    for _ in 1..READS_MAX {
+        let outcome = files(op.clone())?;
+        if outcome == previous {
+            return Ok(outcome);
+        }
+        previous = outcome;
+    }
+    Err(FileError::Io)
+}
+
 /// Reads from a file. A missing file has no bytes.
 fn read(
     files: &mut PerformFileOp<'_>,
@@ -84,8 +102,7 @@ pub fn check(
     format: MetadataFormat,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<CheckReport, MaintenanceError> {
-    let mut overlay = Overlay::default();
-    let survey = Survey::take(&mut |op| overlay.perform(files, op), format, progress)?;
+    let survey = Survey::take(files, format, progress)?;
     let Survey { damage, partitions, verified_bytes, .. } = survey;
     Ok(CheckReport { damage, partitions, verified_bytes, ..CheckReport::default() })
 }
@@ -102,12 +119,10 @@ pub fn repair(
     now_ms: i64,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<RepairReport, MaintenanceError> {
-    let mut overlay = Overlay::default();
-    let survey = Survey::take(&mut |op| overlay.perform(files, op), format, progress)?;
-    drop(overlay);
+    let survey = Survey::take(files, format, progress)?;
     let mut plan = repair::RepairPlan::new(survey);
     if apply {
-        plan.apply(files, format, now_ms)?;
+        plan.apply(&mut |op| perform_confirmed(files, op), format, now_ms)?;
     }
     Ok(plan.report)
 }

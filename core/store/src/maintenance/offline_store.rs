@@ -12,10 +12,13 @@ use crate::damage::Impact;
 use crate::inspection::SegmentInspection;
 use crate::io::{FileError, FileOp, FileOutcome};
 use crate::journal::end_marker::JournalState;
+use crate::log::block::LogBatch;
 use crate::log::walk::{SegmentPart, SegmentSpan, SegmentWalk};
 use crate::partition::{LogConfig, Partition, snapshot};
 use crate::time::Now;
+use crate::txn::history::TxnHistory;
 use crate::types::PartitionId;
+use crate::types::TRANSACTION_STATE_TOPIC;
 use crate::{LogSnapshot, RecoveredLog, Store, StoreConfig, StoreEvent, files};
 use crate::{Metadata, MetadataFormat};
 
@@ -190,6 +193,22 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
         Ok(())
     }
 
+    /// Visits every part of a log, including the batches that are only in the journal.
+    pub(super) fn for_each_part(
+        &mut self,
+        id: PartitionId,
+        visit: &mut dyn FnMut(SegmentPart),
+    ) -> Result<(), MaintenanceError> {
+        let Some(log) = self.store.logs.by_id.get(&id) else { return Ok(()) };
+        let unwritten = log.recent.batches.range(log.recent.batches.len() - log.recent.unwritten..);
+        let unwritten: alloc::vec::Vec<_> = unwritten.map(|cached| cached.block.clone()).collect();
+        for span in self.spans(id) {
+            self.walk(span, visit)?;
+        }
+        unwritten.into_iter().map(SegmentPart::Batch).for_each(visit);
+        Ok(())
+    }
+
     /// Visits the key and value of every readable record of a log, except markers.
     pub(super) fn for_each_record(
         &mut self,
@@ -198,31 +217,39 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
     ) -> Result<(), MaintenanceError> {
         let Some(log) = self.store.logs.by_id.get(&id) else { return Ok(()) };
         let log_start = log.log_start;
-        let mut visit_batch = |block: &crate::log::block::LogBatch| {
+        self.for_each_part(id, &mut |part| {
             // A broker also loads a log from its start offset.
-            if block.end() <= log_start {
-                return;
-            }
-            let parts: alloc::vec::Vec<Bytes> = block.bytes().cloned().collect();
-            for checked in
-                batch::batches(batch::join(&parts)).flatten().filter(|it| !it.header().is_control())
+            if let SegmentPart::Batch(block) = part
+                && block.end() > log_start
+                && !block.header.is_control()
+                && let Some(checked) = checked(&block)
             {
-                batch::records(&checked)
-                    .flatten()
-                    .for_each(|it| visit(it.key.as_ref(), it.value.as_ref()));
+                for record in batch::records(&checked).flatten() {
+                    visit(record.key.as_ref(), record.value.as_ref());
+                }
             }
-        };
-        let unwritten = log.recent.batches.range(log.recent.batches.len() - log.recent.unwritten..);
-        let unwritten: alloc::vec::Vec<_> = unwritten.map(|cached| cached.block.clone()).collect();
-        for span in self.spans(id) {
-            self.walk(span, &mut |part| {
-                if let SegmentPart::Batch(block) = part {
-                    visit_batch(&block);
+        })
+    }
+
+    /// Reads what remains of the logs of `__transaction_state`.
+    pub(super) fn read_history(&mut self) -> Result<TxnHistory, MaintenanceError> {
+        let logs = self.store.logs.by_id.values();
+        let logs = logs.filter(|log| log.topic.topic.as_str() == TRANSACTION_STATE_TOPIC);
+        let ids: alloc::vec::Vec<PartitionId> = logs.map(|log| log.id).collect();
+        let mut history = TxnHistory::default();
+        for id in ids {
+            self.for_each_part(id, &mut |part| {
+                if let SegmentPart::Batch(block) = part
+                    && let Some(checked) = checked(&block)
+                {
+                    history.add(&checked);
+                } else {
+                    history.add_gap();
                 }
             })?;
+            history.end_log();
         }
-        unwritten.iter().for_each(visit_batch);
-        Ok(())
+        Ok(history)
     }
 
     /// Verifies a segment, and restores what has another copy. Reports the size of each read.
@@ -273,4 +300,9 @@ fn journal_bytes(files: &mut PerformFileOp<'_>) -> Result<u64, MaintenanceError>
     }
     let longest = lengths.into_iter().max().ok_or(MaintenanceError::NotDataDirectory)?;
     Ok(longest.max(JOURNAL_BYTES_MIN))
+}
+
+fn checked(block: &LogBatch) -> Option<batch::CheckedBatch> {
+    let parts: alloc::vec::Vec<Bytes> = block.bytes().cloned().collect();
+    batch::batches(batch::join(&parts)).next()?.ok()
 }

@@ -123,6 +123,16 @@ impl RepairPlan {
                 let lost = LostRecords { partition: partition.clone(), offsets, is_certain };
                 report.lost.extend(Some(lost).filter(|lost| !lost.offsets.is_empty()));
             }
+            if let Some(((_, first), (_, last))) = log.damaged.first().zip(log.damaged.last()) {
+                for &producer_id in &log.untraced_producers {
+                    report.transactions.push(AffectedTransaction {
+                        partition: partition.clone(),
+                        producer_id,
+                        offsets: first.offsets.start..last.offsets.end,
+                        is_visible: true,
+                    });
+                }
+            }
             for run in &log.transactions {
                 let producer_id = run.producer_id;
                 let is_hanging = survey.is_hanging(log, run);

@@ -8,7 +8,8 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::markers::{TransactionRun, TransactionScan};
 use super::offline_store::{OfflineStore, is_in};
-use super::{MaintenanceError, PerformFileOp, read};
+use super::overlay::Overlay;
+use super::{MaintenanceError, PerformFileOp, perform_confirmed, read};
 use crate::MetadataFormat;
 use crate::damage::{Damage, DamageKind, Impact, Progress};
 use crate::files;
@@ -16,6 +17,7 @@ use crate::io::FilePath;
 use crate::log::Log;
 use crate::log::walk::{DamagedRange, SegmentPart, SegmentSpan};
 use crate::partition::Partition;
+use crate::txn::history::{RemainingMarkers, TxnHistory};
 use crate::txn::summary::TxnSummary;
 use crate::types::{
     METADATA_TOPIC, Offset, PartitionId, ProducerId, TRANSACTION_STATE_TOPIC, TopicPartition,
@@ -37,6 +39,8 @@ pub(super) struct SurveyedLog {
     /// The number of those ranges that are whole segments, missing at the start of the log.
     pub(super) removed_segments: usize,
     pub(super) transactions: Vec<TransactionRun>,
+    /// The producers with a transaction that may have lain entirely within the damaged ranges.
+    pub(super) untraced_producers: ChunkSet<ProducerId>,
     /// The corrupt small files, with their correct contents.
     pub(super) small_files: Vec<(FilePath, Bytes)>,
 }
@@ -59,12 +63,31 @@ pub(super) struct Survey {
     /// The partitions of those that are offline.
     pub(super) offline_strays: ChunkSet<TopicPartition>,
     pub(super) coordinator: TxnSummary,
+    /// The coordinator's past transactions, once a damaged log has needed them.
+    history: Option<TxnHistory>,
     pub(super) has_damaged_coordinator: bool,
     pub(super) highest_producer_id: Option<ProducerId>,
 }
 
 impl Survey {
+    /// Surveys a directory without changing it. Damage counts only if confirmed reads find it too.
     pub(super) fn take(
+        files: &mut PerformFileOp<'_>,
+        format: MetadataFormat,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<Self, MaintenanceError> {
+        let mut overlay = Overlay::default();
+        let survey = Self::take_once(&mut |op| overlay.perform(files, op), format, progress)?;
+        if survey.damage.is_empty() {
+            return Ok(survey);
+        }
+        drop(survey);
+        overlay = Overlay::default();
+        let files = &mut |op| perform_confirmed(files, op);
+        Self::take_once(&mut |op| overlay.perform(files, op), format, progress)
+    }
+
+    fn take_once(
         files: &mut PerformFileOp<'_>,
         format: MetadataFormat,
         progress: &mut dyn FnMut(Progress),
@@ -132,7 +155,27 @@ impl Survey {
         let removed_segments =
             spans[..spans.len() - 1].iter().zip(&damaged).take_while(is_removed).count();
         let needs_scan = is_offline || damaged.len() > removed_segments;
-        let transactions = self.transactions(open, id, needs_scan, removed_segments)?;
+        let (mut scan, still_open) = self.transactions(open, id, needs_scan, removed_segments)?;
+        let mut untraced_producers = ChunkSet::new();
+        if !damaged.is_empty() {
+            let history = match &mut self.history {
+                Some(history) => history,
+                unread => unread.insert(open.read_history()?),
+            };
+            let mut markers = RemainingMarkers::default();
+            open.for_each_part(id, &mut |part| {
+                if let SegmentPart::Batch(batch) = part {
+                    markers.add(&batch.header, batch.marker().map(|(decision, _)| decision));
+                }
+            })?;
+            if !open.partitions.contains_key(&id) {
+                scan.resolve(|run| {
+                    history.outcome(&topic, &markers, (run.producer_id, run.epoch), run.offsets.end)
+                });
+            }
+            untraced_producers = history.producers_without_trace(&topic, &markers);
+        }
+        let transactions: Vec<_> = scan.finish().into_iter().chain(still_open).collect();
         if topic.topic.as_str() == TRANSACTION_STATE_TOPIC {
             self.has_damaged_coordinator |= !damaged.is_empty();
             open.for_each_record(id, &mut |key, value| {
@@ -152,20 +195,21 @@ impl Survey {
                 damaged,
                 removed_segments,
                 transactions,
+                untraced_producers,
                 small_files,
             });
         }
         Ok(())
     }
 
-    /// Returns the transactions of a log that are open or affected by damage.
+    /// Returns the scan of a log if `needs_scan` is set, and otherwise its open transactions.
     fn transactions(
         &mut self,
         open: &mut OfflineStore<'_, '_>,
         id: PartitionId,
         needs_scan: bool,
         removed_segments: usize,
-    ) -> Result<Vec<TransactionRun>, MaintenanceError> {
+    ) -> Result<(TransactionScan, Vec<TransactionRun>), MaintenanceError> {
         let partition = open.partitions.remove(&id);
         let producers: Vec<_> = partition.iter().flat_map(Partition::producers).collect();
         let mut highest = producers.iter().map(|producer| producer.producer_id).max();
@@ -190,7 +234,7 @@ impl Survey {
             is_affected: false,
             marker_in: None,
         });
-        Ok(scan.finish().into_iter().chain(still_open).collect())
+        Ok((scan, still_open.collect()))
     }
 
     fn add_unlisted(&mut self, open: &OfflineStore<'_, '_>) {

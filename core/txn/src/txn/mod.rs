@@ -25,6 +25,8 @@ mod end_txn;
 mod error;
 mod expiry;
 pub mod fuzz;
+#[doc(hidden)]
+pub mod history;
 mod in_flight;
 mod init_producer_id;
 mod invariants;

@@ -12,7 +12,11 @@ use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::cluster::maintenance::{MaintenanceError, check, repair};
 use crate::cluster::{BucketOp, BucketOutcome};
 use crate::damage::RepairReport;
-use crate::node::tests::requests::{produce, produced};
+use crate::node::tests::requests::{
+    ABORT, CLASSIC, COMMIT, TV2, TestProducer, TxnFlavour, add, added, batch, end, ended, produce,
+    produced,
+};
+use crate::types::TxnDecision;
 
 /// The number of partitions that [`layered`] fills before each of its checkpoints.
 const GROUP: usize = 10;
@@ -285,4 +289,127 @@ fn repair_fails_if_no_two_reads_of_an_object_agree() {
     };
     let result = repair(&mut perform, true, &mut |_| {});
     assert_eq!(result, Err(MaintenanceError::UnstableReads(key)));
+}
+
+/// A producer that writes one record to `t-0` in each transaction.
+struct Transactions {
+    cluster: TestCluster,
+    flavour: TxnFlavour,
+    producer: TestProducer,
+    sequence: i32,
+}
+
+impl Transactions {
+    /// Starts a broker whose log has a plain record at offset 0.
+    fn start(flavour: TxnFlavour) -> Self {
+        let mut cluster = TestCluster::start(&[1]);
+        cluster.create(1, &[]);
+        cluster.produce_record("t-0", 0, 1);
+        let producer = cluster.init("a");
+        Self { cluster, flavour, producer, sequence: 0 }
+    }
+
+    fn write(&mut self) {
+        if !self.flavour.is_tv2() {
+            assert_eq!(added(self.cluster.call(1, 3, add("a", self.producer, &["t-0"]))), [0]);
+        }
+        let version = self.flavour.produce;
+        let records = batch(self.producer, self.sequence, 1, true);
+        produced(self.cluster.call(1, version, produce(version, Some("a"), "t-0", records)))
+            .unwrap();
+        self.sequence += 1;
+    }
+
+    fn end(&mut self, decision: TxnDecision) {
+        let request = end("a", self.producer, decision);
+        let next = ended(self.cluster.call(1, self.flavour.end, request)).unwrap();
+        if self.flavour.is_tv2() {
+            self.producer = next;
+            self.sequence = 0;
+        }
+        self.cluster.pass_ms(50);
+    }
+
+    /// Stops the broker, overwrites the batches at some offsets of `t-0` in the journal, and repairs.
+    fn repair_without(&mut self, offsets: core::ops::Range<i64>) -> RepairReport {
+        let view = self.cluster.broker(1).inner.view();
+        let id = view.partitions().find(|it| it.topic().to_string() == "t-0").unwrap().id();
+        self.cluster.stop(1);
+        for key in self.cluster.keys("/journal/") {
+            for offset in offsets.clone() {
+                let bytes = &self.cluster.bucket.objects[&key];
+                // A change begins with its log. Its batch follows the epoch, the kind and a length.
+                let head = [&id.topic_id.0.to_be_bytes()[..], &[0; 8], &[1]].concat();
+                let is_change = |at: &usize| {
+                    bytes[*at..].starts_with(&head)
+                        && bytes[at + 29..].starts_with(&offset.to_be_bytes())
+                };
+                if let Some(at) = (0..bytes.len()).find(is_change) {
+                    self.cluster.edit(&key, |bytes| bytes[at + 50..at + 80].fill(0xee));
+                }
+            }
+        }
+        self.cluster.repair_and_start()
+    }
+}
+
+/// Runs a transaction with each decision, loses the marker of the second one, and returns the offsets
+/// that stay visible.
+fn visible_without_second_marker(flavour: TxnFlavour, decisions: &[TxnDecision]) -> Vec<i64> {
+    let mut transactions = Transactions::start(flavour);
+    for decision in decisions {
+        transactions.write();
+        transactions.end(*decision);
+    }
+    transactions.cluster.produce_record("t-0", 0, 1);
+    transactions.repair_without(4..5);
+    transactions.cluster.read("t-0", 0)
+}
+
+#[test]
+fn committed_records_stay_visible_when_their_marker_is_lost() {
+    for flavour in [TV2, CLASSIC] {
+        assert_eq!(visible_without_second_marker(flavour, &[COMMIT, COMMIT]), [0, 1, 3, 5]);
+        assert_eq!(visible_without_second_marker(flavour, &[ABORT, COMMIT, COMMIT]), [0, 3, 5, 7]);
+    }
+    assert_eq!(visible_without_second_marker(TV2, &[COMMIT, COMMIT, ABORT]), [0, 1, 3, 7]);
+}
+
+#[test]
+fn aborted_records_stay_hidden_between_committed_transactions() {
+    for flavour in [TV2, CLASSIC] {
+        assert_eq!(visible_without_second_marker(flavour, &[COMMIT, ABORT]), [0, 1, 5]);
+        assert_eq!(visible_without_second_marker(flavour, &[COMMIT, ABORT, COMMIT]), [0, 1, 5, 7]);
+        let decisions = [ABORT, ABORT, COMMIT, ABORT];
+        assert_eq!(visible_without_second_marker(flavour, &decisions), [0, 5, 9]);
+    }
+}
+
+#[test]
+fn open_transaction_keeps_its_records_before_lost_offsets() {
+    for flavour in [TV2, CLASSIC] {
+        let mut transactions = Transactions::start(flavour);
+        transactions.write();
+        (0..2).for_each(|_| _ = transactions.cluster.produce_record("t-0", 0, 1));
+        transactions.repair_without(2..3);
+        transactions.cluster.pass_ms(1_000);
+        assert_eq!(transactions.cluster.read("t-0", 0), [0]);
+        transactions.end(COMMIT);
+        assert_eq!(transactions.cluster.read("t-0", 0), [0, 1, 3]);
+    }
+}
+
+#[test]
+fn committed_transaction_that_is_entirely_within_lost_offsets_is_listed() {
+    for flavour in [TV2, CLASSIC] {
+        let mut transactions = Transactions::start(flavour);
+        transactions.write();
+        transactions.end(COMMIT);
+        transactions.cluster.produce_record("t-0", 0, 1);
+        let report = transactions.repair_without(1..3);
+        let listed = report.transactions.iter().map(|it| (it.producer_id, it.offsets.clone()));
+        assert_eq!(Vec::from_iter(listed), [(transactions.producer.0, 1..3)]);
+        // The coordinator's batches in the same journal objects are intact.
+        assert_eq!(report.lost.len(), 1, "{report:?}");
+    }
 }

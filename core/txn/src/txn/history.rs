@@ -1,0 +1,213 @@
+//! What the logs of `__transaction_state` show about the transactions of a partition that has lost
+//! offsets. A repair compares the logged decisions with the markers that remain.
+
+use verdict_collections::{ChunkMap, ChunkSet};
+
+use super::metadata::{TV2, TransactionMetadata};
+use super::records::decode_value;
+use super::state::TxnState;
+use crate::batch::{BatchHeader, RecordSource, records};
+use crate::types::{Offset, ProducerEpoch, ProducerId, TopicPartition, TxnDecision};
+
+type ProducerKey = (ProducerId, ProducerEpoch);
+
+/// What has become of a transaction that was open when the lost offsets began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OpenTxnOutcome {
+    /// It may have been aborted.
+    Unknown,
+    /// It has committed, and needs a new marker.
+    Committed,
+    /// It was not aborted, and a marker that remains or is yet to come will end it.
+    Continues,
+}
+
+/// The number of transactions whose markers have the same producer id and epoch.
+#[derive(Clone, Copy, Debug, Default)]
+struct DecisionCounts {
+    commits: u64,
+    aborts: u64,
+}
+
+/// The markers that remain in a partition.
+#[derive(Clone, Debug, Default)]
+pub struct RemainingMarkers {
+    by_offset: ChunkMap<(ProducerId, Offset), (ProducerEpoch, TxnDecision)>,
+    counts: ChunkMap<ProducerKey, DecisionCounts>,
+    /// The producers that have a batch after their last marker.
+    open: ChunkSet<ProducerId>,
+}
+
+impl RemainingMarkers {
+    /// Adds the next batch of the partition, with its decision if it is a marker.
+    pub fn add(&mut self, header: &BatchHeader, decision: Option<TxnDecision>) {
+        if !header.is_transactional() {
+            return;
+        }
+        let BatchHeader { producer_id, producer_epoch, base_offset, .. } = *header;
+        let Some(decision) = decision else {
+            self.open.insert(producer_id);
+            return;
+        };
+        self.by_offset.insert((producer_id, base_offset), (producer_epoch, decision));
+        let has_batches = self.open.remove(&producer_id);
+        let counts = self.counts.entry((producer_id, producer_epoch)).or_default();
+        match decision {
+            TxnDecision::Commit => counts.commits += 1,
+            // A marker that was sent twice must not make up for a lost one.
+            TxnDecision::Abort => counts.aborts += u64::from(has_batches),
+        }
+    }
+
+    fn counts(&self, producer: ProducerKey) -> DecisionCounts {
+        self.counts.get(&producer).copied().unwrap_or_default()
+    }
+}
+
+/// The transactions in the coordinators' logs.
+#[derive(Clone, Debug, Default)]
+pub struct TxnHistory {
+    /// The decisions that ended an epoch (KIP-890), by the epoch of the transaction's batches.
+    bumped: ChunkMap<ProducerKey, TxnDecision>,
+    /// The decisions that include each partition, without the aborts in `bumped`.
+    decided: ChunkMap<TopicPartition, ChunkMap<ProducerKey, DecisionCounts>>,
+    /// The epoch and the partitions of each undecided transaction.
+    ongoing: ChunkMap<ProducerId, (ProducerEpoch, ChunkSet<TopicPartition>)>,
+    /// The epochs of which no record is missing, and (next field) those so far in the current log.
+    complete: ChunkSet<ProducerKey>,
+    complete_so_far: ChunkSet<ProducerKey>,
+    next_offset: Offset,
+}
+
+impl TxnHistory {
+    /// Adds the next batch of the current log.
+    pub fn add(&mut self, batch: &impl RecordSource) {
+        let (header, _) = batch.header_and_payload();
+        if header.base_offset != self.next_offset {
+            self.add_gap();
+        }
+        self.next_offset = header.last_offset() + 1;
+        for record in records(batch) {
+            match record.map(|record| record.value.as_ref().map(decode_value)) {
+                Ok(Some(Ok(metadata))) => self.add_record(metadata),
+                Ok(None) => {}
+                Ok(Some(Err(_))) | Err(_) => self.add_gap(),
+            }
+        }
+        // Compaction or an earlier repair has removed records.
+        if i64::from(header.record_count) != self.next_offset - header.base_offset {
+            self.add_gap();
+        }
+    }
+
+    /// Notes that the current log may lack records at this point.
+    pub fn add_gap(&mut self) {
+        self.complete_so_far = ChunkSet::new();
+    }
+
+    /// Ends the current log.
+    pub fn end_log(&mut self) {
+        self.complete.extend(core::mem::take(&mut self.complete_so_far));
+        self.next_offset = 0;
+    }
+
+    fn add_record(&mut self, metadata: TransactionMetadata) {
+        let TransactionMetadata { producer_id, producer_epoch, state, .. } = metadata;
+        let producer = (producer_id, producer_epoch);
+        let is_bumping = metadata.client_version == TV2;
+        self.ongoing.remove(&producer_id);
+        if state == TxnState::Empty || (state == TxnState::Ongoing && is_bumping) {
+            self.complete_so_far.insert(producer);
+        }
+        let decision = match state {
+            TxnState::PrepareCommit | TxnState::CompleteCommit => TxnDecision::Commit,
+            TxnState::PrepareAbort | TxnState::CompleteAbort => TxnDecision::Abort,
+            TxnState::Ongoing => {
+                self.ongoing.insert(producer_id, (producer_epoch, metadata.partitions));
+                return;
+            }
+            TxnState::Empty | TxnState::Dead | TxnState::PrepareEpochFence => return,
+        };
+        if is_bumping {
+            self.bumped.insert((producer_id, producer_epoch.saturating_sub(1)), decision);
+        }
+        if !state.is_prepared() {
+            return;
+        }
+        for partition in metadata.partitions {
+            let counts = self.decided.entry(partition).or_default().entry(producer).or_default();
+            match decision {
+                TxnDecision::Commit => counts.commits += 1,
+                TxnDecision::Abort => counts.aborts += u64::from(!is_bumping),
+            }
+        }
+    }
+
+    fn counts(&self, partition: &TopicPartition, producer: ProducerKey) -> DecisionCounts {
+        self.decided.get(partition).and_then(|it| it.get(&producer)).copied().unwrap_or_default()
+    }
+
+    /// Returns the outcome of a producer's batches that have no marker before the lost offsets, which
+    /// end at `lost_end`.
+    #[must_use]
+    pub fn outcome(
+        &self,
+        partition: &TopicPartition,
+        markers: &RemainingMarkers,
+        producer: ProducerKey,
+        lost_end: Offset,
+    ) -> OpenTxnOutcome {
+        let (id, epoch) = producer;
+        let bumped = self.bumped.get(&producer).copied();
+        if bumped == Some(TxnDecision::Abort)
+            || (bumped.is_none() && !self.complete.contains(&producer))
+        {
+            return OpenTxnOutcome::Unknown;
+        }
+        // The markers of a transaction that the coordinator aborts have the next epoch.
+        let next_epoch = epoch.saturating_add(1);
+        let mut has_aborts = false;
+        for key in [producer, (id, next_epoch)] {
+            let aborts = self.counts(partition, key).aborts;
+            if aborts > markers.counts(key).aborts {
+                return OpenTxnOutcome::Unknown;
+            }
+            has_aborts |= aborts > 0;
+        }
+        let own_epoch = if bumped.is_some() { next_epoch } else { epoch };
+        let is_ongoing =
+            self.ongoing.get(&id).is_some_and(|(it, all)| *it == epoch && all.contains(partition));
+        let has_commit = bumped.is_some() || self.counts(partition, producer).commits > 0;
+        let next = markers.by_offset.range((id, lost_end)..=(id, Offset::MAX)).next();
+        match next.map(|(_, marker)| *marker) {
+            Some((it, TxnDecision::Commit)) if it == own_epoch => OpenTxnOutcome::Continues,
+            // That marker may end this transaction or a later one.
+            Some((_, TxnDecision::Abort)) if has_aborts => OpenTxnOutcome::Unknown,
+            None if is_ongoing => OpenTxnOutcome::Continues,
+            _ if has_commit => OpenTxnOutcome::Committed,
+            _ => OpenTxnOutcome::Unknown,
+        }
+    }
+
+    /// Returns the producers with a committed transaction whose marker the partition lacks, or with an
+    /// open one of which it has no batch. All batches of that transaction may be lost there.
+    #[must_use]
+    pub fn producers_without_trace(
+        &self,
+        partition: &TopicPartition,
+        markers: &RemainingMarkers,
+    ) -> ChunkSet<ProducerId> {
+        let mut producers = ChunkSet::new();
+        for (producer, logged) in self.decided.get(partition).into_iter().flatten() {
+            if logged.commits > markers.counts(*producer).commits {
+                producers.insert(producer.0);
+            }
+        }
+        for (id, (_, partitions)) in &self.ongoing {
+            if partitions.contains(partition) && !markers.open.contains(id) {
+                producers.insert(*id);
+            }
+        }
+        producers
+    }
+}

@@ -258,6 +258,10 @@ labels! {
     SecondPermanent: Detail = "cluster.permanent.second",
     /// Whether an outage spares the journal bucket.
     OutageScope: Detail = "bucket.outage.scope",
+    /// The data of a response from the bucket is corrupt.
+    ResponseCorrupt: Fault = "bucket.response.corrupt",
+    /// The bits of that response that are flipped.
+    CorruptBits: Detail = "bucket.response.bits",
 }
 
 impl Label {

@@ -479,4 +479,10 @@ faults! {
         effect: "The input has a transaction that stays open until the service is idle.",
         tools: &[(Rehearse, "")],
     }
+    BucketResponseCorrupt = "bucket-response-corrupt" {
+        effect: "The data of a response from the bucket is corrupt, at most once for each object. \
+                 The stored object is intact.",
+        tools: &[(Random, "")],
+        rate: Rate::per_operation(Label::ResponseCorrupt, 1_000).clustered(),
+    }
 }

@@ -58,13 +58,14 @@ exemptions! {
         reason: "`durability=os` guarantees only a prefix of the turns."
     }
     CorruptLog = "corrupt-log" {
-        scope: "While a log is corrupt, it has no final read, and its recovery and the clients \
-                that use it may fail. Any client may use the log of another topic.",
+        scope: "While a batch is corrupt that the journal no longer has, its log has no final read, \
+                and its recovery and the clients that use it may fail. Any client may use the log of \
+                another topic.",
         reason: "The only copy is unreadable, and transactions wait for their markers in it."
     }
     DataDestroyed = "data-destroyed" {
-        scope: "After data is destroyed, only received records and the final logs of intact \
-                partitions are checked. In the corrupt partition, an earlier transaction may \
+        scope: "After both checkpoints are lost while a batch is corrupt or recovery needs them, only \
+                received records and the final logs of intact partitions are checked. In the corrupt partition, an earlier transaction may \
                 hang, or commit with its producer's next one.",
         reason: "Without a checkpoint, recovery cannot tell corruption from a torn write, and may \
                  fail on direct writes or an interrupted compaction."
@@ -169,7 +170,8 @@ exemptions! {
         reason: "The format cannot reveal it."
     }
     UnrepairableDamage = "unrepairable-damage" {
-        scope: "`repair` gives up on a lost decision or on the loss of all metadata.",
+        scope: "`repair` loses a record in a bucket, or gives up on a lost decision or on the loss of all \
+                metadata. The simulator's own search finds no intact copy of the batch or of its marker.",
         reason: "No copy remains."
     }
     CrashLeftovers = "crash-leftovers" {

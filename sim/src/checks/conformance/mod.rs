@@ -13,7 +13,7 @@
 //! The checks of the [`storage_model`] engine and of [`imports`] do not need a broker.
 
 mod bucket_damage;
-
+mod bucket_objects;
 mod consumer_churn;
 mod consumer_group;
 mod consumer_heartbeats;

@@ -4,20 +4,20 @@ use std::sync::Arc;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::batch::{self, parse_marker};
-use verdict_core::cluster::{BucketOp, ClusterInput, ClusterOutput, UnknownOutcome};
+use verdict_core::cluster::{BucketOp, ClusterInput, ClusterOutput, PeerRequestId, UnknownOutcome};
 use verdict_core::config::{BrokerConfig, Durability};
 use verdict_core::damage::Damage;
-use verdict_core::in_memory;
 use verdict_core::in_memory::{InMemoryBucket, InMemoryFiles, NodeHost};
 use verdict_core::io::{
     ConnId, FileError, FileOp, FileResult, Input, IoQueue, Output, RequestId, Ticket,
 };
 use verdict_core::node::Node;
 use verdict_core::partition::Partition;
-use verdict_core::time::{Now, Timestamp};
+use verdict_core::time::Now;
 use verdict_core::types::{Offset, TopicPartition, TxnDecision};
 use verdict_core::wire::{Request, Response};
 
+use super::bucket_objects::ResponseFault;
 use super::harness::check_that;
 use super::{CheckFailure, CheckResult};
 use crate::requests::{fetch_data, fetch_partition, text};
@@ -46,6 +46,14 @@ pub(super) enum WriteFault {
     Fails,
 }
 
+/// A request to another broker.
+#[derive(Clone, Debug)]
+pub(super) struct PeerRequest {
+    pub(super) id: PeerRequestId,
+    pub(super) version: i16,
+    pub(super) request: Request,
+}
+
 /// A broker process and its bucket.
 #[derive(Clone)]
 pub(super) struct SingleBroker {
@@ -56,46 +64,29 @@ pub(super) struct SingleBroker {
     pub(super) unwritable: Option<&'static [u8]>,
     pub(super) write_fault: WriteFault,
     pub(super) faulted_writes: usize,
+    pub(super) response_fault: Option<ResponseFault>,
+    /// The requests that wait for another broker; `None` if they are lost.
+    pub(super) peer_requests: Option<Vec<PeerRequest>>,
     pub(super) node: Node,
     pub(super) files: InMemoryFiles,
     pub(super) now: Now,
     faults: Vec<String>,
     is_ready: bool,
-    is_stopped: bool,
+    pub(super) is_stopped: bool,
     pub(super) response: Option<Response>,
     requests: u64,
 }
 
 impl SingleBroker {
-    /// Starts a broker with an empty data directory. `run` must differ between starts.
-    pub(super) fn start(bucket: InMemoryBucket, run: u32) -> CheckResult<Self> {
-        let config = BrokerConfig {
-            offsets_topic_num_partitions: 1,
-            transaction_state_log_num_partitions: 1,
-            verdict_journal_bytes: 16_384,
-            verdict_lease_ms: LEASE_MS,
-            metadata_snapshot_interval: 8,
-            entropy: u128::from(run + 1) << 64,
-            ..in_memory::small().with_server_defaults()
-        };
-        let now = Now { at: Timestamp(1), wall_ms: 1_000_000 + 100_000 * i64::from(run) };
-        Self::start_node(Self::node_in_bucket(config), InMemoryFiles::default(), bucket, now)
-    }
-
     /// Creates a clustered node on the same host as the previous one.
     pub(super) fn node_in_bucket(config: BrokerConfig) -> Node {
         let config = BrokerConfig { verdict_durability: Durability::Os, ..config };
         Node::in_bucket_with_locks(config, vec!["the only host".to_owned()])
     }
 
-    /// Starts a standalone or clustered node.
-    pub(super) fn start_node(
-        node: Node,
-        files: InMemoryFiles,
-        bucket: InMemoryBucket,
-        now: Now,
-    ) -> CheckResult<Self> {
-        let mut broker = Self {
+    /// Creates the process of a standalone or clustered node.
+    pub(super) fn new(node: Node, files: InMemoryFiles, bucket: InMemoryBucket, now: Now) -> Self {
+        Self {
             bucket,
             node,
             files,
@@ -105,16 +96,22 @@ impl SingleBroker {
             unwritable: None,
             write_fault: WriteFault::None,
             faulted_writes: 0,
+            response_fault: None,
+            peer_requests: None,
             is_ready: false,
             is_stopped: false,
             response: None,
             requests: 0,
-        };
-        broker.input(Input::Start);
-        broker.run_until(TIMEOUT_MS, |broker| broker.is_ready)?;
-        check_that("the broker starts", broker.is_ready)?;
-        broker.pass_ms(LEASE_MS / 3)?;
-        Ok(broker)
+        }
+    }
+
+    /// Starts the node and waits until it is ready.
+    pub(super) fn start(mut self) -> CheckResult<Self> {
+        self.input(Input::Start);
+        self.run_until(TIMEOUT_MS, |broker| broker.is_ready)?;
+        check_that("the broker starts", self.is_ready)?;
+        self.pass_ms(LEASE_MS / 3)?;
+        Ok(self)
     }
 
     /// Stops the broker cleanly and returns its bucket.
@@ -267,14 +264,25 @@ impl NodeHost for SingleBroker {
     }
 
     fn cluster(&mut self, output: ClusterOutput) -> Option<ClusterInput> {
-        let ClusterOutput::Bucket { ticket, op } = output else { return None };
+        let (ticket, op) = match output {
+            ClusterOutput::Bucket { ticket, op } => (ticket, op),
+            ClusterOutput::Request { id, version, request, .. } => {
+                self.peer_requests.as_mut()?.push(PeerRequest { id, version, request: *request });
+                return None;
+            }
+            _ => return None,
+        };
         if self.write_fault == WriteFault::Stalls {
             self.faulted_writes += usize::from(matches!(op, BucketOp::Create { .. }));
             return None;
         }
         let fails =
             matches!(&op, BucketOp::Delete { key } if Some(key) == self.undeletable.as_ref());
-        let result = if fails { Err(UnknownOutcome) } else { Ok(self.bucket.perform(op)) };
+        let result = match &mut self.response_fault {
+            _ if fails => Err(UnknownOutcome),
+            Some(fault) => Ok(fault.perform(&mut self.bucket, op)),
+            None => Ok(self.bucket.perform(op)),
+        };
         Some(ClusterInput::Bucket { ticket, result })
     }
 

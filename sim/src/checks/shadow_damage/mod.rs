@@ -10,7 +10,9 @@
 //! 5. `check` changes nothing and finds the damage. After `repair` it finds none, the broker starts,
 //!    the report names all that is lost, and no aborted record is visible.
 //! 6. A damaged producer snapshot loses no producer of the previous one, and any other with a report.
+//! 7. `repair` loses a batch or an outcome, or gives up, only for lack of an intact copy.
 
+mod copies;
 mod fault;
 mod producers;
 mod stored_logs;
@@ -347,31 +349,45 @@ impl Experiment<'_> {
         })
     }
 
+    /// Returns whether no copy remains of what the repair would need.
+    fn may_be_unrepairable(&self, damaged: &SimDisk, plan: &RepairReport) -> bool {
+        // The first turn of a new broker may have been the only copy of its metadata.
+        let lacks_metadata = self.fault.is_in_journal()
+            && damaged.bytes("__cluster_metadata-0/00000000000000000000.log").is_empty();
+        lacks_metadata
+            || plan.unrepairable.iter().any(|damage| {
+                let log = damage
+                    .partition
+                    .as_ref()
+                    .and_then(|topic| Some((topic, self.reference.logs.get(topic)?)));
+                damage.kind == DamageKind::UnknownOutcomes
+                    && log.is_some_and(|(topic, log)| copies::has_lost_batch(damaged, topic, log))
+            })
+    }
+
     fn check_tools(&self, disk: &SimDisk, needs_operator: bool) -> ExperimentResult {
+        let damaged = disk;
         let mut disk = disk.clone();
+        let repair = |files: &mut maintenance::PerformFileOp<'_>, apply| {
+            maintenance::repair_at(files, apply, self.wall_ms, &mut |_| {})
+        };
         let before = read_only(&mut disk, |files| maintenance::check(files, &mut |_| {}))?;
         let mut exemption = None;
         if needs_operator && !before.damage.iter().any(|damage| damage.impact.needs_operator()) {
             ensure(self.is_in_deleted_log(&disk), || "check found no damage".into())?;
             exemption = Some(Exemption::DeletedLog);
         }
-        let plan = read_only(&mut disk, |files| maintenance::repair(files, false, &mut |_| {}))?;
+        let plan = read_only(&mut disk, |files| repair(files, false))?;
         if before.damage.is_empty() {
             return Ok(exemption);
         }
-        if plan.unrepairable.iter().any(|damage| damage.kind == DamageKind::UnknownOutcomes) {
-            return Ok(Some(Exemption::UnrepairableDamage));
-        }
-        // The first turn of a new broker may have been the only copy of its metadata.
-        if disk.bytes("__cluster_metadata-0/00000000000000000000.log").is_empty()
-            && self.fault.is_in_journal()
-        {
+        if !plan.unrepairable.is_empty() && self.may_be_unrepairable(damaged, &plan) {
             return Ok(Some(Exemption::UnrepairableDamage));
         }
         ensure(plan.unrepairable.is_empty(), || {
             format!("not repairable: {:?}", plan.unrepairable)
         })?;
-        let report = maintenance::repair(&mut |op| disk.perform_now(op), true, &mut |_| {})
+        let report = repair(&mut |op| disk.perform_now(op), true)
             .map_err(|error| format!("repair failed: {error}"))?;
         ensure(report == plan, || {
             format!("repair did not follow its plan; not repaired: {:?}", report.unrepairable)
@@ -386,6 +402,7 @@ impl Experiment<'_> {
             // The lost turns may have recreated the topic, and the repair reports the loss of metadata.
             if let Some(log) = repaired.logs.get(topic).filter(|log| log.id == expected.id) {
                 check_repaired(topic, expected, log, &report)
+                    .and_then(|()| copies::check_losses(damaged, topic, expected, log))
                     .map_err(|error| format!("after the repair: {error}; {report:?}"))?;
             }
         }

@@ -110,10 +110,11 @@ fn recovery_stores_a_journal_write_whose_sync_had_failed() {
 
     // Power fails as soon as recovery changes the files of a log.
     let mut is_down = false;
-    let _ = maintenance::recover(&mut |op| {
+    let mut perform = |op: FileOp| {
         is_down |= matches!(op, FileOp::Write { .. }) && op.path().contains('/');
         if is_down { Err(verdict_core::io::FileError::Io) } else { disk.perform_now(op) }
-    });
+    };
+    let _ = maintenance::recover_at(&mut perform, 0);
     assert!(is_down);
     disk.crash(&mut ChoiceSource::all_default());
     assert_eq!(disk.bytes(file)[start..start + 36], header);

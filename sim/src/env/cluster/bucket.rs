@@ -2,7 +2,7 @@
 //! already exists, and an operation without a response can still take effect, possibly much later.
 //! Requests in flight share the bandwidth of their broker. A request can hang, and on a slow bucket
 //! the latency has a long tail. The broker's `BucketQueue` reacts to both, as in the server.
-//! A LIST is [not a snapshot](super::listings).
+//! A LIST is [not a snapshot](super::listings), and a response can be [corrupt](super::corrupt_responses).
 
 use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
@@ -15,6 +15,7 @@ use verdict_core::types::PartitionId;
 use verdict_page::StepKind;
 
 use super::bucket_invariants::BucketInvariants;
+use super::corrupt_responses::CorruptResponses;
 use super::leases::JournalPut;
 use super::listings::{ListingKind, StartedListing};
 use super::{PlacedTopic, SimCluster, bucket_invariants};
@@ -70,6 +71,7 @@ pub(crate) struct ArrivedBucketOp {
 pub(crate) struct SimBucket {
     pub(crate) memory: in_memory::InMemoryBucket,
     invariants: BucketInvariants,
+    corrupt_responses: CorruptResponses,
     /// The number of brokers that a total outage affects.
     broker_count: usize,
     /// Per broker: the time until which it cannot reach the bucket.
@@ -403,6 +405,7 @@ impl SimBucket {
             if fate == BucketOpFate::ResponseLost { 0 } else { self.latency_us(scheduler) };
         if let (BucketOutcome::Bytes(data), false) = (&mut rest, fate == BucketOpFate::ResponseLost)
         {
+            self.corrupt_responses.apply(scheduler, key, data);
             let transfer_us;
             (*data, transfer_us) =
                 self.send_first_pieces(scheduler, sender, ticket, key, data.clone(), delay_us);

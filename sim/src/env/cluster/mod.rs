@@ -10,6 +10,7 @@
 
 pub(crate) mod bucket;
 pub(crate) mod bucket_invariants;
+pub(crate) mod corrupt_responses;
 mod epoch_exhaustion;
 mod leader_changes;
 mod leader_discovery;

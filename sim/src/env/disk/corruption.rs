@@ -1,5 +1,5 @@
-//! Corrupts the only copy of a batch, and later puts the original bytes back, as an operator with a
-//! backup would.
+//! Corrupts a batch. If that was its only copy, it later puts the original bytes back, as an operator
+//! with a backup would.
 
 use verdict_core::batch::BatchHeader;
 use verdict_core::io::FilePath;
@@ -16,7 +16,15 @@ const CRC_START: usize = 21;
 #[derive(Clone, Debug)]
 pub(super) enum Corruption {
     /// A flipped bit. `corrupt` is the affected batch, which begins at `start`.
-    Bit { inode: u32, position: usize, mask: u8, start: usize, corrupt: Vec<u8> },
+    Bit {
+        inode: u32,
+        position: usize,
+        mask: u8,
+        start: usize,
+        corrupt: Vec<u8>,
+        /// The segment, if the broker must restore the batch from the journal.
+        restorable: Option<FilePath>,
+    },
     /// The records of the offsets log have an unknown version.
     OffsetRecords,
 }
@@ -56,24 +64,46 @@ impl SimDisk {
             position += CRC_START;
         }
         corrupt.truncate(batch.end);
+        let dir = path.as_str().split('/').next().unwrap_or_default();
+        let restorable = self.has_journal_copy(dir, &corrupt[batch.start..]).then(|| path.clone());
         *corrupt.get_mut(position)? ^= mask;
         let inode = self.durable.files.get(&path)?.0;
         self.inodes.get_mut(&inode)?.change(|bytes| bytes[position] ^= mask);
         let corrupt = corrupt.split_off(batch.start);
-        self.corruption =
-            Some(Corruption::Bit { inode, position, mask, start: batch.start, corrupt });
+        self.corruption = Some(Corruption::Bit {
+            inode,
+            position,
+            mask,
+            start: batch.start,
+            corrupt,
+            restorable,
+        });
         Some(path)
     }
 
-    /// Returns whether [`Self::rot`] has changed something that has not been put back.
+    /// Returns whether [`Self::rot`] has changed the only copy of something, and it has not been put back.
     pub(crate) const fn is_corrupt(&self) -> bool {
-        self.corruption.is_some()
+        !matches!(self.corruption, None | Some(Corruption::Bit { restorable: Some(_), .. }))
+    }
+
+    /// Notes that a second fault has made the journal's copy useless. Returns the corrupt segment, unless
+    /// the broker has restored the batch already. The node must be down.
+    pub(crate) fn lose_journal_copy(&mut self) -> Option<FilePath> {
+        let Some(Corruption::Bit { restorable: Some(path), start, corrupt, .. }) = &self.corruption
+        else {
+            return None;
+        };
+        if !self.bytes(path.as_str()).get(*start..)?.starts_with(corrupt) {
+            return None;
+        }
+        let Some(Corruption::Bit { restorable, .. }) = &mut self.corruption else { return None };
+        restorable.take()
     }
 
     /// Undoes [`Self::rot`], unless the node has replaced those bytes. The node must be down.
     pub(crate) fn undo_corruption(&mut self) {
         match self.corruption.take() {
-            Some(Corruption::Bit { inode, position, mask, start, corrupt }) => {
+            Some(Corruption::Bit { inode, position, mask, start, corrupt, .. }) => {
                 self.write_back();
                 let Some(contents) = self.inodes.get_mut(&inode) else { return };
                 contents.change(|bytes| {

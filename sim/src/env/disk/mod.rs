@@ -9,6 +9,7 @@
 //! * Operations in one I/O queue complete in order, each with a random latency.
 //! * A sync in the sync queue covers the data written before it was submitted, and nothing later.
 
+mod copies;
 mod corruption;
 mod damage;
 mod dir_entries;

@@ -1,5 +1,6 @@
 //! Damages or edits the disk of a node while it is down.
 
+use verdict_core::io::FilePath;
 use verdict_core::marks::Mark;
 use verdict_core::types::TRANSACTION_STATE_TOPIC;
 use verdict_page::StepKind;
@@ -13,6 +14,13 @@ use crate::faults::{Action, Fault};
 use crate::history::Event;
 use crate::marks;
 use crate::requests::TOPIC;
+
+/// Records that the only copy of a batch in this file is corrupt.
+fn note_corrupt_log(env: &mut Env, path: &FilePath) {
+    let dir = path.as_str().split('/').next().unwrap_or_default();
+    let part = dir.strip_prefix(TOPIC).and_then(|suffix| suffix.strip_prefix('-')?.parse().ok());
+    env.history.push(env.now_us, 0, Event::Corrupted { part });
+}
 
 impl Broker {
     /// Applies scripted and random changes to the disk after the node has stopped.
@@ -65,16 +73,18 @@ impl Broker {
             // A clustered broker's disk is not the only copy of the data.
             if self.is_clustered() {
                 self.has_rot = true;
-            } else {
-                let dir = path.as_str().split('/').next().unwrap_or_default();
-                let part = dir
-                    .strip_prefix(TOPIC)
-                    .and_then(|suffix| suffix.strip_prefix('-')?.parse().ok());
-                env.history.push(env.now_us, 0, Event::Corrupted { part });
+            } else if self.disk.is_corrupt() {
+                note_corrupt_log(env, &path);
             }
             env.profile.set_rate(Fault::Corrupt, 0);
         }
-        if !self.is_clustered() && !self.disk.has_checkpoint() && has_lasting_damage(&env.history) {
+        if self.is_clustered() || self.disk.has_checkpoint() {
+            return;
+        }
+        if let Some(path) = self.disk.lose_journal_copy() {
+            note_corrupt_log(env, &path);
+        }
+        if has_lasting_damage(&env.history) {
             env.note_destroyed();
         }
     }

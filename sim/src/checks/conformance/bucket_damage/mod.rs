@@ -1,91 +1,140 @@
-//! Damages one object of a bucket at a random time, and checks the recovery rules:
+//! Damages one object of a bucket, or only the responses for it, and checks the rules for damage:
 //!
 //! * A broker starts, and serves exactly the acknowledged records or reports the partition.
-//! * Putting the object back restores everything, even after garbage collection has run.
+//! * A corrupt response loses nothing and is not reported as damage, by a broker or by a tool.
+//! * Damage outside the segments loses nothing if its broker then writes a few checkpoints or stops
+//!   cleanly.
+//! * Putting the object back restores everything without a restart, even after garbage collection.
 //! * A check finds whatever a broker reports, and nothing in an intact bucket.
-//! * After a repair the check is clean, every missing record has been named, no aborted record is
-//!   visible, and no offset is assigned again.
+//! * After a [`repair`] the check is clean, no aborted record is visible, and no offset is assigned
+//!   again. Every missing record has been named, and had no intact [copy](copies).
 
+mod copies;
+mod damaged_object;
+mod handover;
+mod repair;
+mod setup;
 mod workload;
 
 use bytes::Bytes;
-use verdict_collections::ChunkMap;
-use verdict_core::cluster::maintenance::{self, MaintenanceError};
-use verdict_core::damage::{Damage, RepairReport};
 use verdict_core::in_memory::InMemoryBucket;
 use verdict_core::types::TopicPartition;
 
-use self::workload::{PARTITIONS, Workload, WrittenBatch};
+use self::damaged_object::DamagedObject;
+use self::handover::BrokerPair;
+use self::setup::{Setup, Sizes};
+use self::workload::{Workload, pick};
+use super::bucket_objects::{ObjectKind, ResponseFault};
 use super::harness::{check_eq, check_that};
 use super::single_broker::{LEASE_MS, SingleBroker, TOPIC};
 use super::{CheckFailure, CheckResult};
 use crate::env::Env;
-use crate::faults::choices::{Choices, Label, one_of};
+use crate::faults::choices::one_of;
+use crate::history::Exemption;
 
-/// The number of transactional producers.
-const PRODUCERS: u32 = 2;
-/// The run number of the first start after the workload.
-const RECOVERY_RUN: u32 = 10;
+/// The number of faults that are tried, each on its own copy of the broker and the bucket.
+const EXPERIMENTS: usize = 4;
+/// The number of checkpoints within which a small broker has verified all that it keeps.
+const VERIFYING_CHECKPOINTS: usize = 4;
+/// The longest time until a broker reads a damaged object again.
+const RETRY_MS_MAX: u64 = 30_000;
 
-/// An object that was damaged, with its original content.
-struct DamagedObject {
-    key: String,
-    original: Bytes,
-    how: &'static str,
+/// The time at which the bucket is damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Moment {
+    /// No object is damaged, but responses are corrupt from now on.
+    ResponsesOnly,
+    DuringWorkload,
+    /// After a move to another broker, which has not yet read the partitions.
+    DuringHandover,
+    BeforeEnding,
+    /// After the broker has stopped or crashed.
+    BeforeTakeover,
 }
 
-fn pick(env: &mut Env, n: usize) -> usize {
-    env.choices.below(Label::Exam, n as u32) as usize
+/// The way in which the broker's process ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ending {
+    Crash,
+    CleanStop,
+    CrashAfterVerification,
 }
 
-fn failure(error: &MaintenanceError) -> CheckFailure {
-    CheckFailure(error.to_string())
+/// The course of one experiment.
+#[derive(Clone, Copy, Debug)]
+struct Plan {
+    moment: Moment,
+    has_handover: bool,
+    ending: Ending,
 }
 
-fn find_damage(bucket: &InMemoryBucket) -> CheckResult<Vec<Damage>> {
-    let report = maintenance::check(&mut |op| Ok(bucket.peek(&op)), &mut |_| {});
-    Ok(report.map_err(|error| failure(&error))?.damage)
+impl Plan {
+    fn draw(env: &mut Env) -> Self {
+        let moment = one_of! { |sum| pick(env, sum);
+            weight 3 => Moment::BeforeTakeover,
+            weight 3 => Moment::BeforeEnding,
+            weight 2 => Moment::DuringWorkload,
+            weight 1 => Moment::DuringHandover,
+            weight 2 => Moment::ResponsesOnly,
+        };
+        let has_handover = moment == Moment::DuringHandover || pick(env, 8) == 7;
+        let endings = [Ending::Crash, Ending::CleanStop, Ending::CrashAfterVerification];
+        Self { moment, has_handover, ending: endings[pick(env, endings.len())] }
+    }
+
+    /// Returns whether the broker gets the chance to write the damaged object's content again.
+    fn lets_broker_heal(self, damaged: &DamagedObject) -> bool {
+        self.moment != Moment::BeforeTakeover
+            && self.ending != Ending::Crash
+            && !damaged.kind.has_segments()
+    }
 }
 
-/// Runs a workload over one or two runs of a broker, damages an object during or after the last
-/// run, and checks the recovery.
+/// One fault, and what has been written until then.
+struct Experiment {
+    plan: Plan,
+    setup: Setup,
+    workload: Workload,
+    damaged: Option<DamagedObject>,
+}
+
+/// Runs a workload over one or two runs of a broker, and continues the last run with several faults.
 pub(super) fn damage_one_object(env: &mut Env) -> CheckResult {
-    let mut workload = Workload::default();
-    let mut bucket = InMemoryBucket::default();
-    let mut damaged = None;
-    let runs = 1 + pick(env, 2) as u32;
-    for run in 0..runs {
-        let mut broker = SingleBroker::start(bucket, run)?;
-        if run == 0 {
-            Workload::create_topic(&mut broker)?;
+    let mut setup = Setup::new(Sizes::ALL[pick(env, Sizes::ALL.len())]);
+    let mut workload = Workload::new(setup.sizes);
+    let mut broker = setup.start(InMemoryBucket::default())?;
+    Workload::create_topic(&mut broker)?;
+    if pick(env, 2) == 1 {
+        workload.run_steps(env, &mut broker, 50)?;
+        workload.end_transactions(env, &mut broker)?;
+        let bucket = if pick(env, 2) == 0 { broker.stop()? } else { broker.kill()? };
+        if pick(env, 2) == 1 {
+            check_misplaced_seal(setup.clone(), bucket.clone())?;
         }
-        let steps = 4 + pick(env, 50);
-        let damage_at = (run + 1 == runs).then(|| pick(env, 2 * steps));
-        for step in 0..steps {
-            if damage_at == Some(step) {
-                damaged = Some(damage(env, &mut broker.bucket)?);
-            }
-            run_step(env, &mut workload, &mut broker)?;
-        }
-        (0..PRODUCERS).try_for_each(|name| workload.end(&mut broker, name, pick(env, 2) == 0))?;
-        bucket = if pick(env, 2) == 0 { broker.stop()? } else { broker.kill()? };
+        broker = setup.start(bucket)?;
     }
-    if damaged.is_none() && pick(env, 4) == 3 {
-        check_misplaced_seal(bucket.clone())?;
+    workload.run_steps(env, &mut broker, 60)?;
+    for _ in 0..EXPERIMENTS {
+        let plan = Plan::draw(env);
+        let mut experiment =
+            Experiment { plan, setup: setup.clone(), workload: workload.clone(), damaged: None };
+        let result = experiment.run(env, broker.clone());
+        let fault = match &experiment.damaged {
+            Some(damaged) => damaged.to_string(),
+            None => format!("{:?}", experiment.setup.response_fault),
+        };
+        env.trace_line(0, || format!("damage in a bucket: {fault}; {plan:?}"));
+        result.map_err(|CheckFailure(what)| CheckFailure(format!("{fault}; {plan:?}: {what}")))?;
     }
-    let damaged = damaged.map_or_else(|| damage(env, &mut bucket), Ok)?;
-    check_recovery(workload, bucket, &damaged).map_err(|CheckFailure(what)| {
-        CheckFailure(format!("{} was {}: {what}", damaged.key, damaged.how))
-    })
+    Ok(())
 }
 
 /// Checks that a seal is reported if only corrupt objects follow it, because it may hide records.
-fn check_misplaced_seal(bucket: InMemoryBucket) -> CheckResult {
-    let mut broker = SingleBroker::start(bucket, RECOVERY_RUN)?;
+fn check_misplaced_seal(mut setup: Setup, bucket: InMemoryBucket) -> CheckResult {
+    let mut broker = setup.start(bucket)?;
     broker.pass_ms(4 * LEASE_MS)?;
     let earlier = broker.bucket.clone();
-    let mut successor = SingleBroker::start(earlier.clone(), RECOVERY_RUN + 1)?;
-    let sealed = std::mem::take(&mut successor.bucket);
+    let sealed = setup.start(earlier.clone())?.bucket;
     broker.pass_ms(LEASE_MS)?;
     let mut bucket = broker.kill()?;
     let is_later = |key: &&String| key.contains("/journal/") && !earlier.objects.contains_key(*key);
@@ -94,7 +143,7 @@ fn check_misplaced_seal(bucket: InMemoryBucket) -> CheckResult {
         let bytes = sealed.objects.get(&key).cloned().unwrap_or(Bytes::from_static(b"corrupt"));
         bucket.objects.insert(key, bytes);
     }
-    let mut broker = SingleBroker::start(bucket, RECOVERY_RUN + 2)?;
+    let mut broker = setup.start(bucket)?;
     broker.pass_ms(LEASE_MS)?;
     check_that(
         "a seal that only corrupt objects follow is reported",
@@ -102,81 +151,93 @@ fn check_misplaced_seal(bucket: InMemoryBucket) -> CheckResult {
     )
 }
 
-fn run_step(env: &mut Env, workload: &mut Workload, broker: &mut SingleBroker) -> CheckResult {
-    let name = pick(env, PRODUCERS as usize) as u32;
-    one_of! { |sum| pick(env, sum);
-        weight 4 => workload.write(broker, None, pick(env, PARTITIONS)).map(drop),
-        weight 5 => workload.write(broker, Some(name), pick(env, PARTITIONS)).map(drop),
-        weight 2 => workload.end(broker, name, pick(env, 2) == 0),
-        weight 1 => broker.pass_ms(LEASE_MS),
-    }
-}
-
-/// Damages a random object. The kind is chosen first, because most objects are journal objects.
-fn damage(env: &mut Env, bucket: &mut InMemoryBucket) -> CheckResult<DamagedObject> {
-    check_eq("damage in an intact bucket", find_damage(bucket)?, Vec::new())?;
-    let mut kinds: ChunkMap<usize, Vec<&String>> = ChunkMap::new();
-    for key in bucket.objects.keys() {
-        let parts = [
-            "/journal/",
-            ".copy",
-            "metadata/",
-            "/checkpoint/",
-            "/shared/",
-            "segments/",
-            "snapshots/",
-        ];
-        if let Some(kind) = parts.iter().position(|part| key.contains(part)) {
-            kinds.entry(kind).or_default().push(key);
+impl Experiment {
+    fn run(&mut self, env: &mut Env, mut broker: SingleBroker) -> CheckResult {
+        if self.plan.moment == Moment::ResponsesOnly {
+            let kind = ObjectKind::ALL.get(pick(env, 2 * ObjectKind::ALL.len())).copied();
+            self.setup.response_fault = Some(ResponseFault::new(kind, pick(env, 1 << 24) as u32));
+            broker.response_fault.clone_from(&self.setup.response_fault);
         }
+        self.damage_at(Moment::DuringWorkload, env, &mut broker.bucket)?;
+        self.workload.run_steps(env, &mut broker, 30)?;
+        self.workload.end_transactions(env, &mut broker)?;
+        if self.plan.has_handover {
+            let second = self.setup.new_broker(2, InMemoryBucket::default());
+            let pair = BrokerPair::begin_handover(&mut broker, second)?;
+            self.damage_at(Moment::DuringHandover, env, &mut pair.first.bucket)?;
+            pair.finish()?;
+        }
+        self.damage_at(Moment::BeforeEnding, env, &mut broker.bucket)?;
+        if self.plan.ending == Ending::CrashAfterVerification {
+            for _ in 0..VERIFYING_CHECKPOINTS {
+                self.workload.cause_checkpoint(env, &mut broker)?;
+            }
+        }
+        let is_clean = self.plan.ending == Ending::CleanStop;
+        let mut bucket = if is_clean { broker.stop()? } else { broker.kill()? };
+        self.damage_at(Moment::BeforeTakeover, env, &mut bucket)?;
+        let bucket = self.check_takeover(bucket)?;
+        let without_copy = self.damaged.as_ref().filter(|it| !self.plan.lets_broker_heal(it));
+        let has_lost =
+            repair::check_repair(&mut self.setup, &mut self.workload, bucket, without_copy)?;
+        env.exempts(Exemption::UnrepairableDamage, has_lost);
+        Ok(())
     }
-    let (kind, keys) = kinds.iter().nth(pick(env, kinds.len())).expect("the index is in range");
-    let key = keys[pick(env, keys.len())].clone();
-    let original = bucket.objects[&key].clone();
-    let mut bytes = original.to_vec();
-    let at = pick(env, original.len());
-    // Only journal and metadata objects record their own number.
-    let how = ["deleted", "flipped", "zeroed", "truncated", "misdirected"];
-    let how = how[pick(env, if *kind <= 2 { 5 } else { 4 })];
-    match how {
-        "flipped" => bytes[at] ^= 1 << pick(env, 8),
-        "zeroed" => bytes[at / 512 * 512..].iter_mut().take(512).for_each(|byte| *byte = 0),
-        "truncated" => bytes.truncate(at),
-        "misdirected" => bytes = bucket.objects[keys[pick(env, keys.len())]].to_vec(),
-        _ => {}
-    }
-    if how == "deleted" {
-        bucket.objects.remove(&key);
-    } else {
-        bucket.objects.insert(key.clone(), bytes.into());
-    }
-    Ok(DamagedObject { key, original, how })
-}
 
-fn check_recovery(
-    workload: Workload,
-    bucket: InMemoryBucket,
-    damaged: &DamagedObject,
-) -> CheckResult {
-    let mut broker = SingleBroker::start(bucket, RECOVERY_RUN)?;
-    let is_whole = check_served_or_reported(&workload, &mut broker)?;
-    let has_copy = ["metadata/", "snapshots/"].iter().any(|prefix| damaged.key.starts_with(prefix));
-    check_that("the copy replaces a metadata object", is_whole || !has_copy)?;
-    broker.pass_ms(4 * LEASE_MS)?;
-    let bucket = broker.stop()?;
-    if !is_whole {
-        let found = find_damage(&bucket)?;
-        check_that(
-            "the check finds the damage",
-            found.iter().any(|damage| damage.impact.needs_operator()),
-        )?;
-        let mut restored = bucket.clone();
-        restored.objects.insert(damaged.key.clone(), damaged.original.clone());
-        let mut broker = SingleBroker::start(restored, RECOVERY_RUN + 1)?;
-        let is_whole = check_served_or_reported(&workload, &mut broker)?;
-        check_that("putting the object back restores everything", is_whole)?;
+    fn damage_at(
+        &mut self,
+        moment: Moment,
+        env: &mut Env,
+        bucket: &mut InMemoryBucket,
+    ) -> CheckResult {
+        if moment != self.plan.moment {
+            return Ok(());
+        }
+        check_eq("damage in an intact bucket", self.setup.find_damage(bucket)?, Vec::new())?;
+        let kinds: &[ObjectKind] = one_of! { |sum| pick(env, sum);
+            weight 2 => &ObjectKind::ALL,
+            // These have the only copy of most records.
+            weight 2 => &[ObjectKind::Journal, ObjectKind::Layer, ObjectKind::Segment],
+            weight 1 => &[ObjectKind::Checkpoint, ObjectKind::Handover, ObjectKind::Journal],
+        };
+        self.damaged = Some(DamagedObject::inject(env, bucket, kinds));
+        Ok(())
     }
-    check_repair(workload, bucket)
+
+    /// Starts and stops the next broker, and returns its bucket.
+    fn check_takeover(&mut self, bucket: InMemoryBucket) -> CheckResult<InMemoryBucket> {
+        let mut broker = self.setup.start(bucket)?;
+        let is_whole = check_served_or_reported(&self.workload, &mut broker)?;
+        broker.pass_ms(4 * LEASE_MS)?;
+        let Some(damaged) = &self.damaged else {
+            check_eq("damage after a corrupt response", broker.damage().next(), None)?;
+            let bucket = broker.stop()?;
+            check_eq("damage that a check finds", self.setup.find_damage(&bucket)?, Vec::new())?;
+            return Ok(bucket);
+        };
+        if damaged.kind.is_redundant() || self.plan.lets_broker_heal(damaged) {
+            let outage = broker.damage().find(|damage| damage.impact.needs_operator());
+            check_eq("damage that needs a repair, although a copy existed", outage, None)?;
+        }
+        if is_whole {
+            return broker.stop();
+        }
+        let mut running = broker.clone();
+        damaged.put_back(&mut running.bucket);
+        running.pass_ms(RETRY_MS_MAX + LEASE_MS)?;
+        let is_whole = check_served_or_reported(&self.workload, &mut running)?;
+        check_that("putting the object back restores everything without a restart", is_whole)?;
+
+        let bucket = broker.stop()?;
+        let found = self.setup.find_damage(&bucket)?;
+        let is_found = found.iter().any(|damage| damage.impact.needs_operator());
+        check_that("the check finds the damage", is_found)?;
+        let mut restored = bucket.clone();
+        damaged.put_back(&mut restored);
+        let is_whole = check_served_or_reported(&self.workload, &mut self.setup.start(restored)?)?;
+        check_that("putting the object back restores everything", is_whole)?;
+        Ok(bucket)
+    }
 }
 
 /// Returns whether all partitions are served completely.
@@ -206,58 +267,4 @@ fn check_served_or_reported(workload: &Workload, broker: &mut SingleBroker) -> C
         is_whole = false;
     }
     Ok(is_whole)
-}
-
-fn check_repair(mut workload: Workload, mut bucket: InMemoryBucket) -> CheckResult {
-    let before = bucket.clone();
-    let report = maintenance::repair(&mut |op| Ok(bucket.perform(op)), true, &mut |_| {});
-    let report = report.map_err(|error| failure(&error))?;
-    check_eq("damage after the repair", find_damage(&bucket)?, Vec::new())?;
-    for bytes in report.damage.iter().filter_map(|damage| before.objects.get(&damage.file)) {
-        let is_kept = bucket.with_prefix("quarantine").any(|(_, kept)| kept == bytes);
-        check_that("the repair keeps the damaged object", is_kept)?;
-    }
-    if report.actions.is_empty() {
-        return Ok(());
-    }
-    let mut broker = SingleBroker::start(bucket, RECOVERY_RUN + 2)?;
-    for partition in 0..PARTITIONS {
-        let last = workload.written[partition].keys().next_back().copied();
-        let offset = workload.write(&mut broker, None, partition)?;
-        check_that("no offset is assigned again", Some(offset) > last)?;
-        check_losses_are_named(&workload, &mut broker, partition, &report)?;
-    }
-    check_eq("damage that the broker finds after the repair", broker.damage().next(), None)
-}
-
-fn check_losses_are_named(
-    workload: &Workload,
-    broker: &mut SingleBroker,
-    partition: usize,
-    report: &RepairReport,
-) -> CheckResult {
-    let name = TopicPartition::new(TOPIC, partition as i32);
-    let written = &workload.written[partition];
-    let read = broker.read(name.partition)?;
-    check_that(&format!("{name} is served after the repair"), read.end.is_some())?;
-    for (offset, payload) in &read.visible {
-        let is_expected =
-            written.get(offset).is_some_and(|batch| batch.is_visible && batch.payload == payload);
-        check_that(&format!("{name} has no aborted or unknown record at {offset}"), is_expected)?;
-    }
-    let missing =
-        written.iter().filter(|(at, batch)| batch.is_visible && !read.visible.contains_key(at));
-    for (offset, WrittenBatch { transaction, .. }) in missing {
-        let is_named =
-            report.lost.iter().any(|loss| loss.partition == name && loss.offsets.contains(offset));
-        check_that(&format!("the repair names the loss of {name} at {offset}"), is_named)?;
-        let Some((producer_id, _)) = transaction else { continue };
-        for at in read.visible.keys().filter(|at| written[at].transaction == *transaction) {
-            let mut named = report.transactions.iter().filter(|txn| txn.partition == name);
-            let is_named =
-                named.any(|txn| txn.producer_id == *producer_id && txn.offsets.contains(at));
-            check_that(&format!("the repair names the partial transaction at {at}"), is_named)?;
-        }
-    }
-    Ok(())
 }

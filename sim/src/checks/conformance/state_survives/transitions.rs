@@ -77,7 +77,7 @@ fn start_declaring(
         }
     };
     node.declare_topics(DeclaredTopics::parse(topics).map_err(failure)?);
-    let mut broker = SingleBroker::start_node(node, files, bucket, now)?;
+    let mut broker = SingleBroker::new(node, files, bucket, now).start()?;
     for (conn, (user, host)) in (0..).map(ConnId).zip(USERS.into_iter().zip(HOSTS)) {
         broker.input(Input::ConnectionOpened { conn, host: host.into() });
         broker.input(Input::LoggedIn { conn, principal: Principal::user(user) });
@@ -199,7 +199,7 @@ pub(super) fn apply(run: &mut Run<'_>, done: &mut Vec<Transition>) -> CheckResul
         is_stopped |= transition == BackupAndRestore;
         stored = match (transition, stored) {
             (BackupAndRestore, stored) => back_up_and_restore(run, stored)?,
-            (Repair, stored) => repair(stored)?,
+            (Repair, stored) => repair(stored, run.broker.now.wall_ms)?,
             (ExportAndImport, Stored::Directory(files)) => {
                 run.model.deleted_topics.clear();
                 export_and_import(files)?
@@ -248,7 +248,8 @@ pub(super) fn check_lost_journal(run: &mut Run<'_>) -> CheckResult {
         bytes[used.saturating_sub(zeroed_bytes) / 512 * 512..].fill(0);
         zeroed_bytes > 0
     });
-    let report = maintenance::repair(&mut |op| files.perform(op), true, &mut |_| {});
+    let now_ms = run.broker.now.wall_ms;
+    let report = maintenance::repair_at(&mut |op| files.perform(op), true, now_ms, &mut |_| {});
     check_eq("unrepairable damage", report.map_err(failure)?.unrepairable.last(), None)?;
     restart(run, Stored::Directory(files))?;
     let after = describe::metadata(run)?;
@@ -258,16 +259,17 @@ pub(super) fn check_lost_journal(run: &mut Run<'_>) -> CheckResult {
     Err(CheckFailure(format!("after the loss of the journal: {}", difference(&before, &after))))
 }
 
-fn repair(mut stored: Stored) -> CheckResult<Stored> {
+fn repair(mut stored: Stored, now_ms: i64) -> CheckResult<Stored> {
     let report = match &mut stored {
         Stored::Directory(files) => {
-            maintenance::repair(&mut |op| files.perform(op), true, &mut |_| {}).map_err(failure)?
+            maintenance::repair_at(&mut |op| files.perform(op), true, now_ms, &mut |_| {})
+                .map_err(failure)?
         }
         Stored::Bucket(bucket) => {
             cluster::maintenance::erase_credentials(&mut |op| Ok(bucket.perform(op)), true)
                 .map_err(failure)?;
-            cluster::maintenance::repair(&mut |op| Ok(bucket.perform(op)), true, &mut |_| {})
-                .map_err(failure)?
+            let perform = &mut |op| Ok(bucket.perform(op));
+            cluster::maintenance::repair_at(perform, true, now_ms, &mut |_| {}).map_err(failure)?
         }
     };
     check_eq("damage in an intact store", report.damage.first(), None)?;
@@ -327,7 +329,8 @@ fn back_up_and_restore(run: &mut Run<'_>, mut stored: Stored) -> CheckResult<Sto
         .with_storage(|storage| backup::restore(target, number, storage, &mut Clock(0)))
         .map_err(failure)?;
     if let Stored::Directory(files) = &mut stored {
-        maintenance::recover(&mut |op| files.perform(op)).map_err(failure)?;
+        maintenance::recover_at(&mut |op| files.perform(op), run.broker.now.wall_ms)
+            .map_err(failure)?;
     }
     Ok(stored)
 }

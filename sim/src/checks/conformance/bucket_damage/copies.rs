@@ -1,0 +1,77 @@
+//! Finds the intact copies of batches in a bucket.
+//!
+//! The search knows only Kafka's batch format, and tries every position of every object. It shares no
+//! code with the broker's readers, so it does not miss what they miss.
+
+use verdict_collections::ChunkSet;
+use verdict_core::types::{Offset, ProducerId};
+
+/// The size of a batch's header.
+const HEADER_BYTES: usize = 61;
+/// The position of the first byte that the CRC covers.
+const CRC_START: usize = 21;
+const CONTROL_FLAG: u8 = 0x20;
+
+/// Identifies a batch of the workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum BatchId {
+    /// No two records of the workload have the same content.
+    Record { offset: Offset, crc: u32 },
+    /// The markers in different partitions can be equal.
+    Marker { offset: Offset, producer_id: ProducerId },
+}
+
+impl BatchId {
+    /// Returns the identity that a produced batch has at this offset.
+    pub(super) fn of_record(batch: &[u8], offset: Offset) -> Self {
+        let crc = field(batch, 17).expect("a batch has a header");
+        Self::Record { offset, crc: u32::from_be_bytes(crc) }
+    }
+
+    /// Parses the batch at the start of `bytes`, if there is one with a valid CRC.
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        if bytes.get(16) != Some(&2) {
+            return None;
+        }
+        let size = 12 + u32::from_be_bytes(field(bytes, 8)?) as usize;
+        let batch = bytes.get(..size).filter(|_| size >= HEADER_BYTES)?;
+        let crc = u32::from_be_bytes(field(batch, 17)?);
+        if crc32c::crc32c(&batch[CRC_START..]) != crc {
+            return None;
+        }
+        let offset = i64::from_be_bytes(field(batch, 0)?);
+        if batch[22] & CONTROL_FLAG == 0 {
+            return Some(Self::Record { offset, crc });
+        }
+        Some(Self::Marker { offset, producer_id: i64::from_be_bytes(field(batch, 43)?) })
+    }
+}
+
+fn field<const N: usize>(bytes: &[u8], position: usize) -> Option<[u8; N]> {
+    bytes.get(position..)?.first_chunk().copied()
+}
+
+/// Returns the intact batches in some objects.
+pub(super) fn batches_in<'a>(objects: impl IntoIterator<Item = &'a [u8]>) -> ChunkSet<BatchId> {
+    let mut found = ChunkSet::new();
+    for object in objects {
+        found.extend((0..object.len()).filter_map(|position| BatchId::parse(&object[position..])));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::workloads::client::records::{NO_PRODUCER, batch};
+
+    #[test]
+    fn batch_is_found_at_any_position_unless_a_bit_is_flipped() {
+        let batch = batch(NO_PRODUCER, 1, &[7]);
+        let mut object = [b"header", &batch[..], b"trailer"].concat();
+        let found = Vec::from_iter(batches_in([&object[..]]));
+        assert_eq!(found, [BatchId::of_record(&batch, 0)]);
+        object[batch.len()] ^= 1;
+        assert!(batches_in([&object[..]]).is_empty());
+    }
+}

@@ -1,0 +1,150 @@
+//! Repairs a bucket, and checks that every loss is both named and necessary.
+
+use verdict_collections::ChunkSet;
+use verdict_core::damage::RepairReport;
+use verdict_core::in_memory::InMemoryBucket;
+use verdict_core::types::{Offset, TopicPartition};
+
+use super::copies::{BatchId, batches_in};
+use super::damaged_object::DamagedObject;
+use super::setup::Setup;
+use super::workload::{PARTITIONS, Workload, WrittenBatch, WrittenLog};
+use crate::checks::conformance::CheckResult;
+use crate::checks::conformance::harness::{check_eq, check_that};
+use crate::checks::conformance::single_broker::{PartitionRead, TOPIC};
+
+/// A bucket before and after its repair, and what consumers then read.
+struct Repaired<'a> {
+    workload: &'a Workload,
+    before: InMemoryBucket,
+    after: InMemoryBucket,
+    report: RepairReport,
+    reads: Vec<PartitionRead>,
+}
+
+/// Returns whether the repair has lost records. It may lose only those of `damaged`.
+pub(super) fn check_repair(
+    setup: &mut Setup,
+    workload: &mut Workload,
+    mut bucket: InMemoryBucket,
+    damaged: Option<&DamagedObject>,
+) -> CheckResult<bool> {
+    let before = bucket.clone();
+    let plan = setup.repair(&mut bucket, false)?;
+    check_that("a dry run changes nothing", bucket == before)?;
+    let report = setup.repair(&mut bucket, true)?;
+    check_eq("the report of the dry run", &plan, &report)?;
+    check_eq("damage after the repair", setup.find_damage(&bucket)?, Vec::new())?;
+    for bytes in report.damage.iter().filter_map(|damage| before.objects.get(&damage.file)) {
+        let is_kept = bucket.with_prefix("quarantine").any(|(_, kept)| kept == bytes);
+        check_that("the repair keeps the damaged object", is_kept)?;
+    }
+    if bucket == before {
+        return Ok(false);
+    }
+    let mut broker = setup.start(bucket.clone())?;
+    let mut reads = Vec::new();
+    for partition in 0..PARTITIONS {
+        let last = workload.written[partition].keys().next_back().copied();
+        let offset = workload.write(&mut broker, None, partition)?;
+        check_that("no offset is assigned again", Some(offset) > last)?;
+        reads.push(broker.read(partition as i32)?);
+    }
+    check_eq("damage that the broker finds after the repair", broker.damage().next(), None)?;
+    Repaired { workload, before, after: bucket, report, reads }.check(damaged)
+}
+
+fn name(partition: usize) -> TopicPartition {
+    TopicPartition::new(TOPIC, partition as i32)
+}
+
+impl Repaired<'_> {
+    fn check(&self, damaged: Option<&DamagedObject>) -> CheckResult<bool> {
+        let mut has_lost = false;
+        for (partition, read) in self.reads.iter().enumerate() {
+            let name = name(partition);
+            let written = &self.workload.written[partition];
+            check_that(&format!("{name} is served after the repair"), read.end.is_some())?;
+            for (offset, payload) in &read.visible {
+                let is_expected =
+                    written.get(offset).is_some_and(|it| it.is_visible && it.payload == payload);
+                let rule = format!("{name} has no aborted or unknown record at {offset}");
+                check_that(&rule, is_expected)?;
+            }
+            has_lost |= self.missing(partition).next().is_some();
+        }
+        if !has_lost {
+            return Ok(false);
+        }
+        let copies = damaged.map(|damaged| damaged.copies_in(&self.before));
+        let stored = batches_in(self.before.objects.values().map(|object| &object[..]));
+        let quarantined = batches_in(self.after.with_prefix("quarantine").map(|(_, it)| &it[..]));
+        for partition in 0..PARTITIONS {
+            for (offset, batch) in self.missing(partition) {
+                let record = format!("{} at {offset}", name(partition));
+                let is_necessary = damaged.zip(copies.as_ref()).is_some_and(|(damaged, copies)| {
+                    !copies.contains(&batch.id) || self.is_outcome_lost(batch, damaged, copies)
+                });
+                let rule = format!("{record} must be readable, because an intact copy existed");
+                check_that(&rule, is_necessary)?;
+                let is_kept = quarantined.contains(&batch.id) || !stored.contains(&batch.id);
+                check_that(&format!("the repair keeps the dropped batch of {record}"), is_kept)?;
+                self.check_loss_is_named(partition, offset, batch)?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the plain and committed records that consumers do not receive.
+    fn missing(&self, partition: usize) -> impl Iterator<Item = (Offset, &WrittenBatch)> {
+        let visible = &self.reads[partition].visible;
+        let written = self.workload.written[partition].iter().map(|(offset, it)| (*offset, it));
+        written.filter(|(offset, batch)| batch.is_visible && !visible.contains_key(offset))
+    }
+
+    /// Returns whether the log no longer shows that a batch was committed. The log state shows that for
+    /// the markers in segments.
+    fn is_outcome_lost(
+        &self,
+        batch: &WrittenBatch,
+        damaged: &DamagedObject,
+        copies: &ChunkSet<BatchId>,
+    ) -> bool {
+        let Some(marker) = batch.marker else { return false };
+        let has_marker = |log: &&WrittenLog| log.values().any(|other| other.marker == Some(marker));
+        let may_be_of_other_log = self.workload.written.iter().filter(has_marker).count() > 1;
+        !damaged.kind.has_segments()
+            && batches_in([&damaged.original[..]]).contains(&marker)
+            && (may_be_of_other_log || !copies.contains(&marker))
+    }
+
+    fn check_loss_is_named(
+        &self,
+        partition: usize,
+        offset: Offset,
+        lost: &WrittenBatch,
+    ) -> CheckResult {
+        let own = name(partition);
+        let mut losses = self.report.lost.iter();
+        let is_named = losses.any(|loss| loss.partition == own && loss.offsets.contains(&offset));
+        check_that(&format!("the repair names the loss of {own} at {offset}"), is_named)?;
+        let Some((producer_id, _)) = lost.transaction else { return Ok(()) };
+        let named: Vec<_> =
+            self.report.transactions.iter().filter(|it| it.producer_id == producer_id).collect();
+        for (other, read) in self.reads.iter().enumerate() {
+            let written = &self.workload.written[other];
+            for at in read.visible.keys().filter(|at| written[at].transaction == lost.transaction) {
+                let is_named = named.iter().any(|it| {
+                    other != partition || (it.partition == own && it.offsets.contains(at))
+                });
+                let rule = format!(
+                    "the repair names the transaction of {own} at {offset}, which is partly visible \
+                     in {} at {at}",
+                    name(other)
+                );
+                check_that(&rule, is_named)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -33,7 +33,8 @@ const IN_FLIGHT_MAX: usize = 8;
 struct GcPrefix {
     /// The metadata entry that records the completed deletion.
     entry: MetadataEntry,
-    /// Keys that may hold a seal, and so must be read before they are deleted.
+    /// Keys that may hold a seal, and so must be read before they are deleted. A bad read is
+    /// repeated once, and removes the key.
     possible_seals: ChunkSet<String>,
     ops: Vec<BucketOp>,
     /// Whether an object could not be deleted. The next round then tries again.
@@ -166,15 +167,15 @@ impl GarbageCollector {
                 *has_failed = true;
                 tracing::warn!(key, "failed to delete an object; trying again in the next round");
             }
-            BucketOutcome::Bytes(bytes) if !may_be_seal(&bytes) => {
-                ops.push(BucketOp::Delete { key });
-            }
+            BucketOutcome::Bytes(bytes) => match envelope::unpack(&bytes) {
+                Ok((header, _)) if header.kind != BucketObjectKind::Seal => {
+                    ops.push(BucketOp::Delete { key });
+                }
+                Err(_) if possible_seals.remove(&key) => ops.push(BucketOp::Get { key }),
+                // An object whose second read is bad too may have been a seal.
+                _ => {}
+            },
             _ => {}
         }
     }
-}
-
-/// Returns whether an object is a seal, or is corrupt and may have been one.
-fn may_be_seal(bytes: &bytes::Bytes) -> bool {
-    envelope::unpack(bytes).ok().is_none_or(|(header, _)| header.kind == BucketObjectKind::Seal)
 }

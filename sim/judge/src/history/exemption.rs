@@ -166,7 +166,8 @@ exemptions! {
     }
     UndetectableDamage = "undetectable-damage" {
         scope: "Damage to a field without a checksum or to the last journal write loses data, as \
-                does a zeroed end of the journal that no segment disproves.",
+                does a zeroed end of the journal that no segment disproves. A misdirected sector with a \
+                later batch of its segment loses the batches before that one.",
         reason: "The format cannot reveal it."
     }
     UnrepairableDamage = "unrepairable-damage" {

@@ -21,11 +21,10 @@ pub(super) enum ObjectKind {
     Metadata,
     MetadataCopy,
     MetadataSnapshot,
-    MetadataBundle,
 }
 
 impl ObjectKind {
-    pub(super) const ALL: [Self; 12] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::Journal,
         Self::Seal,
         Self::Checkpoint,
@@ -37,7 +36,6 @@ impl ObjectKind {
         Self::Metadata,
         Self::MetadataCopy,
         Self::MetadataSnapshot,
-        Self::MetadataBundle,
     ];
 
     /// Returns the kind of an intact object, unless it is a probe or in the quarantine.
@@ -55,7 +53,6 @@ impl ObjectKind {
             ("metadata", _) if key.ends_with(".copy") => Self::MetadataCopy,
             ("metadata", _) => Self::Metadata,
             ("snapshots", _) => Self::MetadataSnapshot,
-            ("volumes", _) => Self::MetadataBundle,
             _ => return None,
         })
     }
@@ -76,11 +73,7 @@ impl ObjectKind {
     pub(super) const fn is_redundant(self) -> bool {
         matches!(
             self,
-            Self::Handover
-                | Self::Metadata
-                | Self::MetadataCopy
-                | Self::MetadataSnapshot
-                | Self::MetadataBundle
+            Self::Handover | Self::Metadata | Self::MetadataCopy | Self::MetadataSnapshot
         )
     }
 }

@@ -1,10 +1,13 @@
 //! Checks that a repair loses only what has no intact copy.
 
 use verdict_core::batch::CheckedBatch;
-use verdict_core::types::{TopicPartition, TxnDecision};
+use verdict_core::types::{Offset, TopicPartition, TxnDecision};
 
+use super::ExperimentResult;
+use super::fault::{FaultKind, FileFault};
 use super::stored_logs::StoredLog;
 use crate::env::disk::SimDisk;
+use crate::history::Exemption;
 
 fn has_copy(damaged: &SimDisk, topic: &TopicPartition, batch: &CheckedBatch) -> bool {
     damaged.has_copy(&topic.to_string(), batch.bytes())
@@ -15,20 +18,53 @@ pub(super) fn has_lost_batch(damaged: &SimDisk, topic: &TopicPartition, log: &St
     log.batches.values().any(|batch| !has_copy(damaged, topic, batch))
 }
 
+/// Returns the offset of the last batch that a misdirected sector has repeated in a segment. Nothing
+/// tells a reader that the offsets before it are still to come.
+fn last_misdirected_offset(
+    damaged: &SimDisk,
+    fault: &FileFault,
+    log: &StoredLog,
+) -> Option<Offset> {
+    if fault.kind != FaultKind::MisdirectedSector || fault.is_in_journal() {
+        return None;
+    }
+    // The ends of a batch may equal the bytes around the sector.
+    let file = damaged.bytes(&fault.path);
+    let is_repeated = |batch: &CheckedBatch| {
+        let starts = fault.bytes.start.saturating_sub(batch.size())..fault.bytes.end;
+        starts.into_iter().any(|start| {
+            file[start..].starts_with(batch.bytes())
+                && !fault.original[start..].starts_with(batch.bytes())
+        })
+    };
+    log.batches.iter().filter(|(_, batch)| is_repeated(batch)).map(|(offset, _)| *offset).max()
+}
+
 /// Compares a repaired log with the one that the undamaged disk has.
 pub(super) fn check_losses(
     damaged: &SimDisk,
+    fault: &FileFault,
     topic: &TopicPartition,
     expected: &StoredLog,
     repaired: &StoredLog,
-) -> Result<(), String> {
+) -> ExperimentResult {
     // The metadata log is rewritten from its copy.
     if topic.topic.as_str().starts_with("__cluster") {
-        return Ok(());
+        return Ok(None);
     }
+    let misdirected = last_misdirected_offset(damaged, fault, expected);
+    let mut exemption = None;
+    let mut is_usable = |batch: &CheckedBatch| {
+        if !has_copy(damaged, topic, batch) {
+            return false;
+        }
+        let is_skipped = Some(batch.header().base_offset) <= misdirected;
+        exemption = exemption.or(is_skipped.then_some(Exemption::UndetectableDamage));
+        !is_skipped
+    };
     for (offset, batch) in &expected.batches {
         let is_lost = repaired.contents(*offset) != expected.contents(*offset);
-        if is_lost && has_copy(damaged, topic, batch) {
+        if is_lost && is_usable(batch) {
             return Err(format!(
                 "the batch at offset {offset} of {topic} is lost, although it had an intact copy"
             ));
@@ -44,12 +80,12 @@ pub(super) fn check_losses(
         let mut later = expected.batches.range(offset..).map(|(_, batch)| batch);
         let marker =
             later.find(|it| it.header().is_control() && it.header().producer_id == producer);
-        if marker.is_some_and(|marker| has_copy(damaged, topic, marker)) {
+        if marker.is_some_and(&mut is_usable) {
             return Err(format!(
                 "the committed batch at offset {offset} of {topic} is hidden, although its marker had \
                  an intact copy"
             ));
         }
     }
-    Ok(())
+    Ok(exemption)
 }

@@ -401,9 +401,10 @@ impl Experiment<'_> {
         for (topic, expected) in &self.reference.logs {
             // The lost turns may have recreated the topic, and the repair reports the loss of metadata.
             if let Some(log) = repaired.logs.get(topic).filter(|log| log.id == expected.id) {
-                check_repaired(topic, expected, log, &report)
-                    .and_then(|()| copies::check_losses(damaged, topic, expected, log))
+                let needed = check_repaired(topic, expected, log, &report)
+                    .and_then(|()| copies::check_losses(damaged, &self.fault, topic, expected, log))
                     .map_err(|error| format!("after the repair: {error}; {report:?}"))?;
+                exemption = exemption.or(needed);
             }
         }
         let (_, is_ready) = shadow_recovery::start_and_stop(self.config, disk, self.wall_ms);

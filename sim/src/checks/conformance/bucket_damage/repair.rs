@@ -9,9 +9,9 @@ use super::copies::{BatchId, batches_in};
 use super::damaged_object::DamagedObject;
 use super::setup::Setup;
 use super::workload::{PARTITIONS, Workload, WrittenBatch, WrittenLog};
-use crate::checks::conformance::CheckResult;
 use crate::checks::conformance::harness::{check_eq, check_that};
 use crate::checks::conformance::single_broker::{PartitionRead, TOPIC};
+use crate::checks::conformance::{CheckFailure, CheckResult};
 
 /// A bucket before and after its repair, and what consumers then read.
 struct Repaired<'a> {
@@ -51,7 +51,8 @@ pub(super) fn check_repair(
         reads.push(broker.read(partition as i32)?);
     }
     check_eq("damage that the broker finds after the repair", broker.damage().next(), None)?;
-    Repaired { workload, before, after: bucket, report, reads }.check(damaged)
+    let repaired = Repaired { workload, before, after: bucket, report, reads };
+    repaired.check(damaged).map_err(|CheckFailure(what)| CheckFailure(format!("{what}; {plan:?}")))
 }
 
 fn name(partition: usize) -> TopicPartition {
@@ -85,7 +86,9 @@ impl Repaired<'_> {
                 let is_necessary = damaged.zip(copies.as_ref()).is_some_and(|(damaged, copies)| {
                     !copies.contains(&batch.id) || self.is_outcome_lost(batch, damaged, copies)
                 });
-                let rule = format!("{record} must be readable, because an intact copy existed");
+                let marker = batch.marker;
+                let rule =
+                    format!("{record} ({marker:?}) must be readable: an intact copy existed");
                 check_that(&rule, is_necessary)?;
                 let is_kept = quarantined.contains(&batch.id) || !stored.contains(&batch.id);
                 check_that(&format!("the repair keeps the dropped batch of {record}"), is_kept)?;

@@ -18,8 +18,8 @@ pub(super) fn has_lost_batch(damaged: &SimDisk, topic: &TopicPartition, log: &St
     log.batches.values().any(|batch| !has_copy(damaged, topic, batch))
 }
 
-/// Returns the offset of the last batch that a misdirected sector has repeated in a segment. Nothing
-/// tells a reader that the offsets before it are still to come.
+/// Returns the offset of the last batch that a misdirected sector has repeated in a segment. A
+/// reader cannot know that the offsets before it are still to come.
 fn last_misdirected_offset(
     damaged: &SimDisk,
     fault: &FileFault,

@@ -327,6 +327,28 @@ class Tests:
                 broker.wait_for()
                 self.assert_contains(broker, ["intact"])
 
+    def test_clean_stop_replaces_a_corrupt_journal_row(self) -> None:
+        with pair(is_synchronous=False) as (primary, _):
+            bucket = url(primary)
+            value = "".join(f"{number:05}" for number in range(8000))
+            later = [str(number) for number in range(10)]
+            with self.broker(bucket) as broker:
+                broker.wait_for()
+                self.write(broker, value)
+                toast = primary.sql("SELECT reltoastrelid::regclass FROM pg_class WHERE relname = 'verdict_objects'")
+                primary.corrupt(toast, value[20000:20020])
+                # The last objects of a journal are never deleted unread, because one may be a seal.
+                for text in later:
+                    self.write(broker, text)
+                broker.stop()
+            self.run("check", "--bucket", bucket)
+            with self.broker(bucket) as broker:
+                broker.wait_for()
+                self.assert_contains(broker, [value, *later])
+                # PostgreSQL cannot delete a row whose chunks it cannot read.
+                hidden = "SELECT count(*) FROM verdict_objects WHERE starts_with(key, chr(127) || 'corrupt/')"
+                wait_until("the row is renamed", lambda: primary.sql(hidden) == "1")
+
     def test_corrupt_page_of_rows_is_repaired_as_the_manual_says(self) -> None:
         with pair(is_synchronous=False) as (primary, _):
             with self.broker(url(primary)) as broker:

@@ -91,7 +91,7 @@ fn to_text(report: &RepairReport, apply: bool, option: &str) -> String {
     );
     write_list(&mut text, "not repairable", &report.unrepairable);
     if !report.lost.is_empty() {
-        text += "A transaction that is entirely within the lost offsets is listed only if `__transaction_state` still has its commit. It keeps its records in other partitions.\n";
+        text += "A transaction that is entirely within the lost offsets keeps its records in other partitions. It is not listed if both the partition and `__transaction_state` have forgotten its producer.\n";
     }
     match (report.actions.is_empty(), apply) {
         (true, _) if report.unrepairable.is_empty() => text + "nothing to repair\n",

@@ -17,7 +17,9 @@ use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
 use super::access::{BucketAccess, MaintenanceError};
 use super::pieces::{LogPieces, Piece};
-use super::transactions::{OpenTransaction, TransactionTracker, open_transactions};
+use super::transactions::{
+    OpenTransaction, TransactionTracker, open_transactions, producers_with_marker,
+};
 use crate::batch::{
     BatchAttributes, BatchHeader, StoredBatch, control_batch, emptied, parse_marker,
 };
@@ -163,7 +165,9 @@ impl<'a> LogRebuilder<'a> {
         let lost = &self.rebuilt.lost;
         let Some((first, last)) = lost.first().zip(lost.last()) else { return Vec::new() };
         let partition = &self.partition;
-        let producers = self.history.producers_without_trace(partition, &self.remaining_markers);
+        let ended = producers_with_marker(&self.state);
+        let producers =
+            self.history.producers_without_trace(partition, &self.remaining_markers, ended);
         let transaction = |producer_id| AffectedTransaction {
             partition: partition.clone(),
             producer_id,

@@ -31,6 +31,12 @@ pub(super) fn open_transactions(state: &LogStateSnapshot) -> Vec<OpenTransaction
     open.collect()
 }
 
+/// Returns the producers that have ended a transaction in the log, according to its state.
+pub(super) fn producers_with_marker(state: &LogStateSnapshot) -> impl Iterator<Item = ProducerId> {
+    let producers = snapshot::decode(&state.producers).unwrap_or_default();
+    producers.into_iter().filter(|(_, entry)| entry.coordinator_epoch >= 0).map(|(id, _)| id)
+}
+
 /// What is known about a transactional producer from its batches so far.
 #[derive(Clone, Copy, Debug, Default)]
 struct ProducerHistory {

@@ -173,7 +173,9 @@ impl Survey {
                     history.outcome(&topic, &markers, (run.producer_id, run.epoch), run.offsets.end)
                 });
             }
-            untraced_producers = history.producers_without_trace(&topic, &markers);
+            let producers = open.partitions.get(&id).into_iter().flat_map(|it| it.producers());
+            let ended = producers.filter(|it| it.coordinator_epoch >= 0).map(|it| it.producer_id);
+            untraced_producers = history.producers_without_trace(&topic, &markers, ended);
         }
         let transactions: Vec<_> = scan.finish().into_iter().chain(still_open).collect();
         if topic.topic.as_str() == TRANSACTION_STATE_TOPIC {

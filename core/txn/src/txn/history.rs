@@ -191,13 +191,19 @@ impl TxnHistory {
 
     /// Returns the producers with a committed transaction whose marker the partition lacks, or with an
     /// open one of which it has no batch. All batches of that transaction may be lost there.
+    ///
+    /// Compaction soon removes old commits from the coordinator's log. The result therefore includes
+    /// every producer with an incomplete history that has a marker, or is among `with_marker_in_state`.
     #[must_use]
     pub fn producers_without_trace(
         &self,
         partition: &TopicPartition,
         markers: &RemainingMarkers,
+        with_marker_in_state: impl Iterator<Item = ProducerId>,
     ) -> ChunkSet<ProducerId> {
-        let mut producers = ChunkSet::new();
+        let known = markers.counts.keys().map(|(id, _)| *id).chain(with_marker_in_state);
+        let mut producers: ChunkSet<_> =
+            known.filter(|id| !self.complete.contains(&(*id, 0))).collect();
         for (producer, logged) in self.decided.get(partition).into_iter().flatten() {
             if logged.commits > markers.counts(*producer).commits {
                 producers.insert(producer.0);

@@ -330,16 +330,26 @@ impl Transactions {
         self.cluster.pass_ms(50);
     }
 
-    /// Stops the broker, overwrites the batches at some offsets of `t-0` in the journal, and repairs.
     fn repair_without(&mut self, offsets: core::ops::Range<i64>) -> RepairReport {
+        self.stop_without(offsets);
+        self.cluster.repair_and_start()
+    }
+
+    /// Stops the broker, and overwrites the batches at some offsets of `t-0` in the journal.
+    fn stop_without(&mut self, offsets: core::ops::Range<i64>) {
         let view = self.cluster.broker(1).inner.view();
         let id = view.partitions().find(|it| it.topic().to_string() == "t-0").unwrap().id();
         self.cluster.stop(1);
+        self.overwrite(id, offsets);
+    }
+
+    fn overwrite(&mut self, id: crate::types::PartitionId, offsets: core::ops::Range<i64>) {
         for key in self.cluster.keys("/journal/") {
             for offset in offsets.clone() {
                 let bytes = &self.cluster.bucket.objects[&key];
                 // A change begins with its log. Its batch follows the epoch, the kind and a length.
-                let head = [&id.topic_id.0.to_be_bytes()[..], &[0; 8], &[1]].concat();
+                let topic = id.topic_id.0.to_be_bytes();
+                let head = [&topic[..], &id.partition.to_be_bytes(), &[0; 4], &[1]].concat();
                 let is_change = |at: &usize| {
                     bytes[*at..].starts_with(&head)
                         && bytes[at + 29..].starts_with(&offset.to_be_bytes())
@@ -349,7 +359,6 @@ impl Transactions {
                 }
             }
         }
-        self.cluster.repair_and_start()
     }
 }
 
@@ -412,4 +421,23 @@ fn committed_transaction_that_is_entirely_within_lost_offsets_is_listed() {
         // The coordinator's batches in the same journal objects are intact.
         assert_eq!(report.lost.len(), 1, "{report:?}");
     }
+}
+
+#[test]
+fn producer_whose_commit_the_coordinator_no_longer_has_is_listed() {
+    let mut transactions = Transactions::start(TV2);
+    transactions.write();
+    transactions.end(COMMIT);
+    let view = transactions.cluster.broker(1).inner.view();
+    let mut logs = view.partitions().filter(|it| it.topic().to_string().starts_with("__trans"));
+    let coordinator = logs.find(|it| it.log_end() > 0).unwrap();
+    let (id, end) = (coordinator.id(), coordinator.log_end());
+    transactions.cluster.produce_record("t-0", 0, 1);
+    transactions.write();
+    transactions.end(COMMIT);
+    transactions.stop_without(1..3);
+    transactions.overwrite(id, 0..end);
+    let report = transactions.cluster.repair_and_start();
+    let mut listed = report.transactions.iter();
+    assert!(listed.any(|it| it.offsets == (1..3)), "{report:?}");
 }

@@ -40,13 +40,15 @@ fn last_misdirected_offset(
     log.batches.iter().filter(|(_, batch)| is_repeated(batch)).map(|(offset, _)| *offset).max()
 }
 
-/// Compares a repaired log with the one that the undamaged disk has.
+/// Compares a repaired log with the one that the undamaged disk has. `has_lost_decisions` is whether
+/// the damage has hit the only copy of a record of the transaction coordinator.
 pub(super) fn check_losses(
     damaged: &SimDisk,
     fault: &FileFault,
     topic: &TopicPartition,
     expected: &StoredLog,
     repaired: &StoredLog,
+    has_lost_decisions: bool,
 ) -> ExperimentResult {
     // The metadata log is rewritten from its copy.
     if topic.topic.as_str().starts_with("__cluster") {
@@ -71,6 +73,7 @@ pub(super) fn check_losses(
         }
     }
     let outcomes = repaired.outcomes();
+    let mut is_outcome_unknown = false;
     for (offset, (producer, decision)) in expected.outcomes() {
         let is_hidden = decision == TxnDecision::Commit
             && outcomes.get(&offset).is_some_and(|(_, now)| *now == TxnDecision::Abort);
@@ -80,12 +83,17 @@ pub(super) fn check_losses(
         let mut later = expected.batches.range(offset..).map(|(_, batch)| batch);
         let marker =
             later.find(|it| it.header().is_control() && it.header().producer_id == producer);
-        if marker.is_some_and(&mut is_usable) {
+        let Some(marker) = marker else { continue };
+        // A lost batch before the marker may have been an abort marker, for all that a repair can know.
+        let mut between = expected.batches.range(offset..marker.header().base_offset);
+        if has_lost_decisions && between.any(|(_, batch)| !has_copy(damaged, topic, batch)) {
+            is_outcome_unknown = true;
+        } else if is_usable(marker) {
             return Err(format!(
                 "the committed batch at offset {offset} of {topic} is hidden, although its marker had \
                  an intact copy"
             ));
         }
     }
-    Ok(exemption)
+    Ok(exemption.or(is_outcome_unknown.then_some(Exemption::UnrepairableDamage)))
 }

@@ -49,8 +49,9 @@ impl SimDisk {
             CHECKPOINT_FILES.into_iter().filter_map(|it| covered_turn(self.bytes(it))).max();
         let partition = dir.rsplit('-').next().and_then(|index| index.parse::<i32>().ok());
         let (Some(covered), Some(partition)) = (covered, partition) else { return false };
+        // The zeros at the end of a segment have no header.
+        let Some(rest) = batch.get(MAGIC_POSITION..) else { return false };
         let head = [&partition.to_be_bytes(), &batch[..8]].concat();
-        let rest = &batch[MAGIC_POSITION..];
         let is_entry = |entry: &[u8]| entry.starts_with(&head) && entry.ends_with(rest);
         JOURNAL_FILES.into_iter().any(|name| {
             let file = self.bytes(name);

@@ -21,16 +21,16 @@ pub(super) fn read_history(
         if let Some(salvaged) = salvage.logs.get(current) {
             let pieces = LogPieces::collect(bucket, id, salvaged, &inspection.interrupted)?;
             for piece in pieces.by_start.values() {
-                piece.batches(bucket, id)?.iter().for_each(|batch| history.add(batch));
+                piece.batches(bucket, id)?.iter().for_each(|batch| history.add(id, batch));
             }
             if salvaged.log.is_end_unknown || pieces.end() < salvaged.log.image.end() {
                 history.add_gap();
             }
         } else {
             for segment in &log.image.prefix.segments {
-                bucket.read_intact_segment(id, segment)?.iter().for_each(|it| history.add(it));
+                bucket.read_intact_segment(id, segment)?.iter().for_each(|it| history.add(id, it));
             }
-            log.image.tail.iter().for_each(|batch| history.add(batch));
+            log.image.tail.iter().for_each(|batch| history.add(id, batch));
         }
         history.end_log();
     }

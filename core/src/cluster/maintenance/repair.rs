@@ -171,19 +171,29 @@ impl RepairPlan {
             process: Default::default(),
         });
         self.append_metadata(incarnation.0, Incarnation(0), &entries);
-        let mut encoder = CheckpointEncoder::new(inspection.state.format());
-        let mut open = Vec::new();
-        let mut copies = ChunkMap::new();
+        let mut images = ChunkMap::new();
         for (current, log) in &inspection.logs {
             let leadership = Leadership::new(current.partition, current.epoch.saturating_add(1));
-            let mut image = match salvage.logs.get(current) {
+            let image = match salvage.logs.get(current) {
                 None => log.image.clone(),
                 Some(salvaged) if salvaged.is_intact() => salvaged.log.image.clone(),
                 Some(salvaged) => {
                     self.rebuild_log(bucket, inspection, leadership, salvaged, &history)?
                 }
             };
-            reference_copies(current.partition, &mut image, incarnation, &mut copies);
+            images.insert(current.partition, (leadership, image));
+        }
+        for transaction in history.to_abort(self.report.lost.iter().map(|it| &it.partition)) {
+            self.report.actions.push(transaction.abort_action());
+            let (leadership, image) =
+                images.get_mut(&transaction.log()).expect("the history is from these logs");
+            image.tail.push(transaction.abort_batch(image.end(), leadership.epoch));
+        }
+        let mut encoder = CheckpointEncoder::new(inspection.state.format());
+        let mut open = Vec::new();
+        let mut copies = ChunkMap::new();
+        for (leadership, mut image) in images.into_values() {
+            reference_copies(leadership.partition, &mut image, incarnation, &mut copies);
             encoder.put(leadership, image.log_start, &image.prefix, &image.tail);
             open.extend(unfinished_transactions(inspection, leadership, &image));
         }

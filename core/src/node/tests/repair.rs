@@ -156,3 +156,25 @@ fn committed_records_of_an_offline_log_stay_visible_when_their_marker_is_lost() 
     assert!(report.damage.iter().any(|it| it.impact == crate::damage::Impact::Offline));
     assert!(report.actions.iter().any(|it| it.starts_with("restore the commit")), "{report:?}");
 }
+
+#[test]
+fn open_transaction_cannot_commit_after_it_has_lost_a_batch() {
+    let mut node = TestNode::open();
+    node.topic("t", 2);
+    node.plain("t-0", 1);
+    let mut node = node.restart();
+    let before = node.files.get(SEGMENT).unwrap().len();
+    let producer = node.init_with_retries("a");
+    node.write_as(TV2, "a", "t-0", producer, 0, 1).unwrap();
+    node.write_as(TV2, "a", "t-1", producer, 0, 1).unwrap();
+    let mut files = node.restart().restart().files;
+    let mut segment = files.get(SEGMENT).unwrap().clone();
+    segment[before..].fill(0xee);
+    files.put(SEGMENT, segment);
+    repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    assert_eq!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
+    let mut node = TestNode::on_files(|disk| *disk = files);
+    node.end(TV2.end, "a", producer, COMMIT).unwrap_err();
+    let producer = node.init_with_retries("a");
+    assert_eq!(node.write_as(TV2, "a", "t-1", producer, 0, 1), Ok(2), "after the ABORT marker");
+}

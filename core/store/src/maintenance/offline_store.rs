@@ -242,7 +242,7 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
                 if let SegmentPart::Batch(block) = part
                     && let Some(checked) = checked(&block)
                 {
-                    history.add(&checked);
+                    history.add(id, &checked);
                 } else {
                     history.add_gap();
                 }

@@ -1,6 +1,7 @@
 //! Plans and applies the repair of a data directory.
 //!
-//! 1. Recovery runs and skips the journal turns that are lost. Their logs go offline.
+//! 1. Recovery runs and skips the journal turns that are lost. Their logs go offline. The undecided
+//!    transactions that include a damaged log are aborted.
 //! 2. Each damaged segment is copied to a `.cleaned` file, with an empty batch and the necessary
 //!    markers in place of each damaged range. The removed bytes go to the quarantine directory.
 //! 3. A checkpoint that names the new files commits the repair, as it commits a compaction.
@@ -27,6 +28,7 @@ use crate::files::{self, LogFileKind};
 use crate::io::{FileOp, FilePath, IoQueue};
 use crate::log::block::LogBatch;
 use crate::log::walk::{DamagedRange, SegmentSpan};
+use crate::txn::history::UndecidedTxn;
 use crate::types::{Offset, PartitionId, TxnDecision, TxnMarker};
 
 /// The size of each read and write while a segment is copied.
@@ -35,6 +37,8 @@ const COPY_BYTES: u64 = 1 << 20;
 /// A repair.
 pub(super) struct RepairPlan {
     survey: Survey,
+    /// The transactions that may have lost records before their commit.
+    aborts: Vec<UndecidedTxn>,
     pub(super) report: RepairReport,
 }
 
@@ -76,15 +80,19 @@ impl RepairPlan {
             damage.impact.needs_operator() && (!survey.is_usable || is_unlisted)
         };
         report.unrepairable.extend(survey.damage.iter().filter(is_left).cloned());
-        let mut plan = Self { survey, report };
+        let mut plan = Self { survey, aborts: Vec::new(), report };
         if plan.survey.is_usable {
             plan.describe();
+            if let Some(history) = &plan.survey.history {
+                plan.aborts = history.to_abort(plan.report.lost.iter().map(|it| &it.partition));
+                plan.report.actions.extend(plan.aborts.iter().map(UndecidedTxn::abort_action));
+            }
         }
         plan
     }
 
     fn describe(&mut self) {
-        let Self { survey, report } = self;
+        let Self { survey, report, .. } = self;
         let handled =
             survey.damage.iter().filter(|it| !it.impact.needs_operator() || it.partition.is_none());
         let actions = handled.map(|damage| match damage.impact {
@@ -167,7 +175,12 @@ impl RepairPlan {
         if self.report.actions.is_empty() {
             return Ok(());
         }
+        // A repair that is run again after the new checkpoint sees no loss, so the aborts come first.
+        let (late, early): (Vec<_>, Vec<_>) = self.aborts.iter().partition(|abort| {
+            self.survey.logs.iter().any(|log| log.id == abort.log() && !log.damaged.is_empty())
+        });
         let mut open = OfflineStore::open(files, format, now_ms)?;
+        append_aborts(&mut open, &early)?;
         for log in &self.survey.logs {
             for span in &log.restored {
                 open.inspect(log.id, span.clone(), &mut |_| {})?;
@@ -188,7 +201,9 @@ impl RepairPlan {
         files::CHECKPOINTS
             .into_iter()
             .try_for_each(|name| replace(files, name.into(), checkpoint.clone()))?;
-        self.append_records(OfflineStore::open(files, format, now_ms)?)?;
+        let mut open = OfflineStore::open(files, format, now_ms)?;
+        append_aborts(&mut open, &late)?;
+        self.append_records(open)?;
         let open = OfflineStore::open(files, format, now_ms)?;
         let planned: ChunkSet<_> =
             self.report.unrepairable.iter().map(|it| it.partition.clone()).collect();
@@ -228,6 +243,23 @@ impl RepairPlan {
         }
         open.run()
     }
+}
+
+fn append_aborts(
+    open: &mut OfflineStore<'_, '_>,
+    aborts: &[&UndecidedTxn],
+) -> Result<(), MaintenanceError> {
+    for abort in aborts {
+        // An offline log is reported as unrepairable, and no coordinator can commit in it.
+        if open.partitions.contains_key(&abort.log())
+            && let Some((_, end)) = open.store.log_range(abort.log())
+        {
+            open.store.append(abort.log(), abort.abort_batch(end, -1));
+            open.store.end_turn();
+            open.run()?;
+        }
+    }
+    Ok(())
 }
 
 fn marker(run: &TransactionRun, offset: Offset, timestamp_ms: i64) -> LogBatch {

@@ -64,7 +64,7 @@ pub(super) struct Survey {
     pub(super) offline_strays: ChunkSet<TopicPartition>,
     pub(super) coordinator: TxnSummary,
     /// The coordinator's past transactions, once a damaged log has needed them.
-    history: Option<TxnHistory>,
+    pub(super) history: Option<TxnHistory>,
     pub(super) has_damaged_coordinator: bool,
     pub(super) highest_producer_id: Option<ProducerId>,
 }

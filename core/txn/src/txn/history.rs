@@ -1,13 +1,22 @@
 //! What the logs of `__transaction_state` show about the transactions of a partition that has lost
-//! offsets. A repair compares the logged decisions with the markers that remain.
+//! offsets. A repair compares the logged decisions with the markers that remain, and aborts the
+//! undecided transactions.
 
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::metadata::{TV2, TransactionMetadata};
-use super::records::decode_value;
+use super::records::{decode_value, encode_value};
 use super::state::TxnState;
-use crate::batch::{BatchHeader, RecordSource, records};
-use crate::types::{Offset, ProducerEpoch, ProducerId, TopicPartition, TxnDecision};
+use crate::batch::{BatchBuilder, BatchHeader, RecordSource, StoredBatch, records};
+use crate::types::{
+    NO_PRODUCER_EPOCH, NO_PRODUCER_ID, Offset, PartitionId, ProducerEpoch, ProducerId,
+    TopicPartition, TxnDecision,
+};
 
 type ProducerKey = (ProducerId, ProducerEpoch);
 
@@ -64,6 +73,43 @@ impl RemainingMarkers {
     }
 }
 
+/// A transaction whose last record in the coordinator's log has the state Ongoing.
+#[derive(Clone, Debug)]
+pub struct UndecidedTxn {
+    log: PartitionId,
+    key: Bytes,
+    metadata: TransactionMetadata,
+}
+
+impl UndecidedTxn {
+    /// Returns the partition of `__transaction_state` that holds the transaction.
+    #[must_use]
+    pub const fn log(&self) -> PartitionId {
+        self.log
+    }
+
+    /// Returns the line that announces the abort in the report of a repair.
+    #[must_use]
+    pub fn abort_action(&self) -> String {
+        let producer_id = self.metadata.producer_id;
+        format!("abort the open transaction of producer {producer_id}, which may have lost records")
+    }
+
+    /// Returns the batch that aborts the transaction as a timeout would. The coordinator that loads it
+    /// writes the markers.
+    #[must_use]
+    pub fn abort_batch(&self, offset: Offset, leader_epoch: i32) -> StoredBatch {
+        let metadata = &self.metadata;
+        // At the last epoch, TV2 would need a new producer id, which only a broker can assign.
+        let level = if metadata.is_exhausted() { 0 } else { metadata.client_version };
+        let time_ms = metadata.last_update_ms;
+        let aborted = metadata.prepare_fence((NO_PRODUCER_ID, NO_PRODUCER_EPOCH), level, time_ms);
+        let mut batch = BatchBuilder::new(time_ms);
+        batch.push(Some(&self.key), Some(&encode_value(&aborted, TV2)), &[]);
+        batch.build().store_at(offset, leader_epoch, None)
+    }
+}
+
 /// The transactions in the coordinators' logs.
 #[derive(Clone, Debug, Default)]
 pub struct TxnHistory {
@@ -71,8 +117,9 @@ pub struct TxnHistory {
     bumped: ChunkMap<ProducerKey, TxnDecision>,
     /// The decisions that include each partition, without the aborts in `bumped`.
     decided: ChunkMap<TopicPartition, ChunkMap<ProducerKey, DecisionCounts>>,
-    /// The epoch and the partitions of each undecided transaction.
-    ongoing: ChunkMap<ProducerId, (ProducerEpoch, ChunkSet<TopicPartition>)>,
+    /// The undecided transactions, and (next field) their producers by record key.
+    ongoing: ChunkMap<ProducerId, UndecidedTxn>,
+    ongoing_by_key: ChunkMap<Bytes, ProducerId>,
     /// The epochs of which no record is missing, and (next field) those so far in the current log.
     complete: ChunkSet<ProducerKey>,
     complete_so_far: ChunkSet<ProducerKey>,
@@ -81,17 +128,25 @@ pub struct TxnHistory {
 
 impl TxnHistory {
     /// Adds the next batch of the current log.
-    pub fn add(&mut self, batch: &impl RecordSource) {
+    pub fn add(&mut self, log: PartitionId, batch: &impl RecordSource) {
         let (header, _) = batch.header_and_payload();
         if header.base_offset != self.next_offset {
             self.add_gap();
         }
         self.next_offset = header.last_offset() + 1;
         for record in records(batch) {
-            match record.map(|record| record.value.as_ref().map(decode_value)) {
-                Ok(Some(Ok(metadata))) => self.add_record(metadata),
-                Ok(None) => {}
-                Ok(Some(Err(_))) | Err(_) => self.add_gap(),
+            let Ok(record) = record else {
+                self.add_gap();
+                continue;
+            };
+            let key = record.key.unwrap_or_default();
+            if let Some(previous) = self.ongoing_by_key.remove(&key) {
+                self.ongoing.remove(&previous);
+            }
+            match record.value.as_ref().map(decode_value) {
+                Some(Ok(metadata)) => self.add_record(log, &key, metadata),
+                Some(Err(_)) => self.add_gap(),
+                None => {}
             }
         }
         // Compaction or an earlier repair has removed records.
@@ -111,11 +166,10 @@ impl TxnHistory {
         self.next_offset = 0;
     }
 
-    fn add_record(&mut self, metadata: TransactionMetadata) {
+    fn add_record(&mut self, log: PartitionId, key: &[u8], metadata: TransactionMetadata) {
         let TransactionMetadata { producer_id, producer_epoch, state, .. } = metadata;
         let producer = (producer_id, producer_epoch);
         let is_bumping = metadata.client_version == TV2;
-        self.ongoing.remove(&producer_id);
         if state == TxnState::Empty || (state == TxnState::Ongoing && is_bumping) {
             self.complete_so_far.insert(producer);
         }
@@ -123,7 +177,9 @@ impl TxnHistory {
             TxnState::PrepareCommit | TxnState::CompleteCommit => TxnDecision::Commit,
             TxnState::PrepareAbort | TxnState::CompleteAbort => TxnDecision::Abort,
             TxnState::Ongoing => {
-                self.ongoing.insert(producer_id, (producer_epoch, metadata.partitions));
+                let key = Bytes::copy_from_slice(key);
+                self.ongoing_by_key.insert(key.clone(), producer_id);
+                self.ongoing.insert(producer_id, UndecidedTxn { log, key, metadata });
                 return;
             }
             TxnState::Empty | TxnState::Dead | TxnState::PrepareEpochFence => return,
@@ -175,8 +231,9 @@ impl TxnHistory {
             has_aborts |= aborts > 0;
         }
         let own_epoch = if bumped.is_some() { next_epoch } else { epoch };
-        let is_ongoing =
-            self.ongoing.get(&id).is_some_and(|(it, all)| *it == epoch && all.contains(partition));
+        let ongoing = self.ongoing.get(&id).map(|it| &it.metadata);
+        let is_ongoing = ongoing
+            .is_some_and(|it| it.producer_epoch == epoch && it.partitions.contains(partition));
         let has_commit = bumped.is_some() || self.counts(partition, producer).commits > 0;
         let next = markers.by_offset.range((id, lost_end)..=(id, Offset::MAX)).next();
         match next.map(|(_, marker)| *marker) {
@@ -190,7 +247,7 @@ impl TxnHistory {
     }
 
     /// Returns the producers with a committed transaction whose marker the partition lacks, or with an
-    /// open one of which it has no batch. All batches of that transaction may be lost there.
+    /// open two-phase one of which it has no batch. All batches of that transaction may be lost there.
     ///
     /// Compaction soon removes old commits from the coordinator's log. The result therefore includes
     /// every producer with an incomplete history that has a marker, or is among `with_marker_in_state`.
@@ -209,11 +266,26 @@ impl TxnHistory {
                 producers.insert(producer.0);
             }
         }
-        for (id, (_, partitions)) in &self.ongoing {
-            if partitions.contains(partition) && !markers.open.contains(id) {
+        for (id, UndecidedTxn { metadata, .. }) in &self.ongoing {
+            let is_included = metadata.is_two_phase() && metadata.partitions.contains(partition);
+            if is_included && !markers.open.contains(id) {
                 producers.insert(*id);
             }
         }
         producers
+    }
+
+    /// Returns the undecided transactions that may have had records at lost offsets, so that a commit
+    /// would be only partly visible. The coordinator never decides a two-phase transaction.
+    #[must_use]
+    pub fn to_abort<'a>(
+        &self,
+        with_loss: impl Iterator<Item = &'a TopicPartition>,
+    ) -> Vec<UndecidedTxn> {
+        let with_loss: ChunkSet<_> = with_loss.collect();
+        let must_abort = |UndecidedTxn { metadata, .. }: &&UndecidedTxn| {
+            !metadata.is_two_phase() && metadata.partitions.iter().any(|it| with_loss.contains(&it))
+        };
+        self.ongoing.values().filter(must_abort).cloned().collect()
     }
 }

@@ -303,7 +303,7 @@ impl Transactions {
     /// Starts a broker whose log has a plain record at offset 0.
     fn start(flavour: TxnFlavour) -> Self {
         let mut cluster = TestCluster::start(&[1]);
-        cluster.create(1, &[]);
+        cluster.create(2, &[]);
         cluster.produce_record("t-0", 0, 1);
         let producer = cluster.init("a");
         Self { cluster, flavour, producer, sequence: 0 }
@@ -395,17 +395,38 @@ fn aborted_records_stay_hidden_between_committed_transactions() {
 }
 
 #[test]
-fn open_transaction_keeps_its_records_before_lost_offsets() {
+fn open_transaction_cannot_commit_after_it_has_lost_a_batch() {
     for flavour in [TV2, CLASSIC] {
         let mut transactions = Transactions::start(flavour);
+        (0..2).for_each(|_| transactions.write());
+        transactions.cluster.produce_record("t-0", 0, 1);
+        let report = transactions.repair_without(2..3);
+        assert!(report.actions.iter().any(|it| it.starts_with("abort the open transaction")));
+        let Transactions { mut cluster, producer, .. } = transactions;
+        cluster.pass_ms(1_000);
+        ended(cluster.call(1, flavour.end, end("a", producer, COMMIT))).unwrap_err();
+        assert_eq!(cluster.read("t-0", 0), [0, 3]);
+        let producer = cluster.init("a");
+        let mut transactions = Transactions { cluster, flavour, producer, sequence: 0 };
         transactions.write();
-        (0..2).for_each(|_| _ = transactions.cluster.produce_record("t-0", 0, 1));
-        transactions.repair_without(2..3);
-        transactions.cluster.pass_ms(1_000);
-        assert_eq!(transactions.cluster.read("t-0", 0), [0]);
         transactions.end(COMMIT);
-        assert_eq!(transactions.cluster.read("t-0", 0), [0, 1, 3]);
+        assert_eq!(transactions.cluster.read("t-0", 0), [0, 3, 5]);
     }
+}
+
+#[test]
+fn open_transaction_continues_after_a_loss_in_another_partition() {
+    let mut transactions = Transactions::start(TV2);
+    transactions.write();
+    (0..2).for_each(|_| _ = transactions.cluster.produce_record("t-1", 0, 1));
+    let view = transactions.cluster.broker(1).inner.view();
+    let id = view.partitions().find(|it| it.topic().to_string() == "t-1").unwrap().id();
+    transactions.cluster.stop(1);
+    transactions.overwrite(id, 0..1);
+    assert_eq!(transactions.cluster.repair_and_start().lost.len(), 1);
+    transactions.cluster.pass_ms(1_000);
+    transactions.end(COMMIT);
+    assert_eq!(transactions.cluster.read("t-0", 0), [0, 1]);
 }
 
 #[test]
@@ -432,6 +453,7 @@ fn producer_whose_commit_the_coordinator_no_longer_has_is_listed() {
     let mut logs = view.partitions().filter(|it| it.topic().to_string().starts_with("__trans"));
     let coordinator = logs.find(|it| it.log_end() > 0).unwrap();
     let (id, end) = (coordinator.id(), coordinator.log_end());
+    drop(logs);
     transactions.cluster.produce_record("t-0", 0, 1);
     transactions.write();
     transactions.end(COMMIT);

@@ -75,7 +75,7 @@ jobs:
       - name: Run the tests
         run: cargo test --workspace --features interop --locked --no-fail-fast
       - name: Replay the scenarios and saved seeds
-        run: cargo run --locked --package verdict-sim -- replay --as-server scenarios/*.toml seeds/*.toml
+        run: cargo run --locked --package verdict-sim -- replay --broker server scenarios/*.toml seeds/*.toml
 
   book:
     name: manual

@@ -147,6 +147,11 @@ pub struct ConfigWarning {
 }
 
 impl BrokerConfig {
+    /// The durability of a clustered server's local files. Acknowledged data is durable in the bucket,
+    /// so the cache needs no fsync.
+    #[doc(hidden)]
+    pub const CACHE_DURABILITY: Durability = Durability::Os;
+
     /// Enables the behaviour that `verdict serve` always has, and that no property controls. The
     /// default lacks it, because released drivers rely on Kafka's order of syncs and responses.
     ///

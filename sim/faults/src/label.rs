@@ -262,6 +262,16 @@ labels! {
     ResponseCorrupt: Fault = "bucket.response.corrupt",
     /// The bits of that response that are flipped.
     CorruptBits: Detail = "bucket.response.bits",
+    /// The network holds a request.
+    RequestHeld: Fault = "net.request.held",
+    /// The network holds a response.
+    ResponseHeld: Fault = "net.response.held",
+    /// The network holds a request to the bucket.
+    BucketHeld: Fault = "bucket.held",
+    /// The disk holds an I/O queue.
+    DiskHeld: Fault = "disk.held",
+    /// The step of the protocol that ends a hold.
+    HoldEnd: Detail = "hold.end",
 }
 
 impl Label {

@@ -325,10 +325,11 @@ faults! {
     }
     HoldRequest = "hold-request" {
         effect: "The connection closes, but the network keeps the request until \
-                 `release-request`.",
-        tools: &[(Scenario, "hold")],
+                 `release-request`. At random, it keeps it until a later step of the protocol.",
+        tools: &[(Scenario, "hold"), (Random, "")],
         message: Some(Message::Request),
         sites: &[Site::Request],
+        rate: Rate { most_scaled: Some(1_500), ..Rate::per_operation(Label::RequestHeld, 1_000) },
         attempts: &[attempt(11, Kind::Late, &[Site::WriteRequest], Brief)],
         story: "the connection closes and the network holds the request",
     }
@@ -484,5 +485,21 @@ faults! {
                  The stored object is intact.",
         tools: &[(Random, "")],
         rate: Rate::per_operation(Label::ResponseCorrupt, 1_000).clustered(),
+    }
+    HoldResponse = "hold-response" {
+        effect: "The network keeps the response to a write until a later step of the protocol.",
+        tools: &[(Random, "")],
+        rate: Rate::per_operation(Label::ResponseHeld, 200).one_seed_in(4).outage(),
+    }
+    HoldFileOperation = "hold-file-operation" {
+        effect: "An I/O queue of the disk waits for a later step of the protocol.",
+        tools: &[(Random, "")],
+        rate: Rate::per_operation(Label::DiskHeld, 100).one_seed_in(4).outage(),
+    }
+    HoldBucketRequest = "hold-bucket-request" {
+        effect: "The bucket reports no result for a PUT or a DELETE, and applies it at a later \
+                 step of the protocol.",
+        tools: &[(Random, "")],
+        rate: Rate::per_operation(Label::BucketHeld, 200).clustered().outage(),
     }
 }

@@ -7,7 +7,7 @@ use verdict_core::marks::Mark;
 use verdict_sim::event_orders::Schedule;
 use verdict_sim::exit_codes::{BROKEN, LIVENESS, NONDETERMINISM, SAFETY};
 use verdict_sim::search::{FAULTS_MAX, FaultKind};
-use verdict_sim::world::WorldSize;
+use verdict_sim::world::{BrokerProfile, WorldSize};
 
 use super::results::ResultFiles;
 
@@ -20,7 +20,8 @@ fn version() -> &'static str {
 
 /// The arguments of a search on a scenario. clap waives a required argument if one that conflicts
 /// with it is present, so a conflict with the scenario must name all of them.
-const SEARCH_ARGS: [&str; 5] = ["scenario", "faults", "kinds", "unreduced", "protections"];
+const SEARCH_ARGS: [&str; 6] =
+    ["scenario", "faults", "kinds", "unreduced", "protections", "broker"];
 
 /// The exit codes, with the descriptions that `--help` and the manual show.
 const EXIT_CODES: [(u8, &str); 7] = [
@@ -139,14 +140,21 @@ pub(super) enum Command {
         /// Loopback address to listen on. Port 0 selects a free port.
         #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0")]
         listen: std::net::SocketAddr,
+        /// Behaviour of the brokers, whatever the scenario says.
+        #[arg(long, value_enum)]
+        broker: Option<BrokerProfile>,
     },
     /// Runs scenario files, saved seeds and recorded runs.
     Replay {
         /// Files to run.
         #[arg(required = true)]
         files: Vec<PathBuf>,
-        /// Give the brokers the behaviour of `verdict serve` in scenarios that do not set `low_latency`.
-        #[arg(long)]
+        /// Behaviour of the brokers, whatever the files say.
+        #[arg(long, value_enum)]
+        broker: Option<BrokerProfile>,
+        /// Hold requests and share syncs in scenarios that set neither `broker` nor `low_latency`. Unlike
+        /// `--broker server`, this leaves the protections off.
+        #[arg(long, conflicts_with = "broker")]
         as_server: bool,
         /// Print one line per event; `--trace=disk` also prints every file operation.
         #[arg(long, value_enum, num_args = 0..=1, require_equals = true,
@@ -221,6 +229,9 @@ pub(super) struct SearchArgs {
     /// Search a broker with the protections of `verdict serve`, instead of Apache Kafka's behaviour.
     #[arg(long, requires = "scenario")]
     pub(super) protections: bool,
+    /// Behaviour of the brokers, whatever the scenario says.
+    #[arg(long, value_enum, requires = "scenario", conflicts_with = "protections")]
+    pub(super) broker: Option<BrokerProfile>,
 }
 
 /// The flags of `explore`.

@@ -31,7 +31,7 @@ use self::exhaust::exhaust_and_report;
 use self::explore::{branch_and_report, explore_and_report, run_nightly};
 use self::history::{check_history_file, print_history};
 use self::results::WriteError;
-use self::run::{make_trace, replay, run_canary, run_one};
+use self::run::{Brokers, make_trace, replay, run_canary, run_one};
 use self::search::{SearchCommand, Strategy};
 
 /// Whether `--verbose` was given.
@@ -57,8 +57,13 @@ pub(crate) fn main() -> ExitCode {
             eprintln!("--page requires a single input file");
             ExitCode::from(2)
         }
-        Command::Replay { files, as_server, trace, page, results } => {
-            exit_code(replay(&files, as_server, trace, page.as_deref(), &results))
+        Command::Replay { files, broker, as_server, trace, page, results } => {
+            let brokers = match broker {
+                Some(profile) => Brokers::Profile(profile),
+                None if as_server => Brokers::LowLatency,
+                None => Brokers::OfFile,
+            };
+            exit_code(replay(&files, brokers, trace, page.as_deref(), &results))
         }
         Command::Coverage { files, minimums } => check_coverage(&files, minimums),
         Command::Marks => coverage::list_marks(),
@@ -92,7 +97,9 @@ pub(crate) fn main() -> ExitCode {
             Duration::from_secs(time_limit_s.unwrap_or(60)),
             late.unwrap_or(u32::MAX),
         ),
-        Command::Play { scenario, listen } => play::play(scenario.as_deref(), listen),
+        Command::Play { scenario, listen, broker } => {
+            play::play(scenario.as_deref(), listen, broker)
+        }
         Command::Canary { save } => run_canary(save.as_deref()),
         Command::Hash { seeds, jobs, from } => {
             let plan = Exploration { from, seeds, jobs, ..Exploration::default() };

@@ -64,13 +64,16 @@ pub(super) struct TestCase {
     pub(super) problem: Option<Problem>,
     /// The command that repeats the run.
     pub(super) reproduce: Option<String>,
+    /// The behaviour of the brokers of a scenario.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) broker: Option<String>,
 }
 
 impl TestCase {
     /// Creates a case that failed if there is a problem, and passed otherwise.
     pub(super) fn new(name: String, took: Duration, problem: Option<Problem>) -> Self {
         let status = if problem.is_some() { Status::Failed } else { Status::Passed };
-        Self { name, status, seconds: took.as_secs_f64(), problem, reproduce: None }
+        Self { name, status, seconds: took.as_secs_f64(), problem, reproduce: None, broker: None }
     }
 
     pub(super) fn incomplete(name: String, took: Duration, kind: &str, message: &str) -> Self {

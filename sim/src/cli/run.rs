@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use verdict_core::marks::Mark;
 use verdict_sim::explore::{RunFailure, RunResult, run_seed};
 use verdict_sim::save::commit;
-use verdict_sim::scenario::Scenario;
+use verdict_sim::scenario::{Scenario, ScenarioError, read_file};
 use verdict_sim::trace::{Trace, TraceDetail};
-use verdict_sim::world::Seed;
+use verdict_sim::world::{BrokerProfile, Seed};
 use verdict_sim::{exit_codes, page, say, stdout};
 
 use super::args::TraceLevel;
@@ -102,9 +102,38 @@ pub(super) fn report_run(
     }
 }
 
+/// The behaviour that the command line gives the brokers of each file.
+#[derive(Clone, Copy)]
+pub(super) enum Brokers {
+    OfFile,
+    LowLatency,
+    Profile(BrokerProfile),
+}
+
+impl Brokers {
+    fn flag(self) -> String {
+        match self {
+            Self::OfFile => String::new(),
+            Self::LowLatency => " --as-server".to_owned(),
+            Self::Profile(profile) => {
+                let value = clap::ValueEnum::to_possible_value(&profile);
+                format!(" --broker {}", value.expect("no profile is hidden").get_name())
+            }
+        }
+    }
+
+    fn load(self, path: &Path) -> Result<Scenario, ScenarioError> {
+        match self {
+            Self::OfFile => Scenario::load(path),
+            Self::LowLatency => Scenario::load(path).map(|own| own.as_server().unwrap_or(own)),
+            Self::Profile(profile) => Scenario::parse_with(&read_file(path)?, profile),
+        }
+    }
+}
+
 pub(super) fn replay(
     files: &[PathBuf],
-    as_server: bool,
+    brokers: Brokers,
     trace: Option<TraceLevel>,
     page: Option<&Path>,
     result_files: &ResultFiles,
@@ -112,14 +141,12 @@ pub(super) fn replay(
     result_files.start("replay")?;
     let mut results = Results::new("replay");
     for path in files {
-        let flag = if as_server { " --as-server" } else { "" };
-        let command = format!("verdict-sim replay{flag} {}", shell_word(path));
-        let (problem, took) = timed(|| match Scenario::load(path) {
-            Ok(mut scenario) => {
-                if as_server && let Some(changed) = scenario.as_server() {
-                    scenario = changed;
-                }
+        let command = format!("verdict-sim replay{} {}", brokers.flag(), shell_word(path));
+        let mut broker = None;
+        let (problem, took) = timed(|| match brokers.load(path) {
+            Ok(scenario) => {
                 say!("{}: {}", path.display(), scenario.title);
+                say!("  broker: {}", broker.insert(scenario.broker()));
                 let mut run = scenario.run(make_trace(trace, page));
                 results.add_runs(1, &run.marks);
                 results.account.add(&run.account);
@@ -143,7 +170,7 @@ pub(super) fn replay(
                 Some(Problem::new("invalid", error.to_string(), exit_codes::BROKEN))
             }
         });
-        let case = TestCase::new(path.display().to_string(), took, problem);
+        let case = TestCase { broker, ..TestCase::new(path.display().to_string(), took, problem) };
         results.add_case(case.with_command(format!("{command} --trace")));
     }
     let code = result_files.finish(&results);

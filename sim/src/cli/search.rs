@@ -52,7 +52,8 @@ impl SearchCommand<'_> {
             Ok((search, report)) => {
                 results.runs = report.coverage.account.runs;
                 results.account.add(&report.coverage.account);
-                self.conclude(name, &search, &report, took)
+                let broker = Some(search.broker());
+                TestCase { broker, ..self.conclude(name, &search, &report, took) }
             }
         };
         results.add_case(case);
@@ -63,7 +64,11 @@ impl SearchCommand<'_> {
         let mut bounds = Bounds::default();
         bounds.faults = self.args.faults;
         bounds.kinds.clone_from(&self.args.kinds);
-        let mut search = Search::new(&verdict_sim::scenario::read_file(self.file)?, bounds)?;
+        let text = verdict_sim::scenario::read_file(self.file)?;
+        let mut search = match self.args.broker {
+            Some(profile) => Search::with_broker(&text, bounds, profile)?,
+            None => Search::new(&text, bounds)?,
+        };
         if self.args.protections {
             search = search.with_protections()?;
         }
@@ -72,6 +77,7 @@ impl SearchCommand<'_> {
         let is_random = matches!(self.strategy, Strategy::Random { .. });
         let faults = search.faults.unwrap_or(if is_random { RANDOM_FAULTS } else { 1 });
         let kinds: Vec<String> = search.kinds.iter().map(ToString::to_string).collect();
+        say!("broker: {}", search.broker());
         say!("bounds: --faults {faults} --kinds {}", kinds.join(","));
         say!(
             "checking all oracles and {} of the file",
@@ -165,7 +171,7 @@ impl SearchCommand<'_> {
         }
         if found.is_prevented_by_protections() {
             say!(
-                "This is Apache Kafka's behaviour. `verdict serve` prevents it by default; add --protections to search that."
+                "This is Apache Kafka's behaviour. `verdict serve` prevents it by default; search that with --broker server."
             );
         }
         match page {

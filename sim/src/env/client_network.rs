@@ -151,6 +151,13 @@ impl ClientNetwork {
         }
     }
 
+    /// Lets new responses follow one that arrives at `at_us`, after it has been moved forward.
+    pub(super) fn resume_responses(&mut self, conn: ConnId, at_us: u64) {
+        if let Some(link) = self.links.get_mut(&conn) {
+            link.to_client_us = link.to_client_us.min(at_us);
+        }
+    }
+
     /// Returns the arrival time of a new request, which cannot overtake the previous one.
     pub(super) fn order_request(&mut self, conn: ConnId, earliest_us: u64) -> Option<u64> {
         let link = self.links.get_mut(&conn)?;

@@ -10,6 +10,7 @@ pub(crate) mod event_queue;
 pub(crate) mod external_database;
 pub(crate) mod final_read;
 mod held_requests;
+pub(crate) mod holds;
 mod idle_requests;
 pub(crate) mod late_requests;
 pub(crate) mod long_outage;
@@ -36,6 +37,7 @@ use self::cluster::{PeerRequest, SimCluster};
 use self::event_queue::{EventQueue, ScheduledEvent};
 use self::external_database::ExternalDatabases;
 use self::held_requests::HeldRequests;
+use self::holds::{Held, Holds, MESSAGE_HOLD_US, ProtocolStep};
 use self::late_requests::ClientProgress;
 use self::long_outage::LongOutage;
 use self::observations::Observations;
@@ -45,7 +47,7 @@ use self::txn_requests::TxnRequests;
 pub use crate::compat::scripted_faults;
 use crate::faults::action::is_fault;
 use crate::faults::choices::{ChoiceSource, Choices, Label};
-use crate::faults::scripted::ScriptedFaults;
+use crate::faults::scripted::{ScriptedFaults, is_write_api};
 use crate::faults::{Action, Fault, FaultProfile};
 use crate::history::{ClientId, Event, Exemption, History, PartitionNumber, TxnNumber};
 use crate::requests::{RequestKey, is_safe_when_late, needs_protection};
@@ -78,6 +80,7 @@ pub struct Env {
     pub(crate) queue: EventQueue,
     pub(crate) network: ClientNetwork,
     pub(crate) held_requests: HeldRequests,
+    pub(crate) holds: Holds,
     pub(crate) responder: Responder,
     pub(crate) private_partitions: PrivatePartitions,
     pub(crate) pipelined_batches: PipelinedBatches,
@@ -172,6 +175,7 @@ impl Env {
             queue: EventQueue::default(),
             network: ClientNetwork::new(),
             held_requests: HeldRequests::default(),
+            holds: Holds::default(),
             responder: Responder::default(),
             private_partitions: PrivatePartitions::default(),
             pipelined_batches: PipelinedBatches::default(),
@@ -349,6 +353,10 @@ impl Env {
         self.trace_line(client, || format!("> {api} v{version}"));
         let scripted = self.scripted_faults.request(api, client);
         self.observations.on_send(api, self.now_us);
+        self.holds.on_step(ProtocolStep::RequestOf(client));
+        if is_write_api(api) {
+            self.holds.on_step(ProtocolStep::ClientWrite);
+        }
         if is_fault(scripted, Fault::HoldRequest) {
             let key = RequestKey { conn, corr };
             self.trace_line(client, || format!("  {api} is held by the network"));
@@ -384,13 +392,21 @@ impl Env {
                 format!("  the connection closes, and {api} arrives in {latency_us} us")
             });
         }
+        let may_be_held = self.is_protected(&request, version) || is_write_api(api);
+        let is_held = may_be_held && self.fires(client, Fault::HoldRequest);
+        if is_held {
+            self.trace_line(client, || format!("  the connection closes, and {api} is held"));
+            let next = ProtocolStep::RequestOf(client);
+            self.scheduler().hold(Held::Requests(conn), next, MESSAGE_HOLD_US);
+            latency_us = MESSAGE_HOLD_US;
+        }
         let Some(at) = self.network.order_request(conn, self.now_us + latency_us) else {
             return repeated;
         };
         self.add_request_to_timeline(client, RequestKey { conn, corr }, &request, Some(at));
         let request = Box::new(request);
         self.queue.push(at, ScheduledEvent::RequestArrives { conn, corr, version, request });
-        if is_abandoned {
+        if is_abandoned || is_held {
             self.break_link(conn);
         }
         repeated
@@ -523,6 +539,15 @@ impl Env {
         if self.fires(client, Fault::DelayResponse) {
             latency_us += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
             self.trace_line(client, || format!("  {api} response is delayed by {latency_us} us"));
+        }
+        if is_write_api(api) && self.fires(client, Fault::HoldResponse) {
+            self.trace_line(client, || format!("  {api} response is held"));
+            self.scheduler().hold(
+                Held::Responses(conn),
+                ProtocolStep::ClientWrite,
+                MESSAGE_HOLD_US,
+            );
+            latency_us = MESSAGE_HOLD_US;
         }
         let Some(at) = self.network.order_response(conn, self.now_us + latency_us) else { return };
         self.add_response_to_timeline(client, RequestKey { conn, corr }, api, &response, Some(at));

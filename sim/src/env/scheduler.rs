@@ -2,6 +2,7 @@
 
 use super::Env;
 use super::event_queue::EventQueue;
+use super::holds::Holds;
 use super::long_outage::LongOutage;
 use crate::faults::choices::ChoiceSource;
 use crate::faults::scripted::ScriptedFaults;
@@ -17,6 +18,7 @@ pub(crate) struct Scheduler<'a> {
     pub(super) profile: &'a FaultProfile,
     pub(super) scripted_faults: &'a mut ScriptedFaults,
     pub(super) long_outage: &'a mut LongOutage,
+    pub(super) holds: &'a mut Holds,
     pub(super) queue: &'a mut EventQueue,
     pub(super) trace: &'a mut Trace,
 }
@@ -37,6 +39,7 @@ impl Env {
             profile: &self.profile,
             scripted_faults: &mut self.scripted_faults,
             long_outage: &mut self.long_outage,
+            holds: &mut self.holds,
             queue: &mut self.queue,
             trace: &mut self.trace,
         }

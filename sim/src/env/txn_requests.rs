@@ -265,6 +265,7 @@ impl Env {
     /// Records a coordinator change: each attempt that the previous coordinator had started has
     /// either taken effect or never will. The new coordinator's wall clock may differ.
     pub(crate) fn note_leader_change(&mut self, id: PartitionId) {
+        self.holds.on_step(super::holds::ProtocolStep::Move);
         self.txn_requests
             .settle(&mut self.history, self.now_us, |coordinated| coordinated == Some(id));
         if self.clocks_differ && self.cluster_mut().is_txn_coordinator_partition(id) {

@@ -9,7 +9,8 @@ use super::source::{MS_MAX, ParseError, ParseResult, number, numbered};
 use crate::history::PartitionNumber;
 use crate::workloads::client::connections::ClientTimeouts;
 use crate::workloads::{Client, Member, Producer};
-use crate::world::{BrokerPlan, WorldPlan, base_properties, broker_config};
+use crate::world::plan::properties::{HELD_REQUESTS, SHARED_SYNCS};
+use crate::world::{BrokerPlan, BrokerProfile, WorldPlan, base_properties, broker_config};
 
 const PARTITIONS_MAX: u16 = 1_000;
 const GROUPS_MAX: u16 = 100;
@@ -47,6 +48,7 @@ pub(super) struct ClusterSettings {
 impl ClusterSettings {
     pub(super) fn parse(file: &ScenarioFile) -> ParseResult<Self> {
         let entry = &file.cluster;
+        check_profile(file)?;
         let partitions = number(entry.partitions.as_ref(), 2, 1..=PARTITIONS_MAX)?;
         let owned = file.clients.iter().filter_map(|client| client.settings.get("own_partition"));
         let owned = owned.filter_map(|value| PartitionNumber::try_from(value.as_integer()?).ok());
@@ -163,7 +165,9 @@ impl ClusterSettings {
         needed.extend(clients.iter().flat_map(|client| client.properties()));
         properties
             .extend(needed.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
-        if entry.low_latency.unwrap_or(self.has_services) {
+        if let Some(profile) = entry.broker {
+            properties.extend(profile.properties(self.has_bucket));
+        } else if entry.low_latency.unwrap_or(self.has_services) {
             properties.extend(low_latency_properties());
         }
         if entry.first_epoch.is_some() {
@@ -172,7 +176,10 @@ impl ClusterSettings {
         }
         properties.extend(checked_properties(entry)?);
         // Triggers count bucket operations, so a file must keep the format for which it was written.
-        if self.has_bucket && properties.iter().all(|(key, _)| key != "verdict.bucket.format") {
+        if self.has_bucket
+            && entry.broker != Some(BrokerProfile::Server)
+            && properties.iter().all(|(key, _)| key != "verdict.bucket.format")
+        {
             properties.push(("verdict.bucket.format".to_owned(), "3".to_owned()));
         }
         let legacy = entry.legacy_brokers.iter();
@@ -204,9 +211,28 @@ impl ClusterSettings {
     }
 }
 
+/// Rejects the keys that would contradict `cluster.broker`.
+fn check_profile(file: &ScenarioFile) -> ParseResult<()> {
+    let entry = &file.cluster;
+    if entry.broker.is_none() {
+        return Ok(());
+    }
+    if entry.low_latency.is_some() {
+        return Err(ParseError::at(
+            &file.title,
+            "`broker` decides `low_latency`; remove one of them",
+        ));
+    }
+    let mut keys = entry.properties.keys();
+    match keys.find(|key| BrokerProfile::PROPERTIES.contains(&key.get_ref().as_str())) {
+        Some(key) => Err(ParseError::at(key, "`broker` decides this property; remove one of them")),
+        None => Ok(()),
+    }
+}
+
 /// Returns the properties with which a broker holds requests and shares syncs, as the server does.
 pub(super) fn low_latency_properties() -> [(String, String); 2] {
-    ["sim.shared.syncs", "sim.held.requests"].map(|key| (key.to_owned(), "1".to_owned()))
+    [SHARED_SYNCS, HELD_REQUESTS].map(|key| (key.to_owned(), "1".to_owned()))
 }
 
 fn checked_properties(entry: &ClusterEntry) -> ParseResult<BTreeMap<String, String>> {

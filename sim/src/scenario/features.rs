@@ -8,8 +8,9 @@ use crate::faults::Fault;
 use crate::workloads::modelled::RETENTION_CHECKS;
 use crate::workloads::{Client, ConformanceClient, Operator, Producer};
 use crate::world::driver_features::DriverFeatures;
+use crate::world::plan::DELAYS;
 use crate::world::plan::properties::{DAYS_PASS, PRODUCER_EXPIRY};
-use crate::world::{WorldPlan, broker_config};
+use crate::world::{BrokerProfile, WorldPlan, broker_config};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Feature {
@@ -92,7 +93,8 @@ impl Features {
         DriverFeatures {
             encodes_messages: self.has(Feature::WireFormat),
             batches_requests: self.has(Feature::CombinedRequests),
-            pipelines_requests: self.has(Feature::Pipelining),
+            pipelines_requests: self.has(Feature::Pipelining)
+                || file.cluster.broker == Some(BrokerProfile::Server),
             takes_backups: (!is_drawn).then_some(self.has(Feature::Backups)),
         }
     }
@@ -114,7 +116,6 @@ pub(super) fn check_combinations(file: &ScenarioFile, plan: &WorldPlan) -> Parse
     let needs_durability = has_client(|client| client.role().needs_durability);
     let edits_files = has_fault(&[Fault::LoseCheckpoints, Fault::NewerRecord])
         || plan.checkpoint_loss_with_gap > 0;
-    let delays = [Fault::DelayRequest, Fault::DelayResponse, Fault::JumpClock, Fault::LongOutage];
     let days_pass = features.has(Feature::DaysPass);
     let rules = [
         (plan.loses_power && !is_os, "power-loss needs a standalone broker with os durability"),
@@ -137,7 +138,7 @@ pub(super) fn check_combinations(file: &ScenarioFile, plan: &WorldPlan) -> Parse
         ),
         (
             plan.forgets_producers
-                && (has_fault(&delays) || days_pass || features.has(Feature::JavaDefaults)),
+                && (has_fault(&DELAYS) || days_pass || features.has(Feature::JavaDefaults)),
             "producer-expiry excludes delays, clock jumps, long outages, days-pass and java-defaults",
         ),
         (

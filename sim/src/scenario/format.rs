@@ -8,6 +8,7 @@ use toml::Spanned;
 
 use crate::history::PartitionNumber;
 use crate::scenario::recorded_run::RecordedTable;
+use crate::world::BrokerProfile;
 
 /// A string and its position in the file.
 pub(super) type Text = Spanned<String>;
@@ -20,6 +21,8 @@ pub(super) struct ScenarioFile {
     pub(super) title: Text,
     /// The expected result: `pass`, or for example `violates O5`.
     pub(super) expect: Option<Text>,
+    /// The result with `--broker server`, if the file's situation does not occur there.
+    pub(super) expect_on_server: Option<Text>,
     /// The marks that must be hit.
     #[serde(default)]
     pub(super) marks: Vec<Text>,
@@ -96,6 +99,7 @@ pub(super) struct ClusterEntry {
     pub(super) timeout_ms: Option<Spanned<i32>>,
     pub(super) work_ms: Option<Spanned<u64>>,
     pub(super) properties: BTreeMap<Text, toml::Value>,
+    pub(super) broker: Option<BrokerProfile>,
     /// Whether the brokers hold requests and share journal syncs, as the server does.
     pub(super) low_latency: Option<bool>,
     /// Whether the clients of a design leave out the requests that cannot affect a service.

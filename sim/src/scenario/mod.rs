@@ -63,7 +63,7 @@ use crate::trace::Trace;
 use crate::workloads::{Client, ConformanceClient, OpError, Producer};
 use crate::world::driver_features::DriverFeatures;
 use crate::world::run::{RunFailure, RunResult, run_seed};
-use crate::world::{Seed, World, WorldOverrides, WorldPlan, WorldSize};
+use crate::world::{BrokerProfile, Seed, World, WorldOverrides, WorldPlan, WorldSize};
 
 /// The number of the oracle that reports failed checks.
 pub(crate) const CHECKS_ORACLE: u8 = Oracle::Expectations.number();
@@ -147,6 +147,8 @@ pub struct Scenario {
     durations_us: Vec<u64>,
     observations: Observations,
     steps: Option<Vec<Step>>,
+    /// Whether a run must reach the file's situation, which describes the file's own brokers.
+    needs_situation: bool,
 }
 
 impl Scenario {
@@ -160,9 +162,48 @@ impl Scenario {
         file.and_then(|file| Self::from_file(file, text)).map_err(|error| error.locate(text))
     }
 
+    /// Parses a scenario, and gives its brokers this profile whatever the file says. If the file has
+    /// `expect_on_server`, a run with the server's profile needs only that result.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the text is not a valid scenario, or is a saved seed or a recorded run.
+    pub fn parse_with(text: &str, profile: BrokerProfile) -> Result<Self, ScenarioError> {
+        let original = Self::parse(text)?;
+        if original.is_explored() || original.recorded.is_some() {
+            let message = "a saved seed or a recorded run generates its own brokers";
+            return Err(ScenarioError::File(message.to_owned()));
+        }
+        let mut file: ScenarioFile = toml::from_str(text).expect("the text has been parsed");
+        file.cluster.broker = Some(profile);
+        file.cluster.low_latency = None;
+        let properties = &mut file.cluster.properties;
+        properties.retain(|key, _| !BrokerProfile::PROPERTIES.contains(&key.get_ref().as_str()));
+        let needs_situation = profile != BrokerProfile::Server || file.expect_on_server.is_none();
+        if !needs_situation {
+            file.expect = file.expect_on_server.take();
+            file.marks.clear();
+            file.counts.clear();
+            file.checks.clear();
+            file.oracle = None;
+        }
+        let scenario = Self::from_file(file, text).map_err(|error| error.locate(text))?;
+        Ok(Self { needs_situation, ..scenario })
+    }
+
+    /// Returns `server`, `kafka`, or the parts of the server's behaviour that the brokers lack.
+    #[must_use]
+    pub fn broker(&self) -> String {
+        if self.file.explored || self.recorded.is_some() {
+            return "generated".to_owned();
+        }
+        self.plan.describe_brokers(self.driver_features.pipelines_requests)
+    }
+
     fn from_file(mut file: ScenarioFile, text: &str) -> ParseResult<Self> {
         let topology = Topology::extract(&mut file)?;
         check_kind_of_file(&file)?;
+        file.expect_on_server.as_ref().map(expected_result).transpose()?;
         let cluster = ClusterSettings::parse(&file)?;
         let mut clients = ScenarioClients::parse(&file, &topology, cluster)?;
         let instances =
@@ -222,6 +263,7 @@ impl Scenario {
             scripted_faults,
             checks,
             steps: steps.transpose()?,
+            needs_situation: true,
             file,
         })
     }
@@ -235,12 +277,15 @@ impl Scenario {
         Self::parse(&read_file(path)?)
     }
 
-    /// Returns the scenario with the behaviour of `verdict serve`: its brokers hold requests and share
-    /// syncs, and do not sync the cache of a bucket. Returns `None` if the file decides that itself, by
-    /// setting `low_latency` or by describing a generated world.
+    /// Returns the scenario with the order of writes and responses of `verdict serve`: its brokers hold
+    /// requests and share syncs, and do not sync the cache of a bucket. [`Self::parse_with`] also gives
+    /// them the protections. Returns `None` if the file decides that itself, by setting `broker` or
+    /// `low_latency`, or by describing a generated world.
     #[must_use]
     pub fn as_server(&self) -> Option<Self> {
-        if self.file.clients.is_empty() || self.file.cluster.low_latency.is_some() {
+        let cluster = &self.file.cluster;
+        if self.file.clients.is_empty() || cluster.low_latency.is_some() || cluster.broker.is_some()
+        {
             return None;
         }
         let mut properties = Vec::from(cluster::low_latency_properties());
@@ -461,7 +506,7 @@ impl Scenario {
 
     /// Returns the first part of the file's situation that a run did not reach.
     fn unreached(&self, run: &RunResult) -> Option<String> {
-        if let Some(problem) = run.unused_pins.first() {
+        if let Some(problem) = run.unused_pins.first().filter(|_| self.needs_situation) {
             return Some(problem.clone());
         }
         let hits = |mark: Mark| run.marks.get(mark as usize).copied().unwrap_or(0);
@@ -521,6 +566,18 @@ impl Scenario {
                 .to_owned()
         })
     }
+}
+
+/// Returns the text of a scenario whose brokers have this profile.
+pub(crate) fn text_with_broker(
+    text: &str,
+    profile: BrokerProfile,
+) -> Result<String, ScenarioError> {
+    // Only the original has the user's line numbers.
+    Scenario::parse_with(text, profile)?;
+    let mut table = text.parse().expect("a scenario is a TOML table");
+    profile.select_in(&mut table);
+    Ok(table.to_string())
 }
 
 /// Reads the text of a scenario.

@@ -29,7 +29,7 @@ impl World {
         *self.driver_features.get_or_insert_with(|| DriverFeatures {
             encodes_messages: is_paced && choices.below(Label::Encoding, WORLDS_PER_ENCODED) == 1,
             batches_requests: is_paced && choices.below(Label::Encoding, 2) == 1,
-            pipelines_requests: is_paced && choices.below(Label::Encoding, 4) > 0,
+            pipelines_requests: is_paced && choices.below(Label::Encoding, 16) > 0,
             takes_backups: None,
         })
     }

@@ -4,6 +4,7 @@ use verdict_page::StepKind;
 
 use super::{RunPhase, World};
 use crate::env::event_queue::ScheduledEvent;
+use crate::env::holds::Held;
 use crate::faults::choices::Label;
 use crate::faults::scripted::{FiredFault, ScriptedFaults};
 use crate::faults::{Action, Fault};
@@ -228,5 +229,17 @@ impl World {
 
     pub(crate) const fn events_processed(&self) -> u64 {
         self.events_processed
+    }
+}
+
+impl World {
+    /// Releases the messages and file operations whose step of the protocol has occurred.
+    pub(super) fn end_holds(&mut self) {
+        while let Some(held) = self.env.holds.take_ended(self.env.now_us) {
+            let at_us = self.env.end_hold(held);
+            if let Held::Disk { broker, lane } = held {
+                self.brokers[broker].disk.resume(lane, at_us);
+            }
+        }
     }
 }

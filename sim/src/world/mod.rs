@@ -37,6 +37,7 @@ use verdict_core::wire::Response;
 use self::broker::{Broker, BrokerMode};
 use self::driver_features::DriverFeatures;
 pub(crate) use self::plan::WorldPlan;
+pub use self::plan::broker_profile::BrokerProfile;
 pub use self::plan::removals::PlanRemovals;
 use self::plan::restart_config::{of_broker, restart_overrides};
 pub use self::plan::size::{Seed, WorldOverrides, WorldSize};
@@ -335,6 +336,7 @@ impl World {
             self.env.choices.enter_event(self.env.now_us, event.situation());
         }
         self.dispatch(event);
+        self.end_holds();
         self.spread_power_loss();
         self.advance();
         true

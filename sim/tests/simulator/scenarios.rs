@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use verdict_core::marks::Mark;
 use verdict_sim::scenario::Scenario;
 use verdict_sim::trace::Trace;
+use verdict_sim::world::BrokerProfile;
 
 fn files(dir: &str) -> Vec<PathBuf> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(dir);
@@ -54,6 +55,30 @@ fn scenario_shares_syncs_as_the_server_unless_it_sets_low_latency() {
     assert!(!shares_syncs(&scenario) && shares_syncs(&scenario.as_server().unwrap()));
     let explicit = Scenario::parse(&format!("{text}\n[cluster]\nlow_latency = false")).unwrap();
     assert!(explicit.as_server().is_none());
+}
+
+#[test]
+fn profile_overrides_the_behaviour_that_a_file_names() {
+    let text =
+        include_str!("../../../scenarios/classic-end-txn-arrives-in-the-next-transaction.toml");
+    let text = text.replace("expect_on_server = \"pass\"", "");
+    let result = |profile| {
+        let scenario = Scenario::parse_with(&text, profile).unwrap();
+        (scenario.broker(), scenario.run(Trace::quiet()).failure.is_some())
+    };
+    assert_eq!(result(BrokerProfile::Kafka), ("kafka".to_owned(), true));
+    assert_eq!(result(BrokerProfile::Server), ("server".to_owned(), false));
+}
+
+#[test]
+fn file_that_names_a_profile_cannot_contradict_it() {
+    for key in ["low_latency = false", "properties = { 'verdict.protections.enable' = false }"] {
+        let text = format!(
+            "title = 't'\n[cluster]\nbroker = 'server'\n{key}\n[[client]]\nkind = 'v2'\nid = 't'\nops = ['begin', 'send p0', 'commit']"
+        );
+        let error = Scenario::parse(&text).unwrap_err().to_string();
+        assert!(error.contains("`broker` decides"), "{error}");
+    }
 }
 
 #[test]

@@ -381,8 +381,7 @@ impl ServerConfig {
         broker.listen_address = local.to_string();
         broker.entropy = entropy;
         if self.bucket().is_some() {
-            // Acknowledged data is durable in the bucket, so the local cache needs no fsync.
-            broker.verdict_durability = Durability::Os;
+            broker.verdict_durability = BrokerConfig::CACHE_DURABILITY;
         }
         broker.log_levels = logging::levels();
         broker

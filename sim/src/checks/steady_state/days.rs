@@ -101,6 +101,11 @@ impl World {
         if self.working_nodes().any(|(index, _)| self.brokers[index].is_handling_a_write()) {
             return Err("a broker has not responded to a producer's request".to_owned());
         }
+        // A coordinator reports a completion before it is in the bucket. After a crash, its successor
+        // would complete the transaction again, with the later time.
+        if self.working_nodes().any(|(_, node)| node.lag().bytes > 0) {
+            return Err("a broker has changes that are not in the bucket".to_owned());
+        }
         // While a coordinator moves, no broker reports its transactions.
         let has_coordinators =
             self.env.history.entries.iter().any(|entry| matches!(entry.event, Event::Begun { .. }));

@@ -22,6 +22,7 @@ use super::{PlacedTopic, SimCluster, bucket_invariants};
 use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::{BucketOpFate, EventQueue, ScheduledEvent};
+use crate::env::holds::{Held, ProtocolStep};
 use crate::env::scheduler::Scheduler;
 use crate::faults::Fault;
 use crate::faults::choices::{Choices, Label};
@@ -242,7 +243,14 @@ impl SimBucket {
             }
             _ => {}
         }
-        if fate == BucketOpFate::ResponseLost && scheduler.choices.below(Label::BucketFate, 3) == 2
+        let is_held = fate == BucketOpFate::Success
+            && matches!(op, BucketOp::Create { .. } | BucketOp::Delete { .. })
+            && scheduler.fires(Fault::HoldBucketRequest);
+        if is_held {
+            fate = BucketOpFate::ResponseLost;
+            at += MAX_LATE_APPLY_US;
+        } else if fate == BucketOpFate::ResponseLost
+            && scheduler.choices.below(Label::BucketFate, 3) == 2
         {
             // An operation that timed out can still take effect much later.
             at += scheduler.choices.between(Label::BucketFate, 100_000, MAX_LATE_APPLY_US);
@@ -261,6 +269,7 @@ impl SimBucket {
             if cause == RequestCause::First {
                 self.invariants.assert_puttable(&self.memory, key);
             }
+            scheduler.holds.on_step(ProtocolStep::PutOf { broker });
             at += self.transfer_us(sent_us, (broker, Direction::ToBucket), op.known_size());
         }
         if arrives {
@@ -278,6 +287,10 @@ impl SimBucket {
                 ticket,
                 Err(UnknownOutcome),
             );
+        }
+        if is_held {
+            let held = Held::BucketRequest(scheduler.queue.next_ordinal());
+            scheduler.hold(held, ProtocolStep::PutOf { broker }, MAX_LATE_APPLY_US);
         }
         if arrives {
             let op = Box::new(op);
@@ -467,6 +480,9 @@ impl Env {
             && fate != BucketOpFate::Conflict
             && !bucket.memory.objects.contains_key(key)
         {
+            if key.contains("/checkpoint/") {
+                self.holds.on_step(ProtocolStep::Checkpoint);
+            }
             let node = sender.broker as i32 + 1;
             bucket.invariants.on_put(node, key, fate == BucketOpFate::ResponseLost || !is_awaited);
             let put = JournalPut { sender, key, data, sent_us };

@@ -166,6 +166,7 @@ impl Env {
     /// Handles a broker becoming ready: each partition that it led gets a new leader epoch, and
     /// sometimes a new leader.
     pub(crate) fn on_broker_ready(&mut self, broker: usize) {
+        self.holds.on_step(crate::env::holds::ProtocolStep::Restart);
         if self.cluster.is_none() || self.has_bucket() {
             return;
         }

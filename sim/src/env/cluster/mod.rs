@@ -458,6 +458,7 @@ impl Env {
             profile: &self.profile,
             scripted_faults: &mut self.scripted_faults,
             long_outage: &mut self.long_outage,
+            holds: &mut self.holds,
             queue: &mut self.queue,
             trace: &mut self.trace,
         };

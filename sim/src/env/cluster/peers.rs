@@ -10,6 +10,7 @@ use verdict_core::wire::{Request, Response};
 
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::ScheduledEvent;
+use crate::env::holds::{Held, MESSAGE_HOLD_US, ProtocolStep};
 use crate::env::scheduler::Scheduler;
 use crate::env::{Env, HeldRequest, HeldRoute};
 use crate::faults::action::is_fault;
@@ -184,6 +185,12 @@ impl PeerNetwork {
         }
         if scheduler.fires(Fault::PeerRequestDelayed) {
             delay += scheduler.choices.between(Label::PeerFate, 100_000, 4_000_000);
+        }
+        let is_write = markers || matches!(&*request, Request::AddPartitionsToTxn(_));
+        if is_write && scheduler.fires(Fault::HoldRequest) {
+            scheduler.hold(Held::Requests(conn), ProtocolStep::ClientWrite, MESSAGE_HOLD_US);
+            self.complete(scheduler, conn, &Err(PeerError::Disconnected), 0);
+            delay = MESSAGE_HOLD_US;
         }
         let at = scheduler.now_us + latency_us + delay;
         scheduler.trace.update_timeline(|timeline| {

@@ -142,6 +142,12 @@ impl SimDisk {
         *busy_until = now_us.max(*busy_until) + us;
     }
 
+    /// Ends a stall, after the operations in the queue have been moved to end by `at_us`.
+    pub(crate) fn resume(&mut self, lane: IoQueue, at_us: u64) {
+        let busy_until = &mut self.busy_until[queue_index(lane)];
+        *busy_until = at_us.min(*busy_until);
+    }
+
     /// Performs the first operation in an I/O queue.
     pub fn complete(
         &mut self,

@@ -12,3 +12,5 @@ pub(crate) const SERVER_PATHS: u16 = 1;
 pub(crate) const REAL_CLIENTS: u16 = 2;
 pub(crate) const PROTECTIONS: u16 = 3;
 pub(crate) const LIBRARIES: u16 = 4;
+pub(crate) const BROKER_PROFILE: u16 = 5;
+pub(crate) const THEME: u16 = 6;

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use super::PlayError;
 use super::session::Session;
+use crate::world::BrokerProfile;
 
 const PAGE: &str = include_str!("page/play.html");
 const STYLE: &str = include_str!("page/play.css");
@@ -62,14 +63,37 @@ impl PlayServer {
     ///
     /// Fails if the scenario cannot be played, or if the address is not a free loopback address.
     pub fn bind(address: SocketAddr, scenario: Option<String>) -> Result<Self, PlayError> {
+        Self::bind_with(address, scenario, None)
+    }
+
+    /// Like [`Self::bind`], but gives the brokers of the scenario a profile. The entries of the menu
+    /// keep their own.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::bind`].
+    pub fn bind_with(
+        address: SocketAddr,
+        scenario: Option<String>,
+        profile: Option<BrokerProfile>,
+    ) -> Result<Self, PlayError> {
         if !address.ip().is_loopback() {
             return Err(PlayError::NotLoopback(address));
         }
-        let mut session = Session::new(scenario)?;
+        let mut session = match profile {
+            Some(profile) => Session::with_broker(scenario.as_deref(), profile)?,
+            None => Session::new(scenario)?,
+        };
         session.run_housekeeping();
         let failed = |source| PlayError::Listen { address, source };
         let listener = TcpListener::bind(address).map_err(failed)?;
         Ok(Self { address: listener.local_addr().map_err(failed)?, listener, session })
+    }
+
+    /// Returns the behaviour of the brokers, like [`crate::scenario::Scenario::broker`].
+    #[must_use]
+    pub fn broker(&self) -> String {
+        self.session.broker()
     }
 
     /// Returns the URL of the page.

@@ -9,10 +9,10 @@ use super::{BUILT_IN, PlayError, save};
 use crate::faults::{Action, Fault};
 use crate::marks;
 use crate::scenario::step::Step;
-use crate::scenario::{Scenario, step};
+use crate::scenario::{Scenario, step, text_with_broker};
 use crate::trace::Trace;
-use crate::world::World;
 use crate::world::run::{RunFailure, panic_message};
+use crate::world::{BrokerProfile, World};
 
 /// The maximum number of steps. Each step replays all earlier ones for the oracles.
 const MAX_STEPS: usize = 2_000;
@@ -69,6 +69,19 @@ impl Session {
         };
         session.check();
         Ok(session)
+    }
+
+    /// Like [`Self::new`], but the brokers have this profile.
+    pub(super) fn with_broker(
+        source: Option<&str>,
+        profile: BrokerProfile,
+    ) -> Result<Self, PlayError> {
+        let text = text_with_broker(source.unwrap_or(BUILT_IN), profile);
+        Self::new(Some(text.map_err(|error| PlayError::Scenario(error.to_string()))?))
+    }
+
+    pub(super) fn broker(&self) -> String {
+        self.scenario.broker()
     }
 
     /// Opens `NAME` or `NAME protected` from the catalogue, or the built-in world for no name.

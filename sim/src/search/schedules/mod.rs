@@ -29,11 +29,12 @@ use crate::oracles::Account;
 pub use crate::scenario::bounds::{Bounds, FAULTS_MAX, FaultKind};
 use crate::scenario::{Scenario, ScenarioError};
 use crate::trace::Trace;
+use crate::world::BrokerProfile;
 use crate::world::plan::properties::PROTECTIONS;
 
 /// The keys of a scenario that describe one particular run.
-const KEYS_OF_ONE_RUN: [&str; 7] =
-    ["check", "marks", "counts", "expect", "oracle", "runs", "min_reached"];
+const KEYS_OF_ONE_RUN: [&str; 8] =
+    ["check", "marks", "counts", "expect", "expect_on_server", "oracle", "runs", "min_reached"];
 
 /// The reason why a search cannot start, or cannot report its result.
 #[derive(Debug, thiserror::Error)]
@@ -180,7 +181,9 @@ impl Search {
         if !table.contains_key("fault") {
             let cluster = table.entry("cluster").or_insert_with(|| toml::Table::new().into());
             if let Some(cluster) = cluster.as_table_mut() {
-                cluster.entry("low_latency").or_insert(true.into());
+                if !cluster.contains_key("broker") {
+                    cluster.entry("low_latency").or_insert(true.into());
+                }
                 if original.has_services() {
                     cluster.entry("skip_idle_requests").or_insert(true.into());
                 }
@@ -214,6 +217,25 @@ impl Search {
         let text = with_protections(self.table).to_string();
         let protected = Self::new(&text, Bounds::default())?;
         Ok(Self { table: protected.table, scenario: protected.scenario, ..self })
+    }
+
+    /// Like [`Self::new`], but the brokers have this profile whatever the file says.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::new`].
+    pub fn with_broker(
+        text: &str,
+        bounds: Bounds,
+        profile: BrokerProfile,
+    ) -> Result<Self, SearchError> {
+        Self::new(&crate::scenario::text_with_broker(text, profile)?, bounds)
+    }
+
+    /// Returns the behaviour of the brokers, like [`Scenario::broker`].
+    #[must_use]
+    pub fn broker(&self) -> String {
+        self.scenario.broker()
     }
 
     /// Returns the search to run instead of this one, if `is_unreduced` overrides `cluster.skip_idle_requests`.
@@ -381,6 +403,16 @@ impl Search {
 
 /// Turns the protections on in a valid scenario file.
 fn with_protections(mut file: toml::Table) -> toml::Table {
+    // Kafka's profile only restates the defaults, and the server's has the protections.
+    if let Some(toml::Value::Table(cluster)) = file.get_mut("cluster")
+        && let Some(profile) = cluster.get("broker")
+    {
+        if profile.as_str() == Some(BrokerProfile::Server.name()) {
+            return file;
+        }
+        cluster.remove("broker");
+        cluster.insert("low_latency".to_owned(), false.into());
+    }
     let mut table = &mut file;
     for key in ["cluster", "properties"] {
         let inner = table.entry(key).or_insert_with(|| toml::Table::new().into());

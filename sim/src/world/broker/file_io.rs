@@ -2,12 +2,14 @@
 
 use verdict_core::io::{FileOp, Input, IoQueue, Ticket};
 use verdict_core::store::export::{JOURNAL_FILES, JOURNAL_STATE_FILE};
+use verdict_core::store::import::CHECKPOINT_FILES;
 
 use super::Broker;
 use super::crashes::CrashWindow;
 use crate::env::Env;
 use crate::env::disk::{DiskFault, op_name, op_path};
 use crate::env::event_queue::ScheduledEvent;
+use crate::env::holds::{DISK_HOLD_US, Held, ProtocolStep};
 use crate::faults::choices::{Choices, Label, owners};
 use crate::faults::{Action, Fault};
 use crate::trace::{TraceEventKind, hash_bytes, mix};
@@ -53,6 +55,15 @@ impl Broker {
         let is_turn = op.lane() == IoQueue::Journal && path != JOURNAL_STATE_FILE;
         if is_turn && core::mem::take(&mut self.fails_next_turn) {
             self.disk.pin(ticket, DiskFault::NoSpace);
+        }
+        if matches!(&op, FileOp::Write { .. }) && path.starts_with(CHECKPOINT_FILES[0]) {
+            env.holds.on_step(ProtocolStep::Checkpoint);
+        }
+        if env.profile.fires(Fault::HoldFileOperation, &mut env.choices) {
+            self.trace_line(env, || format!("{name} {path} is held"));
+            let held = Held::Disk { broker: self.index, lane: op.lane() };
+            env.scheduler().hold(held, ProtocolStep::ClientWrite, DISK_HOLD_US);
+            self.disk.stall(env.now_us, op.lane(), DISK_HOLD_US);
         }
         let fired = env.scripted_faults.disk(name, path);
         let scripted = fired.map(|fired| fired.action);

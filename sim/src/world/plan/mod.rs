@@ -1,5 +1,6 @@
 //! Generates the plan of a world: broker configuration, clients and their steps, and fault rates.
 
+pub(crate) mod broker_profile;
 mod clients;
 mod group;
 mod os_durability;
@@ -10,6 +11,7 @@ pub(crate) mod replacement;
 pub(crate) mod restart_config;
 mod server_paths;
 pub(crate) mod size;
+mod themes;
 mod two_phase;
 
 use verdict_core::config::BrokerConfig;
@@ -17,7 +19,7 @@ use verdict_core::node::StateKind;
 
 use self::group::GroupPlan;
 use self::os_durability::draw_durability;
-use self::properties::{DAYS_PASS, PRODUCER_EXPIRY};
+use self::properties::{DAYS_PASS, HELD_REQUESTS, PRODUCER_EXPIRY, SHARED_SYNCS};
 use self::replacement::PlannedReplacement;
 use self::restart_config::{draw_restart_overrides, is_override};
 use self::size::{SizeRanges, WorldOverrides, WorldSize, draw_in_range};
@@ -253,8 +255,8 @@ pub(super) fn set_property(
         _ if key == StateKind::TransactionalIds.property() => {
             number()?;
         }
-        "sim.held.requests" => config.holds_txn_requests = number()? > 0,
-        "sim.shared.syncs" => config.shares_txn_syncs = number()? > 0,
+        HELD_REQUESTS => config.holds_txn_requests = number()? > 0,
+        SHARED_SYNCS => config.shares_txn_syncs = number()? > 0,
         "sim.segment.bytes.max" => config.segment_bytes_max = number()? as _,
         "sim.segment.bytes" => config.log_segment_bytes = number()? as _,
         _ => config.set_exact(key, value).map_err(|error| format!("{key}={value}: {error}"))?,
@@ -340,6 +342,7 @@ impl WorldPlan {
             lying_disk: false,
         }
         .with_real_clients(choices, txn.version)
+        .with_theme(choices)
     }
 
     /// Returns the cluster environment, or `None` for a standalone broker.
@@ -430,10 +433,10 @@ impl TransactionPlan {
 fn draw_low_latency(choices: &mut ChoiceSource, set: &mut impl FnMut(&str, String)) {
     let level = choices.below(Label::SharedSyncs, 6);
     if level >= 1 {
-        set("sim.held.requests", "1".to_owned());
+        set(HELD_REQUESTS, "1".to_owned());
     }
     if level >= 3 {
-        set("sim.shared.syncs", "1".to_owned());
+        set(SHARED_SYNCS, "1".to_owned());
     }
 }
 
@@ -449,6 +452,16 @@ fn draw_optional_workloads(
     }
 }
 
+/// The faults that could keep a batch in flight until the state of its producer has expired.
+pub(crate) const DELAYS: [Fault; 6] = [
+    Fault::DelayRequest,
+    Fault::DelayResponse,
+    Fault::HoldRequest,
+    Fault::HoldResponse,
+    Fault::JumpClock,
+    Fault::LongOutage,
+];
+
 /// Decides whether the state of idle producers expires within the run.
 fn draw_producer_expiry(
     choices: &mut ChoiceSource,
@@ -460,9 +473,7 @@ fn draw_producer_expiry(
         for (key, value) in PRODUCER_EXPIRY {
             set(key, value.to_owned());
         }
-        for fault in
-            [Fault::DelayRequest, Fault::JumpClock, Fault::DelayResponse, Fault::LongOutage]
-        {
+        for fault in DELAYS {
             profile.set_rate(fault, 0);
         }
     }

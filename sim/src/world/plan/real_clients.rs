@@ -2,7 +2,8 @@
 //! changes the configuration while they run. The choice 0 leaves a plan unchanged.
 
 use super::WorldPlan;
-use super::properties::PROTECTIONS;
+use super::broker_profile::BrokerProfile;
+use super::properties::{BUCKET_FORMAT, PROTECTIONS};
 use crate::env::client_library::ClientLibrary::{
     self, FranzGo, Java, KafkaGo, KafkaJs, Librdkafka, Sarama,
 };
@@ -19,6 +20,8 @@ use crate::workloads::{
     ShareConsumer, SimpleConsumer, share,
 };
 
+/// The share of the worlds that get the server's profile. Others draw all its parts by chance.
+const SERVER_PERCENT: u32 = 45;
 /// One in this many worlds with the protections has no fault but those in [`PLANNED`].
 const WORLDS_PER_PLANNED: u32 = 24;
 /// What an operator does to a healthy cluster, and the checks at the end of a run.
@@ -48,11 +51,25 @@ impl WorldPlan {
         self.with_protections(source)
     }
 
-    /// Turns the protections on in three of four worlds. Their producers then do what Apache Kafka would
-    /// not survive.
+    /// Gives the brokers the whole behaviour of the server, in place of the parts that were drawn.
+    fn use_server_profile(&mut self) {
+        self.properties.extend(BrokerProfile::Server.properties(self.brokers.bucket));
+        if self.brokers.bucket {
+            self.properties.retain(|(key, _)| !key.ends_with("verdict.bucket.format"));
+            self.set(&[("verdict.bucket.format", &BUCKET_FORMAT.to_string())]);
+        }
+    }
+
+    /// Turns the protections on in most worlds. Their producers then do what Apache Kafka would not
+    /// survive.
     fn with_protections(mut self, source: &mut ChoiceSource) -> Self {
+        let draw = source.of(owners::BROKER_PROFILE).below(Label::Later, 100);
+        let is_server = draw >= 100 - SERVER_PERCENT;
+        if is_server {
+            self.use_server_profile();
+        }
         let choices = &mut source.of(owners::PROTECTIONS);
-        if choices.below(Label::Later, 4) == 0 {
+        if choices.below(Label::Later, 4) == 0 && !is_server {
             return self;
         }
         self.set(&[(PROTECTIONS, "true")]);
@@ -124,7 +141,7 @@ impl WorldPlan {
     }
 
     /// Returns whether any broker has the protections at any time.
-    pub(in crate::world) fn has_protections(&self) -> bool {
+    pub(crate) fn has_protections(&self) -> bool {
         let is_on = |value: &str| value.trim().eq_ignore_ascii_case("true");
         self.properties.iter().any(|(key, value)| key.ends_with(PROTECTIONS) && is_on(value))
     }
@@ -186,7 +203,7 @@ impl WorldPlan {
         self.clients.len() as ClientId + 1
     }
 
-    fn set(&mut self, properties: &[(&str, &str)]) {
+    pub(super) fn set(&mut self, properties: &[(&str, &str)]) {
         self.properties
             .extend(properties.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())));
     }

@@ -1,0 +1,143 @@
+//! Worlds that concentrate on one mechanism.
+//!
+//! A general world draws its features and faults independently, so those that one bug needs rarely
+//! coincide. A theme raises the faults that threaten its mechanism, and leaves out the other faults and
+//! the clients that do not depend on it.
+
+use super::WorldPlan;
+use crate::faults::Fault::{
+    self, BucketFails, CrashBroker, CrashClient, CrashInRecovery, DerivedFileDamaged, DiskFull,
+    DuplicateRequest, HoldBucketRequest, HoldFileOperation, HoldRequest, HoldResponse, LeakCheck,
+    LoseCheckpoints, LoseResponse, MoveLeader, PauseBroker, ShadowRecovery, Shutdown, SyncFails,
+    WriteFails,
+};
+use crate::faults::choices::{ChoiceSource, Choices, Label, owners};
+use crate::workloads::{
+    Client, FetchSessionConsumer, Member, OffsetClient, Producer, SimpleConsumer,
+};
+
+struct Theme {
+    /// Whether a general world has the mechanism, and allows the faults.
+    applies: fn(&WorldPlan) -> bool,
+    /// The share of those worlds that get the theme, in percent.
+    percent: u32,
+    properties: &'static [(&'static str, &'static str)],
+    /// The highest rates, per 10,000.
+    faults: &'static [(Fault, u32)],
+}
+
+const THEMES: [Theme; 5] = [
+    // Expiry: a producer's state must outlast every retry, also when recovery rebuilds it.
+    Theme {
+        applies: |plan| plan.forgets_producers && plan.syncs_its_own_disk(),
+        percent: 25,
+        properties: &[],
+        faults: &[
+            (LoseResponse, 2_000),
+            (CrashBroker, 120),
+            (Shutdown, 30),
+            (LoseCheckpoints, 6_000),
+        ],
+    },
+    // Handovers: a log, its producers and its transactions must survive every move.
+    Theme {
+        applies: |plan| plan.brokers.bucket && plan.brokers.count > 1 && !plan.forgets_producers,
+        percent: 15,
+        properties: &[],
+        faults: &[
+            (MoveLeader, 200),
+            (Shutdown, 30),
+            (PauseBroker, 20),
+            (HoldRequest, 1_500),
+            (HoldBucketRequest, 300),
+            (LoseResponse, 1_000),
+        ],
+    },
+    // Layers and garbage collection: no object may be deleted while a next leader needs it.
+    Theme {
+        applies: |plan| plan.brokers.bucket,
+        percent: 10,
+        properties: &[("sim.journal.bytes", "16384"), ("verdict.checkpoint.interval.ms", "200")],
+        faults: &[
+            (ShadowRecovery, 60),
+            (CrashBroker, 30),
+            (Shutdown, 15),
+            (BucketFails, 300),
+            (HoldBucketRequest, 600),
+        ],
+    },
+    // Late requests: one that has been overtaken must have no effect.
+    Theme {
+        applies: |plan| plan.has_protections() && !plan.forgets_producers,
+        percent: 10,
+        properties: &[],
+        faults: &[
+            (HoldRequest, 2_500),
+            (HoldResponse, 300),
+            (DuplicateRequest, 500),
+            (CrashClient, 100),
+        ],
+    },
+    // Recovery: every acknowledged write must survive failed writes and repeated crashes.
+    Theme {
+        applies: WorldPlan::syncs_its_own_disk,
+        percent: 5,
+        properties: &[("sim.journal.bytes", "16384")],
+        faults: &[
+            (CrashBroker, 200),
+            (CrashInRecovery, 5_000),
+            (Shutdown, 60),
+            (WriteFails, 300),
+            (SyncFails, 60),
+            (DiskFull, 100),
+            (HoldFileOperation, 300),
+            (DerivedFileDamaged, 5_000),
+            (ShadowRecovery, 150),
+            (LoseResponse, 1_000),
+        ],
+    },
+];
+
+/// Returns whether a client writes or reads the records and offsets that a theme puts at stake.
+fn is_basic(client: &Client) -> bool {
+    client.is::<Producer>()
+        || client.is::<Member>()
+        || client.is::<SimpleConsumer>()
+        || client.is::<FetchSessionConsumer>()
+        || client.is::<OffsetClient>()
+}
+
+impl WorldPlan {
+    fn syncs_its_own_disk(&self) -> bool {
+        !self.brokers.bucket
+            && self.brokers.count == 1
+            && !self.properties.iter().any(|it| it.0 == "verdict.durability" && it.1 == "os")
+    }
+
+    /// Turns some paced worlds into a theme. The choice 0 leaves a plan unchanged.
+    pub(super) fn with_theme(mut self, source: &mut ChoiceSource) -> Self {
+        if !self.profile.pacing.is_enabled() || !self.has_faults() {
+            return self;
+        }
+        let choices = &mut source.of(owners::THEME);
+        let mut candidates = THEMES.iter().filter(|theme| (theme.applies)(&self));
+        let Some(theme) =
+            candidates.find(|it| choices.below(Label::Later, 100) >= 100 - it.percent)
+        else {
+            return self;
+        };
+        for &fault in Fault::ALL.iter().filter(|fault| **fault != LeakCheck) {
+            self.profile.set_rate(fault, 0);
+        }
+        for &(fault, most) in theme.faults {
+            let rate = most - choices.below(Label::Later, most * 3 / 4);
+            self.profile.set_rate(fault, rate);
+        }
+        self.intensity = 1;
+        self.set(theme.properties);
+        // The number of a client is its position, so only those at the end can go.
+        let basic = self.clients.iter().take_while(|client| is_basic(client)).count();
+        self.clients.truncate(basic);
+        self
+    }
+}

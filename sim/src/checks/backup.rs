@@ -16,6 +16,7 @@ use verdict_core::io::{FileOp, FileResult};
 use verdict_core::marks::Mark;
 
 use super::shadow_recovery;
+use super::shadow_retries::RetryDeadlines;
 use crate::env::cluster::bucket::SimBucket;
 use crate::env::disk::SimDisk;
 use crate::faults::choices::{Choices, Label, owners};
@@ -314,6 +315,7 @@ impl World {
                 SimBucket::with_objects(bucket),
                 wall_ms,
                 parts,
+                &RetryDeadlines::default(),
             ));
         }
         let mut disk = SimDisk::default();
@@ -321,7 +323,7 @@ impl World {
         backup::restore(backups, number, files, observer)?;
         // A restore is durable with every setting of the broker.
         disk.crash(&mut world.borrow_mut().env.choices);
-        Ok(shadow_recovery::recover(&config, &disk, wall_ms, parts))
+        Ok(shadow_recovery::recover(&config, &disk, wall_ms, parts, &RetryDeadlines::default()))
     }
 }
 

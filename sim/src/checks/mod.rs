@@ -7,4 +7,5 @@ pub(crate) mod backup;
 pub(crate) mod conformance;
 pub(crate) mod shadow_damage;
 pub(crate) mod shadow_recovery;
+pub(crate) mod shadow_retries;
 pub(crate) mod steady_state;

@@ -15,6 +15,7 @@ use verdict_core::node::Node;
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::wire::{Request, Response};
 
+use super::shadow_retries::{self, RetryDeadlines, ServedBatches};
 use crate::env::Env;
 use crate::env::cluster::bucket::SimBucket;
 use crate::env::cluster::bucket_invariants;
@@ -64,6 +65,7 @@ pub(crate) fn recover(
     disk: &SimDisk,
     wall_ms: i64,
     parts: PartitionNumber,
+    retries: &RetryDeadlines,
 ) -> Vec<Event> {
     let mut shadow = ShadowNode::new(Node::new(without_retention(config)), disk.clone(), wall_ms);
     match config.verdict_durability {
@@ -78,7 +80,7 @@ pub(crate) fn recover(
     } else {
         shadow.start();
     }
-    shadow.read_all(parts)
+    shadow.read_all(parts, retries)
 }
 
 /// A shadow's clock runs ahead of the history, so it must not expire records. The cleaner enforces
@@ -111,6 +113,7 @@ pub(crate) fn lead(
     inputs: Vec<ClusterInput>,
     wall_ms: i64,
     parts: PartitionNumber,
+    retries: &RetryDeadlines,
 ) -> Vec<Event> {
     let config = BrokerConfig { node_id: 1, ..config.clone() };
     let mut shadow = ShadowNode::new(Node::member(config), SimDisk::default(), wall_ms);
@@ -120,7 +123,7 @@ pub(crate) fn lead(
         shadow.handle(Input::Cluster(Box::new(input)));
     }
     shadow.run_until(|shadow| shadow.ready);
-    shadow.read_all(parts)
+    shadow.read_all(parts, retries)
 }
 
 /// Returns what a new broker would serve from this bucket alone if all other brokers crashed now.
@@ -129,13 +132,14 @@ pub(crate) fn take_over(
     bucket: SimBucket,
     wall_ms: i64,
     parts: PartitionNumber,
+    retries: &RetryDeadlines,
 ) -> Vec<Event> {
     let config =
         BrokerConfig { node_id: 99, entropy: !config.entropy, ..without_retention(config) };
     let mut shadow = ShadowNode::in_bucket(config, wall_ms);
     shadow.bucket = bucket;
     shadow.start();
-    shadow.read_all(parts)
+    shadow.read_all(parts, retries)
 }
 
 /// Runs a single new broker on the bucket, as if all others had crashed, until it has collected the
@@ -235,17 +239,18 @@ impl ShadowNode {
     }
 
     /// Reads every partition to its end.
-    fn read_all(mut self, parts: PartitionNumber) -> Vec<Event> {
+    fn read_all(mut self, parts: PartitionNumber, retries: &RetryDeadlines) -> Vec<Event> {
         if !self.ready {
             let reason =
                 self.fatal_error.unwrap_or_else(|| "the node did not become ready".to_owned());
             return vec![Event::Unrecovered { reason }];
         }
-        (0..parts).map(|part| self.read(part)).collect()
+        (0..parts).map(|part| self.read(part, retries)).collect()
     }
 
-    /// Reads a partition to its end.
-    fn read(&mut self, part: PartitionNumber) -> Event {
+    /// Reads a partition to its end, and retries its last batches.
+    fn read(&mut self, part: PartitionNumber, retries: &RetryDeadlines) -> Event {
+        let mut served = ServedBatches::default();
         let mut from: i64 = 0;
         let mut batches = Vec::new();
         let mut attempts = 0;
@@ -282,12 +287,23 @@ impl ShadowNode {
             }
             from = next;
             batches.extend(more);
-            if from >= high_watermark {
-                return match self.find_unlisted_abort(part, log_start, &batches) {
-                    Some(reason) => Event::Unrecovered { reason },
-                    None => Event::Recovered { part, log_start, batches },
-                };
+            served.add(&response);
+            if from < high_watermark {
+                continue;
             }
+            if let Some(reason) = self.find_unlisted_abort(part, log_start, &batches) {
+                return Event::Unrecovered { reason };
+            }
+            for batch in shadow_retries::retriable(&batches, high_watermark) {
+                if retries.allows(batch, self.now_us)
+                    && let Some(response) =
+                        self.request(shadow_retries::PRODUCE_VERSION, served.retry(part, batch))
+                    && let Some(error) = shadow_retries::find_error(batch, &response)
+                {
+                    return Event::Unrecovered { reason: format!("in partition {part}, {error}") };
+                }
+            }
+            return Event::Recovered { part, log_start, batches };
         }
         let cause = self.fatal_error.as_ref().map_or(String::new(), |error| format!(": {error}"));
         Event::Unrecovered {
@@ -381,14 +397,15 @@ impl Broker {
     /// what a new leader would serve.
     pub(crate) fn run_shadow_recovery(&self, env: &mut Env) {
         let wall_ms = self.now(env).wall_ms;
+        let retries = &RetryDeadlines::new(env, &self.config);
         let events = match (env.bucket(), &env.cluster) {
             (Some(bucket), _) => {
-                take_over(&self.config, bucket.clone(), wall_ms, env.settings.parts)
+                take_over(&self.config, bucket.clone(), wall_ms, env.settings.parts, retries)
             }
             (_, Some(cluster)) => {
-                lead(&self.config, cluster.committed(), wall_ms, env.settings.parts)
+                lead(&self.config, cluster.committed(), wall_ms, env.settings.parts, retries)
             }
-            _ => recover(&self.config, &self.disk, wall_ms, env.settings.parts),
+            _ => recover(&self.config, &self.disk, wall_ms, env.settings.parts, retries),
         };
         let has_failed = events.iter().any(|event| matches!(event, Event::Unrecovered { .. }));
         let is_expected = has_failed && !self.is_clustered() && self.may_fail_to_recover(env);
@@ -416,7 +433,9 @@ impl Broker {
                 entropy: self.config.entropy.rotate_left(64),
                 ..self.config.clone()
             };
-            let events = take_over(&config, bucket, wall_ms, env.settings.parts).into_iter();
+            let retries = &RetryDeadlines::default();
+            let events =
+                take_over(&config, bucket, wall_ms, env.settings.parts, retries).into_iter();
             for event in events.filter(|event| matches!(event, Event::Unrecovered { .. })) {
                 env.history.push(env.now_us, 0, event);
             }
@@ -498,7 +517,7 @@ mod tests {
         let mut disk = SimDisk::default();
         disk.fill_until(1_000_000);
         let config = BrokerConfig { verdict_journal_bytes: 1 << 16, ..BrokerConfig::default() };
-        let events = recover(&config, &disk, 0, 1);
+        let events = recover(&config, &disk, 0, 1, &RetryDeadlines::default());
         assert!(matches!(events[..], [Event::Recovered { .. }]), "{events:?}");
     }
 }

@@ -254,7 +254,11 @@ pub(crate) fn drive_world(
     };
     let panic = catch_unwind(AssertUnwindSafe(|| drive(&mut world))).err();
     let message = panic.map(|panic| {
-        let events = crate::oracles::last_writes(&world.env.history, world.env.suspect_producer);
+        let env = &world.env;
+        let text = panic_text(panic.as_ref());
+        let events = env.cluster.as_ref().and_then(|cluster| cluster.bucket_events.about(text));
+        let events = events
+            .unwrap_or_else(|| crate::oracles::last_writes(&env.history, env.suspect_producer));
         panic_report(panic.as_ref(), &events)
     });
     let mut run = finished(world.outcome(), marks::take());
@@ -271,12 +275,13 @@ pub(crate) fn panic_message(panic: &(dyn core::any::Any + Send)) -> String {
 
 fn panic_report(panic: &(dyn core::any::Any + Send), events: &str) -> String {
     let site = panic_site::take().map(|site| format!("{PANIC_SITE_LABEL}{site}"));
-    let message = panic
-        .downcast_ref::<String>()
-        .cloned()
-        .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))
-        .unwrap_or_else(|| "panic with a non-string payload".to_owned());
-    message + events + &site.unwrap_or_default()
+    [panic_text(panic), events, &site.unwrap_or_default()].concat()
+}
+
+fn panic_text(panic: &(dyn core::any::Any + Send)) -> &str {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| panic.downcast_ref::<&str>().copied())
+        .unwrap_or("panic with a non-string payload")
 }
 
 fn finished(mut outcome: RunOutcome, marks: Vec<u64>) -> RunResult {

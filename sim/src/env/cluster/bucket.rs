@@ -14,6 +14,7 @@ use verdict_core::in_memory;
 use verdict_core::types::PartitionId;
 use verdict_page::StepKind;
 
+use super::bucket_events::BucketEvent;
 use super::bucket_invariants::BucketInvariants;
 use super::corrupt_responses::CorruptResponses;
 use super::leases::JournalPut;
@@ -483,10 +484,16 @@ impl Env {
             if key.contains("/checkpoint/") {
                 self.holds.on_step(ProtocolStep::Checkpoint);
             }
+            let event = BucketEvent::Put { broker: sender.broker, key: key.clone() };
+            cluster.bucket_events.push(self.now_us, event);
             let node = sender.broker as i32 + 1;
             bucket.invariants.on_put(node, key, fate == BucketOpFate::ResponseLost || !is_awaited);
             let put = JournalPut { sender, key, data, sent_us };
             cluster.leases.on_journal_put(&bucket.invariants.observer, put);
+        }
+        if let BucketOp::Delete { key } = &op {
+            let event = BucketEvent::Delete { broker: sender.broker, key: key.clone() };
+            cluster.bucket_events.push(self.now_us, event);
         }
         let key = op.key().to_owned();
         let outcome = match fate {
@@ -527,14 +534,13 @@ impl Env {
             .into_iter()
             .filter(|(id, leader)| before.get(id).is_some_and(|before| before != leader));
         for (id, leader) in moved.collect::<Vec<_>>() {
+            let text =
+                format!("leader of {id:?} is now b{} at epoch {}", leader.node - 1, leader.epoch);
             if self.trace.wants_lines() {
-                let text = format!(
-                    "leader of {id:?} is now b{} at epoch {}",
-                    leader.node - 1,
-                    leader.epoch
-                );
                 self.trace.line(self.now_us, "world", &text);
             }
+            let now_us = self.now_us;
+            self.cluster_mut().bucket_events.push(now_us, BucketEvent::Move(text));
             self.note_leader_change(id);
             if self.cluster_mut().is_txn_coordinator_partition(id) {
                 // The new coordinator recomputes the ages of transactions with its own clock.

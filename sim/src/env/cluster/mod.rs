@@ -9,6 +9,7 @@
 //! flag.
 
 pub(crate) mod bucket;
+mod bucket_events;
 pub(crate) mod bucket_invariants;
 pub(crate) mod corrupt_responses;
 mod epoch_exhaustion;
@@ -34,6 +35,7 @@ use verdict_core::types::{
 use verdict_core::wire::Request;
 
 use self::bucket::SimBucket;
+use self::bucket_events::BucketEvents;
 use self::leader_discovery::{ClientRoutes, coordinator_key};
 use self::leases::LeaseTracker;
 use self::peers::PeerNetwork;
@@ -87,6 +89,7 @@ pub(crate) struct SimCluster {
     rack_prefix: Option<String>,
     stale_tracker: StaleResponseTracker,
     leases: LeaseTracker,
+    pub(crate) bucket_events: BucketEvents,
     /// The broker that stays down or cannot reach the bucket for the rest of the run.
     pub(crate) failed_broker: Option<usize>,
     internal_partitions: (i32, i32),
@@ -154,6 +157,7 @@ impl SimCluster {
             rack_prefix: None,
             stale_tracker: StaleResponseTracker::new(size),
             leases: LeaseTracker::default(),
+            bucket_events: BucketEvents::default(),
             failed_broker: None,
             internal_partitions,
             bucket: None,

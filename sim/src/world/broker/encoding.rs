@@ -1,10 +1,40 @@
 //! Passes requests and responses through the wire format, as the server and its clients do.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use verdict_core::node::NodeView;
-use verdict_core::wire::{self, DecodeLimits, Request, Response, SIZE_BYTES, client};
+use verdict_core::wire::{self, DecodeLimits, Request, Response, SIZE_BYTES, WireError, client};
 
+use crate::faults::choices::{Choices, Label};
 use crate::requests::TOPIC;
+
+/// The versions at which the meaning of a request or of its response changes for the simulated clients.
+/// The other versions of an API differ only in their encoding, or in fields that the clients can do without.
+const BREAKS: &[(&str, &[i16])] = &[
+    // Transaction version 2, and topic ids.
+    ("Produce", &[12, 13]),
+    // The log start offset in the response, and topic ids.
+    ("Fetch", &[5, 13]),
+    // The leader epoch in the response.
+    ("ListOffsets", &[4]),
+    // Leader epochs, and topic ids.
+    ("Metadata", &[7, 10]),
+    // Member epochs, and topic ids.
+    ("OffsetCommit", &[9, 10]),
+    // Several groups, and topic ids.
+    ("OffsetFetch", &[8, 10]),
+    // Several keys.
+    ("FindCoordinator", &[4]),
+    // MEMBER_ID_REQUIRED.
+    ("JoinGroup", &[4]),
+    // Requests between brokers.
+    ("AddPartitionsToTxn", &[4]),
+    // Transaction version 2, and topic ids.
+    ("EndTxn", &[5]),
+    ("WriteTxnMarkers", &[2]),
+    ("TxnOffsetCommit", &[5, 6]),
+    // The client generates the member id.
+    ("ConsumerGroupHeartbeat", &[1]),
+];
 
 /// The first version of Fetch and of Produce that identifies topics by id (KIP-516).
 const TOPIC_ID_VERSION: i16 = 13;
@@ -38,13 +68,36 @@ pub(super) fn use_topic_id(request: &mut Request, version: i16, node: NodeView<'
     }
 }
 
+/// Draws an advertised version in which the request has the same meaning. The choice 0 keeps `version`.
+pub(super) fn draw_version(request: &Request, version: i16, choices: &mut impl Choices) -> i16 {
+    let Some(api) = wire::api_range(request.key()).filter(|api| version <= api.max) else {
+        return version;
+    };
+    let breaks = BREAKS.iter().filter(|row| row.0 == api.name).flat_map(|row| row.1).copied();
+    let first = breaks.clone().filter(|it| *it <= version).max().unwrap_or(api.min);
+    let end = breaks.filter(|it| *it > version).min().unwrap_or(api.max + 1);
+    let count = end - first;
+    let drawn = choices.below(Label::Encoding, count as u32) as i16;
+    let other = first + (version - first + drawn) % count;
+    let encode = |request: &Request, version| client::encode_request(request, version, 0, None);
+    let keeps_every_field = other == version
+        || encode(request, other)
+            .and_then(|frame| decode(&frame))
+            .and_then(|received| Ok(encode(&received, version)? == encode(request, version)?))
+            .unwrap_or(false);
+    if keeps_every_field { other } else { version }
+}
+
+fn decode(frame: &Bytes) -> Result<Request, WireError> {
+    let limits = DecodeLimits { unstable_versions: true, ..DecodeLimits::default() };
+    Ok(wire::decode_request(frame.slice(SIZE_BYTES..), &limits)?.request)
+}
+
 /// Returns the request that the server's decoder makes of this one.
 pub(super) fn transmit_request(request: &Request, version: i16) -> Request {
-    let limits = DecodeLimits { unstable_versions: true, ..DecodeLimits::default() };
     client::encode_request(request, version, 0, None)
-        .and_then(|frame| wire::decode_request(frame.slice(SIZE_BYTES..), &limits))
+        .and_then(|frame| decode(&frame))
         .unwrap_or_else(|error| panic!("a request did not survive the wire format: {error}"))
-        .request
 }
 
 /// Returns the response that a client's decoder makes of this one.
@@ -56,4 +109,30 @@ pub(super) fn transmit_response(response: &Response, api_key: i16, version: i16)
         })
         .unwrap_or_else(|error| panic!("a response did not survive the wire format: {error}"));
     decoded
+}
+
+#[cfg(test)]
+mod tests {
+    use verdict_collections::ChunkSet;
+
+    use super::*;
+    use crate::faults::choices::ChoiceSource;
+    use crate::requests::{list_end, list_offsets};
+
+    fn drawn(request: &Request, version: i16) -> Vec<i16> {
+        let mut choices = ChoiceSource::seeded(1);
+        let all = (0..200).map(|_| draw_version(request, version, &mut choices));
+        ChunkSet::from_iter(all).into_iter().collect()
+    }
+
+    #[test]
+    fn every_version_with_the_same_meaning_is_drawn() {
+        assert_eq!(drawn(&list_offsets(TOPIC, 0, -2), 7), Vec::from_iter(4..=11));
+    }
+
+    #[test]
+    fn version_that_lacks_a_field_of_the_request_is_not_drawn() {
+        assert_eq!(drawn(&list_end(TOPIC, 0, false), 3), [1, 2, 3]);
+        assert_eq!(drawn(&list_end(TOPIC, 0, true), 3), [2, 3]);
+    }
 }

@@ -15,6 +15,7 @@ use crate::env::Env;
 use crate::env::client_library::ClientLibrary;
 use crate::env::late_requests::Purpose;
 use crate::env::reads::{PendingRead, ResponseContext};
+use crate::faults::choices::{Choices, Label};
 use crate::faults::scripted::is_write_api;
 use crate::history::{Event, Exemption, PartitionNumber, ShareEvent};
 use crate::oracles::{HarnessCheck, Oracle};
@@ -306,8 +307,13 @@ impl Broker {
         if env.encodes_messages
             && let Some(node) = &self.node
         {
-            if active.read.is_some() {
-                version = encoding::use_topic_id(&mut request, version, node.view());
+            // Brokers choose their own versions.
+            if let Some(client) = env.network.client_of(conn) {
+                let choices = &mut env.choices.of(client);
+                if active.read.is_some() && choices.below(Label::Encoding, 2) == 0 {
+                    version = encoding::use_topic_id(&mut request, version, node.view());
+                }
+                version = encoding::draw_version(&request, version, choices);
             }
             *request = encoding::transmit_request(&request, version);
         }

@@ -37,6 +37,7 @@ const THEMES: [Theme; 5] = [
             (CrashBroker, 120),
             (Shutdown, 30),
             (LoseCheckpoints, 6_000),
+            (ShadowRecovery, 60),
         ],
     },
     // Handovers: a log, its producers and its transactions must survive every move.
@@ -48,6 +49,7 @@ const THEMES: [Theme; 5] = [
             (MoveLeader, 200),
             (Shutdown, 30),
             (PauseBroker, 20),
+            (ShadowRecovery, 10),
             (HoldRequest, 1_500),
             (HoldBucketRequest, 300),
             (LoseResponse, 1_000),

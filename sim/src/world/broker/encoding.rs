@@ -6,6 +6,7 @@ use verdict_core::wire::{self, DecodeLimits, Request, Response, SIZE_BYTES, Wire
 
 use crate::faults::choices::{Choices, Label};
 use crate::requests::TOPIC;
+use crate::workloads::client::error_codes::{INVALID_PRODUCER_EPOCH, PRODUCER_FENCED};
 
 /// The versions at which the meaning of a request or of its response changes for the simulated clients.
 /// The other versions of an API differ only in their encoding, or in fields that the clients can do without.
@@ -103,12 +104,32 @@ pub(super) fn transmit_request(request: &Request, version: i16) -> Request {
 /// Returns the response that a client's decoder makes of this one.
 pub(super) fn transmit_response(response: &Response, api_key: i16, version: i16) -> Response {
     let mut frame = BytesMut::new();
-    let (_, decoded) = wire::encode_response(version, 0, response, &mut frame)
+    let (_, mut decoded) = wire::encode_response(version, 0, response, &mut frame)
         .and_then(|()| {
             client::decode_response(api_key, version, frame.freeze().slice(SIZE_BYTES..))
         })
         .unwrap_or_else(|error| panic!("a response did not survive the wire format: {error}"));
+    match &mut decoded {
+        Response::InitProducerId(it) if version < 4 => restore_fenced(&mut it.error_code),
+        Response::AddOffsetsToTxn(it) if version < 2 => restore_fenced(&mut it.error_code),
+        Response::EndTxn(it) if version < 2 => restore_fenced(&mut it.error_code),
+        Response::AddPartitionsToTxn(it) if version < 2 => {
+            let topics = it.results_by_topic_v3_and_below.iter_mut();
+            for partition in topics.flat_map(|topic| &mut topic.results_by_partition) {
+                restore_fenced(&mut partition.partition_error_code);
+            }
+        }
+        _ => {}
+    }
     decoded
+}
+
+/// Before KIP-588, INVALID_PRODUCER_EPOCH from the coordinator had the meaning of PRODUCER_FENCED.
+fn restore_fenced(code: &mut i16) {
+    assert_ne!(*code, PRODUCER_FENCED, "this version of the response predates the error");
+    if *code == INVALID_PRODUCER_EPOCH {
+        *code = PRODUCER_FENCED;
+    }
 }
 
 #[cfg(test)]

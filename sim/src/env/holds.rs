@@ -27,6 +27,7 @@ pub(crate) enum ProtocolStep {
         broker: usize,
     },
     Move,
+    CoordinatorMove,
     Restart,
     Checkpoint,
 }
@@ -99,9 +100,17 @@ impl Scheduler<'_> {
             weight 1 => ProtocolStep::Restart,
             weight 1 => ProtocolStep::Checkpoint,
             weight 2 if self.has_bucket => ProtocolStep::Move,
+            weight 4 if self.has_bucket => ProtocolStep::CoordinatorMove,
             else => usual,
         };
-        let remaining = if until == usual { 2 + choices.below(Label::HoldEnd, 10) } else { 1 };
+        let remaining = match until {
+            ProtocolStep::Restart | ProtocolStep::Checkpoint => 1,
+            // A request can reach its broker again after the partition has moved away and back.
+            ProtocolStep::Move | ProtocolStep::CoordinatorMove => {
+                1 + choices.below(Label::HoldEnd, 4)
+            }
+            _ => 2 + choices.below(Label::HoldEnd, 10),
+        };
         self.holds.0.push(Hold { held, until, remaining, deadline_us: self.now_us + longest_us });
     }
 }
@@ -112,8 +121,10 @@ impl Env {
         let events = self.queue.entries().filter(|(at, event)| held.includes(at.ordinal, event));
         let mut positions: Vec<_> = events.map(|(position, _)| position).collect();
         positions.sort_unstable();
-        // The step that ended the hold is still on its way, and either may arrive first.
-        let mut at_us = self.now_us + self.choices.between(Label::HoldEnd, 1, 3_000);
+        // The step that ended the hold has yet to take effect, and either may come first. A request
+        // takes about a millisecond, and a new leader much longer.
+        let most_us = [3_000, 3_000, 100_000][self.choices.below(Label::HoldEnd, 3) as usize];
+        let mut at_us = self.now_us + self.choices.between(Label::HoldEnd, 1, most_us);
         for position in positions {
             at_us += 1;
             self.queue.reschedule(position, at_us.min(position.at_us));

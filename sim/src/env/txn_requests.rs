@@ -10,6 +10,7 @@ use verdict_core::types::PartitionId;
 use verdict_core::wire::{Request, Response, code_of};
 
 use super::disk::AgedEpochs;
+use super::holds::ProtocolStep;
 use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
 use crate::history::{ClientId, Event, History, PartitionNumber, TxnRequestKind};
@@ -265,7 +266,10 @@ impl Env {
     /// Records a coordinator change: each attempt that the previous coordinator had started has
     /// either taken effect or never will. The new coordinator's wall clock may differ.
     pub(crate) fn note_leader_change(&mut self, id: PartitionId) {
-        self.holds.on_step(super::holds::ProtocolStep::Move);
+        self.holds.on_step(ProtocolStep::Move);
+        if self.cluster_mut().is_txn_coordinator_partition(id) {
+            self.holds.on_step(ProtocolStep::CoordinatorMove);
+        }
         self.txn_requests
             .settle(&mut self.history, self.now_us, |coordinated| coordinated == Some(id));
         if self.clocks_differ && self.cluster_mut().is_txn_coordinator_partition(id) {

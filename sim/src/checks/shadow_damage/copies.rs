@@ -60,6 +60,11 @@ pub(super) fn check_losses(
         if !has_copy(damaged, topic, batch) {
             return false;
         }
+        // The checkpoint has replaced the sources of this file, and recovery removes them.
+        if fault.path.ends_with(".log.cleaned") && fault.path.starts_with(&format!("{topic}/")) {
+            exemption = Some(Exemption::UnrepairableDamage);
+            return false;
+        }
         let is_skipped = Some(batch.header().base_offset) <= misdirected;
         exemption = exemption.or(is_skipped.then_some(Exemption::UndetectableDamage));
         !is_skipped

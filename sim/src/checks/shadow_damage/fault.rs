@@ -8,6 +8,7 @@ use verdict_collections::ChunkMap;
 
 use crate::env::disk::{BYSTANDER, SimDisk};
 use crate::faults::choices::{Choices, Label};
+use crate::requests::SIDE_TOPIC;
 
 const SECTOR: usize = 512;
 
@@ -66,7 +67,14 @@ impl FileFault {
         let used = original.iter().rposition(|byte| *byte != 0)? + 1;
         let kind =
             [BitFlip, BitFlip, ZeroedSector, MisdirectedSector, Truncation, Deletion][pick(6)];
-        let at = pick(used);
+        let mut at = pick(used);
+        // Most of a journal is records, but more depends on the turns that create and delete logs.
+        if path.starts_with("journal-") && pick(4) == 3 {
+            let name = [&[0, 1], SIDE_TOPIC.as_bytes()].concat();
+            let positions = original.windows(name.len()).enumerate().filter(|(_, it)| *it == name);
+            let positions: Vec<_> = positions.map(|(position, _)| position).collect();
+            at = positions.get(pick(positions.len().max(1))).copied().unwrap_or(at);
+        }
         let mut changed = original.to_vec();
         let sector = at / SECTOR * SECTOR..(at / SECTOR * SECTOR + SECTOR).min(changed.len());
         let is_end = kind == ZeroedSector && path.starts_with("journal-") && pick(2) == 1;

@@ -152,6 +152,20 @@ pub(super) fn assign_round_robin(
     members.into_iter().enumerate().map(|(at, member)| (member, parts_of(at))).collect()
 }
 
+/// Builds an OffsetCommit request that names the member.
+pub(super) fn offset_commit(
+    identity: &MemberIdentity,
+    part: PartitionNumber,
+    offset: i64,
+) -> Request {
+    let mut request = crate::requests::offset_commit(&identity.group, part, offset);
+    if let Request::OffsetCommit(commit) = &mut request {
+        commit.generation_id_or_member_epoch = identity.generation;
+        commit.member_id = text(&identity.member);
+        commit.group_instance_id = identity.instance.as_deref().map(text);
+    }
+    request
+}
 #[cfg(test)]
 mod tests {
     use super::*;

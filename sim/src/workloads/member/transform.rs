@@ -11,7 +11,8 @@ use crate::history::{Event, GroupProtocol, OpOutcome, PartitionNumber, TxnNumber
 use crate::requests::{TOPIC, fetched_offset, list_offsets, listed_offset, metadata, offset_fetch};
 use crate::workloads::client::connections::ClientCall;
 use crate::workloads::client::error_codes::{
-    ErrorReaction, NONE, OFFSET_OUT_OF_RANGE, STALE_MEMBER_EPOCH, UNKNOWN_MEMBER_ID,
+    ErrorReaction, FENCED_INSTANCE_ID, ILLEGAL_GENERATION, NONE, OFFSET_OUT_OF_RANGE,
+    STALE_MEMBER_EPOCH, UNKNOWN_MEMBER_ID,
 };
 use crate::workloads::client::fetching::{fetch, read_fetch};
 use crate::workloads::client::transaction::{NewBatch, TxnCall, TxnRequest};
@@ -26,6 +27,8 @@ pub(super) enum TransformCall {
     Earliest(PartitionNumber, u64),
     Fetch(PartitionNumber, u64),
     Txn(TxnCall),
+    /// Commits a position between two transactions.
+    PlainCommit(PartitionNumber, i64),
 }
 
 /// The steps of a transaction, in order.
@@ -118,9 +121,36 @@ impl Member {
         self.round += 1;
         let nth = self.parts.iter().nth(self.round % self.parts.len());
         let Some((&part, &assignment)) = nth else { return };
+        if !self.healed && env.has_protections {
+            match env.choices.of(self.client).below(Label::Operation, 8) {
+                5 | 6 => return self.commit_position(env, part),
+                // Reading the committed offset again shows whether a late commit has moved it back.
+                7 => {
+                    self.positions.remove(&part);
+                    return self.read(env);
+                }
+                _ => {}
+            }
+        }
         let max = 200 + env.choices.of(self.client).below(Label::Count, 2_000) as i32;
         let request = fetch(part, self.positions[&part], true, 20, max);
         self.work.call(env, TransformCall::Fetch(part, assignment), 12, request);
+    }
+
+    /// Commits without a transaction, as an application may do when it has skipped records.
+    fn commit_position(&mut self, env: &mut Env, part: PartitionNumber) {
+        let group = self.plan.group;
+        let offset = self.positions[&part];
+        env.note(self.client, Event::OffsetAsked { group, part, offset, txn: None, owner: None });
+        let request = ask::offset_commit(&self.membership, part, offset);
+        self.work.call(env, TransformCall::PlainCommit(part, offset), 9, request);
+    }
+
+    fn end_plain_commit(&self, env: &mut Env, call: &TransformCall, outcome: OpOutcome) {
+        if let TransformCall::PlainCommit(part, offset) = *call {
+            let group = self.plan.group;
+            env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
+        }
     }
 
     /// Returns the next request of the current transaction, if there is one.
@@ -181,6 +211,11 @@ impl Member {
                 return self.work.retry(env, index, call);
             }
             (_, NONE) => {}
+            // The coordinator would reject an earlier attempt too.
+            (
+                TransformCall::PlainCommit(..),
+                UNKNOWN_MEMBER_ID | STALE_MEMBER_EPOCH | ILLEGAL_GENERATION | FENCED_INSTANCE_ID,
+            ) => return self.end_plain_commit(env, &call.kind, OpOutcome::Maybe),
             // The member ID or epoch is no longer valid. The next heartbeat resolves that.
             (TransformCall::Committed(..), UNKNOWN_MEMBER_ID | STALE_MEMBER_EPOCH) => {
                 self.next_fetch_us = env.now_us + 50_000;
@@ -190,7 +225,7 @@ impl Member {
         }
         match call.kind {
             TransformCall::Topic => self.topic = topic_id(response),
-
+            TransformCall::PlainCommit(..) => self.end_plain_commit(env, &call.kind, OpOutcome::Ok),
             TransformCall::Committed(part, of) => {
                 self.on_committed_offset(env, part, of, response, call.asked_us);
             }
@@ -369,6 +404,10 @@ impl Member {
         env.trace_line(self.client, || format!("gives up on {:?}", call.kind));
         if let TransformCall::Txn(kind) = &call.kind {
             self.on_txn_failure(env, kind, call.failure(), matches!(kind, TxnCall::End { .. }));
+        } else if matches!(call.kind, TransformCall::PlainCommit(..)) {
+            // The commit could still overwrite that of the next transaction.
+            self.end_plain_commit(env, &call.kind, OpOutcome::Maybe);
+            self.crash(env);
         }
     }
 
@@ -376,6 +415,7 @@ impl Member {
     /// not have been applied.
     pub(super) fn reset_producer(&mut self, env: &mut Env) {
         for call in self.work.abandon(env) {
+            self.end_plain_commit(env, &call.kind, OpOutcome::Maybe);
             if let TransformCall::Txn(kind) = &call.kind {
                 kind.note(env, self.client, call.failure());
             }

@@ -121,6 +121,21 @@ impl Broker {
         None
     }
 
+    /// Often stops or crashes the broker while it handles an I/O error, if the world has such faults.
+    /// Independent faults would rarely find what the failed operation has left behind.
+    pub(super) fn maybe_stop_after_io_error(&mut self, env: &mut Env) {
+        if self.node.is_none() || env.profile.suspends_outages || !env.profile.pacing.is_enabled() {
+            return;
+        }
+        match env.choices.below(Label::DeathSoon, 8) {
+            6 if env.profile.rate_of(Fault::Shutdown) > 0 => self.begin_shutdown(env),
+            7 if env.profile.rate_of(Fault::CrashBroker) > 0 => {
+                self.inputs_until_crash = CrashWindow::MarkHit.draw(&mut env.choices);
+            }
+            _ => {}
+        }
+    }
+
     pub(in crate::world) fn crash_as_scripted(&mut self, env: &mut Env, action: Action) {
         self.scripted_crash = Some(action.fault);
         self.crash(env, action.us);

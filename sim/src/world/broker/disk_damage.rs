@@ -13,6 +13,7 @@ use crate::faults::choices::{Choices, Label};
 use crate::faults::{Action, Fault};
 use crate::history::Event;
 use crate::marks;
+use crate::oracles::HarnessCheck;
 use crate::requests::TOPIC;
 
 /// Records that the only copy of a batch in this file is corrupt.
@@ -86,6 +87,17 @@ impl Broker {
         }
         if has_lasting_damage(&env.history) {
             env.note_destroyed();
+        }
+    }
+
+    /// Requires that `verdict export` accepts the directory of a broker that has just completed its shutdown.
+    pub(super) fn check_export(&self, env: &mut Env) {
+        let has_checkpoint = self.ready && self.fatal_error.is_none() && !self.shutdown_failed;
+        if has_checkpoint
+            && !self.is_clustered()
+            && let Err(error) = self.disk.logs()
+        {
+            env.judge(0, HarnessCheck::STATE, Err(format!("after a clean shutdown: {error}")));
         }
     }
 

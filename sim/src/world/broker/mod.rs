@@ -86,6 +86,8 @@ pub(crate) struct Broker {
     /// Whether a journal write or a write during shutdown failed in this incarnation. The next one
     /// may then find turns after the last checkpoint.
     journal_failed: bool,
+    /// Whether a file operation has failed during the shutdown, which may then lack its checkpoint.
+    shutdown_failed: bool,
     /// Whether the disk has injected an error in this incarnation.
     has_io_error: bool,
     pub(crate) inputs: u64,
@@ -183,6 +185,7 @@ impl Broker {
             client_id: "sim".into(),
             turn_tracker: TurnTracker::default(),
             journal_failed: false,
+            shutdown_failed: false,
             has_io_error: false,
             inputs: 0,
             config,
@@ -280,6 +283,7 @@ impl Broker {
         }
         self.ready = false;
         self.journal_failed = false;
+        self.shutdown_failed = false;
         self.has_io_error = false;
         if self.fatal_error.take().is_some() && self.has_rot {
             self.trace_line(env, || "replaces its corrupt disk with an empty one".to_owned());
@@ -483,7 +487,8 @@ impl Broker {
                 self.trace_notable(env, StepKind::Fault, text);
                 self.has_io_error = true;
                 // The node gives up its final checkpoint if writes keep failing.
-                self.journal_failed |= matches!(self.stopping, ShutdownState::Requested);
+                self.shutdown_failed |= matches!(self.stopping, ShutdownState::Requested);
+                self.journal_failed |= self.shutdown_failed;
             }
             if *error == FileError::NoSpace
                 && let Some(us) = env.scheduler().draw_long_outage()
@@ -498,7 +503,11 @@ impl Broker {
         {
             return self.crash(env, restart_us);
         }
+        let has_failed = matches!(result, Err(ref error) if *error != FileError::NotFound);
         self.handle(env, Input::FileDone { ticket, result });
+        if has_failed {
+            self.maybe_stop_after_io_error(env);
+        }
     }
 
     pub(super) fn job_done(&mut self, env: &mut Env, ticket: Ticket, done: CleanerJobResult) {
@@ -635,6 +644,7 @@ impl Broker {
         // journal write also remains after the last checkpoint. Replaying it would overwrite
         // records that are edited on disk while the node is down.
         let is_clean = self.ready && self.fatal_error.is_none() && !self.journal_failed;
+        self.check_export(env);
         self.stopping = if is_clean { ShutdownState::Done } else { ShutdownState::NotRequested };
         let restart_us = env.scheduler().restart_delay_us();
         self.crash(env, restart_us);

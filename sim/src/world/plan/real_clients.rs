@@ -186,6 +186,13 @@ impl WorldPlan {
         if choices.below(Label::Later, 2) == 1 {
             first_parts -= choices.below(Label::Later, self.parts.into()) as PartitionNumber;
         }
+        // An import or a restore starts a broker with a pause, which the operator later ends with 0.
+        if choices.below(Label::Later, 4) == 3 {
+            self.set(&[
+                ("verdict.retention.pause.ms", "1500"),
+                ("later.verdict.retention.pause.ms", "0"),
+            ]);
+        }
         // Below level 2, the clients that must make progress work at every level.
         let allowed = AllowedChanges {
             effects,

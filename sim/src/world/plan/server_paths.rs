@@ -26,6 +26,9 @@ pub(super) fn draw(
     draw("sim.journal.bytes", 16, &["1048576"]);
     draw("verdict.recovery.logs.per.turn", 8, &["1"]);
     draw("verdict.inflight.bytes", 8, &["4000"]);
+    // A coordinator then needs several reads for its log, as for one of the server's size.
+    draw("offsets.load.buffer.size", 4, &["300"]);
+    draw("transaction.state.log.load.buffer.size", 4, &["300"]);
     if has_share_group {
         draw(SHARE_INTERVAL, 3, &["1000", "200"]);
     }

@@ -8,12 +8,12 @@ use super::WorldPlan;
 use crate::faults::Fault::{
     self, BucketFails, CrashBroker, CrashClient, CrashInRecovery, DerivedFileDamaged, DiskFull,
     DuplicateRequest, HoldBucketRequest, HoldFileOperation, HoldRequest, HoldResponse, LeakCheck,
-    LoseCheckpoints, LoseResponse, MoveLeader, PauseBroker, ShadowRecovery, Shutdown, SyncFails,
-    WriteFails,
+    LoseCheckpoints, LoseResponse, MoveLeader, PauseBroker, ReadFails, ShadowRecovery, Shutdown,
+    SyncFails, WriteFails,
 };
 use crate::faults::choices::{ChoiceSource, Choices, Label, owners};
 use crate::workloads::{
-    Client, FetchSessionConsumer, Member, OffsetClient, Producer, SimpleConsumer,
+    AdminClient, Client, FetchSessionConsumer, Member, OffsetClient, Producer, SimpleConsumer,
 };
 
 struct Theme {
@@ -26,7 +26,7 @@ struct Theme {
     faults: &'static [(Fault, u32)],
 }
 
-const THEMES: [Theme; 5] = [
+const THEMES: [Theme; 8] = [
     // Expiry: a producer's state must outlast every retry, also when recovery rebuilds it.
     Theme {
         applies: |plan| plan.forgets_producers && plan.syncs_its_own_disk(),
@@ -68,6 +68,52 @@ const THEMES: [Theme; 5] = [
             (HoldBucketRequest, 600),
         ],
     },
+    // Loading: a coordinator's log may be compacted or changed while the coordinator reads it.
+    Theme {
+        applies: |plan| plan.compacts.is_some() && !plan.loses_power && !plan.forgets_producers,
+        percent: 20,
+        properties: &[
+            ("offsets.load.buffer.size", "300"),
+            ("transaction.state.log.load.buffer.size", "300"),
+            ("sim.segment.bytes.max", "300"),
+            ("verdict.cache.bytes", "0"),
+            ("verdict.checkpoint.interval.ms", "200"),
+        ],
+        faults: &[
+            (CrashBroker, 30),
+            (CrashClient, 300),
+            (ReadFails, 1_000),
+            (HoldFileOperation, 100),
+            (MoveLeader, 30),
+        ],
+    },
+    // Lost checkpoints: recovery must rebuild every log from its files, or take it offline.
+    Theme {
+        applies: |plan| {
+            !plan.brokers.bucket && plan.brokers.count == 1 && !plan.loses_power && plan.has_admin()
+        },
+        percent: 12,
+        properties: &[("verdict.checkpoint.interval.ms", "200"), ("sim.segment.bytes.max", "600")],
+        faults: &[
+            (LoseCheckpoints, 9_000),
+            (CrashBroker, 100),
+            (CrashInRecovery, 5_000),
+            (LoseResponse, 1_500),
+            (HoldResponse, 300),
+        ],
+    },
+    // Damage: a repair must cope with a journal in which topics are created and deleted.
+    Theme {
+        applies: |plan| plan.syncs_its_own_disk() && plan.has_admin(),
+        percent: 10,
+        properties: &[("verdict.checkpoint.interval.ms", "60000")],
+        faults: &[
+            (ShadowRecovery, 20),
+            (HoldFileOperation, 200),
+            (WriteFails, 200),
+            (Shutdown, 10),
+        ],
+    },
     // Late requests: one that has been overtaken must have no effect.
     Theme {
         applies: |plan| plan.has_protections() && !plan.forgets_producers,
@@ -107,9 +153,14 @@ fn is_basic(client: &Client) -> bool {
         || client.is::<SimpleConsumer>()
         || client.is::<FetchSessionConsumer>()
         || client.is::<OffsetClient>()
+        || client.is::<AdminClient>()
 }
 
 impl WorldPlan {
+    fn has_admin(&self) -> bool {
+        self.clients.iter().any(Client::is::<AdminClient>)
+    }
+
     fn syncs_its_own_disk(&self) -> bool {
         !self.brokers.bucket
             && self.brokers.count == 1

@@ -16,7 +16,6 @@ mod workers;
 use std::sync::Arc;
 
 use verdict_collections::ChunkMap;
-use verdict_core::wire::Request;
 
 use self::batch::Batch;
 use self::config::{
@@ -328,14 +327,11 @@ impl Service {
         part: PartitionNumber,
         offset: i64,
     ) {
-        let mut request = ask::offset_commit(&identity.group, part, offset);
-        if let Request::OffsetCommit(commit) = &mut request
-            && self.config.assignment == AssignmentMode::Group
-        {
-            commit.generation_id_or_member_epoch = identity.generation;
-            commit.member_id = ask::text(&identity.member);
-            commit.group_instance_id = identity.instance.as_deref().map(ask::text);
-        }
+        let request = if self.config.assignment == AssignmentMode::Group {
+            super::classic_requests::offset_commit(identity, part, offset)
+        } else {
+            ask::offset_commit(&identity.group, part, offset)
+        };
         let group = self.config.group;
         env.note(self.client, Event::OffsetAsked { group, part, offset, txn: None, owner: None });
         self.session.call(env, ServiceCall::OffsetCommit { part, offset }, 9, request);

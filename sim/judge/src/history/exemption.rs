@@ -50,7 +50,8 @@ exemptions! {
     Compacted = "compacted" {
         scope: "A compacted log lacks a record that a possibly committed one supersedes, an \
                 expired tombstone together with the earlier values of its key, or a record of a \
-                transaction that is not known to have committed. Sequences and epochs have gaps.",
+                transaction that is not known to have committed. Sequences and epochs have gaps. A \
+                Fetch is empty if its records may have been removed during the read.",
         reason: "Compaction keeps only the latest committed record of a key."
     }
     PowerLoss = "power-loss" {
@@ -172,7 +173,8 @@ exemptions! {
     }
     UnrepairableDamage = "unrepairable-damage" {
         scope: "`repair` loses a record in a bucket, or gives up on a lost decision or on the loss of all \
-                metadata. The simulator's own search finds no intact copy of the batch or of its marker.",
+                metadata. The simulator's own search finds no intact copy of the batch or of its marker, \
+                and it does not use the sources of a compaction that a checkpoint has committed.",
         reason: "No copy remains."
     }
     CrashLeftovers = "crash-leftovers" {

@@ -118,7 +118,7 @@ impl ReadModel {
 
     /// Checks that a response has records if any are available, and that the partitions take turns.
     fn check_progress(
-        &self,
+        &mut self,
         read: &PendingRead,
         request: &k::FetchRequestData,
         wanted: &mut FetchSession,
@@ -139,6 +139,14 @@ impl ReadModel {
                 || own.is_some_and(|own| own.bytes() > 0 || own.is_redirected())
             {
                 partition.passed_over = 0;
+                continue;
+            }
+            // The bound is from the request's arrival. If later batches or an abort have followed during
+            // the read, compaction may have removed everything below it.
+            let has_grown = self.known[index as usize].end > bound;
+            let was_open = own.is_some_and(|own| own.data.last_stable_offset < bound);
+            if self.is_compacted && is_empty && (has_grown || was_open) {
+                self.has_excused_empty_fetch = true;
                 continue;
             }
             // A read that fails has used its share of the size limit without taking its turn.

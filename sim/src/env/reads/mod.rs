@@ -66,6 +66,8 @@ pub(crate) struct ResponseContext {
 pub(crate) struct ReadModel {
     known: Vec<KnownOffsets>,
     pub(crate) is_compacted: bool,
+    /// Whether compaction has excused a response since this was last cleared.
+    pub(crate) has_excused_empty_fetch: bool,
     sessions: ChunkMap<i32, FetchSession>,
     /// The responses that can be checked only against the final logs.
     lookups: Vec<Lookup>,

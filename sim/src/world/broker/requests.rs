@@ -478,6 +478,8 @@ impl Broker {
             if let Err(what) = env.reads.on_response(read, &response, context) {
                 env.note(0, HarnessCheck::READS.failed(&what));
             }
+            let is_excused = core::mem::take(&mut env.reads.has_excused_empty_fetch);
+            env.exempts(Exemption::Compacted, is_excused);
         }
         if let Some(purpose) = request.purpose.filter(|_| code_of(&response) == 0) {
             env.note_success(RequestKey { conn: request.conn, corr: request.corr }, purpose);

@@ -58,11 +58,7 @@ pub(crate) fn main() -> ExitCode {
             ExitCode::from(2)
         }
         Command::Replay { files, broker, as_server, trace, page, results } => {
-            let brokers = match broker {
-                Some(profile) => Brokers::Profile(profile),
-                None if as_server => Brokers::LowLatency,
-                None => Brokers::OfFile,
-            };
+            let brokers = Brokers::of_flags(broker, as_server);
             exit_code(replay(&files, brokers, trace, page.as_deref(), &results))
         }
         Command::Coverage { files, minimums } => check_coverage(&files, minimums),

@@ -111,6 +111,14 @@ pub(super) enum Brokers {
 }
 
 impl Brokers {
+    pub(super) const fn of_flags(broker: Option<BrokerProfile>, as_server: bool) -> Self {
+        match broker {
+            Some(profile) => Self::Profile(profile),
+            None if as_server => Self::LowLatency,
+            None => Self::OfFile,
+        }
+    }
+
     fn flag(self) -> String {
         match self {
             Self::OfFile => String::new(),

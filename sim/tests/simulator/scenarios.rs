@@ -61,9 +61,8 @@ fn scenario_shares_syncs_as_the_server_unless_it_sets_low_latency() {
 fn profile_overrides_the_behaviour_that_a_file_names() {
     let text =
         include_str!("../../../scenarios/classic-end-txn-arrives-in-the-next-transaction.toml");
-    let text = text.replace("expect_on_server = \"pass\"", "");
     let result = |profile| {
-        let scenario = Scenario::parse_with(&text, profile).unwrap();
+        let scenario = Scenario::parse_with(text, profile).unwrap();
         (scenario.broker(), scenario.run(Trace::quiet()).failure.is_some())
     };
     assert_eq!(result(BrokerProfile::Kafka), ("kafka".to_owned(), true));

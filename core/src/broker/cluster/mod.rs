@@ -110,7 +110,7 @@ impl<A> Broker<A> {
             }
             MembershipEvent::Damage(damage) => self.store.damage_mut().report(damage),
             MembershipEvent::SegmentCorrupt(id, base) => {
-                self.store.inspect_remote_segment(id, base)
+                self.store.inspect_remote_segment(id, base);
             }
             MembershipEvent::NoLongerOffline(partition) => {
                 self.store.damage_mut().resolve(&partition, |it| it.impact == Impact::Offline);

@@ -185,6 +185,13 @@ impl ClusterRuntime {
         self.barrier.on_request(id, conn, false);
     }
 
+    /// Lets the repetition of a bad read bypass the block cache.
+    fn forget_suspect_downloads(&mut self, broker: &mut ApiBroker) {
+        while let Some(path) = broker.store.poll_suspect_download() {
+            self.membership.forget_download(&path);
+        }
+    }
+
     pub(super) fn poll_output(&mut self, broker: &mut ApiBroker, now: Now) -> Option<Output> {
         loop {
             match self.barrier.poll(now.at, broker, &self.membership) {
@@ -205,9 +212,7 @@ impl ClusterRuntime {
                 {
                     return Some(output);
                 }
-                while let Some(path) = broker.store.poll_suspect_download() {
-                    self.membership.forget_download(&path);
-                }
+                self.forget_suspect_downloads(broker);
                 self.on_broker_output(broker, now, output);
                 continue;
             }

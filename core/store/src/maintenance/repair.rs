@@ -131,37 +131,7 @@ impl RepairPlan {
                 let lost = LostRecords { partition: partition.clone(), offsets, is_certain };
                 report.lost.extend(Some(lost).filter(|lost| !lost.offsets.is_empty()));
             }
-            if let Some(((_, first), (_, last))) = log.damaged.first().zip(log.damaged.last()) {
-                for &producer_id in &log.untraced_producers {
-                    report.transactions.push(AffectedTransaction {
-                        partition: partition.clone(),
-                        producer_id,
-                        offsets: first.offsets.start..last.offsets.end,
-                        is_visible: true,
-                    });
-                }
-            }
-            for run in &log.transactions {
-                let producer_id = run.producer_id;
-                let is_hanging = survey.is_hanging(log, run);
-                let is_visible = run.decision != Some(TxnDecision::Abort) && !is_hanging;
-                if is_hanging || run.marker_in.is_some() {
-                    let action = if is_visible { "restore the commit marker of" } else { "abort" };
-                    report.actions.push(format!(
-                        "{action} the transaction of producer {producer_id} in {partition}"
-                    ));
-                }
-                if is_hanging || run.is_affected || survey.has_damaged_coordinator {
-                    let partition = partition.clone();
-                    let offsets = run.offsets.clone();
-                    report.transactions.push(AffectedTransaction {
-                        partition,
-                        producer_id,
-                        offsets,
-                        is_visible,
-                    });
-                }
-            }
+            describe_transactions(survey, log, report);
         }
     }
 
@@ -242,6 +212,41 @@ impl RepairPlan {
             open.store.end_turn();
         }
         open.run()
+    }
+}
+
+fn describe_transactions(survey: &Survey, log: &SurveyedLog, report: &mut RepairReport) {
+    let partition = &log.topic;
+    if let Some(((_, first), (_, last))) = log.damaged.first().zip(log.damaged.last()) {
+        for &producer_id in &log.untraced_producers {
+            report.transactions.push(AffectedTransaction {
+                partition: partition.clone(),
+                producer_id,
+                offsets: first.offsets.start..last.offsets.end,
+                is_visible: true,
+            });
+        }
+    }
+    for run in &log.transactions {
+        let producer_id = run.producer_id;
+        let is_hanging = survey.is_hanging(log, run);
+        let is_visible = run.decision != Some(TxnDecision::Abort) && !is_hanging;
+        if is_hanging || run.marker_in.is_some() {
+            let action = if is_visible { "restore the commit marker of" } else { "abort" };
+            report
+                .actions
+                .push(format!("{action} the transaction of producer {producer_id} in {partition}"));
+        }
+        if is_hanging || run.is_affected || survey.has_damaged_coordinator {
+            let partition = partition.clone();
+            let offsets = run.offsets.clone();
+            report.transactions.push(AffectedTransaction {
+                partition,
+                producer_id,
+                offsets,
+                is_visible,
+            });
+        }
     }
 }
 

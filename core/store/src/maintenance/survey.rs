@@ -156,27 +156,11 @@ impl Survey {
             spans[..spans.len() - 1].iter().zip(&damaged).take_while(is_removed).count();
         let needs_scan = is_offline || damaged.len() > removed_segments;
         let (mut scan, still_open) = self.transactions(open, id, needs_scan, removed_segments)?;
-        let mut untraced_producers = ChunkSet::new();
-        if !damaged.is_empty() {
-            let history = match &mut self.history {
-                Some(history) => history,
-                unread => unread.insert(open.read_history()?),
-            };
-            let mut markers = RemainingMarkers::default();
-            open.for_each_part(id, &mut |part| {
-                if let SegmentPart::Batch(batch) = part {
-                    markers.add(&batch.header, batch.marker().map(|(decision, _)| decision));
-                }
-            })?;
-            if !open.partitions.contains_key(&id) {
-                scan.resolve(|run| {
-                    history.outcome(&topic, &markers, (run.producer_id, run.epoch), run.offsets.end)
-                });
-            }
-            let producers = open.partitions.get(&id).into_iter().flat_map(|it| it.producers());
-            let ended = producers.filter(|it| it.coordinator_epoch >= 0).map(|it| it.producer_id);
-            untraced_producers = history.producers_without_trace(&topic, &markers, ended);
-        }
+        let untraced_producers = if damaged.is_empty() {
+            ChunkSet::new()
+        } else {
+            self.consult_coordinator(open, id, &mut scan)?
+        };
         let transactions: Vec<_> = scan.finish().into_iter().chain(still_open).collect();
         if topic.topic.as_str() == TRANSACTION_STATE_TOPIC {
             self.has_damaged_coordinator |= !damaged.is_empty();
@@ -202,6 +186,35 @@ impl Survey {
             });
         }
         Ok(())
+    }
+
+    /// Takes the outcomes that a damaged log lacks from the coordinator's logs. Returns the producers
+    /// with a transaction that may have lain entirely within the damage.
+    fn consult_coordinator(
+        &mut self,
+        open: &mut OfflineStore<'_, '_>,
+        id: PartitionId,
+        scan: &mut TransactionScan,
+    ) -> Result<ChunkSet<ProducerId>, MaintenanceError> {
+        let topic = open.store.logs.by_id[&id].topic.clone();
+        let history = match &mut self.history {
+            Some(history) => history,
+            unread => unread.insert(open.read_history()?),
+        };
+        let mut markers = RemainingMarkers::default();
+        open.for_each_part(id, &mut |part| {
+            if let SegmentPart::Batch(batch) = part {
+                markers.add(&batch.header, batch.marker().map(|(decision, _)| decision));
+            }
+        })?;
+        if !open.partitions.contains_key(&id) {
+            scan.resolve(|run| {
+                history.outcome(&topic, &markers, (run.producer_id, run.epoch), run.offsets.end)
+            });
+        }
+        let producers = open.partitions.get(&id).into_iter().flat_map(Partition::producers);
+        let ended = producers.filter(|it| it.coordinator_epoch >= 0).map(|it| it.producer_id);
+        Ok(history.producers_without_trace(&topic, &markers, ended))
     }
 
     /// Returns the scan of a log if `needs_scan` is set, and otherwise its open transactions.

@@ -173,9 +173,11 @@ exemptions! {
     }
     UnrepairableDamage = "unrepairable-damage" {
         scope: "`repair` loses a record in a bucket, or gives up on a lost decision or on the loss of all \
-                metadata. The simulator's own search finds no intact copy of the batch or of its marker, \
-                and it does not use the sources of a compaction that a checkpoint has committed.",
-        reason: "No copy remains."
+                metadata. The simulator's own search finds no intact copy of the batch or of its marker. \
+                In a data directory, it also hides a committed batch if both a batch before its marker and a \
+                record of the coordinator have no copy, and it does not use the sources of a compaction that \
+                a checkpoint has committed.",
+        reason: "No copy remains, or none that rules out an abort."
     }
     CrashLeftovers = "crash-leftovers" {
         scope: "Extra producer snapshots remain after a crash, a directory after a power loss with \

@@ -25,8 +25,8 @@ use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::{BucketOpFate, EventQueue, ScheduledEvent};
 use crate::env::holds::{Held, ProtocolStep};
 use crate::env::scheduler::Scheduler;
-use crate::faults::Fault;
 use crate::faults::choices::{Choices, Label};
+use crate::faults::{Action, Fault};
 use crate::history::Event;
 
 /// The longest time until a broker notices a broken connection, in microseconds.
@@ -207,6 +207,29 @@ impl SimBucket {
         topics
     }
 
+    /// Returns the fate that a scripted fault gives a broker's request, if it decides that.
+    fn scripted_fate(
+        &mut self,
+        scheduler: &mut Scheduler<'_>,
+        broker: usize,
+        action: Action,
+    ) -> Option<BucketOpFate> {
+        Some(match action.fault {
+            Fault::LoseResponse => BucketOpFate::ResponseLost,
+            Fault::DuplicateRequest => BucketOpFate::Repeated,
+            Fault::Conflict => BucketOpFate::Conflict,
+            Fault::LoseRequest => BucketOpFate::RequestLost,
+            Fault::HangRequest => BucketOpFate::RequestHangs,
+            Fault::HangResponse => BucketOpFate::ResponseHangs,
+            Fault::CutBucket => {
+                let until_us = scheduler.now_us + action.us;
+                self.cut_off(scheduler, broker, until_us);
+                BucketOpFate::RequestLost
+            }
+            _ => return None,
+        })
+    }
+
     /// Sends a broker's request to the bucket.
     pub(crate) fn send(
         &mut self,
@@ -228,25 +251,16 @@ impl SimBucket {
             at += self.listing_delay_us;
         }
         let scripted = scheduler.scripted_faults.bucket(op.name(), op.key(), broker);
-        let us = scripted.map_or(0, |action| action.us);
-        let scripted = scripted.map(|action| action.fault);
-        match scripted {
-            Some(Fault::LoseResponse) => (fate, at) = (BucketOpFate::ResponseLost, at + us),
-            Some(Fault::DelayRequest | Fault::Stall) => at += us,
-            Some(Fault::DuplicateRequest) => fate = BucketOpFate::Repeated,
-            Some(Fault::Conflict) => fate = BucketOpFate::Conflict,
-            Some(Fault::LoseRequest) => fate = BucketOpFate::RequestLost,
-            Some(Fault::HangRequest) => fate = BucketOpFate::RequestHangs,
-            Some(Fault::HangResponse) => fate = BucketOpFate::ResponseHangs,
-            Some(Fault::CutBucket) => {
-                self.cut_off(scheduler, broker, sent_us + us);
-                fate = BucketOpFate::RequestLost;
+        if let Some(action) = scripted {
+            fate = self.scripted_fate(scheduler, broker, action).unwrap_or(fate);
+            if matches!(action.fault, Fault::LoseResponse | Fault::DelayRequest | Fault::Stall) {
+                at += action.us;
             }
-            _ => {}
         }
-        let is_held = fate == BucketOpFate::Success
-            && matches!(op, BucketOp::Create { .. } | BucketOp::Delete { .. })
-            && scheduler.fires(Fault::HoldBucketRequest);
+        let scripted = scripted.map(|action| action.fault);
+        let is_change = matches!(op, BucketOp::Create { .. } | BucketOp::Delete { .. });
+        let is_held =
+            is_change && fate == BucketOpFate::Success && scheduler.fires(Fault::HoldBucketRequest);
         if is_held {
             fate = BucketOpFate::ResponseLost;
             at += MAX_LATE_APPLY_US;

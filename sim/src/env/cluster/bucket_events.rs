@@ -60,7 +60,7 @@ mod tests {
 
     fn events() -> BucketEvents {
         let mut events = BucketEvents::default();
-        for key in ["segments/a", "segments/b", "lives/1/checkpoint/7"] {
+        for key in ["segments/a", "segments/b", "b0/checkpoint/7"] {
             events.push(1, BucketEvent::Put { broker: 0, key: key.to_owned() });
         }
         events.push(2_000_000, BucketEvent::Delete { broker: 1, key: "segments/a".to_owned() });
@@ -72,7 +72,7 @@ mod tests {
         let text = events().about("segments/a was deleted").unwrap();
         let expected = [
             "0.000001 b0  PUT segments/a",
-            "0.000001 b0  PUT lives/1/checkpoint/7",
+            "0.000001 b0  PUT b0/checkpoint/7",
             "2.000000 b1  DELETE segments/a",
         ];
         assert_eq!(Vec::from_iter(text.lines().skip(2).map(str::trim)), expected);

@@ -56,15 +56,7 @@ impl Broker {
         if is_turn && core::mem::take(&mut self.fails_next_turn) {
             self.disk.pin(ticket, DiskFault::NoSpace);
         }
-        if matches!(&op, FileOp::Write { .. }) && path.starts_with(CHECKPOINT_FILES[0]) {
-            env.holds.on_step(ProtocolStep::Checkpoint);
-        }
-        if env.profile.fires(Fault::HoldFileOperation, &mut env.choices) {
-            self.trace_line(env, || format!("{name} {path} is held"));
-            let held = Held::Disk { broker: self.index, lane: op.lane() };
-            env.scheduler().hold(held, ProtocolStep::ClientWrite, DISK_HOLD_US);
-            self.disk.stall(env.now_us, op.lane(), DISK_HOLD_US);
-        }
+        self.follow_holds(env, &op);
         let fired = env.scripted_faults.disk(name, path);
         let scripted = fired.map(|fired| fired.action);
         if let Some(fired) = fired {
@@ -95,6 +87,20 @@ impl Broker {
         {
             // Crash after the operation completes on disk and before the node sees the result.
             self.crash_when_done = Some((ticket, restart_us));
+        }
+    }
+
+    /// Ends the holds that wait for a checkpoint, and may begin one for this operation's queue.
+    fn follow_holds(&mut self, env: &mut Env, op: &FileOp) {
+        let path = op_path(op);
+        if matches!(op, FileOp::Write { .. }) && path.starts_with(CHECKPOINT_FILES[0]) {
+            env.holds.on_step(ProtocolStep::Checkpoint);
+        }
+        if env.profile.fires(Fault::HoldFileOperation, &mut env.choices) {
+            self.trace_line(env, || format!("{} {path} is held", op_name(op)));
+            let held = Held::Disk { broker: self.index, lane: op.lane() };
+            env.scheduler().hold(held, ProtocolStep::ClientWrite, DISK_HOLD_US);
+            self.disk.stall(env.now_us, op.lane(), DISK_HOLD_US);
         }
     }
 

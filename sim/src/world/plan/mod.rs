@@ -342,7 +342,6 @@ impl WorldPlan {
             lying_disk: false,
         }
         .with_real_clients(choices, txn.version)
-        .with_theme(choices)
     }
 
     /// Returns the cluster environment, or `None` for a standalone broker.

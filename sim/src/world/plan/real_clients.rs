@@ -48,7 +48,7 @@ impl WorldPlan {
         if self.may_reconfigure() && choices.below(Label::Later, 2) == 1 {
             self.add_reconfiguration(choices, version);
         }
-        self.with_protections(source)
+        self.with_protections(source).with_theme(source)
     }
 
     /// Gives the brokers the whole behaviour of the server, in place of the parts that were drawn.

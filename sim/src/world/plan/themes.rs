@@ -182,7 +182,10 @@ impl WorldPlan {
         for &fault in Fault::ALL.iter().filter(|fault| **fault != LeakCheck) {
             self.profile.set_rate(fault, 0);
         }
-        for &(fault, most) in theme.faults {
+        let is_cluster = self.brokers.bucket || self.brokers.count > 1;
+        for &(fault, most) in
+            theme.faults.iter().filter(|it| is_cluster || !it.0.row().rate.is_clustered)
+        {
             let rate = most - choices.below(Label::Later, most * 3 / 4);
             self.profile.set_rate(fault, rate);
         }

@@ -295,13 +295,8 @@ impl SimBucket {
         });
         if matches!(fate, BucketOpFate::ResponseLost | BucketOpFate::RequestLost) {
             let after_us = scheduler.choices.between(Label::BucketFate, 10_000, TIMEOUT_US);
-            schedule_result(
-                scheduler.queue,
-                sender,
-                sent_us + after_us,
-                ticket,
-                Err(UnknownOutcome),
-            );
+            let failed_us = sent_us + after_us;
+            schedule_result(scheduler.queue, sender, failed_us, ticket, Err(UnknownOutcome));
         }
         if is_held {
             let held = Held::BucketRequest(scheduler.queue.next_ordinal());

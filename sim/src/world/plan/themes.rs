@@ -4,7 +4,7 @@
 //! coincide. A theme raises the faults that threaten its mechanism, and leaves out the other faults and
 //! the clients that do not depend on it.
 
-use super::WorldPlan;
+use super::{DELAYS, WorldPlan};
 use crate::faults::Fault::{
     self, BucketFails, CrashBroker, CrashClient, CrashInRecovery, DerivedFileDamaged, DiskFull,
     DuplicateRequest, HoldBucketRequest, HoldFileOperation, HoldRequest, HoldResponse, LeakCheck,
@@ -183,9 +183,12 @@ impl WorldPlan {
             self.profile.set_rate(fault, 0);
         }
         let is_cluster = self.brokers.bucket || self.brokers.count > 1;
-        for &(fault, most) in
-            theme.faults.iter().filter(|it| is_cluster || !it.0.row().rate.is_clustered)
-        {
+        for &(fault, most) in theme.faults {
+            if (fault.row().rate.is_clustered && !is_cluster)
+                || (self.forgets_producers && DELAYS.contains(&fault))
+            {
+                continue;
+            }
             let rate = most - choices.below(Label::Later, most * 3 / 4);
             self.profile.set_rate(fault, rate);
         }

@@ -8,7 +8,15 @@ struct BucketCost {
     puts: usize,
     lists: usize,
     reads: usize,
+    /// Without the verification of checkpoints.
     read_bytes: usize,
+}
+
+/// Returns the bytes that were read, less the 1 MiB that each checkpoint may verify.
+pub(super) fn read_bytes_beyond_verification(cluster: &TestCluster) -> usize {
+    let is_checkpoint = |op: &&(&str, String)| op.0 == "create" && op.1.contains("/checkpoint/");
+    let checkpoints = cluster.bucket_ops.iter().filter(is_checkpoint).count();
+    cluster.read_bytes.saturating_sub(checkpoints << 20)
 }
 
 fn cost_of(cluster: &mut TestCluster, action: impl FnOnce(&mut TestCluster)) -> BucketCost {
@@ -20,7 +28,7 @@ fn cost_of(cluster: &mut TestCluster, action: impl FnOnce(&mut TestCluster)) -> 
         puts: count("create"),
         lists: count("list"),
         reads: count("get") + count("read"),
-        read_bytes: cluster.read_bytes,
+        read_bytes: read_bytes_beyond_verification(cluster),
     }
 }
 

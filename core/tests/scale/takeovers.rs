@@ -66,10 +66,11 @@ fn joining_broker_reads_only_its_own_partitions() {
         // Until those writes are old, partitions also move because of their load.
         cluster.pass_ms(150_000);
         cluster.read_bytes = 0;
+        cluster.bucket_ops.clear();
         cluster.join(100);
         cluster.pass_ms(15_000);
         assert_eq!(cluster.brokers[&100].inner.view().partitions().count(), 30);
-        cluster.read_bytes
+        super::bucket_requests::read_bytes_beyond_verification(&cluster)
     });
     println!("all brokers read {small} and {large} bytes");
     assert!(large <= 2 * small);

@@ -83,7 +83,10 @@ impl OutputBarrier {
     ) {
         if let Some(turn) = required_turn(broker, &output) {
             self.uncommitted.entry(turn).or_default().push((now, output));
-        } else if let (Some(end), Output::Respond { .. }) = (changed, &output) {
+        } else if let (Some(end), Output::Respond { response, .. }) = (changed, &output)
+            // A change also completes waiting fetches, whose files may be removed during the wait.
+            && response.files().is_empty()
+        {
             self.awaiting_propagation.push_back((end, (now, output)));
         } else {
             self.check_lease(now, now, output, membership);

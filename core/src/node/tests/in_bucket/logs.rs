@@ -6,10 +6,12 @@ use alloc::vec::Vec;
 use super::test_cluster::TestCluster;
 use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::node::tests::dynamic_config::alter_request_for_each;
-use crate::node::tests::queries::UNCOMMITTED;
+use crate::node::tests::queries::{UNCOMMITTED, fetch_request, fetched};
 use crate::node::tests::requests::{
-    ABORT, COMMIT, TestProducer, delete_records, delete_topics, end, ended, produce, produced,
+    ABORT, COMMIT, TestProducer, create_topics, delete_records, delete_topics, end, ended, produce,
+    produced,
 };
+use crate::wire::Request;
 
 /// Enough time for a log to be checked and rewritten, and for its old objects to be deleted.
 const MAINTENANCE_MS: u64 = 60_000;
@@ -303,4 +305,27 @@ fn deletes_in_flight_grow_with_their_backlog() {
         cluster.hanging_deletes.unwrap()
     });
     assert!(in_flight[0] > 20 && in_flight[1] > 50, "{in_flight:?}");
+}
+
+#[test]
+fn fetch_that_is_sent_from_files_does_not_wait_with_a_metadata_change() {
+    let mut cluster = TestCluster::with(&[1], |config| {
+        (config.verdict_cache_bytes, config.verdict_sendfile_min_bytes) = (0, 1);
+    });
+    cluster.create(1, &[]);
+    cluster.call(1, 7, create_topics("u", 1, &[]));
+    (0..3).for_each(|key| _ = cluster.produce_record("t-0", key, 1_000));
+    cluster.join(2);
+    let mut request = fetch_request(UNCOMMITTED, &[("t-0", 0), ("u-0", 0)]);
+    (request.min_bytes, request.max_wait_ms) = (1 << 20, 20_000);
+    let fetch = cluster.broker(1).send_over(1, 12, Request::Fetch(request));
+    cluster.pass_ms(100);
+    // The change waits for this broker, and the files could be removed in that time.
+    cluster.isolated = Some(2);
+    let delete = cluster.broker(1).send_over(2, 5, delete_topics("u"));
+    cluster.pass_ms(20);
+    assert!(cluster.broker(1).take(delete).is_none());
+    let response = cluster.broker(1).take(fetch).expect("the Fetch has completed");
+    assert_eq!(fetched(response)[0].records, [0, 1, 2]);
+    assert_eq!(cluster.broker(1).zero_copy_responses, 1);
 }

@@ -11,7 +11,7 @@ use crate::oracles::{Oracle, check_history};
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
 use crate::world::run::{RunResult, recorded_plan};
-use crate::world::{Seed, WorldOverrides};
+use crate::world::{Seed, WorldOverrides, WorldSize};
 
 /// The number of seeds within which the lying disk must be detected. Detection needs a crash, which
 /// half of all seeds have.
@@ -28,7 +28,7 @@ pub fn check() -> Result<(RecordedRun, RunResult), String> {
             "O1 did not report a history in which an acknowledged record is missing".to_owned()
         );
     }
-    find(WorldOverrides::default()).ok_or_else(|| {
+    find().ok_or_else(|| {
         format!("no violation found in {SEEDS} seeds with a disk that ignores syncs")
     })
 }
@@ -60,8 +60,11 @@ fn lost_record() -> History {
     history
 }
 
-/// Returns the run of the first seed in which O1 detects the lying disk.
-fn find(given: WorldOverrides) -> Option<(RecordedRun, RunResult)> {
+/// Returns the run of the first seed in which O1 detects the lying disk. Its world is small, because the
+/// manual shrinks it as an example.
+fn find() -> Option<(RecordedRun, RunResult)> {
+    let size = Some(WorldSize::Small);
+    let given = WorldOverrides { size, os: Some(false), bucket: Some(false) };
     (0..SEEDS).find_map(|number| {
         let (mut recorded, _) = RecordedRun::of_seed(Seed { number, given });
         recorded.cuts.lying_disk = true;
@@ -86,7 +89,5 @@ fn find(given: WorldOverrides) -> Option<(RecordedRun, RunResult)> {
 /// Returns a small failing run for use in tests. Panics if there is none.
 #[doc(hidden)]
 pub fn failing_run() -> (RecordedRun, RunResult) {
-    let size = Some(crate::world::WorldSize::Small);
-    let given = WorldOverrides { size, os: Some(false), bucket: Some(false) };
-    find(given).expect("the lying disk should be detected within 100 seeds")
+    find().expect("the lying disk should be detected within 100 seeds")
 }

@@ -28,8 +28,14 @@ fn run_with_fault(label: Label, mark: Mark) -> RecordedRun {
         recorded
     };
     let mut runs = candidates.filter(|(_, run)| hits(run)).map(only_label);
+    // The public labels do not include the newer faults, whose choices therefore remain.
+    let has_only_label = |recorded: &RecordedRun| {
+        let own = recorded.choices.lanes().filter(|(stream, _)| stream.0 == label);
+        let fired = own.flat_map(|(_, choices)| choices).filter(|it| it.picked > 0).count();
+        fired > 0 && fired == recorded.choices.faults()
+    };
     let found = runs
-        .find(|recorded| recorded.choices.faults() > 0 && hits(&recorded.run(Trace::quiet())))
+        .find(|recorded| has_only_label(recorded) && hits(&recorded.run(Trace::quiet())))
         .expect("one of 200 small worlds should hit the mark");
     shrink_to_marks(&found, &[mark], Duration::MAX).expect("the run hits the mark").run
 }
@@ -52,8 +58,9 @@ fn mark(name: &str) -> Mark {
 fn random_crash_becomes_one_crash_at_a_named_event() {
     let mark = mark("txn.recovery.prepare_commit");
     let text = convert(&run_with_fault(Label::Crash, mark), mark);
-    let crashes = text.matches("do = \"crash").chain(text.matches("do = \"power-off"));
-    assert_eq!(crashes.count(), 1, "{text}");
+    let crashes =
+        ["crash", "power-off", "tear"].map(|it| text.matches(&format!("do = \"{it}")).count());
+    assert_eq!(crashes.iter().sum::<usize>(), 1, "{text}");
 }
 
 #[test]

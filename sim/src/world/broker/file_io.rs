@@ -113,7 +113,7 @@ impl Broker {
         }
         let rate = &mut env.profile.pacing.transaction_crashes;
         let choices = &mut env.choices.of(owners::CRASH_AT_DECISION);
-        if choices.chance(Label::CrashAtMark, *rate / 2) {
+        if choices.chance(Label::CrashAtMark, *rate - *rate / 8) {
             // As for a crash at a mark, the run must get past the step eventually.
             *rate -= *rate / 4;
             let frames = 1 + choices.below(Label::CrashOutput, 4);

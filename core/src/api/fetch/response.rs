@@ -161,6 +161,8 @@ fn endpoints(broker: &ApiBroker, leaders: ChunkSet<NodeId>) -> Vec<NodeEndpoint>
 /// response waited for other partitions.
 pub(super) fn resolve_file_regions(broker: &ApiBroker, topics: &mut [FetchTopicStatus]) -> bool {
     topics.iter_mut().flat_map(|topic| &mut topic.partitions).all(|part| {
+        // An earlier attempt may have resolved records that the partition no longer returns.
+        part.file_region = None;
         let Some(place) = part.batches.unread else { return true };
         part.file_region = part.id.ok().and_then(|id| broker.store.file_run(id, place));
         part.file_region.is_some()

@@ -130,6 +130,34 @@ fn fetch_rechecks_file_regions_after_waiting_for_another_read() {
     assert_eq!((fetch_result[1].code, &fetch_result[1].records[..]), (0, &[0, 1, 2][..]));
 }
 
+#[test]
+fn fetch_that_is_evaluated_again_drops_the_file_regions_of_its_first_attempt() {
+    let mut node = TestNode::open_with(|config| {
+        (config.verdict_cache_bytes, config.verdict_sendfile_min_bytes) = (0, 1);
+    });
+    for name in ["s", "t", "u"] {
+        node.topic(name, 1);
+        node.plain(&alloc::format!("{name}-0"), 2);
+    }
+    let mut node = node.restart();
+    for to in ["s-0", "t-0"] {
+        assert_eq!(node.fetch(UNCOMMITTED, to, 0).records, [0, 1]);
+    }
+    node.files.hold_after(0);
+    // The segment of s stays, and that of t is removed.
+    let requests = [delete_records("s-0", 1), delete_records("t-0", -1)];
+    let [Request::DeleteRecords(mut delete), Request::DeleteRecords(other)] = requests else {
+        panic!()
+    };
+    delete.topics.extend(other.topics);
+    node.send_over(1, 2, Request::DeleteRecords(delete));
+    let all = fetch_request(UNCOMMITTED, &[("s-0", 0), ("t-0", 0), ("u-0", 0)]);
+    let fetching = node.send_over(2, 12, Request::Fetch(all));
+    node.release();
+    let results = fetched(node.await_response(fetching));
+    assert_eq!((results[0].code, &results[0].records[..]), (1, &[][..]));
+}
+
 impl TestNode {
     fn produce_without_timestamp(&mut self, key: &[u8]) {
         let mut batch = BatchBuilder::new(-1);

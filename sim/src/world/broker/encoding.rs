@@ -35,6 +35,8 @@ const BREAKS: &[(&str, &[i16])] = &[
     ("TxnOffsetCommit", &[5, 6]),
     // The client generates the member id.
     ("ConsumerGroupHeartbeat", &[1]),
+    // The lag in the response.
+    ("DescribeShareGroupOffsets", &[1]),
 ];
 
 /// The first version of Fetch and of Produce that identifies topics by id (KIP-516).

@@ -19,7 +19,7 @@ use super::inspection::{Inspection, REPAIR_HOST, REPAIR_NODE};
 use super::pieces::{LogPieces, REPAIR_NUMBER};
 use super::rebuild::LogRebuilder;
 use super::salvage::{Salvage, SalvagedLog};
-use super::transactions::open_transactions;
+use super::transactions::{open_transactions, producers_with_marker};
 use crate::batch::{StoredBatch, join};
 use crate::cluster::chain::envelope::{self, BucketObjectKind, ObjectHeader};
 use crate::cluster::keys::SharedObjectId;
@@ -190,19 +190,17 @@ impl RepairPlan {
             image.tail.push(transaction.abort_batch(image.end(), leadership.epoch));
         }
         let mut encoder = CheckpointEncoder::new(inspection.state.format());
-        let mut open = Vec::new();
+        // The coordinator may have lost the outcome of a transaction, or its very existence.
+        if self.report.lost.iter().any(|it| it.partition.topic.as_str() == TRANSACTION_STATE_TOPIC)
+        {
+            self.list_unrecorded_transactions(inspection, &images, &history);
+        }
         let mut copies = ChunkMap::new();
         for (leadership, mut image) in images.into_values() {
             reference_copies(leadership.partition, &mut image, incarnation, &mut copies);
             encoder.put(leadership, image.log_start, &image.prefix, &image.tail);
-            open.extend(unfinished_transactions(inspection, leadership, &image));
         }
         self.steps.extend(copies.into_values().map(RepairStep::Copy));
-        // The coordinator may have lost the outcome of these, or their very existence.
-        if self.report.lost.iter().any(|it| it.partition.topic.as_str() == TRANSACTION_STATE_TOPIC)
-        {
-            self.report.transactions.extend(open);
-        }
         let key = keys::checkpoint(incarnation, 0);
         self.report.actions.push(format!("write {key}, which replaces all journals"));
         let header = ObjectHeader { kind: encoder.kind, writer: incarnation, nonce: 0 };
@@ -213,6 +211,32 @@ impl RepairPlan {
             [MetadataEntry::Checkpointed { through }, MetadataEntry::End { incarnation, end: 0 }];
         self.append_metadata(through, incarnation, &entries);
         Ok(())
+    }
+
+    /// Lists the open transactions, and the producers whose past transactions are unknown.
+    fn list_unrecorded_transactions(
+        &mut self,
+        inspection: &Inspection,
+        images: &ChunkMap<PartitionId, (Leadership, BucketLogImage)>,
+        history: &TxnHistory,
+    ) {
+        let mut with_marker = ChunkSet::new();
+        for (&id, (_, image)) in images {
+            let prefix = &image.prefix;
+            let expiry = ProducerExpiry::NEVER;
+            let state =
+                prefix.log_state.after(id, image.log_start, prefix.end, &image.tail, expiry);
+            with_marker.extend(producers_with_marker(&state));
+            for open in open_transactions(&state) {
+                self.report.transactions.push(AffectedTransaction {
+                    partition: inspection.name(id),
+                    producer_id: open.producer_id,
+                    offsets: open.first_offset..image.end(),
+                    is_visible: false,
+                });
+            }
+        }
+        self.report.add_unrecorded_transactions(history, &with_marker);
     }
 
     fn append_metadata(&mut self, number: u64, writer: Incarnation, entries: &[MetadataEntry]) {
@@ -318,24 +342,4 @@ fn reference_copies(
         copy.segments.push((id, original));
         location.object = copy.to;
     }
-}
-
-/// Returns the transactions that are open at the end of a log.
-fn unfinished_transactions(
-    inspection: &Inspection,
-    leadership: Leadership,
-    image: &BucketLogImage,
-) -> impl Iterator<Item = AffectedTransaction> + use<> {
-    let id = leadership.partition;
-    let prefix = &image.prefix;
-    let end = image.end();
-    let state =
-        prefix.log_state.after(id, image.log_start, prefix.end, &image.tail, ProducerExpiry::NEVER);
-    let partition = inspection.name(id);
-    open_transactions(&state).into_iter().map(move |open| AffectedTransaction {
-        partition: partition.clone(),
-        producer_id: open.producer_id,
-        offsets: open.first_offset..end,
-        is_visible: false,
-    })
 }

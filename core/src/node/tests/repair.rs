@@ -1,7 +1,7 @@
 //! Tests the repair of a data directory.
 
 use super::requests::{COMMIT, TV2, delete_topics};
-use crate::io::FileOutcome;
+use crate::io::{FileError, FileOp, FileOutcome};
 use crate::node::testing::TestNode;
 use crate::store::export::JOURNAL_STATE_FILE;
 use crate::store::maintenance::{check, repair};
@@ -90,7 +90,7 @@ fn one_bad_read_changes_nothing_about_a_repair() {
     let run = |bad: usize| {
         let mut files = damaged.clone();
         let mut reads = 0;
-        let mut perform = |op: crate::io::FileOp| {
+        let mut perform = |op: FileOp| {
             let is_segment = op.path() == SEGMENT;
             let result = files.perform(op);
             let (Ok(FileOutcome::Bytes(bytes)), true) = (&result, is_segment) else {
@@ -177,4 +177,37 @@ fn open_transaction_cannot_commit_after_it_has_lost_a_batch() {
     node.end(TV2.end, "a", producer, COMMIT).unwrap_err();
     let producer = node.init_with_retries("a");
     assert_eq!(node.write_as(TV2, "a", "t-1", producer, 0, 1), Ok(2), "after the ABORT marker");
+}
+
+#[test]
+fn interrupted_repair_still_aborts_a_transaction_whose_coordinator_log_is_damaged() {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    node.init_with_retries("a");
+    let producer = node.init_with_retries("a");
+    node.write_as(TV2, "a", "t-0", producer, 0, 1).unwrap();
+    node.plain("t-0", 1);
+    let mut damaged = node.restart().restart().files;
+    let mut segments = damaged.paths("__transaction_state");
+    segments.retain(|path| path.ends_with(".log") && !damaged.get(path).unwrap().is_empty());
+    for path in [segments[0].as_str(), SEGMENT] {
+        let mut segment = damaged.get(path).unwrap().clone();
+        segment[30..60].fill(0xee);
+        damaged.put(path, segment);
+    }
+    for limit in 0.. {
+        let mut files = damaged.clone();
+        let mut changes = 0;
+        let mut until_crash = |op: FileOp| {
+            changes += usize::from(matches!(op, FileOp::Rename { .. }));
+            if changes > limit { Err(FileError::Io) } else { files.perform(op) }
+        };
+        let is_complete = repair(&mut until_crash, true, &mut |_| {}).is_ok();
+        repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+        let mut node = TestNode::on_files(|disk| *disk = files);
+        assert!(node.end(TV2.end, "a", producer, COMMIT).is_err(), "after {limit} renames");
+        if is_complete {
+            break;
+        }
+    }
 }

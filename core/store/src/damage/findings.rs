@@ -4,8 +4,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use verdict_collections::ChunkSet;
+
 use super::Damage;
-use crate::types::{Offset, ProducerId, TopicPartition};
+use crate::txn::history::TxnHistory;
+use crate::types::{Offset, ProducerId, TRANSACTION_STATE_TOPIC, TopicPartition};
 
 /// The progress of a check, a repair, a backup or a restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,6 +51,30 @@ pub struct RepairReport {
     pub unrepairable: Vec<Damage>,
 }
 
+impl RepairReport {
+    /// Lists the producers that may have had a transaction entirely within lost offsets, both in a
+    /// partition and in the coordinator's log. Nothing shows in which partition, so they are listed
+    /// under `__transaction_state`. `with_marker` has the producers that have ended a transaction.
+    #[doc(hidden)]
+    pub fn add_unrecorded_transactions(
+        &mut self,
+        history: &TxnHistory,
+        with_marker: &ChunkSet<ProducerId>,
+    ) {
+        let (coordinators, others): (Vec<_>, Vec<_>) =
+            self.lost.iter().partition(|it| it.partition.topic.as_str() == TRANSACTION_STATE_TOPIC);
+        let Some(lost) = coordinators.first().filter(|_| !others.is_empty()) else { return };
+        for &producer_id in with_marker.iter().filter(|id| !history.is_complete(**id)) {
+            self.transactions.push(AffectedTransaction {
+                partition: lost.partition.clone(),
+                producer_id,
+                offsets: lost.offsets.clone(),
+                is_visible: true,
+            });
+        }
+    }
+}
+
 /// Offsets whose records are lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostRecords {
@@ -63,7 +90,7 @@ pub struct LostRecords {
 /// A transaction that may be incomplete after a repair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AffectedTransaction {
-    /// The partition in which it may have lost batches.
+    /// The partition in which it may have lost batches, or one of `__transaction_state` if that is unknown.
     pub partition: TopicPartition,
     /// Its producer id.
     pub producer_id: ProducerId,

@@ -1,7 +1,7 @@
 //! Plans and applies the repair of a data directory.
 //!
 //! 1. Recovery runs and skips the journal turns that are lost. Their logs go offline. The undecided
-//!    transactions that include a damaged log are aborted.
+//!    transactions that include a damaged log are aborted, after steps 2 to 4 for their coordinators' logs.
 //! 2. Each damaged segment is copied to a `.cleaned` file, with an empty batch and the necessary
 //!    markers in place of each damaged range. The removed bytes go to the quarantine directory.
 //! 3. A checkpoint that names the new files commits the repair, as it commits a compaction.
@@ -29,7 +29,9 @@ use crate::io::{FileOp, FilePath, IoQueue};
 use crate::log::block::LogBatch;
 use crate::log::walk::{DamagedRange, SegmentSpan};
 use crate::txn::history::UndecidedTxn;
-use crate::types::{Offset, PartitionId, TxnDecision, TxnMarker};
+use crate::types::{
+    Offset, PartitionId, TRANSACTION_STATE_TOPIC, TopicPartition, TxnDecision, TxnMarker,
+};
 
 /// The size of each read and write while a segment is copied.
 const COPY_BYTES: u64 = 1 << 20;
@@ -86,6 +88,7 @@ impl RepairPlan {
             if let Some(history) = &plan.survey.history {
                 plan.aborts = history.to_abort(plan.report.lost.iter().map(|it| &it.partition));
                 plan.report.actions.extend(plan.aborts.iter().map(UndecidedTxn::abort_action));
+                plan.report.add_unrecorded_transactions(history, &plan.survey.with_marker);
             }
         }
         plan
@@ -145,35 +148,27 @@ impl RepairPlan {
         if self.report.actions.is_empty() {
             return Ok(());
         }
-        // A repair that is run again after the new checkpoint sees no loss, so the aborts come first.
-        let (late, early): (Vec<_>, Vec<_>) = self.aborts.iter().partition(|abort| {
-            self.survey.logs.iter().any(|log| log.id == abort.log() && !log.damaged.is_empty())
-        });
         let mut open = OfflineStore::open(files, format, now_ms)?;
-        append_aborts(&mut open, &early)?;
         for log in &self.survey.logs {
             for span in &log.restored {
                 open.inspect(log.id, span.clone(), &mut |_| {})?;
             }
         }
         open.close()?;
-        let bytes = read(files, &files::CHECKPOINTS[0].into(), 0, u32::MAX)?;
-        let mut image = CheckpointImage::decode(&bytes)
-            .ok_or_else(|| MaintenanceError::Recovery("the new checkpoint is unreadable".into()))?;
-        // A broker deletes a listed log that is not in the metadata, but leaves an unlisted one.
-        image.logs.retain(|log| !self.survey.strays.contains(&log.id));
-        for log in &self.survey.logs {
-            if let Ok(at) = image.logs.binary_search_by_key(&log.id, |entry| entry.id) {
-                rewrite_log(files, log, &mut image.logs[at])?;
-            }
+        // A repair that is run again sees no loss in a rewritten log, so the aborts come before that.
+        let (coordinators, others): (Vec<_>, Vec<_>) = self
+            .survey
+            .logs
+            .iter()
+            .partition(|log| self.aborts.iter().any(|it| it.log() == log.id));
+        if !self.aborts.is_empty() {
+            self.rewrite_logs(files, &coordinators)?;
+            let mut open = OfflineStore::open(files, format, now_ms)?;
+            self.report.unrepairable.extend(append_aborts(&mut open, &self.aborts)?);
+            open.close()?;
         }
-        let checkpoint = image.encode();
-        files::CHECKPOINTS
-            .into_iter()
-            .try_for_each(|name| replace(files, name.into(), checkpoint.clone()))?;
-        let mut open = OfflineStore::open(files, format, now_ms)?;
-        append_aborts(&mut open, &late)?;
-        self.append_records(open)?;
+        self.rewrite_logs(files, &others)?;
+        self.append_records(OfflineStore::open(files, format, now_ms)?)?;
         let open = OfflineStore::open(files, format, now_ms)?;
         let planned: ChunkSet<_> =
             self.report.unrepairable.iter().map(|it| it.partition.clone()).collect();
@@ -184,6 +179,28 @@ impl RepairPlan {
             .filter(|it| it.impact >= Impact::Offline && !planned.contains(&it.partition));
         self.report.unrepairable.extend(remaining.cloned());
         open.close()
+    }
+
+    /// Writes the new files of some logs, and the checkpoint that commits them.
+    fn rewrite_logs(
+        &self,
+        files: &mut PerformFileOp<'_>,
+        logs: &[&SurveyedLog],
+    ) -> Result<(), MaintenanceError> {
+        let bytes = read(files, &files::CHECKPOINTS[0].into(), 0, u32::MAX)?;
+        let mut image = CheckpointImage::decode(&bytes)
+            .ok_or_else(|| MaintenanceError::Recovery("the new checkpoint is unreadable".into()))?;
+        // A broker deletes a listed log that is not in the metadata, but leaves an unlisted one.
+        image.logs.retain(|log| !self.survey.strays.contains(&log.id));
+        for log in logs {
+            if let Ok(at) = image.logs.binary_search_by_key(&log.id, |entry| entry.id) {
+                rewrite_log(files, log, &mut image.logs[at])?;
+            }
+        }
+        let checkpoint = image.encode();
+        files::CHECKPOINTS
+            .into_iter()
+            .try_for_each(|name| replace(files, name.into(), checkpoint.clone()))
     }
 
     /// Aborts the hanging transactions, and reserves the producer ids whose reservation was lost.
@@ -250,21 +267,27 @@ fn describe_transactions(survey: &Survey, log: &SurveyedLog, report: &mut Repair
     }
 }
 
+/// Returns a report for each transaction that stays open, because its coordinator's log is offline.
 fn append_aborts(
     open: &mut OfflineStore<'_, '_>,
-    aborts: &[&UndecidedTxn],
-) -> Result<(), MaintenanceError> {
+    aborts: &[UndecidedTxn],
+) -> Result<Vec<Damage>, MaintenanceError> {
+    let mut failed = Vec::new();
     for abort in aborts {
-        // An offline log is reported as unrepairable, and no coordinator can commit in it.
-        if open.partitions.contains_key(&abort.log())
-            && let Some((_, end)) = open.store.log_range(abort.log())
+        let id = abort.log();
+        if open.partitions.contains_key(&id)
+            && let Some((_, end)) = open.store.log_range(id)
         {
-            open.store.append(abort.log(), abort.abort_batch(end, -1));
+            open.store.append(id, abort.abort_batch(end, -1));
             open.store.end_turn();
             open.run()?;
+        } else {
+            let topic = TopicPartition::new(TRANSACTION_STATE_TOPIC, id.partition);
+            let problem = format!("is offline, so the repair could not {}", abort.abort_action());
+            failed.push(Damage::new(&topic, problem, Impact::Offline).in_partition(&topic));
         }
     }
-    Ok(())
+    Ok(failed)
 }
 
 fn marker(run: &TransactionRun, offset: Offset, timestamp_ms: i64) -> LogBatch {

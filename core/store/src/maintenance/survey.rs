@@ -65,6 +65,8 @@ pub(super) struct Survey {
     pub(super) coordinator: TxnSummary,
     /// The coordinator's past transactions, once a damaged log has needed them.
     pub(super) history: Option<TxnHistory>,
+    /// The producers that have a marker in the state of any online log.
+    pub(super) with_marker: ChunkSet<ProducerId>,
     pub(super) has_damaged_coordinator: bool,
     pub(super) highest_producer_id: Option<ProducerId>,
 }
@@ -228,6 +230,8 @@ impl Survey {
         let partition = open.partitions.remove(&id);
         let producers: Vec<_> = partition.iter().flat_map(Partition::producers).collect();
         let mut highest = producers.iter().map(|producer| producer.producer_id).max();
+        let ended = producers.iter().filter(|it| it.coordinator_epoch >= 0);
+        self.with_marker.extend(ended.map(|it| it.producer_id));
         let mut scan = TransactionScan::default();
         for span in open.spans(id).into_iter().skip(removed_segments).filter(|_| needs_scan) {
             open.walk(span, &mut |part| {

@@ -203,6 +203,12 @@ impl TxnHistory {
         self.decided.get(partition).and_then(|it| it.get(&producer)).copied().unwrap_or_default()
     }
 
+    /// Returns whether the logs have every record of a producer.
+    #[must_use]
+    pub fn is_complete(&self, producer_id: ProducerId) -> bool {
+        self.complete.contains(&(producer_id, 0))
+    }
+
     /// Returns the outcome of a producer's batches that have no marker before the lost offsets, which
     /// end at `lost_end`.
     #[must_use]
@@ -259,8 +265,7 @@ impl TxnHistory {
         with_marker_in_state: impl Iterator<Item = ProducerId>,
     ) -> ChunkSet<ProducerId> {
         let known = markers.counts.keys().map(|(id, _)| *id).chain(with_marker_in_state);
-        let mut producers: ChunkSet<_> =
-            known.filter(|id| !self.complete.contains(&(*id, 0))).collect();
+        let mut producers: ChunkSet<_> = known.filter(|id| !self.is_complete(*id)).collect();
         for (producer, logged) in self.decided.get(partition).into_iter().flatten() {
             if logged.commits > markers.counts(*producer).commits {
                 producers.insert(producer.0);

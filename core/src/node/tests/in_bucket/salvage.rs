@@ -463,3 +463,24 @@ fn producer_whose_commit_the_coordinator_no_longer_has_is_listed() {
     let mut listed = report.transactions.iter();
     assert!(listed.any(|it| it.offsets == (1..3)), "{report:?}");
 }
+
+#[test]
+fn transaction_that_both_a_partition_and_the_coordinator_have_lost_is_listed() {
+    let mut transactions = Transactions::start(TV2);
+    let producer = transactions.producer;
+    transactions.write();
+    let request = produce(TV2.produce, Some("a"), "t-1", batch(producer, 0, 1, true));
+    produced(transactions.cluster.call(1, TV2.produce, request)).unwrap();
+    transactions.end(COMMIT);
+    transactions.cluster.produce_record("t-0", 0, 1);
+    let view = transactions.cluster.broker(1).inner.view();
+    let mut logs = view.partitions().filter(|it| it.topic().to_string().starts_with("__trans"));
+    let coordinator = logs.find(|it| it.log_end() > 0).unwrap();
+    let (id, end) = (coordinator.id(), coordinator.log_end());
+    drop(logs);
+    transactions.stop_without(1..3);
+    transactions.overwrite(id, 0..end);
+    let report = transactions.cluster.repair_and_start();
+    assert_eq!(transactions.cluster.read("t-1", 0), [0], "the transaction is partly visible");
+    assert!(report.transactions.iter().any(|it| it.producer_id == producer.0), "{report:?}");
+}

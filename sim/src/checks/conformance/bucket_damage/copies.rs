@@ -60,6 +60,21 @@ pub(super) fn batches_in<'a>(objects: impl IntoIterator<Item = &'a [u8]>) -> Chu
     found
 }
 
+/// Returns the end of the first run of adjacent batches that ends at or after `position`. Outside a
+/// segment, only the bytes before a run name its partition.
+pub(super) fn end_of_run(object: &[u8], position: usize) -> usize {
+    const LENGTH_PREFIX_BYTES: usize = 4;
+    let end_of_batch = |start: usize| {
+        let bytes = object.get(start..)?;
+        BatchId::parse(bytes)?;
+        Some(start + 12 + u32::from_be_bytes(field(bytes, 8)?) as usize)
+    };
+    let mut ends = (0..object.len()).filter_map(end_of_batch);
+    let last =
+        ends.find(|end| *end >= position && end_of_batch(end + LENGTH_PREFIX_BYTES).is_none());
+    last.unwrap_or(object.len())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use verdict_collections::ChunkSet;
 use verdict_core::in_memory::InMemoryBucket;
 
-use super::copies::{BatchId, batches_in};
+use super::copies::{BatchId, batches_in, end_of_run};
 use super::workload::pick;
 use crate::checks::conformance::bucket_objects::ObjectKind;
 use crate::env::Env;
@@ -99,11 +99,12 @@ impl DamagedObject {
     pub(super) fn copies_in(&self, bucket: &InMemoryBucket) -> ChunkSet<BatchId> {
         // Outside a segment, the bytes before a batch name its partition, and the sector may have held them.
         let hides_partitions = self.change == Change::SectorZeroed && !self.kind.has_segments();
-        batches_in(bucket.objects.iter().map(|(key, object)| {
+        batches_in(bucket.objects.iter().flat_map(|(key, object)| {
             if *key == self.key && hides_partitions {
-                &object[..self.position / SECTOR_BYTES * SECTOR_BYTES]
+                let start = self.position / SECTOR_BYTES * SECTOR_BYTES;
+                [&object[..start], &object[end_of_run(&self.original, start + SECTOR_BYTES)..]]
             } else {
-                &object[..]
+                [&object[..], &[]]
             }
         }))
     }

@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use verdict_store::repeated_read::{UNSTABLE, read_until_confirmed};
 
 use super::error::BackupError;
 use crate::cluster::resolve_rejected_put;
@@ -77,9 +78,12 @@ pub(crate) fn get_all_valid(
     let keys: Vec<_> = keys.into_iter().collect();
     let mut objects = get_all(bucket, keys.iter().cloned())?;
     for (key, object) in keys.iter().zip(&mut objects) {
-        if object.as_ref().is_some_and(|bytes| !is_valid(bytes)) {
-            *object = get(bucket, key)?;
-        }
+        let mut first = Some(object.take());
+        *object = read_until_confirmed(
+            || first.take().map_or_else(|| get(bucket, key), Ok),
+            |object| object.as_ref().is_none_or(&is_valid),
+            || BackupError::Bucket(alloc::format!("{key} {UNSTABLE}")),
+        )?;
     }
     Ok(objects)
 }

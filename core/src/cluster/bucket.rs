@@ -7,7 +7,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use verdict_store::repeated_read::read_until_confirmed;
+use verdict_store::repeated_read::{UNSTABLE, read_until_confirmed};
 
 /// The id of a bucket operation, assigned by the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -80,7 +80,9 @@ pub(crate) fn resolve_rejected_put(
     for _ in 0..RETRIES_MAX {
         let read = || perform(BucketOp::Get { key: key.clone() }).map(BucketOutcome::into_bytes);
         let is_own = |existing: &Bytes| *existing == data.concat();
-        if let Some(existing) = read_until_confirmed(read, |it| it.as_ref().is_none_or(is_own))? {
+        let is_final = |existing: &Option<Bytes>| existing.as_ref().is_none_or(is_own);
+        let unstable = || alloc::format!("{key} {UNSTABLE}");
+        if let Some(existing) = read_until_confirmed(read, is_final, unstable)? {
             return Ok(is_own(&existing));
         }
         if perform(put.clone())? == BucketOutcome::Done {

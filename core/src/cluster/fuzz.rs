@@ -12,7 +12,7 @@ use super::logs::checkpoint_layers::LayerReader;
 use super::logs::{checkpoint_format, handover_object, shared_object};
 use super::metadata::brokers_and_leaders::ClusterMetadata;
 use super::metadata::{bundle, entry, snapshot};
-use super::{Incarnation, LogStateSnapshot, keys};
+use super::{Incarnation, LogStateSnapshot, keys, maintenance};
 use crate::batch::join;
 use crate::metadata::assignment;
 use crate::store::RemoteIndex;
@@ -38,6 +38,7 @@ pub fn read_any_object(data: &[u8]) {
         FollowerRequest::decode(data),
         FollowerResponse::decode(data),
     );
+    maintenance::scan_any_object(&bytes);
     // The checksums are valid, so that the entries are decoded.
     let kind = BucketObjectKind::SharedObjectDirectory;
     let directory =

@@ -9,8 +9,11 @@ use alloc::vec::Vec;
 use crate::batch::{BatchHeader, ContinuityCheck};
 use crate::types::Offset;
 
-/// The number of reads among which two are equal if at most one is bad.
-const READS_MAX: usize = 3;
+/// The number of reads after which data counts as unstable. Two of them agree if at most three are bad.
+const READS_MAX: usize = 5;
+
+/// The problem with a file or an object of which no two reads agree.
+pub const UNSTABLE: &str = "returns different bytes on every read";
 
 /// How the result of a read compares with the earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,20 +53,25 @@ impl<T: PartialEq> RepeatedRead<T> {
     }
 }
 
-/// Calls `read` until a result is proven by itself or equals an earlier one. If the results keep
-/// differing, it returns the last one.
+/// Calls `read` until a result is proven by itself or equals an earlier one.
 ///
 /// # Errors
-/// Returns the first error of `read`.
+/// Returns the first error of `read`, or that of `unstable` if the results keep differing.
 pub fn read_until_confirmed<T: Clone + PartialEq, E>(
     mut read: impl FnMut() -> Result<T, E>,
     is_proven: impl Fn(&T) -> bool,
+    unstable: impl FnOnce() -> E,
 ) -> Result<T, E> {
     let mut reads = RepeatedRead::default();
     loop {
         let result = read()?;
-        if is_proven(&result) || reads.add(result.clone()) != Agreement::ReadAgain {
+        if is_proven(&result) {
             return Ok(result);
+        }
+        match reads.add(result.clone()) {
+            Agreement::Confirmed => return Ok(result),
+            Agreement::ReadAgain => {}
+            Agreement::Unstable => return Err(unstable()),
         }
     }
 }
@@ -93,4 +101,25 @@ pub fn are_headers_proven(
         && headers.iter().all(|it| it.partition_leader_epoch == headers[0].partition_leader_epoch);
     headers.iter().all(|header| order.accepts(header))
         && (is_uniform || headers.iter().all(has_expected_epoch))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn confirmed(results: impl IntoIterator<Item = u32>) -> Result<u32, &'static str> {
+        let mut results = results.into_iter();
+        read_until_confirmed(|| results.next().ok_or("exhausted"), |it| *it == 100, || UNSTABLE)
+    }
+
+    #[test]
+    fn result_counts_once_it_is_proven_or_repeated() {
+        assert_eq!(confirmed([1, 100]), Ok(100));
+        assert_eq!(confirmed([1, 2, 3, 4, 1]), Ok(1));
+    }
+
+    #[test]
+    fn reads_that_never_agree_are_an_error() {
+        assert_eq!(confirmed(0..50), Err(UNSTABLE));
+    }
 }

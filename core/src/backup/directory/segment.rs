@@ -13,7 +13,9 @@ use crate::backup::writer::{BackupWriter, KnownFile};
 use crate::batch::BatchHeader;
 use crate::types::Offset;
 use verdict_store::log::block::{BatchDecodeError, LogBatch};
-use verdict_store::repeated_read::{are_headers_proven, batch_headers, read_until_confirmed};
+use verdict_store::repeated_read::{
+    UNSTABLE, are_headers_proven, batch_headers, read_until_confirmed,
+};
 
 /// The number of bytes at the end of an earlier copy that are compared with the segment. They
 /// differ if the directory was restored from an older backup in between.
@@ -134,7 +136,9 @@ impl SegmentCopy<'_, '_> {
             let first = self.next_offset;
             let is_proven =
                 |bytes: &Bytes| are_headers_proven(&batch_headers(bytes), first, |_| false);
-            let bytes = read_until_confirmed(|| self.read(start, length), is_proven)?;
+            let plan = self.plan;
+            let unstable = || plan.problem(UNSTABLE).into();
+            let bytes = read_until_confirmed(|| self.read(start, length), is_proven, unstable)?;
             let needed = self.verify_batches(bytes.clone())?;
             if self.position > start {
                 let bytes = bytes.slice(..(self.position - start) as usize);

@@ -37,7 +37,7 @@ use crate::cluster::{BucketOp, BucketOutcome, Leadership, keys};
 use crate::id_generator::IdGenerator;
 use crate::in_memory::InMemoryBucket;
 use crate::store::CORRUPT_INDEX;
-use crate::store::repeated_read::read_until_confirmed;
+use crate::store::repeated_read::{UNSTABLE, read_until_confirmed};
 use crate::types::Offset;
 
 /// The maximum number of remote segments that are read together, and (next constant) their size in
@@ -337,7 +337,8 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
             let is_final = |object: &Option<(Integrity, Bytes)>| {
                 object.as_ref().is_none_or(|(integrity, _)| *integrity == Integrity::Proven)
             };
-            match read_until_confirmed(read, is_final)? {
+            let unstable = || BackupError::Bucket(alloc::format!("{} {UNSTABLE}", segment.key));
+            match read_until_confirmed(read, is_final, unstable)? {
                 Some((integrity, bytes)) if integrity > Integrity::CorruptBatch => {
                     if integrity == Integrity::CorruptIndex {
                         attempt.warnings.push(alloc::format!("{} {CORRUPT_INDEX}", segment.key));

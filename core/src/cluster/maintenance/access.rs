@@ -16,12 +16,11 @@ use crate::cluster::logs::remote_segment::{RemoteSegment, SharedLocation};
 use crate::cluster::logs::shared_object::{self, DirectoryEntry};
 use crate::cluster::{BucketOp, BucketOutcome, NodeId, keys};
 use crate::damage::{Damage, Impact, Progress};
+use crate::store::repeated_read::read_until_confirmed;
 use crate::store::{CORRUPT_INDEX, SegmentPart, SegmentSpan, SegmentWalk};
 use crate::types::{Offset, PartitionId};
 use verdict_io::FilePath;
 
-/// The maximum number of reads of an object whose content differs each time.
-const READS_MAX: usize = 8;
 /// The bytes after the envelope of a layer or a handover object: an empty directory and its size.
 pub(super) const EMPTY_DIRECTORY_BYTES: usize = HEAD_BYTES + CRC_BYTES + 4;
 
@@ -170,16 +169,11 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
         if !matches!(op, BucketOp::Get { .. } | BucketOp::Read { .. }) {
             return self.perform_once(op);
         }
-        let mut previous = None;
-        for _ in 0..READS_MAX {
-            let outcome = self.perform_once(op.clone())?;
-            let is_valid = matches!(&outcome, BucketOutcome::Bytes(it) if is_valid_envelope(it));
-            if is_valid || previous.as_ref() == Some(&outcome) {
-                return Ok(outcome);
-            }
-            previous = Some(outcome);
-        }
-        Err(MaintenanceError::UnstableReads(op.key().into()))
+        read_until_confirmed(
+            || self.perform_once(op.clone()),
+            |outcome| matches!(outcome, BucketOutcome::Bytes(it) if is_valid_envelope(it)),
+            || MaintenanceError::UnstableReads(op.key().into()),
+        )
     }
 
     pub(super) fn get(&mut self, key: &str) -> Result<Option<Bytes>, MaintenanceError> {

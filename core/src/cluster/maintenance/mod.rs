@@ -22,6 +22,7 @@ use verdict_collections::ChunkSet;
 use self::access::BucketAccess;
 pub use self::access::MaintenanceError;
 use self::inspection::Inspection;
+pub(super) use self::object_scan::scan_any_object;
 use self::repair::RepairPlan;
 use super::{BucketOp, BucketOutcome};
 use crate::damage::{CheckReport, Damage, Progress, RepairReport};

@@ -155,6 +155,17 @@ impl ObjectScan {
     }
 }
 
+/// Scans arbitrary bytes as a corrupt object of each layout, for the fuzz target.
+pub(in crate::cluster) fn scan_any_object(object: &Bytes) {
+    let topics = RecordReader::new(object).uuid().into_iter().map(TopicId).collect();
+    let entries = [BucketObjectKind::CheckpointV1, BucketObjectKind::CheckpointV3];
+    for layout in entries.map(Layout::Entries).into_iter().chain([Layout::Changes, Layout::Parts]) {
+        let content = 0..object.len().saturating_sub(CRC_BYTES);
+        ObjectScan::batches_of_corrupt(object, content, layout, &topics);
+    }
+    undo_bit_flip(object);
+}
+
 /// Decodes the number of batches that follows the head of a checkpoint entry.
 pub(super) fn take_tail_length(reader: &mut RecordReader<'_>) -> Result<u32, RecordDecodeError> {
     reader.uvarint()?.checked_sub(1).ok_or(RecordDecodeError::BadLength)
@@ -313,13 +324,7 @@ mod tests {
             for (at, byte) in edits {
                 object[at] = byte;
             }
-            let object = Bytes::from(object).slice(..length);
-            let topics = ChunkSet::from_iter([TopicId(u128::MAX / 7)]);
-            let entries = [BucketObjectKind::CheckpointV1, BucketObjectKind::CheckpointV3];
-            for layout in entries.map(Layout::Entries).into_iter().chain([Layout::Changes, Layout::Parts]) {
-                let content = HEAD_BYTES..length.saturating_sub(CRC_BYTES);
-                ObjectScan::batches_of_corrupt(&object, content, layout, &topics);
-            }
+            scan_any_object(&Bytes::from(object).slice(HEAD_BYTES.min(length)..length));
         }
     }
 

@@ -350,7 +350,8 @@ impl Search<'_, '_, '_> {
                 continue;
             };
             let offset = found.batch.base_offset();
-            // A repair does not alter the records of a producer, even if it knows the flipped bit.
+            // The records of a producer are never corrected. Heavier damage to a batch of 1 MB has the
+            // checksum of a flipped bit in 1 of 500 cases, and the batch's CRC would then agree too.
             let has_flip = object.flipped_at.is_some_and(|at| found.checksummed.contains(&at));
             if has_flip && !found.batch.header().is_control() {
                 copies.corrupt.insert(offset);

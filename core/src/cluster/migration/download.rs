@@ -72,19 +72,21 @@ impl DownloadableLog {
     /// Reads the segment that ends at offset `end`, again if the bytes may be those of a bad download.
     ///
     /// # Errors
-    /// Returns the errors of `read`.
+    /// Returns the errors of `read`, or that of `unstable` if no two downloads agree.
     #[doc(hidden)]
     pub fn read_segment<E>(
         end: Offset,
         read: impl FnMut() -> Result<Bytes, E>,
+        unstable: impl FnOnce() -> E,
     ) -> Result<Bytes, E> {
-        read_until_confirmed(read, |bytes| {
+        let is_proven = |bytes: &Bytes| {
             let headers = batches(bytes.clone()).map(|batch| Some(*batch.ok()?.header()));
             let headers: Vec<BatchHeader> = headers.collect::<Option<_>>().unwrap_or_default();
             let first = headers.first().map_or(0, |header| header.base_offset);
             headers.last().is_some_and(|last| last.last_offset() == end - 1)
                 && are_headers_proven(&headers, first, |_| false)
-        })
+        };
+        read_until_confirmed(read, is_proven, unstable)
     }
 }
 

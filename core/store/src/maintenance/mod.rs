@@ -17,6 +17,7 @@ use self::overlay::Overlay;
 use self::survey::Survey;
 use crate::damage::{CheckReport, Progress, RepairReport};
 use crate::io::{FileError, FileOp, FileOutcome, FileResult};
+use crate::repeated_read::{UNSTABLE, read_until_confirmed};
 use crate::{Metadata, MetadataFormat};
 
 /// Performs a file operation in the data directory.
@@ -61,19 +62,14 @@ fn perform(files: &mut PerformFileOp<'_>, op: FileOp) -> Result<FileOutcome, Mai
 /// Performs an operation. A read is repeated until it returns the same result twice, so that a bad
 /// read is neither taken for damage nor copied.
 fn perform_confirmed(files: &mut PerformFileOp<'_>, op: FileOp) -> FileResult {
-    const READS_MAX: usize = 8;
     if !matches!(op, FileOp::Read { .. }) {
         return files(op);
     }
-    let mut previous = files(op.clone())?;
-    for _ in 1..READS_MAX {
-        let outcome = files(op.clone())?;
-        if outcome == previous {
-            return Ok(outcome);
-        }
-        previous = outcome;
-    }
-    Err(FileError::Io)
+    let unstable = || {
+        tracing::error!(file = op.path(), "the file {UNSTABLE}");
+        FileError::Io
+    };
+    read_until_confirmed(|| files(op.clone()), |_| false, unstable)
 }
 
 /// Reads from a file. A missing file has no bytes.

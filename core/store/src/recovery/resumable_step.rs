@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult};
-use crate::repeated_read::read_until_confirmed;
+use crate::repeated_read::{UNSTABLE, read_until_confirmed};
 
 /// The reason why a step did not complete.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,7 +121,12 @@ impl StepResults {
         position: u64,
         length: u32,
     ) -> Result<Bytes, StepInterrupt> {
-        read_until_confirmed(|| self.read(path, position, length), |_| false)
+        let unstable = || {
+            tracing::error!(file = %path, "the file {UNSTABLE}");
+            let op = FileOp::Read { path: path.clone(), position, length };
+            StepInterrupt::Failed(op, FileError::Io)
+        };
+        read_until_confirmed(|| self.read(path, position, length), |_| false, unstable)
     }
 
     /// Reads a small file in full. Returns `None` if it does not exist or is longer than `limit`.

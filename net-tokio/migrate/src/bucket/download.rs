@@ -7,6 +7,7 @@ use verdict_core::cluster::BucketOp;
 use verdict_core::cluster::migration::{BucketDownload, DownloadableLog};
 use verdict_core::partition::snapshot::with_latest_producers_kept;
 use verdict_core::store::import::ImportedLog;
+use verdict_core::store::repeated_read::UNSTABLE;
 use verdict_transport::clock::wall_ms;
 
 use super::{BucketRole, MigrationError, RetryingBucket};
@@ -51,9 +52,11 @@ fn download_log(
 ) -> Result<ImportedLog, MigrationError> {
     let mut copy = PartitionCopy::open(root, log.id, &log.topic, log.log_start)?;
     for (read, end) in &log.pieces {
-        let bytes = DownloadableLog::read_segment(*end, || {
-            client.read(read).map(Option::unwrap_or_default)
-        })?;
+        let bytes = DownloadableLog::read_segment(
+            *end,
+            || client.read(read).map(Option::unwrap_or_default),
+            || client.error(format_args!("{} {UNSTABLE}", read.key())),
+        )?;
         progress.add(bytes.len() as u64, TransferMethod::Copied);
         copy.append(bytes)?;
         if copy.next_offset() != *end {

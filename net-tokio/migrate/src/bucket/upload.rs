@@ -16,7 +16,7 @@ use verdict_core::config::BrokerConfig;
 use verdict_core::partition::snapshot;
 use verdict_core::store::export::ExportedLog;
 use verdict_core::store::import::data_dir_name;
-use verdict_core::store::repeated_read::read_until_confirmed;
+use verdict_core::store::repeated_read::{UNSTABLE, read_until_confirmed};
 use verdict_server::storage::{DataDir, DirNames, MOVED_MARKER_FILE, is_cache, is_verdict_dir};
 use verdict_transport::entropy::entropy;
 
@@ -76,7 +76,8 @@ pub fn upload(
         client.put_if_absent(&first_put)?;
     }
     let read_nonce = || read_first_object().map(|it| it.and_then(|object| founded_by(&object)));
-    let nonce = read_until_confirmed(read_nonce, Option::is_some)?;
+    let unstable = || client.error(format_args!("{} {UNSTABLE}", founding_key()));
+    let nonce = read_until_confirmed(read_nonce, Option::is_some, unstable)?;
     if !nonce.is_some_and(|nonce| text.contains(&format!("{nonce:032x}"))) {
         if previous.is_none() && marker.exists() {
             fs::remove_file(&marker).map_err(ImportFailure::io(&marker))?;
@@ -136,5 +137,5 @@ fn read_snapshot(dir: &Path, log: &ExportedLog) -> Option<Bytes> {
     let file = log.files.iter().find(|file| file.target.ends_with(".snapshot"))?;
     let is_valid = |bytes: &Bytes| snapshot::decode(bytes).is_ok();
     let read = || fs::read(source_path(dir, file)).map(Bytes::from);
-    read_until_confirmed(read, is_valid).ok().filter(is_valid)
+    read_until_confirmed(read, is_valid, || io::Error::other(UNSTABLE)).ok().filter(is_valid)
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
 use verdict_core::batch::{self, CheckedBatch};
-use verdict_core::store::repeated_read::read_until_confirmed;
+use verdict_core::store::repeated_read::{UNSTABLE, read_until_confirmed};
 
 use super::error::ImportFailure;
 
@@ -50,7 +50,8 @@ impl FileBatches {
             self.file.read_exact_at(&mut bytes, self.position).map(|()| bytes.freeze())
         };
         // The CRC of a batch covers neither its base offset nor its leader epoch.
-        let bytes = read_until_confirmed(read, |_| false)?;
+        let unstable = || io::Error::other(format!("the file {UNSTABLE}"));
+        let bytes = read_until_confirmed(read, |_| false, unstable)?;
         self.last_read_len = length;
         self.batches = batch::batches(bytes);
         Ok(true)

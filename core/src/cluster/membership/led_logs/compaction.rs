@@ -212,9 +212,11 @@ impl LedLogs {
         let until = now.after_ms(UNREADABLE_SKIP_MS);
         self.rewriter.skipped.push(SkippedSegment { leadership, base, until });
         self.rewriter.candidates.insert(leadership);
-        // Retention or a later leader may have deleted a missing segment.
-        if unreadable.problem == SegmentProblem::Corrupt {
-            let object = unreadable.segment.key(leadership.partition);
+        let object = unreadable.segment.key(leadership.partition);
+        if unreadable.problem == SegmentProblem::Missing {
+            // Retention or a later leader may have deleted it, so it is not reported as damage.
+            tracing::info!(object, "not compacting or merging a segment that no longer exists");
+        } else {
             tracing::warn!(
                 object,
                 "cannot compact or merge a corrupt segment; run `verdict check`"

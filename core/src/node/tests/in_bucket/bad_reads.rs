@@ -293,7 +293,8 @@ fn download_of_a_bucket_does_not_return_a_bad_read() {
         let mut perform = |op| Ok::<_, BucketDownloadError>(cluster.perform_for_tool(op));
         let log = BucketDownload::read(&mut perform).unwrap().logs.remove(0);
         let read = |(op, end): &(BucketOp, i64)| {
-            DownloadableLog::read_segment(*end, || Ok(perform(op.clone())?.into_bytes().unwrap()))
+            let read = || Ok(perform(op.clone())?.into_bytes().unwrap());
+            DownloadableLog::read_segment(*end, read, || panic!("no two reads agree"))
         };
         let segments: Vec<Result<_, BucketDownloadError>> = log.pieces.iter().map(read).collect();
         (cluster, segments)

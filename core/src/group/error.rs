@@ -52,8 +52,8 @@ pub enum GroupError {
     /// A member subscribes to the topic.
     #[error("the group is subscribed to the topic")]
     SubscribedToTopic,
-    /// A string in the request is too long to store.
-    #[error("a name in the request is too long")]
+    /// A name in the request is blank or too long to store, or its fields do not fit its member epoch.
+    #[error("a name is blank or too long, or the fields do not fit the member epoch")]
     InvalidRequest,
     /// The member epoch in the request is not the member's current epoch.
     #[error("the member epoch is fenced; the member must rejoin")]

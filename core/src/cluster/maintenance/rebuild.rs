@@ -20,9 +20,7 @@ use super::pieces::{LogPieces, Piece};
 use super::transactions::{
     OpenTransaction, TransactionTracker, open_transactions, producers_with_marker,
 };
-use crate::batch::{
-    BatchAttributes, BatchHeader, StoredBatch, control_batch, emptied, parse_marker,
-};
+use crate::batch::{BatchAttributes, BatchHeader, StoredBatch, emptied, parse_marker};
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::image::{BucketLogImage, FlushedPrefix};
 use crate::cluster::logs::log_state::ProducerExpiry;
@@ -31,7 +29,7 @@ use crate::cluster::metadata::entry::FORMAT_2;
 use crate::cluster::{BucketOp, Leadership, LogStateSnapshot};
 use crate::damage::{AffectedTransaction, LostRecords};
 use crate::txn::history::{OpenTxnOutcome, RemainingMarkers, TxnHistory};
-use crate::types::{Offset, PartitionId, ProducerId, TopicPartition, TxnDecision, TxnMarker};
+use crate::types::{Offset, PartitionId, ProducerId, TopicPartition, TxnDecision};
 
 /// The number of offsets that are skipped if the end of a log is unknown. It is far more than the
 /// records that fit in a journal object or in the tail of a checkpoint.
@@ -215,7 +213,9 @@ impl<'a> LogRebuilder<'a> {
             let producer_id = aborted.producer_id;
             let first_offset = aborted.first_offset;
             let producer_epoch = self.tracker.epoch_of(producer_id);
-            let transaction = OpenTransaction { producer_id, producer_epoch, first_offset };
+            let timestamp_ms = self.timestamp;
+            let transaction =
+                OpenTransaction { producer_id, producer_epoch, first_offset, timestamp_ms };
             self.fill(next..aborted.last_offset);
             self.fillers.push(self.marker(transaction, TxnDecision::Abort, aborted.last_offset));
             self.markers.insert(aborted.last_offset);
@@ -270,14 +270,7 @@ impl<'a> LogRebuilder<'a> {
         decision: TxnDecision,
         offset: Offset,
     ) -> StoredBatch {
-        let marker = TxnMarker {
-            producer_id: transaction.producer_id,
-            producer_epoch: transaction.producer_epoch,
-            decision,
-            coordinator_epoch: 0,
-            transaction_version: 0,
-        };
-        control_batch(&marker, self.timestamp).store_at(offset, self.epoch, None)
+        transaction.marker(decision, self.timestamp).store_at(offset, self.epoch, None)
     }
 
     fn fill(&mut self, offsets: Range<Offset>) {

@@ -14,27 +14,25 @@ use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::access::{BucketAccess, MaintenanceError, SegmentContent};
-use super::coordinator_logs::read_history;
+use super::coordinator_logs::{correct_transactions, read_history};
 use super::inspection::{Inspection, REPAIR_HOST, REPAIR_NODE};
 use super::pieces::{LogPieces, REPAIR_NUMBER};
 use super::rebuild::LogRebuilder;
 use super::salvage::{Salvage, SalvagedLog};
-use super::transactions::{open_transactions, producers_with_marker};
 use crate::batch::{StoredBatch, join};
 use crate::cluster::chain::envelope::{self, BucketObjectKind, ObjectHeader};
 use crate::cluster::keys::SharedObjectId;
 use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
 use crate::cluster::logs::image::BucketLogImage;
-use crate::cluster::logs::log_state::ProducerExpiry;
 use crate::cluster::logs::remote_segment::RemoteSegment;
 use crate::cluster::logs::shared_object;
 use crate::cluster::metadata::entry::{self, BrokerProperties, MetadataEntry};
 use crate::cluster::metadata::scan::{MetadataDamage, is_placeholder, repack};
 use crate::cluster::{BrokerRegistration, BucketOp, Incarnation, Leadership, keys};
-use crate::damage::{AffectedTransaction, Impact, RepairReport};
+use crate::damage::{Impact, RepairReport};
 use crate::partition::snapshot::with_latest_producers_kept;
 use crate::txn::history::TxnHistory;
-use crate::types::{PartitionId, TRANSACTION_STATE_TOPIC};
+use crate::types::PartitionId;
 
 /// A change to the bucket.
 #[derive(Clone, Debug)]
@@ -151,11 +149,9 @@ impl RepairPlan {
         for key in &salvage.incomplete_objects {
             self.quarantine(bucket, key.clone())?;
         }
-        let history = if salvage.logs.values().all(SalvagedLog::is_intact) {
-            TxnHistory::default()
-        } else {
-            read_history(bucket, inspection, &salvage)?
-        };
+        let is_intact = salvage.logs.values().all(SalvagedLog::is_intact);
+        let history =
+            if is_intact { None } else { Some(read_history(bucket, inspection, &salvage)?) };
         let incarnation = Incarnation(inspection.state.next());
         let mut entries = Vec::new();
         if let Some(interrupted) = inspection.state.members().get(&REPAIR_NODE) {
@@ -178,23 +174,16 @@ impl RepairPlan {
                 None => log.image.clone(),
                 Some(salvaged) if salvaged.is_intact() => salvaged.log.image.clone(),
                 Some(salvaged) => {
-                    self.rebuild_log(bucket, inspection, leadership, salvaged, &history)?
+                    let history = history.as_ref().expect("a log is not intact");
+                    self.rebuild_log(bucket, inspection, leadership, salvaged, history)?
                 }
             };
             images.insert(current.partition, (leadership, image));
         }
-        for transaction in history.to_abort(self.report.lost.iter().map(|it| &it.partition)) {
-            self.report.actions.push(transaction.abort_action());
-            let (leadership, image) =
-                images.get_mut(&transaction.log()).expect("the history is from these logs");
-            image.tail.push(transaction.abort_batch(image.end(), leadership.epoch));
+        if let Some(history) = &history {
+            correct_transactions(inspection, history, &mut images, &mut self.report);
         }
         let mut encoder = CheckpointEncoder::new(inspection.state.format());
-        // The coordinator may have lost the outcome of a transaction, or its very existence.
-        if self.report.lost.iter().any(|it| it.partition.topic.as_str() == TRANSACTION_STATE_TOPIC)
-        {
-            self.list_unrecorded_transactions(inspection, &images, &history);
-        }
         let mut copies = ChunkMap::new();
         for (leadership, mut image) in images.into_values() {
             reference_copies(leadership.partition, &mut image, incarnation, &mut copies);
@@ -211,32 +200,6 @@ impl RepairPlan {
             [MetadataEntry::Checkpointed { through }, MetadataEntry::End { incarnation, end: 0 }];
         self.append_metadata(through, incarnation, &entries);
         Ok(())
-    }
-
-    /// Lists the open transactions, and the producers whose past transactions are unknown.
-    fn list_unrecorded_transactions(
-        &mut self,
-        inspection: &Inspection,
-        images: &ChunkMap<PartitionId, (Leadership, BucketLogImage)>,
-        history: &TxnHistory,
-    ) {
-        let mut with_marker = ChunkSet::new();
-        for (&id, (_, image)) in images {
-            let prefix = &image.prefix;
-            let expiry = ProducerExpiry::NEVER;
-            let state =
-                prefix.log_state.after(id, image.log_start, prefix.end, &image.tail, expiry);
-            with_marker.extend(producers_with_marker(&state));
-            for open in open_transactions(&state) {
-                self.report.transactions.push(AffectedTransaction {
-                    partition: inspection.name(id),
-                    producer_id: open.producer_id,
-                    offsets: open.first_offset..image.end(),
-                    is_visible: false,
-                });
-            }
-        }
-        self.report.add_unrecorded_transactions(history, &with_marker);
     }
 
     fn append_metadata(&mut self, number: u64, writer: Incarnation, entries: &[MetadataEntry]) {

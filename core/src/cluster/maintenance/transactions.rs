@@ -5,11 +5,11 @@ use core::ops::Range;
 
 use verdict_collections::ChunkMap;
 
-use crate::batch::{StoredBatch, parse_marker};
+use crate::batch::{CheckedBatch, StoredBatch, control_batch, parse_marker};
 use crate::cluster::LogStateSnapshot;
 use crate::damage::AffectedTransaction;
 use crate::partition::snapshot;
-use crate::types::{Offset, ProducerEpoch, ProducerId, TopicPartition, TxnDecision};
+use crate::types::{Offset, ProducerEpoch, ProducerId, TopicPartition, TxnDecision, TxnMarker};
 
 /// A transaction without a marker.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +17,21 @@ pub(super) struct OpenTransaction {
     pub(super) producer_id: ProducerId,
     pub(super) producer_epoch: ProducerEpoch,
     pub(super) first_offset: Offset,
+    /// The timestamp of its last batch.
+    pub(super) timestamp_ms: i64,
+}
+
+impl OpenTransaction {
+    pub(super) fn marker(&self, decision: TxnDecision, timestamp_ms: i64) -> CheckedBatch {
+        let marker = TxnMarker {
+            producer_id: self.producer_id,
+            producer_epoch: self.producer_epoch,
+            decision,
+            coordinator_epoch: 0,
+            transaction_version: 0,
+        };
+        control_batch(&marker, timestamp_ms)
+    }
 }
 
 /// Returns the transactions that are open in a log state.
@@ -26,7 +41,8 @@ pub(super) fn open_transactions(state: &LogStateSnapshot) -> Vec<OpenTransaction
     let open = producers.into_iter().filter_map(|(producer_id, entry)| {
         let first_offset = entry.current_txn_first_offset?;
         let producer_epoch = entry.producer_epoch;
-        Some(OpenTransaction { producer_id, producer_epoch, first_offset })
+        let timestamp_ms = entry.last_timestamp_ms;
+        Some(OpenTransaction { producer_id, producer_epoch, first_offset, timestamp_ms })
     });
     open.collect()
 }

@@ -211,3 +211,23 @@ fn interrupted_repair_still_aborts_a_transaction_whose_coordinator_log_is_damage
         }
     }
 }
+
+#[test]
+fn transaction_cannot_commit_after_its_coordinator_has_lost_a_partition() {
+    let mut node = TestNode::open();
+    node.topic("t", 2);
+    let producer = node.init_with_retries("a");
+    node.write_as(TV2, "a", "t-0", producer, 0, 1).unwrap();
+    node.write_as(TV2, "a", "t-1", producer, 0, 1).unwrap();
+    let mut files = node.restart().restart().files;
+    let mut segments = files.paths("__transaction_state");
+    segments.retain(|path| path.ends_with(".log") && !files.get(path).unwrap().is_empty());
+    let mut segment = files.get(&segments[0]).unwrap().clone();
+    let end = segment.len();
+    segment[end - 10..].fill(0xee);
+    files.put(&segments[0], segment);
+    repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    assert_eq!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
+    let mut node = TestNode::on_files(|disk| *disk = files);
+    node.end(TV2.end, "a", producer, COMMIT).unwrap_err();
+}

@@ -7,6 +7,7 @@ use core::ops::Range;
 use verdict_collections::ChunkSet;
 
 use super::Damage;
+use crate::txn::corrections::LostEnds;
 use crate::txn::history::TxnHistory;
 use crate::types::{Offset, ProducerId, TRANSACTION_STATE_TOPIC, TopicPartition};
 
@@ -52,6 +53,18 @@ pub struct RepairReport {
 }
 
 impl RepairReport {
+    /// Returns where the losses of each partition end.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lost_ends(&self) -> LostEnds<'_> {
+        let mut ends = LostEnds::new();
+        for LostRecords { partition, offsets, .. } in &self.lost {
+            let end = ends.entry(partition).or_default();
+            *end = offsets.end.max(*end);
+        }
+        ends
+    }
+
     /// Lists the producers that may have had a transaction entirely within lost offsets, both in a
     /// partition and in the coordinator's log. Nothing shows in which partition, so they are listed
     /// under `__transaction_state`. `with_marker` has the producers that have ended a transaction.

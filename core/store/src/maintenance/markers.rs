@@ -32,6 +32,12 @@ pub(super) struct TransactionRun {
     pub(super) marker_in: Option<usize>,
 }
 
+impl TransactionRun {
+    pub(super) const fn is_open(&self) -> bool {
+        self.decision.is_none() && self.offsets.end == Offset::MAX
+    }
+}
+
 /// The transactions of one log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TransactionScan {

@@ -238,8 +238,10 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
         let ids: alloc::vec::Vec<PartitionId> = logs.map(|log| log.id).collect();
         let mut history = TxnHistory::default();
         for id in ids {
+            let log_start = self.store.logs.by_id[&id].log_start;
             self.for_each_part(id, &mut |part| {
                 if let SegmentPart::Batch(block) = part
+                    && block.end() > log_start
                     && let Some(checked) = checked(&block)
                 {
                     history.add(id, &checked);

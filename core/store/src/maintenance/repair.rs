@@ -1,7 +1,7 @@
 //! Plans and applies the repair of a data directory.
 //!
-//! 1. Recovery runs and skips the journal turns that are lost. Their logs go offline. The undecided
-//!    transactions that include a damaged log are aborted, after steps 2 to 4 for their coordinators' logs.
+//! 1. Recovery runs and skips the journal turns that are lost. Their logs go offline. The coordinators'
+//!    logs go through steps 2 to 4 first if they need [corrections](crate::txn::corrections).
 //! 2. Each damaged segment is copied to a `.cleaned` file, with an empty batch and the necessary
 //!    markers in place of each damaged range. The removed bytes go to the quarantine directory.
 //! 3. A checkpoint that names the new files commits the repair, as it commits a compaction.
@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use bytes::Bytes;
-use verdict_collections::ChunkSet;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::markers::TransactionRun;
 use super::offline_store::OfflineStore;
@@ -28,7 +28,7 @@ use crate::files::{self, LogFileKind};
 use crate::io::{FileOp, FilePath, IoQueue};
 use crate::log::block::LogBatch;
 use crate::log::walk::{DamagedRange, SegmentSpan};
-use crate::txn::history::UndecidedTxn;
+use crate::txn::corrections::{CoordinatorRecord, OpenPartitions, TxnCorrections};
 use crate::types::{
     Offset, PartitionId, TRANSACTION_STATE_TOPIC, TopicPartition, TxnDecision, TxnMarker,
 };
@@ -39,8 +39,7 @@ const COPY_BYTES: u64 = 1 << 20;
 /// A repair.
 pub(super) struct RepairPlan {
     survey: Survey,
-    /// The transactions that may have lost records before their commit.
-    aborts: Vec<UndecidedTxn>,
+    corrections: TxnCorrections,
     pub(super) report: RepairReport,
 }
 
@@ -82,14 +81,10 @@ impl RepairPlan {
             damage.impact.needs_operator() && (!survey.is_usable || is_unlisted)
         };
         report.unrepairable.extend(survey.damage.iter().filter(is_left).cloned());
-        let mut plan = Self { survey, aborts: Vec::new(), report };
+        let mut plan = Self { survey, corrections: TxnCorrections::default(), report };
         if plan.survey.is_usable {
             plan.describe();
-            if let Some(history) = &plan.survey.history {
-                plan.aborts = history.to_abort(plan.report.lost.iter().map(|it| &it.partition));
-                plan.report.actions.extend(plan.aborts.iter().map(UndecidedTxn::abort_action));
-                plan.report.add_unrecorded_transactions(history, &plan.survey.with_marker);
-            }
+            plan.correct_transactions();
         }
         plan
     }
@@ -134,8 +129,24 @@ impl RepairPlan {
                 let lost = LostRecords { partition: partition.clone(), offsets, is_certain };
                 report.lost.extend(Some(lost).filter(|lost| !lost.offsets.is_empty()));
             }
-            describe_transactions(survey, log, report);
         }
+    }
+
+    fn correct_transactions(&mut self) {
+        let Self { survey, corrections, report } = self;
+        let Some(history) = &survey.history else { return };
+        let mut open: ChunkMap<_, OpenPartitions> = ChunkMap::new();
+        for log in &survey.logs {
+            for run in log.transactions.iter().filter(|run| run.is_open()) {
+                open.entry(run.producer_id).or_default().insert(log.topic.clone(), run.epoch);
+            }
+        }
+        *corrections = TxnCorrections::new(history, &report.lost_ends(), &open);
+        for log in &survey.logs {
+            describe_transactions(survey, log, corrections, report);
+        }
+        report.actions.extend(corrections.records.iter().map(|it| it.action.clone()));
+        report.add_unrecorded_transactions(history, &survey.with_marker);
     }
 
     /// Carries out the plan. A partition that is still offline afterwards is reported as unrepairable.
@@ -155,16 +166,14 @@ impl RepairPlan {
             }
         }
         open.close()?;
-        // A repair that is run again sees no loss in a rewritten log, so the aborts come before that.
-        let (coordinators, others): (Vec<_>, Vec<_>) = self
-            .survey
-            .logs
-            .iter()
-            .partition(|log| self.aborts.iter().any(|it| it.log() == log.id));
-        if !self.aborts.is_empty() {
+        // A repair that is run again sees no loss in a rewritten log, so the corrections come before that.
+        let records = &self.corrections.records;
+        let (coordinators, others): (Vec<_>, Vec<_>) =
+            self.survey.logs.iter().partition(|log| records.iter().any(|it| it.log == log.id));
+        if !records.is_empty() {
             self.rewrite_logs(files, &coordinators)?;
             let mut open = OfflineStore::open(files, format, now_ms)?;
-            self.report.unrepairable.extend(append_aborts(&mut open, &self.aborts)?);
+            self.report.unrepairable.extend(append_corrections(&mut open, records)?);
             open.close()?;
         }
         self.rewrite_logs(files, &others)?;
@@ -206,7 +215,8 @@ impl RepairPlan {
     /// Aborts the hanging transactions, and reserves the producer ids whose reservation was lost.
     fn append_records(&self, mut open: OfflineStore<'_, '_>) -> Result<(), MaintenanceError> {
         for log in &self.survey.logs {
-            for run in log.transactions.iter().filter(|run| self.survey.is_hanging(log, run)) {
+            for run in log.transactions.iter().filter(|run| is_hanging(&self.corrections, log, run))
+            {
                 let Some(partition) = open.partitions.get(&log.id) else { continue };
                 let Some(producer) =
                     partition.producers().find(|it| it.producer_id == run.producer_id)
@@ -232,7 +242,16 @@ impl RepairPlan {
     }
 }
 
-fn describe_transactions(survey: &Survey, log: &SurveyedLog, report: &mut RepairReport) {
+fn is_hanging(corrections: &TxnCorrections, log: &SurveyedLog, run: &TransactionRun) -> bool {
+    run.is_open() && corrections.hanging.contains(&(run.producer_id, log.topic.clone()))
+}
+
+fn describe_transactions(
+    survey: &Survey,
+    log: &SurveyedLog,
+    corrections: &TxnCorrections,
+    report: &mut RepairReport,
+) {
     let partition = &log.topic;
     if let Some(((_, first), (_, last))) = log.damaged.first().zip(log.damaged.last()) {
         for &producer_id in &log.untraced_producers {
@@ -246,8 +265,9 @@ fn describe_transactions(survey: &Survey, log: &SurveyedLog, report: &mut Repair
     }
     for run in &log.transactions {
         let producer_id = run.producer_id;
-        let is_hanging = survey.is_hanging(log, run);
-        let is_visible = run.decision != Some(TxnDecision::Abort) && !is_hanging;
+        let is_hanging = is_hanging(corrections, log, run);
+        let is_aborted = run.is_open() && corrections.aborts(producer_id, partition);
+        let is_visible = run.decision != Some(TxnDecision::Abort) && !is_aborted;
         if is_hanging || run.marker_in.is_some() {
             let action = if is_visible { "restore the commit marker of" } else { "abort" };
             report
@@ -267,23 +287,23 @@ fn describe_transactions(survey: &Survey, log: &SurveyedLog, report: &mut Repair
     }
 }
 
-/// Returns a report for each transaction that stays open, because its coordinator's log is offline.
-fn append_aborts(
+/// Returns a report for each record whose log is offline.
+fn append_corrections(
     open: &mut OfflineStore<'_, '_>,
-    aborts: &[UndecidedTxn],
+    records: &[CoordinatorRecord],
 ) -> Result<Vec<Damage>, MaintenanceError> {
     let mut failed = Vec::new();
-    for abort in aborts {
-        let id = abort.log();
+    for record in records {
+        let id = record.log;
         if open.partitions.contains_key(&id)
             && let Some((_, end)) = open.store.log_range(id)
         {
-            open.store.append(id, abort.abort_batch(end, -1));
+            open.store.append(id, record.batch(end, -1));
             open.store.end_turn();
             open.run()?;
         } else {
             let topic = TopicPartition::new(TRANSACTION_STATE_TOPIC, id.partition);
-            let problem = format!("is offline, so the repair could not {}", abort.abort_action());
+            let problem = format!("is offline, so the repair could not {}", record.action);
             failed.push(Damage::new(&topic, problem, Impact::Offline).in_partition(&topic));
         }
     }

@@ -62,8 +62,8 @@ pub(super) struct Survey {
     pub(super) strays: ChunkSet<PartitionId>,
     /// The partitions of those that are offline.
     pub(super) offline_strays: ChunkSet<TopicPartition>,
-    pub(super) coordinator: TxnSummary,
-    /// The coordinator's past transactions, once a damaged log has needed them.
+    coordinator: TxnSummary,
+    /// The coordinator's past transactions, once a damaged log or a hanging transaction has needed them.
     pub(super) history: Option<TxnHistory>,
     /// The producers that have a marker in the state of any online log.
     pub(super) with_marker: ChunkSet<ProducerId>,
@@ -107,6 +107,13 @@ impl Survey {
                 })?;
             }
             survey.verified_bytes = total_bytes;
+            let has_hanging = survey
+                .logs
+                .iter()
+                .any(|log| log.transactions.iter().any(|run| survey.is_hanging(log, run)));
+            if has_hanging && survey.history.is_none() {
+                survey.history = Some(open.read_history()?);
+            }
         }
         survey.damage = without_repetitions(open.store.damage().since(0).cloned().collect());
         survey.add_unlisted(&open);
@@ -297,10 +304,8 @@ impl Survey {
     }
 
     /// Returns whether the coordinator will never end this transaction.
-    pub(super) fn is_hanging(&self, log: &SurveyedLog, run: &TransactionRun) -> bool {
-        run.decision.is_none()
-            && run.offsets.end == Offset::MAX
-            && !self.coordinator.is_open(run.producer_id, &log.topic)
+    fn is_hanging(&self, log: &SurveyedLog, run: &TransactionRun) -> bool {
+        run.is_open() && !self.coordinator.is_open(run.producer_id, &log.topic)
     }
 
     fn report_hanging_transactions(&mut self) {

@@ -1,22 +1,14 @@
 //! What the logs of `__transaction_state` show about the transactions of a partition that has lost
-//! offsets. A repair compares the logged decisions with the markers that remain, and aborts the
-//! undecided transactions.
-
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+//! offsets. A repair compares the logged decisions with the markers that remain.
 
 use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::metadata::{TV2, TransactionMetadata};
-use super::records::{decode_value, encode_value};
+use super::records::decode_value;
 use super::state::TxnState;
-use crate::batch::{BatchBuilder, BatchHeader, RecordSource, StoredBatch, records};
-use crate::types::{
-    NO_PRODUCER_EPOCH, NO_PRODUCER_ID, Offset, PartitionId, ProducerEpoch, ProducerId,
-    TopicPartition, TxnDecision,
-};
+use crate::batch::{BatchHeader, RecordSource, records};
+use crate::types::{Offset, PartitionId, ProducerEpoch, ProducerId, TopicPartition, TxnDecision};
 
 type ProducerKey = (ProducerId, ProducerEpoch);
 
@@ -73,41 +65,14 @@ impl RemainingMarkers {
     }
 }
 
-/// A transaction whose last record in the coordinator's log has the state Ongoing.
+/// The last record of a transactional id.
 #[derive(Clone, Debug)]
-pub struct UndecidedTxn {
-    log: PartitionId,
-    key: Bytes,
-    metadata: TransactionMetadata,
-}
-
-impl UndecidedTxn {
-    /// Returns the partition of `__transaction_state` that holds the transaction.
-    #[must_use]
-    pub const fn log(&self) -> PartitionId {
-        self.log
-    }
-
-    /// Returns the line that announces the abort in the report of a repair.
-    #[must_use]
-    pub fn abort_action(&self) -> String {
-        let producer_id = self.metadata.producer_id;
-        format!("abort the open transaction of producer {producer_id}, which may have lost records")
-    }
-
-    /// Returns the batch that aborts the transaction as a timeout would. The coordinator that loads it
-    /// writes the markers.
-    #[must_use]
-    pub fn abort_batch(&self, offset: Offset, leader_epoch: i32) -> StoredBatch {
-        let metadata = &self.metadata;
-        // At the last epoch, TV2 would need a new producer id, which only a broker can assign.
-        let level = if metadata.is_exhausted() { 0 } else { metadata.client_version };
-        let time_ms = metadata.last_update_ms;
-        let aborted = metadata.prepare_fence((NO_PRODUCER_ID, NO_PRODUCER_EPOCH), level, time_ms);
-        let mut batch = BatchBuilder::new(time_ms);
-        batch.push(Some(&self.key), Some(&encode_value(&aborted, TV2)), &[]);
-        batch.build().store_at(offset, leader_epoch, None)
-    }
+pub(super) struct LoggedTxn {
+    pub(super) log: PartitionId,
+    /// The base offset of its batch.
+    pub(super) offset: Offset,
+    pub(super) key: Bytes,
+    pub(super) metadata: TransactionMetadata,
 }
 
 /// The transactions in the coordinators' logs.
@@ -117,9 +82,9 @@ pub struct TxnHistory {
     bumped: ChunkMap<ProducerKey, TxnDecision>,
     /// The decisions that include each partition, without the aborts in `bumped`.
     decided: ChunkMap<TopicPartition, ChunkMap<ProducerKey, DecisionCounts>>,
-    /// The undecided transactions, and (next field) their producers by record key.
-    ongoing: ChunkMap<ProducerId, UndecidedTxn>,
-    ongoing_by_key: ChunkMap<Bytes, ProducerId>,
+    /// The last record of each transactional id, and (next field) its producer by record key.
+    pub(super) latest: ChunkMap<ProducerId, LoggedTxn>,
+    producers_by_key: ChunkMap<Bytes, ProducerId>,
     /// The epochs of which no record is missing, and (next field) those so far in the current log.
     complete: ChunkSet<ProducerKey>,
     complete_so_far: ChunkSet<ProducerKey>,
@@ -140,13 +105,19 @@ impl TxnHistory {
                 continue;
             };
             let key = record.key.unwrap_or_default();
-            if let Some(previous) = self.ongoing_by_key.remove(&key) {
-                self.ongoing.remove(&previous);
+            let Ok(metadata) = record.value.as_ref().map(decode_value).transpose() else {
+                self.add_gap();
+                continue;
+            };
+            if let Some(previous) = self.producers_by_key.remove(&key) {
+                self.latest.remove(&previous);
             }
-            match record.value.as_ref().map(decode_value) {
-                Some(Ok(metadata)) => self.add_record(log, &key, metadata),
-                Some(Err(_)) => self.add_gap(),
-                None => {}
+            if let Some(metadata) = metadata {
+                self.add_decision(&metadata);
+                let key = Bytes::copy_from_slice(&key);
+                self.producers_by_key.insert(key.clone(), metadata.producer_id);
+                let offset = header.base_offset;
+                self.latest.insert(metadata.producer_id, LoggedTxn { log, offset, key, metadata });
             }
         }
         // Compaction or an earlier repair has removed records.
@@ -166,8 +137,8 @@ impl TxnHistory {
         self.next_offset = 0;
     }
 
-    fn add_record(&mut self, log: PartitionId, key: &[u8], metadata: TransactionMetadata) {
-        let TransactionMetadata { producer_id, producer_epoch, state, .. } = metadata;
+    fn add_decision(&mut self, metadata: &TransactionMetadata) {
+        let TransactionMetadata { producer_id, producer_epoch, state, .. } = *metadata;
         let producer = (producer_id, producer_epoch);
         let is_bumping = metadata.client_version == TV2;
         if state == TxnState::Empty || (state == TxnState::Ongoing && is_bumping) {
@@ -176,13 +147,9 @@ impl TxnHistory {
         let decision = match state {
             TxnState::PrepareCommit | TxnState::CompleteCommit => TxnDecision::Commit,
             TxnState::PrepareAbort | TxnState::CompleteAbort => TxnDecision::Abort,
-            TxnState::Ongoing => {
-                let key = Bytes::copy_from_slice(key);
-                self.ongoing_by_key.insert(key.clone(), producer_id);
-                self.ongoing.insert(producer_id, UndecidedTxn { log, key, metadata });
+            TxnState::Ongoing | TxnState::Empty | TxnState::Dead | TxnState::PrepareEpochFence => {
                 return;
             }
-            TxnState::Empty | TxnState::Dead | TxnState::PrepareEpochFence => return,
         };
         if is_bumping {
             self.bumped.insert((producer_id, producer_epoch.saturating_sub(1)), decision);
@@ -190,7 +157,7 @@ impl TxnHistory {
         if !state.is_prepared() {
             return;
         }
-        for partition in metadata.partitions {
+        for partition in metadata.partitions.iter().cloned() {
             let counts = self.decided.entry(partition).or_default().entry(producer).or_default();
             match decision {
                 TxnDecision::Commit => counts.commits += 1,
@@ -237,7 +204,8 @@ impl TxnHistory {
             has_aborts |= aborts > 0;
         }
         let own_epoch = if bumped.is_some() { next_epoch } else { epoch };
-        let ongoing = self.ongoing.get(&id).map(|it| &it.metadata);
+        let ongoing =
+            self.latest.get(&id).map(|it| &it.metadata).filter(|it| it.state == TxnState::Ongoing);
         let is_ongoing = ongoing
             .is_some_and(|it| it.producer_epoch == epoch && it.partitions.contains(partition));
         let has_commit = bumped.is_some() || self.counts(partition, producer).commits > 0;
@@ -271,26 +239,14 @@ impl TxnHistory {
                 producers.insert(producer.0);
             }
         }
-        for (id, UndecidedTxn { metadata, .. }) in &self.ongoing {
-            let is_included = metadata.is_two_phase() && metadata.partitions.contains(partition);
+        for (id, LoggedTxn { metadata, .. }) in &self.latest {
+            let is_included = metadata.state == TxnState::Ongoing
+                && metadata.is_two_phase()
+                && metadata.partitions.contains(partition);
             if is_included && !markers.open.contains(id) {
                 producers.insert(*id);
             }
         }
         producers
-    }
-
-    /// Returns the undecided transactions that may have had records at lost offsets, so that a commit
-    /// would be only partly visible. The coordinator never decides a two-phase transaction.
-    #[must_use]
-    pub fn to_abort<'a>(
-        &self,
-        with_loss: impl Iterator<Item = &'a TopicPartition>,
-    ) -> Vec<UndecidedTxn> {
-        let with_loss: ChunkSet<_> = with_loss.collect();
-        let must_abort = |UndecidedTxn { metadata, .. }: &&UndecidedTxn| {
-            !metadata.is_two_phase() && metadata.partitions.iter().any(|it| with_loss.contains(&it))
-        };
-        self.ongoing.values().filter(must_abort).cloned().collect()
     }
 }

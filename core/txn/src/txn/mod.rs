@@ -19,6 +19,8 @@
 
 mod add_partitions;
 mod append;
+#[doc(hidden)]
+pub mod corrections;
 mod deleted_topics;
 mod describe;
 mod end_txn;

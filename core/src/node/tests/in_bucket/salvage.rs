@@ -330,6 +330,13 @@ impl Transactions {
         self.cluster.pass_ms(50);
     }
 
+    /// Returns the id and the end of the coordinator's log.
+    fn coordinator_log(&mut self) -> (crate::types::PartitionId, i64) {
+        let view = self.cluster.broker(1).inner.view();
+        let mut logs = view.partitions().filter(|it| it.topic().to_string().starts_with("__trans"));
+        logs.find(|it| it.log_end() > 0).map(|it| (it.id(), it.log_end())).unwrap()
+    }
+
     fn repair_without(&mut self, offsets: core::ops::Range<i64>) -> RepairReport {
         self.stop_without(offsets);
         self.cluster.repair_and_start()
@@ -449,11 +456,7 @@ fn producer_whose_commit_the_coordinator_no_longer_has_is_listed() {
     let mut transactions = Transactions::start(TV2);
     transactions.write();
     transactions.end(COMMIT);
-    let view = transactions.cluster.broker(1).inner.view();
-    let mut logs = view.partitions().filter(|it| it.topic().to_string().starts_with("__trans"));
-    let coordinator = logs.find(|it| it.log_end() > 0).unwrap();
-    let (id, end) = (coordinator.id(), coordinator.log_end());
-    drop(logs);
+    let (id, end) = transactions.coordinator_log();
     transactions.cluster.produce_record("t-0", 0, 1);
     transactions.write();
     transactions.end(COMMIT);
@@ -473,14 +476,68 @@ fn transaction_that_both_a_partition_and_the_coordinator_have_lost_is_listed() {
     produced(transactions.cluster.call(1, TV2.produce, request)).unwrap();
     transactions.end(COMMIT);
     transactions.cluster.produce_record("t-0", 0, 1);
-    let view = transactions.cluster.broker(1).inner.view();
-    let mut logs = view.partitions().filter(|it| it.topic().to_string().starts_with("__trans"));
-    let coordinator = logs.find(|it| it.log_end() > 0).unwrap();
-    let (id, end) = (coordinator.id(), coordinator.log_end());
-    drop(logs);
+    let (id, end) = transactions.coordinator_log();
     transactions.stop_without(1..3);
     transactions.overwrite(id, 0..end);
     let report = transactions.cluster.repair_and_start();
     assert_eq!(transactions.cluster.read("t-1", 0), [0], "the transaction is partly visible");
     assert!(report.transactions.iter().any(|it| it.producer_id == producer.0), "{report:?}");
+}
+
+/// Opens a transaction in `t-0` and `t-1` after a committed one, and repairs the bucket after the
+/// coordinator has lost its last records.
+fn open_without_coordinator_records(flavour: TxnFlavour, lost: i64) -> Transactions {
+    let mut transactions = Transactions::start(flavour);
+    transactions.write();
+    transactions.end(COMMIT);
+    transactions.write();
+    let Transactions { cluster, producer, .. } = &mut transactions;
+    if !flavour.is_tv2() {
+        assert_eq!(added(cluster.call(1, 3, add("a", *producer, &["t-1"]))), [0]);
+    }
+    let request = produce(flavour.produce, Some("a"), "t-1", batch(*producer, 0, 1, true));
+    produced(cluster.call(1, flavour.produce, request)).unwrap();
+    cluster.pass_ms(50);
+    let (id, end) = transactions.coordinator_log();
+    transactions.cluster.stop(1);
+    transactions.overwrite(id, end - lost..end);
+    transactions.cluster.repair_and_start();
+    transactions.cluster.pass_ms(1_000);
+    transactions
+}
+
+#[test]
+fn transaction_that_its_coordinator_has_forgotten_neither_commits_nor_joins_the_next() {
+    for (flavour, lost) in [TV2, CLASSIC].into_iter().flat_map(|it| [(it, 1), (it, 2)]) {
+        let Transactions { mut cluster, producer, .. } =
+            open_without_coordinator_records(flavour, lost);
+        ended(cluster.call(1, flavour.end, end("a", producer, COMMIT))).unwrap_err();
+        let producer = cluster.init("a");
+        let request = produce(TV2.produce, Some("a"), "t-1", batch(producer, 0, 1, true));
+        let offset = produced(cluster.call(1, TV2.produce, request)).unwrap();
+        ended(cluster.call(1, TV2.end, end("a", producer, COMMIT))).unwrap();
+        let plain = cluster.try_produce("t-0").unwrap();
+        cluster.pass_ms(50);
+        assert_eq!(cluster.read("t-1", 0), [offset], "{lost} records");
+        assert_eq!(cluster.read("t-0", 0), [0, 1, plain], "{lost} records");
+    }
+}
+
+#[test]
+fn transaction_cannot_commit_after_a_partition_and_the_record_of_its_addition_are_lost() {
+    let mut transactions = Transactions::start(TV2);
+    let producer = transactions.producer;
+    let request = produce(TV2.produce, Some("a"), "t-1", batch(producer, 0, 1, true));
+    produced(transactions.cluster.call(1, TV2.produce, request)).unwrap();
+    transactions.write();
+    transactions.cluster.produce_record("t-0", 0, 1);
+    let (id, log_end) = transactions.coordinator_log();
+    transactions.stop_without(1..2);
+    transactions.overwrite(id, log_end - 1..log_end);
+    let mut cluster = transactions.cluster;
+    cluster.repair_and_start();
+    cluster.pass_ms(1_000);
+    ended(cluster.call(1, TV2.end, end("a", producer, COMMIT))).unwrap_err();
+    let plain = cluster.try_produce("t-1").unwrap();
+    assert_eq!(cluster.read("t-1", 0), [plain]);
 }

@@ -12,6 +12,7 @@
 //!
 //! The checks of the [`storage_model`] engine and of [`imports`] do not need a broker.
 
+mod broker_pair;
 mod bucket_damage;
 mod bucket_objects;
 mod consumer_churn;

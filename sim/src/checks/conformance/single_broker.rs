@@ -34,6 +34,8 @@ pub(super) struct PartitionRead {
     pub(super) visible: ChunkMap<Offset, bytes::Bytes>,
     /// The high watermark; `None` if the read ended with an error.
     pub(super) end: Option<Offset>,
+    /// The offset at which an open transaction has ended the read.
+    pub(super) blocked_at: Option<Offset>,
 }
 
 /// What happens to the writes of the journal.
@@ -74,6 +76,8 @@ pub(super) struct SingleBroker {
     is_ready: bool,
     pub(super) is_stopped: bool,
     pub(super) response: Option<Response>,
+    /// The reason why the broker has closed a connection instead of responding.
+    pub(super) close_reason: Option<&'static str>,
     requests: u64,
 }
 
@@ -101,6 +105,7 @@ impl SingleBroker {
             is_ready: false,
             is_stopped: false,
             response: None,
+            close_reason: None,
             requests: 0,
         }
     }
@@ -185,8 +190,11 @@ impl SingleBroker {
         request: Request,
     ) -> CheckResult<Response> {
         self.submit(conn, client_id, version, request);
-        self.run_until(TIMEOUT_MS, |broker| broker.response.is_some())?;
-        self.response.take().ok_or_else(|| CheckFailure("a request got no response".into()))
+        self.run_until(TIMEOUT_MS, |it| it.response.is_some() || it.close_reason.is_some())?;
+        let cause = self.close_reason.unwrap_or("timeout");
+        self.response
+            .take()
+            .ok_or_else(|| CheckFailure(format!("a request got no response: {cause}")))
     }
 
     /// Reads a partition as a `read_committed` consumer does, up to its end or the first error.
@@ -205,8 +213,9 @@ impl SingleBroker {
             if result.error_code != 0 {
                 return Ok(read);
             }
-            if next == result.high_watermark {
-                return Ok(PartitionRead { end: Some(next), ..read });
+            if next >= result.last_stable_offset {
+                let blocked_at = (next < result.high_watermark).then_some(next);
+                return Ok(PartitionRead { end: Some(result.high_watermark), blocked_at, ..read });
             }
             let mut pending = result.aborted_transactions.clone().unwrap_or_default();
             let mut aborted = ChunkSet::new();
@@ -293,6 +302,7 @@ impl NodeHost for SingleBroker {
                 read.expect("the file regions of a response exist");
                 self.response = Some(response);
             }
+            Output::Disconnect { reason, .. } => self.close_reason = Some(reason),
             Output::Fault { reason } => self.faults.push(reason),
             Output::Ready => self.is_ready = true,
             Output::Stopped => self.is_stopped = true,

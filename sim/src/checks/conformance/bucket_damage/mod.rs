@@ -8,22 +8,22 @@
 //! * A check finds whatever a broker reports, and nothing in an intact bucket.
 //! * After a [`repair`] the check is clean, no aborted record is visible, and no offset is assigned
 //!   again. Every missing record has been named, and had no intact [copy](copies).
+//! * A transaction that was open during the repair commits entirely or not at all.
 
 mod copies;
 mod damaged_object;
-mod handover;
 mod repair;
 mod setup;
 mod workload;
 
 use bytes::Bytes;
 use verdict_core::in_memory::InMemoryBucket;
-use verdict_core::types::TopicPartition;
+use verdict_core::types::{Offset, TopicPartition};
 
 use self::damaged_object::DamagedObject;
-use self::handover::BrokerPair;
 use self::setup::{Setup, Sizes};
-use self::workload::{Workload, pick};
+use self::workload::{Workload, WrittenBatch, pick};
+use super::broker_pair::BrokerPair;
 use super::bucket_objects::{ObjectKind, ResponseFault};
 use super::harness::{check_eq, check_that};
 use super::single_broker::{LEASE_MS, SingleBroker, TOPIC};
@@ -160,7 +160,9 @@ impl Experiment {
         }
         self.damage_at(Moment::DuringWorkload, env, &mut broker.bucket)?;
         self.workload.run_steps(env, &mut broker, 30)?;
-        self.workload.end_transactions(env, &mut broker)?;
+        if pick(env, 2) == 0 {
+            self.workload.end_transactions(env, &mut broker)?;
+        }
         if self.plan.has_handover {
             let second = self.setup.new_broker(2, InMemoryBucket::default());
             let pair = BrokerPair::begin_handover(&mut broker, second)?;
@@ -245,7 +247,10 @@ fn check_served_or_reported(workload: &Workload, broker: &mut SingleBroker) -> C
     let mut is_whole = true;
     for (partition, written) in (0..).zip(&workload.written) {
         let read = broker.read(partition)?;
-        let expected = written.iter().filter(|(_, batch)| batch.is_visible);
+        let is_open = |offset| written.get(&offset).is_some_and(WrittenBatch::is_open);
+        check_that("only an open transaction blocks a read", read.blocked_at.is_none_or(is_open))?;
+        let stable = written.range(..read.blocked_at.unwrap_or(Offset::MAX));
+        let expected = stable.filter(|(_, batch)| batch.is_visible);
         let count = if read.end.is_some() { usize::MAX } else { read.visible.len() };
         let expected = expected.take(count).map(|(offset, batch)| (offset, &batch.payload));
         check_that(

@@ -43,6 +43,7 @@ pub(super) fn check_repair(
         return Ok(false);
     }
     let mut broker = setup.start(bucket.clone())?;
+    workload.resume_transactions(&mut broker)?;
     let mut reads = Vec::new();
     for partition in 0..PARTITIONS {
         let last = workload.written[partition].keys().next_back().copied();
@@ -66,6 +67,7 @@ impl Repaired<'_> {
             let name = name(partition);
             let written = &self.workload.written[partition];
             check_that(&format!("{name} is served after the repair"), read.end.is_some())?;
+            check_eq(&format!("hanging transaction in {name}"), read.blocked_at, None)?;
             for (offset, payload) in &read.visible {
                 let is_expected =
                     written.get(offset).is_some_and(|it| it.is_visible && it.payload == payload);
@@ -83,6 +85,8 @@ impl Repaired<'_> {
         for partition in 0..PARTITIONS {
             for (offset, batch) in self.missing(partition) {
                 let record = format!("{} at {offset}", name(partition));
+                let rule = format!("the transaction of {record} cannot commit after its loss");
+                check_that(&rule, !batch.is_open())?;
                 let is_necessary = damaged.zip(copies.as_ref()).is_some_and(|(damaged, copies)| {
                     !copies.contains(&batch.id) || self.is_outcome_lost(batch, damaged, copies)
                 });

@@ -25,6 +25,8 @@ use crate::workloads::client::records::{BatchProducer, NO_PRODUCER, padded};
 pub(super) const PARTITIONS: usize = 4;
 /// A further partition, whose records are deleted to cause checkpoints.
 const SCRATCH_PARTITION: usize = PARTITIONS;
+/// The errors of a coordinator that is loading or completing a transaction.
+const COORDINATOR_BUSY: [i16; 4] = [14, 15, 16, 51];
 /// The number of transactional producers.
 const PRODUCERS: u32 = 2;
 
@@ -41,10 +43,16 @@ pub(super) struct WrittenBatch {
     pub(super) payload: Bytes,
     /// The producer id and epoch of its transaction. Every transaction has its own epoch.
     pub(super) transaction: Option<(ProducerId, i16)>,
-    /// The marker that has ended that transaction.
+    /// The marker that has ended that transaction before the damage.
     pub(super) marker: Option<BatchId>,
     /// Whether it is plain or committed.
     pub(super) is_visible: bool,
+}
+
+impl WrittenBatch {
+    pub(super) const fn is_open(&self) -> bool {
+        self.transaction.is_some() && self.marker.is_none()
+    }
 }
 
 /// A transactional producer, with the number of batches of its open transaction per partition.
@@ -133,6 +141,35 @@ impl Workload {
         (0..PRODUCERS).try_for_each(|name| self.end(broker, name, pick(env, 2) == 0))
     }
 
+    /// Tries to commit the open transactions. New instances of their producers then commit a record
+    /// in every partition, with which any batch that has no marker would become visible.
+    pub(super) fn resume_transactions(&mut self, broker: &mut SingleBroker) -> CheckResult {
+        for (name, producer) in std::mem::take(&mut self.producers) {
+            if producer.sequences == [0; PARTITIONS] {
+                continue;
+            }
+            let identity = ProducerIdAndEpoch::new(producer.id, producer.epoch);
+            let request = end_txn(&name.to_string(), identity, true);
+            let is_committed = retry(broker, 5, &request, |response| match response {
+                Response::EndTxn(data) if !COORDINATOR_BUSY.contains(&data.error_code) => {
+                    Some(data.error_code == 0)
+                }
+                _ => None,
+            })?;
+            let batches = self.written.iter_mut().flat_map(|log| log.values_mut());
+            for written in
+                batches.filter(|it| it.transaction == Some((producer.id, producer.epoch)))
+            {
+                written.is_visible = is_committed;
+            }
+            for partition in 0..PARTITIONS {
+                self.write(broker, Some(name), partition)?;
+            }
+            self.end(broker, name, true)?;
+        }
+        Ok(())
+    }
+
     /// Deletes a record that is not yet in a segment, and waits for the checkpoint that drops it.
     pub(super) fn cause_checkpoint(&self, env: &mut Env, broker: &mut SingleBroker) -> CheckResult {
         let checkpoints = |broker: &SingleBroker| -> Vec<String> {
@@ -163,7 +200,7 @@ impl Workload {
         if let Some(producer) = self.producers.get(&name) {
             return Ok(*producer);
         }
-        let request = init_producer_id(Some(&name.to_string()), 600_000, ProducerIdAndEpoch::NONE);
+        let request = init_producer_id(Some(&name.to_string()), 900_000, ProducerIdAndEpoch::NONE);
         retry(broker, 4, &request, |response| match response {
             Response::InitProducerId(data) if data.error_code == 0 => Some(Producer {
                 id: data.producer_id,

@@ -3,10 +3,12 @@
 use verdict_core::cluster::{ClusterInput, PeerError};
 use verdict_core::io::{ConnId, Input};
 
-use crate::checks::conformance::bucket_objects::ObjectKind;
-use crate::checks::conformance::single_broker::{LEASE_MS, PeerRequest, SingleBroker};
-use crate::checks::conformance::{CheckFailure, CheckResult};
+use super::bucket_objects::ObjectKind;
+use super::single_broker::{LEASE_MS, PeerRequest, SingleBroker};
+use super::{CheckFailure, CheckResult};
 
+/// The connection on which a broker receives the requests of the other.
+pub(super) const PEER: ConnId = ConnId(2);
 /// The time for which one broker runs before the other one does.
 const TURN_MS: u64 = 20;
 /// The number of turns after which a step has failed.
@@ -75,7 +77,7 @@ fn take_turn(broker: &mut SingleBroker, other: &mut SingleBroker) -> CheckResult
         let result = if broker.is_stopped {
             Err(PeerError::Disconnected)
         } else {
-            Ok(broker.request_from(ConnId(2), "peer".into(), version, request)?)
+            Ok(broker.request_from(PEER, "peer".into(), version, request)?)
         };
         if !other.is_stopped {
             swap_bucket(broker, other);

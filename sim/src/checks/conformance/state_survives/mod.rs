@@ -21,10 +21,12 @@ mod json;
 mod memberships;
 mod reconfigured;
 mod record_types;
+mod reused_sequences;
 mod share;
 mod share_locks;
 mod share_recovery;
 mod stale_brokers;
+mod stale_connections;
 mod state_limits;
 mod table;
 mod topics;
@@ -177,7 +179,7 @@ struct Model {
 /// Compares one feature of a new broker with a detailed model.
 pub(super) fn feature_model(env: &mut Env) -> CheckResult {
     let mut run = new_run(env)?;
-    let checks: [Step; 11] = [
+    let checks: [Step; 15] = [
         memberships::check_assignment_interval,
         compaction::check,
         compaction::check,
@@ -189,6 +191,10 @@ pub(super) fn feature_model(env: &mut Env) -> CheckResult {
         state_limits::check_groups,
         state_limits::check_aborts,
         transitions::check_declared_topics,
+        stale_connections::check,
+        stale_connections::check,
+        reused_sequences::check,
+        reused_sequences::check,
     ];
     run.pick(&checks)(&mut run).map_err(|failure| run.explain(failure))
 }
@@ -326,8 +332,18 @@ impl Run<'_> {
         Ok(response)
     }
 
-    /// Sends a request through the broker's decoder and encoder, and retries it as a client does.
     fn send_at(&mut self, api: &str, version: i16, body: &Value) -> CheckResult<Value> {
+        self.send_on(ConnId(self.user as u64), api, version, body)
+    }
+
+    /// Sends a request through the broker's decoder and encoder, and retries it as a client does.
+    fn send_on(
+        &mut self,
+        conn: ConnId,
+        api: &str,
+        version: i16,
+        body: &Value,
+    ) -> CheckResult<Value> {
         let ApiRange { key, name, .. } = *api_named(api);
         self.used_apis.insert(name);
         let (request_schema, response_schema) = wire::schemas_of(key).expect("the API exists");
@@ -345,7 +361,6 @@ impl Run<'_> {
         let limits = DecodeLimits::from(&self.config);
         for _ in 0..100 {
             let request = wire::decode_request(frame.clone(), &limits).map_err(failure)?.request;
-            let conn = ConnId(self.user as u64);
             let attempt = (self.adds_write_faults && self.user == 0).then(|| Attempt {
                 broker: self.broker.clone(),
                 api: name,

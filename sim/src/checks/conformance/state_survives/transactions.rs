@@ -10,7 +10,7 @@ use crate::history::Exemption;
 
 pub(super) const IDS: [&str; 2] = ["billing", "shipping"];
 
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Producer {
     pub(super) id: i64,
     pub(super) epoch: i16,

@@ -148,6 +148,14 @@ pub(super) fn start_second_broker(run: &mut Run<'_>) -> CheckResult<SingleBroker
     Ok(std::mem::replace(&mut run.broker, second))
 }
 
+/// Returns another broker for the same bucket, which has not started yet.
+pub(super) fn new_second_broker(run: &mut Run<'_>) -> SingleBroker {
+    let entropy = entropy(run);
+    let config = BrokerConfig { node_id: run.config.node_id + 1, entropy, ..run.config.clone() };
+    let node = SingleBroker::node_in_bucket(config);
+    SingleBroker::new(node, InMemoryFiles::default(), InMemoryBucket::default(), run.broker.now)
+}
+
 fn take_stored(run: &mut Run<'_>) -> Stored {
     if run.broker.bucket.objects.is_empty() {
         Stored::Directory(std::mem::take(&mut run.broker.files))

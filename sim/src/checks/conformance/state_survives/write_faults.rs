@@ -14,6 +14,15 @@ use crate::checks::conformance::single_broker::WriteFault;
 const WRITES_IN_BACKGROUND: [&str; 4] = ["Metadata", "FindCoordinator", "ShareFetch", "JoinGroup"];
 /// The APIs after whose failure a client must start again with another request.
 const NOT_REPEATABLE: [&str; 3] = ["ShareAcknowledge", "SyncGroup", "LeaveGroup"];
+/// The errors from which a client concludes that an earlier attempt has succeeded.
+const IMPLY_SUCCESS: [&str; 6] = [
+    "TOPIC_ALREADY_EXISTS",
+    "INVALID_PARTITIONS",
+    "UNKNOWN_TOPIC_OR_PARTITION",
+    "UNKNOWN_TOPIC_ID",
+    "GROUP_ID_NOT_FOUND",
+    "DELEGATION_TOKEN_NOT_FOUND",
+];
 const RETRIES_MAX: usize = 50;
 
 /// A request of the super user, and the broker before it.
@@ -52,8 +61,10 @@ impl Attempt {
     }
 
     fn check_no_success(&mut self, what: &str) -> CheckResult {
-        let is_early =
-            self.broker.response.take().is_some_and(|response| last_error(&response).is_none());
+        let code = self.broker.response.take().map(|response| last_error(&response));
+        let is_early = code.is_some_and(|code| {
+            code.is_none_or(|it| IMPLY_SUCCESS.contains(&code_name(it).as_ref()))
+        });
         check_that(&format!("a {} {what} waits for its write", self.api), !is_early)
     }
 

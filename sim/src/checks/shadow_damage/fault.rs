@@ -62,6 +62,10 @@ impl FileFault {
         let kinds: Vec<_> =
             by_kind.iter().flat_map(|((_, kind), paths)| vec![paths; weight(kind)]).collect();
         let paths = kinds.get(pick(kinds.len()))?;
+        // The logs of the side topic are few and short-lived, but only they are ever deleted.
+        let side_dir = format!("{SIDE_TOPIC}-");
+        let side: Vec<_> = paths.iter().copied().filter(|it| it.starts_with(&side_dir)).collect();
+        let paths = if side.is_empty() || pick(2) == 0 { paths } else { &side };
         let path = paths[pick(paths.len())].to_owned();
         let original = Bytes::copy_from_slice(disk.bytes(&path));
         let used = original.iter().rposition(|byte| *byte != 0)? + 1;

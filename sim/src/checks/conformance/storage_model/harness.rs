@@ -68,6 +68,8 @@ pub(crate) struct StoreHarness<'e> {
     pub(super) lost_data: bool,
     /// A log that belongs to the store although it is not in the model.
     pub(super) adopted: Option<PartitionId>,
+    /// A log whose last batches are corrupt in a way that recovery may take for a torn write.
+    pub(super) may_be_shortened: Option<PartitionId>,
     profile: FaultProfile,
 }
 
@@ -89,6 +91,7 @@ impl<'e> StoreHarness<'e> {
             acked_turn: None,
             counter: 0,
             adopted: None,
+            may_be_shortened: None,
             now_us: 0,
             lost_data: false,
             profile: FaultProfile::no_faults(),

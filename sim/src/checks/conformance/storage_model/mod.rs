@@ -21,9 +21,12 @@ use self::io_audit::FRAME_HEADER;
 use self::model::COMPACTED;
 use self::workload::{JOURNAL_ENTRY_OVERHEAD, UNIT};
 use super::CheckResult;
+use super::harness::check_eq;
 use crate::env::Env;
 use crate::env::disk::SimDisk;
 use crate::faults::choices::{Choices, Label, one_of};
+
+const SECTOR: u64 = 512;
 
 /// Creates a store with a random configuration and two logs.
 fn draw(env: &mut Env) -> CheckResult<StoreHarness<'_>> {
@@ -124,14 +127,56 @@ pub(super) fn without_checkpoints(env: &mut Env) -> CheckResult {
     // Obsolete files are deleted only by a start that has a checkpoint.
     harness.crash(false);
     harness.await_recovery()?;
-    harness.check_idle()
+    harness.check_idle()?;
+    // With `os`, a directly written batch that is missing looks like a power loss.
+    if harness.config.place_bytes_min < u64::MAX {
+        return Ok(());
+    }
+    harness.run_workload()?;
+    harness.damage_segment_without_checkpoint()
+}
+
+/// Tears synced writes whose frames begin just before the end of a sector. The frames of earlier
+/// generations have the same positions, so a torn header consists of parts of two valid ones.
+fn torn_headers(env: &mut Env) -> CheckResult {
+    let config = StoreConfig { journal_bytes: 12 * SECTOR, ..StoreConfig::default() };
+    let mut harness = StoreHarness::new(env, config, SimDisk::default());
+    harness.await_recovery()?;
+    let id = harness.create("plain");
+    harness.end_turn()?;
+    harness.run_until_idle()?;
+    let before_end = 1 + u64::from(harness.pick(FRAME_HEADER as u32 / 2));
+    for _ in 0..10 {
+        harness.crash(true);
+        harness.await_recovery()?;
+        check_eq(
+            "damage after a power loss",
+            harness.store.damage().since(0).find(|it| it.impact.needs_operator()),
+            None,
+        )?;
+        for nth in 0..3 + harness.pick(3) {
+            // Turns that end during a write share the next one.
+            if harness.pick(3) == 2 {
+                harness.drain()?;
+            }
+            let bytes = SECTOR - if nth == 0 { before_end } else { 0 };
+            let batch = harness.batch((bytes - FRAME_HEADER - JOURNAL_ENTRY_OVERHEAD) as u32, 0);
+            harness.append(id, batch)?;
+            harness.end_turn()?;
+        }
+        let written = harness.acked_turn;
+        while harness.acked_turn == written && harness.step()? {}
+    }
+    Ok(())
 }
 
 /// Loses frames from both journal files in a power loss. Frames are whole sectors here, so a frame
 /// of the next incarnation often ends exactly where a stale frame begins. Recovery must ignore the
 /// stale frame.
 pub(super) fn lost_frames(env: &mut Env) -> CheckResult {
-    const SECTOR: u64 = 512;
+    if env.choices.below(Label::Later, 2) == 1 {
+        return torn_headers(env);
+    }
     let durability = Durability::Os;
     let journal_bytes = 3 * SECTOR;
     let config = StoreConfig { durability, journal_bytes, ..StoreConfig::default() };

@@ -2,6 +2,7 @@
 //! down.
 
 use bytes::Bytes;
+use verdict_core::batch::BatchHeader;
 use verdict_core::store::export::{JOURNAL_FILES, JOURNAL_STATE_FILE};
 use verdict_core::store::import::CHECKPOINT_FILES;
 use verdict_core::store::{Durability, ReadRequest, RecoveredLog, StorageError};
@@ -42,6 +43,10 @@ impl StoreHarness<'_> {
                 || log.batches_from(log.start).take_while(|batch| batch.base() < found.log_start);
             if self.lost_data && skipped().all(|batch| log.supersedes(batch, cleaned_to)) {
                 std::rc::Rc::make_mut(log).start = found.log_start.max(log.start);
+            }
+            if self.may_be_shortened == Some(*id) {
+                let log = std::rc::Rc::make_mut(log);
+                log.batches.retain(|batch| batch.base() < found.log_end.max(log.start));
             }
             check_recovered_log(log, found, cleaned_to).map_err(|CheckFailure(what)| {
                 CheckFailure(format!("log {} after recovery: {what}", log.topic))
@@ -181,6 +186,49 @@ impl StoreHarness<'_> {
             return Ok(false);
         }
         self.await_recovery().map(|()| true)
+    }
+
+    /// Damages a segment in addition to losing the checkpoints. Recovery must restore its log from the
+    /// journal, or take it offline and keep the segment. Only damage at the end of a log that the
+    /// journal does not continue looks like a torn write.
+    pub(super) fn damage_segment_without_checkpoint(&mut self) -> CheckResult {
+        self.drain()?;
+        let mut logs = self.model.persisted.iter().filter(|(_, log)| !log.is_compacted());
+        let Some((id, log)) = logs.next().map(|(id, log)| (*id, log.clone())) else {
+            return Ok(());
+        };
+        self.crash(false);
+        let mut all = ParsedSegment::parse_all(&self.disk.copy_dir(&log.dir_name()))?;
+        all.retain(|segment| segment.batches.last().is_some_and(|last| last.end() > log.start));
+        let from = all.len().saturating_sub(2);
+        let Some(segment) = self.pick_one(&all[from..]) else { return Ok(()) };
+        let path = format!("{}/{}", log.dir_name(), files::file_name(segment.base, "log"));
+        let mut bytes = segment.bytes().to_vec();
+        let kept = self.pick(segment.batches.len() as u32) as usize;
+        let start = segment.batches[..kept].iter().map(|batch| batch.bytes.len()).sum::<usize>();
+        if self.pick(2) == 0 {
+            bytes[start + BatchHeader::LENGTH] ^= 1;
+        } else {
+            bytes.truncate(start);
+        }
+        self.trace_line(|| format!("damages {path} at position {start}"));
+        self.disk.replace(&path, Some(bytes.clone().into()));
+        let last = &log.batches.last().expect("the log has a batch").bytes;
+        let has_last = |name| self.disk.bytes(name).windows(last.len()).any(|it| it == last);
+        let is_last = all.last().is_some_and(|last| last.base == segment.base);
+        if is_last && !JOURNAL_FILES.into_iter().any(has_last) {
+            self.may_be_shortened = Some(id);
+        }
+        self.lose_checkpoints();
+        self.drain()?;
+        if self.incarnation.recovered_logs.contains_key(&id) {
+            return self.check_random_read();
+        }
+        check_that("a damaged log must be reported", !self.incarnation.fatal_errors.is_empty())?;
+        check_that(
+            "a log that goes offline must keep the batches after the damage",
+            self.disk.bytes(&path).starts_with(&bytes),
+        )
     }
 
     fn lose_checkpoints(&mut self) {

@@ -5,6 +5,11 @@ pub(crate) const MODEL_TOPICS: [&str; 2] = ["m0", "m1"];
 /// The share group that starts with the defaults, and whose settings change.
 pub(crate) const CHANGING_GROUP: &str = "changing";
 
+/// The setting that drains one broker.
+pub(crate) const DRAIN: &str = "cordoned.log.dirs";
+/// A setting for which every word is valid.
+pub(crate) const LEADER_RACK: &str = "verdict.leader.rack";
+
 pub(crate) const DAY: &str = "86400000";
 const WEEK: &str = "604800000";
 const FOREVER: &str = "9223372036854775807";
@@ -36,6 +41,8 @@ pub(crate) enum Effect {
     Verification,
     /// What a share group delivers.
     Delivery,
+    /// Which brokers of a cluster lead partitions.
+    Placement,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -51,22 +58,22 @@ const fn row(name: &'static str, effect: Effect, values: &'static [&'static str]
 }
 
 pub(crate) const SETTINGS: &[Setting] = &[
-    row("retention.ms", Effect::Retention, &["-1", "700", "3000", WEEK]),
-    row("retention.bytes", Effect::Retention, &["-1", "900", "6000"]),
+    row("retention.ms", Effect::Retention, &["-1", "700", "3000", WEEK, FOREVER, "0"]),
+    row("retention.bytes", Effect::Retention, &["-1", "900", "6000", "0", FOREVER]),
     row("cleanup.policy", Effect::Compaction, &["delete", "compact", "compact,delete"]),
-    row("delete.retention.ms", Effect::Compaction, &[DAY, "0", "400"]),
+    row("delete.retention.ms", Effect::Compaction, &[DAY, "0", "400", FOREVER]),
     row("min.compaction.lag.ms", Effect::Compaction, &["0", "1500", DAY]),
     row("max.compaction.lag.ms", Effect::Compaction, &[FOREVER, DAY, WEEK]),
     row("min.cleanable.dirty.ratio", Effect::Compaction, &["0", "0.5", "1"]),
-    row("segment.ms", Effect::Segments, &[WEEK, "300", "2000"]),
-    row("segment.bytes", Effect::Segments, &["1048576", "1073741824"]),
+    row("segment.ms", Effect::Segments, &[WEEK, "300", "2000", "1", FOREVER]),
+    row("segment.bytes", Effect::Segments, &["1048576", "1073741824", "2147483647"]),
     row("max.message.bytes", Effect::Batches, &["1048588", "20000", "300", "700"]),
     row("message.timestamp.type", Effect::Batches, &["CreateTime", "LogAppendTime"]),
     row("message.timestamp.before.max.ms", Effect::Batches, &[FOREVER, DAY]),
-    row("message.timestamp.after.max.ms", Effect::Batches, &["3600000", WEEK]),
+    row("message.timestamp.after.max.ms", Effect::Batches, &["3600000", WEEK, FOREVER]),
     row("compression.type", Effect::Batches, &["producer", "uncompressed", "lz4", "snappy"]),
     // A shorter time would permit duplicates. It is lowered after the final read.
-    row("producer.id.expiration.ms", Effect::Broker, &[DAY, WEEK]),
+    row("producer.id.expiration.ms", Effect::Broker, &[DAY, WEEK, "2147483647"]),
     row("log.cleaner.backoff.ms", Effect::Broker, &["150", "300"]),
     row("log.cleaner.threads", Effect::Broker, &["1", "2"]),
     row("log.cleaner.dedupe.buffer.size", Effect::Broker, &["134217728", "1200"]),
@@ -78,6 +85,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
     row("share.partition.max.record.locks", Effect::Delivery, &["2000", "100"]),
     row("share.renew.acknowledge.enable", Effect::Delivery, &["true", "false"]),
     row("errors.deadletterqueue.copy.record.enable", Effect::Delivery, &["false", "true"]),
+    row(DRAIN, Effect::Placement, &["*", ""]),
+    row(LEADER_RACK, Effect::Placement, &["zone0", "zone1", "unknown"]),
 ];
 
 #[cfg(test)]

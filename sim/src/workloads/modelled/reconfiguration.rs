@@ -7,7 +7,7 @@ use verdict_core::wire::{Request, Response};
 use super::{Draws, Exchange, Model, ModelResult, Operator, UNKNOWN_TOPIC, code, outcome_of};
 use crate::env::Env;
 use crate::env::configs::catalog::{
-    CHANGING_GROUP, DAY, Effect, KEEPS_FORMAT, MODEL_TOPICS, SETTINGS, Setting,
+    CHANGING_GROUP, DAY, DRAIN, Effect, KEEPS_FORMAT, LEADER_RACK, MODEL_TOPICS, SETTINGS, Setting,
 };
 use crate::env::configs::{Override, Resource};
 use crate::history::{OpOutcome, PartitionNumber};
@@ -98,6 +98,8 @@ impl Reconfiguration {
     fn settings_of(&self, resource: Resource) -> Vec<&'static Setting> {
         let applies = |setting: &&Setting| match (resource, setting.effect) {
             (_, effect) if !self.allowed.effects.contains(&effect) => false,
+            (Resource::Broker(_), Effect::Placement) => setting.name == DRAIN,
+            (_, Effect::Placement) => resource == Resource::Topic(TOPIC) && setting.name != DRAIN,
             (Resource::Topic(TOPIC), effect) => {
                 matches!(effect, Effect::Retention | Effect::Compaction | Effect::Segments)
             }
@@ -118,16 +120,21 @@ impl Reconfiguration {
         for setting in settings {
             let synonym = topic_config(setting.name).and_then(|config| config.broker_synonym);
             let name = synonym.filter(|_| is_broker).unwrap_or(setting.name);
-            // The default also limits the batches of the workload and of the coordinators.
-            let options =
-                if name == "message.max.bytes" { &setting.values[..2] } else { setting.values };
+            let options = match name {
+                // The default also limits the batches of the workload and of the coordinators.
+                "message.max.bytes" => &setting.values[..2],
+                // As in Kafka, only a topic accepts 0.
+                "log.retention.ms" => &setting.values[..setting.values.len() - 1],
+                _ => setting.values,
+            };
             let is_deleted = name != OVERRIDDEN[0].name && draws.one_in(4);
             values.push((name, if is_deleted { None } else { Some(draws.pick(options)) }));
         }
-        let is_invalid = draws.one_in(8);
+        let mut is_invalid = draws.one_in(8);
         if is_invalid {
             let at = draws.below(values.len());
             values[at].1 = Some("invalid");
+            is_invalid = values[at].0 != LEADER_RACK;
         }
         Change { resource, values, is_invalid }
     }
@@ -268,11 +275,12 @@ fn create_partitions(draws: &mut Draws<'_>, count: i32) -> Request {
 const USUAL_EFFECTS: [Effect; 3] = [Effect::Segments, Effect::Batches, Effect::Broker];
 
 /// The operations of an operator, which are the further kinds of setting that it changes.
-const EFFECTS: [(&str, Effect); 4] = [
+const EFFECTS: [(&str, Effect); 5] = [
     ("retention", Effect::Retention),
     ("compaction", Effect::Compaction),
     ("verification", Effect::Verification),
     ("delivery", Effect::Delivery),
+    ("placement", Effect::Placement),
 ];
 
 impl Operator {

@@ -176,6 +176,9 @@ impl WorldPlan {
         if !self.pipeline && !self.clients.iter().any(is_classic) {
             effects.push(Effect::Verification);
         }
+        if self.brokers.bucket && self.brokers.count > 1 {
+            effects.push(Effect::Placement);
+        }
         if choices.below(Label::Later, 3) == 2 {
             effects.push(Effect::Delivery);
             self.set(&share::PROPERTIES);

@@ -681,6 +681,12 @@ impl World {
         // Pauses are not cut short: a client or broker that resumed early would receive the
         // deferred events out of order.
         let profile = core::mem::replace(&mut self.env.profile, FaultProfile::no_faults());
+        // The last faults may have left wrong state that only the next start would use.
+        if profile.rate_of(Fault::ShadowRecovery) > 0
+            && let Some(broker) = self.brokers.iter_mut().find(|broker| broker.ready)
+        {
+            broker.check_copy(&mut self.env);
+        }
         if let Some(cluster) = &mut self.env.cluster {
             cluster.heal(&mut self.env.queue, self.env.now_us);
         }

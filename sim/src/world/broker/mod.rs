@@ -619,14 +619,19 @@ impl Broker {
             self.schedule_tick(env, due);
         }
         if env.profile.fires(Fault::ShadowRecovery, &mut env.choices) {
-            self.run_shadow_recovery(env);
-            self.run_shadow_damage(env);
-            self.turn_tracker.ignore_shadow_checkpoints();
+            self.check_copy(env);
         }
         self.next_requests(env);
         if stops {
             self.begin_shutdown(env);
         }
+    }
+
+    /// Recovers a copy of the broker's storage, and sometimes a damaged one.
+    pub(super) fn check_copy(&mut self, env: &mut Env) {
+        self.run_shadow_recovery(env);
+        self.run_shadow_damage(env);
+        self.turn_tracker.ignore_shadow_checkpoints();
     }
 
     pub(super) fn begin_shutdown(&mut self, env: &mut Env) {

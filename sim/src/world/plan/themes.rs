@@ -182,6 +182,8 @@ impl WorldPlan {
         for &fault in Fault::ALL.iter().filter(|fault| **fault != LeakCheck) {
             self.profile.set_rate(fault, 0);
         }
+        // Any rate makes a theme end with the recovery of a copy, which uses what was at stake.
+        self.profile.set_rate(ShadowRecovery, u32::from(!self.loses_power));
         let is_cluster = self.brokers.bucket || self.brokers.count > 1;
         for &(fault, most) in theme.faults {
             if (fault.row().rate.is_clustered && !is_cluster)

@@ -1,6 +1,6 @@
 //! Tests the repair of a data directory.
 
-use super::requests::{COMMIT, TV2, delete_topics};
+use super::requests::{COMMIT, TV2, delete_topics, find_coordinator};
 use crate::io::{FileError, FileOp, FileOutcome};
 use crate::node::testing::TestNode;
 use crate::store::export::JOURNAL_STATE_FILE;
@@ -230,4 +230,29 @@ fn transaction_cannot_commit_after_its_coordinator_has_lost_a_partition() {
     assert_eq!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
     let mut node = TestNode::on_files(|disk| *disk = files);
     node.end(TV2.end, "a", producer, COMMIT).unwrap_err();
+}
+
+#[test]
+fn open_transaction_is_aborted_if_the_metadata_has_lost_the_coordinators_topic() {
+    let mut node = TestNode::start();
+    node.topic("t", 1);
+    let mut node = node.restart();
+    let before = node.files.clone();
+    node.call(4, find_coordinator("a", 1));
+    let producer = node.init_with_retries("a");
+    node.write_as(TV2, "a", "t-0", producer, 0, 1).unwrap();
+    node.topic("later", 1);
+    let mut files = node.files.clone();
+    for path in before.paths("__cluster").into_iter().chain(before.paths("verdict-metadata")) {
+        files.put(&path, before.get(&path).unwrap().clone());
+    }
+    files.tamper("journal-", |mut bytes| {
+        let name = bytes.windows(19).position(|it| it == b"__transaction_state");
+        name.into_iter().for_each(|at| bytes[at] ^= 1);
+        Some(bytes)
+    });
+    let report = repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    assert_eq!(report.unrepairable, []);
+    assert!(report.actions.iter().any(|it| it.starts_with("abort the transaction")), "{report:?}");
+    assert_eq!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
 }

@@ -235,7 +235,9 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
     pub(super) fn read_history(&mut self) -> Result<TxnHistory, MaintenanceError> {
         let logs = self.store.logs.by_id.values();
         let logs = logs.filter(|log| log.topic.topic.as_str() == TRANSACTION_STATE_TOPIC);
-        let ids: alloc::vec::Vec<PartitionId> = logs.map(|log| log.id).collect();
+        // A broker does not load a log whose topic the metadata has lost.
+        let ids = logs.map(|log| log.id).filter(|id| is_in(self.metadata.as_deref(), *id));
+        let ids: alloc::vec::Vec<PartitionId> = ids.collect();
         let mut history = TxnHistory::default();
         for id in ids {
             let log_start = self.store.logs.by_id[&id].log_start;

@@ -389,13 +389,11 @@ impl Experiment<'_> {
         })?;
         let report = repair(&mut |op| disk.perform_now(op), true)
             .map_err(|error| format!("repair failed: {error}"))?;
-        ensure(report == plan, || {
-            format!("repair did not follow its plan; not repaired: {:?}", report.unrepairable)
-        })?;
+        ensure(report == plan, || format!("repair did not follow its plan: {report:?}"))?;
         disk.crash(&mut ChoiceSource::all_default());
         let after = read_only(&mut disk, |files| maintenance::check(files, &mut |_| {}))?;
         ensure(after.damage.is_empty(), || {
-            format!("after the repair, check finds {:?}", after.damage)
+            format!("after the repair, check finds {:?}; {report:?}", after.damage)
         })?;
         let repaired = StoredLogs::read(&disk, self.store_config);
         let has_lost_decisions = self.reference.logs.iter().any(|(topic, log)| {

@@ -65,10 +65,11 @@ impl GroupCoordinator {
         let Some(ShardState::Active(shard)) = self.shards.get(&partition) else {
             return Err(GroupError::NotCoordinator);
         };
-        match shard.group(group) {
-            Some(found) if !self.deleting.contains(group) => Ok((partition, found)),
-            _ => Err(GroupError::GroupIdNotFound),
+        // The deletion may still fail, and a client takes GROUP_ID_NOT_FOUND for its success.
+        if self.deleting.contains(group) {
+            return Err(GroupError::Loading);
         }
+        shard.group(group).map(|found| (partition, found)).ok_or(GroupError::GroupIdNotFound)
     }
 
     /// Deletes offsets of a group (OffsetDelete) and responds with [`GroupReply::OffsetsDeleted`].

@@ -382,7 +382,7 @@ fn topic_deletion_removes_committed_only_and_pending_only_offsets() {
 }
 
 #[test]
-fn group_being_deleted_is_not_found_by_second_deletion() {
+fn second_deletion_is_retried_until_the_first_is_durable() {
     let mut groups = coordinator();
     let group: GroupId = Arc::from("g");
     groups.commit(NOW, TO, &commit_of("g", 4));
@@ -390,10 +390,10 @@ fn group_being_deleted_is_not_found_by_second_deletion() {
     groups.delete_group(NOW, TO, &group);
     take_append(&mut groups);
     groups.delete_group(NOW, TO, &group);
-    let rejected = GroupReply::Deleted(group.clone(), Err(GroupError::GroupIdNotFound));
+    let rejected = GroupReply::Deleted(group.clone(), Err(GroupError::Loading));
     assert_eq!(groups.poll_effect(), Some(GroupEffect::Reply { to: TO, reply: rejected }));
     groups.delete_offsets(NOW, TO, &group, vec![in0()]);
-    let rejected = GroupReply::OffsetsDeleted(Err(GroupError::GroupIdNotFound));
+    let rejected = GroupReply::OffsetsDeleted(Err(GroupError::Loading));
     assert_eq!(groups.poll_effect(), Some(GroupEffect::Reply { to: TO, reply: rejected }));
 }
 

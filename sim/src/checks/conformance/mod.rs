@@ -141,7 +141,7 @@ const COMPONENT_CHECKS: [ComponentCheck; 8] = [
     component("import of an Apache Kafka log", imports::import_log, HarnessCheck::COMPONENT, 0),
     component("damage in a bucket", bucket_damage::damage_one_object, HarnessCheck::DAMAGE, 1),
     component("state survives", state_survives::random_sequence, HarnessCheck::STATE, 4),
-    component("model of one feature", state_survives::feature_model, HarnessCheck::RESPONSES, 5),
+    component("model of one feature", state_survives::feature_model, HarnessCheck::RESPONSES, 9),
 ];
 
 /// Returns the number and the name of every check.

@@ -46,6 +46,8 @@ pub(super) enum WriteFault {
     Stalls,
     /// The writes of a standalone broker fail for lack of space.
     Fails,
+    /// The same, but their bytes reach the file.
+    FailsAfterWriting,
 }
 
 /// A request to another broker.
@@ -260,6 +262,9 @@ impl NodeHost for SingleBroker {
         if let FileOp::Write { data, lane: IoQueue::Journal, .. } = &op {
             if self.write_fault != WriteFault::None && !self.node.view().is_in_bucket() {
                 self.faulted_writes += 1;
+                if self.write_fault == WriteFault::FailsAfterWriting {
+                    return Some(self.files.perform(op).and(Err(FileError::NoSpace)));
+                }
                 return (self.write_fault == WriteFault::Fails).then_some(Err(FileError::NoSpace));
             }
             if self

@@ -21,12 +21,14 @@ mod json;
 mod memberships;
 mod reconfigured;
 mod record_types;
+mod recreated_topics;
 mod reused_sequences;
 mod share;
 mod share_locks;
 mod share_recovery;
 mod stale_brokers;
 mod stale_connections;
+mod stale_markers;
 mod state_limits;
 mod table;
 mod topics;
@@ -179,7 +181,7 @@ struct Model {
 /// Compares one feature of a new broker with a detailed model.
 pub(super) fn feature_model(env: &mut Env) -> CheckResult {
     let mut run = new_run(env)?;
-    let checks: [Step; 15] = [
+    let checks: [Step; 18] = [
         memberships::check_assignment_interval,
         compaction::check,
         compaction::check,
@@ -195,6 +197,9 @@ pub(super) fn feature_model(env: &mut Env) -> CheckResult {
         stale_connections::check,
         reused_sequences::check,
         reused_sequences::check,
+        stale_markers::check,
+        recreated_topics::check,
+        recreated_topics::check,
     ];
     run.pick(&checks)(&mut run).map_err(|failure| run.explain(failure))
 }

@@ -219,6 +219,10 @@ impl StoreHarness<'_> {
         if is_last && !JOURNAL_FILES.into_iter().any(has_last) {
             self.may_be_shortened = Some(id);
         }
+        // A snapshot shows how long the log was, and without one only the journal does.
+        if self.pick(2) == 1 {
+            self.disk.lose_snapshots(false);
+        }
         self.lose_checkpoints();
         self.drain()?;
         if self.incarnation.recovered_logs.contains_key(&id) {

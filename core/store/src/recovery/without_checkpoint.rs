@@ -38,12 +38,14 @@ impl LogRecovery {
     /// there, or the batch must be in the last segment. Anything else is corruption.
     pub(super) fn may_truncate(&self, at: usize, position: u64) -> bool {
         let base = self.log.segments[at].base;
-        let end = end_of(&self.tail).unwrap_or(base);
+        // If the earlier segments are empty, their batches are missing too.
+        let end = end_of(&self.tail).unwrap_or(self.log.segments[0].base);
         // Unsynced segments can be lost in any order, so later ones may exist. The journal has all
         // of that data, except for records below the log start offset.
         let needed = end.max(self.log.durable.log_start).max(self.start_offset());
         let continued = self.journal_begins().is_some_and(|offset| offset <= needed);
-        let is_last = at + 1 == self.log.segments.len() && (position > 0 || base == end);
+        let follows = base == end || (self.tail.is_empty() && base <= needed);
+        let is_last = at + 1 == self.log.segments.len() && (position > 0 || follows);
         // A crash cannot have torn a batch that precedes a snapshot or the journal's batches. Valid ones
         // may follow it, which `repair` can salvage.
         let snapshot = self.log.durable.snapshots.last().copied();

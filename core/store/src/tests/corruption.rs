@@ -218,6 +218,26 @@ fn without_checkpoint_journal_is_not_appended_after_a_gap() {
 }
 
 #[test]
+fn without_checkpoint_emptied_first_segment_does_not_remove_the_next() {
+    let (mut world, _) = stopped(0);
+    world.lose_checkpoints();
+    world.lose_journal();
+    let kept = segments(&world)[..2].to_vec();
+    let paths: Vec<String> = world.disk.paths().cloned().collect();
+    let is_lost = |path: &&String| {
+        path.ends_with(".snapshot") || (path.ends_with(".log") && !kept.contains(path))
+    };
+    for path in paths.iter().filter(is_lost) {
+        world.disk.perform(&FileOp::Remove { path: FilePath::from(path.as_str()) }).unwrap();
+    }
+    world.disk.corrupt(&kept[0], Vec::clear);
+    world.restart();
+    world.settle();
+    assert_eq!(segments(&world), kept);
+    assert!(world.recovered.is_empty(), "{:?}", world.faults);
+}
+
+#[test]
 fn without_checkpoint_log_that_ends_below_its_snapshot_is_corrupt() {
     let (mut world, _) = stopped(0);
     world.lose_checkpoints();

@@ -6,10 +6,10 @@
 
 use super::{DELAYS, WorldPlan};
 use crate::faults::Fault::{
-    self, BucketFails, CrashBroker, CrashClient, CrashInRecovery, DerivedFileDamaged, DiskFull,
-    DuplicateRequest, HoldBucketRequest, HoldFileOperation, HoldRequest, HoldResponse, LeakCheck,
-    LoseCheckpoints, LoseResponse, MoveLeader, PauseBroker, ReadFails, ShadowRecovery, Shutdown,
-    SyncFails, WriteFails,
+    self, BucketFails, BucketResponseCorrupt, CrashBroker, CrashClient, CrashInRecovery,
+    DerivedFileDamaged, DiskFull, DuplicateRequest, HoldBucketRequest, HoldFileOperation,
+    HoldRequest, HoldResponse, LeakCheck, LoseCheckpoints, LoseResponse, MoveLeader, PauseBroker,
+    ReadFails, ShadowRecovery, Shutdown, SyncFails, WriteFails,
 };
 use crate::faults::choices::{ChoiceSource, Choices, Label, owners};
 use crate::workloads::{
@@ -65,6 +65,7 @@ const THEMES: [Theme; 8] = [
             (CrashBroker, 30),
             (Shutdown, 15),
             (BucketFails, 300),
+            (BucketResponseCorrupt, 3_000),
             (HoldBucketRequest, 600),
         ],
     },

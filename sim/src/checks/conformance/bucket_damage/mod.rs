@@ -159,7 +159,9 @@ impl Experiment {
             broker.response_fault.clone_from(&self.setup.response_fault);
         }
         self.damage_at(Moment::DuringWorkload, env, &mut broker.bucket)?;
-        self.workload.run_steps(env, &mut broker, 30)?;
+        // A corrupt response matters once a merge reads it, which needs several new segments.
+        let steps = if self.plan.moment == Moment::ResponsesOnly { 100 } else { 30 };
+        self.workload.run_steps(env, &mut broker, steps)?;
         if pick(env, 2) == 0 {
             self.workload.end_transactions(env, &mut broker)?;
         }

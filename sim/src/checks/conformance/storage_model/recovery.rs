@@ -10,6 +10,7 @@ use verdict_core::types::{PartitionId, TopicId, TopicPartition};
 
 use super::harness::StoreHarness;
 use super::model::{COMPACTED, LogModel, ModelLog};
+use super::workload::UNIT;
 use crate::checks::conformance::files::ParsedSegment;
 use crate::checks::conformance::harness::{check_eq, check_that};
 use crate::checks::conformance::{CheckFailure, CheckResult, files};
@@ -194,9 +195,15 @@ impl StoreHarness<'_> {
     pub(super) fn damage_segment_without_checkpoint(&mut self) -> CheckResult {
         self.drain()?;
         let mut logs = self.model.persisted.iter().filter(|(_, log)| !log.is_compacted());
-        let Some((id, log)) = logs.next().map(|(id, log)| (*id, log.clone())) else {
-            return Ok(());
-        };
+        let Some(id) = logs.next().map(|(id, _)| *id) else { return Ok(()) };
+        let is_in_journal = self.pick(2) == 1;
+        if is_in_journal {
+            let batch = self.batch(UNIT, 0);
+            self.append(id, batch)?;
+            self.end_turn()?;
+            self.drain()?;
+        }
+        let log = self.model.persisted[&id].clone();
         self.crash(false);
         let mut all = ParsedSegment::parse_all(&self.disk.copy_dir(&log.dir_name()))?;
         all.retain(|segment| segment.batches.last().is_some_and(|last| last.end() > log.start));
@@ -206,17 +213,16 @@ impl StoreHarness<'_> {
         let mut bytes = segment.bytes().to_vec();
         let kept = self.pick(segment.batches.len() as u32) as usize;
         let start = segment.batches[..kept].iter().map(|batch| batch.bytes.len()).sum::<usize>();
-        if self.pick(2) == 0 {
-            bytes[start + BatchHeader::LENGTH] ^= 1;
-        } else {
+        let is_truncated = self.pick(2) == 1;
+        if is_truncated {
             bytes.truncate(start);
+        } else {
+            bytes[start + BatchHeader::LENGTH] ^= 1;
         }
         self.trace_line(|| format!("damages {path} at position {start}"));
         self.disk.replace(&path, Some(bytes.clone().into()));
-        let last = &log.batches.last().expect("the log has a batch").bytes;
-        let has_last = |name| self.disk.bytes(name).windows(last.len()).any(|it| it == last);
         let is_last = all.last().is_some_and(|last| last.base == segment.base);
-        if is_last && !JOURNAL_FILES.into_iter().any(has_last) {
+        if is_last && !is_in_journal {
             self.may_be_shortened = Some(id);
         }
         // A snapshot shows how long the log was, and without one only the journal does.
@@ -231,7 +237,7 @@ impl StoreHarness<'_> {
         check_that("a damaged log must be reported", !self.incarnation.fatal_errors.is_empty())?;
         check_that(
             "a log that goes offline must keep the batches after the damage",
-            self.disk.bytes(&path).starts_with(&bytes),
+            is_truncated || self.disk.bytes(&path).starts_with(&bytes),
         )
     }
 

@@ -21,6 +21,7 @@ use super::bucket_objects::ResponseFault;
 use super::harness::check_that;
 use super::{CheckFailure, CheckResult};
 use crate::requests::{fetch_data, fetch_partition, text};
+use crate::workloads::client::error_codes::NOT_LEADER_OR_FOLLOWER;
 
 pub(super) const TOPIC: &str = "damaged";
 pub(super) const LEASE_MS: u64 = 600;
@@ -207,11 +208,18 @@ impl SingleBroker {
             view.partitions().find(|log| *log.topic() == name).map(Partition::log_start);
         let mut read = PartitionRead::default();
         let mut next = log_start.unwrap_or(0);
+        let deadline = self.now.at.after_ms(TIMEOUT_MS);
         loop {
             let Response::Fetch(response) = self.request(12, fetch(partition, next))? else {
                 return Err(CheckFailure("unexpected response to Fetch".into()));
             };
             let result = &response.data.responses[0].partitions[0];
+            // Each corrupt response makes a takeover wait and begin again.
+            let may_be_loading = self.response_fault.is_some() && self.now.at < deadline;
+            if result.error_code == NOT_LEADER_OR_FOLLOWER && may_be_loading {
+                self.pass_ms(LEASE_MS / 6)?;
+                continue;
+            }
             if result.error_code != 0 {
                 return Ok(read);
             }

@@ -176,14 +176,14 @@ impl WorldPlan {
         if !self.pipeline && !self.clients.iter().any(is_classic) {
             effects.push(Effect::Verification);
         }
-        if self.brokers.bucket && self.brokers.count > 1 {
-            effects.push(Effect::Placement);
-        }
         if choices.below(Label::Later, 3) == 2 {
             effects.push(Effect::Delivery);
             self.set(&share::PROPERTIES);
             let consumer = ShareConsumer::with_changing_settings(self.next_client(), self.parts);
             self.clients.push(Client::new(consumer));
+        }
+        if self.brokers.bucket && self.brokers.count > 1 {
+            effects.push(Effect::Placement);
         }
         let mut first_parts = self.parts;
         if choices.below(Label::Later, 2) == 1 {

@@ -189,13 +189,17 @@ impl Env {
     /// which broker it is about.
     pub(crate) fn check_exemptions_of_other_brokers(&mut self) {
         let mut entries = self.history.entries.iter();
+        // The late requests of other libraries have the same effects as on Kafka.
         let has_rejection = self.has_protections
-            && entries.any(|entry| matches!(entry.event, Event::Refused { batch: Some(_), .. }));
+            && entries.any(|entry| {
+                matches!(entry.event, Event::Refused { batch: Some(_), .. })
+                    && self.library_of(entry.client).is_protected()
+            });
         if !has_rejection && !self.has_reused_sequence {
             return;
         }
         let exemptions = assess_history(&self.history).account.exemptions;
-        if self.has_protections && exemptions.contains_key(&Exemption::LateClassicRetry) {
+        if has_rejection && exemptions.contains_key(&Exemption::LateClassicRetry) {
             let what = "a stale retry made the broker reject the first batch of a transaction";
             self.judge(0, HarnessCheck::RESPONSES, Err(what.to_owned()));
         }

@@ -176,7 +176,7 @@ exemptions! {
                 metadata. The simulator's own search finds no intact copy of the batch or of its marker. \
                 In a data directory, it also hides a committed batch if both a batch before its marker and a \
                 record of the coordinator have no copy, and it does not use the sources of a compaction that \
-                a checkpoint has committed.",
+                a checkpoint has committed, or a truncated result that it cannot tell from them.",
         reason: "No copy remains, or none that rules out an abort."
     }
     CrashLeftovers = "crash-leftovers" {

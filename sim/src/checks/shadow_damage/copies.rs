@@ -40,6 +40,15 @@ fn last_misdirected_offset(
     log.batches.iter().filter(|(_, batch)| is_repeated(batch)).map(|(offset, _)| *offset).max()
 }
 
+/// Returns whether the fault has hit the result of a compaction before all its files were renamed. A
+/// result that has its final name and the wrong length looks like the source of a missing one.
+fn is_unfinished_compaction(damaged: &SimDisk, fault: &FileFault) -> bool {
+    let index = fault.path.strip_suffix(".log").map(|base| format!("{base}.index.cleaned"));
+    let awaits_rename =
+        damaged.durable_files().any(|(path, _)| Some(path.as_str()) == index.as_deref());
+    fault.path.ends_with(".log.cleaned") || (awaits_rename && fault.kind == FaultKind::Truncation)
+}
+
 /// Compares a repaired log with the one that the undamaged disk has. `has_lost_decisions` is whether
 /// the damage has hit the only copy of a record of the transaction coordinator.
 pub(super) fn check_losses(
@@ -61,7 +70,8 @@ pub(super) fn check_losses(
             return false;
         }
         // The checkpoint has replaced the sources of this file, and recovery removes them.
-        if fault.path.ends_with(".log.cleaned") && fault.path.starts_with(&format!("{topic}/")) {
+        if is_unfinished_compaction(damaged, fault) && fault.path.starts_with(&format!("{topic}/"))
+        {
             exemption = Some(Exemption::UnrepairableDamage);
             return false;
         }

@@ -128,7 +128,11 @@ impl World {
 
     /// Runs the world until `check` passes. Returns its last error after the timeout.
     fn eventually(&mut self, mut check: impl FnMut(&Self) -> CheckResult) -> CheckResult {
-        let until_us = self.env.now_us + TIMEOUT_US;
+        // A record from the fastest clock expires by the slowest one.
+        let slowest_ms = self.brokers.iter().map(|broker| broker.wall_ms(&self.env)).min();
+        let behind_ms = slowest_ms.map_or(0, |ms| (self.env.wall_ms() - ms).max(0).unsigned_abs());
+        let ahead_ms = self.env.configs.as_ref().map_or(0, |model| model.ahead_ms);
+        let until_us = self.env.now_us + TIMEOUT_US + (ahead_ms + behind_ms) * 1_000;
         loop {
             match check(self) {
                 Err(_) if self.env.now_us < until_us && !self.is_stuck => {

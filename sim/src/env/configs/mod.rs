@@ -59,7 +59,7 @@ pub(crate) struct ConfigModel {
     /// Ordered by their end.
     past: Vec<Period>,
     /// The most by which any broker's wall clock has been ahead.
-    pub(super) ahead_ms: u64,
+    pub(crate) ahead_ms: u64,
     noted_retention: Option<RetentionLimits>,
 }
 

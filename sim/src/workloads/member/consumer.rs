@@ -417,13 +417,17 @@ impl Member {
         env.wake(self.client, at_us);
     }
 
+    /// Returns whether the member has a partition, or has not completed its revocation.
+    pub(super) fn has_unreleased(&self, part: PartitionNumber) -> bool {
+        self.parts_in(&self.consumer_state.owned).contains(&part)
+    }
+
     /// Completes the pending revocation if it is due, and takes the target assignment.
     fn maybe_complete_revocation(&mut self, env: &Env) {
         let Some(revocation) = self.consumer_state.revocation else { return };
-        let in_use = self.txn_input_partition().is_some_and(|part| {
-            self.parts_in(&self.consumer_state.owned).contains(&part)
-                && !self.parts.contains_key(&part)
-        });
+        let in_use = self
+            .txn_input_partition()
+            .is_some_and(|part| self.has_unreleased(part) && !self.parts.contains_key(&part));
         if env.now_us < revocation.at_us || (revocation.waits_for_txn && in_use) {
             return;
         }

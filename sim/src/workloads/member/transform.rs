@@ -153,8 +153,22 @@ impl Member {
         }
     }
 
+    /// Returns whether the next request would commit an offset of a partition that the member has
+    /// released within its current epoch. That epoch lasts if another revocation follows at once. The
+    /// coordinator, like Kafka's, then accepts the commit.
+    fn cannot_be_fenced(&self, transform: &TransformTxn) -> bool {
+        let mut parts = transform.others.iter().map(|(part, _)| *part).chain([transform.part]);
+        matches!(transform.step, TxnStep::Offsets)
+            && self.protocol == GroupProtocol::Consumer
+            && self.membership.generation == transform.membership.generation
+            && parts.any(|part| !self.has_unreleased(part))
+    }
+
     /// Returns the next request of the current transaction, if there is one.
     fn next_txn_request(&mut self, env: &mut Env) -> Option<TxnRequest> {
+        if self.transform_txn.as_ref().is_some_and(|it| self.cannot_be_fenced(it)) {
+            self.set_step(TxnStep::End(false));
+        }
         let transform = self.transform_txn.as_ref()?;
         let TransformTxn { txn, output, .. } = *transform;
         let group = self.plan.group;

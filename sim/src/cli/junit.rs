@@ -5,7 +5,7 @@ use std::io;
 use quick_xml::Writer;
 use quick_xml::events::{BytesDecl, BytesText, Event};
 
-use super::results::{Results, Status, TestCase};
+use super::results::{Problem, Results, Status, TestCase};
 
 /// Returns the XML document. A failed case is a `<failure>`, and an incomplete one is an `<error>`,
 /// because CI systems treat `<skipped>` as a success.
@@ -40,21 +40,38 @@ fn write_case(writer: &mut Writer<Vec<u8>>, suite: &str, case: &TestCase) -> io:
         ("classname", suite),
         ("time", &format!("{:.3}", case.seconds)),
     ]);
-    let Some(problem) = &case.problem else { return element.write_empty().map(drop) };
+    if case.problem.is_none() && case.broker.is_none() {
+        return element.write_empty().map(drop);
+    }
+    element.write_inner_content(|writer| {
+        if let Some(problem) = &case.problem {
+            write_problem(writer, case, problem)?;
+        }
+        if let Some(broker) = &case.broker {
+            let text = format!("broker: {broker}");
+            writer.create_element("system-out").write_text_content(BytesText::new(&text))?;
+        }
+        Ok(())
+    })?;
+    Ok(())
+}
+
+fn write_problem(
+    writer: &mut Writer<Vec<u8>>,
+    case: &TestCase,
+    problem: &Problem,
+) -> io::Result<()> {
     let message = xml_text(&problem.message);
     let details = match &case.reproduce {
         Some(command) => format!("{message}\n\nTo reproduce: {}", xml_text(command)),
         None => message.clone(),
     };
-    element.write_inner_content(|writer| {
-        writer
-            .create_element(if case.status == Status::Failed { "failure" } else { "error" })
-            .with_attribute(("type", problem.kind.as_str()))
-            .with_attribute(("message", message.lines().next().unwrap_or_default()))
-            .write_text_content(BytesText::new(&details))
-            .map(drop)
-    })?;
-    Ok(())
+    writer
+        .create_element(if case.status == Status::Failed { "failure" } else { "error" })
+        .with_attribute(("type", problem.kind.as_str()))
+        .with_attribute(("message", message.lines().next().unwrap_or_default()))
+        .write_text_content(BytesText::new(&details))
+        .map(drop)
 }
 
 /// Replaces the characters that XML 1.0 cannot contain, not even as references.

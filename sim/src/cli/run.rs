@@ -25,9 +25,16 @@ pub(super) fn make_trace(wanted: Option<TraceLevel>, page: Option<&Path>) -> Tra
 }
 
 /// Writes the HTML timeline of a run if `path` is set. Returns `false` if the write fails.
-fn write_page(path: Option<&Path>, title: &str, command: String, run: &mut RunResult) -> bool {
+fn write_page(
+    path: Option<&Path>,
+    title: &str,
+    command: String,
+    broker: Option<String>,
+    run: &mut RunResult,
+) -> bool {
     let Some(path) = path else { return true };
-    let facts = [("to reproduce:", command), ("commit", commit())];
+    let mut facts = vec![("to reproduce:", command), ("commit", commit())];
+    facts.extend(broker.map(|broker| ("broker", broker)));
     match page::write(path, title, &facts, run) {
         Ok(()) => {
             say!("wrote the timeline to {}; open it in a browser", path.display());
@@ -90,7 +97,7 @@ pub(super) fn report_run(
     title: &str,
     command: String,
 ) -> ExitCode {
-    let written = write_page(page, title, command, &mut run);
+    let written = write_page(page, title, command, None, &mut run);
     match run.failure {
         Some(failure) => {
             stdout::found(failure.exit_code());
@@ -158,7 +165,8 @@ pub(super) fn replay(
                 let mut run = scenario.run(make_trace(trace, page));
                 results.add_runs(1, &run.marks);
                 results.account.add(&run.account);
-                let written = write_page(page, &scenario.title, command.clone(), &mut run);
+                let written =
+                    write_page(page, &scenario.title, command.clone(), broker.clone(), &mut run);
                 let problem = problem_of(&scenario, &run);
                 if problem.is_some() || is_verbose() {
                     for difference in scenario.differences(&results.commit, &run) {

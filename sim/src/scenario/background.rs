@@ -9,7 +9,7 @@ use super::settings::Settings;
 use super::source::{ParseError, ParseResult, op_error, resolve};
 use crate::history::ClientId;
 use crate::workloads::spec::{Setup, Spec};
-use crate::workloads::{AdminClient, Client, Parse, ShareConsumer};
+use crate::workloads::{AdminClient, Client, Operator, Parse, ShareConsumer};
 
 /// A `[[client]]` table that a workload is reading.
 struct Entry<'a, 'file> {
@@ -74,6 +74,9 @@ pub(super) fn client(
     }
     if client.role().needs_standalone && cluster.is_clustered() {
         spec.reject(&format!("this {name} client needs a single broker without a bucket"));
+    }
+    if client.is::<Operator>() && cluster.is_clustered() && !cluster.has_bucket {
+        spec.reject("with several brokers, an operator needs a bucket");
     }
     if others.iter().any(|other| client.excludes(other)) {
         spec.reject("another client already has this task");

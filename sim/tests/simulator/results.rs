@@ -62,13 +62,14 @@ impl WorkDir {
         std::fs::read_to_string(self.0.join("out/r.xml")).expect("the XML file exists")
     }
 
-    /// Returns the names of the XML elements inside the test suite, in document order.
+    /// Returns the names of the XML elements inside the test suite, in document order, without the output.
     fn elements(&self) -> Vec<String> {
         let xml = self.xml();
         let mut reader = quick_xml::Reader::from_str(&xml);
         let mut names = Vec::new();
         loop {
             match reader.read_event().expect("the XML is well-formed") {
+                Event::Start(element) if element.name().as_ref() == b"system-out" => {}
                 Event::Start(element) | Event::Empty(element) => {
                     names.push(String::from_utf8_lossy(element.name().as_ref()).into_owned());
                 }
@@ -159,6 +160,7 @@ fn replay_reports_one_case_per_file() {
     let kinds = [0, 1, 2].map(|case| results["cases"][case]["problem"]["kind"].as_str());
     assert_eq!(kinds, [Some("invalid"), None, Some("stale")]);
     assert_eq!(dir.elements(), ["testcase", "failure", "testcase", "testcase", "failure"]);
+    assert!(dir.xml().contains("<system-out>broker: kafka</system-out>"), "{}", dir.xml());
 }
 
 #[test]

@@ -28,6 +28,7 @@ pub struct PlayServer {
     listener: TcpListener,
     address: SocketAddr,
     session: Session,
+    profile: Option<BrokerProfile>,
 }
 
 struct HttpRequest {
@@ -66,8 +67,7 @@ impl PlayServer {
         Self::bind_with(address, scenario, None)
     }
 
-    /// Like [`Self::bind`], but gives the brokers of the scenario a profile. The entries of the menu
-    /// keep their own.
+    /// Like [`Self::bind`], but gives the brokers of the scenario and of the menu's entries a profile.
     ///
     /// # Errors
     ///
@@ -80,14 +80,11 @@ impl PlayServer {
         if !address.ip().is_loopback() {
             return Err(PlayError::NotLoopback(address));
         }
-        let mut session = match profile {
-            Some(profile) => Session::with_broker(scenario.as_deref(), profile)?,
-            None => Session::new(scenario)?,
-        };
+        let mut session = Session::with_broker(scenario, profile)?;
         session.run_housekeeping();
         let failed = |source| PlayError::Listen { address, source };
         let listener = TcpListener::bind(address).map_err(failed)?;
-        Ok(Self { address: listener.local_addr().map_err(failed)?, listener, session })
+        Ok(Self { address: listener.local_addr().map_err(failed)?, listener, session, profile })
     }
 
     /// Returns the behaviour of the brokers, like [`crate::scenario::Scenario::broker`].
@@ -106,11 +103,11 @@ impl PlayServer {
     /// that called [`Self::bind`].
     #[must_use]
     pub fn serve(self) -> io::Error {
-        let Self { listener, address, mut session } = self;
+        let Self { listener, address, mut session, profile } = self;
         let (sender, exchanges) = mpsc::channel();
         let acceptor = thread::spawn(move || accept(&listener, address, &sender));
         for (request, reply) in exchanges {
-            let response = route(&mut session, &request)
+            let response = route(&mut session, profile, &request)
                 .unwrap_or_else(|error| HttpResponse::error("409 Conflict", error.to_string()));
             // The connection's thread waits for the response, so the channel is open.
             let _ = reply.send(response);
@@ -119,7 +116,11 @@ impl PlayServer {
     }
 }
 
-fn route(session: &mut Session, request: &HttpRequest) -> Result<HttpResponse, PlayError> {
+fn route(
+    session: &mut Session,
+    profile: Option<BrokerProfile>,
+    request: &HttpRequest,
+) -> Result<HttpResponse, PlayError> {
     match (request.method.as_str(), request.path.as_str()) {
         ("GET", "/") => return Ok(HttpResponse::ok("text/html", PAGE)),
         ("GET", "/play.css") => return Ok(HttpResponse::ok("text/css", STYLE)),
@@ -133,7 +134,7 @@ fn route(session: &mut Session, request: &HttpRequest) -> Result<HttpResponse, P
             session.step(&request.body)?;
             session.run_housekeeping();
         }
-        ("POST", "/open") => *session = Session::of_menu(&request.body)?,
+        ("POST", "/open") => *session = Session::of_menu(&request.body, profile)?,
         ("POST", "/rewind") => {
             let invalid = |_| PlayError::Step("expected the number of steps to keep".to_owned());
             session.rewind(request.body.parse().map_err(invalid)?)?;

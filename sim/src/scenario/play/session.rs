@@ -71,12 +71,13 @@ impl Session {
         Ok(session)
     }
 
-    /// Like [`Self::new`], but the brokers have this profile.
+    /// Like [`Self::new`], but the brokers have this profile, if there is one.
     pub(super) fn with_broker(
-        source: Option<&str>,
-        profile: BrokerProfile,
+        source: Option<String>,
+        profile: Option<BrokerProfile>,
     ) -> Result<Self, PlayError> {
-        let text = text_with_broker(source.unwrap_or(BUILT_IN), profile);
+        let Some(profile) = profile else { return Self::new(source) };
+        let text = text_with_broker(source.as_deref().unwrap_or(BUILT_IN), profile);
         Self::new(Some(text.map_err(|error| PlayError::Scenario(error.to_string()))?))
     }
 
@@ -85,13 +86,17 @@ impl Session {
     }
 
     /// Opens `NAME` or `NAME protected` from the catalogue, or the built-in world for no name.
-    pub(super) fn of_menu(selection: &str) -> Result<Self, PlayError> {
+    pub(super) fn of_menu(
+        selection: &str,
+        profile: Option<BrokerProfile>,
+    ) -> Result<Self, PlayError> {
         let name = selection.trim_end_matches(" protected");
         let entry = ENTRIES.iter().find(|entry| entry.name == name);
         if entry.is_none() && !selection.is_empty() {
             return Err(PlayError::Scenario(format!("the catalogue has no entry {name:?}")));
         }
-        let mut session = Self::new(entry.map(|entry| entry.scenario(name != selection)))?;
+        let source = entry.map(|entry| entry.scenario(name != selection));
+        let mut session = Self::with_broker(source, profile)?;
         selection.clone_into(&mut session.selection);
         session.run_housekeeping();
         Ok(session)
@@ -198,6 +203,7 @@ impl Session {
             "menu": menu,
             "selection": self.selection,
             "title": self.scenario.title,
+            "broker": self.broker(),
             "is_built_in": self.source.is_none(),
             "steps": self.chosen_steps().map(|at| self.steps[at].to_string()).collect::<Vec<_>>(),
             "failures": failures,

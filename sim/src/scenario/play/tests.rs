@@ -325,8 +325,9 @@ fn random_steps_cause_no_violation() {
 #[test]
 fn each_failure_in_the_menu_vanishes_with_its_protection() {
     for entry in super::catalogue::ENTRIES {
-        let failures =
-            |selection: &str| Session::of_menu(selection).unwrap().state()["failures"].to_string();
+        let failures = |selection: &str| {
+            Session::of_menu(selection, None).unwrap().state()["failures"].to_string()
+        };
         assert_ne!(failures(entry.name), "[]", "{}", entry.name);
         assert_eq!(failures(&format!("{} protected", entry.name)), "[]", "{}", entry.name);
     }
@@ -334,14 +335,14 @@ fn each_failure_in_the_menu_vanishes_with_its_protection() {
 
 #[test]
 fn cluster_serves_before_the_first_step() {
-    let state = Session::of_menu("late-marker").unwrap().state();
+    let state = Session::of_menu("late-marker", None).unwrap().state();
     assert_eq!(state["steps"].to_string(), "[]");
     assert!(state["world"]["partitions"].as_array().unwrap().iter().all(|log| !log.is_null()));
 }
 
 #[test]
 fn violation_is_marked_only_after_the_saved_fault_has_had_its_effect() {
-    let mut session = Session::of_menu("offsets-outside-transaction").unwrap();
+    let mut session = Session::of_menu("offsets-outside-transaction", None).unwrap();
     let is_marked = |session: &Session| session.timeline_page(true).contains("is repeated");
     assert!(!is_marked(&session));
     session.step("next-fault").unwrap();
@@ -349,4 +350,12 @@ fn violation_is_marked_only_after_the_saved_fault_has_had_its_effect() {
     assert!(!is_marked(&session));
     session.step("advance-clock 10000").unwrap();
     assert!(is_marked(&session));
+}
+
+#[test]
+fn broker_flag_applies_to_the_entries_of_the_menu() {
+    let server = Some(crate::world::BrokerProfile::Server);
+    let state = Session::of_menu("torn-transaction", server).unwrap().state();
+    assert_eq!(state["broker"], "server");
+    assert_eq!(state["failures"].to_string(), "[]");
 }

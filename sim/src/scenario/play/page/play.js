@@ -274,6 +274,7 @@ const showTimeline = () => {
 const show = () => {
   const { world } = state;
   byId("title").textContent = state.title;
+  byId("broker").textContent = `broker: ${state.broker}`;
   byId("clock").textContent = seconds(world.now_us);
   const next = world.messages.find((message) => !message.cannot_deliver && message.delayed_until_us === null);
   byId("next").dataset.step = next ? `deliver ${next.name}` : "wait";

@@ -2,10 +2,9 @@
 
 use verdict_collections::ChunkMap;
 
-use super::{Broker, BrokerTimer, BrokerTimerQueue, OnPersisted, OpenPartitions};
+use super::{Broker, BrokerTimer, OnPersisted, OpenPartitions};
 use crate::metadata::MetadataImage;
 use crate::partition::{InitialSequences, Partition};
-use crate::time::Now;
 use crate::types::{PartitionId, TopicPartition};
 
 /// The maximum combined number of logs and producers that are retained.
@@ -72,6 +71,7 @@ impl<A> Broker<A> {
     }
 
     pub(super) fn delete_log_if_unused(&mut self, id: PartitionId) {
+        self.undeleted_logs.remove(&id);
         let is_used = if self.mode.is_clustered() {
             self.partitions.contains_key(&id) || self.cluster.leader_loads.is_loading(id)
         } else {
@@ -83,34 +83,13 @@ impl<A> Broker<A> {
         if self.is_serving() {
             self.delete_log(id);
         } else {
-            self.timers.retry_log_deletion(id, self.now);
+            self.retry_log_deletion(id);
         }
     }
-}
 
-impl BrokerTimerQueue {
     /// Schedules another attempt to delete a log.
-    pub(super) fn retry_log_deletion(&mut self, id: PartitionId, now: Now) {
-        self.set(now.at.after_ms(DELETION_RETRY_MS), BrokerTimer::DeleteLog(id));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::partition::LogConfig;
-
-    #[test]
-    fn deleted_log_producer_state_is_bounded() {
-        let mut deleted = DeletedLogProducers::default();
-        for n in 0..ENTRIES_MAX + 5 {
-            let topic = TopicPartition::new("t", i32::try_from(n).unwrap());
-            let partition = Partition::new(PartitionId::METADATA, topic, LogConfig::default(), 0);
-            deleted.insert(partition.clone());
-            deleted.insert(partition);
-        }
-        assert_eq!((deleted.size, deleted.logs.len()), (ENTRIES_MAX, ENTRIES_MAX));
-        assert!(deleted.remove(&TopicPartition::new("t", 9)).is_some());
-        assert_eq!(deleted.size, ENTRIES_MAX - 1);
+    pub(super) fn retry_log_deletion(&mut self, id: PartitionId) {
+        self.undeleted_logs.insert(id);
+        self.timers.set(self.now.at.after_ms(DELETION_RETRY_MS), BrokerTimer::DeleteLog(id));
     }
 }

@@ -74,7 +74,7 @@ use crate::state_limits::{StateKind, StateLimit};
 use crate::store::Store;
 use crate::time::{Now, Timestamp};
 use crate::txn::TxnCoordinator;
-use crate::types::{Offset, ProducerId};
+use crate::types::{Offset, PartitionId, ProducerId};
 
 /// The state machines, the open turn and the actions that wait for persistence.
 #[derive(Clone, Debug)]
@@ -100,6 +100,8 @@ pub(crate) struct Broker<A> {
     pub(crate) share: ShareCoordinator,
     /// Whether the timer that prunes `__share_group_state` is set.
     is_pruning: bool,
+    /// The logs whose deletion has failed and waits for its retry.
+    undeleted_logs: verdict_collections::ChunkSet<PartitionId>,
     /// The end of `verdict.retention.pause.ms`, which counts from the first check.
     retention_paused_until: Option<Timestamp>,
     pub(crate) store: Store,
@@ -148,6 +150,7 @@ impl<A> Broker<A> {
                 config.share_coordinator_snapshot_update_records_per_snapshot,
             ),
             is_pruning: false,
+            undeleted_logs: Default::default(),
             retention_paused_until: None,
             store: Store::new(component_configs::store(&config))
                 .with_snapshot_test(crate::metadata::starts_snapshot),

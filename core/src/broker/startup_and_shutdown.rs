@@ -373,6 +373,10 @@ impl<A> Broker<A> {
         if !self.boot.is_booted() {
             return self.stopped();
         }
+        // The final checkpoint has no snapshot for such a log, which an export takes for a crash.
+        for id in core::mem::take(&mut self.undeleted_logs) {
+            self.delete_log_if_unused(id);
+        }
         self.phase = BrokerPhase::Stopping;
         self.store.stop();
     }

@@ -327,7 +327,7 @@ impl<A> Broker<A> {
             OnPersisted::Marker { reply, .. } => self.marker_failed(reply, code),
             OnPersisted::LogCreated { partition } => self.log_not_created(partition),
             OnPersisted::LogDeleted { partition } => {
-                self.timers.retry_log_deletion(partition, self.now);
+                self.retry_log_deletion(partition);
             }
             OnPersisted::Import { partition, epoch } => {
                 self.cluster.leader_loads.on_failed(partition, epoch, self.now, &mut self.timers);

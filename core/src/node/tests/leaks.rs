@@ -13,8 +13,7 @@ impl TestNode {
     }
 }
 
-#[test]
-fn files_of_a_deleted_topic_are_removed_after_the_first_attempt_failed() {
+fn with_failed_log_deletion() -> TestNode {
     let mut node = TestNode::open();
     node.topic("t", 1);
     // The first journal write deletes the topic from the metadata, and the second deletes its log.
@@ -28,6 +27,20 @@ fn files_of_a_deleted_topic_are_removed_after_the_first_attempt_failed() {
     node.files.fail(FailingOps::Journal, FileError::NoSpace, Some(1));
     node.release();
     assert!(node.inner.broker.meta.topic("t").is_none() && node.files.has_dir("t-0"));
+    node
+}
+
+#[test]
+fn files_of_a_deleted_topic_are_removed_after_the_first_attempt_failed() {
+    let mut node = with_failed_log_deletion();
+    node.pass_ms(5_000);
+    assert!(!node.files.has_dir("t-0"));
+}
+
+#[test]
+fn clean_stop_repeats_a_failed_deletion_of_a_log() {
+    let mut node = with_failed_log_deletion();
+    node.input(Input::Stop);
     node.pass_ms(5_000);
     assert!(!node.files.has_dir("t-0"));
 }

@@ -282,6 +282,10 @@ impl World {
             if !is_ready && leaders.contains(&from) {
                 return Some(format!("b{from} leads partitions, but is not ready"));
             }
+            // A stopping broker that leads nothing only waits for the server's shutdown timeout.
+            if has_failed && broker.is_stopping() {
+                continue;
+            }
             let is_outside = reports(HealthProblem::NotJoined);
             if has_failed && !is_outside && !reports(HealthProblem::BucketUnreachable) {
                 return Some(format!("b{from} does not report that it cannot reach the bucket"));

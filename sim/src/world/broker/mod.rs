@@ -487,7 +487,7 @@ impl Broker {
                 self.trace_notable(env, StepKind::Fault, text);
                 self.has_io_error = true;
                 // The node gives up its final checkpoint if writes keep failing.
-                self.shutdown_failed |= matches!(self.stopping, ShutdownState::Requested);
+                self.shutdown_failed |= self.is_stopping();
                 self.journal_failed |= self.shutdown_failed;
             }
             if *error == FileError::NoSpace
@@ -634,8 +634,12 @@ impl Broker {
         self.turn_tracker.ignore_shadow_checkpoints();
     }
 
+    pub(super) const fn is_stopping(&self) -> bool {
+        matches!(self.stopping, ShutdownState::Requested)
+    }
+
     pub(super) fn begin_shutdown(&mut self, env: &mut Env) {
-        if !matches!(self.stopping, ShutdownState::Requested) {
+        if !self.is_stopping() {
             self.stopping = ShutdownState::Requested;
             self.trace_line(env, || "begins a clean shutdown".to_owned());
             self.handle(env, Input::Stop);

@@ -290,7 +290,9 @@ impl Partition {
         //
         // Appending A would put an aborted record into the next transaction or, without step 3,
         // open a transaction that no marker ends. So the guard must both exist and be the same.
-        let verified = self.verifications.get(header.producer_id).map(|state| state.guard);
+        let state = self.verifications.get(header.producer_id);
+        let state = state.filter(|state| state.ended_epoch < Some(header.producer_epoch));
+        let verified = state.map(|state| state.guard);
         if self.config.verification_enabled && (guard.is_none() || guard != verified) {
             mark!(GuardRefused);
             return Err(AppendError::NotVerified { producer_id: header.producer_id });

@@ -37,6 +37,8 @@ pub(super) struct VerificationState {
     pub(super) producer_epoch: ProducerEpoch,
     /// Whether all of them came from transaction version 2 clients.
     pub(super) supports_epoch_bump: bool,
+    /// The highest epoch whose marker has arrived since. The guard is valid only for later epochs.
+    pub(super) ended_epoch: Option<ProducerEpoch>,
 }
 
 /// The in-flight verifications, one per producer.
@@ -99,6 +101,7 @@ impl InFlightVerifications {
             lowest_sequence: base_sequence,
             producer_epoch,
             supports_epoch_bump,
+            ended_epoch: None,
         };
         self.states.insert(producer_id, state);
         guard
@@ -107,12 +110,19 @@ impl InFlightVerifications {
     /// Removes the producer's verification when a marker arrives, unless it belongs to the next
     /// transaction: a TV2 marker carries the epoch that the next transaction uses
     /// (`docs/protocol.md` §6.4).
+    ///
+    /// Apache Kafka 4.4.0 also removes the verification of a later epoch. A marker that was sent twice
+    /// then fails the first batch of the producer's next instance with INVALID_TXN_STATE.
     pub(super) fn remove_for_marker(
         &mut self,
         producer_id: ProducerId,
         marker_epoch: ProducerEpoch,
     ) -> Option<VerificationState> {
-        let state = self.states.get(&producer_id)?;
+        let state = self.states.get_mut(&producer_id)?;
+        if marker_epoch < state.producer_epoch {
+            state.ended_epoch = state.ended_epoch.max(Some(marker_epoch));
+            return None;
+        }
         if state.supports_epoch_bump && state.producer_epoch == marker_epoch {
             mark!(VerificationKeptByMarker);
             return None;

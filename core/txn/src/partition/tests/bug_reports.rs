@@ -172,6 +172,17 @@ fn abort_marker_ends_verification_joined_by_legacy_producer() {
 }
 
 #[test]
+fn repeated_marker_ends_only_the_verifications_of_its_own_epoch() {
+    let mut log = TestLog::with(LogConfig::default());
+    let first = log.partition.begin_verification(NOW_MS, P, 5, 0, false);
+    let Ok(VerificationRequirement::Needed(guard)) = first else { panic!("{first:?}") };
+    assert_eq!(log.partition.begin_verification(NOW_MS, P, 6, 0, false), first);
+    log.append_marker(&marker(P, 5, TxnDecision::Abort, 0)).expect("accepted");
+    assert!(log.append(txn(P, 5, 0, 1), Some(guard)).is_err());
+    assert!(log.append(txn(P, 6, 0, 1), Some(guard)).is_ok());
+}
+
+#[test]
 fn batches_of_one_verification_are_appended_across_a_sequence_wrap() {
     let mut log = TestLog::with(LogConfig::default());
     log.plain(1);

@@ -173,8 +173,13 @@ impl Partition {
             self.append_time(now_ms),
         );
         let first = entry.add_marker(marker.producer_epoch, marker.coordinator_epoch, now_ms);
-        let verification =
-            self.verifications.remove_for_marker(marker.producer_id, marker.producer_epoch);
+        let is_kept = self.protections.is_some()
+            && self.verifications.keep_for_later_epoch(marker.producer_id, marker.producer_epoch);
+        let verification = if is_kept {
+            None
+        } else {
+            self.verifications.remove_for_marker(marker.producer_id, marker.producer_epoch)
+        };
         self.log_end = log_end;
         self.complete_transaction(marker.producer_id, first, base_offset, marker.decision);
         self.producers.insert(marker.producer_id, entry);

@@ -110,25 +110,36 @@ impl InFlightVerifications {
     /// Removes the producer's verification when a marker arrives, unless it belongs to the next
     /// transaction: a TV2 marker carries the epoch that the next transaction uses
     /// (`docs/protocol.md` §6.4).
-    ///
-    /// Apache Kafka 4.4.0 also removes the verification of a later epoch. A marker that was sent twice
-    /// then fails the first batch of the producer's next instance with INVALID_TXN_STATE.
     pub(super) fn remove_for_marker(
         &mut self,
         producer_id: ProducerId,
         marker_epoch: ProducerEpoch,
     ) -> Option<VerificationState> {
-        let state = self.states.get_mut(&producer_id)?;
-        if marker_epoch < state.producer_epoch {
-            state.ended_epoch = state.ended_epoch.max(Some(marker_epoch));
-            return None;
-        }
+        let state = self.states.get(&producer_id)?;
         if state.supports_epoch_bump && state.producer_epoch == marker_epoch {
             mark!(VerificationKeptByMarker);
             return None;
         }
         mark!(VerificationEndedByMarker);
         self.states.remove(&producer_id)
+    }
+
+    /// Ends a verification only up to a marker's epoch, if a later epoch waits for it. Returns whether
+    /// it did.
+    ///
+    /// Apache Kafka 4.4.0 removes it. A marker that was sent twice then fails the first batch of the
+    /// producer's next instance with INVALID_TXN_STATE.
+    pub(super) fn keep_for_later_epoch(
+        &mut self,
+        producer_id: ProducerId,
+        marker_epoch: ProducerEpoch,
+    ) -> bool {
+        let state = self.states.get_mut(&producer_id);
+        let Some(state) = state.filter(|state| marker_epoch < state.producer_epoch) else {
+            return false;
+        };
+        state.ended_epoch = state.ended_epoch.max(Some(marker_epoch));
+        true
     }
 
     /// Removes expired verifications.

@@ -174,6 +174,7 @@ fn abort_marker_ends_verification_joined_by_legacy_producer() {
 #[test]
 fn repeated_marker_ends_only_the_verifications_of_its_own_epoch() {
     let mut log = TestLog::with(LogConfig::default());
+    log.partition.enable_protections(NOW_MS, &[]);
     let first = log.partition.begin_verification(NOW_MS, P, 5, 0, false);
     let Ok(VerificationRequirement::Needed(guard)) = first else { panic!("{first:?}") };
     assert_eq!(log.partition.begin_verification(NOW_MS, P, 6, 0, false), first);

@@ -297,7 +297,17 @@ impl Search<'_, '_, '_> {
                 [&object.bytes[..object.bytes.len() - size.len()], &size].concat().into();
             self.remains.originals.insert(id.key(), object.bytes.clone());
         }
-        Ok(shared_object::unpack_single(id, kind, &object.bytes).is_ok().then_some(object))
+        if shared_object::unpack_single(id, kind, &object.bytes).is_ok() {
+            return Ok(Some(object));
+        }
+        // A misdirected write can leave the last copy of another layer, which may not be committed.
+        let envelope = object.bytes.slice(..object.content_end + CRC_BYTES);
+        if envelope::unpack(&envelope).is_ok_and(|(header, _)| {
+            header.kind == BucketObjectKind::CheckpointLayer && header.writer == self.incarnation
+        }) {
+            self.add(&object, HEAD_BYTES, Layout::Parts, false);
+        }
+        Ok(None)
     }
 
     /// Returns the parts of the layer if it is valid.

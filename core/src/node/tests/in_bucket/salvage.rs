@@ -126,6 +126,16 @@ fn repair_of_a_missing_layer_keeps_the_records_of_the_other_layers() {
 }
 
 #[test]
+fn repair_takes_the_batches_of_a_layer_that_is_stored_under_another_key() {
+    let mut cluster = stopped_with_layers();
+    let layers = cluster.layers();
+    let misdirected = cluster.bucket.objects.remove(&layers[0]).unwrap();
+    cluster.bucket.objects.insert(layers[1].clone(), misdirected);
+    cluster.repair_and_start();
+    assert_eq!(cluster.emptied(), Vec::from_iter(GROUP..2 * GROUP));
+}
+
+#[test]
 fn flipped_bit_in_a_layer_costs_only_its_batch() {
     let mut cluster = stopped_with_layers();
     let layer = cluster.holders(13).remove(0);

@@ -43,6 +43,8 @@ use alloc::collections::VecDeque;
 use alloc::string::String;
 use core::ops::Range;
 
+use verdict_collections::ChunkSet;
+
 pub(crate) use self::append_error::AppendRejection;
 use self::cleaning::CleaningScheduler;
 pub(crate) use self::cluster::inter_broker_requests::{
@@ -101,7 +103,7 @@ pub(crate) struct Broker<A> {
     /// Whether the timer that prunes `__share_group_state` is set.
     is_pruning: bool,
     /// The logs whose deletion has failed and waits for its retry.
-    undeleted_logs: verdict_collections::ChunkSet<PartitionId>,
+    undeleted_logs: ChunkSet<PartitionId>,
     /// The end of `verdict.retention.pause.ms`, which counts from the first check.
     retention_paused_until: Option<Timestamp>,
     pub(crate) store: Store,
@@ -150,7 +152,7 @@ impl<A> Broker<A> {
                 config.share_coordinator_snapshot_update_records_per_snapshot,
             ),
             is_pruning: false,
-            undeleted_logs: Default::default(),
+            undeleted_logs: ChunkSet::new(),
             retention_paused_until: None,
             store: Store::new(component_configs::store(&config))
                 .with_snapshot_test(crate::metadata::starts_snapshot),

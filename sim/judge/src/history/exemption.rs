@@ -174,7 +174,7 @@ exemptions! {
     UnrepairableDamage = "unrepairable-damage" {
         scope: "`repair` loses a record in a bucket, or gives up on a lost decision or on the loss of all \
                 metadata. The simulator's own search finds no intact copy of the batch or of its marker. \
-                In a data directory, it also hides a committed batch if both a batch before its marker and a \
+                It also hides a committed batch if both a batch before its marker and a \
                 record of the coordinator have no copy, and it does not use the sources of a compaction that \
                 a checkpoint has committed, or a truncated result that it cannot tell from them.",
         reason: "No copy remains, or none that rules out an abort."

@@ -8,10 +8,13 @@ use verdict_core::types::{Offset, TopicPartition};
 use super::copies::{BatchId, batches_in};
 use super::damaged_object::DamagedObject;
 use super::setup::Setup;
-use super::workload::{PARTITIONS, Workload, WrittenBatch, WrittenLog};
+use super::workload::{PARTITIONS, TIMEOUT_MS, Workload, WrittenBatch, WrittenLog};
 use crate::checks::conformance::harness::{check_eq, check_that};
 use crate::checks::conformance::single_broker::{PartitionRead, TOPIC};
 use crate::checks::conformance::{CheckFailure, CheckResult};
+
+/// The states PrepareCommit and CompleteCommit in a record of `__transaction_state`.
+const COMMIT_STATES: [u8; 2] = [2, 4];
 
 /// A bucket before and after its repair, and what consumers then read.
 struct Repaired<'a> {
@@ -88,7 +91,9 @@ impl Repaired<'_> {
                 let rule = format!("the transaction of {record} cannot commit after its loss");
                 check_that(&rule, !batch.is_open())?;
                 let is_necessary = damaged.zip(copies.as_ref()).is_some_and(|(damaged, copies)| {
-                    !copies.contains(&batch.id) || self.is_outcome_lost(batch, damaged, copies)
+                    !copies.contains(&batch.id)
+                        || self.is_outcome_lost(batch, damaged, copies)
+                        || self.may_have_aborted(partition, offset, copies)
                 });
                 let marker = batch.marker;
                 let rule =
@@ -123,6 +128,35 @@ impl Repaired<'_> {
         !damaged.kind.has_segments()
             && batches_in([&damaged.original[..]]).contains(&marker)
             && (may_be_of_other_log || !copies.contains(&marker))
+    }
+
+    /// Returns whether a lost batch before a record's marker may have been an ABORT marker, because
+    /// compaction has removed the commit from the coordinator's log.
+    fn may_have_aborted(
+        &self,
+        partition: usize,
+        offset: Offset,
+        copies: &ChunkSet<BatchId>,
+    ) -> bool {
+        let log = &self.workload.written[partition];
+        let (Some((id, epoch)), Some(BatchId::Marker { offset: end, .. })) =
+            (log[&offset].transaction, log[&offset].marker)
+        else {
+            return false;
+        };
+        // The value of a coordinator's record begins with these fields, and the state follows.
+        let head =
+            [&id.to_be_bytes()[..], &(epoch + 1).to_be_bytes(), &TIMEOUT_MS.to_be_bytes()].concat();
+        let is_commit =
+            |it: &[u8]| it.starts_with(&head) && COMMIT_STATES.contains(&it[head.len()]);
+        // The last broker has moved the coordinator's log out of the earlier journals.
+        let objects = self.before.objects.iter().filter(|(key, _)| !key.contains("/journal/"));
+        let mut objects = objects.map(|(_, object)| object);
+        let is_between = |id: &BatchId| matches!(id, BatchId::Marker { offset: at, .. } if (offset..end).contains(at));
+        let markers = log.values().filter_map(|batch| batch.marker).filter(is_between);
+        let mut between = log.range(offset..end).map(|(_, batch)| batch.id).chain(markers);
+        between.any(|id| !copies.contains(&id))
+            && !objects.any(|object| object.windows(head.len() + 1).any(is_commit))
     }
 
     fn check_loss_is_named(

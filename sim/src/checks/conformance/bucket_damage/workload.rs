@@ -27,6 +27,8 @@ pub(super) const PARTITIONS: usize = 4;
 const SCRATCH_PARTITION: usize = PARTITIONS;
 /// The errors of a coordinator that is loading or completing a transaction.
 const COORDINATOR_BUSY: [i16; 4] = [14, 15, 16, 51];
+/// The transaction timeout.
+pub(super) const TIMEOUT_MS: i32 = 900_000;
 /// The number of transactional producers.
 const PRODUCERS: u32 = 2;
 
@@ -200,7 +202,8 @@ impl Workload {
         if let Some(producer) = self.producers.get(&name) {
             return Ok(*producer);
         }
-        let request = init_producer_id(Some(&name.to_string()), 900_000, ProducerIdAndEpoch::NONE);
+        let request =
+            init_producer_id(Some(&name.to_string()), TIMEOUT_MS, ProducerIdAndEpoch::NONE);
         retry(broker, 4, &request, |response| match response {
             Response::InitProducerId(data) if data.error_code == 0 => Some(Producer {
                 id: data.producer_id,

@@ -93,3 +93,23 @@ impl<A> Broker<A> {
         self.timers.set(self.now.at.after_ms(DELETION_RETRY_MS), BrokerTimer::DeleteLog(id));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::partition::LogConfig;
+
+    #[test]
+    fn deleted_log_producer_state_is_bounded() {
+        let mut deleted = DeletedLogProducers::default();
+        for n in 0..ENTRIES_MAX + 5 {
+            let topic = TopicPartition::new("t", i32::try_from(n).unwrap());
+            let partition = Partition::new(PartitionId::METADATA, topic, LogConfig::default(), 0);
+            deleted.insert(partition.clone());
+            deleted.insert(partition);
+        }
+        assert_eq!((deleted.size, deleted.logs.len()), (ENTRIES_MAX, ENTRIES_MAX));
+        assert!(deleted.remove(&TopicPartition::new("t", 9)).is_some());
+        assert_eq!(deleted.size, ENTRIES_MAX - 1);
+    }
+}

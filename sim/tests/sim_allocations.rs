@@ -14,8 +14,8 @@ const SEEDS: u64 = 40;
 /// start produce fewer inputs than requests that are rejected and retried, which raises the
 /// average. So do worlds with a bucket, which copy each request in case it has to be hedged.
 /// The model of reads, the invariant checks, the damage checks and the wire format are included too,
-/// as are the copies of a starting node that receive a client's handshake.
-const ALLOCATIONS_PER_INPUT_MAX: u64 = 32;
+/// as are the copies of a starting node that receive a client's handshake, and the recoveries of copies.
+const ALLOCATIONS_PER_INPUT_MAX: u64 = 33;
 
 /// Returns the number of inputs in a seed's world. Conformance checks are excluded, because much of
 /// their work is not node input.

@@ -80,7 +80,7 @@ pub(super) fn correct_transactions(
     }
     let lost = report.lost_ends();
     let has_coordinator_loss = lost.keys().any(|it| it.topic.as_str() == TRANSACTION_STATE_TOPIC);
-    let corrections = TxnCorrections::new(history, &lost, &by_producer);
+    let corrections = TxnCorrections::new(history, &lost, &by_producer, &ChunkSet::new());
     for record in &corrections.records {
         report.actions.push(record.action.clone());
         let (leadership, image) =

@@ -141,7 +141,8 @@ impl RepairPlan {
                 open.entry(run.producer_id).or_default().insert(log.topic.clone(), run.epoch);
             }
         }
-        *corrections = TxnCorrections::new(history, &report.lost_ends(), &open);
+        let unread = report.unrepairable.iter().filter_map(|it| it.partition.clone()).collect();
+        *corrections = TxnCorrections::new(history, &report.lost_ends(), &open, &unread);
         for log in &survey.logs {
             describe_transactions(survey, log, corrections, report);
         }

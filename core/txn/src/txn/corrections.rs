@@ -74,12 +74,14 @@ pub struct TxnCorrections {
 }
 
 impl TxnCorrections {
-    /// Compares the coordinators' logs with the open transactions of all partitions.
+    /// Compares the coordinators' logs with the open transactions of all partitions. Any transaction may be
+    /// open in the `unread` partitions, which stay offline.
     #[must_use]
     pub fn new(
         history: &TxnHistory,
         lost: &LostEnds<'_>,
         open: &ChunkMap<ProducerId, OpenPartitions>,
+        unread: &ChunkSet<TopicPartition>,
     ) -> Self {
         let mut corrections = Self::default();
         let has_data_loss = lost.keys().any(|it| it.topic.as_str() != TRANSACTION_STATE_TOPIC);
@@ -91,7 +93,7 @@ impl TxnCorrections {
                 None => corrections.abort_in(id, partitions.keys()),
                 Some(txn)
                     if is_outdated(&txn.metadata, partitions)
-                        || (has_data_loss && may_be_outdated(txn, partitions, lost)) =>
+                        || (has_data_loss && may_be_outdated(txn, partitions, unread, lost)) =>
                 {
                     let action = format!(
                         "fence producer {id}, whose last transaction the coordinator may have lost"
@@ -167,10 +169,67 @@ fn is_outdated(metadata: &TransactionMetadata, open: &OpenPartitions) -> bool {
 }
 
 /// Returns whether a later record may be lost, and this one is not needed to end a transaction.
-fn may_be_outdated(txn: &LoggedTxn, open: &OpenPartitions, lost: &LostEnds<'_>) -> bool {
+fn may_be_outdated(
+    txn: &LoggedTxn,
+    open: &OpenPartitions,
+    unread: &ChunkSet<TopicPartition>,
+    lost: &LostEnds<'_>,
+) -> bool {
     let metadata = &txn.metadata;
     let log = TopicPartition::new(TRANSACTION_STATE_TOPIC, txn.log.partition);
-    let awaits_markers = metadata.state.is_prepared() && !open.is_empty();
+    let may_be_open = !open.is_empty() || metadata.partitions.iter().any(|it| unread.contains(it));
+    let awaits_markers = metadata.state.is_prepared() && may_be_open;
     let awaits_owner = metadata.state == TxnState::Ongoing && metadata.is_two_phase();
     lost.get(&&log).is_some_and(|end| *end > txn.offset) && !awaits_markers && !awaits_owner
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::TopicId;
+
+    const PRODUCER: ProducerId = 7;
+
+    fn partition(index: i32) -> TopicPartition {
+        TopicPartition::new("orders", index)
+    }
+
+    /// Returns a history whose only transaction includes partition 0.
+    fn history(state: TxnState, timeout_ms: i32) -> TxnHistory {
+        let mut metadata = TransactionMetadata::new(PRODUCER, timeout_ms, 0);
+        metadata.producer_epoch = 0;
+        metadata.state = state;
+        metadata.partitions.insert(partition(0));
+        let log = PartitionId { topic_id: TopicId(9), partition: 0 };
+        let mut history = TxnHistory::default();
+        let key = Bytes::from_static(b"id");
+        history.latest.insert(PRODUCER, LoggedTxn { log, offset: 0, key, metadata });
+        history
+    }
+
+    #[test]
+    fn a_prepared_commit_is_kept_for_a_partition_that_stays_offline() {
+        let history = history(TxnState::PrepareCommit, 60_000);
+        let coordinator = TopicPartition::new(TRANSACTION_STATE_TOPIC, 0);
+        let other = partition(1);
+        let lost = LostEnds::from_iter([(&coordinator, 5), (&other, 5)]);
+        let records = |unread: ChunkSet<_>| {
+            TxnCorrections::new(&history, &lost, &ChunkMap::new(), &unread).records.len()
+        };
+        assert_eq!(records(ChunkSet::new()), 1);
+        assert_eq!(records(ChunkSet::from_iter([partition(0)])), 0);
+    }
+
+    #[test]
+    fn a_two_phase_transaction_gets_its_partitions_back_and_stays_open() {
+        let history = history(TxnState::Ongoing, i32::MAX);
+        let partitions = OpenPartitions::from_iter([(partition(0), 0), (partition(1), 0)]);
+        let open = ChunkMap::from_iter([(PRODUCER, partitions)]);
+        let corrections = TxnCorrections::new(&history, &LostEnds::new(), &open, &ChunkSet::new());
+        let [record] = &corrections.records[..] else { panic!("{corrections:?}") };
+        let next = super::super::records::decode_value(record.value.as_ref().unwrap()).unwrap();
+        assert_eq!(next.state, TxnState::Ongoing);
+        assert!(next.partitions.contains(&partition(1)));
+        assert!(!corrections.aborts(PRODUCER, &partition(1)));
+    }
 }

@@ -429,6 +429,13 @@ impl<'a> NodeView<'a> {
         self.cluster.map_or(0, |cluster| cluster.membership.connection_generation(to))
     }
 
+    /// Returns whether the node is stopping, and is no longer a member of its cluster.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_left_cluster(&self) -> bool {
+        self.cluster.is_some_and(|cluster| cluster.membership.has_ended())
+    }
+
     /// Returns whether the node still waits for the result of a request to another broker.
     #[doc(hidden)]
     #[must_use]

@@ -216,7 +216,7 @@ impl World {
             return;
         }
         let obstacle = self.obstacle(fault).filter(|_| !self.is_recovering_from_other_faults());
-        self.count_unknown_peers();
+        self.count_health_exemptions();
         let fault = self.permanent_fault.as_mut().expect("it was just used");
         fault.checked_us = now_us;
         let Some(obstacle) = obstacle else {
@@ -246,10 +246,17 @@ impl World {
         })
     }
 
-    /// Counts the exemption that [`Self::obstacle`] applies to the current state.
-    pub(crate) fn count_unknown_peers(&mut self) {
+    /// Counts the exemptions that [`Self::obstacle`] applies to the current state.
+    pub(crate) fn count_health_exemptions(&mut self) {
         let has_any = links(self.brokers.len()).any(|(from, to)| self.is_unknown_peer(from, to));
         self.env.exempts(Exemption::UnknownPeer, has_any);
+        let has_left = (0..self.brokers.len()).any(|broker| self.has_left_without_bucket(broker));
+        self.env.exempts(Exemption::LeftCluster, has_left);
+    }
+
+    fn has_left_without_bucket(&self, broker: usize) -> bool {
+        self.env.cluster.as_ref().is_some_and(|cluster| cluster.failed_broker == Some(broker))
+            && self.brokers[broker].node.as_ref().is_some_and(|it| it.view().has_left_cluster())
     }
 
     /// Returns whether a broker lost the bucket before it learned of a broker that it cannot reach.
@@ -282,8 +289,7 @@ impl World {
             if !is_ready && leaders.contains(&from) {
                 return Some(format!("b{from} leads partitions, but is not ready"));
             }
-            // A stopping broker that leads nothing only waits for the server's shutdown timeout.
-            if has_failed && broker.is_stopping() {
+            if self.has_left_without_bucket(from) {
                 continue;
             }
             let is_outside = reports(HealthProblem::NotJoined);

@@ -246,6 +246,11 @@ impl Membership {
         &self.brokers
     }
 
+    /// Returns whether the broker's last incarnation has ended, and it will not join again.
+    pub(crate) const fn has_ended(&self) -> bool {
+        self.view.journal.is_none() && self.view.phase.is_leaving()
+    }
+
     /// Returns the brokers that a response may name.
     pub(crate) fn advertised_brokers(&self) -> &[BrokerRegistration] {
         &self.advertised

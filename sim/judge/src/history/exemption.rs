@@ -168,7 +168,9 @@ exemptions! {
     UndetectableDamage = "undetectable-damage" {
         scope: "Damage to a field without a checksum or to the last journal write loses data, as \
                 does a zeroed end of the journal that no segment disproves. A misdirected sector with a \
-                later batch of its segment loses the batches before that one.",
+                later batch of its segment loses the batches before that one. If both checkpoints are \
+                lost, so does damage to the end of a log that the journal does not continue, or to \
+                directly written batches.",
         reason: "The format cannot reveal it."
     }
     UnrepairableDamage = "unrepairable-damage" {
@@ -251,5 +253,10 @@ exemptions! {
         scope: "A healthy broker with a bucket closes the connection of a Fetch.",
         reason: "A response that must wait for the lease is dropped if it refers to a file, \
                 which may be replaced meanwhile."
+    }
+    LeftCluster = "left-cluster" {
+        scope: "A stopping broker that has left its cluster need not report that it cannot reach the \
+                bucket or another broker.",
+        reason: "It serves nothing, is not ready, and exits at the shutdown timeout."
     }
 }

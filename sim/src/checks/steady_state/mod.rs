@@ -64,7 +64,7 @@ impl World {
                 Self::check_service
             };
             result = self.eventually(check).map_err(|reason| Event::Stuck { reason });
-            self.count_unknown_peers();
+            self.count_health_exemptions();
         }
         // The other oracles compare the history with the final read, which is out of date now.
         let later = self.env.history.entries.split_off(began_at).into_iter();

@@ -634,7 +634,7 @@ impl Broker {
         self.turn_tracker.ignore_shadow_checkpoints();
     }
 
-    pub(super) const fn is_stopping(&self) -> bool {
+    const fn is_stopping(&self) -> bool {
         matches!(self.stopping, ShutdownState::Requested)
     }
 

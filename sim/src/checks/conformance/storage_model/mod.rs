@@ -25,6 +25,7 @@ use super::harness::check_eq;
 use crate::env::Env;
 use crate::env::disk::SimDisk;
 use crate::faults::choices::{Choices, Label, one_of};
+use crate::history::Exemption;
 
 const SECTOR: u64 = 512;
 
@@ -129,7 +130,8 @@ pub(super) fn without_checkpoints(env: &mut Env) -> CheckResult {
     harness.await_recovery()?;
     harness.check_idle()?;
     // With `os`, a directly written batch that is missing looks like a power loss.
-    if harness.config.place_bytes_min < u64::MAX {
+    let writes_directly = harness.config.place_bytes_min < u64::MAX;
+    if harness.env.exempts(Exemption::UndetectableDamage, writes_directly) {
         return Ok(());
     }
     harness.run_workload()?;

@@ -15,6 +15,7 @@ use crate::checks::conformance::files::ParsedSegment;
 use crate::checks::conformance::harness::{check_eq, check_that};
 use crate::checks::conformance::{CheckFailure, CheckResult, files};
 use crate::faults::choices::{Choices, Label};
+use crate::history::Exemption;
 
 /// A fault that follows a crash.
 #[derive(Clone, Copy)]
@@ -47,7 +48,9 @@ impl StoreHarness<'_> {
             }
             if self.may_be_shortened == Some(*id) {
                 let log = std::rc::Rc::make_mut(log);
+                let count = log.batches.len();
                 log.batches.retain(|batch| batch.base() < found.log_end.max(log.start));
+                self.env.exempts(Exemption::UndetectableDamage, log.batches.len() < count);
             }
             check_recovered_log(log, found, cleaned_to).map_err(|CheckFailure(what)| {
                 CheckFailure(format!("log {} after recovery: {what}", log.topic))

@@ -9,6 +9,8 @@ use super::error_codes::{
 };
 use super::queries::UNCOMMITTED;
 use super::requests::{COMMIT, LONG_MS, TV2, TestProducer, batch, init, inited, produce, produced};
+use crate::batch::{BatchBuilder, ValidatedRecords};
+use crate::health::HealthProblem;
 use crate::io::FileError;
 use crate::node::testing::{FailingOps, TestNode};
 
@@ -245,6 +247,32 @@ fn read_error_is_not_fatal() {
     assert!(seen.code == KAFKA_STORAGE_ERROR || seen.records.len() == 3, "{seen:?}");
     node.files.clear_fault();
     assert_eq!(node.fetch(UNCOMMITTED, "t-0", 0).records, [0, 1, 2]);
+}
+
+#[test]
+fn report_of_a_read_error_is_withdrawn_after_compaction_has_replaced_the_segment() {
+    let mut node = TestNode::open_with(|config| {
+        config.verdict_cache_bytes = 0;
+        config.log_cleaner_backoff_ms = 500;
+    });
+    let configs =
+        [("cleanup.policy", "compact"), ("segment.ms", "100"), ("min.compaction.lag.ms", "75000")];
+    node.topic_with("t", 1, &configs);
+    for _ in 0..4 {
+        let mut batch = BatchBuilder::new(node.now.wall_ms);
+        batch.push(Some(b"key"), Some(b"value"), &[]);
+        let request = produce(12, None, "t-0", ValidatedRecords::Batch(batch.build()));
+        produced(node.call(12, request)).unwrap();
+        node.pass_ms(200);
+    }
+    node.pass_ms(70_000);
+    let mut node = node.restart();
+    node.files.fail(FailingOps::Reads, FileError::Io, None);
+    assert_eq!(node.fetch(UNCOMMITTED, "t-0", 1).code, KAFKA_STORAGE_ERROR);
+    node.files.clear_fault();
+    assert!(node.inner.view().health().has(HealthProblem::CorruptData));
+    (0..300).for_each(|_| node.pass_ms(100));
+    assert!(!node.inner.view().health().has(HealthProblem::CorruptData));
 }
 
 #[test]

@@ -10,11 +10,11 @@ const DELAY_MS_MIN: u64 = 10_000;
 const DELAY_MS_MAX: u64 = 3_600_000;
 const PROBE_INTERVAL_MS: u64 = 10_000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FailedSegment {
     pub(crate) log: PartitionId,
     pub(crate) base: Offset,
-    pub(crate) is_remote: bool,
+    pub(crate) path: crate::io::FilePath,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -57,15 +57,14 @@ impl Store {
     pub(crate) fn reread_failed_segments(&mut self) {
         for failed in core::mem::take(&mut self.logs.damage.rereads.segments) {
             let Some(log) = self.logs.by_id.get(&failed.log) else { continue };
-            if let Some(span) = log.span_at(failed.base, failed.is_remote) {
-                self.reads.inspect(
-                    failed.log,
-                    span,
-                    None,
-                    &self.config,
-                    &mut self.logs,
-                    &mut self.out,
-                );
+            let span = log.span_at(failed.base, failed.path.is_object());
+            // A compaction or a merge has read the segment meanwhile, and replaced it.
+            if span.as_ref().is_none_or(|span| span.path != failed.path) {
+                self.logs.damage.log.resolve(&log.topic, |damage| is_about(damage, &failed));
+            }
+            if let Some(span) = span {
+                let Self { reads, config, logs, out, .. } = self;
+                reads.inspect(failed.log, span, None, config, logs, out);
             }
         }
     }
@@ -304,6 +303,8 @@ impl LogReader {
             };
             if is_current && done.probe.is_none() {
                 logs.record_inspection(done.id, &done.inspection);
+            } else if !is_current {
+                logs.reread_if_reported(failed_segment(done.id, done.inspection.span()));
             }
             for (read_id, request) in done.reads {
                 match self.read_as(read_id, done.id, request, config, logs, out) {
@@ -342,6 +343,15 @@ impl LogRegistry {
                 .report(damage.in_partition(&log.topic).at_offsets(start..span.offsets.end));
         }
         out.end_read(id, Err(error));
+    }
+
+    /// Repeats an inspection that a change of the log has cancelled, if a report still awaits its result.
+    fn reread_if_reported(&mut self, segment: FailedSegment) {
+        let Some(log) = self.by_id.get(&segment.log) else { return };
+        let mut reports = self.damage.log.since(0);
+        if reports.any(|it| it.partition.as_ref() == Some(&log.topic) && is_about(it, &segment)) {
+            self.damage.rereads.segments.insert(segment);
+        }
     }
 
     /// Withdraws the reports for an offset that has now been read successfully.
@@ -392,6 +402,15 @@ impl LogRegistry {
     }
 }
 
+/// Returns whether a report of a log says that this segment cannot be read.
+fn is_about(damage: &Damage, segment: &FailedSegment) -> bool {
+    // A shared object can hold several segments of the log.
+    let may_be_earlier = damage.offsets.as_ref().is_some_and(|it| it.end <= segment.base);
+    damage.impact == Impact::Unreadable
+        && damage.file == segment.path.display_name()
+        && !may_be_earlier
+}
+
 fn failed_segment(log: PartitionId, span: &SegmentSpan) -> FailedSegment {
-    FailedSegment { log, base: span.offsets.start, is_remote: span.path.is_object() }
+    FailedSegment { log, base: span.offsets.start, path: span.path.clone() }
 }

@@ -259,12 +259,15 @@ impl World {
             && self.brokers[broker].node.as_ref().is_some_and(|it| it.view().has_left_cluster())
     }
 
-    /// Returns whether a broker lost the bucket before it learned of a broker that it cannot reach.
+    /// Returns whether a broker does not know of one that it cannot reach, because it has lost the bucket or
+    /// the other has not joined.
     fn is_unknown_peer(&self, from: usize, to: usize) -> bool {
         let (Some(cluster), Some(node)) = (&self.env.cluster, &self.brokers[from].node) else {
             return false;
         };
-        cluster.failed_broker == Some(from)
+        let has_joined =
+            self.brokers[to].node.as_ref().is_none_or(|it| it.view().health().is_ready());
+        (cluster.failed_broker == Some(from) || !has_joined)
             && cluster.peers.never_reaches(from, to)
             && node.view().members().iter().all(|it| it.id != to as i32 + 1)
     }

@@ -178,7 +178,10 @@ exemptions! {
                 metadata. The simulator's own search finds no intact copy of the batch or of its marker. \
                 It also hides a committed batch if both a batch before its marker and a \
                 record of the coordinator have no copy, and it does not use the sources of a compaction that \
-                a checkpoint has committed, or a truncated result that it cannot tell from them.",
+                a checkpoint has committed, or a truncated result that it cannot tell from them. \
+                A lost batch before the marker suffices if the producer has an abort marker without \
+                batches in that log, or may have had one before its start. With `durability=os`, a \
+                segment is not restored from the journal.",
         reason: "No copy remains, or none that rules out an abort."
     }
     CrashLeftovers = "crash-leftovers" {
@@ -231,7 +234,8 @@ exemptions! {
         reason: "The broker cannot recognize its retries, so those invariants decide."
     }
     UnknownPeer = "unknown-peer" {
-        scope: "A broker that never reaches the bucket need not report an unreachable broker that is not among its members.",
+        scope: "A broker that never reaches the bucket need not report an unreachable broker that is not among its members. \
+                No broker need report one that is still waiting to join.",
         reason: "It learns of other brokers only from the bucket, and reports that outage instead."
     }
     UnlistedClient = "unlisted-client" {
@@ -258,5 +262,10 @@ exemptions! {
         scope: "A stopping broker that has left its cluster need not report that it cannot reach the \
                 bucket or another broker.",
         reason: "It serves nothing, is not ready, and exits at the shutdown timeout."
+    }
+    AbandonedFirstBatch = "abandoned-first-batch" {
+        scope: "The first batch of a producer in a partition skips the sequences of records that the \
+                producer has given up, and that the broker has not rejected for their sequence.",
+        reason: "The broker cannot know of them, and accepts any first sequence as Apache Kafka does."
     }
 }

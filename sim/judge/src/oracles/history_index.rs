@@ -286,6 +286,27 @@ impl<'h> HistoryIndex<'h> {
         self.first_sequences.get(&(pid, epoch, part)).copied().unwrap_or(0)
     }
 
+    /// Returns whether a producer has given up all its records before a batch, none of which was rejected
+    /// for its sequence.
+    pub(super) fn follows_abandoned_records(
+        &self,
+        part: PartitionNumber,
+        batch: &ObservedBatch,
+    ) -> bool {
+        let Some(&first) = batch.apps.first() else { return false };
+        let earlier = self.apps.range(..first);
+        let earlier: Vec<_> = earlier
+            .filter(|(_, it)| (it.part, it.pid, it.epoch) == (part, batch.pid, batch.epoch))
+            .collect();
+        let is_rejected = |app: u64| {
+            let mut events = self.history.entries.iter().map(|entry| &entry.event);
+            events.any(|it| matches!(it, Event::Refused { batch: Some((of, _)), .. } if *of == app))
+        };
+        let are_abandoned =
+            earlier.iter().all(|(app, it)| it.outcome == OpOutcome::Failed && !is_rejected(**app));
+        self.exempts(Exemption::AbandonedFirstBatch, !earlier.is_empty() && are_abandoned)
+    }
+
     /// Returns the record that the producer of `batch` sent to a partition with this sequence.
     pub(super) fn record_with_sequence(
         &self,

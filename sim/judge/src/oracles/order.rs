@@ -68,7 +68,9 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             let fits = if precedes(batch.sequence, expected) {
                 may_go_back()
             } else {
-                batch.sequence == expected || may_have_gap()
+                batch.sequence == expected
+                    || may_have_gap()
+                    || (!next.contains_key(&key) && index.follows_abandoned_records(*part, batch))
             };
             if !fits {
                 violations.add(SEQUENCES_ARE_CONSECUTIVE, || {

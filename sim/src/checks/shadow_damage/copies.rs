@@ -1,7 +1,8 @@
 //! Checks that a repair loses only what has no intact copy.
 
-use verdict_core::batch::CheckedBatch;
-use verdict_core::types::{Offset, TopicPartition, TxnDecision};
+use verdict_core::batch::{CheckedBatch, parse_marker};
+use verdict_core::store::Durability;
+use verdict_core::types::{Offset, ProducerId, TopicPartition, TxnDecision};
 
 use super::ExperimentResult;
 use super::fault::{FaultKind, FileFault};
@@ -49,6 +50,19 @@ fn is_unfinished_compaction(damaged: &SimDisk, fault: &FileFault) -> bool {
     fault.path.ends_with(".log.cleaned") || (awaits_rename && fault.kind == FaultKind::Truncation)
 }
 
+/// Returns whether the coordinator may have logged more aborts of a producer than end batches in a log. The
+/// same count results from a lost abort marker.
+fn may_have_unmatched_abort(log: &StoredLog, producer: ProducerId) -> bool {
+    let mut has_batches = false;
+    let mut own = log.batches.values().filter(|batch| batch.header().producer_id == producer);
+    log.start > 0
+        || own.any(|batch| {
+            let decision = parse_marker(batch).map(|(decision, _)| decision);
+            let had_batches = core::mem::replace(&mut has_batches, decision.is_none());
+            decision == Some(TxnDecision::Abort) && !had_batches
+        })
+}
+
 /// Compares a repaired log with the one that the undamaged disk has. `has_lost_decisions` is whether
 /// the damage has hit the only copy of a record of the transaction coordinator.
 pub(super) fn check_losses(
@@ -58,6 +72,7 @@ pub(super) fn check_losses(
     expected: &StoredLog,
     repaired: &StoredLog,
     has_lost_decisions: bool,
+    durability: Durability,
 ) -> ExperimentResult {
     // The metadata log is rewritten from its copy.
     if topic.topic.as_str().starts_with("__cluster") {
@@ -71,6 +86,15 @@ pub(super) fn check_losses(
         }
         // The checkpoint has replaced the sources of this file, and recovery removes them.
         if is_unfinished_compaction(damaged, fault) && fault.path.starts_with(&format!("{topic}/"))
+        {
+            exemption = Some(Exemption::UnrepairableDamage);
+            return false;
+        }
+        // Without syncs, no frame proves that the write of an earlier one has succeeded. Recovery replays
+        // the journal's tail, but not into a part of the segment that the checkpoint already includes.
+        if durability == Durability::Os
+            && fault.path.starts_with(&format!("{topic}/"))
+            && !damaged.has_segment_copy(&topic.to_string(), batch.bytes())
         {
             exemption = Some(Exemption::UnrepairableDamage);
             return false;
@@ -101,7 +125,11 @@ pub(super) fn check_losses(
         let Some(marker) = marker else { continue };
         // A lost batch before the marker may have been an abort marker, for all that a repair can know.
         let mut between = expected.batches.range(offset..marker.header().base_offset);
-        if has_lost_decisions && between.any(|(_, batch)| !has_copy(damaged, topic, batch)) {
+        let is_classic =
+            marker.header().producer_epoch == expected.batches[&offset].header().producer_epoch;
+        let may_lack_abort =
+            has_lost_decisions || (is_classic && may_have_unmatched_abort(expected, producer));
+        if may_lack_abort && between.any(|(_, batch)| !has_copy(damaged, topic, batch)) {
             is_outcome_unknown = true;
         } else if is_usable(marker) {
             return Err(format!(

@@ -413,6 +413,7 @@ impl Experiment<'_> {
                             expected,
                             log,
                             has_lost_decisions,
+                            self.store_config.durability,
                         )
                     })
                     .map_err(|error| format!("after the repair: {error}; {report:?}"))?;

@@ -36,10 +36,13 @@ fn intact_frame(bytes: &[u8]) -> Option<(u64, &[u8])> {
 impl SimDisk {
     /// Returns whether a segment or the journal has an intact copy of a batch of the log in `dir`.
     pub(crate) fn has_copy(&self, dir: &str, batch: &[u8]) -> bool {
+        self.has_segment_copy(dir, batch) || self.has_journal_copy(dir, batch)
+    }
+
+    pub(crate) fn has_segment_copy(&self, dir: &str, batch: &[u8]) -> bool {
         let files = self.copy_dir(dir).0;
         let mut segments = files.iter().filter(|(name, _)| name.ends_with(".log"));
         segments.any(|(_, bytes)| bytes.windows(batch.len()).any(|window| window == batch))
-            || self.has_journal_copy(dir, batch)
     }
 
     /// Returns whether an intact frame after the checkpoint has the batch. An earlier frame is no copy,

@@ -86,6 +86,8 @@ pub struct SimDisk {
     /// Whether the last crash lost bytes of a segment of the workload topic but kept a later
     /// segment.
     has_hole: bool,
+    /// The segments whose removal a power loss has undone.
+    revived_segments: Vec<Inode>,
 }
 
 /// Returns the name of an operation in scenarios and traces.
@@ -230,6 +232,14 @@ impl SimDisk {
         let changes: Vec<DirEntryChange> =
             core::mem::take(&mut self.changes).into_iter().map(|(_, change)| change).collect();
         self.durable.crash(&changes, choices);
+        for change in &changes {
+            if let DirEntryChange::Remove { path } = change
+                && path.as_str().ends_with(".log")
+                && !self.cached.files.contains_key(path)
+            {
+                self.revived_segments.extend(self.durable.files.get(path));
+            }
+        }
         let durable = &self.durable;
         let orphans: Vec<FilePath> =
             durable.files.keys().filter(|path| !durable.has_dir(path.parent())).cloned().collect();
@@ -312,6 +322,13 @@ impl SimDisk {
             .map(|(path, inode)| (path.clone(), length(inode)))
             .filter(|&(_, length)| length > 0)
             .collect()
+    }
+
+    /// Returns whether a compacted log has a segment that a power loss has brought back.
+    pub(crate) fn has_revived_source(&self) -> bool {
+        let files = &self.durable.files;
+        let mut revived = files.iter().filter(|(_, inode)| self.revived_segments.contains(inode));
+        revived.any(|(path, _)| files.contains_key(&*format!("{}/verdict-cleaned", path.parent())))
     }
 
     /// Returns the durable contents of every durable file, for oracles that inspect the disk image.

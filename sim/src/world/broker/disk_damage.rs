@@ -116,7 +116,10 @@ impl Broker {
         }
         let is_compacting =
             self.disk.durable_files().any(|(path, _)| path.as_str().ends_with(".cleaned"));
-        is_compacting || self.has_replaced_segment() || marks::count(Mark::BatchesPlaced) > 0
+        is_compacting
+            || self.has_replaced_segment()
+            || self.disk.has_revived_source()
+            || marks::count(Mark::BatchesPlaced) > 0
     }
 
     /// Returns whether a compacted segment is in place, next to a segment that it replaces.

@@ -86,6 +86,11 @@ fn find_copy<'a>(
     (key.0 == *topic).then_some(copy)
 }
 
+/// Returns a number that changes with each copied batch.
+fn copied_offsets(copies: &PartitionCopies) -> i128 {
+    copies.values().map(|copy| i128::from(copy.next_offset())).sum()
+}
+
 impl ClusterMirror {
     /// Copies until `should_stop` returns true and the mirror has caught up. `on_progress` receives
     /// the number of partitions and the total lag.
@@ -112,7 +117,7 @@ impl ClusterMirror {
                 topic: topic.to_owned(),
             });
         }
-        Ok(self.copy(should_stop, on_progress).await?.commit()?)
+        Ok(self.copy(&[], should_stop, on_progress).await?.commit()?)
     }
 
     /// Returns the internal topics that the source lacks, hides or forbids.
@@ -147,10 +152,11 @@ impl ClusterMirror {
         probe.await.map_err(|error| MirrorFailure::Source { from: self.from.clone(), error })
     }
 
-    /// Like [`Self::run`], but omits forbidden internal topics, and leaves the directory marked as unfinished.
+    /// Like [`Self::run`], but omits the `excluded` and the forbidden internal topics, and leaves the directory marked as unfinished.
     #[doc(hidden)]
     pub async fn copy(
         &self,
+        excluded: &[String],
         should_stop: impl Fn() -> bool,
         mut on_progress: impl FnMut(usize, Offset),
     ) -> Result<UnverifiedCopy, MirrorFailure> {
@@ -158,6 +164,7 @@ impl ClusterMirror {
         let readable = |mut all: ClusterMetadata| {
             all.partitions.retain(|it, _| {
                 errors.get(it.topic.as_str()) != Some(&ErrorCode::TopicAuthorizationFailed)
+                    && !excluded.iter().any(|name| name == it.topic.as_str())
             });
             all
         };
@@ -184,7 +191,14 @@ impl ClusterMirror {
                     }
                     self.update_copies(&target, &mut source, &overview, &mut copies).await?;
                 }
+                let before = copied_offsets(&copies);
                 self.fetch_pass(&mut source, &overview, &mut copies, pass as usize).await?;
+                let is_stuck = is_stopping && copied_offsets(&copies) == before;
+                if let Some(((topic, _), _)) = copies.iter().find(|it| is_stuck && it.1.lag() > 0) {
+                    let reason =
+                        format!("a Fetch of {topic} returned no records before the end of the log");
+                    return Err(from(ClientError::Protocol(reason)));
+                }
                 let is_caught_up = copies.values().all(PartitionCopy::is_caught_up);
                 Ok(match is_stopping && is_caught_up {
                     true => Some(

@@ -163,6 +163,10 @@ impl Cluster {
         Ok(may)
     }
 
+    pub(super) fn forget_leader(&mut self, partition: &TopicPartition) {
+        self.reader.router.invalidate(&Target::Leader(partition.clone()));
+    }
+
     pub(super) fn disconnect(&mut self) {
         self.reader.disconnect();
     }

@@ -15,14 +15,14 @@ const COMPACTED: &str = "--config cleanup.policy=compact --config segment.ms=20 
 const OPEN: &str = "--transaction open --transaction-timeout 15min --transactional-id";
 const DELETED_START: &str = "end the source's open transaction";
 
-fn mirror(source: &Broker, data: &Path, options: &str) -> Result<String, String> {
+pub(super) fn mirror(source: &Broker, data: &Path, options: &str) -> Result<String, String> {
     verdict(
         &format!("mirror --once --from {} --data {} {options}", source.address, data.display()),
         "",
     )
 }
 
-fn compare(source: &Broker, target: &Broker) -> Result<String, String> {
+pub(super) fn compare(source: &Broker, target: &Broker) -> Result<String, String> {
     verdict(&format!("compare {} {}", source.address, target.address), "")
 }
 

@@ -1,6 +1,7 @@
 //! Tests migrations and the traces of accidents, with broker processes and the command line.
 
 mod audit;
+mod comparison;
 mod migration;
 
 use std::io::Write;

@@ -1,10 +1,10 @@
 //! The `verdict compare` subcommand. It reads both clusters as a client would, and shares no state with a migration.
 
 mod records;
+pub(super) mod scope;
 pub(super) mod state;
+mod visibility;
 
-use std::collections::BTreeSet;
-use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep_until};
 use verdict_core::types::TopicPartition;
 
 use self::records::{RecordComparison, Sides};
+use self::scope::{Difference, Owner, Scope};
 use self::state::{ClusterState, Kind};
 use super::cluster::Cluster;
 use super::failure;
@@ -43,29 +44,6 @@ pub(in crate::cli) struct Options {
     output: Format,
 }
 
-#[derive(Debug, Args)]
-pub(super) struct Scope {
-    /// Succeed although these kinds of state differ or cannot be read. They are still listed
-    #[arg(long, value_name = "KIND", value_enum, value_delimiter = ',')]
-    pub(super) accept: Vec<Kind>,
-    /// Compare the records of only the last N offsets of each partition that is not compacted
-    #[arg(long, value_name = "N")]
-    pub(super) last: Option<u32>,
-}
-
-/// One way in which the target differs from the source, or may differ.
-#[derive(Debug)]
-pub(super) struct Difference {
-    pub(super) kind: Kind,
-    pub(super) text: String,
-}
-
-impl fmt::Display for Difference {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.kind, self.text)
-    }
-}
-
 #[derive(Default)]
 pub(super) struct Comparison {
     pub(super) differences: Vec<Difference>,
@@ -74,18 +52,6 @@ pub(super) struct Comparison {
     /// Whether the source has an open transaction whose start the copy cannot have.
     pub(super) has_truncated_transaction: bool,
     pub(super) equal_records: u64,
-}
-
-impl Scope {
-    /// Returns the kinds of difference that the user has not accepted, if any, separated by commas.
-    pub(super) fn unaccepted(&self, differences: &[Difference]) -> Option<String> {
-        let kinds: BTreeSet<_> = differences
-            .iter()
-            .filter(|it| !self.accept.contains(&it.kind))
-            .map(|it| it.kind.to_string())
-            .collect();
-        (!kinds.is_empty()).then(|| Vec::from_iter(kinds).join(","))
-    }
 }
 
 pub(in crate::cli) fn run(options: Options) -> Result<(), CliError> {
@@ -108,7 +74,7 @@ pub(in crate::cli) fn run(options: Options) -> Result<(), CliError> {
         compare(source, target, &scope).await
     })?;
     let mut table = Table::new(&["kind", "difference"]);
-    for Difference { kind, text } in &comparison.differences {
+    for Difference { kind, text, .. } in &comparison.differences {
         row!(table, kind.to_string(), text);
     }
     let fields = vec![
@@ -119,7 +85,11 @@ pub(in crate::cli) fn run(options: Options) -> Result<(), CliError> {
         &Report { fields, tables: vec![("differences", table)], errors: Vec::new() }.render(output),
     )?;
     match scope.unaccepted(&comparison.differences) {
-        Some(kinds) => Err(failure(format_args!("the clusters differ in {kinds}"))),
+        Some(left) if left.only_excludes => Err(failure(format_args!(
+            "the clusters differ in {}; if your provider owns that state, add {}",
+            left.kinds, left.options
+        ))),
+        Some(left) => Err(failure(format_args!("the clusters differ in {}", left.kinds))),
         None => Ok(()),
     }
 }
@@ -129,24 +99,27 @@ pub(super) async fn compare(
     target: &mut Cluster,
     scope: &Scope,
 ) -> Result<Comparison, CliError> {
-    let original = ClusterState::read(source).await?;
+    let original = ClusterState::read(source, &scope.excluded).await?;
     let quiet_until = Instant::now() + QUIET_TIME;
-    let copy = ClusterState::read(target).await?;
+    let copy = ClusterState::read(target, &scope.excluded).await?;
     let mut comparison = Comparison::default();
-    let mut add = |kind, text| comparison.differences.push(Difference { kind, text });
+    let mut add = |kind, owner: &Owner, text| {
+        comparison.differences.push(Difference { kind, owner: owner.clone(), text });
+    };
     for (side, state) in [("source", &original), ("target", &copy)] {
-        state
-            .unreadable
-            .iter()
-            .for_each(|(kind, reason)| add(*kind, format!("on the {side}, {reason}")));
+        for Difference { kind, owner, text } in &state.unreadable {
+            add(*kind, owner, format!("on the {side}, {text}"));
+        }
     }
-    original.for_each_difference(&copy, |kind, object, one, other| {
-        add(kind, format!("{object}: {one} on the source, {other} on the target"));
+    original.for_each_difference(&copy, |object, one, other| {
+        let text = format!("{}: {one} on the source, {other} on the target", object.name);
+        add(object.kind, &object.owner, text);
     });
     let mut records =
         RecordComparison::new(Sides { source: &mut *source, target }, original.logs.len());
     for (partition, log) in &original.logs {
         let Some(other) = copy.logs.get(partition) else { continue };
+        let owner = &Owner::topic(&partition.topic);
         let is_compacted = original.compacted.contains(partition.topic.as_str());
         let end = log.stable.min(other.stable);
         let first = scope.last.filter(|_| !is_compacted).map_or(0, |count| end - i64::from(count));
@@ -165,23 +138,29 @@ pub(super) async fn compare(
         if is_truncated {
             comparison.has_truncated_transaction = true;
             let cause = "if its first records were deleted, a copy cannot have it";
-            add(Kind::LogEnd, format!("{partition}: end the source's open transaction; {cause}"));
+            add(
+                Kind::LogEnd,
+                owner,
+                format!("{partition}: end the source's open transaction; {cause}"),
+            );
         }
         if let Some(text) = difference {
-            add(Kind::Records, format!("{partition}: {text}"));
+            add(Kind::Records, owner, format!("{partition}: {text}"));
         }
     }
     comparison.equal_records = records.equal;
     sleep_until(quiet_until).await;
     original.for_each_difference(
-        &ClusterState::read(source).await?,
-        |kind, object, before, after| {
+        &ClusterState::read(source, &scope.excluded).await?,
+        |object, before, after| {
             // Retention and expiry change these without a client.
-            if !matches!(kind, Kind::LogStart | Kind::TransactionalIds) {
+            if !matches!(object.kind, Kind::LogStart | Kind::TransactionalIds) {
                 add(
                     Kind::Writes,
+                    &object.owner,
                     format!(
-                        "the source is still in use: {object} changed from {before} to {after}"
+                        "the source is still in use: {} changed from {before} to {after}",
+                        object.name
                     ),
                 );
             }

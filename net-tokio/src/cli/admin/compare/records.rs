@@ -18,8 +18,12 @@ use crate::cli::admin::offsets::EARLIEST;
 use crate::cli::admin::{failure, warn};
 
 const FETCH_BYTES: i32 = 1 << 20;
+const FETCH_WAIT_MS: i32 = 500;
 /// The number of keys that one pass over a compacted partition tracks. More keys take more passes.
 const KEYS_MAX: usize = 1_000_000;
+/// Kafka returns no records if a read from tiered storage takes too long, and the next Fetch may succeed.
+const EMPTY_FETCHES_MAX: u32 = 10;
+const EMPTY_FETCH_INTERVAL: Duration = Duration::from_secs(1);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Default)]
@@ -47,18 +51,43 @@ struct LogReader {
     /// The offsets that have not been fetched.
     left: Range<Offset>,
     fetched: VecDeque<Digest>,
+    is_compacted: bool,
 }
 
 impl LogReader {
+    /// Returns whether a Fetch was empty because no batch is left. `count` is the number of such in a row.
+    async fn has_ended(
+        &self,
+        cluster: &mut Cluster,
+        partition: &TopicPartition,
+        count: u32,
+    ) -> Result<bool, Halt> {
+        // Compaction can leave no batch before an open transaction. Only this Fetch returns the next one.
+        let fetched =
+            fetch(cluster, partition, self.left.start, IsolationLevel::Uncommitted).await?;
+        let next = fetched.batches.first_chunk().map(|base| Offset::from_be_bytes(*base));
+        if next.is_some_and(|base| base >= self.left.end) {
+            return Ok(true);
+        }
+        if count < EMPTY_FETCHES_MAX || (next.is_none() && self.is_compacted) {
+            return Ok(count == EMPTY_FETCHES_MAX);
+        }
+        Err(Halt::Failed(failure(format_args!(
+            "cannot compare {partition}: {count} Fetch requests at offset {} returned no records, although the log ends at {}; run the command again when the broker can read them",
+            self.left.start, self.left.end
+        ))))
+    }
+
     async fn peek(
         &mut self,
         cluster: &mut Cluster,
         partition: &TopicPartition,
     ) -> Result<Option<Digest>, Halt> {
+        let mut empty_fetches = 0;
         while self.fetched.is_empty() && !self.left.is_empty() {
-            let Some(fetched) = fetch(cluster, partition, self.left.start).await? else {
-                return Err(Halt::OutOfRange);
-            };
+            let retry_at = Instant::now() + EMPTY_FETCH_INTERVAL;
+            let fetched =
+                fetch(cluster, partition, self.left.start, IsolationLevel::Committed).await?;
             let next = fetched.read_entries(self.left.start, IsolationLevel::Committed, |entry| {
                 if entry.status == RecordStatus::Committed && entry.offset < self.left.end {
                     let Record { timestamp, key, value, headers, .. } = &entry.record;
@@ -73,41 +102,58 @@ impl LogReader {
                 ControlFlow::Continue(())
             });
             let next = next.map_err(failure)?;
-            // Compaction can leave no batch before the last stable offset.
-            self.left.start = if next > self.left.start { next } else { self.left.end };
+            if next > self.left.start {
+                self.left.start = next;
+                empty_fetches = 0;
+                continue;
+            }
+            empty_fetches += 1;
+            if self.has_ended(cluster, partition, empty_fetches).await? {
+                self.left.start = self.left.end;
+            } else {
+                tokio::time::sleep_until(retry_at).await;
+            }
         }
         Ok(self.fetched.front().copied())
     }
 }
 
-/// Returns `None` if the offset is out of range.
 async fn fetch(
     cluster: &mut Cluster,
     partition: &TopicPartition,
     offset: Offset,
-) -> Result<Option<FetchedPartition>, CliError> {
+    isolation: IsolationLevel,
+) -> Result<FetchedPartition, Halt> {
+    let mut storage_errors = 0;
     loop {
-        let request =
-            fetch_request(&[(partition.clone(), offset)], 1_000, IsolationLevel::Committed)
-                .with_max_bytes(FETCH_BYTES);
+        let request = fetch_request(&[(partition.clone(), offset)], FETCH_WAIT_MS, isolation)
+            .with_max_bytes(FETCH_BYTES);
         let response = call!(cluster, Target::Leader(partition.clone()), Fetch 12, request);
         check(format_args!("partition {partition}"), response.data.error_code, None)?;
         let throttle_ms = response.data.throttle_time_ms;
         match FetchedPartition::all_of(response).pop() {
             Some(fetched) if fetched.error_code == ErrorCode::OffsetOutOfRange.code() => {
-                return Ok(None);
+                return Err(Halt::OutOfRange);
+            }
+            // Kafka returns this while it elects a leader whose disk works.
+            Some(fetched)
+                if fetched.error_code == ErrorCode::KafkaStorageError.code()
+                    && storage_errors < EMPTY_FETCHES_MAX =>
+            {
+                storage_errors += 1;
+                cluster.forget_leader(partition);
+                tokio::time::sleep(EMPTY_FETCH_INTERVAL).await;
             }
             Some(fetched) => {
-                return check(format_args!("partition {partition}"), fetched.error_code, None)
-                    .map(|()| Some(fetched));
+                check(format_args!("partition {partition}"), fetched.error_code, None)?;
+                return Ok(fetched);
             }
             None if throttle_ms > 0 => {
                 tokio::time::sleep(Duration::from_millis(throttle_ms.unsigned_abs().into())).await;
             }
             None => {
-                return Err(failure(format_args!(
-                    "the Fetch response lacks partition {partition}"
-                )));
+                let reason = format_args!("the Fetch response lacks partition {partition}");
+                return Err(Halt::Failed(failure(reason)));
             }
         }
     }
@@ -188,7 +234,7 @@ impl<'a> RecordComparison<'a> {
         for shard in 0..shards {
             let mut last = BTreeMap::<u64, Sides<Option<Offset>>>::new();
             equal = self
-                .merge(partition, offsets, |record, is_on| {
+                .merge(partition, offsets, is_compacted, |record, is_on| {
                     let is_on_both = is_on.source && is_on.target;
                     match record.key.filter(|_| is_compacted) {
                         Some(key) if key % shards != shard => {}
@@ -220,7 +266,7 @@ impl<'a> RecordComparison<'a> {
         offsets: &Range<Offset>,
         mut last: BTreeMap<u64, Sides<Option<Offset>>>,
     ) -> Result<(), Halt> {
-        self.merge(partition, offsets, |record, is_on| {
+        self.merge(partition, offsets, true, |record, is_on| {
             if let Some(known) = record.key.and_then(|key| last.get_mut(&key)) {
                 let value = (!record.is_tombstone).then_some(record.offset);
                 if is_on.source {
@@ -245,10 +291,13 @@ impl<'a> RecordComparison<'a> {
         &mut self,
         partition: &TopicPartition,
         offsets: &Range<Offset>,
+        is_compacted: bool,
         mut each: impl FnMut(Digest, Sides<bool>) -> Result<(), Halt>,
     ) -> Result<u64, Halt> {
-        let mut source = LogReader { left: offsets.clone(), fetched: VecDeque::new() };
-        let mut target = LogReader { left: offsets.clone(), fetched: VecDeque::new() };
+        let mut source =
+            LogReader { left: offsets.clone(), fetched: VecDeque::new(), is_compacted };
+        let mut target =
+            LogReader { left: offsets.clone(), fetched: VecDeque::new(), is_compacted };
         let mut equal = 0;
         loop {
             if source.fetched.is_empty() && Instant::now() >= self.next_progress {

@@ -13,6 +13,8 @@ use verdict_client::consumer::IsolationLevel::{Committed, Uncommitted};
 use verdict_core::metadata::{UNIMPLEMENTED_TOPIC_CONFIGS, topic_config};
 use verdict_core::types::{Offset, TopicPartition};
 
+use super::scope::{Difference, Exclusions, Owner};
+use super::visibility::find_hidden;
 use crate::cli::CliError;
 use crate::cli::admin::cluster::{Cluster, Target, call, check};
 use crate::cli::admin::group::share;
@@ -23,14 +25,8 @@ use crate::cli::admin::{acl, text, txn};
 const TOPIC_CONFIGS: i8 = 2;
 const GROUP_CONFIGS: i8 = 32;
 const SET_ON_GROUP: i8 = 8;
-/// The codes in an ACL.
+/// The code in an ACL filter that matches everything.
 const ANY: i8 = 1;
-const DENY: i8 = 2;
-const TOPIC: i8 = 2;
-const GROUP: i8 = 3;
-const TRANSACTIONAL_ID: i8 = 5;
-/// Lists omit what the user may not describe. A request for this name reveals that.
-const UNUSED_NAME: &str = "verdict-permission-check";
 
 /// A kind of state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -64,10 +60,20 @@ pub(super) struct LogOffsets {
     pub(super) end: Offset,
 }
 
+/// A piece of state.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Object {
+    pub(super) kind: Kind,
+    /// Its name in a report.
+    pub(super) name: String,
+    pub(super) owner: Owner,
+}
+
 #[derive(Default)]
 pub(in crate::cli::admin) struct ClusterState {
+    excluded: Exclusions,
     /// The value of each object, in the words of a report.
-    values: BTreeMap<(Kind, String), String>,
+    values: BTreeMap<Object, String>,
     pub(super) compacted: BTreeSet<String>,
     pub(super) logs: BTreeMap<TopicPartition, LogOffsets>,
     pub(in crate::cli::admin) groups: BTreeMap<String, Commits>,
@@ -75,12 +81,19 @@ pub(in crate::cli::admin) struct ClusterState {
     pub(in crate::cli::admin) acls: Vec<AclCreation>,
     pub(in crate::cli::admin) quotas: Vec<EntryData>,
     /// What could not be read, with the reason.
-    pub(in crate::cli::admin) unreadable: Vec<(Kind, String)>,
+    pub(in crate::cli::admin) unreadable: Vec<Difference>,
 }
 
 impl ClusterState {
-    pub(in crate::cli::admin) async fn read(cluster: &mut Cluster) -> Result<Self, CliError> {
-        let mut state = Self::default();
+    pub(in crate::cli::admin) fn new(excluded: &Exclusions) -> Self {
+        Self { excluded: excluded.clone(), ..Self::default() }
+    }
+
+    pub(in crate::cli::admin) async fn read(
+        cluster: &mut Cluster,
+        excluded: &Exclusions,
+    ) -> Result<Self, CliError> {
+        let mut state = Self::new(excluded);
         state.read_topics(cluster).await?;
         state.read_logs(cluster).await?;
         state.read_rest(cluster).await;
@@ -96,21 +109,23 @@ impl ClusterState {
             (Kind::Acls, self.read_acls(cluster).await),
             (Kind::Quotas, self.read_quotas(cluster).await),
             (Kind::Users, self.read_users(cluster).await),
-            (Kind::Hidden, self.find_hidden(cluster).await),
         ] {
-            self.unreadable.extend(result.err().map(|error| (kind, error.message)));
+            self.unreadable.extend(result.err().map(|error| Difference::new(kind, error.message)));
+        }
+        if let Err(error) = self.find_hidden(cluster).await {
+            self.unreadable.push(Difference::new(Kind::Hidden, error.message));
         }
     }
 
     pub(in crate::cli::admin) fn objects(&self, kind: Kind) -> impl Iterator<Item = &str> {
-        self.values.keys().filter(move |key| key.0 == kind).map(|key| key.1.as_str())
+        self.values.keys().filter(move |it| it.kind == kind).map(|it| it.name.as_str())
     }
 
     /// Calls `each` with every object that differs, and its two values.
     pub(super) fn for_each_difference(
         &self,
         other: &Self,
-        mut each: impl FnMut(Kind, &str, &str, &str),
+        mut each: impl FnMut(&Object, &str, &str),
     ) {
         let keys: BTreeSet<_> = self.values.keys().chain(other.values.keys()).collect();
         for key in keys {
@@ -118,23 +133,42 @@ impl ClusterState {
                 [self, other].map(|state| state.values.get(key).map(String::as_str));
             // A missing topic is reported once, and an older broker lacks some configs and the lag.
             let is_implied =
-                matches!(key.0, Kind::Configs | Kind::LogStart | Kind::LogEnd | Kind::ShareLag)
+                matches!(key.kind, Kind::Configs | Kind::LogStart | Kind::LogEnd | Kind::ShareLag)
                     && one.and(another).is_none();
             if one != another && !is_implied {
-                each(key.0, &key.1, one.unwrap_or("absent"), another.unwrap_or("absent"));
+                each(key, one.unwrap_or("absent"), another.unwrap_or("absent"));
             }
         }
     }
 
-    fn set(&mut self, kind: Kind, object: String, value: impl fmt::Display) {
-        self.values.insert((kind, object), value.to_string());
+    fn set(&mut self, kind: Kind, name: String, value: impl fmt::Display) {
+        self.set_of(Owner::default(), kind, name, value);
+    }
+
+    fn set_of(&mut self, owner: Owner, kind: Kind, name: String, value: impl fmt::Display) {
+        if !self.excluded.contains(&owner) {
+            self.values.insert(Object { kind, name, owner }, value.to_string());
+        }
+    }
+
+    async fn user_partitions(
+        &self,
+        cluster: &mut Cluster,
+    ) -> Result<Vec<TopicPartition>, CliError> {
+        let mut partitions = cluster.partitions(None).await?;
+        partitions.retain(|it| {
+            !it.topic.is_internal() && !self.excluded.contains(&Owner::topic(&it.topic))
+        });
+        Ok(partitions)
     }
 
     async fn read_topics(&mut self, cluster: &mut Cluster) -> Result<(), CliError> {
         let mut names = Vec::new();
-        for topic in user_partitions(cluster).await?.chunk_by(|one, other| one.topic == other.topic)
+        for topic in
+            self.user_partitions(cluster).await?.chunk_by(|one, other| one.topic == other.topic)
         {
-            self.set(
+            self.set_of(
+                Owner::topic(&topic[0].topic),
                 Kind::Topics,
                 format!("topic {}", topic[0].topic),
                 format_args!("{} partitions", topic.len()),
@@ -145,7 +179,12 @@ impl ClusterState {
             describe_configs(cluster, TOPIC_CONFIGS, &names).await?
         {
             // A broker reports this one only if the topic sets it.
-            self.set(Kind::Configs, format!("verdict.deletion.protection of {topic}"), "unset");
+            self.set_of(
+                Owner::topic(&topic),
+                Kind::Configs,
+                format!("verdict.deletion.protection of {topic}"),
+                "unset",
+            );
             for config in configs {
                 let name = config.name.as_str();
                 let Some(value) = config.value else { continue };
@@ -153,7 +192,12 @@ impl ClusterState {
                     self.compacted.insert(topic.to_string());
                 }
                 if topic_config(name).is_some() && !UNIMPLEMENTED_TOPIC_CONFIGS.contains(&name) {
-                    self.set(Kind::Configs, format!("{name} of {topic}"), value);
+                    self.set_of(
+                        Owner::topic(&topic),
+                        Kind::Configs,
+                        format!("{name} of {topic}"),
+                        value,
+                    );
                 }
             }
         }
@@ -161,14 +205,29 @@ impl ClusterState {
     }
 
     async fn read_logs(&mut self, cluster: &mut Cluster) -> Result<(), CliError> {
-        let partitions = user_partitions(cluster).await?;
+        let partitions = self.user_partitions(cluster).await?;
         let starts = cluster.list_offsets(&partitions, EARLIEST, Uncommitted).await?;
         let stable = cluster.list_offsets(&partitions, LATEST, Committed).await?;
         for (partition, end) in cluster.list_offsets(&partitions, LATEST, Uncommitted).await? {
             let log = LogOffsets { start: starts[&partition], stable: stable[&partition], end };
-            self.set(Kind::LogStart, format!("start of {partition}"), log.start);
-            self.set(Kind::LogEnd, format!("end of {partition}"), end);
-            self.set(Kind::LogEnd, format!("last stable offset of {partition}"), log.stable);
+            self.set_of(
+                Owner::topic(&partition.topic),
+                Kind::LogStart,
+                format!("start of {partition}"),
+                log.start,
+            );
+            self.set_of(
+                Owner::topic(&partition.topic),
+                Kind::LogEnd,
+                format!("end of {partition}"),
+                end,
+            );
+            self.set_of(
+                Owner::topic(&partition.topic),
+                Kind::LogEnd,
+                format!("last stable offset of {partition}"),
+                log.stable,
+            );
             self.logs.insert(partition, log);
         }
         Ok(())
@@ -180,10 +239,13 @@ impl ClusterState {
             check("cannot list the groups", response.error_code, None)?;
             for group in response.groups {
                 let is_share = group.group_type.as_str().eq_ignore_ascii_case("share");
-                if let Err(error) =
-                    self.read_group(cluster, group.group_id.as_str(), is_share).await
+                let owner = Owner::group(&group.group_id);
+                if !self.excluded.contains(&owner)
+                    && let Err(error) =
+                        self.read_group(cluster, group.group_id.as_str(), is_share).await
                 {
-                    self.unreadable.push((Kind::Offsets, error.message));
+                    let text = error.message;
+                    self.unreadable.push(Difference { kind: Kind::Offsets, owner, text });
                 }
             }
         }
@@ -196,14 +258,29 @@ impl ClusterState {
         id: &str,
         is_share: bool,
     ) -> Result<(), CliError> {
+        let owner = |partition: &TopicPartition| Owner {
+            topic: Some(partition.topic.to_string()),
+            ..Owner::group(id)
+        };
         if is_share {
-            let (starts, lags) = share::offsets(cluster, id).await?;
+            let (mut starts, lags) = share::offsets(cluster, id).await?;
+            starts.retain(|partition, _| !self.excluded.contains(&owner(partition)));
             for (partition, start) in &starts {
-                self.set(Kind::Offsets, format!("share group {id} in {partition}"), start);
+                self.set_of(
+                    owner(partition),
+                    Kind::Offsets,
+                    format!("share group {id} in {partition}"),
+                    start,
+                );
             }
             // The lag also shows the acknowledgements after the start offset.
             for (partition, lag) in lags {
-                self.set(Kind::ShareLag, format!("lag of share group {id} in {partition}"), lag);
+                self.set_of(
+                    owner(&partition),
+                    Kind::ShareLag,
+                    format!("lag of share group {id} in {partition}"),
+                    lag,
+                );
             }
             self.share_groups.insert(id.to_owned(), starts);
             return Ok(());
@@ -212,7 +289,12 @@ impl ClusterState {
         commits.retain(|partition, _| self.logs.contains_key(partition));
         for (partition, commit) in &commits {
             let value = format!("{} {}", commit.offset, commit.metadata);
-            self.set(Kind::Offsets, format!("group {id} in {partition}"), value.trim_end());
+            self.set_of(
+                owner(partition),
+                Kind::Offsets,
+                format!("group {id} in {partition}"),
+                value.trim_end(),
+            );
         }
         self.groups.insert(id.to_owned(), commits);
         Ok(())
@@ -253,9 +335,11 @@ impl ClusterState {
             groups =
                 response.config_resources.iter().map(|it| it.resource_name.to_string()).collect();
         }
+        groups.retain(|id| !self.excluded.contains(&Owner::group(id)));
         for group in describe_configs(cluster, GROUP_CONFIGS, &groups).await? {
             for config in group.configs.into_iter().filter(|it| it.config_source == SET_ON_GROUP) {
-                self.set(
+                self.set_of(
+                    Owner::group(&group.resource_name),
                     Kind::GroupConfigs,
                     format!("{} of group {}", config.name, group.resource_name),
                     config.value.unwrap_or_default(),
@@ -320,44 +404,14 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Finds out whether the lists were complete, by asking for an unused name and for those that an ACL denies to anyone.
     async fn find_hidden(&mut self, cluster: &mut Cluster) -> Result<(), CliError> {
-        let denied = self
-            .acls
-            .iter()
-            .filter(|it| it.permission_type == DENY)
-            .map(|it| (it.resource_type, it.resource_name.as_str()));
-        let names: BTreeSet<_> = denied
-            .chain([TOPIC, GROUP, TRANSACTIONAL_ID].map(|kind| (kind, UNUSED_NAME)))
-            .collect();
-        for (kind, name) in names {
-            let (subject, target) = match kind {
-                TOPIC if !name.starts_with("__") => {
-                    ("topics", Target::Leader(TopicPartition::new(name, 0)))
-                }
-                GROUP => ("groups", Target::GroupCoordinator(name.to_owned())),
-                TRANSACTIONAL_ID if cluster.supports(ApiKey::DescribeTransactions) => {
-                    ("transactional ids", Target::TxnCoordinator(name.to_owned()))
-                }
-                _ => continue,
-            };
-            if !cluster.may_describe(&target).await? {
-                let example =
-                    if name == UNUSED_NAME { String::new() } else { format!(", such as {name}") };
-                self.unreadable.push((
-                    Kind::Hidden,
-                    format!("the user may not describe all {subject}{example}"),
-                ));
-            }
+        if self.unreadable.iter().any(|it| it.kind == Kind::Acls) {
+            let text = "without the ACLs, nothing shows that the user sees every topic and group; it needs DESCRIBE on the cluster";
+            self.unreadable.push(Difference::new(Kind::Hidden, text.to_owned()));
         }
+        self.unreadable.extend(find_hidden(cluster, &self.acls, &self.excluded).await?);
         Ok(())
     }
-}
-
-async fn user_partitions(cluster: &mut Cluster) -> Result<Vec<TopicPartition>, CliError> {
-    let mut partitions = cluster.partitions(None).await?;
-    partitions.retain(|it| !it.topic.is_internal());
-    Ok(partitions)
 }
 
 async fn describe_configs(

@@ -16,8 +16,9 @@ use verdict_server::server::LifecycleState;
 use verdict_transport::clock::wall_ms;
 
 use super::cluster::Cluster;
+use super::compare::scope::{Difference, Scope, Unaccepted};
 use super::compare::state::{ClusterState, Kind};
-use super::compare::{Comparison, Difference, Scope, compare};
+use super::compare::{Comparison, compare};
 use super::output::escape_lines;
 use super::settings::ConnectionSettings;
 use super::{failure, warn};
@@ -59,26 +60,30 @@ pub(in crate::cli) fn run(
     runtime.block_on(async {
         let (phase, phases) = watch::channel(LifecycleState::Run);
         tokio::spawn(handle_signals(phase).map_err(failure)?);
-        if let Some(kinds) = report(&known_losses(&mirror).await?, &scope) {
-            return Err(failure(format_args!("the mirror cannot copy or verify this state; grant the missing permissions, or continue without it with --accept {kinds}")));
+        if let Some(Unaccepted { options, .. }) = report(&known_losses(&mirror, &scope).await?, &scope) {
+            return Err(failure(format_args!("the mirror cannot copy or verify this state; grant the missing permissions, or continue without it with {options}")));
         }
         let mut attempts = 0;
         loop {
-            let copy = mirror.copy(|| once || *phases.borrow() != LifecycleState::Run, progress()).await?;
+            let copy = mirror.copy(&scope.excluded.topics, || once || *phases.borrow() != LifecycleState::Run, progress()).await?;
             let comparison = verify(&mirror, &scope).await?;
-            let Some(kinds) = report(&comparison.differences, &scope) else {
+            let Some(Unaccepted { kinds, options, only_excludes }) = report(&comparison.differences, &scope) else {
                 let report = copy.commit()?;
                 let records = comparison.equal_records;
-                return print(&format!("{report}verified: {records} records match the source\nnote: {NOT_COPIED}\nnote: {FIRST_START_NOTICE}\n"));
+                let excluded = escape_lines(&scope.excluded.note());
+                return print(&format!("{report}verified: {records} records match the source\n{excluded}note: {NOT_COPIED}\nnote: {FIRST_START_NOTICE}\n"));
             };
             attempts += 1;
+            if attempts == ATTEMPTS_MAX && only_excludes {
+                return Err(failure(format_args!("the copy differs from the source in {kinds}; if your provider owns that state, run the mirror again with {options}")));
+            }
             if attempts == ATTEMPTS_MAX {
                 let remedy = if comparison.has_truncated_transaction {
                     "end the open transactions named above, stop all clients"
                 } else {
                     "stop all clients"
                 };
-                return Err(failure(format_args!("the copy differs from the source in {kinds}; {remedy}, and run the mirror again to resume it, or add --accept {kinds}")));
+                return Err(failure(format_args!("the copy differs from the source in {kinds}; {remedy}, and run the mirror again to resume it, or add {options}")));
             }
             warn("copying what differs, and comparing again");
             copy.discard(&comparison.diverged)?;
@@ -97,12 +102,15 @@ async fn connect(mirror: &ClusterMirror) -> Result<Cluster, CliError> {
 }
 
 /// Returns what the final comparison is bound to report, so that the user learns it before stopping the clients.
-async fn known_losses(mirror: &ClusterMirror) -> Result<Vec<Difference>, CliError> {
-    let mut state = ClusterState::default();
+async fn known_losses(mirror: &ClusterMirror, scope: &Scope) -> Result<Vec<Difference>, CliError> {
+    let mut state = ClusterState::new(&scope.excluded);
     state.read_rest(&mut connect(mirror).await?).await;
     let mut losses = std::mem::take(&mut state.unreadable);
     losses.extend(state.objects(Kind::Users).map(|user| {
-        (Kind::Users, format!("no broker reveals the password of {user}; create it again"))
+        Difference::new(
+            Kind::Users,
+            format!("no broker reveals the password of {user}; create it again"),
+        )
     }));
     let unreadable = mirror.unreadable_internal_topics().await?;
     if unreadable.contains(&CONSUMER_OFFSETS_TOPIC) && !state.groups.is_empty() {
@@ -111,26 +119,27 @@ async fn known_losses(mirror: &ClusterMirror) -> Result<Vec<Difference>, CliErro
     let ids = state.objects(Kind::TransactionalIds).count();
     if unreadable.contains(&TRANSACTION_STATE_TOPIC) && ids > 0 {
         let effect = "their producers must end their transactions on the source, and restart";
-        losses.push((
+        losses.push(Difference::new(
             Kind::TransactionalIds,
             format!("cannot read __transaction_state, which has {ids} ids; {effect}"),
         ));
     }
-    Ok(losses.into_iter().map(|(kind, text)| Difference { kind, text }).collect())
+    Ok(losses)
 }
 
 async fn verify(mirror: &ClusterMirror, scope: &Scope) -> Result<Comparison, CliError> {
     let source = &mut connect(mirror).await?;
     let unreadable = mirror.unreadable_internal_topics().await?;
     private_broker::serve_during(&mirror.target, async |target| {
-        admin_state::copy(ClusterState::read(source).await?, &unreadable, target).await?;
+        admin_state::copy(ClusterState::read(source, &scope.excluded).await?, &unreadable, target)
+            .await?;
         compare(source, target, scope).await
     })
     .await
 }
 
-/// Prints differences, and returns the kinds that the user has not accepted.
-fn report(differences: &[Difference], scope: &Scope) -> Option<String> {
+/// Prints differences, and returns those that the user has not accepted.
+fn report(differences: &[Difference], scope: &Scope) -> Option<Unaccepted> {
     for same in differences.chunk_by(|one, other| one.kind == other.kind) {
         same.iter().take(PRINTED_MAX).for_each(|it| warn(escape_lines(&it.to_string())));
         if same.len() > PRINTED_MAX {

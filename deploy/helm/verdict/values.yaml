@@ -11,8 +11,11 @@ fullnameOverride: ""
 # The number of brokers. More than one requires bucket.url.
 replicaCount: 1
 
-# The volume of a standalone broker. Clustered brokers keep only a cache, in an emptyDir volume.
+# The volume of a standalone broker. Clustered brokers keep only a cache, by default in an emptyDir volume.
 persistence:
+  # Gives each clustered broker a volume too. Set it if bucket.url is a PostgreSQL database: the brokers then
+  # notice if the database has lost acknowledged writes. An existing StatefulSet cannot gain a volume.
+  evidence: false
   size: 20Gi
   # Defaults to the default storage class.
   storageClass: ""
@@ -39,6 +42,12 @@ interBroker:
   # chart generates one. Set it if you deploy the output of `helm template`, as Argo CD does, because
   # each rendering generates a different password.
   existingSecret: ""
+  # The key of that Secret with which a broker logs in, and other keys whose passwords it accepts. They allow
+  # changing the password of a running cluster.
+  passwordKey: password
+  acceptedKeys: []
+  # Goes through 1, 2 and 3 to enable TLS in a running cluster, and then stays 3. Otherwise it stays 0.
+  tlsStep: 0
 
 tls:
   # A Secret with the keys tls.key and tls.crt, and for a cluster also ca.crt. If set, all Kafka listeners use TLS.

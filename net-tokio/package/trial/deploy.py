@@ -6,6 +6,7 @@ Usage: trial/deploy.py IMAGE.tar. Run it as root through trial/deploy, which ins
 import base64
 import json
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
@@ -238,6 +239,8 @@ def check_invalid_values_are_rejected() -> None:
         "bucket.journalUrl=postgres://shop@db/verdict": "requires bucket.url",
         "resources.limits=null": "schema",
         "replicas=3": "schema",
+        "interBroker.tlsStep=1": "requires tls.existingSecret",
+        "interBroker.acceptedKeys={next}": "require interBroker.existingSecret",
     }.items():
         command = ["helm", "template", str(CHART), f"--kube-version={KUBERNETES}", "--set", setting]
         result = subprocess.run(command, check=False, capture_output=True, text=True)
@@ -333,7 +336,43 @@ def check_postgres_configuration(image: Image) -> None:
     journal = "postgres://shop@db:5432/verdict"
     [config] = Release("fast", "--set", f"bucket.url=s3://verdict,bucket.journalUrl={journal}").all("ConfigMap")
     assert f"verdict.bucket.journal={journal}" in config["data"]["server.properties"].splitlines()
+    release = Release("small", "--set", f"bucket.url={journal},persistence.evidence=true")
+    assert [claim["metadata"]["name"] for claim in release.stateful_set["spec"]["volumeClaimTemplates"]] == ["data"]
     print("ok the compose file and the chart's values for PostgreSQL are valid")
+
+
+def inter_broker_settings(values: str) -> tuple[tuple[str, ...], set[tuple[str, ...]]]:
+    """Returns the listener, protocol, user and key with which a pod connects, and all that it accepts."""
+    release = Release("step", "--set", f"bucket.url=s3://verdict,interBroker.existingSecret=brokers,{values}")
+    [config] = release.all("ConfigMap")
+    lines = re.sub(r"\\\n *", "", config["data"]["server.properties"]).splitlines()
+    properties = dict(line.split("=", 1) for line in lines)
+    keys = {it["name"]: it["valueFrom"].get("secretKeyRef", {}).get("key") for it in release.container["env"]}
+    used: tuple[str, ...] = ()
+    accepted: set[tuple[str, ...]] = set()
+    for entry in properties["listener.security.protocol.map"].split(",")[1:]:
+        listener, protocol = entry.split(":")
+        jaas = properties[f"listener.name.{listener.lower()}.plain.sasl.jaas.config"]
+        users = re.findall(r'user_(\S+)="\$\{env:(\w+)', jaas)
+        accepted |= {(listener, protocol, user, keys[variable]) for user, variable in users}
+        if listener == properties["inter.broker.listener.name"]:
+            [(user, variable)] = re.findall(r'username="(\S+)" password="\$\{env:(\w+)', jaas)
+            used = (listener, protocol, user, keys[variable])
+    return used, accepted
+
+
+def check_rollout_steps() -> None:
+    """The pods of two consecutive steps of the manual must accept each other."""
+    start = "interBroker.tlsStep=0"
+    new_key = "interBroker.passwordKey=next"
+    password = [start, "interBroker.acceptedKeys={next}", new_key + ",interBroker.acceptedKeys={password}", new_key]
+    tls = [start, *(f"tls.existingSecret=tls,interBroker.tlsStep={step}" for step in (1, 2, 3))]
+    for steps, obsolete in ((password, "password"), (tls, "SASL_PLAINTEXT")):
+        settings = [inter_broker_settings(step) for step in steps]
+        for (old_used, old_accepted), (new_used, new_accepted) in zip(settings, settings[1:]):
+            assert {old_used, new_used} <= old_accepted & new_accepted, settings
+        assert not any(obsolete in accepted for accepted in settings[-1][1]), settings[-1]
+    print("ok the steps for a new password and for TLS keep the brokers connected")
 
 
 def main(path: str) -> None:
@@ -345,6 +384,7 @@ def main(path: str) -> None:
             check_compose_file("standalone.yaml", image, network)
             check_invalid_values_are_rejected()
             check_postgres_configuration(image)
+            check_rollout_steps()
             check_chart_defaults(image, network)
             check_chart_standalone(image, network, work)
             check_compose_file("cluster.yaml", image, network)

@@ -25,6 +25,34 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{ if .Values.sasl.existingSecret }}SASL_{{ end }}{{ if .Values.tls.existingSecret }}SSL{{ else }}PLAINTEXT{{ end }}
 {{- end }}
 
+{{/* Not empty if each pod has a PersistentVolumeClaim. */}}
+{{- define "verdict.hasClaim" -}}
+{{ if or (not .Values.bucket.url) .Values.persistence.evidence }}true{{ end }}
+{{- end }}
+
+{{/* The keys of the brokers' passwords, separated by spaces. A broker logs in with the first. */}}
+{{- define "verdict.passwordKeys" -}}
+{{ prepend (.Values.interBroker.acceptedKeys | default list) (.Values.interBroker.passwordKey | default "password") | uniq | join " " }}
+{{- end }}
+
+{{/* A user has one password, so each key has a user of its own. */}}
+{{- define "verdict.brokerUser" -}}
+verdict-broker{{ if ne . "password" }}-{{ . }}{{ end }}
+{{- end }}
+
+{{/* The listeners for other brokers, and the one that a broker connects to. Old and new pods always share one. */}}
+{{- define "verdict.brokerListeners" -}}
+{{- $step := int .Values.interBroker.tlsStep -}}
+used: {{ if ge $step 2 }}BROKERS_TLS{{ else }}BROKERS{{ end }}
+all:
+{{- if lt $step 3 }}
+  - {name: BROKERS, port: 9093, protocol: {{ if and .Values.tls.existingSecret (eq $step 0) }}SASL_SSL{{ else }}SASL_PLAINTEXT{{ end }}}
+{{- end }}
+{{- if gt $step 0 }}
+  - {name: BROKERS_TLS, port: 9094, protocol: SASL_SSL}
+{{- end }}
+{{- end }}
+
 {{/* Rejects combinations of values that would lose data or silently disable a security feature. */}}
 {{- define "verdict.validate" -}}
 {{- if and (gt (int .Values.replicaCount) 1) (not .Values.bucket.url) }}
@@ -36,14 +64,28 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- if and .Values.sasl.existingSecret (not .Values.sasl.users) }}
 {{- fail "sasl.existingSecret requires at least one name in sasl.users" }}
 {{- end }}
-{{- /* Kubernetes rejects this change of the StatefulSet, but only after Helm has updated the configuration. */}}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "verdict.fullname" .) }}
-{{- if eq (empty .spec.volumeClaimTemplates) (empty $.Values.bucket.url) }}
-{{- fail "an upgrade cannot set or unset bucket.url; install a new release instead" }}
+{{- if and .Values.interBroker.tlsStep (not .Values.tls.existingSecret) }}
+{{- fail "interBroker.tlsStep requires tls.existingSecret" }}
 {{- end }}
-{{- /* During a rolling update, one Service would lead to two clusters. */}}
+{{- if and (ne (include "verdict.passwordKeys" .) "password") (not .Values.interBroker.existingSecret) }}
+{{- fail "interBroker.passwordKey and interBroker.acceptedKeys require interBroker.existingSecret" }}
+{{- end }}
+{{- range include "verdict.passwordKeys" . | splitList " " }}
+{{- if has (include "verdict.brokerUser" .) $.Values.sasl.users }}
+{{- fail (print "sasl.users must not contain " (include "verdict.brokerUser" .) ", which is a name of the brokers") }}
+{{- end }}
+{{- end }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "verdict.fullname" .) }}
 {{- $config := lookup "v1" "ConfigMap" $.Release.Namespace .metadata.name | dig "data" "server.properties" "" }}
 {{- $line := regexFind "(?m)^verdict\\.bucket=.*$" $config }}
+{{- if and $config (ne (empty $line) (empty $.Values.bucket.url)) }}
+{{- fail "an upgrade cannot set or unset bucket.url; install a new release instead" }}
+{{- end }}
+{{- /* Kubernetes rejects this change of the StatefulSet, but only after Helm has updated the configuration. */}}
+{{- if ne (empty .spec.volumeClaimTemplates) (empty (include "verdict.hasClaim" $)) }}
+{{- fail "a StatefulSet cannot gain or lose a volume; to change persistence.evidence, first run kubectl delete statefulset --cascade=orphan" }}
+{{- end }}
+{{- /* During a rolling update, one Service would lead to two clusters. */}}
 {{- if and $.Values.bucket.url .spec.replicas $line (ne $line (print "verdict.bucket=" $.Values.bucket.url)) }}
 {{- fail "bucket.url cannot change while brokers run; scale the StatefulSet to 0 first" }}
 {{- end }}

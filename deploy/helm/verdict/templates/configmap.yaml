@@ -1,5 +1,7 @@
 {{- $host := printf "${env:POD_NAME}.%s" (include "verdict.domain" .) -}}
 {{- $plain := "org.apache.kafka.common.security.plain.PlainLoginModule required" -}}
+{{- $brokers := include "verdict.brokerListeners" . | fromYaml -}}
+{{- $keys := include "verdict.passwordKeys" . | splitList " " -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -22,16 +24,22 @@ data:
     {{- with .Values.bucket.journalUrl }}
     verdict.bucket.journal={{ . }}
     {{- end }}
-    listeners=CLIENTS://:9092,BROKERS://:9093
-    advertised.listeners=CLIENTS://{{ $host }}:9092,BROKERS://{{ $host }}:9093
-    listener.security.protocol.map=CLIENTS:{{ include "verdict.clientProtocol" . }},\
-        BROKERS:{{ if .Values.tls.existingSecret }}SASL_SSL{{ else }}SASL_PLAINTEXT{{ end }}
-    inter.broker.listener.name=BROKERS
+    listeners=CLIENTS://:9092{{ range $brokers.all }},{{ .name }}://:{{ .port }}{{ end }}
+    advertised.listeners=CLIENTS://{{ $host }}:9092{{ range $brokers.all }},{{ .name }}://{{ $host }}:{{ .port }}{{ end }}
+    listener.security.protocol.map=CLIENTS:{{ include "verdict.clientProtocol" . }}
+        {{- range $brokers.all }},\
+        {{ .name }}:{{ .protocol }}
+        {{- end }}
+    inter.broker.listener.name={{ $brokers.used }}
     sasl.mechanism.inter.broker.protocol=PLAIN
-    listener.name.brokers.sasl.enabled.mechanisms=PLAIN
-    listener.name.brokers.plain.sasl.jaas.config={{ $plain }} \
-        username="verdict-broker" password="${env:INTER_BROKER_PASSWORD}" \
-        user_verdict-broker="${env:INTER_BROKER_PASSWORD}";
+    {{- range $brokers.all }}
+    listener.name.{{ lower .name }}.sasl.enabled.mechanisms=PLAIN
+    listener.name.{{ lower .name }}.plain.sasl.jaas.config={{ $plain }} \
+        username="{{ include "verdict.brokerUser" (first $keys) }}" password="${env:INTER_BROKER_PASSWORD}"
+        {{- range $index, $key := $keys }} \
+        user_{{ include "verdict.brokerUser" $key }}="${env:INTER_BROKER_PASSWORD{{ with $index }}_{{ . }}{{ end }}}"
+        {{- end }};
+    {{- end }}
     {{- else }}
     listeners=CLIENTS://:9092
     advertised.listeners=CLIENTS://{{ $host }}:9092
@@ -60,7 +68,7 @@ data:
     {{- end }}
     {{- with .Values.sasl.superUsers }}
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
-    super.users=User:{{ join ";User:" . }}{{ if $.Values.bucket.url }};User:verdict-broker{{ end }}
+    super.users=User:{{ join ";User:" . }}{{ if $.Values.bucket.url }}{{ range $keys }};User:{{ include "verdict.brokerUser" . }}{{ end }}{{ end }}
     {{- end }}
     {{- /* Helm reads every number as a float. toJson prints it without an exponent. */}}
     {{- range $name, $value := .Values.config }}

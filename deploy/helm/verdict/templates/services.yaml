@@ -24,6 +24,9 @@ spec:
   ports:
     - {name: clients, port: 9092, targetPort: clients}
     {{- if .Values.bucket.url }}
-    - {name: brokers, port: 9093, targetPort: brokers}
+    {{- range (include "verdict.brokerListeners" . | fromYaml).all }}
+    {{- $name := lower .name | replace "_" "-" }}
+    - {name: {{ $name }}, port: {{ .port }}, targetPort: {{ $name }}}
+    {{- end }}
     {{- end }}
     - {name: http, port: 9404, targetPort: http}

@@ -71,11 +71,13 @@ spec:
                 fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
             {{- end }}
             {{- if .Values.bucket.url }}
-            - name: INTER_BROKER_PASSWORD
+            {{- range $index, $key := include "verdict.passwordKeys" . | splitList " " }}
+            - name: INTER_BROKER_PASSWORD{{ with $index }}_{{ . }}{{ end }}
               valueFrom:
                 secretKeyRef:
-                  name: {{ .Values.interBroker.existingSecret | default (printf "%s-inter-broker" $name) | quote }}
-                  key: password
+                  name: {{ $.Values.interBroker.existingSecret | default (printf "%s-inter-broker" $name) | quote }}
+                  key: {{ $key | quote }}
+            {{- end }}
             {{- end }}
             {{- range $index, $user := .Values.sasl.users }}
             - name: SASL_PASSWORD_{{ $index }}
@@ -92,7 +94,9 @@ spec:
           ports:
             - {name: clients, containerPort: 9092}
             {{- if .Values.bucket.url }}
-            - {name: brokers, containerPort: 9093}
+            {{- range (include "verdict.brokerListeners" . | fromYaml).all }}
+            - {name: {{ lower .name | replace "_" "-" }}, containerPort: {{ .port }}}
+            {{- end }}
             {{- end }}
             - {name: http, containerPort: 9404}
           # /live succeeds during recovery and while the bucket is unreachable. A restart would help with neither.
@@ -113,7 +117,7 @@ spec:
             timeoutSeconds: 6
             failureThreshold: 2
           {{- $cache := dict }}
-          {{- if and .Values.bucket.url (not (dig "limits" "ephemeral-storage" "" .Values.resources)) }}
+          {{- if and (not (include "verdict.hasClaim" .)) (not (dig "limits" "ephemeral-storage" "" .Values.resources)) }}
           {{- $cache = dict "requests" (dict "ephemeral-storage" "5Gi") }}
           {{- end }}
           resources: {{- merge (deepCopy .Values.resources) $cache | toYaml | nindent 12 }}
@@ -136,12 +140,12 @@ spec:
         - name: tls
           secret: {secretName: {{ . | quote }}}
         {{- end }}
-        {{- if .Values.bucket.url }}
+        {{- if not (include "verdict.hasClaim" .) }}
         - name: data
           emptyDir: {}
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
-  {{- if not .Values.bucket.url }}
+  {{- if include "verdict.hasClaim" . }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -125,6 +125,7 @@ pub struct Health {
     /// One bit for each [`HealthProblem`].
     problems: u16,
     pub(crate) is_ready: bool,
+    pub(crate) is_drained: bool,
 }
 
 impl Health {
@@ -151,6 +152,13 @@ impl Health {
     #[must_use]
     pub const fn is_ready(self) -> bool {
         self.is_ready
+    }
+
+    /// Returns whether an operator wants this clustered broker to lead no partitions.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_drained(self) -> bool {
+        self.is_drained
     }
 
     /// Returns `false` if only a restart can cure the broker.

@@ -208,11 +208,11 @@ def pooler(server: Server, mode: str, settings: str = "") -> Iterator[Server]:
 class Broker(BrokerProcess):
     """A broker whose output goes to a file in `work`."""
 
-    def __init__(self, binary: str, work: Path, bucket: str, *options: str) -> None:
+    def __init__(self, binary: str, work: Path, bucket: str, *options: str, node: int = 1) -> None:
         self.address = f"127.0.0.1:{free_port()}"
         self.http = f"127.0.0.1:{free_port()}"
         command = [binary, "serve", "--bucket", bucket, "--listen", self.address, "--data", str(work / "cache")]
-        command += ["--node-id", "1", "-o", f"verdict.http.listen={self.http}", *options]
+        command += ["--node-id", str(node), "-o", f"verdict.http.listen={self.http}", *options]
         super().__init__(command, work / f"broker-{self.address}.log", ENVIRONMENT)
 
     def __exit__(self, error_type: object, *_: object) -> None:

@@ -223,6 +223,52 @@ class Tests:
             primary.restore(dump)
             output = self.run("check", "--bucket", main, succeeds=False, VERDICT_BUCKET_JOURNAL=url(primary))
             assert "has lost acknowledged writes" in output
+            assert primary.sql("SELECT count(*) FROM verdict_data_loss") == "0", "a tool has recorded a loss"
+
+    def test_evidence_from_a_copy_does_not_stop_the_original(self) -> None:
+        with pair(is_synchronous=False) as (production, staging):
+            main, staging_main = str(self.work / "main"), str(self.work / "staging")
+            journal = f"verdict.bucket.journal={url(production)}"
+            with self.broker(main, "-o", journal) as broker:
+                broker.wait_for()
+                broker.stop()
+            staging.recreate()
+            staging.restore(production.dump())
+            shutil.copytree(main, staging_main)
+            with self.broker(staging_main, "-o", f"verdict.bucket.journal={url(staging)}") as broker:
+                broker.wait_for()
+                broker.stop()
+            with self.broker(staging_main, "-o", journal) as broker:
+                broker.assert_fails("another copy of the database")
+            assert production.sql("SELECT count(*) FROM verdict_data_loss") == "0"
+
+    def test_broker_joins_only_on_the_database_of_the_live_brokers(self) -> None:
+        with pair(is_synchronous=False) as (original, copy):
+            copy.recreate()
+
+            def broker(node: int, server: Server) -> Broker:
+                work = self.work / f"node-{node}"
+                work.mkdir(exist_ok=True)
+                options = ["-o", f"verdict.bucket.journal={url(server)}"]
+                return Broker(self.binary, work, str(self.work / "main"), *options, node=node)
+
+            with broker(1, original) as first:
+                first.wait_for()
+                self.write(first, "before")
+                copy.restore(original.dump())
+                with broker(2, copy) as second:
+                    second.assert_fails("another copy of the")
+                self.write(first, "after")
+                with broker(3, original) as third:
+                    third.wait_for()
+                    self.assert_contains(third, ["before", "after"])
+
+    def test_sigterm_ends_a_broker_whose_database_is_down(self) -> None:
+        with pair(is_synchronous=False) as (primary, _):
+            primary.kill()
+            with self.broker(url(primary)) as broker:
+                broker.wait_for("retrying")
+                broker.stop()
 
     def test_health_follows_the_standby(self) -> None:
         with pair() as (primary, standby):

@@ -11,6 +11,7 @@ use kacrab_protocol::RawTaggedField;
 use verdict_collections::{ChunkMap, IndirectSort};
 
 use crate::audit::ClientIdentity;
+use crate::cluster::peer_protocol::REPORTS_TAG;
 use crate::codec::{RecordReader, put_compact_string};
 use crate::types::{ProducerEpoch, ProducerId};
 
@@ -25,8 +26,6 @@ const SERIES_MIN: i64 = 3;
 const SAMPLE_BYTES: u64 = 256 << 10;
 const WRITERS_MAX: usize = 5;
 const REPORTED_MS: i64 = 24 * 3_600_000;
-/// The tagged field of ListTransactions that asks for the reports, and has them in the response.
-const REPORTS_TAG: u32 = 10_200;
 
 pub(super) fn shortened(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]

@@ -30,8 +30,8 @@ use super::txn::add_partitions;
 use super::txn::describe_producers;
 use super::txn::txn_offsets;
 use super::txn::write_txn_markers;
-use crate::cluster::follower_protocol::FollowerRequest;
 use crate::cluster::peer_ping;
+use crate::cluster::peer_protocol::PeerMessage;
 use crate::error::ErrorCode;
 use crate::io::ConnId;
 use crate::mark;
@@ -114,9 +114,12 @@ fn run_handler(broker: &mut ApiBroker, context: RequestContext, request: Request
     match request {
         Request::Produce(request) => produce::handle(broker, context, request),
         Request::Fetch(request) => fetch::handle(broker, context, request),
-        Request::ListOffsets(request) => match FollowerRequest::from_request(&request) {
-            Some(request) => fetch::locate::handle(broker, &context, request),
-            None => list_offsets::handle(broker, context, request),
+        Request::ListOffsets(request) => match PeerMessage::decode(&request) {
+            Some(PeerMessage::Follower(request)) => {
+                fetch::locate::handle(broker, &context, request)
+            }
+            // The node has already taken the pings of authorized brokers.
+            Some(PeerMessage::Ping(_)) | None => list_offsets::handle(broker, context, request),
         },
         Request::DeleteRecords(request) => delete_records::handle(broker, context, request),
         Request::ApiVersions(request) => api_versions::handle(broker, &context, &request),

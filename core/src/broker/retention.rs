@@ -11,6 +11,7 @@ use core::ops::Bound;
 use super::{Broker, BrokerTimer, BrokerTimerQueue, OnPersisted};
 use crate::config::BrokerConfig;
 use crate::mark;
+use crate::metadata::retention_pause::RetentionPause;
 use crate::partition::Partition;
 use crate::time::Now;
 use crate::types::{PartitionId, SHARE_GROUP_STATE_TOPIC};
@@ -19,6 +20,7 @@ use crate::types::{PartitionId, SHARE_GROUP_STATE_TOPIC};
 const LOGS_PER_TICK: usize = 500;
 /// The delay between ticks of one retention pass, in ms.
 const PAUSE_MS: u64 = 10;
+const FIRST_START_PAUSE_MS: i64 = 24 * 3_600_000;
 
 impl<A> Broker<A> {
     /// Enforces retention on the next logs that sort after `after`.
@@ -42,6 +44,7 @@ impl<A> Broker<A> {
         if checked == logs_max {
             self.timers.set(self.now.at.after_ms(PAUSE_MS), BrokerTimer::Retention(last));
         } else {
+            self.update_retention_pause();
             self.snapshot.erase_obsolete_secrets(self.now, self.mode, &mut self.timers);
             self.store.erase_journal_if_due(self.now.at);
             self.timers.schedule_retention(self.now, &self.config);
@@ -82,10 +85,48 @@ tracing::warn!(topic, offsets, "retention will delete these records when verdict
         }
     }
 
+    /// Returns `verdict.retention.pause.ms`, which replaces the cluster's pause on this broker.
+    fn configured_pause_ms(&self) -> Option<u32> {
+        self.config.given_others.get("verdict.retention.pause.ms")?.trim().parse().ok()
+    }
+
     pub(super) fn is_retention_paused(&mut self) -> bool {
-        let pause = self.config.given_others.get("verdict.retention.pause.ms");
-        let Some(ms) = pause.and_then(|ms| ms.trim().parse::<u32>().ok()) else { return false };
+        let Some(ms) = self.configured_pause_ms() else {
+            return self.meta.retention_pause.applies_at(self.now.wall_ms);
+        };
         self.now.at < *self.retention_paused_until.get_or_insert(self.now.at.after_ms(ms.into()))
+    }
+
+    /// Reports the cluster's pause of retention when the broker starts.
+    pub(super) fn report_retention_pause(&mut self) {
+        let left_ms = match self.meta.retention_pause {
+            RetentionPause::None => 0,
+            RetentionPause::Requested => FIRST_START_PAUSE_MS,
+            RetentionPause::Until(end_ms) => end_ms.saturating_sub(self.now.wall_ms),
+        };
+        if left_ms > 0 && self.configured_pause_ms().is_none() {
+            tracing::warn!(
+                "the data was migrated or restored, so retention is paused for {} more minutes; verdict.retention.pause.ms=0 ends that",
+                left_ms / 60_000
+            );
+        }
+        self.update_retention_pause();
+    }
+
+    /// Starts or ends the cluster's pause. Each pass repeats this, because another broker's change may win.
+    fn update_retention_pause(&mut self) {
+        let stored = self.meta.retention_pause;
+        let next = if self.configured_pause_ms() == Some(0) {
+            RetentionPause::None
+        } else if stored == RetentionPause::Requested {
+            RetentionPause::Until(self.now.wall_ms.saturating_add(FIRST_START_PAUSE_MS))
+        } else {
+            stored
+        };
+        if next != stored {
+            // Only a standalone broker can reject the append, and it stores no pause.
+            let _ = self.append_metadata(Vec::from([next.record()]), Origin::Broker);
+        }
     }
 
     /// Logs new log start offsets before they are written, so that no crash leaves a deletion without its event.

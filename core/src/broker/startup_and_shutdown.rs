@@ -245,6 +245,7 @@ impl<A> Broker<A> {
         } else {
             self.create_declared_topics();
         }
+        self.report_retention_pause();
         self.timers.start_expiry(self.now, self.mode, &self.config);
         self.timers.start_scrubber(self.now, self.mode, &self.config);
         self.cleaner.schedule(false, self.now, &self.config, &mut self.timers);

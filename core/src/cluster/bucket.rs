@@ -119,6 +119,13 @@ impl BucketOp {
         !matches!(self, Self::List { .. }) && Self::is_journal_key(self.key())
     }
 
+    /// Returns whether the operation goes to the journal bucket, if the cluster has one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_for_journal_bucket(&self) -> bool {
+        self.is_in_journal() || self.key().starts_with(super::keys::JOURNAL_PROBES)
+    }
+
     /// Returns the prefixes of the checkpoints and of the journal, if this is a LIST of all objects
     /// of a broker. A node does not need the journal keys up to [`BucketOp::journal_list_start`] in
     /// its result. They have been deleted, but many stores would still have to scan them.

@@ -12,6 +12,7 @@ use kacrab_protocol::generated::{ListOffsetsRequestData, ListOffsetsResponseData
 use kacrab_protocol::tagged::RawTaggedField;
 
 use super::NodeId;
+use super::peer_protocol::FOLLOWER_TAG;
 use crate::codec::{
     RecordDecodeError, RecordReader, put_compact_length, put_compact_string, put_uvarint,
 };
@@ -24,7 +25,6 @@ use verdict_io::FilePath;
 pub(crate) const VERSION: i16 = 7;
 /// The maximum number of queries in one request.
 pub(crate) const QUERIES_MAX: usize = 512;
-const TAG: u32 = 10_001;
 /// A limit on positions and sizes, so that sums of them cannot overflow.
 const POSITION_MAX: u64 = 1 << 48;
 
@@ -142,13 +142,16 @@ impl FollowerRequest {
     pub(crate) fn to_request(&self, from: NodeId) -> Request {
         Request::ListOffsets(ListOffsetsRequestData {
             replica_id: from,
-            _unknown_tagged_fields: alloc::vec![RawTaggedField { tag: TAG, data: self.encode() }],
+            _unknown_tagged_fields: alloc::vec![RawTaggedField {
+                tag: FOLLOWER_TAG,
+                data: self.encode()
+            }],
             ..Default::default()
         })
     }
 
     /// Returns the message of a ListOffsets request, if it has a valid one.
-    pub(crate) fn from_request(request: &ListOffsetsRequestData) -> Option<Self> {
+    pub(super) fn from_request(request: &ListOffsetsRequestData) -> Option<Self> {
         Self::decode(field(&request._unknown_tagged_fields)?).ok()
     }
 
@@ -201,7 +204,10 @@ impl FollowerRequest {
 impl FollowerResponse {
     pub(crate) fn to_response(&self) -> Response {
         Response::ListOffsets(ListOffsetsResponseData {
-            _unknown_tagged_fields: alloc::vec![RawTaggedField { tag: TAG, data: self.encode() }],
+            _unknown_tagged_fields: alloc::vec![RawTaggedField {
+                tag: FOLLOWER_TAG,
+                data: self.encode()
+            }],
             ..Default::default()
         })
     }
@@ -238,7 +244,7 @@ impl FollowerResponse {
 }
 
 fn field(fields: &[RawTaggedField]) -> Option<&[u8]> {
-    fields.iter().find(|field| field.tag == TAG).map(|field| &field.data[..])
+    fields.iter().find(|field| field.tag == FOLLOWER_TAG).map(|field| &field.data[..])
 }
 
 fn put_array<T>(out: &mut BytesMut, items: &[T], put: impl Fn(&mut BytesMut, &T)) {

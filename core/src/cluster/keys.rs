@@ -40,6 +40,10 @@ pub(super) const SNAPSHOTS: &str = "snapshots";
 pub(super) const BUNDLES: &str = "volumes";
 /// The key prefix of the objects with which starting brokers test conditional PUTs.
 pub const PROBES: &str = "probes";
+/// The start of the keys with which a joining broker tests the journal bucket. They are stored there.
+pub(super) const JOURNAL_PROBES: &str = "probes/journal-";
+/// The key of the object that `verdict retire` creates.
+pub const RETIRED_KEY: &str = "verdict-retired";
 /// The key prefix of the objects that a repair has replaced. Brokers do not access them.
 pub(super) const QUARANTINE: &str = "quarantine";
 

@@ -32,6 +32,7 @@ pub mod migration;
 mod observer;
 pub(crate) mod peer_identity;
 pub(crate) mod peer_ping;
+pub(crate) mod peer_protocol;
 mod retry_queue;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -46,6 +47,8 @@ pub use self::bucket::{
 };
 pub use self::bucket_queue::{BucketAction, BucketQueue, ObjectVersion, RequestCause};
 pub use self::keys::PROBES;
+#[doc(hidden)]
+pub use self::keys::RETIRED_KEY;
 pub(crate) use self::logs::log_state::LogStateSnapshot;
 pub use self::membership::probe::{ConditionalPutProbe, ProbeResult};
 pub(crate) use self::membership::{BrokerView, Membership, MembershipConfig, MembershipOutput};

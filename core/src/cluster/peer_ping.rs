@@ -43,10 +43,8 @@ pub(crate) struct Ping {
 }
 
 /// Returns the content of a request if it is a ping.
-pub(crate) fn read(request: &Request) -> Option<Ping> {
-    let Request::ListOffsets(ListOffsetsRequestData { replica_id: from @ 0.., topics, .. }) =
-        request
-    else {
+pub(super) fn read(request: &ListOffsetsRequestData) -> Option<Ping> {
+    let ListOffsetsRequestData { replica_id: from @ 0.., topics, .. } = request else {
         return None;
     };
     let topic = topics.first().filter(|topic| topic.name.as_str() == METADATA_TOPIC)?;

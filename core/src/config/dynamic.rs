@@ -132,13 +132,17 @@ pub fn dynamic_without_effect() -> impl Iterator<Item = &'static str> {
 pub fn is_dynamic(name: &str) -> bool {
     DYNAMIC.binary_search(&name).is_ok()
         || name == CORDONED_LOG_DIRS
-        || EXPIRATIONS.contains(&name)
-        || STATE_LIMITS.contains(&name)
+        || is_dynamic_since_format_4(name)
         || DYNAMIC_WITHOUT_EFFECT.binary_search(&name).is_ok()
         || strip_listener_prefix(name).is_some_and(|unprefixed| {
             is_dynamic_per_listener(unprefixed)
                 || PER_MECHANISM_KEYS.iter().any(|known| has_key_suffix(unprefixed, known))
         })
+}
+
+/// Returns whether releases up to 0.2.0 ignore a dynamic value of a property.
+pub(crate) fn is_dynamic_since_format_4(name: &str) -> bool {
+    EXPIRATIONS.contains(&name) || STATE_LIMITS.contains(&name)
 }
 
 /// Returns whether DescribeConfigs reports a property as writable because it can be changed with a

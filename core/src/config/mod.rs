@@ -40,7 +40,7 @@ pub use self::describe_only::{
 };
 pub(crate) use self::dynamic::{
     CORDONED_LOG_DIRS, check_names, check_value, find_describe_only, is_dynamic_per_listener,
-    strip_listener_prefix,
+    is_dynamic_since_format_4, strip_listener_prefix,
 };
 pub use self::dynamic::{DYNAMIC, dynamic_without_effect, is_dynamic};
 pub use self::file::{PropertyEntry, decode, entries, load, split};

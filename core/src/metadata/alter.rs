@@ -14,6 +14,7 @@ use bytes::Bytes;
 
 use super::create::{PARTITIONS_PER_REQUEST_MAX, validate_topic_configs};
 use super::records::MetadataRecord;
+use super::topic_configs::DELETION_PROTECTION;
 use super::topic_configs::topic_config;
 use super::{MetadataError, MetadataImage, RESOURCE_TYPE_BROKER, RESOURCE_TYPE_TOPIC};
 use crate::config::PROPERTIES;
@@ -77,11 +78,12 @@ impl MetadataImage {
             apply(&mut after, op, list)?;
         }
         validate_topic_configs(&after)?;
-        topic?;
+        self.check_new_values(&topic?.configs, &after)?;
         Ok(config_records(RESOURCE_TYPE_TOPIC, name, &after, ops.iter().map(|op| &*op.name)))
     }
 
-    /// Returns the records that replace all config overrides of a topic.
+    /// Returns the records that replace all config overrides of a topic, except for its deletion
+    /// protection if `values` omits that.
     ///
     /// # Errors
     /// See [`MetadataImage::plan_alter_topic`].
@@ -90,9 +92,14 @@ impl MetadataImage {
         name: &str,
         values: &[(String, String)],
     ) -> Result<Vec<Bytes>, MetadataError> {
-        let after: ConfigMap = to_config_map(values);
+        let mut after: ConfigMap = to_config_map(values);
         validate_topic_configs(&after)?;
         let topic = self.topic(name).ok_or(MetadataError::UnknownTopic)?;
+        self.check_new_values(&topic.configs, &after)?;
+        // A tool that knows only Kafka's configs must not end the protection by omitting it.
+        if let Some(value) = topic.configs.get(DELETION_PROTECTION.name) {
+            after.entry(DELETION_PROTECTION.name.into()).or_insert_with(|| value.clone());
+        }
         let touched = topic.configs.keys().chain(after.keys()).map(|name| &**name);
         Ok(config_records(RESOURCE_TYPE_TOPIC, name, &after, touched))
     }
@@ -129,6 +136,11 @@ impl MetadataImage {
         let touched =
             self.dynamic_configs_for(resource).keys().chain(after.keys()).map(|name| &**name);
         (config_records(RESOURCE_TYPE_BROKER, resource, &after, touched), after)
+    }
+
+    fn check_new_values(&self, before: &ConfigMap, after: &ConfigMap) -> Result<(), MetadataError> {
+        let mut new = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
+        new.try_for_each(|(name, value)| self.check_all_brokers_apply(name, value))
     }
 
     fn dynamic_configs_for(&self, resource: &str) -> &ConfigMap {

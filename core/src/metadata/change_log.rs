@@ -1,10 +1,12 @@
 //! Logs the metadata changes that an operator may want to look up later.
 
 use super::records::MetadataRecord;
+use super::retention_pause::PAUSE_CONFIG;
 use super::{MetadataImage, RESOURCE_TYPE_BROKER, RESOURCE_TYPE_GROUP, RESOURCE_TYPE_TOPIC};
 use crate::access::{AccessRecord, Acl, DelegationToken};
 use crate::audit::Origin;
 use crate::audit::audit;
+use crate::config::CORDONED_LOG_DIRS;
 use crate::config::PROPERTIES;
 use crate::quota::QuotaLimit;
 use alloc::vec::Vec;
@@ -37,6 +39,7 @@ impl MetadataImage {
                 };
                 // The other broker configs include passwords and keys.
                 let is_public = kind != "broker"
+                    || [PAUSE_CONFIG, CORDONED_LOG_DIRS].contains(&&*name)
                     || PROPERTIES.iter().any(|it| it.name == &*name && it.kind != "password");
                 let former = self.dynamic_value(resource_type, &resource, &name);
                 let [former, value] = [former, value.as_deref()].map(|value| {

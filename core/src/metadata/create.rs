@@ -179,6 +179,7 @@ impl MetadataImage {
             return Err(MetadataError::NameCollision(other));
         }
         let configs = check_configs(&spec.configs)?;
+        configs.iter().try_for_each(|(name, value)| self.check_all_brokers_apply(name, value))?;
         let partitions = self.check_counts(spec)?;
         let assigned: ChunkMap<_, _> =
             spec.assignments.iter().map(|(index, nodes)| (*index, nodes[0])).collect();

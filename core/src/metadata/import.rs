@@ -13,10 +13,12 @@ use bytes::Bytes;
 use super::assignment::PARTITION_CHANGE;
 use super::records::{MetadataRecord, PartitionRecord, RegisterBrokerRecord};
 use super::recreated_topics::RecreatedTopics;
+use super::retention_pause::PAUSE_CONFIG;
 use super::{CLUSTER_ID_CONFIG, RESOURCE_TYPE_BROKER, RESOURCE_TYPE_TOPIC, SUPPORTED_FEATURES};
 use crate::access::AccessRecord;
 use crate::batch::BatchBuilder;
 use crate::codec::{RecordDecodeError, RecordReader};
+use crate::config::CORDONED_LOG_DIRS;
 use crate::types::{ProducerId, TopicId, TopicName};
 
 /// The maximum size of a batch of metadata records. Kafka's controller accepts eight times as much.
@@ -271,7 +273,8 @@ impl KafkaMetadata {
             &cluster_id,
         ));
         for ((resource_type, resource, name), value) in &self.configs {
-            if &**name != CLUSTER_ID_CONFIG {
+            // A drain and a pause of retention concern the brokers that the data is leaving.
+            if ![CLUSTER_ID_CONFIG, CORDONED_LOG_DIRS, PAUSE_CONFIG].contains(&&**name) {
                 records.push(config(*resource_type, resource, name, value));
             }
         }

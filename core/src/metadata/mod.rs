@@ -27,10 +27,12 @@ mod group_configs;
 pub mod import;
 mod listener_configs;
 mod live_records;
+mod older_brokers;
 pub(crate) mod protection;
 pub mod records;
 mod recreated_topics;
 mod replication;
+pub(crate) mod retention_pause;
 mod synonyms;
 #[cfg(test)]
 mod tests;
@@ -63,9 +65,11 @@ pub use self::listener_configs::ListenerConfigEntry;
 pub(crate) use self::live_records::{
     LiveRecords, LogRecord, may_concern_secret, removal_of_secret, starts_snapshot,
 };
+pub(crate) use self::older_brokers::OldestBroker;
 use self::records::MetadataRecord;
 use self::recreated_topics::RecreatedTopics;
 pub(crate) use self::replication::{DefaultReplicationFactors, changes_leader_rack};
+use self::retention_pause::{PAUSE_CONFIG, RetentionPause};
 pub(crate) use self::synonyms::fallback_values;
 pub use self::topic_configs::{
     EffectiveTopicConfig, TOPIC_CONFIGS, TopicConfigDef, TopicConfigType,
@@ -251,6 +255,9 @@ pub struct MetadataImage {
     /// The exclusive end of the last planned block. Never decreases.
     next_planned_producer_id: ProducerId,
     recreated_topics: RecreatedTopics,
+    pub(crate) retention_pause: RetentionPause,
+    /// `None` on a standalone node.
+    pub(crate) oldest_broker: Option<OldestBroker>,
 }
 
 /// Sets or removes a config of a resource. A resource with no configs left is removed from the map.
@@ -301,6 +308,8 @@ impl MetadataImage {
             deleting: ChunkSet::new(),
             reserving: ChunkMap::new(),
             next_planned_producer_id: 0,
+            retention_pause: RetentionPause::None,
+            oldest_broker: None,
             recreated_topics: RecreatedTopics::new(),
         }
     }
@@ -412,6 +421,10 @@ impl MetadataImage {
     ) -> MetadataChange {
         if resource_type == RESOURCE_TYPE_BROKER && &*name == CLUSTER_ID_CONFIG {
             self.cluster_id = value;
+            return MetadataChange::Other;
+        }
+        if resource_type == RESOURCE_TYPE_BROKER && &*name == PAUSE_CONFIG {
+            self.retention_pause = RetentionPause::decode(value.as_deref());
             return MetadataChange::Other;
         }
         let (configs, change) = match resource_type {

@@ -12,8 +12,7 @@ use super::backup::{ReportFormat, location, summary, to_json};
 use super::progress_bar::ProgressBar;
 use super::{CliError, EXIT_FAILURE};
 
-const BUCKET_NOTICE: &str = "retention deletes old records 30 s after the brokers start, unless all have \
-    -o verdict.retention.pause.ms=86400000; if this bucket replaces another, run `verdict retire` on that one";
+const BUCKET_NOTICE: &str = "if this bucket replaces another, run `verdict retire` on that one";
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("action").required(true)))]
@@ -47,11 +46,11 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
     if list {
         return print_list(&store, output);
     }
-    let notice = if data.is_some() {
-        Some(FIRST_START_NOTICE)
-    } else {
-        bucket.as_ref().map(|_| BUCKET_NOTICE)
-    };
+    let mut notices = Vec::new();
+    if data.is_some() || bucket.is_some() {
+        notices.push(FIRST_START_NOTICE);
+    }
+    notices.extend(bucket.as_ref().map(|_| BUCKET_NOTICE));
     let (verb, backup) = match location(data, bucket) {
         Some(destination) => (
             "restored",
@@ -62,7 +61,7 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
         }
     };
     output.print(&format!("{verb} {}\n", summary(&backup)), &to_json(&backup));
-    if let Some(notice) = notice {
+    for notice in notices {
         // If stderr is closed, there is nowhere to write the notice.
         let _ = writeln!(std::io::stderr(), "note: {notice}");
     }

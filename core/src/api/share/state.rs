@@ -16,6 +16,7 @@ use crate::api::context::RequestContext;
 use crate::api::delayed_request_state::DelayedRequest;
 use crate::api::error_response::reject;
 use crate::api::state::ApiBroker;
+use crate::cluster::peer_protocol::{CREATE_TAG, CREATED_TAG};
 use crate::codec::STRING_BYTES_MAX;
 use crate::error::ErrorCode;
 use crate::share::{
@@ -23,14 +24,6 @@ use crate::share::{
 };
 use crate::types::PartitionId;
 use crate::wire::{self, Request, Response};
-
-/// The tagged field that makes a partition of InitializeShareGroupState a
-/// [`StateOperation::Create`]. Kafka and earlier releases ignore it.
-const CREATE_TAG: u32 = 10_002;
-/// The tagged field of a partition that holds [`ShareState::created_ms`], in a ReadShareGroupState
-/// response and a WriteShareGroupState request. An empty one in a ReadShareGroupState request asks for it.
-/// Kafka and earlier releases ignore it.
-const CREATED_TAG: u32 = 10_003;
 
 fn created_field(created_ms: i64) -> RawTaggedField {
     RawTaggedField { tag: CREATED_TAG, data: created_ms.to_be_bytes().to_vec().into() }

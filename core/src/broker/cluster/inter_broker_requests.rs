@@ -14,6 +14,7 @@ use kacrab_protocol::tagged::RawTaggedField;
 use verdict_collections::ChunkMap;
 
 use crate::broker::VerifyRequest;
+use crate::cluster::peer_protocol::{LEADER_EPOCH_TAG, ORIGIN_TAG, REPLICA_TAG, TOPIC_ID_TAG};
 use crate::metadata::MetadataImage;
 use crate::txn::MarkerToken;
 use crate::types::{TopicId, TopicPartition, TxnDecision, TxnMarker};
@@ -22,18 +23,6 @@ use crate::types::{TopicId, TopicPartition, TxnDecision, TxnMarker};
 pub(super) const MARKERS_V2: i16 = 2;
 /// The WriteTxnMarkers version for brokers that do not support v2.
 pub(super) const MARKERS_V1: i16 = 1;
-
-/// The tagged field of an AddPartitionsToTxn topic that has the leader's id for it. Kafka's schema
-/// has only the name, so Kafka and earlier releases ignore the field.
-const TOPIC_ID_TAG: u32 = 10_000;
-
-/// The tagged field of WriteTxnMarkers that has a [`MarkerOrigin`].
-const ORIGIN_TAG: u32 = 10_000;
-/// The tagged field of a marker that has the leader epoch of its partition, as the coordinator knew it.
-const LEADER_EPOCH_TAG: u32 = 10_000;
-
-/// The empty tagged field of a DescribeProducers request that a replica sends to the leader.
-const REPLICA_TAG: u32 = 10_000;
 
 pub(crate) fn replica_field() -> RawTaggedField {
     RawTaggedField { tag: REPLICA_TAG, data: bytes::Bytes::new() }

@@ -119,6 +119,7 @@ impl<A> Broker<A> {
             MembershipEvent::Assigned(id, nodes) => {
                 self.cluster.placement.assign(id, nodes);
             }
+            MembershipEvent::OldestBroker(oldest) => self.meta.oldest_broker = oldest,
             MembershipEvent::Racks(racks) => self.cluster.placement.set_racks(racks),
             MembershipEvent::BatchesLocated(locations) => {
                 self.cluster.locations.insert(locations, &self.config, &self.cluster.placement);

@@ -1,4 +1,4 @@
-//! Ends the incarnations that were live when a backup was taken.
+//! Ends the incarnations that were live when a backup was taken, and pauses retention in the copy.
 //!
 //! Their processes may still be serving the original bucket. If they stayed live in the copy, its
 //! brokers would send them requests and clients until their leases expired.
@@ -19,6 +19,7 @@ use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::metadata::snapshot;
+use crate::metadata::retention_pause::RetentionPause;
 
 /// Returns the seals and the metadata object to add to a copy that consists of the objects
 /// `restored`. They depend only on the arguments, so that an interrupted restore can be repeated.
@@ -45,13 +46,13 @@ pub(crate) fn end_incarnations(
         }
         entries.push(MetadataEntry::End { incarnation, end });
     }
-    if !entries.is_empty() {
-        let nonce = evidence::with_number(nonce, state.next());
-        let header = ObjectHeader { kind: BucketObjectKind::Metadata, writer, nonce };
-        let data = envelope::pack(header, Vec::from([entry::encode(&entries)]));
-        objects.push(NewObject { key: keys::metadata(state.next()), data: data.clone() });
-        objects.push(NewObject { key: keys::metadata_copy(state.next()), data });
-    }
+    let records = Vec::from([RetentionPause::Requested.record()]);
+    entries.push(MetadataEntry::Records { proposal: u64::MAX, records });
+    let nonce = evidence::with_number(nonce, state.next());
+    let header = ObjectHeader { kind: BucketObjectKind::Metadata, writer, nonce };
+    let data = envelope::pack(header, Vec::from([entry::encode(&entries)]));
+    objects.push(NewObject { key: keys::metadata(state.next()), data: data.clone() });
+    objects.push(NewObject { key: keys::metadata_copy(state.next()), data });
     Ok(objects)
 }
 

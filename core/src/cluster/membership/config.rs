@@ -21,6 +21,7 @@ pub(crate) struct MembershipConfig {
     pub(super) properties: BrokerProperties,
     /// The names of the locks that this process holds for as long as it runs.
     pub(super) locks: Vec<String>,
+    pub(super) has_journal_bucket: bool,
     /// The format of a new bucket, and the one to which an older bucket is upgraded.
     pub(super) format: Option<i16>,
     /// The lease duration. A broker that writes nothing for this long may be sealed.
@@ -51,6 +52,7 @@ impl MembershipConfig {
         locks: Vec<String>,
     ) -> Self {
         let lease_ms = config.verdict_lease_ms;
+        let journal_bucket = config.given_others.get("verdict.bucket.journal");
         Self {
             member: BrokerRegistration {
                 id: config.node_id,
@@ -64,6 +66,7 @@ impl MembershipConfig {
                 rack: config.rack().map(Into::into),
             },
             locks,
+            has_journal_bucket: journal_bucket.is_some_and(|url| !url.is_empty()),
             skipped_producer_ids: config.skipped_producer_ids(),
             format: config.verdict_bucket_format,
             lease_ms,

@@ -93,6 +93,7 @@ impl Membership {
             .set(HealthProblem::Unreachable, self.isolation.reports.is_unreachable(view.writer()));
         health.set(HealthProblem::PeerUnreachable, has_failing_peer);
         health.set(HealthProblem::Isolated, is_isolated);
+        health.is_drained = self.isolation.is_cordoned;
         // Waiting for this keeps a rolling update from moving all partitions to unreachable brokers.
         // The brokers of a new cluster have none, and need not wait for their names to resolve.
         let may_lead = !is_isolated && self.reachability.has_been_reached(now, view);

@@ -11,6 +11,8 @@
 //! 5. It writes a `Join` entry, and only then its own journal. Other brokers can seal only a journal
 //!    that the metadata names.
 //!
+//! The entries of the last two steps wait at the [gate](super::join_gate).
+//!
 //! To leave, it waits until its turns are committed, stops serving, seals its journal and writes the
 //! `End` entry. The others take over at a seal without waiting for the lease, so the broker must have
 //! stopped serving by then.
@@ -132,7 +134,9 @@ impl Membership {
                     self.out.emit(BucketOpKind::Predecessor, op);
                 }
             }
-            MembershipPhase::Joining if self.out.metadata.is_idle() => self.on_join_written(now),
+            MembershipPhase::Joining if self.out.metadata.is_idle() && !self.gate.is_holding() => {
+                self.on_join_written(now)
+            }
             MembershipPhase::Leaving(_) => self.continue_leaving(now),
             _ => {}
         }
@@ -158,7 +162,7 @@ impl Membership {
         let MembershipPhase::SealingPredecessor(incarnation, _) = self.view.phase else {
             return impossible("no predecessor is being sealed");
         };
-        self.out.metadata.submit(MetadataEntry::End { incarnation, end });
+        self.submit_through_gate(MetadataEntry::End { incarnation, end });
         // A replaced process first stands by, so that its successor can restart.
         if !self.succession.is_replaced {
             self.join(None);
@@ -224,6 +228,7 @@ impl Membership {
             // The broker that wrote the seal may crash before recording it in the metadata.
             self.out.metadata.submit(MetadataEntry::End { incarnation, end });
         }
+        self.gate.read_marker_again();
         self.led = Default::default();
         self.out.retries.cancel(RetriedOpKind::ends_with_incarnation);
         self.takeovers.clear();

@@ -66,6 +66,9 @@ impl Membership {
         for detector in self.view.detectors.values_mut() {
             detector.on_clock_stopped();
         }
+        for (_, detector) in self.journal_check.detectors() {
+            detector.on_clock_stopped();
+        }
         if let MembershipPhase::SealingPredecessor(_, detector) = &mut self.view.phase {
             detector.on_clock_stopped();
         }

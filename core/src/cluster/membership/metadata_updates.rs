@@ -91,6 +91,8 @@ impl Membership {
         if is_own && entries.iter().any(|entry| matches!(entry, MetadataEntry::Join { .. })) {
             self.joined_as = Some(Incarnation(self.view.state.next()));
         }
+        self.gate.on_metadata_object(&entries, is_own);
+        self.journal_check.on_metadata_object(&entries, self.joined_as, &self.view, &mut self.out);
         self.note_replacements(&entries);
         self.note_faults(now, writer, &entries);
         let outdated = if is_own { Vec::new() } else { self.withdraw_conflicting(&entries) };
@@ -271,6 +273,7 @@ impl Membership {
             self.brokers =
                 self.view.state.members().values().map(|it| it.registration.clone()).collect();
             self.out.notify_broker(MembershipEvent::Racks(self.view.state.racks()));
+            self.out.notify_broker(MembershipEvent::OldestBroker(self.view.state.oldest_broker()));
         }
         self.notify_departed_brokers();
         let members = self.brokers.iter().map(BrokerEndpoint::from).collect();

@@ -21,6 +21,8 @@ mod handover;
 mod health;
 mod isolation;
 mod join_and_leave;
+mod join_gate;
+mod journal_check;
 mod lease;
 mod led_logs;
 mod metadata_integrity;
@@ -52,6 +54,8 @@ use self::gc::GarbageCollector;
 use self::health::Stalls;
 use self::isolation::Isolation;
 use self::join_and_leave::MembershipPhase;
+use self::join_gate::JoinGate;
+use self::journal_check::JournalCheck;
 use self::led_logs::LedLogs;
 use self::metadata_integrity::MetadataIntegrity;
 use self::metadata_prefetch::MetadataPrefetch;
@@ -164,6 +168,8 @@ pub(crate) struct Membership {
     /// Set while a broker that is shutting down prepares to leave.
     shutdown: Option<Shutdown>,
     succession: Succession,
+    gate: JoinGate,
+    journal_check: JournalCheck,
     /// Set while only the journal can have work. Every input other than a turn clears it.
     idle: Option<IdleState>,
     out: Outbox,
@@ -201,6 +207,8 @@ impl Membership {
             retry_at: Timestamp::default(),
             shutdown: None,
             succession: Succession::default(),
+            gate: JoinGate::default(),
+            journal_check: JournalCheck::default(),
             idle: None,
             out: Outbox::new(),
             view: ClusterView::new(config),
@@ -342,6 +350,7 @@ impl Membership {
             return;
         }
         self.out.metadata.retain(|entry| !matches!(entry, MetadataEntry::Join { .. }));
+        self.gate.clear();
         self.retry_at = Timestamp::default();
         if let MembershipPhase::Probing(probe) = &self.view.phase {
             self.probe_cleanup.add_own(self.now.at, probe);

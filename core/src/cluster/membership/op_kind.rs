@@ -19,6 +19,8 @@ pub(super) enum BucketOpKind {
     Metadata,
     Journal(Incarnation, u64),
     FailureDetector(Incarnation),
+    /// The failure detector of a broker that has not answered the check of the journal bucket.
+    AskedBroker(Incarnation),
     /// One attempt of the retried operation with this id.
     RetriedOpKind(u64),
 }
@@ -35,6 +37,8 @@ pub(super) enum RetriedOpKind {
     CheckCopy(u64, Bytes),
     /// A read of the metadata object in which the previous incarnation joined.
     ReadPredecessor,
+    ReadRetirementMarker(u64),
+    JournalCheck(CheckOpKind),
     WriteCopy,
     WriteSnapshot,
     /// A LIST that finds the snapshots to delete.
@@ -54,6 +58,25 @@ pub(super) enum RetriedOpKind {
     ListOrphans(Leadership),
 }
 
+/// The purpose of an operation of the check of the journal bucket.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum CheckOpKind {
+    /// A read of the entry in which a live broker has published its revision.
+    ReadJoin(Incarnation),
+    WriteToken(u128),
+    ReadReply(Exchange),
+    /// The operations of the broker that answers.
+    ReadToken(Exchange),
+    WriteReply(Exchange),
+}
+
+/// One broker's answer to one challenge.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Exchange {
+    pub(super) token: u128,
+    pub(super) from: Incarnation,
+}
+
 impl RetriedOpKind {
     /// Returns whether the operation is cancelled when the incarnation that started it ends.
     pub(super) const fn ends_with_incarnation(&self) -> bool {
@@ -64,6 +87,8 @@ impl RetriedOpKind {
                 | Self::ProbePastEnd(_)
                 | Self::CheckCopy(..)
                 | Self::ReadPredecessor
+                | Self::ReadRetirementMarker(_)
+                | Self::JournalCheck(_)
                 | Self::WriteCopy
                 | Self::WriteSnapshot
                 | Self::ListSnapshots

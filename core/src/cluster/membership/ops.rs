@@ -91,6 +91,12 @@ impl Membership {
         {
             self.end_incarnation();
         }
+        self.update_gate(now);
+        for (incarnation, detector) in self.journal_check.detectors() {
+            if let Some(op) = detector.poll_op(now) {
+                self.out.emit(BucketOpKind::AskedBroker(incarnation), op);
+            }
+        }
         while let Some(key) = self.probe_cleanup.poll(now) {
             self.out.emit(BucketOpKind::DeleteProbe(key.clone()), BucketOp::Delete { key });
         }
@@ -221,6 +227,7 @@ impl Membership {
             of_phase,
             self.shutdown.map(Shutdown::next_timeout),
             self.probe_cleanup.next_timeout(),
+            self.journal_check.next_timeout(),
             metadata,
             detectors.min(),
             self.balance_at(),
@@ -305,6 +312,10 @@ impl Membership {
                     self.out.metadata.submit(MetadataEntry::End { incarnation, end });
                 }
             }
+            BucketOpKind::AskedBroker(incarnation) => {
+                let writer = SealWriter { incarnation: own, nonce: self.nonce() };
+                self.journal_check.on_detector_result(now, incarnation, writer, result);
+            }
             BucketOpKind::RetriedOpKind(number) => {
                 if let Some((retried, outcome)) = self.out.retries.on_result(now, number, result) {
                     self.on_retried_op_done(now, retried, outcome);
@@ -330,6 +341,8 @@ impl Membership {
                 self.integrity.on_copy_checked(number, bytes, outcome, &mut self.out);
             }
             RetriedOpKind::ReadPredecessor => self.on_predecessor_read(outcome),
+            RetriedOpKind::ReadRetirementMarker(id) => self.on_retirement_marker_read(id, &outcome),
+            RetriedOpKind::JournalCheck(kind) => self.on_journal_check_result(now, kind, outcome),
             RetriedOpKind::WriteCopy => self.integrity.on_copy_written(),
             RetriedOpKind::WriteSnapshot => {
                 self.out.retries.push(RetriedOpKind::ListSnapshots, snapshot::list());

@@ -202,6 +202,14 @@ impl ProbeCleanup {
         }
     }
 
+    /// Schedules the deletion of objects that another broker may still create.
+    pub(super) fn add_shared(&mut self, now: Timestamp, keys: [String; 2]) {
+        for key in keys {
+            self.waiting.insert((now.after_ms(ABANDONED_AFTER_MS), key.clone(), 0));
+            self.waiting.insert((now, key, 0));
+        }
+    }
+
     /// Schedules the deletion of listed objects. It is delayed, because a broker that is probing
     /// now would reject the bucket if its object disappeared.
     pub(super) fn add_listed(&mut self, now: Timestamp, listed: Vec<String>) {

@@ -15,6 +15,7 @@ use super::op_kind::{BucketOpKind, RetriedOpKind};
 use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::metadata::entry::{self, JoiningProcess, MetadataEntry};
 use crate::cluster::metadata::lookup::VerifiedObject;
+use crate::cluster::peer_protocol::REVISION;
 use crate::cluster::{BucketOp, BucketOutcome, Incarnation, keys};
 use crate::mark;
 use crate::time::Timestamp;
@@ -35,6 +36,18 @@ pub(super) struct Succession {
     pub(super) is_replaced: bool,
 }
 
+/// Returns what a process has published about itself, from the read of the object in which it joined.
+pub(super) fn joining_process(
+    outcome: BucketOutcome,
+    incarnation: Incarnation,
+) -> Option<JoiningProcess> {
+    let object = VerifiedObject::new(outcome.into_bytes()?, incarnation.0).ok()?;
+    entry::decode(&object.content).ok()?.into_iter().find_map(|entry| match entry {
+        MetadataEntry::Join { process, .. } => Some(process),
+        _ => None,
+    })
+}
+
 impl Membership {
     /// Joins if the node id is free, and otherwise deals with the incarnation that has it.
     pub(super) fn join_or_seal_predecessor(&mut self) {
@@ -43,6 +56,8 @@ impl Membership {
         let incarnation = previous.incarnation;
         if self.succession.own == Some(incarnation) {
             // This process has stopped responding as that incarnation.
+            self.seal_dead_predecessor(incarnation);
+        } else if self.journal_check.has_sealed(incarnation) {
             self.seal_predecessor(incarnation, FailureDetector::for_dead_process(incarnation));
         } else {
             self.view.phase = MembershipPhase::ReadingPredecessor(incarnation);
@@ -59,18 +74,10 @@ impl Membership {
         let Some(previous) = previous.filter(|it| it.incarnation == incarnation) else {
             return self.join_or_seal_predecessor();
         };
-        let object =
-            outcome.into_bytes().and_then(|it| VerifiedObject::new(it, incarnation.0).ok());
-        let entries = object.and_then(|it| entry::decode(&it.content).ok()).unwrap_or_default();
-        let process = entries.into_iter().find_map(|entry| match entry {
-            MetadataEntry::Join { process, .. } => Some(process),
-            _ => None,
-        });
-        let process = process.unwrap_or_default();
+        let process = joining_process(outcome, incarnation).unwrap_or_default();
         let is_dead = process.locks.iter().any(|lock| self.view.config.locks.contains(lock));
         if is_dead {
-            return self
-                .seal_predecessor(incarnation, FailureDetector::for_dead_process(incarnation));
+            return self.seal_dead_predecessor(incarnation);
         }
         let its_first = process.first.unwrap_or(incarnation);
         let is_newer = self.succession.first.is_none_or(|first| first > its_first);
@@ -87,6 +94,11 @@ impl Membership {
         self.seal_predecessor(incarnation, detector);
     }
 
+    fn seal_dead_predecessor(&mut self, incarnation: Incarnation) {
+        self.journal_check.note_dead(incarnation);
+        self.seal_predecessor(incarnation, FailureDetector::for_dead_process(incarnation));
+    }
+
     fn seal_predecessor(&mut self, incarnation: Incarnation, detector: FailureDetector) {
         self.view.phase = MembershipPhase::SealingPredecessor(incarnation, detector);
         self.out.ignore_results(|kind| matches!(kind, BucketOpKind::Predecessor));
@@ -94,13 +106,14 @@ impl Membership {
 
     /// Writes the `Join` entry, which takes effect if the node id is free by then.
     pub(super) fn join(&mut self, replaces: Option<Incarnation>) {
-        self.out.metadata.submit(MetadataEntry::Join {
+        self.submit_through_gate(MetadataEntry::Join {
             member: self.view.config.member.clone(),
             properties: self.view.config.properties.clone(),
             process: JoiningProcess {
                 locks: self.view.config.locks.clone(),
                 replaces,
                 first: self.succession.first,
+                revision: REVISION,
             },
         });
         self.view.phase = MembershipPhase::Joining;

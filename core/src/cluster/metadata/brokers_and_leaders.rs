@@ -20,7 +20,7 @@ use crate::cluster::metadata::entry::{BrokerProperties, FORMAT, FORMAT_2, Metada
 use crate::cluster::{BrokerRegistration, Incarnation, Leadership, NodeId, PartitionLeader};
 use crate::metadata::assignment::PARTITION_CHANGE;
 use crate::metadata::records::MetadataRecord;
-use crate::metadata::{CompactedLog, LogRecord, assignment};
+use crate::metadata::{CompactedLog, LogRecord, OldestBroker, assignment};
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName, TopicPartition};
 
 /// A cap on a broker's load. It is above any real load, and low enough that the sum over all
@@ -152,6 +152,13 @@ impl ClusterMetadata {
         current.filter_map(|(node, it)| Some((*node, it.properties.rack.clone()?))).collect()
     }
 
+    /// Returns the live broker with the earliest release.
+    pub(crate) fn oldest_broker(&self) -> Option<OldestBroker> {
+        let all = self.members.iter();
+        let all = all.map(|(&node, it)| OldestBroker { node, format: it.properties.format_max });
+        all.min_by_key(|it| it.format)
+    }
+
     /// Returns whether an incarnation is live.
     pub(crate) fn is_live(&self, incarnation: Incarnation) -> bool {
         self.members.values().any(|broker| broker.incarnation == incarnation)
@@ -233,7 +240,10 @@ impl ClusterMetadata {
                 MetadataEntry::Bootstrap { format: format @ 1..=FORMAT } => {
                     self.format = self.format.max(format);
                 }
-                MetadataEntry::PauseJournals { .. } | MetadataEntry::Health(_) => {}
+                MetadataEntry::PauseJournals { .. }
+                | MetadataEntry::Health(_)
+                | MetadataEntry::Challenge { .. }
+                | MetadataEntry::Answer { .. } => {}
                 MetadataEntry::Bootstrap { format } => return Err(UnsupportedBucketFormat(format)),
                 MetadataEntry::Join { member, properties, .. } => {
                     self.join(member, properties, &mut deltas);

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::cluster::metadata::health_reports::HealthReport;
+use crate::cluster::peer_protocol::{ANSWER_NODE, CHALLENGE_NODE, HEALTH_NODE, PAUSE_NODE};
 use crate::cluster::{BrokerRegistration, Incarnation, NodeId};
 use crate::codec::{
     RecordDecodeError, RecordReader, put_compact_length, put_compact_nullable_string,
@@ -22,10 +23,6 @@ pub(crate) const FORMAT: i16 = 4;
 pub(crate) const FORMAT_3: i16 = 3;
 /// The newest format that release 1a65ad1 supports. A format 1 bucket continues in this format.
 pub(crate) const FORMAT_2: i16 = 2;
-
-/// A node id that no broker has, and (next constant) another one.
-const NO_NODE: NodeId = -1;
-const HEALTH_NODE: NodeId = -2;
 
 /// What a broker publishes in its `Join` entry besides its endpoints. Release 1a65ad1 neither
 /// writes nor reads these fields, and its brokers have the default.
@@ -72,6 +69,8 @@ pub(crate) struct JoiningProcess {
     pub(crate) replaces: Option<Incarnation>,
     /// The first incarnation of the process, if it has joined before.
     pub(crate) first: Option<Incarnation>,
+    /// The process's [`REVISION`](crate::cluster::peer_protocol::REVISION).
+    pub(crate) revision: u32,
 }
 
 impl JoiningProcess {
@@ -81,18 +80,29 @@ impl JoiningProcess {
             put_compact_string(out, lock);
         }
         for incarnation in [self.replaces, self.first] {
-            out.put_u64(incarnation.map_or(u64::MAX, |it| it.0));
+            put_incarnation(out, incarnation);
         }
+        put_uvarint(out, self.revision);
     }
 
     fn decode(reader: &mut RecordReader<'_>) -> Result<Self, RecordDecodeError> {
-        let incarnation = |number: i64| u64::try_from(number).ok().map(Incarnation);
         Ok(Self {
             locks: reader.compact_array(|reader| reader.compact_string().map(String::from))?,
-            replaces: incarnation(reader.i64()?),
-            first: incarnation(reader.i64()?),
+            replaces: read_incarnation(reader)?,
+            first: read_incarnation(reader)?,
+            revision: if reader.is_empty() { 0 } else { reader.uvarint()? },
         })
     }
+}
+
+fn put_incarnation(out: &mut BytesMut, incarnation: Option<Incarnation>) {
+    out.put_u64(incarnation.map_or(u64::MAX, |it| it.0));
+}
+
+fn read_incarnation(
+    reader: &mut RecordReader<'_>,
+) -> Result<Option<Incarnation>, RecordDecodeError> {
+    Ok(u64::try_from(reader.i64()?).ok().map(Incarnation))
 }
 
 /// An entry of the metadata chain. "The writer" is the incarnation that wrote the enclosing object.
@@ -127,10 +137,15 @@ pub(crate) enum MetadataEntry {
     /// Allocates `count` producer ids to the writer.
     ProducerIds { count: i64 },
     /// A backup asks all brokers to delay their journal objects for this time. It is encoded as a
-    /// `Load` entry of [`NO_NODE`], which earlier releases ignore.
+    /// `Load` entry of [`PAUSE_NODE`], which earlier releases ignore.
     PauseJournals { ms: u32 },
     /// The writer's faults. It is encoded as a `Load` entry of [`HEALTH_NODE`] with trailing fields.
     Health(HealthReport),
+    /// A process that wants to join asks the live brokers to look for its token in the journal bucket. It
+    /// has proof that the process of the incarnation `dead` has ended.
+    Challenge { token: u128, dead: Option<Incarnation> },
+    /// A live broker has looked for the token, and has written its reply if it found it.
+    Answer { token: u128, from: Incarnation },
 }
 
 impl MetadataEntry {
@@ -155,7 +170,11 @@ impl MetadataEntry {
             Self::IncarnationCollected { .. } => 8,
             Self::TopicCollected { .. } => 9,
             Self::Isolated { .. } => 10,
-            Self::Load { .. } | Self::PauseJournals { .. } | Self::Health(_) => 11,
+            Self::Load { .. }
+            | Self::PauseJournals { .. }
+            | Self::Health(_)
+            | Self::Challenge { .. }
+            | Self::Answer { .. } => 11,
             Self::Imported { .. } => 12,
         }
     }
@@ -205,13 +224,25 @@ impl MetadataEntry {
                 out.put_i64(*change);
             }
             Self::PauseJournals { ms } => {
-                out.put_i32(NO_NODE);
+                out.put_i32(PAUSE_NODE);
                 out.put_i64((*ms).into());
             }
             Self::Health(report) => {
                 out.put_i32(HEALTH_NODE);
                 out.put_i64(0);
                 encode_health(report, out);
+            }
+            Self::Challenge { token, dead } => {
+                out.put_i32(CHALLENGE_NODE);
+                out.put_i64(0);
+                out.put_u128(*token);
+                put_incarnation(out, *dead);
+            }
+            Self::Answer { token, from } => {
+                out.put_i32(ANSWER_NODE);
+                out.put_i64(0);
+                out.put_u128(*token);
+                out.put_u64(from.0);
             }
             Self::TopicCollected { id } => out.put_u128(id.0),
         }
@@ -266,8 +297,14 @@ impl MetadataEntry {
             9 => Self::TopicCollected { id: TopicId(reader.uuid()?) },
             10 => Self::Isolated { is_isolated: reader.bool()? },
             11 => match (reader.i32()?, reader.i64()?) {
-                (NO_NODE, ms) => Self::PauseJournals { ms: u32::try_from(ms).unwrap_or(0) },
+                (PAUSE_NODE, ms) => Self::PauseJournals { ms: u32::try_from(ms).unwrap_or(0) },
                 (HEALTH_NODE, _) => Self::Health(decode_health(reader)?),
+                (CHALLENGE_NODE, _) => {
+                    Self::Challenge { token: reader.uuid()?, dead: read_incarnation(reader)? }
+                }
+                (ANSWER_NODE, _) => {
+                    Self::Answer { token: reader.uuid()?, from: Incarnation(u64(reader)?) }
+                }
                 (node, change) => Self::Load { node, change },
             },
             12 => Self::Imported { incarnation: Incarnation(u64(reader)?), epoch: reader.i32()? },
@@ -344,6 +381,7 @@ mod tests {
                     locks: alloc::vec!["l".into()],
                     replaces: Some(Incarnation(3)),
                     first: None,
+                    revision: 1,
                 },
             },
             MetadataEntry::End { incarnation: Incarnation(4), end: 17 },
@@ -363,6 +401,8 @@ mod tests {
                 is_unreached: false,
                 has_failing_disk: true,
             }),
+            MetadataEntry::Challenge { token: 5, dead: Some(Incarnation(4)) },
+            MetadataEntry::Answer { token: 5, from: Incarnation(4) },
             MetadataEntry::TopicCollected { id: TopicId(9) },
         ];
         let bytes = encode(&entries);

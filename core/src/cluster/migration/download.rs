@@ -112,15 +112,7 @@ impl BucketDownload {
     pub fn read<E: From<BucketDownloadError>>(
         perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
     ) -> Result<Self, E> {
-        let (state, metadata) = read_metadata(perform)?;
-        if state.next() == 0 {
-            return Err(BucketDownloadError::NoCluster.into());
-        }
-        if !state.members().is_empty() {
-            return Err(
-                BucketDownloadError::Served(state.members().keys().copied().collect()).into()
-            );
-        }
+        let (state, metadata) = read_stopped(perform)?;
         let all = state.partitions().iter();
         let takeover = Takeover::new(
             all.map(|(id, it)| (Leadership::new(*id, it.epoch), it.previous_spans.clone()))
@@ -158,7 +150,8 @@ impl BucketDownload {
     }
 }
 
-fn read_metadata<E: From<BucketDownloadError>>(
+/// Reads the metadata of a cluster that all brokers have left.
+pub(super) fn read_stopped<E: From<BucketDownloadError>>(
     perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
 ) -> Result<(ClusterMetadata, KafkaMetadata), E> {
     let scan = MetadataScan::read(perform)?;
@@ -170,6 +163,12 @@ fn read_metadata<E: From<BucketDownloadError>>(
     for object in scan.objects {
         let key = keys::metadata(state.next());
         object.apply_to(&mut state).map_err(unreadable(&key))?;
+    }
+    if state.next() == 0 {
+        return Err(BucketDownloadError::NoCluster.into());
+    }
+    if !state.members().is_empty() {
+        return Err(BucketDownloadError::Served(state.members().keys().copied().collect()).into());
     }
     let next = state.next_producer_id();
     let producer_ids = MetadataRecord::ProducerIds { broker_id: 0, broker_epoch: 0, next };

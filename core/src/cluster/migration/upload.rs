@@ -23,6 +23,7 @@ use crate::cluster::{BucketOp, Incarnation, Leadership, keys};
 use crate::config::BrokerConfig;
 use crate::metadata::import::KafkaMetadata;
 use crate::metadata::records::MetadataRecord;
+use crate::metadata::retention_pause::RetentionPause;
 use crate::store::export::ExportedLog;
 use crate::types::Offset;
 
@@ -51,6 +52,7 @@ pub struct BucketUpload {
     epoch: i32,
     format: i16,
     encoder: CheckpointEncoder,
+    retention_paused_until_ms: Option<i64>,
 }
 
 /// One log of an upload.
@@ -80,6 +82,7 @@ impl BucketUpload {
             epoch: epoch.max(0),
             format: FORMAT,
             encoder: CheckpointEncoder::new(FORMAT),
+            retention_paused_until_ms: None,
         }
     }
 
@@ -88,6 +91,13 @@ impl BucketUpload {
     pub fn with_format_of(self, config: &BrokerConfig) -> Self {
         let format = config.verdict_bucket_format.unwrap_or(FORMAT);
         Self { format, encoder: CheckpointEncoder::new(format), ..self }
+    }
+
+    /// Pauses retention on all brokers of the cluster until this wall-clock time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_retention_paused_until(self, end_ms: Option<i64>) -> Self {
+        Self { retention_paused_until_ms: end_ms, ..self }
     }
 
     /// Begins the upload of a log.
@@ -125,7 +135,7 @@ impl BucketUpload {
     /// Returns the final PUTs, which must be performed in order.
     #[must_use]
     pub fn finish(self, metadata: &KafkaMetadata) -> [BucketOp; 2] {
-        let Self { nonce, incarnation, epoch, format, encoder } = self;
+        let Self { nonce, incarnation, epoch, format, encoder, retention_paused_until_ms } = self;
         let mut entries = vec![MetadataEntry::Bootstrap { format }];
         let mut records = metadata.records(-1, metadata.cluster_id(), epoch);
         records.retain(|record| match MetadataRecord::decode(record) {
@@ -135,6 +145,7 @@ impl BucketUpload {
             }
             other => !matches!(other, Ok(MetadataRecord::RegisterBroker(_))),
         });
+        records.extend(retention_paused_until_ms.map(|ms| RetentionPause::Until(ms).record()));
         entries.extend([
             MetadataEntry::Records { proposal: 0, records },
             MetadataEntry::Imported { incarnation, epoch },

@@ -19,6 +19,7 @@ use self::unverified_requests::{
 use crate::api::{self, ApiBroker};
 use crate::cluster::peer_identity::{JoinId, PeerStatus};
 use crate::cluster::peer_ping::PingResponse;
+use crate::cluster::peer_protocol::PeerMessage;
 use crate::cluster::{
     BrokerView, ClusterInput, ClusterOutput, LeaderRacks, Membership, MembershipConfig,
     MembershipEvent, MembershipOutput, PeerRequestId, peer_ping,
@@ -103,7 +104,8 @@ impl ClusterRuntime {
         conn: ConnId,
         request: &Request,
     ) -> bool {
-        if let Some(ping) = peer_ping::read(request)
+        if let Request::ListOffsets(data) = request
+            && let Some(PeerMessage::Ping(ping)) = PeerMessage::decode(data)
             && broker.has_cluster_action(conn)
         {
             self.membership.on_ping(now.at, id.0, ping);

@@ -1,28 +1,22 @@
 //! Marks a bucket whose data has moved, so that a broker with the old configuration does not start a second history.
 
-use bytes::Bytes;
-use verdict_core::cluster::BucketOp;
-use verdict_core::cluster::migration::BucketDownload;
-use verdict_server::cluster::BucketClient;
+use verdict_core::cluster::migration::{RetirementError, retire};
+use verdict_core::cluster::{BucketOp, RETIRED_KEY};
+use verdict_transport::entropy::entropy;
 
 use super::{BucketRole, MigrationError, RetryingBucket};
 
-/// Sets whether a bucket is retired, so that no broker starts on it. All must have left first.
+/// Sets whether a bucket is retired, so that no broker joins it. All must have left first.
 pub fn set_retired(bucket: &str, is_retired: bool) -> Result<(), MigrationError> {
     let client = RetryingBucket::open(bucket, BucketRole::Cluster)?;
-    let key = BucketClient::RETIRED_KEY.to_owned();
     if !is_retired {
-        return client.perform(&BucketOp::Delete { key }).map(drop);
+        return client.perform(&BucketOp::Delete { key: RETIRED_KEY.to_owned() }).map(drop);
     }
-    let next_key = BucketDownload::read(&mut |op| client.perform(&op))?.next_key;
-    client.create(&BucketOp::Create {
-        key,
-        data: vec![Bytes::from_static(b"The data of this cluster has moved.\n")],
-    })?;
-    if client.read(&BucketOp::look_for(next_key))?.is_some() {
-        return Err(
-            client.error("it is retired, but a broker has joined meanwhile; stop that broker")
-        );
-    }
-    Ok(())
+    let random = entropy().map_err(|error| client.error(error))?;
+    let perform = &mut |op| client.perform(&op).map_err(|error| error.to_string());
+    retire(perform, random).map_err(|error| match error {
+        RetirementError::Bucket(reason) => MigrationError::Bucket(reason),
+        RetirementError::Cluster(error) => error.into(),
+        other => client.error(other),
+    })
 }

@@ -18,12 +18,14 @@ use verdict_core::store::export::ExportedLog;
 use verdict_core::store::import::data_dir_name;
 use verdict_core::store::repeated_read::{UNSTABLE, read_until_confirmed};
 use verdict_server::storage::{DataDir, DirNames, MOVED_MARKER_FILE, is_cache, is_verdict_dir};
+use verdict_transport::clock::wall_ms;
 use verdict_transport::entropy::entropy;
 
 use super::{BucketRole, MigrationError, RetryingBucket};
 use crate::export::{ExportFailure, OfflineDataDir, source_path};
 use crate::import::{
-    FileBatches, ImportFailure, ProgressReporter, TransferMethod, sync_dir, write_synced,
+    FileBatches, ImportFailure, ProgressReporter, TransferMethod, mark_pause_uploaded,
+    retention_pause_ms, sync_dir, write_synced,
 };
 
 /// The subdirectory that the broker uses as its cache after the upload. It exists only once the
@@ -60,7 +62,11 @@ pub fn upload(
     if read_first_object()?.is_none() {
         tracing::info!(dir = %root.display(), %bucket, "uploading the data directory to the bucket");
         let nonce = entropy().map_err(ImportFailure::io(root))?;
-        let upload = BucketUpload::new(nonce, source.leader_epoch).with_format_of(config);
+        let now_ms = wall_ms();
+        let paused_until = retention_pause_ms(root, now_ms)?.map(|left_ms| now_ms + left_ms);
+        let upload = BucketUpload::new(nonce, source.leader_epoch)
+            .with_format_of(config)
+            .with_retention_paused_until(paused_until);
         let first_put = upload_logs(&source, root, &client, upload)?;
         // Keep the earlier nonces: the PUT of an interrupted upload may still succeed, and is
         // equally valid.
@@ -89,6 +95,7 @@ pub fn upload(
             root.display()
         )));
     }
+    mark_pause_uploaded(root)?;
     fs::create_dir(&cache).map_err(ImportFailure::io(&cache))?;
     tracing::info!(
         partitions = source.logs.len(),

@@ -8,6 +8,8 @@ use super::output_files::write_synced;
 
 /// Is empty until the first start, and then has the time at which the pause ends.
 const MARKER: &str = "verdict-retention-paused";
+/// Exists beside the marker once the cluster stores the pause. Release 0.3.0 did not upload it.
+const UPLOADED: &str = "verdict-retention-pause-uploaded";
 const PAUSE_MS: i64 = 24 * 3_600_000;
 
 /// The notice that a command prints for a directory that it has created.
@@ -15,6 +17,17 @@ pub const FIRST_START_NOTICE: &str = "retention deletes old records from 24 hour
 
 pub(super) fn request_pause(root: &Path) -> Result<(), ImportFailure> {
     write_synced(&root.join(MARKER), b"")
+}
+
+pub(crate) fn mark_pause_uploaded(root: &Path) -> Result<(), ImportFailure> {
+    if root.join(MARKER).exists() { write_synced(&root.join(UPLOADED), b"") } else { Ok(()) }
+}
+
+/// Returns whether the cluster to which a directory was converted has taken over its pause.
+#[doc(hidden)]
+#[must_use]
+pub fn is_pause_uploaded(root: &Path) -> bool {
+    root.join(UPLOADED).exists()
 }
 
 /// Returns the rest of a directory's pause in ms, if it has one. The first call starts it.

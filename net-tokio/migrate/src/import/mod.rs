@@ -34,7 +34,8 @@ use verdict_core::types::{PartitionId, TopicPartition};
 pub(crate) use self::batches::FileBatches;
 pub use self::error::ImportFailure;
 #[doc(hidden)]
-pub use self::first_start::{FIRST_START_NOTICE, retention_pause_ms};
+pub(crate) use self::first_start::mark_pause_uploaded;
+pub use self::first_start::{FIRST_START_NOTICE, is_pause_uploaded, retention_pause_ms};
 pub(crate) use self::metadata::MigratedMetadata;
 pub(crate) use self::output_files::{
     create_partition_dir, ensure_own_dir, sync_dir, sync_tree, write_files, write_metadata_log,

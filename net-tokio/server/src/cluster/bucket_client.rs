@@ -4,10 +4,10 @@
 
 use crate::cluster::bucket_error::FailureKind;
 use std::time::Duration;
-use tokio::sync::OnceCell;
 
 use tokio::sync::mpsc;
-use verdict_core::cluster::{BucketOp, BucketOutcome, PROBES};
+use verdict_core::cluster::migration::founding_key;
+use verdict_core::cluster::{BucketOp, BucketOutcome, PROBES, RETIRED_KEY};
 
 use super::address::without_password;
 use super::backends::OpenFailure;
@@ -19,12 +19,13 @@ use super::store::Store;
 /// The environment variable that names the journal bucket. The same name followed by `_` is the
 /// prefix of the variables that apply only to that bucket.
 const JOURNAL_VARIABLE: &str = "VERDICT_BUCKET_JOURNAL";
+/// The node's own timeout usually ends the request earlier.
+const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A client for one bucket, or for the two buckets of a cluster.
 pub struct BucketClient {
     pub(super) main: Store,
     pub(super) journal: Option<Store>,
-    evidence_loaded: OnceCell<()>,
 }
 
 /// The failure to create a [`BucketClient`].
@@ -41,17 +42,13 @@ fn open(name: &str, variable_prefix: Option<&str>) -> Result<Store, OpenBucketEr
 }
 
 impl BucketClient {
-    /// The key of the object that `verdict retire` creates.
-    #[doc(hidden)]
-    pub const RETIRED_KEY: &str = "verdict-retired";
-
     /// Creates a client for a bucket URL or a directory path. Credentials and other options come
     /// from the provider's standard environment variables. Sends no request.
     ///
     /// # Errors
     /// Fails if the URL or the environment is invalid, or the directory cannot be created.
     pub fn open(name: &str) -> Result<Self, OpenBucketError> {
-        Ok(Self { main: open(name, None)?, journal: None, evidence_loaded: OnceCell::new() })
+        Ok(Self { main: open(name, None)?, journal: None })
     }
 
     /// Creates a client for the bucket of a cluster. If `journal` is `None`, the environment may
@@ -63,11 +60,7 @@ impl BucketClient {
         let variable = std::env::var_os(JOURNAL_VARIABLE).map(|it| it.display().to_string());
         let journal = journal.or(variable.as_deref()).filter(|name| !name.is_empty());
         let journal = journal.map(|name| open(name, Some(&format!("{JOURNAL_VARIABLE}_"))));
-        Ok(Self {
-            main: open(name, None)?,
-            journal: journal.transpose()?,
-            evidence_loaded: OnceCell::new(),
-        })
+        Ok(Self { main: open(name, None)?, journal: journal.transpose()? })
     }
 
     /// Returns the bucket's name for use in messages.
@@ -86,10 +79,28 @@ impl BucketClient {
         timeout: Duration,
     ) -> Result<(), BucketError> {
         self.load_evidence(timeout).await?;
+        self.verify_contents(is_writer, timeout).await
+    }
+
+    /// Verifies the layout and the permissions of a broker that is starting.
+    pub(super) async fn verify_for_broker(
+        &self,
+        node_id: i32,
+        timeout: Duration,
+    ) -> Result<(), BucketError> {
+        self.load_evidence(timeout).await?;
+        let (permissions, layout) = tokio::join!(
+            self.check_permissions(node_id, timeout),
+            self.verify_contents(true, timeout)
+        );
+        permissions.and(layout)
+    }
+
+    async fn verify_contents(&self, is_writer: bool, timeout: Duration) -> Result<(), BucketError> {
         journal_bucket::verify(&self.main, self.journal.as_ref(), is_writer, timeout).await?;
         if is_writer
             && self
-                .perform(BucketOp::look_for(Self::RETIRED_KEY.to_owned()), timeout)
+                .perform(BucketOp::look_for(RETIRED_KEY.to_owned()), timeout)
                 .await?
                 .into_bytes()
                 .is_some()
@@ -109,23 +120,14 @@ impl BucketClient {
     async fn load_evidence(&self, timeout: Duration) -> Result<(), BucketError> {
         #[cfg(not(madsim))]
         if let Some(journal) = &self.journal {
-            self.evidence_loaded
-                .get_or_try_init(|| {
-                    super::stored_evidence::load_from_bucket(&self.main, journal, timeout)
-                })
-                .await?;
+            super::stored_evidence::load_from_bucket(&self.main, journal, timeout).await?;
         }
         Ok(())
     }
 
     /// Sends the kinds of request that a broker may otherwise first need after it has started. A
     /// broker can serve without the permission to delete, so that failure is only logged.
-    pub(super) async fn check_permissions(
-        &self,
-        node_id: i32,
-        timeout: Duration,
-    ) -> Result<(), BucketError> {
-        self.load_evidence(timeout).await?;
+    async fn check_permissions(&self, node_id: i32, timeout: Duration) -> Result<(), BucketError> {
         let prefix = format!("{}{PROBES}", self.main_prefix());
         for store in [&self.main].into_iter().chain(&self.journal) {
             let list = BucketOp::List { folder: prefix.clone() };
@@ -147,7 +149,7 @@ impl BucketClient {
 
     /// Returns the store that a request for a single object goes to.
     pub(super) fn store_of(&self, op: &BucketOp) -> &Store {
-        self.journal.as_ref().filter(|_| op.is_in_journal()).unwrap_or(&self.main)
+        self.journal.as_ref().filter(|_| op.is_for_journal_bucket()).unwrap_or(&self.main)
     }
 
     /// Performs an operation, which may go without progress for `timeout`. If the future is
@@ -169,6 +171,11 @@ impl BucketClient {
         op: &BucketOp,
         progress: ProgressFn<'_>,
     ) -> Result<BucketOutcome, BucketError> {
+        // The node is about to join again, and the cluster may have moved to another database meanwhile.
+        if let Some(journal) = self.journal.as_ref().filter(|_| op.key() == RETIRED_KEY) {
+            self.load_evidence(EVIDENCE_TIMEOUT).await?;
+            journal.perform(BucketOp::look_for(founding_key()), EVIDENCE_TIMEOUT).await?;
+        }
         let Some([checkpoints, journal]) = op.journal_list_prefixes() else {
             return self.request(op, progress).await;
         };

@@ -79,9 +79,21 @@ impl BucketWorker {
         mut ops: mpsc::UnboundedReceiver<(BucketTicket, BucketOp)>,
         submit: impl Fn(ClusterInput) -> bool,
     ) {
-        if !self.check_bucket(bucket, node_id).await {
+        // The node is dropped at the end of a shutdown, which must not wait for an unavailable bucket.
+        let mut waiting = Vec::new();
+        let is_usable = tokio::select! {
+            biased;
+            is_usable = self.check_bucket(bucket, node_id) => is_usable,
+            () = async {
+                while let Some(op) = ops.recv().await {
+                    waiting.push(op);
+                }
+            } => false,
+        };
+        if !is_usable {
             return;
         }
+        waiting.into_iter().for_each(|(ticket, op)| self.queue.push(self.now(), ticket, op));
         // One channel keeps the data of a request ahead of its result.
         let (sender, mut events) = mpsc::unbounded_channel();
 
@@ -143,11 +155,7 @@ impl BucketWorker {
         let mut timeout = first_timeout;
         let mut backoff = Duration::from_millis(10);
         loop {
-            let (permissions, layout) = tokio::join!(
-                bucket.check_permissions(node_id, timeout),
-                bucket.verify_layout(true, timeout)
-            );
-            let Err(error) = permissions.and(layout) else { return true };
+            let Err(error) = bucket.verify_for_broker(node_id, timeout).await else { return true };
             if !self.health.on_failure(&error) {
                 return false;
             }

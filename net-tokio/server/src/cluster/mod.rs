@@ -92,6 +92,11 @@ impl ClusterIoConfig {
             request_timeout: Duration::from_millis(request_timeout),
         }))
     }
+
+    /// Returns the URL of the journal bucket, without a password.
+    pub(crate) fn journal_name(&self) -> Option<&str> {
+        Some(&self.bucket.journal.as_ref()?.name)
+    }
 }
 
 impl ClusterIo {

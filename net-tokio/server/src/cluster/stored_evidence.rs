@@ -75,6 +75,7 @@ impl EvidenceWriter<'_> {
         let databases: Vec<_> =
             stores.filter_map(|(file, store)| Some((file, store?.database()?))).collect();
         for &(file, database) in &databases {
+            database.report_losses();
             match self.files.perform(FileOp::Read {
                 path: file.into(),
                 position: 0,

@@ -219,6 +219,9 @@ async fn is_ready(State(state): State<AppState>) -> (StatusCode, String) {
         Some("the other brokers have not reached this one yet".to_owned())
     };
     let mut problems = describe(health);
+    if health.is_drained() {
+        problems += "drained: this broker gets no partitions until `verdict broker resume`\n";
+    }
     problems.extend(
         state.shared.metrics.overload.current().flat_map(|it| ["overload: ", it.remedy, "\n"]),
     );

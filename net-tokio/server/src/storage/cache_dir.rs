@@ -49,14 +49,14 @@ pub(super) fn mark_and_clear(root: &Path, lock: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the entries of the directory other than the lock file.
+/// Returns the entries of the directory other than the lock file and the `lost+found` of a new volume.
 fn entries_except_lock(root: &Path) -> io::Result<Vec<fs::DirEntry>> {
     let entries = match fs::read_dir(root) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(error),
     };
-    let is_other = |entry: &io::Result<fs::DirEntry>| !matches!(entry, Ok(one) if one.file_name() == LOCK_FILE);
+    let is_other = |entry: &io::Result<fs::DirEntry>| !matches!(entry, Ok(one) if one.file_name() == LOCK_FILE || one.file_name() == "lost+found");
     entries.filter(is_other).collect()
 }
 
@@ -64,6 +64,14 @@ fn entries_except_lock(root: &Path) -> io::Result<Vec<fs::DirEntry>> {
 mod tests {
     use super::super::DataDir;
     use super::*;
+
+    #[test]
+    fn new_volume_counts_as_empty() {
+        let root = tempfile::tempdir().expect("a temporary directory");
+        fs::create_dir(root.path().join("lost+found")).expect("created");
+        DataDir::open_cache(root.path()).expect("the volume is empty");
+        assert!(root.path().join("lost+found").exists());
+    }
 
     #[test]
     fn only_a_cache_directory_is_emptied() {

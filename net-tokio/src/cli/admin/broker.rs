@@ -9,7 +9,7 @@ use kacrab_protocol::generated::incremental_alter_configs_request::{
 use kacrab_protocol::generated::{
     DescribeLogDirsRequestData, IncrementalAlterConfigsRequestData, MetadataRequestData,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::{Cluster, Target, call, check};
 use super::output::{Report, Table, row};
@@ -17,6 +17,7 @@ use super::{CommonOptions, failure, text};
 use crate::cli::CliError;
 
 const BROKER_RESOURCE: i8 = 4;
+const DRAIN_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
@@ -29,7 +30,7 @@ pub(in crate::cli) struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List the brokers and the addresses that they advertise
+    /// List the brokers, the addresses that they advertise, and whether they are drained
     List,
     /// Move all partitions of a running broker to the others, and keep it from getting new ones
     Drain {
@@ -92,6 +93,8 @@ async fn drain(cluster: &mut Cluster, broker: i32) -> Result<Report, CliError> {
             None,
         )?;
         if !response.results.iter().all(|dir| dir.is_cordoned) {
+            // The config would otherwise take effect when the broker is upgraded.
+            cordon(cluster, broker, false).await?;
             return Err(failure(format_args!(
                 "broker {broker} ignores cordoned.log.dirs; it needs release 0.3.0 or later"
             )));
@@ -127,8 +130,15 @@ async fn list(cluster: &mut Cluster) -> Result<Report, CliError> {
     let mut response = call!(cluster, Target::Bootstrap, Metadata 12, request);
     response.brokers.sort_by_key(|broker| broker.node_id);
     let cluster_id = response.cluster_id.as_ref().map(ToString::to_string);
-    let mut table = Table::new(&["broker", "host", "port", "rack", "controller", "cluster"]);
+    let mut table =
+        Table::new(&["broker", "host", "port", "rack", "controller", "cluster", "drained"]);
     for it in &response.brokers {
+        // The list must also work, and soon, while a broker is down.
+        let asked = timeout(DRAIN_QUERY_TIMEOUT, is_drained(cluster, it.node_id)).await;
+        if asked.is_err() {
+            cluster.disconnect();
+        }
+        let drained = asked.ok().and_then(Result::ok).flatten();
         let rack = it.rack.as_ref().map(ToString::to_string);
         row!(
             table,
@@ -137,8 +147,17 @@ async fn list(cluster: &mut Cluster) -> Result<Report, CliError> {
             it.port,
             rack,
             it.node_id == response.controller_id,
-            cluster_id
+            cluster_id,
+            drained
         );
     }
     Ok(table.into())
+}
+
+/// Returns `None` if the broker does not tell this user.
+async fn is_drained(cluster: &mut Cluster, broker: i32) -> Result<Option<bool>, CliError> {
+    let request = DescribeLogDirsRequestData::default().with_topics(Some(Vec::new()));
+    let response = call!(cluster, Target::Broker(broker), DescribeLogDirs 5, request);
+    let dirs = &response.results;
+    Ok((!dirs.is_empty()).then(|| dirs.iter().all(|dir| dir.is_cordoned)))
 }

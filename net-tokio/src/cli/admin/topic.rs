@@ -15,6 +15,7 @@ use kacrab_protocol::generated::{
     DeleteRecordsPartition, DeleteRecordsRequestData, DeleteRecordsTopic,
 };
 use verdict_client::consumer::IsolationLevel;
+use verdict_core::types::{Offset, TopicPartition};
 
 use super::cluster::{Cluster, Target, call, check, name, partitions_of};
 use super::offsets::Position;
@@ -349,8 +350,8 @@ async fn delete_records(
             )));
         }
     }
-    if options.dry_run {
-        check_deletion_policy(cluster, &options.topic).await?;
+    if let Some(first) = partitions.first().filter(|_| options.dry_run) {
+        check_deletion_policy(cluster, first).await?;
     }
     let mut table = Table::new(&["topic", "partition", "start_offset", "result"]);
     let mut errors = Vec::new();
@@ -361,15 +362,7 @@ async fn delete_records(
             row!(table, options.topic, partition.partition, offset, "dry run");
             continue;
         }
-        let start = DeleteRecordsPartition::default()
-            .with_partition_index(partition.partition)
-            .with_offset(offset);
-        let topic = DeleteRecordsTopic::default()
-            .with_name(text(&options.topic))
-            .with_partitions(vec![start]);
-        let request = DeleteRecordsRequestData::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(CHANGE_TIMEOUT_MS);
+        let request = deletion_request(&partition, offset);
         let response = call!(cluster, Target::Leader(partition.clone()), DeleteRecords 2, request);
         for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
             match check(format_args!("partition {partition}"), result.error_code, None) {
@@ -389,28 +382,34 @@ async fn delete_records(
     Ok(Report::of_changes(table, errors))
 }
 
-/// Fails if the configs that the user may read would make the broker reject DeleteRecords.
-async fn check_deletion_policy(cluster: &mut Cluster, topic: &str) -> Result<(), CliError> {
-    let keys = ["verdict.deletion.protection", "cleanup.policy"];
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(text(topic))
-        .with_configuration_keys(Some(keys.map(text).into()));
-    let request = DescribeConfigsRequestData::default().with_resources(vec![resource]);
-    let response = call!(cluster, Target::Controller, DescribeConfigs 4, request);
-    if response.results.iter().any(|result| result.error_code != 0) {
-        super::warn(format_args!(
-            "the configs of topic {topic} cannot be read, and may forbid the deletion"
-        ));
-    }
-    for config in response.results.iter().flat_map(|result| &result.configs) {
-        if let Some(value) = &config.value
-            && matches!(value.as_str(), "true" | "compact")
-        {
+fn deletion_request(partition: &TopicPartition, offset: Offset) -> DeleteRecordsRequestData {
+    let start = DeleteRecordsPartition::default()
+        .with_partition_index(partition.partition)
+        .with_offset(offset);
+    let topic = DeleteRecordsTopic::default()
+        .with_name(text(partition.topic.as_str()))
+        .with_partitions(vec![start]);
+    DeleteRecordsRequestData::default().with_topics(vec![topic]).with_timeout_ms(CHANGE_TIMEOUT_MS)
+}
+
+/// Fails if the broker would reject DeleteRecords. It checks the permission and the topic's configs before
+/// the offset, so an invalid offset shows that without deleting anything.
+async fn check_deletion_policy(
+    cluster: &mut Cluster,
+    partition: &TopicPartition,
+) -> Result<(), CliError> {
+    const INVALID_OFFSET: Offset = -2;
+    let request = deletion_request(partition, INVALID_OFFSET);
+    let response = call!(cluster, Target::Leader(partition.clone()), DeleteRecords 2, request);
+    let topic = &partition.topic;
+    for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
+        if result.error_code == ErrorCode::PolicyViolation.code() {
             return Err(super::failure(format_args!(
-                "topic {topic} has {}={value}, so this would fail with POLICY_VIOLATION",
-                config.name
+                "topic {topic} has verdict.deletion.protection=true or cleanup.policy=compact, so this would fail with POLICY_VIOLATION"
             )));
+        }
+        if result.error_code != ErrorCode::OffsetOutOfRange.code() {
+            check(format_args!("deleting records of {topic} would fail"), result.error_code, None)?;
         }
     }
     Ok(())

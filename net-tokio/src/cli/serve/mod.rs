@@ -7,7 +7,7 @@ pub(crate) mod control;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use verdict_migrate::import::retention_pause_ms;
+use verdict_migrate::import::{is_pause_uploaded, retention_pause_ms};
 use verdict_transport::clock::wall_ms;
 
 use clap::Args;
@@ -107,6 +107,13 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
     if let Some(control) = &args.control {
         return control::run(config, control, args.until_stdin_closes);
     }
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .max_blocking_threads(BLOCKING_THREADS_MAX)
+        .enable_all()
+        .build()
+        .map_err(|error| CliError::new(EXIT_FAILURE, error))?;
+    let preparation = runtime.block_on(async { exit_on_signal().map(tokio::spawn) });
+    let preparation = preparation.map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     let open =
         config.unauthenticated_addresses().map(|addresses| no_authentication_warning(&addresses));
     // Keep this alive until the end, because dropping it removes the directory.
@@ -131,14 +138,12 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
         DataDir::open(root)?
     };
     // A directory that has been uploaded to a bucket has its cache in a subdirectory.
-    pause_retention(&mut config, args.data.as_deref().filter(|_| !args.ephemeral).unwrap_or(root))?;
+    let named = args.data.as_deref().filter(|_| !args.ephemeral).unwrap_or(root);
+    if config.bucket().is_none() || !is_pause_uploaded(named) {
+        pause_retention(&mut config, named)?;
+    }
     let files = Arc::new(DiskFiles::new(files));
     config.broker.log_dir = root.canonicalize().as_deref().unwrap_or(root).display().to_string();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .max_blocking_threads(BLOCKING_THREADS_MAX)
-        .enable_all()
-        .build()
-        .map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     let (phase, phases) = watch::channel(LifecycleState::Run);
     let storage = describe_storage(&config, root, args.ephemeral);
     let env = Env {
@@ -162,6 +167,7 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
     runtime
         .block_on(async {
             tokio::spawn(handle_signals(phase)?);
+            preparation.abort();
             Ok::<_, std::io::Error>(serve(config, env).await)
         })
         .map_err(|error| CliError::new(EXIT_FAILURE, error))?
@@ -171,6 +177,21 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
         })?;
     tracing::info!("stopped");
     Ok(())
+}
+
+/// Ends the process as the default action would. The first process of a container has none, and could
+/// otherwise not be stopped during an upload.
+fn exit_on_signal() -> std::io::Result<impl Future<Output = ()> + Send + 'static> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    Ok(async move {
+        let kind = tokio::select! {
+            biased;
+            _ = interrupt.recv() => SignalKind::interrupt(),
+            _ = terminate.recv() => SignalKind::terminate(),
+        };
+        std::process::exit(128 + kind.as_raw_value());
+    })
 }
 
 fn pause_retention(config: &mut ServerConfig, root: &Path) -> Result<(), CliError> {

@@ -4,7 +4,8 @@ use kacrab_protocol::generated::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kacrab_protocol::generated::{
-    EndTxnRequestData, ErrorCode, IncrementalAlterConfigsRequestData,
+    AlterConfigsRequestData, EndTxnRequestData, ErrorCode, IncrementalAlterConfigsRequestData,
+    alter_configs_request,
 };
 use verdict_client::Client;
 use verdict_core::wire::{Request, Response};
@@ -133,6 +134,7 @@ fn console_says_which_clients_are_protected() {
 fn protected_topic_keeps_its_records_until_the_protection_is_removed() {
     let broker = Broker::start("-o verdict.deletion.protection=true").with_orders();
     let destructive = [
+        "topic delete-records orders --before 1 --dry-run",
         "topic delete-records orders --before 1",
         "topic alter orders --config retention.ms=9000000",
         "topic alter orders --config retention.bytes=9000000",
@@ -143,15 +145,56 @@ fn protected_topic_keeps_its_records_until_the_protection_is_removed() {
         assert_contains(&broker.try_run(command).expect_err(command), &["POLICY_VIOLATION"]);
     }
     broker.run("topic alter orders --config retention.ms=-1");
-    broker.run("topic alter orders --config verdict.deletion.protection=true");
-    assert_contains(
-        &broker.try_run("topic delete-records orders --before 1 --dry-run").unwrap_err(),
-        &["POLICY_VIOLATION"],
-    );
     broker.run("topic alter orders --config verdict.deletion.protection=false");
     for command in destructive {
         broker.run(command);
     }
+}
+
+#[test]
+fn dry_run_deletes_nothing() {
+    let broker = Broker::start("").with_orders();
+    broker.run("topic delete-records orders --before end --dry-run");
+    assert_eq!(broker.run("topic consume orders --until-end").lines().count(), 5);
+}
+
+#[test]
+fn protection_covers_the_compaction_settings_that_remove_records() {
+    let broker = Broker::start("-o verdict.deletion.protection=true");
+    broker.run(
+        "topic create ledger --config cleanup.policy=compact --config min.compaction.lag.ms=9000",
+    );
+    for config in ["min.compaction.lag.ms=8000", "delete.retention.ms=1"] {
+        let result = broker.try_run(&format!("topic alter ledger --config {config}"));
+        assert_contains(&result.expect_err(config), &["POLICY_VIOLATION"]);
+    }
+    broker.run("topic alter ledger --config min.compaction.lag.ms=9001 --config segment.ms=1");
+}
+
+#[test]
+fn alter_configs_that_omits_the_protection_keeps_it() {
+    let broker = Broker::start("");
+    broker.run("topic create orders --config verdict.deletion.protection=true");
+    let topic = alter_configs_request::AlterConfigsResource::default()
+        .with_resource_type(2)
+        .with_resource_name("orders".to_owned().into());
+    let request = AlterConfigsRequestData::default().with_resources(vec![topic]);
+    assert_eq!(verdict_core::wire::code_of(&call(&broker, 2, &Request::AlterConfigs(request))), 0);
+    assert_contains(&broker.try_run("topic delete orders").unwrap_err(), &["POLICY_VIOLATION"]);
+}
+
+#[test]
+fn drained_broker_is_shown_as_such() {
+    let first = Broker::start(CLUSTERED);
+    let _second =
+        Broker::start(&format!("--bucket {}/bucket --node-id 2", first.dir.path().display()));
+    wait_until("both have joined", || first.run("broker list").lines().count() == 3);
+    first.run("broker drain 1");
+    let list: Value = serde_json::from_str(&first.run("broker list --output json")).unwrap();
+    assert_contains(&list.to_string(), &[r#""drained":true"#, r#""drained":false"#]);
+    first.wait_for_page("/ready", "drained: ");
+    first.wait_for_page("/metrics", "verdict_cluster_drained 1");
+    first.wait_for_page("/", "This broker is drained.");
 }
 
 #[test]

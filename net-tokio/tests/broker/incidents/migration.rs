@@ -249,6 +249,22 @@ fn first_start_after_a_restore_only_reports_what_retention_would_delete() {
 }
 
 #[test]
+fn every_broker_of_a_converted_cluster_keeps_the_pause_of_retention() {
+    let source = Broker::start("").with_orders();
+    let dir = source.dir.path().display();
+    verdict(&format!("backup {dir}/backups --data {dir}/data"), "").unwrap();
+    verdict(&format!("restore {dir}/backups --data {dir}/copy"), "").unwrap();
+    let mut first =
+        Broker::on(&source.dir.path().join("copy"), &format!("--bucket {dir}/bucket --node-id 1"));
+    first.process.signal(rustix::process::Signal::TERM).unwrap();
+    first.process.wait().unwrap();
+    let second =
+        Broker::start(&format!("--bucket {dir}/bucket --node-id 2 {PROMPT} -o log.retention.ms=1"));
+    wait_until("retention has run", || second.log().contains("retention will delete"));
+    assert_eq!(second.run("topic consume orders --until-end").lines().count(), 5);
+}
+
+#[test]
 fn no_broker_starts_on_a_retired_bucket() {
     let mut broker = Broker::start("--bucket bucket --node-id 1").with_orders();
     let dir = broker.dir.path().display();

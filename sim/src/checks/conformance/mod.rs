@@ -22,6 +22,7 @@ mod dynamic_config;
 mod files;
 mod harness;
 mod imports;
+mod journal_copy;
 mod logs;
 mod metrics;
 mod offsets;

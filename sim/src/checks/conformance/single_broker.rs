@@ -19,6 +19,7 @@ use verdict_core::wire::{Request, Response};
 
 use super::bucket_objects::ResponseFault;
 use super::harness::check_that;
+use super::journal_copy::JournalCopy;
 use super::{CheckFailure, CheckResult};
 use crate::requests::{fetch_data, fetch_partition, text};
 use crate::workloads::client::error_codes::NOT_LEADER_OR_FOLLOWER;
@@ -63,6 +64,7 @@ pub(super) struct PeerRequest {
 #[derive(Clone)]
 pub(super) struct SingleBroker {
     pub(super) bucket: InMemoryBucket,
+    pub(super) journal_copy: Option<JournalCopy>,
     /// A key whose DELETE always fails.
     pub(super) undeletable: Option<String>,
     /// Journal writes that contain these bytes fail for lack of space.
@@ -75,8 +77,8 @@ pub(super) struct SingleBroker {
     pub(super) node: Node,
     pub(super) files: InMemoryFiles,
     pub(super) now: Now,
-    faults: Vec<String>,
-    is_ready: bool,
+    pub(super) faults: Vec<String>,
+    pub(super) is_ready: bool,
     pub(super) is_stopped: bool,
     pub(super) response: Option<Response>,
     /// The reason why the broker has closed a connection instead of responding.
@@ -99,6 +101,7 @@ impl SingleBroker {
             files,
             now,
             faults: Vec::new(),
+            journal_copy: None,
             undeletable: None,
             unwritable: None,
             write_fault: WriteFault::None,
@@ -303,6 +306,9 @@ impl NodeHost for SingleBroker {
         let result = match &mut self.response_fault {
             _ if fails => Err(UnknownOutcome),
             Some(fault) => Ok(fault.perform(&mut self.bucket, op)),
+            None if let Some(copy) = &mut self.journal_copy => {
+                Ok(copy.perform(&mut self.bucket, op))
+            }
             None => Ok(self.bucket.perform(op)),
         };
         Some(ClusterInput::Bucket { ticket, result })

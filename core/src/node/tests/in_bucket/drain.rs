@@ -49,7 +49,8 @@ fn drained_broker_is_healthy_and_gets_no_new_partition() {
     cluster.create(12, &[]);
     assert_eq!(counts(&cluster)[0], 0);
     let [drained, other] = [1, 2].map(|node| cluster.brokers[&node].inner.view().health());
-    assert!(drained.is_ready() && drained == other, "{drained:?}");
+    assert!(drained.is_ready() && drained.problems().eq(other.problems()), "{drained:?}");
+    assert!(drained.is_drained() && !other.is_drained());
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod follower_fetch;
 mod format_4;
 mod format_upgrade;
 mod health;
+mod joining;
 mod leases;
 mod logs;
 mod maintenance;

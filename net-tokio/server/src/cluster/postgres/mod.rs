@@ -80,6 +80,11 @@ impl PostgresBucket {
         self.pool.servers.history().evidence().cloned()
     }
 
+    /// Allows this process, which must be a broker, to stop all others if it finds a loss.
+    pub(super) fn report_losses(&self) {
+        self.pool.servers.history().reports_losses = true;
+    }
+
     pub(super) fn inherit(&self, evidence: Evidence) {
         self.pool.servers.history().inherit(evidence);
     }

@@ -113,6 +113,13 @@ impl Servers {
                     .await?;
                 Err(Rejection::DataLost(reason).into())
             }
+            Choice::Incomplete(host) => {
+                let reason = format!(
+                    "{} lacks requests that a process has relied on, unless that process used another copy of the database",
+                    self.address(host)
+                );
+                Err(Rejection::DataLost(reason).into())
+            }
             Choice::FormerPrimary(host) => Err(Failure::FormerPrimary(self.address(host))),
             Choice::OtherDatabase(host) => Err(Failure::OtherDatabase(self.address(host))),
             Choice::Ambiguous(hosts) => Err(Failure::Ambiguous(hosts.map(|it| self.address(it)))),

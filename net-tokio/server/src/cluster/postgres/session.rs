@@ -51,6 +51,12 @@ pub(super) const MISSING: &str = "
     SELECT place FROM generate_subscripts($1::bigint[], 1) AS place
     WHERE (SELECT number FROM verdict_receipts
         WHERE counter = $1[place] AND number >= ($2::bigint[])[place] LIMIT 1) IS NULL";
+/// The positions of the counters in `$1` of whose process the server has no receipt. The counters of one
+/// process are consecutive, and far fewer than this range.
+const FOREIGN: &str = "
+    SELECT place FROM generate_subscripts($1::bigint[], 1) AS place
+    WHERE (SELECT counter FROM verdict_receipts
+        WHERE counter BETWEEN $1[place] - 64 AND $1[place] + 64 LIMIT 1) IS NULL";
 pub(super) const NOW_US: &str = "(date_part('epoch', now()) * 1e6)::bigint";
 
 /// Without the role `pg_monitor`, the state is null, and every connected standby counts.
@@ -243,17 +249,17 @@ impl Session {
             client.query_one(query, &[&url.prefix, &end_of(&url.prefix)]).await?.try_get(0)?;
         if status.try_get("has_database_table")? {
             let query = format!("SELECT id, CASE WHEN EXISTS (TABLE verdict_data_loss) THEN 0 ELSE last_loss_us END,
-                ARRAY({MISSING}) FROM verdict_database");
+                ARRAY({MISSING}), ARRAY({FOREIGN}) FROM verdict_database");
             let (counters, numbers) = columns(receipts);
             if let Some(row) = client.query_opt(&query, &[&counters, &numbers]).await? {
                 report.database = row.try_get(0)?;
                 report.accepted_loss_us = row.try_get(1)?;
-                let places: Vec<i32> = row.try_get(2)?;
-                report.missing = (1..)
-                    .zip(receipts)
-                    .filter(|it| places.contains(&it.0))
-                    .map(|it| *it.1)
-                    .collect();
+                let at = |places: Vec<i32>| {
+                    let found = (1..).zip(receipts).filter(|it| places.contains(&it.0));
+                    found.map(|it| *it.1).collect()
+                };
+                report.missing = at(row.try_get(2)?);
+                report.foreign = at(row.try_get(3)?);
             }
         }
         Ok(report)

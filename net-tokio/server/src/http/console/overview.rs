@@ -51,6 +51,12 @@ fn health_section(context: &PageContext<'_>) -> Markup {
                 ul { @for it in problems { li { code { (it.name()) } ": " (it.description()) } } }
             }
         }
+        @if metrics.health().is_drained() {
+            p {
+                strong { "This broker is drained." } " It gets no partitions until you run "
+                code { "verdict broker resume" } "."
+            }
+        }
         @for resource in metrics.overload.current() {
             p { strong { "Overload: " } (resource.remedy) "." }
         }

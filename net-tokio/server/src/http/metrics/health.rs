@@ -21,6 +21,8 @@ pub(super) fn write(out: &mut MetricsWriter, metrics: &ServerMetrics) {
     if metrics.bucket.is_standalone() {
         return;
     }
+    let help = "1 while an operator has drained this broker.";
+    out.single("verdict_cluster_drained", "gauge", help, u8::from(health.is_drained()));
     let name = "verdict_database_synchronous_standbys";
     out.family(
         name,

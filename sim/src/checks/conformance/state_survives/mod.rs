@@ -9,6 +9,7 @@
 //! A run is shorter than every session, lock and retention time, so nothing expires.
 
 mod access;
+mod cluster_facts;
 mod compaction;
 mod configs;
 mod deadlines;
@@ -79,6 +80,7 @@ const PROPERTIES: &str = "
     group.streams.assignment.interval.ms=0
     share.coordinator.state.topic.num.partitions=1
     share.coordinator.state.topic.prune.interval.ms=300
+    verdict.retention.pause.ms=0
     log.roll.ms=100
     log.cleaner.backoff.ms=300
     log.cleaner.min.cleanable.ratio=0.01";
@@ -181,7 +183,7 @@ struct Model {
 /// Compares one feature of a new broker with a detailed model.
 pub(super) fn feature_model(env: &mut Env) -> CheckResult {
     let mut run = new_run(env)?;
-    let checks: [Step; 18] = [
+    let checks: [Step; 19] = [
         memberships::check_assignment_interval,
         compaction::check,
         compaction::check,
@@ -200,6 +202,7 @@ pub(super) fn feature_model(env: &mut Env) -> CheckResult {
         stale_markers::check,
         recreated_topics::check,
         recreated_topics::check,
+        cluster_facts::check,
     ];
     run.pick(&checks)(&mut run).map_err(|failure| run.explain(failure))
 }

@@ -30,6 +30,7 @@ use super::{
     describe, failure,
 };
 
+pub(super) const PAUSE_PROPERTY: &str = "verdict.retention.pause.ms";
 const START_MS: i64 = 1_700_000_000_000;
 
 enum Stored {
@@ -103,6 +104,13 @@ fn restart(run: &mut Run<'_>, stored: Stored) -> CheckResult {
 pub(super) fn crash(run: &mut Run<'_>) -> CheckResult {
     let stored = take_stored(run);
     restart(run, stored)
+}
+
+/// Crashes the broker, and starts it on a restored backup.
+pub(super) fn restore(run: &mut Run<'_>) -> CheckResult {
+    let stored = take_stored(run);
+    let restored = back_up_and_restore(run, stored)?;
+    restart(run, restored)
 }
 
 /// Checks that declared topics exist as soon as the broker is ready, and that existing ones do not change.

@@ -25,6 +25,8 @@ pub(super) struct ServerReport {
     pub(super) accepted_loss_us: i64,
     /// Those of [`History::receipts`] that the server lacks.
     pub(super) missing: Vec<Receipt>,
+    /// Those of the missing receipts whose process has never written to this database.
+    pub(super) foreign: Vec<Receipt>,
 }
 
 /// The result of asking one host of the URL.
@@ -58,6 +60,8 @@ pub(super) enum Choice {
         host: usize,
         after_us: i64,
     },
+    /// This host lacks acknowledged requests, but its own users may have lost nothing.
+    Incomplete(usize),
     NoPrimary,
     /// This host has been replaced by one that may return.
     FormerPrimary(usize),
@@ -113,6 +117,8 @@ pub(super) struct History {
     own: Option<Evidence>,
     /// The evidence of other processes, until a request of this one has seen it.
     inherited: Vec<Evidence>,
+    /// Only a broker does. A tool may have been given the wrong database.
+    pub(super) reports_losses: bool,
 }
 
 impl History {
@@ -128,12 +134,15 @@ impl History {
             last_number: 0,
             own: None,
             inherited: Vec::new(),
+            reports_losses: false,
         }
     }
 
     pub(super) fn inherit(&mut self, evidence: Evidence) {
-        self.primary = None;
-        self.inherited.push(evidence);
+        if !self.inherited.contains(&evidence) {
+            self.primary = None;
+            self.inherited.push(evidence);
+        }
     }
 
     /// Returns what to store for the next process. It replaces all that was inherited.
@@ -168,12 +177,21 @@ impl History {
         self.own.iter().chain(self.inherited.iter().filter(|it| !self.is_waived(it, report)))
     }
 
-    fn is_complete(&self, report: &ServerReport) -> bool {
+    fn is_own(&self, receipt: &Receipt) -> bool {
+        self.slots.iter().any(|it| it.counter == receipt.counter)
+    }
+
+    /// Returns the missing receipts that this process relies on.
+    fn lost<'a>(&'a self, report: &'a ServerReport) -> impl Iterator<Item = &'a Receipt> {
         // Later requests may have replaced the receipts that the server was asked about.
-        let is_own = |receipt: &Receipt| self.slots.iter().any(|it| it.counter == receipt.counter);
-        let is_inherited =
-            |receipt| self.evidence_for(report).any(|it| it.receipts.contains(receipt));
-        !report.missing.iter().any(|receipt| is_own(receipt) || is_inherited(receipt))
+        report.missing.iter().filter(|receipt| {
+            self.is_own(receipt)
+                || self.evidence_for(report).any(|it| it.receipts.contains(receipt))
+        })
+    }
+
+    fn is_complete(&self, report: &ServerReport) -> bool {
+        self.lost(report).next().is_none()
     }
 
     /// Chooses among all hosts of the URL. Responses of the previous primary are rejected afterwards.
@@ -200,6 +218,12 @@ impl History {
         }
         if !self.is_complete(report) {
             self.primary = None;
+            // The evidence of a process that only ever used a copy says nothing about this database.
+            let is_loss =
+                self.lost(report).any(|it| self.is_own(it) || !report.foreign.contains(it));
+            if !is_loss || !self.reports_losses {
+                return Choice::Incomplete(host);
+            }
             let after_us = self.all_evidence().map(|it| it.at_us).max().unwrap_or(0);
             return Choice::ReportLoss { host, after_us };
         }

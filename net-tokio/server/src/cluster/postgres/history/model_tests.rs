@@ -29,6 +29,10 @@ impl Data {
         self.receipts.iter().any(|it| it.counter == receipt.counter && it.number >= receipt.number)
     }
 
+    fn knows_process_of(&self, receipt: &Receipt) -> bool {
+        self.receipts.iter().any(|it| it.counter.abs_diff(receipt.counter) < SLOTS as u64)
+    }
+
     fn has_all(&self, requests: &[i64]) -> bool {
         requests.iter().all(|it| self.requests.contains(it))
     }
@@ -80,6 +84,10 @@ struct World {
     accepted_loss_us: i64,
 }
 
+fn broker_history(first_counter: i64) -> History {
+    History { reports_losses: true, ..History::new("url", first_counter, SLOTS) }
+}
+
 impl World {
     fn new(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
@@ -91,7 +99,7 @@ impl World {
             is_writable: host != 1,
         });
         let brokers = (0..BROKERS).map(|_| Broker {
-            history: History::new("url", rng.i64(..), SLOTS),
+            history: broker_history(rng.i64(..)),
             requests: Default::default(),
             survey: None,
             acknowledged: Vec::new(),
@@ -142,16 +150,18 @@ impl World {
                 has_objects: host != UNRELATED,
                 accepted_loss_us: if data.has_loss { 0 } else { data.last_loss_us },
                 missing: receipts.iter().filter(|it| !data.has(it)).copied().collect(),
+                foreign: receipts.iter().filter(|it| !data.knows_process_of(it)).copied().collect(),
             })
         });
         self.brokers[broker].survey =
             Some((hosts.collect(), self.servers.iter().map(|it| it.data.clone()).collect()));
     }
 
-    fn choose(&mut self, index: usize) {
+    /// Returns whether the broker has refused to start.
+    fn choose(&mut self, index: usize) -> bool {
         let now_us = self.tick();
         let broker = &mut self.brokers[index];
-        let Some((hosts, data)) = broker.survey.take() else { return };
+        let Some((hosts, data)) = broker.survey.take() else { return false };
         match broker.history.choose(&hosts) {
             Choice::Use(primary) => assert_ne!(primary.host, UNRELATED, "a second cluster"),
             Choice::ReportLoss { host, after_us } => {
@@ -170,8 +180,18 @@ impl World {
                 self.losses += 1;
                 self.restart(index);
             }
+            Choice::Incomplete(host) => {
+                assert!(
+                    self.is_lossy && host != UNRELATED,
+                    "a false refusal by {:?}",
+                    broker.history
+                );
+                self.restart(index);
+                return true;
+            }
             _ => {}
         }
+        false
     }
 
     fn store(&mut self, index: usize) {
@@ -184,7 +204,7 @@ impl World {
 
     /// The new process knows what its predecessor has stored, or, through a main bucket, what all have.
     fn restart(&mut self, index: usize) {
-        let mut history = History::new("url", self.rng.i64(..), SLOTS);
+        let mut history = broker_history(self.rng.i64(..));
         let mut acknowledged = Vec::new();
         let sources =
             if self.rng.bool() { &self.brokers[..] } else { &self.brokers[index..=index] };
@@ -339,7 +359,7 @@ impl World {
         match self.rng.u8(..100) {
             0..8 => self.administer(),
             8..16 => self.ask_hosts(broker),
-            16..28 => self.choose(broker),
+            16..28 => _ = self.choose(broker),
             28..34 => self.store(broker),
             34 => self.restart(broker),
             35..39 => self.abandoned.extend(self.brokers[broker].requests[slot].take()),
@@ -352,7 +372,7 @@ impl World {
         }
     }
 
-    /// Repairs the servers, and checks that each broker then works or the database records a loss.
+    /// Repairs the servers, and checks that each broker then works or exits.
     fn settle(&mut self) {
         self.servers[self.primary].is_up = true;
         self.rebuild_standby();
@@ -360,11 +380,13 @@ impl World {
             let before = self.acknowledgements;
             self.brokers[broker].requests = Default::default();
             self.ask_hosts(broker);
-            self.choose(broker);
+            let has_refused = self.choose(broker);
             (0..3).for_each(|_| self.advance(broker, 0, false));
             self.store(broker);
             assert!(
-                self.acknowledgements > before || self.servers[self.primary].data.has_loss,
+                self.acknowledgements > before
+                    || has_refused
+                    || self.servers[self.primary].data.has_loss,
                 "a broker waits forever"
             );
         }
@@ -412,4 +434,41 @@ fn new_process_does_not_choose_between_two_unrelated_primaries() {
         let hosts = [server(1, true, has_objects), server(2, true, has_objects)];
         assert_eq!(History::new("url", 0, 1).choose(&hosts), Choice::Ambiguous([0, 1]));
     }
+}
+
+/// Returns the choice of a process that has the evidence of another, which the server lacks.
+fn choice_without_receipt(mut history: History, is_foreign: bool) -> Choice {
+    let receipts = vec![Receipt { counter: 1_000, number: 5 }];
+    let report = ServerReport {
+        is_writable: true,
+        database: Some(DATABASE),
+        has_objects: true,
+        missing: receipts.clone(),
+        foreign: if is_foreign { receipts.clone() } else { Vec::new() },
+        ..Default::default()
+    };
+    history.inherit(Evidence {
+        database: DATABASE,
+        url: 0,
+        at_us: 9,
+        lineage: Lineage::default(),
+        receipts,
+    });
+    history.choose(&[HostState::Reported(report)])
+}
+
+#[test]
+fn restarted_broker_records_the_loss_of_its_predecessor() {
+    let choice = choice_without_receipt(broker_history(0), false);
+    assert_eq!(choice, Choice::ReportLoss { host: 0, after_us: 9 });
+}
+
+#[test]
+fn broker_with_evidence_from_another_copy_records_no_loss() {
+    assert_eq!(choice_without_receipt(broker_history(0), true), Choice::Incomplete(0));
+}
+
+#[test]
+fn tool_records_no_loss() {
+    assert_eq!(choice_without_receipt(History::new("url", 0, SLOTS), false), Choice::Incomplete(0));
 }

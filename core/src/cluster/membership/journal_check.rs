@@ -1,0 +1,276 @@
+//! Checks that a joining process uses the same journal bucket as the live brokers, and not a copy.
+//!
+//! Brokers on different copies would see each other's journals stop, and seal them too early. Nothing that
+//! is stored identifies a copy, and a replica even receives the new writes, so both directions are tested:
+//!
+//! 1. The process writes a token to its journal bucket, and a `Challenge` entry to the metadata.
+//! 2. A live broker looks for the token in its journal bucket, writes a reply there if it finds it, and
+//!    then writes an `Answer` entry.
+//! 3. The process may join if it finds the reply, for as long as that broker is live.
+//!
+//! Without an answer, it may join once it has sealed every broker that should have answered. A broker that
+//! runs on another copy answers before that, unless it stalls for a lease.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use verdict_collections::{ChunkMap, ChunkSet};
+
+use super::Membership;
+use super::join_and_leave::MembershipPhase;
+use super::op_kind::{BucketOpKind, CheckOpKind, Exchange, RetriedOpKind};
+use super::outbox::Outbox;
+use super::probe::ProbeCleanup;
+use super::replacement::joining_process;
+use super::view::ClusterView;
+use crate::cluster::chain::failure_detector::{FailureDetector, SealWriter};
+use crate::cluster::metadata::entry::MetadataEntry;
+use crate::cluster::peer_protocol::JOURNAL_CHECK_REVISION;
+use crate::cluster::{BucketOp, BucketOutcome, BucketResult, Incarnation, keys};
+use crate::time::Timestamp;
+
+/// Another starting broker may delete an old token, so one failure proves nothing.
+const FAILURES_MAX: u32 = 2;
+
+/// What the joining process knows about a live broker.
+#[derive(Clone, Debug)]
+enum Member {
+    Reading,
+    /// Its release does not answer.
+    Older,
+    Unasked,
+    Asked(FailureDetector),
+    Sealed,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct JournalCheck {
+    members: ChunkMap<Incarnation, Member>,
+    /// The live incarnations whose process is known to have ended.
+    dead: ChunkSet<Incarnation>,
+    token: Option<u128>,
+    /// Whether the token or its challenge is being written, or its reply is being read.
+    is_busy: bool,
+    /// The broker that has confirmed the journal bucket.
+    confirmed_by: Option<Incarnation>,
+    failures: u32,
+}
+
+fn token_key(token: u128) -> String {
+    format!("{}{token:032x}", keys::JOURNAL_PROBES)
+}
+
+fn reply_key(token: u128) -> String {
+    format!("{}-reply", token_key(token))
+}
+
+fn create(key: String) -> BucketOp {
+    BucketOp::Create { key, data: Vec::from([Bytes::from_static(b"\n")]) }
+}
+
+fn push(out: &mut Outbox, kind: CheckOpKind, op: BucketOp) {
+    out.retries.push(RetriedOpKind::JournalCheck(kind), op);
+}
+
+impl JournalCheck {
+    pub(super) fn has_passed(&self, view: &ClusterView) -> bool {
+        let is_excused = |incarnation| {
+            self.dead.contains(&incarnation)
+                || matches!(self.members.get(&incarnation), Some(Member::Older | Member::Sealed))
+        };
+        !view.config.has_journal_bucket
+            || self.confirmed_by.is_some_and(|it| view.state.is_live(it))
+            || view.incarnations().all(|(incarnation, _)| is_excused(incarnation))
+    }
+
+    pub(super) fn note_dead(&mut self, incarnation: Incarnation) {
+        self.dead.insert(incarnation);
+    }
+
+    pub(super) fn has_sealed(&self, incarnation: Incarnation) -> bool {
+        matches!(self.members.get(&incarnation), Some(Member::Sealed))
+    }
+
+    pub(super) fn detectors(
+        &mut self,
+    ) -> impl Iterator<Item = (Incarnation, &mut FailureDetector)> {
+        self.members.iter_mut().filter_map(|(incarnation, member)| match member {
+            Member::Asked(detector) => Some((*incarnation, detector)),
+            _ => None,
+        })
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+        let timeouts = self.members.values().filter_map(|member| match member {
+            Member::Asked(detector) => detector.next_timeout(),
+            _ => None,
+        });
+        timeouts.min()
+    }
+
+    pub(super) fn on_detector_result(
+        &mut self,
+        now: Timestamp,
+        incarnation: Incarnation,
+        writer: SealWriter,
+        result: BucketResult,
+    ) {
+        if let Some(member) = self.members.get_mut(&incarnation)
+            && let Member::Asked(detector) = member
+            && detector.on_result(now, writer, result).is_some()
+        {
+            *member = Member::Sealed;
+        }
+    }
+
+    /// Forgets the silence of the brokers, which only counts while the current challenge is unanswered.
+    fn stop_waiting(&mut self, out: &mut Outbox) {
+        out.ignore_results(|kind| matches!(kind, BucketOpKind::AskedBroker(_)));
+        for member in self.members.values_mut() {
+            if matches!(member, Member::Asked(_) | Member::Sealed) {
+                *member = Member::Unasked;
+            }
+        }
+    }
+
+    fn discard_token(&mut self, now: Timestamp, cleanup: &mut ProbeCleanup, out: &mut Outbox) {
+        self.is_busy = false;
+        if let Some(token) = self.token.take() {
+            out.metadata.retain(|entry| !matches!(entry, MetadataEntry::Challenge { .. }));
+            cleanup.add_shared(now, [token_key(token), reply_key(token)]);
+        }
+    }
+
+    /// Follows the challenges of this process and of others.
+    pub(super) fn on_metadata_object(
+        &mut self,
+        entries: &[MetadataEntry],
+        own: Option<Incarnation>,
+        view: &ClusterView,
+        out: &mut Outbox,
+    ) {
+        for entry in entries {
+            match *entry {
+                MetadataEntry::Challenge { token, dead } => {
+                    self.dead.extend(dead);
+                    if self.token == Some(token) {
+                        self.wait_for_answers(view);
+                    } else if let Some(from) = own.filter(|it| view.state.is_live(*it)) {
+                        let read = BucketOp::look_for(token_key(token));
+                        push(out, CheckOpKind::ReadToken(Exchange { token, from }), read);
+                    }
+                }
+                MetadataEntry::Answer { token, from } if self.token == Some(token) => {
+                    self.stop_waiting(out);
+                    self.is_busy = true;
+                    let read = BucketOp::look_for(reply_key(token));
+                    push(out, CheckOpKind::ReadReply(Exchange { token, from }), read);
+                }
+                // One answer is enough.
+                MetadataEntry::Answer { token, .. } => out.metadata.retain(
+                    |own| !matches!(own, MetadataEntry::Answer { token: it, .. } if *it == token),
+                ),
+                _ => {}
+            }
+        }
+    }
+
+    fn wait_for_answers(&mut self, view: &ClusterView) {
+        self.is_busy = false;
+        for broker in view.state.members().values() {
+            if let Some(member @ Member::Unasked) = self.members.get_mut(&broker.incarnation) {
+                // No ping announces the challenge, so the broker first has to poll.
+                let wait_ms = view.leases.of(broker) + view.config.poll_ms;
+                *member = Member::Asked(FailureDetector::new(broker.incarnation, wait_ms));
+            }
+        }
+    }
+}
+
+impl Membership {
+    pub(super) fn advance_journal_check(&mut self, now: Timestamp) {
+        let Self { journal_check: check, view, out, probe_cleanup, .. } = self;
+        if !view.config.has_journal_bucket {
+            return;
+        }
+        check.dead.retain(|incarnation| view.state.is_live(*incarnation));
+        check.members.retain(|it, _| view.state.is_live(*it) && !check.dead.contains(it));
+        let is_joining =
+            self.gate.is_holding() || matches!(view.phase, MembershipPhase::SealingPredecessor(..));
+        if !is_joining {
+            // A process that has asked its predecessor to leave is about to need the result again.
+            if view.journal.is_some() || view.phase.is_leaving() {
+                check.members = ChunkMap::new();
+                check.discard_token(now, probe_cleanup, out);
+            }
+            return;
+        }
+        if check.has_passed(view) {
+            return;
+        }
+        for (incarnation, _) in view.incarnations().filter(|it| !check.dead.contains(&it.0)) {
+            if !check.members.contains_key(&incarnation) {
+                check.members.insert(incarnation, Member::Reading);
+                let read = BucketOp::Get { key: keys::metadata(incarnation.0) };
+                push(out, CheckOpKind::ReadJoin(incarnation), read);
+            }
+        }
+        let is_reading = check.members.values().any(|it| matches!(it, Member::Reading));
+        let has_unasked = check.members.values().any(|it| matches!(it, Member::Unasked));
+        if has_unasked && !is_reading && !check.is_busy {
+            tracing::info!("asking the live brokers whether they use the same journal bucket");
+            check.stop_waiting(out);
+            check.discard_token(now, probe_cleanup, out);
+            let token = self.ids.next_id().0;
+            check.token = Some(token);
+            check.is_busy = true;
+            push(out, CheckOpKind::WriteToken(token), create(token_key(token)));
+        }
+    }
+
+    pub(super) fn on_journal_check_result(
+        &mut self,
+        now: Timestamp,
+        kind: CheckOpKind,
+        outcome: BucketOutcome,
+    ) {
+        let Self { journal_check: check, view, out, .. } = self;
+        match kind {
+            CheckOpKind::ReadJoin(incarnation) => {
+                let process = joining_process(outcome, incarnation);
+                let is_older = process.is_some_and(|it| it.revision < JOURNAL_CHECK_REVISION);
+                if let Some(member) = check.members.get_mut(&incarnation) {
+                    *member = if is_older { Member::Older } else { Member::Unasked };
+                }
+            }
+            CheckOpKind::WriteToken(token) if check.token == Some(token) => {
+                let predecessor = view.state.members().get(&view.config.member.id);
+                let dead =
+                    predecessor.map(|it| it.incarnation).filter(|it| check.dead.contains(it));
+                out.metadata.submit(MetadataEntry::Challenge { token, dead });
+            }
+            CheckOpKind::ReadReply(Exchange { token, from }) if check.token == Some(token) => {
+                check.discard_token(now, &mut self.probe_cleanup, out);
+                let has_reply = outcome != BucketOutcome::Absent;
+                check.confirmed_by = has_reply.then_some(from);
+                check.failures = if has_reply { 0 } else { check.failures + 1 };
+                if check.failures == FAILURES_MAX {
+                    self.refuse_to_join(
+                        "the live brokers of this cluster use another copy of the journal bucket; \
+                         correct verdict.bucket.journal, or stop all brokers before you move it",
+                    );
+                }
+            }
+            CheckOpKind::WriteToken(_) | CheckOpKind::ReadReply(_) => {}
+            CheckOpKind::ReadToken(exchange) if outcome != BucketOutcome::Absent => {
+                push(out, CheckOpKind::WriteReply(exchange), create(reply_key(exchange.token)));
+            }
+            CheckOpKind::ReadToken(Exchange { token, from })
+            | CheckOpKind::WriteReply(Exchange { token, from }) => {
+                out.metadata.submit(MetadataEntry::Answer { token, from });
+            }
+        }
+    }
+}

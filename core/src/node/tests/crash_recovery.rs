@@ -258,17 +258,18 @@ fn report_of_a_read_error_is_withdrawn_after_compaction_has_replaced_the_segment
     let configs =
         [("cleanup.policy", "compact"), ("segment.ms", "100"), ("min.compaction.lag.ms", "75000")];
     node.topic_with("t", 1, &configs);
-    for _ in 0..4 {
+    // Each segment has two batches. The cleaner's reads begin at the first, and the failed one at the second.
+    for offset in 0..8 {
         let mut batch = BatchBuilder::new(node.now.wall_ms);
         batch.push(Some(b"key"), Some(b"value"), &[]);
         let request = produce(12, None, "t-0", ValidatedRecords::Batch(batch.build()));
         produced(node.call(12, request)).unwrap();
-        node.pass_ms(200);
+        node.pass_ms(offset % 2 * 200);
     }
     node.pass_ms(70_000);
     let mut node = node.restart();
     node.files.fail(FailingOps::Reads, FileError::Io, None);
-    assert_eq!(node.fetch(UNCOMMITTED, "t-0", 1).code, KAFKA_STORAGE_ERROR);
+    assert_eq!(node.fetch(UNCOMMITTED, "t-0", 3).code, KAFKA_STORAGE_ERROR);
     node.files.clear_fault();
     assert!(node.inner.view().health().has(HealthProblem::CorruptData));
     (0..300).for_each(|_| node.pass_ms(100));

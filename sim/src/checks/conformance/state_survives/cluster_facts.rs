@@ -16,6 +16,7 @@ use crate::checks::conformance::single_broker::TOPIC;
 const DAY_MS: i64 = 24 * 3_600_000;
 
 pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
+    run.config.allow_everyone_if_no_acl_found = true;
     run.config.verdict_bucket_poll_ms = run.pick(&[100, 1_000]);
     run.pick(&[check_journal_copy, check_journal_copy, check_retirement, check_retention_pause])(
         run,

@@ -164,7 +164,7 @@ pub(crate) fn check_garbage_collection(
 fn collect_garbage(config: &BrokerConfig, bucket: SimBucket, wall_ms: i64) -> SimBucket {
     // Other brokers may have a longer lease, which delays the takeover and the cleanup.
     let lease_ms = config.verdict_lease_ms.max(bucket.longest_lease_ms());
-    let config = BrokerConfig {
+    let mut config = BrokerConfig {
         node_id: 99,
         entropy: !config.entropy,
         verdict_bucket_poll_ms: 60_000,
@@ -174,6 +174,8 @@ fn collect_garbage(config: &BrokerConfig, bucket: SimBucket, wall_ms: i64) -> Si
         log_initial_task_delay_ms: 3_600_000,
         ..config.clone()
     };
+    // The check of a journal bucket would wait for the long poll interval.
+    config.given_others.remove("verdict.bucket.journal");
     let mut shadow = ShadowNode::in_bucket(config, wall_ms);
     shadow.bucket = bucket;
     shadow.start();

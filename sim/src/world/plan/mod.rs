@@ -190,6 +190,10 @@ impl BrokerPlan {
         set("verdict.bucket.poll.ms", (lease_ms / 6).to_string());
         let linger_ms = [5, 0, 50][choices.below(Label::Bucket, 3) as usize];
         set("verdict.bucket.linger.ms", linger_ms.to_string());
+        if linger_ms == 0 {
+            // The journals stay in the same simulated bucket, but each join checks that.
+            set("verdict.bucket.journal", "journals".to_owned());
+        }
         let cache_bytes = [1 << 30, 0, 2_000][choices.below(Label::Bucket, 3) as usize];
         set("verdict.bucket.cache.bytes", cache_bytes.to_string());
         if count > 1 && choices.below(Label::Racks, 3) == 2 {

@@ -53,7 +53,7 @@ pub(super) const ANSWER_NODE: NodeId = -4;
 /// Counts the additions on which another broker must be able to rely, and that came without a bucket
 /// format. Releases up to 0.3.0 have revision 0.
 pub(super) const REVISION: u32 = 1;
-/// The first revision that answers the check of the journal bucket.
+/// The first revision that responds to the check of the journal bucket.
 pub(super) const JOURNAL_CHECK_REVISION: u32 = 1;
 
 /// A message of another broker that has the form of a ListOffsets request, which every listener accepts.

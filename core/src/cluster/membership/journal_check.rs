@@ -5,11 +5,11 @@
 //!
 //! 1. The process writes a token to its journal bucket, and a `Challenge` entry to the metadata.
 //! 2. A live broker looks for the token in its journal bucket, writes a reply there if it finds it, and
-//!    then writes an `Answer` entry.
+//!    then writes a `Response` entry.
 //! 3. The process may join if it finds the reply, for as long as that broker is live.
 //!
-//! Without an answer, it may join once it has sealed every broker that should have answered. A broker that
-//! runs on another copy answers before that, unless it stalls for a lease.
+//! Without a response, it may join once it has sealed every broker that should have responded. A broker that
+//! runs on another copy responds before that, unless it stalls for a lease.
 
 use alloc::format;
 use alloc::string::String;
@@ -38,7 +38,7 @@ const FAILURES_MAX: u32 = 2;
 #[derive(Clone, Debug)]
 enum Member {
     Reading,
-    /// Its release does not answer.
+    /// Its release does not respond.
     Older,
     Unasked,
     Asked(FailureDetector),
@@ -125,7 +125,7 @@ impl JournalCheck {
         }
     }
 
-    /// Forgets the silence of the brokers, which only counts while the current challenge is unanswered.
+    /// Forgets the silence of the brokers, which only counts while the current challenge has no response.
     fn stop_waiting(&mut self, out: &mut Outbox) {
         out.ignore_results(|kind| matches!(kind, BucketOpKind::AskedBroker(_)));
         for member in self.members.values_mut() {
@@ -156,28 +156,28 @@ impl JournalCheck {
                 MetadataEntry::Challenge { token, dead } => {
                     self.dead.extend(dead);
                     if self.token == Some(token) {
-                        self.wait_for_answers(view);
+                        self.wait_for_responses(view);
                     } else if let Some(from) = own.filter(|it| view.state.is_live(*it)) {
                         let read = BucketOp::look_for(token_key(token));
                         push(out, CheckOpKind::ReadToken(Exchange { token, from }), read);
                     }
                 }
-                MetadataEntry::Answer { token, from } if self.token == Some(token) => {
+                MetadataEntry::Response { token, from } if self.token == Some(token) => {
                     self.stop_waiting(out);
                     self.is_busy = true;
                     let read = BucketOp::look_for(reply_key(token));
                     push(out, CheckOpKind::ReadReply(Exchange { token, from }), read);
                 }
-                // One answer is enough.
-                MetadataEntry::Answer { token, .. } => out.metadata.retain(
-                    |own| !matches!(own, MetadataEntry::Answer { token: it, .. } if *it == token),
+                // One response is enough.
+                MetadataEntry::Response { token, .. } => out.metadata.retain(
+                    |own| !matches!(own, MetadataEntry::Response { token: it, .. } if *it == token),
                 ),
                 _ => {}
             }
         }
     }
 
-    fn wait_for_answers(&mut self, view: &ClusterView) {
+    fn wait_for_responses(&mut self, view: &ClusterView) {
         self.is_busy = false;
         for broker in view.state.members().values() {
             if let Some(member @ Member::Unasked) = self.members.get_mut(&broker.incarnation) {
@@ -269,7 +269,7 @@ impl Membership {
             }
             CheckOpKind::ReadToken(Exchange { token, from })
             | CheckOpKind::WriteReply(Exchange { token, from }) => {
-                out.metadata.submit(MetadataEntry::Answer { token, from });
+                out.metadata.submit(MetadataEntry::Response { token, from });
             }
         }
     }

@@ -19,7 +19,7 @@ pub(super) enum BucketOpKind {
     Metadata,
     Journal(Incarnation, u64),
     FailureDetector(Incarnation),
-    /// The failure detector of a broker that has not answered the check of the journal bucket.
+    /// The failure detector of a broker that has not responded to the check of the journal bucket.
     AskedBroker(Incarnation),
     /// One attempt of the retried operation with this id.
     RetriedOpKind(u64),
@@ -65,12 +65,12 @@ pub(super) enum CheckOpKind {
     ReadJoin(Incarnation),
     WriteToken(u128),
     ReadReply(Exchange),
-    /// The operations of the broker that answers.
+    /// The operations of the broker that responds.
     ReadToken(Exchange),
     WriteReply(Exchange),
 }
 
-/// One broker's answer to one challenge.
+/// One broker's response to one challenge.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Exchange {
     pub(super) token: u128,

@@ -243,7 +243,7 @@ impl ClusterMetadata {
                 MetadataEntry::PauseJournals { .. }
                 | MetadataEntry::Health(_)
                 | MetadataEntry::Challenge { .. }
-                | MetadataEntry::Answer { .. } => {}
+                | MetadataEntry::Response { .. } => {}
                 MetadataEntry::Bootstrap { format } => return Err(UnsupportedBucketFormat(format)),
                 MetadataEntry::Join { member, properties, .. } => {
                     self.join(member, properties, &mut deltas);

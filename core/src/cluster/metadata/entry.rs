@@ -145,7 +145,7 @@ pub(crate) enum MetadataEntry {
     /// has proof that the process of the incarnation `dead` has ended.
     Challenge { token: u128, dead: Option<Incarnation> },
     /// A live broker has looked for the token, and has written its reply if it found it.
-    Answer { token: u128, from: Incarnation },
+    Response { token: u128, from: Incarnation },
 }
 
 impl MetadataEntry {
@@ -174,7 +174,7 @@ impl MetadataEntry {
             | Self::PauseJournals { .. }
             | Self::Health(_)
             | Self::Challenge { .. }
-            | Self::Answer { .. } => 11,
+            | Self::Response { .. } => 11,
             Self::Imported { .. } => 12,
         }
     }
@@ -238,7 +238,7 @@ impl MetadataEntry {
                 out.put_u128(*token);
                 put_incarnation(out, *dead);
             }
-            Self::Answer { token, from } => {
+            Self::Response { token, from } => {
                 out.put_i32(ANSWER_NODE);
                 out.put_i64(0);
                 out.put_u128(*token);
@@ -303,7 +303,7 @@ impl MetadataEntry {
                     Self::Challenge { token: reader.uuid()?, dead: read_incarnation(reader)? }
                 }
                 (ANSWER_NODE, _) => {
-                    Self::Answer { token: reader.uuid()?, from: Incarnation(u64(reader)?) }
+                    Self::Response { token: reader.uuid()?, from: Incarnation(u64(reader)?) }
                 }
                 (node, change) => Self::Load { node, change },
             },
@@ -402,7 +402,7 @@ mod tests {
                 has_failing_disk: true,
             }),
             MetadataEntry::Challenge { token: 5, dead: Some(Incarnation(4)) },
-            MetadataEntry::Answer { token: 5, from: Incarnation(4) },
+            MetadataEntry::Response { token: 5, from: Incarnation(4) },
             MetadataEntry::TopicCollected { id: TopicId(9) },
         ];
         let bytes = encode(&entries);

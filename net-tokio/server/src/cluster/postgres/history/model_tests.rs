@@ -157,7 +157,7 @@ impl World {
             Some((hosts.collect(), self.servers.iter().map(|it| it.data.clone()).collect()));
     }
 
-    /// Returns whether the broker has refused to start.
+    /// Returns whether the start of the broker has failed.
     fn choose(&mut self, index: usize) -> bool {
         let now_us = self.tick();
         let broker = &mut self.brokers[index];
@@ -183,7 +183,7 @@ impl World {
             Choice::Incomplete(host) => {
                 assert!(
                     self.is_lossy && host != UNRELATED,
-                    "a false refusal by {:?}",
+                    "a start fails without cause: {:?}",
                     broker.history
                 );
                 self.restart(index);

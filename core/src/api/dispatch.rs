@@ -116,7 +116,7 @@ fn run_handler(broker: &mut ApiBroker, context: RequestContext, request: Request
         Request::Fetch(request) => fetch::handle(broker, context, request),
         Request::ListOffsets(request) => match PeerMessage::decode(&request) {
             Some(PeerMessage::Follower(request)) => {
-                fetch::locate::handle(broker, &context, request)
+                fetch::locate::handle(broker, &context, request);
             }
             // The node has already taken the pings of authorized brokers.
             Some(PeerMessage::Ping(_)) | None => list_offsets::handle(broker, context, request),

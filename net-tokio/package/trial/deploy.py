@@ -4,6 +4,7 @@ Usage: trial/deploy.py IMAGE.tar. Run it as root through trial/deploy, which ins
 """
 
 import base64
+import itertools
 import json
 import os
 import re
@@ -369,7 +370,7 @@ def check_rollout_steps() -> None:
     tls = [start, *(f"tls.existingSecret=tls,interBroker.tlsStep={step}" for step in (1, 2, 3))]
     for steps, obsolete in ((password, "password"), (tls, "SASL_PLAINTEXT")):
         settings = [inter_broker_settings(step) for step in steps]
-        for (old_used, old_accepted), (new_used, new_accepted) in zip(settings, settings[1:]):
+        for (old_used, old_accepted), (new_used, new_accepted) in itertools.pairwise(settings):
             assert {old_used, new_used} <= old_accepted & new_accepted, settings
         assert not any(obsolete in accepted for accepted in settings[-1][1]), settings[-1]
     print("ok the steps for a new password and for TLS keep the brokers connected")

@@ -135,7 +135,7 @@ impl Membership {
                 }
             }
             MembershipPhase::Joining if self.out.metadata.is_idle() && !self.gate.is_holding() => {
-                self.on_join_written(now)
+                self.on_join_written(now);
             }
             MembershipPhase::Leaving(_) => self.continue_leaving(now),
             _ => {}

@@ -11,6 +11,7 @@
 //! Without a response, it may join once it has sealed every broker that should have responded. A broker that
 //! runs on another copy responds before that, unless it stalls for a lease.
 
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -41,7 +42,7 @@ enum Member {
     /// Its release does not respond.
     Older,
     Unasked,
-    Asked(FailureDetector),
+    Asked(Box<FailureDetector>),
     Sealed,
 }
 
@@ -97,7 +98,7 @@ impl JournalCheck {
         &mut self,
     ) -> impl Iterator<Item = (Incarnation, &mut FailureDetector)> {
         self.members.iter_mut().filter_map(|(incarnation, member)| match member {
-            Member::Asked(detector) => Some((*incarnation, detector)),
+            Member::Asked(detector) => Some((*incarnation, &mut **detector)),
             _ => None,
         })
     }
@@ -183,7 +184,8 @@ impl JournalCheck {
             if let Some(member @ Member::Unasked) = self.members.get_mut(&broker.incarnation) {
                 // No ping announces the challenge, so the broker first has to poll.
                 let wait_ms = view.leases.of(broker) + view.config.poll_ms;
-                *member = Member::Asked(FailureDetector::new(broker.incarnation, wait_ms));
+                *member =
+                    Member::Asked(Box::new(FailureDetector::new(broker.incarnation, wait_ms)));
             }
         }
     }

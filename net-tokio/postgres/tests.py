@@ -42,6 +42,12 @@ class Tests:
     def broker(self, bucket: str, *options: str) -> Broker:
         return Broker(self.binary, self.work, bucket, *options)
 
+    def member(self, node: int, journal: Server) -> Broker:
+        work = self.work / f"node-{node}"
+        work.mkdir(exist_ok=True)
+        option = f"verdict.bucket.journal={url(journal)}"
+        return Broker(self.binary, work, str(self.work / "main"), "-o", option, node=node)
+
     def write(self, broker: Broker, value: str) -> None:
         if "t" not in self.run("topic", "list", "--bootstrap", broker.address).split():
             self.run("topic", "create", "t", "--bootstrap", broker.address)
@@ -245,23 +251,31 @@ class Tests:
     def test_broker_joins_only_on_the_database_of_the_live_brokers(self) -> None:
         with pair(is_synchronous=False) as (original, copy):
             copy.recreate()
-
-            def broker(node: int, server: Server) -> Broker:
-                work = self.work / f"node-{node}"
-                work.mkdir(exist_ok=True)
-                options = ["-o", f"verdict.bucket.journal={url(server)}"]
-                return Broker(self.binary, work, str(self.work / "main"), *options, node=node)
-
-            with broker(1, original) as first:
+            with self.member(1, original) as first:
                 first.wait_for()
                 self.write(first, "before")
                 copy.restore(original.dump())
-                with broker(2, copy) as second:
+                with self.member(2, copy) as second:
                     second.assert_fails("another copy of the")
                 self.write(first, "after")
-                with broker(3, original) as third:
-                    third.wait_for()
-                    self.assert_contains(third, ["before", "after"])
+                with self.member(2, original) as second:
+                    second.wait_for()
+                    self.assert_contains(second, ["before", "after"])
+
+    def test_broker_does_not_join_on_a_stale_copy_while_the_original_is_down(self) -> None:
+        with pair(is_synchronous=False) as (original, copy):
+            copy.recreate()
+            with self.member(1, original) as first:
+                first.wait_for()
+                self.write(first, "before")
+                wait_until("the broker has stored evidence", lambda: list(self.work.glob("main/acknowledged/1/*")))
+                copy.restore(original.dump())
+                self.write(first, "after")
+                original.kill()
+                with self.member(2, copy) as second:
+                    second.assert_fails("has lost acknowledged writes")
+                original.start()
+                self.assert_contains(first, ["before", "after"])
 
     def test_sigterm_ends_a_broker_whose_database_is_down(self) -> None:
         with pair(is_synchronous=False) as (primary, _):

@@ -272,10 +272,7 @@ impl RunningServer {
         // When the queue is full, connections stop reading, which applies backpressure to clients.
         let queued_max = usize::try_from(broker.queued_max_requests).unwrap_or(1);
         let cluster_config = ClusterIoConfig::read(settings)?;
-        // The environment can name the journal bucket too.
-        if let Some(name) = cluster_config.as_ref().and_then(ClusterIoConfig::journal_name) {
-            broker.given_others.insert("verdict.bucket.journal".into(), name.into());
-        }
+        broker.given_others.extend(cluster_config.iter().filter_map(ClusterIoConfig::journal));
         let node = Arc::new(Combiner::new(queued_max));
         let (notice, notices) = mpsc::unbounded_channel();
         let names = served.into_iter().map(|served| served.name);

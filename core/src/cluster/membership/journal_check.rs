@@ -9,7 +9,9 @@
 //! 3. The process may join if it finds the reply, for as long as that broker is live.
 //!
 //! Without a response, it may join once it has sealed every broker that should have responded. A broker that
-//! runs on another copy responds before that, unless it stalls for a lease.
+//! runs on another copy responds before that, unless it stalls for a lease or its copy is unavailable. The
+//! process therefore reads the marker of a retired bucket again, which makes the driver compare a database with
+//! what the other brokers have recorded meanwhile.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -222,7 +224,9 @@ impl Membership {
         let is_reading = check.members.values().any(|it| matches!(it, Member::Reading));
         let has_unasked = check.members.values().any(|it| matches!(it, Member::Unasked));
         if has_unasked && !is_reading && !check.is_busy {
-            tracing::info!("asking the live brokers whether they use the same journal bucket");
+            tracing::info!(
+                "waiting until a live broker confirms the journal bucket, or all their journals in it stop for a lease"
+            );
             check.stop_waiting(out);
             check.discard_token(now, probe_cleanup, out);
             let token = self.ids.next_id().0;

@@ -315,6 +315,9 @@ impl Membership {
             BucketOpKind::AskedBroker(incarnation) => {
                 let writer = SealWriter { incarnation: own, nonce: self.nonce() };
                 self.journal_check.on_detector_result(now, incarnation, writer, result);
+                if self.journal_check.has_sealed(incarnation) {
+                    self.gate.read_marker_again();
+                }
             }
             BucketOpKind::RetriedOpKind(number) => {
                 if let Some((retried, outcome)) = self.out.retries.on_result(now, number, result) {

@@ -5,7 +5,7 @@
 use crate::cluster::bucket_error::FailureKind;
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use verdict_core::cluster::migration::founding_key;
 use verdict_core::cluster::{BucketOp, BucketOutcome, PROBES, RETIRED_KEY};
 
@@ -26,6 +26,7 @@ const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct BucketClient {
     pub(super) main: Store,
     pub(super) journal: Option<Store>,
+    pub(super) evidence_wanted: Notify,
 }
 
 /// The failure to create a [`BucketClient`].
@@ -48,7 +49,7 @@ impl BucketClient {
     /// # Errors
     /// Fails if the URL or the environment is invalid, or the directory cannot be created.
     pub fn open(name: &str) -> Result<Self, OpenBucketError> {
-        Ok(Self { main: open(name, None)?, journal: None })
+        Ok(Self { main: open(name, None)?, journal: None, evidence_wanted: Notify::new() })
     }
 
     /// Creates a client for the bucket of a cluster. If `journal` is `None`, the environment may
@@ -60,7 +61,11 @@ impl BucketClient {
         let variable = std::env::var_os(JOURNAL_VARIABLE).map(|it| it.display().to_string());
         let journal = journal.or(variable.as_deref()).filter(|name| !name.is_empty());
         let journal = journal.map(|name| open(name, Some(&format!("{JOURNAL_VARIABLE}_"))));
-        Ok(Self { main: open(name, None)?, journal: journal.transpose()? })
+        Ok(Self {
+            main: open(name, None)?,
+            journal: journal.transpose()?,
+            evidence_wanted: Notify::new(),
+        })
     }
 
     /// Returns the bucket's name for use in messages.
@@ -125,6 +130,14 @@ impl BucketClient {
         Ok(())
     }
 
+    /// Makes the requests so far part of the stored evidence. Call this only while the node is a member.
+    pub(super) fn keep_evidence(&self) {
+        #[cfg(not(madsim))]
+        for database in [&self.main].into_iter().chain(&self.journal).filter_map(Store::database) {
+            database.keep_evidence();
+        }
+    }
+
     /// Sends the kinds of request that a broker may otherwise first need after it has started. A
     /// broker can serve without the permission to delete, so that failure is only logged.
     async fn check_permissions(&self, node_id: i32, timeout: Duration) -> Result<(), BucketError> {
@@ -171,7 +184,7 @@ impl BucketClient {
         op: &BucketOp,
         progress: ProgressFn<'_>,
     ) -> Result<BucketOutcome, BucketError> {
-        // The node is about to join again, and the cluster may have moved to another database meanwhile.
+        // The node is about to join after a wait, during which other brokers may have used another database.
         if let Some(journal) = self.journal.as_ref().filter(|_| op.key() == RETIRED_KEY) {
             self.load_evidence(EVIDENCE_TIMEOUT).await?;
             journal.perform(BucketOp::look_for(founding_key()), EVIDENCE_TIMEOUT).await?;

@@ -107,6 +107,9 @@ impl BucketWorker {
         };
         let mut in_flight = FuturesUnordered::new();
         loop {
+            if self.metrics.bucket.has_joined() {
+                bucket.keep_evidence();
+            }
             while let Some(action) = self.queue.poll(self.now()) {
                 match action {
                     BucketAction::Send { request, op, cause } => {
@@ -134,7 +137,14 @@ impl BucketWorker {
             tokio::select! {
                 biased;
                 next = ops.recv() => match next {
-                    Some((ticket, op)) => self.queue.push(self.now(), ticket, op),
+                    Some((ticket, op)) => {
+                        // If this broker cannot reach its database to reply to a joining process, only
+                        // the evidence shows that process whether its own database is complete.
+                        if op.is_for_journal_bucket() && !op.is_in_journal() {
+                            bucket.evidence_wanted.notify_one();
+                        }
+                        self.queue.push(self.now(), ticket, op);
+                    }
                     None => return,
                 },
                 Some((request, event)) = events.recv() => self.on_event(request, event),

@@ -93,9 +93,9 @@ impl ClusterIoConfig {
         }))
     }
 
-    /// Returns the URL of the journal bucket, without a password.
-    pub(crate) fn journal_name(&self) -> Option<&str> {
-        Some(&self.bucket.journal.as_ref()?.name)
+    /// Returns the property for the journal bucket, which the environment can name too. It has no password.
+    pub(crate) fn journal(&self) -> Option<(String, String)> {
+        Some(("verdict.bucket.journal".into(), self.bucket.journal.as_ref()?.name.clone()))
     }
 }
 
@@ -144,6 +144,7 @@ impl ClusterIo {
                 main: &bucket.main,
                 journal: bucket.journal.as_ref(),
                 files: &files,
+                wanted: &bucket.evidence_wanted,
                 node_id,
             }
             .during(work)

@@ -1,11 +1,14 @@
 //! Keeps the [`Evidence`] of what a database has acknowledged outside of that database: in the data
 //! directory, and in the main bucket if the database holds the journals.
+//!
+//! Only a member of the cluster adds evidence. A process that has not joined, or has been replaced, may be
+//! using another copy of the database, and its requests there must not make the right one look incomplete.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use verdict_core::cluster::{BucketOp, BucketOutcome};
 use verdict_core::io::{FileError, FileOp, FileOutcome, IoQueue};
@@ -66,6 +69,8 @@ pub(super) struct EvidenceWriter<'a> {
     pub(super) journal: Option<&'a Store>,
     pub(super) files: &'a Arc<dyn FileSystem>,
     pub(super) node_id: i32,
+    /// Notified when another process wants to join, and will read the main bucket.
+    pub(super) wanted: &'a Notify,
 }
 
 impl EvidenceWriter<'_> {
@@ -115,7 +120,7 @@ impl EvidenceWriter<'_> {
         let mut has_ended = false;
         while !has_ended {
             has_ended = timeout(FILE_INTERVAL, end.changed()).await.is_ok();
-            let Some(evidence) = database.evidence().filter(|it| Some(it) != stored.as_ref())
+            let Some(evidence) = database.kept_evidence().filter(|it| Some(it) != stored.as_ref())
             else {
                 continue;
             };
@@ -146,8 +151,12 @@ impl EvidenceWriter<'_> {
         let mut due = Instant::now();
         let mut has_ended = false;
         while !has_ended {
-            has_ended = timeout(BUSY_BUCKET_INTERVAL, end.changed()).await.is_ok();
-            let Some(evidence) = database.evidence() else { continue };
+            tokio::select! {
+                biased;
+                ended = timeout(BUSY_BUCKET_INTERVAL, end.changed()) => has_ended = ended.is_ok(),
+                () = self.wanted.notified() => due = Instant::now(),
+            }
+            let Some(evidence) = database.kept_evidence() else { continue };
             let requests = evidence.latest().number - stored_requests;
             if requests == 0 || (requests < BUSY_REQUESTS && Instant::now() < due && !has_ended) {
                 continue;

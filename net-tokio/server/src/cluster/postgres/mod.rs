@@ -76,8 +76,12 @@ impl PostgresBucket {
         Arc::clone(&self.pool.servers.monitor)
     }
 
-    pub(super) fn evidence(&self) -> Option<Evidence> {
-        self.pool.servers.history().evidence().cloned()
+    pub(super) fn keep_evidence(&self) {
+        self.pool.servers.history().keep_evidence();
+    }
+
+    pub(super) fn kept_evidence(&self) -> Option<Evidence> {
+        self.pool.servers.history().kept.clone()
     }
 
     /// Allows this process, which must be a broker, to stop all others if it finds a loss.

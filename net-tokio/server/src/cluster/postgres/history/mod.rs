@@ -115,6 +115,8 @@ pub(super) struct History {
     slots: Vec<Receipt>,
     last_number: i64,
     own: Option<Evidence>,
+    /// The evidence from the last time at which this process was a member of its cluster.
+    pub(super) kept: Option<Evidence>,
     /// The evidence of other processes, until a request of this one has seen it.
     inherited: Vec<Evidence>,
     /// Only a broker does. A tool may have been given the wrong database.
@@ -133,6 +135,7 @@ impl History {
             slots: slots.collect(),
             last_number: 0,
             own: None,
+            kept: None,
             inherited: Vec::new(),
             reports_losses: false,
         }
@@ -148,6 +151,12 @@ impl History {
     /// Returns what to store for the next process. It replaces all that was inherited.
     pub(super) fn evidence(&self) -> Option<&Evidence> {
         self.own.as_ref().filter(|_| self.inherited.is_empty())
+    }
+
+    pub(super) fn keep_evidence(&mut self) {
+        if self.evidence().is_some_and(|it| Some(it) != self.kept.as_ref()) {
+            self.kept = self.own.clone();
+        }
     }
 
     pub(super) const fn primary(&self) -> Option<Primary> {

@@ -392,6 +392,25 @@ fn deletion_request(partition: &TopicPartition, offset: Offset) -> DeleteRecords
     DeleteRecordsRequestData::default().with_topics(vec![topic]).with_timeout_ms(CHANGE_TIMEOUT_MS)
 }
 
+/// Names the config that forbids DeleteRecords, if the user may read it.
+async fn forbidding_config(cluster: &mut Cluster, topic: &str) -> Result<String, CliError> {
+    let keys = ["verdict.deletion.protection", "cleanup.policy"];
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(TOPIC_RESOURCE)
+        .with_resource_name(text(topic))
+        .with_configuration_keys(Some(keys.map(text).into()));
+    let request = DescribeConfigsRequestData::default().with_resources(vec![resource]);
+    let response = call!(cluster, Target::Controller, DescribeConfigs 4, request);
+    for config in response.results.iter().flat_map(|result| &result.configs) {
+        if let Some(value) = &config.value
+            && matches!(value.as_str(), "true" | "compact")
+        {
+            return Ok(format!("{}={value}", config.name));
+        }
+    }
+    Ok("a config that forbids the deletion of records".to_owned())
+}
+
 /// Fails if the broker would reject DeleteRecords. It checks the permission and the topic's configs before
 /// the offset, so an invalid offset shows that without deleting anything.
 async fn check_deletion_policy(
@@ -404,8 +423,9 @@ async fn check_deletion_policy(
     let topic = &partition.topic;
     for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
         if result.error_code == ErrorCode::PolicyViolation.code() {
+            let cause = forbidding_config(cluster, topic.as_str()).await?;
             return Err(super::failure(format_args!(
-                "topic {topic} has verdict.deletion.protection=true or cleanup.policy=compact, so this would fail with POLICY_VIOLATION"
+                "topic {topic} has {cause}, so this would fail with POLICY_VIOLATION"
             )));
         }
         if result.error_code != ErrorCode::OffsetOutOfRange.code() {

@@ -91,6 +91,13 @@ fn copied_offsets(copies: &PartitionCopies) -> i128 {
     copies.values().map(|copy| i128::from(copy.next_offset())).sum()
 }
 
+/// Fails if a partition has records left, after a pass that has copied none.
+fn check_no_lag(copies: &PartitionCopies) -> Result<(), ClientError> {
+    let Some(((topic, _), _)) = copies.iter().find(|it| it.1.lag() > 0) else { return Ok(()) };
+    let reason = format!("a Fetch of {topic} returned no records before the end of the log");
+    Err(ClientError::Protocol(reason))
+}
+
 impl ClusterMirror {
     /// Copies until `should_stop` returns true and the mirror has caught up. `on_progress` receives
     /// the number of partitions and the total lag.
@@ -193,11 +200,8 @@ impl ClusterMirror {
                 }
                 let before = copied_offsets(&copies);
                 self.fetch_pass(&mut source, &overview, &mut copies, pass as usize).await?;
-                let is_stuck = is_stopping && copied_offsets(&copies) == before;
-                if let Some(((topic, _), _)) = copies.iter().find(|it| is_stuck && it.1.lag() > 0) {
-                    let reason =
-                        format!("a Fetch of {topic} returned no records before the end of the log");
-                    return Err(from(ClientError::Protocol(reason)));
+                if is_stopping && copied_offsets(&copies) == before {
+                    check_no_lag(&copies).map_err(from)?;
                 }
                 let is_caught_up = copies.values().all(PartitionCopy::is_caught_up);
                 Ok(match is_stopping && is_caught_up {
@@ -224,13 +228,9 @@ impl ClusterMirror {
             (failures, pass) = (0, pass.wrapping_add(1));
             on_progress(copies.len(), copies.values().map(PartitionCopy::lag).sum());
             if let Some(cutover) = cutover {
-                let report =
-                    cutover.write(&target, &source.features, &overview.cluster_id, copies)?;
-                return Ok(UnverifiedCopy {
-                    root: self.target.clone(),
-                    cluster_id: overview.cluster_id,
-                    report,
-                });
+                let cluster_id = overview.cluster_id;
+                let report = cutover.write(&target, &source.features, &cluster_id, copies)?;
+                return Ok(UnverifiedCopy { root: self.target.clone(), cluster_id, report });
             }
         }
     }

@@ -107,11 +107,7 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
     if let Some(control) = &args.control {
         return control::run(config, control, args.until_stdin_closes);
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .max_blocking_threads(BLOCKING_THREADS_MAX)
-        .enable_all()
-        .build()
-        .map_err(|error| CliError::new(EXIT_FAILURE, error))?;
+    let runtime = new_runtime().map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     let preparation = runtime.block_on(async { exit_on_signal().map(tokio::spawn) });
     let preparation = preparation.map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     let open =
@@ -177,6 +173,11 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
         })?;
     tracing::info!("stopped");
     Ok(())
+}
+
+fn new_runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.max_blocking_threads(BLOCKING_THREADS_MAX).enable_all().build()
 }
 
 /// Ends the process as the default action would. The first process of a container has none, and could

@@ -3,7 +3,7 @@
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
-use crate::history::{BatchKind, Exemption};
+use crate::history::{BatchKind, Exemption, ObservedBatch};
 
 const SEQUENCES_ARE_CONSECUTIVE: Invariant = Invariant::new(
     Oracle::Ordering,
@@ -48,10 +48,10 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             let idle_us = sent_us.zip(before_us).map_or(0, |(now, then)| now.saturating_sub(then));
             // Compaction removes aborted batches. The remaining ones are still in order.
             // An expired producer may continue with the second of several batches in flight.
+            let has_expired = idle_us > index.producer_expiration_us;
             let may_have_gap = || {
                 index.exempts(Exemption::Compacted, index.compacted)
-                    || index
-                        .exempts(Exemption::ProducerExpired, idle_us > index.producer_expiration_us)
+                    || index.exempts(Exemption::ProducerExpired, has_expired)
             };
             let follows_abort = aborted.remove(&batch.pid);
             if batch.kind == BatchKind::Transactional {
@@ -60,17 +60,14 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             let may_go_back = || {
                 follows_abort
                     && committed.get(&key).is_none_or(|end| !precedes(batch.sequence, *end))
-                    && batch.records().all(|(offset, app)| {
-                        let sequence = i64::from(batch.sequence) + offset - batch.base;
-                        index.may_reuse_sequence(app, sequence & i64::from(i32::MAX))
-                    })
+                    && may_reuse_sequences(index, batch)
             };
+            let may_start_late =
+                || !next.contains_key(&key) && index.follows_abandoned_records(*part, batch);
             let fits = if precedes(batch.sequence, expected) {
                 may_go_back()
             } else {
-                batch.sequence == expected
-                    || may_have_gap()
-                    || (!next.contains_key(&key) && index.follows_abandoned_records(*part, batch))
+                batch.sequence == expected || may_have_gap() || may_start_late()
             };
             if !fits {
                 violations.add(SEQUENCES_ARE_CONSECUTIVE, || {
@@ -90,6 +87,13 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             next.insert(key, batch.sequence.wrapping_add(count) & i32::MAX);
         }
     }
+}
+
+fn may_reuse_sequences(index: &HistoryIndex<'_>, batch: &ObservedBatch) -> bool {
+    batch.records().all(|(offset, app)| {
+        let sequence = i64::from(batch.sequence) + offset - batch.base;
+        index.may_reuse_sequence(app, sequence & i64::from(i32::MAX))
+    })
 }
 
 /// Compares two sequences, which wrap around.

@@ -33,8 +33,8 @@ use verdict_core::types::{PartitionId, TopicPartition};
 
 pub(crate) use self::batches::FileBatches;
 pub use self::error::ImportFailure;
-#[doc(hidden)]
 pub(crate) use self::first_start::mark_pause_uploaded;
+#[doc(hidden)]
 pub use self::first_start::{FIRST_START_NOTICE, is_pause_uploaded, retention_pause_ms};
 pub(crate) use self::metadata::MigratedMetadata;
 pub(crate) use self::output_files::{

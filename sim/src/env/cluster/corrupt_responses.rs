@@ -10,12 +10,20 @@ use crate::faults::choices::{Choices, Label};
 /// The bytes at the start of a batch that its CRC does not cover.
 const UNCHECKED_BYTES: usize = 21;
 
-/// Returns `data` with two flipped bits. They are so far apart that a checksum covers at least one.
+/// The position of a batch's version, which follows its base offset and leader epoch.
+const MAGIC_POSITION: usize = 16;
+
+/// Returns `data` with at least two flipped bits. A batch that has one outside its CRC also has one inside.
 pub(crate) fn corrupted(data: &Bytes, draw: u32) -> Bytes {
     let mut bytes = data.to_vec();
     let first = draw as usize / 8 % bytes.len().saturating_sub(UNCHECKED_BYTES).max(1);
-    for byte in bytes.iter_mut().skip(first).step_by(UNCHECKED_BYTES).take(2) {
-        *byte ^= 1 << (draw % 8);
+    for position in (first..bytes.len()).step_by(UNCHECKED_BYTES) {
+        bytes[position] ^= 1 << (draw % 8);
+        // The previous bit may precede the batch, in data that a follower skips.
+        let may_be_in_header = data[position + 1..].iter().take(MAGIC_POSITION).any(|it| *it == 2);
+        if position > first && !may_be_in_header {
+            break;
+        }
     }
     bytes.into()
 }

@@ -137,14 +137,7 @@ impl BucketWorker {
             tokio::select! {
                 biased;
                 next = ops.recv() => match next {
-                    Some((ticket, op)) => {
-                        // If this broker cannot reach its database to reply to a joining process, only
-                        // the evidence shows that process whether its own database is complete.
-                        if op.is_for_journal_bucket() && !op.is_in_journal() {
-                            bucket.evidence_wanted.notify_one();
-                        }
-                        self.queue.push(self.now(), ticket, op);
-                    }
+                    Some((ticket, op)) => self.push(bucket, ticket, op),
                     None => return,
                 },
                 Some((request, event)) = events.recv() => self.on_event(request, event),
@@ -203,6 +196,15 @@ impl BucketWorker {
         } else {
             self.metrics.bucket.record_cancelled(op.name());
         }
+    }
+
+    fn push(&mut self, bucket: &BucketClient, ticket: BucketTicket, op: BucketOp) {
+        // If this broker cannot reach its database to reply to a joining process, only the evidence
+        // shows that process whether its own database is complete.
+        if op.is_for_journal_bucket() && !op.is_in_journal() {
+            bucket.evidence_wanted.notify_one();
+        }
+        self.queue.push(self.now(), ticket, op);
     }
 
     fn on_event(&mut self, request: BucketTicket, event: RequestEvent) {

@@ -5,7 +5,7 @@
 use crate::cluster::bucket_error::FailureKind;
 use std::time::Duration;
 
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Mutex, Notify, mpsc};
 use verdict_core::cluster::migration::founding_key;
 use verdict_core::cluster::{BucketOp, BucketOutcome, PROBES, RETIRED_KEY};
 
@@ -27,6 +27,8 @@ pub struct BucketClient {
     pub(super) main: Store,
     pub(super) journal: Option<Store>,
     pub(super) evidence_wanted: Notify,
+    /// Loading evidence fails the requests in flight, so two comparisons could fail each other forever.
+    comparison: Mutex<()>,
 }
 
 /// The failure to create a [`BucketClient`].
@@ -43,13 +45,17 @@ fn open(name: &str, variable_prefix: Option<&str>) -> Result<Store, OpenBucketEr
 }
 
 impl BucketClient {
+    fn new(main: Store, journal: Option<Store>) -> Self {
+        Self { main, journal, evidence_wanted: Notify::new(), comparison: Mutex::new(()) }
+    }
+
     /// Creates a client for a bucket URL or a directory path. Credentials and other options come
     /// from the provider's standard environment variables. Sends no request.
     ///
     /// # Errors
     /// Fails if the URL or the environment is invalid, or the directory cannot be created.
     pub fn open(name: &str) -> Result<Self, OpenBucketError> {
-        Ok(Self { main: open(name, None)?, journal: None, evidence_wanted: Notify::new() })
+        Ok(Self::new(open(name, None)?, None))
     }
 
     /// Creates a client for the bucket of a cluster. If `journal` is `None`, the environment may
@@ -61,11 +67,7 @@ impl BucketClient {
         let variable = std::env::var_os(JOURNAL_VARIABLE).map(|it| it.display().to_string());
         let journal = journal.or(variable.as_deref()).filter(|name| !name.is_empty());
         let journal = journal.map(|name| open(name, Some(&format!("{JOURNAL_VARIABLE}_"))));
-        Ok(Self {
-            main: open(name, None)?,
-            journal: journal.transpose()?,
-            evidence_wanted: Notify::new(),
-        })
+        Ok(Self::new(open(name, None)?, journal.transpose()?))
     }
 
     /// Returns the bucket's name for use in messages.
@@ -186,6 +188,7 @@ impl BucketClient {
     ) -> Result<BucketOutcome, BucketError> {
         // The node is about to join after a wait, during which other brokers may have used another database.
         if let Some(journal) = self.journal.as_ref().filter(|_| op.key() == RETIRED_KEY) {
+            let _guard = self.comparison.lock().await;
             self.load_evidence(EVIDENCE_TIMEOUT).await?;
             journal.perform(BucketOp::look_for(founding_key()), EVIDENCE_TIMEOUT).await?;
         }

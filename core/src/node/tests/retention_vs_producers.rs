@@ -60,6 +60,22 @@ fn producer_with_an_open_transaction_does_not_expire() {
 }
 
 #[test]
+fn transaction_whose_records_are_deleted_stays_open_without_a_checkpoint() {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    let p = node.init("a").unwrap();
+    node.write_as(TV2, "a", "t-0", p, 0, 2).unwrap();
+    node = node.crash();
+    node.delete_records("t-0", 2).unwrap();
+    node = node.crash();
+    node.files.remove_all("verdict-checkpoint");
+    node = node.crash();
+    assert_eq!(node.producers("t-0")[0].current_txn_start_offset, 0);
+    node.end(TV2.end, "a", p, COMMIT).unwrap();
+    assert_eq!(node.producers("t-0")[0].current_txn_start_offset, -1);
+}
+
+#[test]
 fn marker_resets_the_producer_expiration() {
     let mut node = with_short_producer_expiry();
     node.topic("t", 1);

@@ -86,7 +86,20 @@ impl LogRecovery {
         }
         let log_end = snapshot.as_ref().map_or(first, |(offset, _)| first.max(*offset));
         let log = RecoveredLog { snapshot, tail: deleted, ..self.empty_log(log_end) };
-        RestoredProducers { snapshot: replay(&log, first), unknown }
+        // At time 0, no producer has expired.
+        let state = Partition::recover(log.id, log.topic.clone(), LogConfig::default(), 0, &log, 0);
+        // A transaction would stay open forever if its marker was deleted, compacted or lost to damage.
+        let has_all_markers =
+            unknown.is_empty() && self.log.cleaned.holes_end <= log_end && !self.plan.image.offline;
+        let restored = if has_all_markers {
+            snapshot::producers_and_transactions_below(&state.snapshot(), first)
+        } else {
+            snapshot::producers_below(&state.snapshot(), first)
+        };
+        if restored.is_some() {
+            mark!(RecoveryDeletedProducers);
+        }
+        RestoredProducers { snapshot: restored.map(|bytes| (first, bytes)), unknown }
     }
 
     pub(super) fn empty_log(&self, log_end: Offset) -> RecoveredLog {
@@ -136,13 +149,4 @@ fn journaled_batches_before(mut offset: Offset, journal: &[JournalEntry]) -> Vec
     }
     batches.reverse();
     batches
-}
-
-/// Returns the state at offset `first` of the producers in a log of deleted batches.
-fn replay(log: &RecoveredLog, first: Offset) -> Option<(Offset, Bytes)> {
-    // At time 0, no producer has expired.
-    let state = Partition::recover(log.id, log.topic.clone(), LogConfig::default(), 0, log, 0);
-    let restored = snapshot::producers_below(&state.snapshot(), first)?;
-    mark!(RecoveryDeletedProducers);
-    Some((first, restored))
 }

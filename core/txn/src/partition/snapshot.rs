@@ -214,9 +214,22 @@ pub fn empty() -> Bytes {
 /// Returns `None` if there are no such batches, or if `snapshot` is unreadable.
 #[must_use]
 pub fn producers_below(snapshot: &[u8], offset: Offset) -> Option<Bytes> {
+    entries_below(snapshot, offset, Offset::MIN)
+}
+
+/// Like [`producers_below`], but keeps the open transactions that began below `offset`. The log must still
+/// have every marker that follows `snapshot`.
+#[doc(hidden)]
+#[must_use]
+pub fn producers_and_transactions_below(snapshot: &[u8], offset: Offset) -> Option<Bytes> {
+    entries_below(snapshot, offset, offset)
+}
+
+fn entries_below(snapshot: &[u8], offset: Offset, transactions_below: Offset) -> Option<Bytes> {
     let mut entries = decode_map(snapshot).ok()?;
     for entry in entries.values_mut() {
-        if entry.current_txn_first_offset.take().is_some() && !entry.is_incomplete() {
+        let dropped = entry.current_txn_first_offset.take_if(|first| *first >= transactions_below);
+        if dropped.is_some() && !entry.is_incomplete() {
             entry.coordinator_epoch = ProducerStateEntry::TRANSACTION_DROPPED;
         }
         let window = core::mem::take(&mut entry.window);
@@ -224,7 +237,9 @@ pub fn producers_below(snapshot: &[u8], offset: Offset) -> Option<Bytes> {
             entry.window.push(*batch);
         }
     }
-    entries.retain(|_, entry| entry.window.last().is_some());
+    entries.retain(|_, entry| {
+        entry.window.last().is_some() || entry.current_txn_first_offset.is_some()
+    });
     if entries.is_empty() {
         return None;
     }

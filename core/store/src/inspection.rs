@@ -47,6 +47,8 @@ pub(crate) struct SegmentInspection {
     chunk_bytes: u32,
     queue: VecDeque<(InspectionOp, FileOp)>,
     has_searched: bool,
+    /// Whether a write has restored only part of a range, so that another walk must find the rest.
+    has_restored_part: bool,
     journal: Vec<u8>,
     copies: ChunkMap<Offset, LogBatch>,
     /// The ranges that are still damaged.
@@ -65,6 +67,7 @@ impl SegmentInspection {
             chunk_bytes,
             queue: VecDeque::new(),
             has_searched: false,
+            has_restored_part: false,
             journal: Vec::new(),
             copies: ChunkMap::new(),
             damaged: Vec::new(),
@@ -78,6 +81,12 @@ impl SegmentInspection {
         &self.walk.span
     }
 
+    /// Adds batches that are known to belong to the log, such as those of the journal's tail.
+    pub(crate) fn with_copies(mut self, batches: impl IntoIterator<Item = LogBatch>) -> Self {
+        self.add_copies(batches);
+        self
+    }
+
     /// Returns the operation whose result is needed next, or `None` if the inspection is complete.
     pub(crate) fn next_op(&mut self) -> Option<FileOp> {
         if self.queue.is_empty() {
@@ -87,18 +96,24 @@ impl SegmentInspection {
                 if !self.damaged.is_empty()
                     && self.walks.add(self.damaged.clone()) == Agreement::ReadAgain
                 {
-                    self.damaged.clear();
-                    self.walk = SegmentWalk::new(self.span().clone());
-                    return self.next_op();
+                    return self.walk_again();
                 }
                 self.has_searched = true;
                 self.search_copies();
+            } else if core::mem::take(&mut self.has_restored_part) {
+                return self.walk_again();
             }
         }
-        if self.queue.is_empty() && !self.copies.is_empty() {
+        if self.queue.is_empty() && self.has_searched && !self.copies.is_empty() {
             self.restore();
         }
         self.queue.front().map(|(_, op)| op.clone())
+    }
+
+    fn walk_again(&mut self) -> Option<FileOp> {
+        self.damaged.clear();
+        self.walk = SegmentWalk::new(self.span().clone());
+        self.next_op()
     }
 
     /// Handles the result of the operation from [`SegmentInspection::next_op`]. Fails only if the
@@ -137,9 +152,11 @@ impl SegmentInspection {
             }
             (InspectionOp::Restore(range), _) if result.is_ok() => {
                 mark!(SegmentRestored);
+                let count = self.damaged.len();
                 self.damaged.retain(|other| {
                     other.bytes.start < range.bytes.start || other.bytes.end > range.bytes.end
                 });
+                self.has_restored_part |= self.damaged.len() == count;
                 self.restored.push(range);
             }
             _ => {}
@@ -225,7 +242,8 @@ impl SegmentInspection {
         })
     }
 
-    /// Queues a write for all the damage, or else for each range, that the copies fill exactly.
+    /// Queues a write for all the damage if the copies fill it exactly, and otherwise for what they
+    /// have of each range.
     fn restore(&mut self) {
         let copies = core::mem::take(&mut self.copies);
         let path = self.span().path.clone();
@@ -240,10 +258,23 @@ impl SegmentInspection {
             (next == range.offsets.end && range.bytes.start + size == range.bytes.end)
                 .then_some((range, data))
         };
-        let filled: Vec<_> = match self.enclosing_range().and_then(fill) {
-            Some(all) => [all].into(),
-            None => self.damaged.iter().cloned().filter_map(fill).collect(),
-        };
+        let mut filled = Vec::from_iter(self.enclosing_range().and_then(fill));
+        let ranges = if filled.is_empty() { &self.damaged[..] } else { &[] };
+        for range in ranges {
+            if let Some(whole) = fill(range.clone()) {
+                filled.push(whole);
+            } else if self.other != OtherCopy::Metadata
+                && range.offsets.start >= self.span().holes_end
+            {
+                let start = copied_start(range, &copies);
+                let mut rest = range.clone();
+                if let Some(start) = &start {
+                    rest.bytes.start = start.bytes.end;
+                    rest.offsets.start = start.offsets.end;
+                }
+                filled.extend(start.into_iter().chain(copied_end(&rest, &copies)).filter_map(fill));
+            }
+        }
         for (range, data) in filled {
             let dir = FilePath::from(path.parent());
             let write = write(path.clone(), range.bytes.start, data);
@@ -286,6 +317,43 @@ impl SegmentInspection {
         });
         restored.chain(damaged).chain(copy).map(|damage| damage.in_partition(partition)).collect()
     }
+}
+
+/// Returns the longest start of a range whose batches all have a copy, and that leaves a part of it.
+fn copied_start(range: &DamagedRange, copies: &ChunkMap<Offset, LogBatch>) -> Option<DamagedRange> {
+    let mut position = range.bytes.start;
+    let mut offset = range.offsets.start;
+    while let Some(batch) = copies.get(&offset)
+        && position + batch.size() < range.bytes.end
+        && batch.end() < range.offsets.end
+    {
+        position += batch.size();
+        offset = batch.end();
+    }
+    (offset > range.offsets.start).then_some(DamagedRange {
+        bytes: range.bytes.start..position,
+        offsets: range.offsets.start..offset,
+        file_length: range.file_length,
+    })
+}
+
+/// Like [`copied_start`], for the end of a range. The position of a batch between the two is unknown.
+fn copied_end(range: &DamagedRange, copies: &ChunkMap<Offset, LogBatch>) -> Option<DamagedRange> {
+    let mut position = range.bytes.end;
+    let mut offset = range.offsets.end;
+    for (base, batch) in copies.range(range.offsets.clone()).rev() {
+        let fits = range.bytes.start + batch.size() < position && *base > range.offsets.start;
+        if batch.end() != offset || !fits {
+            break;
+        }
+        position -= batch.size();
+        offset = *base;
+    }
+    (offset < range.offsets.end).then_some(DamagedRange {
+        bytes: position..range.bytes.end,
+        offsets: offset..range.offsets.end,
+        file_length: range.file_length,
+    })
 }
 
 fn write(path: FilePath, position: u64, data: Vec<Bytes>) -> FileOp {

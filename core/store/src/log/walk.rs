@@ -108,7 +108,7 @@ impl SegmentWalk {
         while self.position + BatchHeader::LENGTH as u64 <= limit {
             let Some(header) = BatchHeader::decode(&bytes) else { return };
             let size = header.size() as u64;
-            let mut skip = 1;
+            let mut skip = distance_to_next_magic(&bytes);
             if self.is_plausible(&header) && self.position + size <= limit {
                 let mut rest = bytes.clone();
                 let with_next = (size + BatchHeader::LENGTH as u64).min(limit - self.position);
@@ -182,6 +182,13 @@ impl SegmentWalk {
             visit(SegmentPart::Damaged(DamagedRange { bytes, offsets, file_length }));
         }
     }
+}
+
+/// Returns how far to advance until a header may begin. A damaged range can have many zeros.
+fn distance_to_next_magic(bytes: &[u8]) -> usize {
+    const MAGIC_POSITION: usize = 16;
+    let later = &bytes[MAGIC_POSITION + 1..];
+    1 + later.iter().position(|byte| *byte == 2).unwrap_or(later.len())
 }
 
 /// Returns how far to advance past a batch with a wrong CRC. If its length is consistent with what

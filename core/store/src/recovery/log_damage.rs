@@ -49,7 +49,17 @@ impl LogRecovery {
         let span =
             SegmentSpan { path, size, offsets: segment.base..end, holes_end: image.cleaned_to };
         let other = self.log.other_copy();
-        let inspection = Box::new(SegmentInspection::new(span, other, config.scan_chunk_bytes));
+        // A checkpoint can include batches of later turns. Without syncs, only recovery knows that those
+        // turns have succeeded.
+        let tail = self.plan.entries.iter().filter_map(|entry| match entry {
+            JournalEntry::Append { block, .. } => Some(block),
+            _ => None,
+        });
+        let uncompacted = span.offsets.start.max(span.holes_end)..span.offsets.end;
+        let copies =
+            tail.filter(|it| uncompacted.contains(&it.header.base_offset) && !it.is_damaged());
+        let inspection = SegmentInspection::new(span, other, config.scan_chunk_bytes);
+        let inspection = Box::new(inspection.with_copies(copies.cloned()));
         self.step = LogRecoveryStep::Inspect { inspection, segment: at, is_scanning };
     }
 

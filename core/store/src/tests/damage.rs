@@ -364,6 +364,23 @@ fn corrupt_batch_is_restored_from_the_journal() {
 }
 
 #[test]
+fn truncated_segment_is_restored_around_the_batches_that_the_journal_lacks() {
+    let (mut world, _) = with_journal(0);
+    // This write proves that the last batch was synced.
+    world.create(2, "u");
+    world.settle();
+    world.store.stop();
+    world.settle();
+    world.disk.corrupt(&segments(&world)[0], |bytes| bytes.truncate(2 * BATCH + 70));
+    let position = position_of(&world, 5);
+    world.disk.corrupt("journal-0", |bytes| bytes[position] ^= 1);
+    world.restart();
+    world.settle();
+    let restored = |offsets| (Impact::Recovered, Some(offsets));
+    assert_eq!(impacts(&world), [restored(2..3), restored(5..10), (Impact::Offline, Some(3..5))]);
+}
+
+#[test]
 fn log_without_a_closed_segment_is_served_and_accepts_the_file_back() {
     let (mut world, id) = stopped(0);
     let path = segments(&world).swap_remove(0);

@@ -179,9 +179,8 @@ exemptions! {
                 It also hides a committed batch if both a batch before its marker and a \
                 record of the coordinator have no copy, and it does not use the sources of a compaction that \
                 a checkpoint has committed, or a truncated result that it cannot tell from them. \
-                A lost batch before the marker suffices if the producer has an abort marker without \
-                batches in that log, or may have had one before its start. With `durability=os`, a \
-                segment is not restored from the journal.",
+                A lost batch before the marker suffices if the coordinator has logged an abort of that \
+                producer, whose marker may have no batches in that log or may precede its start.",
         reason: "No copy remains, or none that rules out an abort."
     }
     CrashLeftovers = "crash-leftovers" {

@@ -1,12 +1,15 @@
 //! Checks that a repair loses only what has no intact copy.
 
-use verdict_core::batch::{CheckedBatch, parse_marker};
-use verdict_core::store::Durability;
-use verdict_core::types::{Offset, ProducerId, TopicPartition, TxnDecision};
+use std::collections::BTreeSet;
+
+use verdict_core::batch::{CheckedBatch, parse_marker, records};
+use verdict_core::types::{
+    Offset, ProducerId, TRANSACTION_STATE_TOPIC, TopicPartition, TxnDecision,
+};
 
 use super::ExperimentResult;
 use super::fault::{FaultKind, FileFault};
-use super::stored_logs::StoredLog;
+use super::stored_logs::{StoredLog, StoredLogs};
 use crate::env::disk::SimDisk;
 use crate::history::Exemption;
 
@@ -63,16 +66,42 @@ fn may_have_unmatched_abort(log: &StoredLog, producer: ProducerId) -> bool {
         })
 }
 
-/// Compares a repaired log with the one that the undamaged disk has. `has_lost_decisions` is whether
-/// the damage has hit the only copy of a record of the transaction coordinator.
+/// What the logs of the transaction coordinator tell a repair.
+#[derive(Default)]
+pub(super) struct CoordinatorLogs {
+    /// Whether the damage has hit the only copy of one of their records.
+    has_lost_decisions: bool,
+    aborting_producers: BTreeSet<ProducerId>,
+}
+
+impl CoordinatorLogs {
+    pub(super) fn read(damaged: &SimDisk, reference: &StoredLogs) -> Self {
+        let mut found = Self::default();
+        let logs = reference.logs.iter();
+        for (topic, log) in logs.filter(|(it, _)| it.topic.as_str() == TRANSACTION_STATE_TOPIC) {
+            found.has_lost_decisions |= has_lost_batch(damaged, topic, log);
+            let values = log.batches.values().flat_map(records).flatten().filter_map(|it| it.value);
+            found.aborting_producers.extend(values.filter_map(|value| aborting_producer(&value)));
+        }
+        found
+    }
+}
+
+/// Returns the producer of a coordinator's record, if its state is PrepareAbort or CompleteAbort.
+fn aborting_producer(value: &[u8]) -> Option<ProducerId> {
+    // The version, the producer id, its epoch and the timeout precede the state.
+    let is_abort = matches!(value.get(16)?, 3 | 5);
+    value[2..].first_chunk().copied().map(i64::from_be_bytes).filter(|_| is_abort)
+}
+
+/// Compares a repaired log with the one that the undamaged disk has.
 pub(super) fn check_losses(
     damaged: &SimDisk,
     fault: &FileFault,
     topic: &TopicPartition,
     expected: &StoredLog,
     repaired: &StoredLog,
-    has_lost_decisions: bool,
-    durability: Durability,
+    coordinator: &CoordinatorLogs,
 ) -> ExperimentResult {
     // The metadata log is rewritten from its copy.
     if topic.topic.as_str().starts_with("__cluster") {
@@ -86,15 +115,6 @@ pub(super) fn check_losses(
         }
         // The checkpoint has replaced the sources of this file, and recovery removes them.
         if is_unfinished_compaction(damaged, fault) && fault.path.starts_with(&format!("{topic}/"))
-        {
-            exemption = Some(Exemption::UnrepairableDamage);
-            return false;
-        }
-        // Without syncs, no frame proves that the write of an earlier one has succeeded. Recovery replays
-        // the journal's tail, but not into a part of the segment that the checkpoint already includes.
-        if durability == Durability::Os
-            && fault.path.starts_with(&format!("{topic}/"))
-            && !damaged.has_segment_copy(&topic.to_string(), batch.bytes())
         {
             exemption = Some(Exemption::UnrepairableDamage);
             return false;
@@ -127,8 +147,9 @@ pub(super) fn check_losses(
         let mut between = expected.batches.range(offset..marker.header().base_offset);
         let is_classic =
             marker.header().producer_epoch == expected.batches[&offset].header().producer_epoch;
-        let may_lack_abort =
-            has_lost_decisions || (is_classic && may_have_unmatched_abort(expected, producer));
+        let has_aborted = is_classic && coordinator.aborting_producers.contains(&producer);
+        let may_lack_abort = coordinator.has_lost_decisions
+            || (has_aborted && may_have_unmatched_abort(expected, producer));
         if may_lack_abort && between.any(|(_, batch)| !has_copy(damaged, topic, batch)) {
             is_outcome_unknown = true;
         } else if is_usable(marker) {

@@ -25,7 +25,7 @@ use verdict_core::io::FileOp;
 use verdict_core::store::export::{JOURNAL_FILES, JOURNAL_STATE_FILE};
 use verdict_core::store::import::CHECKPOINT_FILES;
 use verdict_core::store::{self, StoreConfig, maintenance};
-use verdict_core::types::{Offset, TRANSACTION_STATE_TOPIC, TopicPartition, TxnDecision};
+use verdict_core::types::{Offset, TopicPartition, TxnDecision};
 
 use self::fault::{FaultKind, FileFault};
 use self::stored_logs::{StoredLog, StoredLogs};
@@ -396,25 +396,14 @@ impl Experiment<'_> {
             format!("after the repair, check finds {:?}; {report:?}", after.damage)
         })?;
         let repaired = StoredLogs::read(&disk, self.store_config);
-        let has_lost_decisions = self.reference.logs.iter().any(|(topic, log)| {
-            topic.topic.as_str() == TRANSACTION_STATE_TOPIC
-                && copies::has_lost_batch(damaged, topic, log)
-        });
+        let coordinator = copies::CoordinatorLogs::read(damaged, &self.reference);
         let fault = &self.fault;
         for (topic, expected) in &self.reference.logs {
             // The lost turns may have recreated the topic, and the repair reports the loss of metadata.
             if let Some(log) = repaired.logs.get(topic).filter(|log| log.id == expected.id) {
                 let needed = check_repaired(topic, expected, log, &report)
                     .and_then(|()| {
-                        copies::check_losses(
-                            damaged,
-                            fault,
-                            topic,
-                            expected,
-                            log,
-                            has_lost_decisions,
-                            self.store_config.durability,
-                        )
+                        copies::check_losses(damaged, fault, topic, expected, log, &coordinator)
                     })
                     .map_err(|error| format!("after the repair: {error}; {report:?}"))?;
                 exemption = exemption.or(needed);

@@ -116,6 +116,7 @@ pub(super) fn growth_limits(config: &BrokerConfig) -> GrowthLimits {
     GrowthLimits {
         journal_bytes: if may_grow { config.verdict_journal_max_bytes } else { 0 },
         cache_bytes: if is_set("verdict.cache.bytes") { 0 } else { config.verdict_journal_bytes },
+        batch_bytes: config.socket_request_max_bytes.unsigned_abs().into(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Enlarges the journal files while many logs are being written.
+//! Enlarges the journal files while many logs are being written, or for a batch that does not fit.
 //!
 //! A checkpoint writes and syncs several files for each log that has changed. With many logs, that
 //! costs more than the records themselves, unless checkpoints become less frequent. After a restart
@@ -12,7 +12,7 @@ use super::journal::Journal;
 use super::journal::end_marker::file_length;
 use super::{FileOpPurpose, Store};
 use crate::StoreStatus;
-use crate::io::{FileOp, FileOutcome, FilePath, FileResult};
+use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult};
 use crate::mark;
 use crate::outbox::{StoreOutbox, WriteFailure};
 
@@ -37,6 +37,8 @@ enum GrowthStep {
 pub struct GrowthLimits {
     pub journal_bytes: u64,
     pub cache_bytes: u64,
+    /// The largest batch. The journal grows for it beyond `journal_bytes`.
+    pub batch_bytes: u64,
 }
 
 /// The limits, and the attempt in progress.
@@ -53,6 +55,16 @@ impl Store {
     #[doc(hidden)]
     pub const fn allow_growth(&mut self, limits: GrowthLimits) {
         self.growth.limits = limits;
+        self.journal.large_batch_bytes = limits.batch_bytes;
+    }
+
+    /// Starts to enlarge the journal, if its next turn does not fit into a file.
+    pub(super) fn grow_for_next_turn(&mut self) {
+        if let Some(bytes) = self.journal.oversized_turn_bytes()
+            && self.growth.step.is_none()
+        {
+            self.growth.begin(bytes.next_multiple_of(BYTES_PER_LOG), &mut self.out);
+        }
     }
 }
 
@@ -71,10 +83,14 @@ impl JournalGrowth {
             && self.step.is_none()
             && !(status.stopping || status.retries.is_disk_full)
         {
-            self.target_bytes = wanted;
-            self.lengths.clear();
-            self.begin_step(GrowthStep::Measure(0), out);
+            self.begin(wanted, out);
         }
+    }
+
+    fn begin(&mut self, target_bytes: u64, out: &mut StoreOutbox) {
+        self.target_bytes = target_bytes;
+        self.lengths.clear();
+        self.begin_step(GrowthStep::Measure(0), out);
     }
 
     fn begin_step(&mut self, step: GrowthStep, out: &mut StoreOutbox) {
@@ -109,7 +125,7 @@ impl JournalGrowth {
             (GrowthStep::Sync, Err(error)) => {
                 return Err(WriteFailure::Fatal(format!("failed to sync the journal: {error}")));
             }
-            _ if status.stopping => {}
+            _ if status.stopping && journal.oversized_turn_bytes().is_none() => {}
             (GrowthStep::Measure(file), Ok(FileOutcome::Length(Some(length)))) => {
                 self.lengths.push(*length);
                 self.begin_step(GrowthStep::Allocate(file), out);
@@ -120,9 +136,14 @@ impl JournalGrowth {
                 mark!(JournalGrown);
                 let bytes = self.target_bytes;
                 journal.grow_to(bytes);
-                tracing::info!(target: LOG_TARGET, bytes, "enlarged the journal files, because many logs are written");
+                tracing::info!(target: LOG_TARGET, bytes, "enlarged the journal files, for many logs or for a large batch");
             }
-            _ => self.abandon(result, out),
+            _ => {
+                self.abandon(result, out);
+                if journal.oversized_turn_bytes().is_some() {
+                    journal.fail(result.clone().err().unwrap_or(FileError::Io).into());
+                }
+            }
         }
         Ok(())
     }

@@ -275,6 +275,7 @@ impl Store {
         self.checkpoints.root_dirty |=
             self.erasure.advance(&self.status, &mut self.journal, &mut self.out);
         if self.journal.wants_write() {
+            self.grow_for_next_turn();
             self.write_journal();
         }
         self.pump();
@@ -405,6 +406,7 @@ impl Store {
             FileOpPurpose::JournalState => self.journal.state_written(result.is_ok()),
             FileOpPurpose::JournalGrowth => {
                 self.growth.on_result(&result, &self.status, &mut self.journal, &mut self.out)?;
+                self.report_failed_turns();
             }
             FileOpPurpose::JournalErasure => {
                 self.erasure.on_result(&result, &self.status, &self.journal, &mut self.out)?;

@@ -116,7 +116,8 @@ impl Store {
         self.journal.extend_turn(turn)
     }
 
-    /// Returns the maximum size of a turn in the journal. A larger turn fails entirely.
+    /// Returns the maximum size of a turn in the journal. A larger turn fails entirely, unless the
+    /// journal may grow for it.
     #[must_use]
     pub fn max_turn_bytes(&self) -> u64 {
         self.journal.max_turn_bytes()

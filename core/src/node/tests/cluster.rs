@@ -501,7 +501,11 @@ fn simultaneous_completions_succeed_when_they_exceed_the_journal() {
 
 #[test]
 fn change_larger_than_the_journal_does_not_cause_resignation() {
-    let mut pair = TwoBrokers::with(|config| config.verdict_journal_bytes = 16_384);
+    let mut pair = TwoBrokers::with(|config| {
+        config.verdict_journal_bytes = 16_384;
+        // The journal grows only for a batch that fits into a request.
+        config.socket_request_max_bytes = 1_000;
+    });
     let large = batch(TestProducer::NONE, -1, 2_000, false);
     let Response::Produce(data) = pair.call(2, 12, produce(12, None, "t-0", large)) else {
         panic!("unexpected response type");

@@ -25,6 +25,8 @@ use crate::events::{StorageError, TurnId};
 /// Maximum number of generations assigned since the last durable checkpoint: one per file. Recovery
 /// may not see them, because a power loss can lose a file's first frame and keep later ones.
 pub(crate) const GENERATIONS_UNREAD_MAX: u64 = 2;
+/// The least number of turns that a journal skips when it continues a generation after a recovery.
+pub(crate) const RESUMED_TURNS_SKIPPED: u64 = 1 << 32;
 /// The size up to which a queued turn can be extended.
 const EXTENDED_BYTES_MAX: u64 = 64 << 10;
 
@@ -86,6 +88,8 @@ pub(crate) struct Journal {
     file_bytes: u64,
     /// The size of a file before it has grown.
     configured_bytes: u64,
+    /// The bytes by which a turn may exceed the configured size. The files are enlarged for it.
+    pub(crate) large_batch_bytes: u64,
     /// The size of a file before the restart.
     previous_file_bytes: u64,
     files: [JournalFile; 2],
@@ -135,6 +139,7 @@ impl Journal {
         Self {
             file_bytes,
             configured_bytes: file_bytes,
+            large_batch_bytes: 0,
             previous_file_bytes: 0,
             allows_references,
             files: [JournalFile::default(); 2],
@@ -208,7 +213,8 @@ impl Journal {
         self.fail(StorageError::NoSpace);
         // The frames may already extend beyond the configured size.
         self.file_bytes = self.file_bytes.max(self.previous_file_bytes);
-        self.next_turn = self.next_turn.saturating_add((1 << 32) + u64::from(self.entropy));
+        self.next_turn =
+            self.next_turn.saturating_add(RESUMED_TURNS_SKIPPED + u64::from(self.entropy));
         (self.files, self.generation, self.ready) = (files, files[self.active].generation, true);
         true
     }
@@ -235,7 +241,7 @@ impl Journal {
         self.has_stale_state |= !is_ok;
     }
 
-    /// Returns the maximum size of a turn.
+    /// Returns the maximum size of a turn that needs no larger files.
     pub(crate) const fn max_turn_bytes(&self) -> u64 {
         self.configured_bytes
     }
@@ -288,9 +294,9 @@ impl Journal {
         if self.pending_failure.is_none() {
             if let Some(error) = self.faulted {
                 self.pending_failure = Some((sequence, error));
-            } else if bytes > self.max_turn_bytes() {
+            } else if bytes > self.max_turn_bytes() + self.large_batch_bytes {
                 self.pending_failure = Some((sequence, StorageError::TurnTooLarge));
-            } else if self.waiting_bytes.saturating_add(bytes) > self.queued_bytes_max() {
+            } else if !self.has_room_in_queue(bytes) {
                 self.pending_failure = Some((sequence, StorageError::JournalFull));
             }
         }
@@ -335,6 +341,22 @@ impl Journal {
         self.configured_bytes
     }
 
+    /// One very large turn must not take the room of the others.
+    fn has_room_in_queue(&self, bytes: u64) -> bool {
+        let total = self.waiting_bytes.saturating_add(bytes);
+        if total <= self.queued_bytes_max() {
+            return true;
+        }
+        let largest = self.waiting.iter().map(|turn| turn.bytes).fold(bytes, u64::max);
+        largest > self.queued_bytes_max() && total - largest <= self.queued_bytes_max()
+    }
+
+    /// Returns the size of the next turn to be written, if the files are too small for it.
+    pub(crate) fn oversized_turn_bytes(&self) -> Option<u64> {
+        let next = self.waiting.front().filter(|_| self.ready && self.writing.is_none())?;
+        (next.bytes > self.file_bytes).then_some(next.bytes)
+    }
+
     /// Returns the next write, if none is in flight and there is space. `refer` may replace batches
     /// with references, for direct segment writes.
     pub(crate) fn next_write(
@@ -345,7 +367,7 @@ impl Journal {
         if !self.ready || self.writing.is_some() || self.faulted.is_some() {
             return None;
         }
-        let first = self.waiting.front()?.bytes;
+        let first = self.waiting.front().filter(|turn| turn.bytes <= self.file_bytes)?.bytes;
         let switched = self.ensure_space(first)?;
         let active = self.files[self.active];
         let mut previous = self.persisted;
@@ -474,6 +496,7 @@ impl Journal {
         self.ready
             && self.writing.is_none()
             && self.faulted.is_none()
+            && first.bytes <= self.file_bytes
             && active.end.saturating_add(first.bytes) > self.file_bytes
             && self.files[1 - self.active].needed
     }

@@ -16,6 +16,7 @@ use crate::config::{Durability, StoreConfig};
 use crate::damage::{Damage, Impact};
 use crate::files;
 use crate::io::{FileOp, FilePath, IoQueue};
+use crate::journal::RESUMED_TURNS_SKIPPED;
 use crate::journal::end_marker::JournalState;
 use crate::journal::frame::JournalFrame;
 use crate::journal::{JournalFile, RecoveredJournal};
@@ -161,7 +162,11 @@ impl RecoveryState {
             && self
                 .written_turns()
                 .any(|(generation, turn)| generation == state.generation && turn > last.sequence);
-        if is_replaced {
+        // The turns after that point are reported as lost together with the file.
+        let is_successor_lost = last.generation < state.generation
+            && self.journal.contents[state.active].truncated_to.is_some()
+            && last.sequence < state.previous.saturating_add(RESUMED_TURNS_SKIPPED);
+        if is_replaced || is_successor_lost {
             frames.retain(|frame| frame.stamp.sequence <= state.previous);
         }
     }

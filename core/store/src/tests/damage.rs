@@ -231,23 +231,41 @@ fn failed_write_of_the_journal_state_is_repeated() {
     assert_eq!(reports(&world)[0].impact, Impact::CannotStart);
 }
 
+/// Returns a store with a complete frame of a failed write at the end of `journal-0`, and later turns of
+/// another log in `journal-1`.
+fn with_failed_write_before_a_switch() -> (World, PartitionId) {
+    let (mut world, id) = with_journal(0);
+    let other = world.create(2, "u");
+    world.settle();
+    world.append(id, 1, &[11; 60]);
+    world.flush();
+    let write = world.next_op(0).unwrap().clone();
+    world.disk.perform(&write).unwrap();
+    world.step(0, Some(FileError::NoSpace));
+    // The first batch does not fit into the file, and no checkpoint completes.
+    for value in [&[12; 6500][..], &[13; 60]] {
+        world.append(other, 1, value);
+        world.flush();
+        while world.step(0, None) {}
+    }
+    (world, id)
+}
+
+#[test]
+fn offset_of_a_failed_write_is_reported_as_lost_if_the_next_file_is_missing() {
+    let (mut world, _) = with_failed_write_before_a_switch();
+    world.disk.corrupt("journal-1", Vec::clear);
+    world.restart();
+    world.settle();
+    let of_log =
+        reports(&world).into_iter().find(|it| it.partition == Some(TopicPartition::new("t", 0)));
+    assert_eq!(of_log.and_then(|it| it.offsets).map(|it| it.start), Some(10));
+}
+
 #[test]
 fn failed_write_stays_dropped_if_the_first_turn_of_the_next_file_is_damaged() {
     for at in 0..150 {
-        let (mut world, id) = with_journal(0);
-        let other = world.create(2, "u");
-        world.settle();
-        world.append(id, 1, &[11; 60]);
-        world.flush();
-        let write = world.next_op(0).unwrap().clone();
-        world.disk.perform(&write).unwrap();
-        world.step(0, Some(FileError::NoSpace));
-        // The first batch does not fit into the file, and no checkpoint completes.
-        for value in [&[12; 6500][..], &[13; 60]] {
-            world.append(other, 1, value);
-            world.flush();
-            while world.step(0, None) {}
-        }
+        let (mut world, id) = with_failed_write_before_a_switch();
         world.disk.corrupt("journal-1", |bytes| bytes[at] ^= 4);
         world.restart();
         world.settle();

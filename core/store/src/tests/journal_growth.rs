@@ -12,7 +12,11 @@ const DATA_QUEUE: usize = 1;
 
 fn world() -> World {
     let mut world = World::new(CONFIG);
-    world.store.allow_growth(GrowthLimits { journal_bytes: BYTES_MAX, cache_bytes: 0 });
+    world.store.allow_growth(GrowthLimits {
+        journal_bytes: BYTES_MAX,
+        cache_bytes: 0,
+        batch_bytes: BYTES_MAX,
+    });
     world.create(0, "t");
     world.settle();
     world
@@ -96,4 +100,46 @@ fn grown_journal_accepts_deletions_after_a_restart_without_space() {
     settle_without_space(&mut world);
     assert_eq!(world.failures, []);
     assert_eq!(world.store.log_range(World::id(0)).unwrap().0, 20);
+}
+
+#[test]
+fn journal_grows_for_a_batch_that_exceeds_its_files() {
+    let mut world = world();
+    world.append(World::id(0), 1, b"before");
+    world.append(World::id(0), 1, &alloc::vec![7; 3 * CONFIG.journal_bytes as usize]);
+    world.append(World::id(0), 1, b"after");
+    world.store.stop();
+    world.settle();
+    assert_eq!(world.confirmed[&World::id(0)].batches.len(), 3);
+    world.restart();
+    world.recover();
+}
+
+#[test]
+fn large_batch_is_recovered_from_the_journal_after_a_crash() {
+    let mut world = world();
+    world.append(World::id(0), 1, &alloc::vec![7; 3 * CONFIG.journal_bytes as usize]);
+    world.flush();
+    while world.confirmed[&World::id(0)].batches.is_empty() {
+        assert!((0..3).any(|queue| world.step(queue, None)));
+    }
+    world.crash(1);
+    world.recover();
+    assert_eq!(world.read_all(World::id(0)).unwrap().len(), 1);
+}
+
+#[test]
+fn large_batch_fails_if_the_journal_cannot_grow() {
+    let mut world = world();
+    world.append(World::id(0), 1, &alloc::vec![7; 3 * CONFIG.journal_bytes as usize]);
+    world.flush();
+    while !matches!(world.next_op(DATA_QUEUE), Some(FileOp::Allocate { .. })) {
+        assert!(world.step(DATA_QUEUE, None) || world.step(0, None));
+    }
+    world.step(DATA_QUEUE, Some(FileError::NoSpace));
+    world.settle();
+    assert_eq!(world.failures, [crate::StorageError::NoSpace]);
+    world.append(World::id(0), 1, b"fits");
+    world.settle();
+    assert_eq!(world.confirmed[&World::id(0)].batches.len(), 1);
 }

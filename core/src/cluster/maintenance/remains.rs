@@ -302,9 +302,8 @@ impl Search<'_, '_, '_> {
         }
         // A misdirected write can leave the last copy of another layer, which may not be committed.
         let envelope = object.bytes.slice(..object.content_end + CRC_BYTES);
-        if envelope::unpack(&envelope).is_ok_and(|(header, _)| {
-            header.kind == BucketObjectKind::CheckpointLayer && header.writer == self.incarnation
-        }) {
+        let header = envelope::unpack(&envelope).map(|(header, _)| header);
+        if header.is_ok_and(|it| it.kind == BucketObjectKind::CheckpointLayer) {
             self.add(&object, HEAD_BYTES, Layout::Parts, false);
         }
         Ok(None)
@@ -363,9 +362,11 @@ impl Search<'_, '_, '_> {
             // The records of a producer are never corrected. Heavier damage to a batch of 1 MB has the
             // checksum of a flipped bit in 1 of 500 cases, and the batch's CRC would then agree too.
             let has_flip = object.flipped_at.is_some_and(|at| found.checksummed.contains(&at));
+            // A leader takes over only the committed batches of earlier ones.
+            let is_inherited = found.batch.header().partition_leader_epoch < found.leadership.epoch;
             if has_flip && !found.batch.header().is_control() {
                 copies.corrupt.insert(offset);
-            } else if is_committed {
+            } else if is_committed || is_inherited {
                 let key = (Reverse(found.leadership.epoch), offset);
                 copies.verified.entry(key).or_insert_with(|| unshared(found.batch));
             } else {

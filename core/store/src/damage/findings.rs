@@ -65,9 +65,10 @@ impl RepairReport {
         ends
     }
 
-    /// Lists the producers that may have had a transaction entirely within lost offsets, both in a
-    /// partition and in the coordinator's log. Nothing shows in which partition, so they are listed
-    /// under `__transaction_state`. `with_marker` has the producers that have ended a transaction.
+    /// Lists the producers that may have had a transaction entirely within lost offsets, of which neither a
+    /// partition nor the coordinator's log has a trace. They are listed under `__transaction_state` if that
+    /// has lost offsets, and otherwise under the first partition whose end is unknown. `with_marker` has the
+    /// producers that have ended a transaction.
     #[doc(hidden)]
     pub fn add_unrecorded_transactions(
         &mut self,
@@ -76,8 +77,15 @@ impl RepairReport {
     ) {
         let (coordinators, others): (Vec<_>, Vec<_>) =
             self.lost.iter().partition(|it| it.partition.topic.as_str() == TRANSACTION_STATE_TOPIC);
-        let Some(lost) = coordinators.first().filter(|_| !others.is_empty()) else { return };
-        for &producer_id in with_marker.iter().filter(|id| !history.is_complete(**id)) {
+        // Compaction removes a commit from the coordinator's log as well as damage does.
+        let unknown_end = others.iter().find(|it| !it.is_certain);
+        let Some(lost) = coordinators.first().filter(|_| !others.is_empty()).or(unknown_end) else {
+            return;
+        };
+        let listed = self.transactions.iter().filter(|it| it.partition == lost.partition);
+        let listed: ChunkSet<_> = listed.map(|it| it.producer_id).collect();
+        for &producer_id in with_marker.difference(&listed).filter(|id| !history.is_complete(**id))
+        {
             self.transactions.push(AffectedTransaction {
                 partition: lost.partition.clone(),
                 producer_id,
@@ -111,4 +119,21 @@ pub struct AffectedTransaction {
     pub offsets: Range<Offset>,
     /// Whether `read_committed` consumers see its remaining records.
     pub is_visible: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn producer_without_a_complete_history_is_listed_if_the_end_of_a_partition_is_unknown() {
+        let listed = |is_certain| {
+            let partition = TopicPartition::new("t", 0);
+            let lost = alloc::vec![LostRecords { partition, offsets: 7..9, is_certain }];
+            let mut report = RepairReport { lost, ..RepairReport::default() };
+            report.add_unrecorded_transactions(&TxnHistory::default(), &ChunkSet::from_iter([5]));
+            Vec::from_iter(report.transactions.iter().map(|it| it.producer_id))
+        };
+        assert_eq!([listed(false), listed(true)], [alloc::vec![5], Vec::new()]);
+    }
 }

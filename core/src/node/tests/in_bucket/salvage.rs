@@ -41,8 +41,8 @@ impl TestCluster {
 
     /// Writes to the last partition of [`layered`] until there is a new checkpoint.
     fn run_checkpoint(&mut self) {
-        let before = self.keys("/checkpoint/").pop();
-        while self.keys("/checkpoint/").pop() == before {
+        let before = self.keys("/checkpoint/");
+        while self.keys("/checkpoint/").iter().all(|key| before.contains(key)) {
             self.produce_record(&format!("t-{}", GROUP * GROUPS), 0, 100_000);
         }
     }
@@ -133,6 +133,28 @@ fn repair_takes_the_batches_of_a_layer_that_is_stored_under_another_key() {
     cluster.bucket.objects.insert(layers[1].clone(), misdirected);
     cluster.repair_and_start();
     assert_eq!(cluster.emptied(), Vec::from_iter(GROUP..2 * GROUP));
+}
+
+#[test]
+fn repair_takes_the_inherited_batches_of_a_misdirected_layer_of_another_broker() {
+    let mut cluster = stopped_with_layers();
+    let mut restart = || {
+        let earlier = cluster.layers();
+        cluster.restart(1);
+        cluster.run_checkpoint();
+        cluster.pass_ms(SETTLE_MS);
+        cluster.stop(1);
+        let layer = cluster.holders(0).into_iter().find(|key| !earlier.contains(key)).unwrap();
+        (cluster.bucket.objects[&layer].clone(), layer)
+    };
+    let (misdirected, _) = restart();
+    let (_, layer) = restart();
+    for key in cluster.holders(0) {
+        cluster.remove(&key);
+    }
+    cluster.bucket.objects.insert(layer, misdirected);
+    cluster.repair_and_start();
+    assert!(!cluster.emptied().contains(&0));
 }
 
 #[test]

@@ -95,16 +95,27 @@ impl Repaired<'_> {
                         || self.is_outcome_lost(batch, damaged, copies)
                         || self.may_have_aborted(partition, offset, copies)
                 });
-                let marker = batch.marker;
-                let rule =
-                    format!("{record} ({marker:?}) must be readable: an intact copy existed");
-                check_that(&rule, is_necessary)?;
+                if !is_necessary {
+                    return Err(CheckFailure(format!(
+                        "{record} ({:?}) must be readable: an intact copy existed in {:?}, and of its \
+                         marker in {:?}",
+                        batch.marker,
+                        self.holders(Some(batch.id)),
+                        self.holders(batch.marker),
+                    )));
+                }
                 let is_kept = quarantined.contains(&batch.id) || !stored.contains(&batch.id);
                 check_that(&format!("the repair keeps the dropped batch of {record}"), is_kept)?;
                 self.check_loss_is_named(partition, offset, batch)?;
             }
         }
         Ok(true)
+    }
+
+    /// Returns the keys of the objects that had a batch before the repair.
+    fn holders(&self, batch: Option<BatchId>) -> Vec<&String> {
+        let has_batch = |object: &[u8]| batch.is_some_and(|it| batches_in([object]).contains(&it));
+        self.before.objects.iter().filter(|(_, it)| has_batch(it)).map(|(key, _)| key).collect()
     }
 
     /// Returns the plain and committed records that consumers do not receive.

@@ -98,6 +98,8 @@ pub struct Env {
     /// Whether a client has deleted records. A producer snapshot may then hold state that cannot be
     /// rebuilt from the log.
     pub(crate) records_deleted: bool,
+    /// Whether a lasting fault has slowed down every LIST.
+    pub(crate) has_slow_listings: bool,
     /// The probability, out of 10,000, that the checkpoint is also lost when a crash leaves a hole
     /// in a log.
     pub(crate) checkpoint_loss_rate_with_hole: u32,
@@ -206,6 +208,7 @@ impl Env {
             txn_requests: TxnRequests::default(),
             epochs_to_age: false,
             records_deleted: false,
+            has_slow_listings: false,
             checkpoint_loss_rate_with_hole: 0,
             outside: ExternalDatabases::default(),
             power_lost: false,

@@ -34,7 +34,6 @@ pub(crate) struct PermanentFault {
     /// The broker whose disk is full.
     full_disk: Option<usize>,
     /// A takeover then only has to finish in time for the liveness check.
-    has_slow_listings: bool,
     /// The last time at which the fault did not keep any partition from being served.
     available_us: u64,
     checked_us: u64,
@@ -128,7 +127,7 @@ impl World {
         let count = self.brokers.len();
         let others: Vec<usize> = (0..count).filter(|other| *other != broker).collect();
         let has_slow_listings = kind == Permanent::DownWithSlowListings;
-        all.has_slow_listings |= has_slow_listings;
+        env.has_slow_listings |= has_slow_listings;
         if env.exempts(Exemption::SlowListings, has_slow_listings) {
             env.with_bucket(|bucket, _| bucket.delay_listings(SLOW_LIST_US));
         }
@@ -184,19 +183,15 @@ impl World {
         all.description += &text;
     }
 
-    fn has_slow_listings(&self) -> bool {
-        self.permanent_fault.as_ref().is_some_and(|fault| fault.has_slow_listings)
-    }
-
     /// Returns the time that slow LISTs may add to a phase.
     pub(super) fn listing_slack_us(&self) -> u64 {
-        if self.has_slow_listings() { SLOW_LISTS_US } else { 0 }
+        if self.env.has_slow_listings { SLOW_LISTS_US } else { 0 }
     }
 
     /// Frees a full disk and speeds up LISTs, because the checks that follow the audit write to every
     /// broker and restart them.
     pub(super) fn end_storage_faults(&mut self) {
-        if self.has_slow_listings() {
+        if self.env.has_slow_listings {
             self.env.with_bucket(|bucket, _| bucket.delay_listings(0));
         }
         if let Some(broker) = self.permanent_fault.as_mut().and_then(|fault| fault.full_disk.take())
@@ -211,7 +206,8 @@ impl World {
         let now_us = self.env.now_us;
         let is_due = |fault: &&PermanentFault| now_us >= fault.checked_us + AVAILABILITY_CHECK_US;
         let Some(fault) = self.permanent_fault.as_ref().filter(is_due) else { return };
-        if fault.has_slow_listings || !(RunPhase::WindDown..=RunPhase::Follow).contains(&self.phase)
+        if self.env.has_slow_listings
+            || !(RunPhase::WindDown..=RunPhase::Follow).contains(&self.phase)
         {
             return;
         }

@@ -53,6 +53,16 @@ fn is_unfinished_compaction(damaged: &SimDisk, fault: &FileFault) -> bool {
     fault.path.ends_with(".log.cleaned") || (awaits_rename && fault.kind == FaultKind::Truncation)
 }
 
+/// Returns whether a batch of the damaged segment is also in a later one. That is a source of the compaction
+/// that wrote the damaged segment, which the broker has not removed yet.
+fn is_in_leftover_source(damaged: &SimDisk, fault: &FileFault, batch: &CheckedBatch) -> bool {
+    let contains = |file: &[u8]| file.windows(batch.size()).any(|it| it == &batch.bytes()[..]);
+    let Some((dir, name)) = fault.path.split_once('/') else { return false };
+    let files = damaged.copy_dir(dir).0;
+    let mut later = files.iter().filter(|(it, _)| it.ends_with(".log") && it.as_str() > name);
+    contains(&fault.original) && later.any(|(_, bytes)| contains(bytes))
+}
+
 /// Returns whether the coordinator may have logged more aborts of a producer than end batches in a log. The
 /// same count results from a lost abort marker.
 fn may_have_unmatched_abort(log: &StoredLog, producer: ProducerId) -> bool {
@@ -114,7 +124,9 @@ pub(super) fn check_losses(
             return false;
         }
         // The checkpoint has replaced the sources of this file, and recovery removes them.
-        if is_unfinished_compaction(damaged, fault) && fault.path.starts_with(&format!("{topic}/"))
+        if (is_unfinished_compaction(damaged, fault)
+            || is_in_leftover_source(damaged, fault, batch))
+            && fault.path.starts_with(&format!("{topic}/"))
         {
             exemption = Some(Exemption::UnrepairableDamage);
             return false;

@@ -82,7 +82,7 @@ impl Producer {
 
     /// Advances the liveness check after the last operation. Returns whether it queued more
     /// operations.
-    fn advance_liveness_check(&mut self, _env: &mut Env) -> bool {
+    fn advance_liveness_check(&mut self, env: &Env) -> bool {
         match self.liveness {
             LivenessCheck::NotRequested | LivenessCheck::Passed => {
                 self.done = true;
@@ -93,7 +93,12 @@ impl Producer {
                 self.done = true;
                 false
             }
-            LivenessCheck::Waiting if self.restarts > Self::MAX_RESTARTS + 2 => false,
+            // Slow LISTs can delay the cluster for many transaction timeouts. The run's deadline still applies.
+            LivenessCheck::Waiting
+                if self.restarts > Self::MAX_RESTARTS + 2 && !env.has_slow_listings =>
+            {
+                false
+            }
             LivenessCheck::Waiting => {
                 self.liveness = LivenessCheck::Running;
                 // A restart in the last transaction must not skip this one.

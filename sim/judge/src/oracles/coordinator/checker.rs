@@ -5,7 +5,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use super::id_history::{IdEvent, IdHistory};
 use super::report::UnexplainedResponse;
 use super::request::{RequestEffect, TrackedRequest};
-use super::state::{CoordinatorState, TxnPhase, TxnReply, TxnVersionLevels};
+use super::state::{CoordinatorState, EXHAUSTED_EPOCH, TxnPhase, TxnReply, TxnVersionLevels};
 use crate::history::{Exemption, TxnRequestKind};
 use crate::oracles::{HistoryIndex, Report, Subject};
 
@@ -168,8 +168,17 @@ impl<'c> LinearizabilityChecker<'c> {
             return;
         }
         let params = &self.history.requests[position].params;
-        let state = CoordinatorState::initialized(reply.pid, reply.epoch, params.pid, params.epoch);
-        self.states = Some(ChunkMap::from([(state, sent_us)]));
+        // A request without a producer id does not show which exhausted one a new id has replaced.
+        let may_be_rotation = params.pid < 0 && reply.epoch == 0;
+        let exhausted = self.history.requests.iter().map(|it| &it.params);
+        let exhausted = exhausted.filter(|it| may_be_rotation && it.epoch == EXHAUSTED_EPOCH);
+        let states = exhausted.map(|it| it.pid).chain([params.pid]).map(|previous_pid| {
+            (
+                CoordinatorState::initialized(reply.pid, reply.epoch, previous_pid, params.epoch),
+                sent_us,
+            )
+        });
+        self.states = Some(states.collect());
     }
 
     /// Extends the states with every transition that may have happened by `at_us`.

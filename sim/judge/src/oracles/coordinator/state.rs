@@ -16,7 +16,7 @@ pub(super) const NO_PID: i64 = -1;
 /// A producer id that no response has revealed yet.
 pub(super) const UNREVEALED_PID: i64 = -2;
 /// The epoch at which a producer id is exhausted and gets replaced.
-const EXHAUSTED_EPOCH: i16 = i16::MAX - 1;
+pub(super) const EXHAUSTED_EPOCH: i16 = i16::MAX - 1;
 
 /// The state of the current transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

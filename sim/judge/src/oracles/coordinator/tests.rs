@@ -435,6 +435,14 @@ fn id_with_an_unknown_state_is_checked_again_from_its_next_initialization() {
 }
 
 #[test]
+fn exhausted_producer_is_fenced_after_tracking_resumes_from_a_new_producer_id() {
+    let unknown = after(begun(), [Moved((7, 32_766))]);
+    let rotated = after(unknown, [Ask(INIT, NO_PRODUCER, 0, (9, 0))]);
+    assert!(is_linearizable_at(2, &after(rotated.clone(), [request(ABORT_V5, (7, 32_766), 90)])));
+    assert!(!is_linearizable_at(2, &after(rotated, [request(ABORT_V5, (7, 5), 90)])));
+}
+
+#[test]
 fn tracking_does_not_resume_from_an_init_whose_response_was_overtaken() {
     let mut history = History::default();
     let ask = |request, ask, (pid, epoch)| Event::TxnAsked {

@@ -3,11 +3,16 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use verdict_collections::ChunkMap;
+
 use crate::access::Principal;
 use crate::time::Timestamp;
 
 /// The reserve is this part of the limit.
 const RESERVE_PARTS: u64 = 4;
+/// The part of the limit that each user can add after the other rules have rejected it, and that all can.
+const USER_SHARE_PARTS: u64 = 64;
+const USER_SHARES_PARTS: u64 = 8;
 const CREATORS_MAX: usize = 16;
 
 /// A kind of state that clients create, and that stays after they have disconnected.
@@ -95,6 +100,8 @@ pub(crate) struct StateLimit {
     pub(crate) warned_at: Option<Timestamp>,
     pub(crate) early_expiry_logged_at: Option<Timestamp>,
     pub(crate) creators: Vec<StateCreator>,
+    /// The bytes that users have added from their shares since the state was last below the limit.
+    used_shares: ChunkMap<Principal, u64>,
 }
 
 impl Default for StateLimit {
@@ -107,6 +114,7 @@ impl Default for StateLimit {
             warned_at: None,
             early_expiry_logged_at: None,
             creators: Vec::new(),
+            used_shares: ChunkMap::new(),
         }
     }
 }
@@ -126,6 +134,27 @@ impl StateLimit {
 
     pub(crate) const fn has_reserve(&self, bytes: u64) -> bool {
         bytes < self.bytes_max.saturating_add(self.bytes_max / RESERVE_PARTS)
+    }
+
+    /// Takes `bytes` from a user's share above the limit, and returns whether it had them. State has no
+    /// owner, so the user that has filled the memory gets a share too.
+    pub(crate) fn take_from_share(&mut self, user: &Principal, bytes: u64) -> bool {
+        let is_alone =
+            *user == Principal::anonymous() && self.creators.iter().all(|it| it.principal == *user);
+        let used = self.used_shares.get(user).unwrap_or(&0) + bytes;
+        if is_alone
+            || used > self.bytes_max / USER_SHARE_PARTS
+            || self.used_shares.values().sum::<u64>() + bytes > self.bytes_max / USER_SHARES_PARTS
+        {
+            return false;
+        }
+        self.used_shares.insert(user.clone(), used);
+        true
+    }
+
+    /// Restores the shares. The state must be below the limit.
+    pub(crate) fn restore_shares(&mut self) {
+        self.used_shares.clear();
     }
 
     /// Keeps the most frequent creators in bounded memory (the Misra-Gries algorithm).

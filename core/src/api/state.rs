@@ -13,7 +13,7 @@ use super::context::RequestContext;
 use super::fetch::follower_state::FollowerFetchState;
 use super::fetch::sessions::FetchSessionCache;
 use super::pending_authorization::PendingAuthorization;
-use super::produce::expected_batches::ExpectedBatches;
+use super::produce::expected_batches::ExpectedBatchesByUser;
 use super::purgatory::Purgatory;
 use super::share::ShareApiState;
 use super::stale_request_state::{ConnectedClients, StaleRequests};
@@ -86,7 +86,7 @@ pub(crate) struct MeteredRequest {
 pub(crate) struct ApiState {
     pub(super) purgatory: Purgatory,
     pub(crate) activity: ClientActivity,
-    pub(super) expected_batches: ExpectedBatches,
+    pub(super) expected_batches: ExpectedBatchesByUser,
     pub(crate) stale_requests: StaleRequests,
     pub(super) fetch_sessions: FetchSessionCache,
     pub(super) followers: FollowerFetchState,
@@ -117,7 +117,7 @@ impl ApiState {
         Self {
             purgatory: Purgatory::default(),
             activity: ClientActivity::default(),
-            expected_batches: ExpectedBatches::default(),
+            expected_batches: ExpectedBatchesByUser::default(),
             stale_requests: StaleRequests::new(config.entropy),
             fetch_sessions: FetchSessionCache::new(config.entropy),
             followers: FollowerFetchState::default(),

@@ -3,16 +3,22 @@
 //!
 //! Existing producers and groups can still add partitions, until they have used up a reserve. Members
 //! and aborted transactions are limited in the groups and partitions that have many of them.
+//!
+//! What these rules would reject is taken from a small share of its user, so that one user cannot lock
+//! out the others.
+
+use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
 use verdict_collections::IndirectSort;
 
 use super::context::RequestContext;
 use super::state::ApiBroker;
+use crate::audit::audit;
 use crate::batch::BatchHeader;
-use crate::group::GroupId;
+use crate::group::{CommitPartition, GroupId};
 use crate::state_limits::{StateCreator, StateKind, StateLimit, StateUsage};
-use crate::types::{PartitionId, ProducerId, TopicPartition};
+use crate::types::{PartitionId, ProducerId};
 use crate::wire::Request;
 
 /// The memory of one producer in one partition, including the unused capacity of its map.
@@ -21,6 +27,11 @@ const PRODUCER_BYTES: u64 = 200;
 const ABORTED_BYTES: u64 = 120;
 /// The memory of a share partition in its coordinator and in its leader.
 const SHARE_PARTITION_BYTES: u64 = 1_000;
+/// What a new group, offset, member or transactional id takes from its user's share, apart from its names.
+const GROUP_BYTES: u64 = 1_400;
+const OFFSET_BYTES: u64 = 200;
+const MEMBER_BYTES: u64 = 2_000;
+const TRANSACTIONAL_ID_BYTES: u64 = 512;
 /// The parts of their limits from which a group or a partition has too much.
 const GROUP_PARTS: u64 = 100;
 const PARTITION_PARTS: u64 = 1_000;
@@ -168,7 +179,7 @@ impl ApiBroker {
             return Ok(());
         }
         self.count_creator(context, KIND);
-        Err(self.reject_state(context, KIND))
+        self.admit_from_share(context, KIND, PRODUCER_BYTES)
     }
 
     /// Decides about a transactional batch. An abort cannot be rejected, so its transaction must be.
@@ -208,13 +219,15 @@ impl ApiBroker {
         let Some(bytes) = bytes else { return Ok(()) };
         let bytes_max = self.limit(KIND).bytes_max;
         // The group that has filled the memory leaves the reserve to the others.
-        if bytes <= bytes_max / GROUP_PARTS
-            && self.limit(KIND).has_reserve(self.group.member_bytes())
-        {
+        let is_small = bytes <= bytes_max / GROUP_PARTS;
+        if is_small && self.limit(KIND).has_reserve(self.group.member_bytes()) {
             return Ok(());
         }
         self.count_creator(context, KIND);
-        Err(self.reject_state(context, KIND))
+        if !is_small {
+            return Err(self.reject_state(context, KIND));
+        }
+        self.admit_from_share(context, KIND, MEMBER_BYTES)
     }
 
     /// Decides about an InitProducerId request.
@@ -225,20 +238,31 @@ impl ApiBroker {
         self.count_creator(context, StateKind::TransactionalIds);
         // Its producer would use the reserve.
         if !self.has_room(StateKind::Producers) {
-            return Err(self.reject_state(context, StateKind::Producers));
+            self.admit_from_share(context, StateKind::Producers, PRODUCER_BYTES)?;
         }
         if self.has_room(StateKind::TransactionalIds) {
             return Ok(());
         }
-        if !self.txn.expire_for_new_id(self.now, id, EARLY_EXPIRY_MS) {
-            return Err(self.reject_state(context, StateKind::TransactionalIds));
+        let mut expired = Vec::new();
+        let has_room = self.txn.expire_for_new_id(self.now, id, EARLY_EXPIRY_MS, &mut expired);
+        for expired in expired {
+            audit!(
+                &self.api.origin(context),
+                "transactional_id_expired",
+                transactional_id = &*expired,
+                "expired an idle transactional id early to admit a new one; its fenced producers can initialize again"
+            );
+        }
+        if !has_room {
+            let bytes = TRANSACTIONAL_ID_BYTES + id.len() as u64;
+            return self.admit_from_share(context, StateKind::TransactionalIds, bytes);
         }
         let logged_at =
             &mut self.state_limits[StateKind::TransactionalIds as usize].early_expiry_logged_at;
         if logged_at.is_none_or(|at| self.now.at.ms_since(at) >= EARLY_EXPIRY_MS.unsigned_abs()) {
             *logged_at = Some(self.now.at);
             tracing::warn!(
-                client_id = ?context.client_id,
+                client_id = &*context.client_id,
                 setting = StateKind::TransactionalIds.property(),
                 "idle transactional ids expire early to admit new ones; raise the limit to keep them longer"
             );
@@ -255,24 +279,46 @@ impl ApiBroker {
         if self.has_room(StateKind::Groups) {
             return Ok(());
         }
-        Err(self.reject_state(context, StateKind::Groups))
+        self.admit_from_share(context, StateKind::Groups, GROUP_BYTES + group.len() as u64)
     }
 
     /// Decides about a commit of offsets.
-    pub(super) fn admit_offsets<'a>(
+    pub(super) fn admit_offsets(
         &mut self,
         context: &RequestContext,
         group: &GroupId,
-        mut partitions: impl Iterator<Item = &'a TopicPartition>,
+        partitions: &[CommitPartition],
     ) -> Admission {
         const KIND: StateKind = StateKind::Groups;
         self.admit_group(context, group)?;
-        if self.limit(KIND).has_reserve(self.state_bytes(KIND))
-            || !partitions.any(|partition| self.group.would_add_offset(group, partition))
-        {
+        if self.limit(KIND).has_reserve(self.state_bytes(KIND)) {
             return Ok(());
         }
-        Err(self.reject_state(context, KIND))
+        let is_new_group = self.group.would_create(group);
+        let added = partitions
+            .iter()
+            .filter(|it| is_new_group || self.group.would_add_offset(group, &it.tp));
+        let text_bytes = |it: &CommitPartition| {
+            it.tp.topic.as_str().len() + it.metadata.as_deref().map_or(0, str::len)
+        };
+        match added.map(|it| OFFSET_BYTES + text_bytes(it) as u64).sum() {
+            0 => Ok(()),
+            bytes => self.admit_from_share(context, KIND, bytes),
+        }
+    }
+
+    /// Decides about state that the other rules reject.
+    fn admit_from_share(
+        &mut self,
+        context: &RequestContext,
+        kind: StateKind,
+        bytes: u64,
+    ) -> Admission {
+        let user = &self.api.requester(context.conn).principal.clone();
+        if self.state_limits[kind as usize].take_from_share(user, bytes) {
+            return Ok(());
+        }
+        Err(self.reject_state(context, kind))
     }
 
     /// Records that a producer has written its first batch to a partition, below the limit.
@@ -283,6 +329,9 @@ impl ApiBroker {
     }
 
     fn count_creator(&mut self, context: &RequestContext, kind: StateKind) {
+        if self.has_room(kind) {
+            self.state_limits[kind as usize].restore_shares();
+        }
         let requester = self.api.requester(context.conn).clone();
         self.state_limits[kind as usize].count(StateCreator {
             host: requester.host,
@@ -300,7 +349,7 @@ impl ApiBroker {
             let bytes_max = limit.bytes_max;
             let requester = self.api.requester(context.conn);
             tracing::warn!(
-                client_id = ?context.client_id,
+                client_id = &*context.client_id,
                 host = %requester.host,
                 principal = %requester.principal,
                 setting = kind.property(),

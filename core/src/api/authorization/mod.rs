@@ -140,7 +140,12 @@ pub(super) fn authorize(
         permissions.log_denial(api);
     }
     if let Some(denied) = denied_batches {
-        first_batches::record_request(broker, &denied, ErrorCode::TopicAuthorizationFailed);
+        first_batches::record_request(
+            broker,
+            context.conn,
+            &denied,
+            ErrorCode::TopicAuthorizationFailed,
+        );
     }
     let Some(rest) = rest else {
         match rejected {

@@ -70,8 +70,7 @@ pub(in crate::api) fn commit(
         version: context.version,
         partitions,
     };
-    let partitions = commit.partitions.iter().map(|it| &it.tp);
-    if let Err(error) = broker.admit_offsets(&context, &commit.group, partitions) {
+    if let Err(error) = broker.admit_offsets(&context, &commit.group, &commit.partitions) {
         let codes = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
         codes.filter(|(_, code)| *code == ErrorCode::None).for_each(|it| it.1 = error.into());
         return broker.respond(context.id, build_commit_response(topics));

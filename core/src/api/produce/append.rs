@@ -67,7 +67,8 @@ pub(super) fn append_all(
             Err(result) => {
                 let is_verified = matches!(part.stage, PartStage::Verified(_));
                 reject(broker, produce, index, result);
-                let deferred_until = first_batches::deferred_until(broker, &produce.parts[index]);
+                let deferred_until =
+                    first_batches::deferred_until(broker, context.conn, &produce.parts[index]);
                 respond_from = respond_from.max(deferred_until.unwrap_or_default());
                 if is_verified && broker.txn.has_ordered_log() {
                     wait_for_addition(broker, context.id, produce, index);
@@ -273,7 +274,7 @@ fn append_partition(
     if broker.partitions.producer_count() > producers && has_room {
         broker.on_producer_admitted(context, batch.header().producer_id);
     }
-    first_batches::on_appended(broker, produced);
+    first_batches::on_appended(broker, context.conn, produced);
     broker.turns.when_persisted(OnPersisted::Part { request: context.id, part: index, partition });
     broker.split_large_turn();
     Ok(appended)

@@ -1,8 +1,11 @@
 //! The batch that each producer should send next after a rejection, for the rules of
 //! [`first_batches`](super::first_batches).
+//!
+//! Any user can name any producer id in a batch that is rejected, so each user has entries of its own.
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
+use crate::access::Principal;
 use crate::batch::BatchHeader;
 use crate::config::topic_name::NAME_BYTES_MAX;
 use crate::error::{ErrorCode, is_retriable};
@@ -12,7 +15,7 @@ use crate::types::{PartitionId, ProducerEpoch, ProducerId, TopicId, TopicName};
 
 /// The time for which a batch is deferred, and for which a rejected batch's retry is awaited.
 const DEFERRAL_MS: u64 = 3_000;
-/// The maximum number of remembered batches.
+/// The maximum number of remembered batches of all users.
 const ENTRIES_MAX: usize = 20_000;
 /// The longest that clients retry a batch by default (librdkafka's `message.timeout.ms`).
 const DELIVERY_TIMEOUT_MS: u64 = 300_000;
@@ -91,7 +94,46 @@ pub(super) enum Admission {
 
 /// The batches that this broker expects after a rejection.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ExpectedBatches {
+pub(crate) struct ExpectedBatchesByUser {
+    users: ChunkMap<Principal, ExpectedBatches>,
+    count: usize,
+}
+
+impl ExpectedBatchesByUser {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    pub(super) fn of(&self, user: &Principal) -> Option<&ExpectedBatches> {
+        self.users.get(user)
+    }
+
+    /// Changes the entries of a user. If there are too many, the user with the most loses one.
+    pub(super) fn update<T>(
+        &mut self,
+        now: Timestamp,
+        user: &Principal,
+        change: impl FnOnce(&mut ExpectedBatches) -> T,
+    ) -> T {
+        let expected = self.users.entry(user.clone()).or_default();
+        self.count -= expected.entries.len();
+        let result = change(expected);
+        self.count += expected.entries.len();
+        if expected.entries.is_empty() && expected.incomplete_until <= now {
+            self.users.remove(user);
+        }
+        while self.count > ENTRIES_MAX {
+            let largest = self.users.values_mut().max_by_key(|it| it.entries.len());
+            largest.expect("a user has the entries").evict_oldest();
+            self.count -= 1;
+        }
+        result
+    }
+}
+
+/// The batches that this broker expects from one user.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ExpectedBatches {
     entries: ChunkMap<ProducerKey, ExpectedBatch>,
     by_age: ChunkSet<(Timestamp, ProducerKey)>,
     /// The time until which a client may retry a batch whose entry was evicted.
@@ -99,10 +141,6 @@ pub(crate) struct ExpectedBatches {
 }
 
 impl ExpectedBatches {
-    pub(super) fn is_empty(&self) -> bool {
-        self.entries.is_empty()
-    }
-
     fn get(&self, batch: ProducedBatch<'_>) -> Option<ExpectedBatch> {
         batch.keys().find_map(|key| self.entries.get(&key).copied())
     }
@@ -132,11 +170,12 @@ impl ExpectedBatches {
         }
         self.by_age.insert((entry.rejected_at, key.clone()));
         self.entries.insert(key, entry);
-        if self.entries.len() > ENTRIES_MAX {
-            let (rejected_at, oldest) = self.by_age.pop_first().expect("each entry has an age");
-            self.entries.remove(&oldest);
-            self.incomplete_until = rejected_at.after_ms(DELIVERY_TIMEOUT_MS);
-        }
+    }
+
+    fn evict_oldest(&mut self) {
+        let (rejected_at, oldest) = self.by_age.pop_first().expect("each entry has an age");
+        self.entries.remove(&oldest);
+        self.incomplete_until = rejected_at.after_ms(DELIVERY_TIMEOUT_MS);
     }
 
     /// Removes the oldest entry if it is as old as an expired producer.
@@ -240,7 +279,7 @@ mod tests {
     use crate::batch::BatchBuilder;
 
     #[test]
-    fn every_unknown_producer_is_deferred_after_an_eviction() {
+    fn eviction_defers_the_unknown_producers_of_only_the_user_with_the_most_entries() {
         let header = |producer_id, sequence| {
             let mut batch = BatchBuilder::new(1).producer(producer_id, 0, sequence);
             batch.push(None, Some(b"v"), &[]);
@@ -248,13 +287,22 @@ mod tests {
         };
         let name = &TopicName::from("t");
         let id = PartitionId { topic_id: TopicId(1), partition: 0 };
-        let mut expected = ExpectedBatches::default();
-        for producer_id in 0..=ENTRIES_MAX as i64 {
+        let [busy, other] = ["busy", "other"].map(Principal::user);
+        let mut expected = ExpectedBatchesByUser::default();
+        for producer_id in 0..=ENTRIES_MAX as i64 + 1 {
             let batch = ProducedBatch { header: &header(producer_id, 0), name, id };
-            expected.on_rejected(Timestamp(0), batch, ErrorCode::KafkaStorageError, false);
+            let user = if producer_id == 0 { &other } else { &busy };
+            expected.update(Timestamp(0), user, |it| {
+                it.on_rejected(Timestamp(0), batch, ErrorCode::KafkaStorageError, false);
+            });
         }
-        assert_eq!((expected.entries.len(), expected.by_age.len()), (ENTRIES_MAX, ENTRIES_MAX));
-        let second = ProducedBatch { header: &header(0, 1), name, id };
-        assert_eq!(expected.admit(Timestamp(1), second, false), Admission::Deferred);
+        assert_eq!(expected.count, ENTRIES_MAX);
+        let mut admit = |user, producer_id| {
+            let second = ProducedBatch { header: &header(producer_id, 1), name, id };
+            expected.update(Timestamp(1), user, |it| it.admit(Timestamp(1), second, false))
+        };
+        assert_eq!(admit(&busy, 1), Admission::Deferred);
+        assert_eq!(admit(&other, 0), Admission::OutOfOrder);
+        assert_eq!(admit(&other, 1), Admission::Unrestricted);
     }
 }

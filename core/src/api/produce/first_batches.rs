@@ -14,12 +14,13 @@
 //! 3 s, with no earlier one in between, has no predecessor and is accepted. The response waits
 //! for those 3 s, because Sarama would use up its retries in a tenth of that time.
 
-use super::expected_batches::{Admission, ProducedBatch};
+use super::expected_batches::{Admission, ExpectedBatches, ProducedBatch};
 use super::partition_state::ProducePartitionStatus;
 use super::result::ProducePartitionResult;
 use crate::api::context::{IMPLICIT_ADD_VERSION, RequestContext};
 use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
+use crate::io::ConnId;
 use crate::mark;
 use crate::partition::ProducerHistory;
 use crate::time::Timestamp;
@@ -52,7 +53,8 @@ pub(super) fn check(
     let may_be_survivor = !log.accepts_first_batch(header)
         && !broker.reserved_producer_ids.contains(&header.producer_id);
     let is_suspect = follows_earlier_leader || may_be_survivor;
-    match broker.api.expected_batches.admit(broker.now.at, batch, is_suspect) {
+    let now = broker.now.at;
+    match update(broker, context.conn, |it| it.admit(now, batch, is_suspect)) {
         Admission::Unrestricted => Ok(()),
         Admission::First => {
             let log = broker.partitions.get_mut(&batch.id).expect("the log was just used");
@@ -78,28 +80,44 @@ pub(super) fn check(
     }
 }
 
+/// Changes the entries of a connection's user.
+fn update<T>(
+    broker: &mut ApiBroker,
+    conn: ConnId,
+    change: impl FnOnce(&mut ExpectedBatches) -> T,
+) -> T {
+    let user = broker.api.requester(conn).principal.clone();
+    broker.api.expected_batches.update(broker.now.at, &user, change)
+}
+
 /// Returns the time until which the response to a rejected batch should wait, if it was deferred.
 pub(super) fn deferred_until(
     broker: &ApiBroker,
+    conn: ConnId,
     part: &ProducePartitionStatus,
 ) -> Option<Timestamp> {
     let batch = part.produced().filter(|_| broker.config.holds_txn_requests)?;
-    broker.api.expected_batches.deferred_until(batch)
+    broker.api.expected_batches.of(&broker.api.requester(conn).principal)?.deferred_until(batch)
 }
 
 /// Forgets the rejections of a producer whose batch is now in the log.
-pub(super) fn on_appended(broker: &mut ApiBroker, batch: ProducedBatch<'_>) {
-    let expected = &mut broker.api.expected_batches;
-    if !expected.is_empty() {
-        expected.remove(batch);
-        let expiration_ms = broker.config.producer_id_expiration_ms.unsigned_abs();
-        expected.expire_oldest(broker.now.at, expiration_ms.into());
+pub(super) fn on_appended(broker: &mut ApiBroker, conn: ConnId, batch: ProducedBatch<'_>) {
+    let expected = &broker.api.expected_batches;
+    if expected.is_empty() || expected.of(&broker.api.requester(conn).principal).is_none() {
+        return;
     }
+    let now = broker.now.at;
+    let expiration_ms = broker.config.producer_id_expiration_ms.unsigned_abs();
+    update(broker, conn, |expected| {
+        expected.remove(batch);
+        expected.expire_oldest(now, expiration_ms.into());
+    });
 }
 
 /// Records the batches of a request that the handler does not see.
 pub(in crate::api) fn record_request(
     broker: &mut ApiBroker,
+    conn: ConnId,
     request: &ProduceRequest,
     code: ErrorCode,
 ) {
@@ -107,12 +125,17 @@ pub(in crate::api) fn record_request(
         for (partition, records) in &topic.partitions {
             let Some(header) = records.header() else { continue };
             let id = PartitionId { topic_id: topic.topic_id, partition: *partition };
-            record(broker, ProducedBatch { header, name: &topic.name, id }, code);
+            record(broker, conn, ProducedBatch { header, name: &topic.name, id }, code);
         }
     }
 }
 
-pub(super) fn record(broker: &mut ApiBroker, batch: ProducedBatch<'_>, code: ErrorCode) {
+pub(super) fn record(
+    broker: &mut ApiBroker,
+    conn: ConnId,
+    batch: ProducedBatch<'_>,
+    code: ErrorCode,
+) {
     // No client retries this, and many new producers would displace the batches that are awaited.
     if code == ErrorCode::PolicyViolation {
         return;
@@ -122,5 +145,6 @@ pub(super) fn record(broker: &mut ApiBroker, batch: ProducedBatch<'_>, code: Err
     let may_be_split = matches!(code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)
         && batch.header.record_count > 1;
     let is_empty = broker.partitions.get(&batch.id).is_some_and(|log| log.log_end() == 0);
-    broker.api.expected_batches.on_rejected(broker.now.at, batch, code, may_be_split && is_empty);
+    let now = broker.now.at;
+    update(broker, conn, |it| it.on_rejected(now, batch, code, may_be_split && is_empty));
 }

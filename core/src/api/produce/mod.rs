@@ -166,7 +166,7 @@ fn reject(
     result: ProducePartitionResult,
 ) {
     if let Some(batch) = produce.parts[index].produced() {
-        first_batches::record(broker, batch, result.code);
+        first_batches::record(broker, produce.conn, batch, result.code);
     }
     produce.advance(index, PartStage::Done(result));
 }
@@ -202,7 +202,7 @@ fn prepare(
         }
     }
     let deadline = broker.now.at.after_ms(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let mut produce = DelayedProduce::new(parts, request.acks, deadline);
+    let mut produce = DelayedProduce::new(context.conn, parts, request.acks, deadline);
     produce.transactional_id = request.transactional_id.map(|id| id.as_str().into());
     produce
 }

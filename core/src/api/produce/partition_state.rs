@@ -22,6 +22,7 @@ use super::expected_batches::ProducedBatch;
 use super::result::ProducePartitionResult;
 use crate::batch::{BatchHeader, CheckedBatch, ValidatedRecords};
 use crate::broker::AppendedBatch;
+use crate::io::ConnId;
 use crate::partition::{RecompressedBatch, VerificationGuard};
 use crate::time::Timestamp;
 use crate::types::{PartitionId, TopicId, TopicName};
@@ -67,6 +68,7 @@ pub(super) enum PartStage {
 /// An in-flight Produce request.
 #[derive(Clone, Debug)]
 pub(crate) struct DelayedProduce {
+    pub(super) conn: ConnId,
     pub(super) transactional_id: Option<String>,
     pub(super) acks: i16,
     /// The total size of its records, in bytes.
@@ -134,8 +136,14 @@ impl ProducePartitionStatus {
 }
 
 impl DelayedProduce {
-    pub(super) fn new(parts: Vec<ProducePartitionStatus>, acks: i16, deadline: Timestamp) -> Self {
+    pub(super) fn new(
+        conn: ConnId,
+        parts: Vec<ProducePartitionStatus>,
+        acks: i16,
+        deadline: Timestamp,
+    ) -> Self {
         Self {
+            conn,
             transactional_id: None,
             acks,
             bytes: parts.iter().map(|part| part.records.good_bytes()).sum(),

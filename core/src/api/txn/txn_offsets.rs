@@ -45,7 +45,7 @@ pub(in crate::api) fn handle(
     if delayed.commit.partitions.is_empty() {
         return broker.respond(context.id, build_response(&context, delayed.topics));
     }
-    let partitions = delayed.commit.partitions.iter().map(|it| &it.tp);
+    let partitions = &delayed.commit.partitions;
     if let Err(error) = broker.admit_offsets(&context, &delayed.commit.group, partitions) {
         return fail(broker, &context, delayed, error.into());
     }

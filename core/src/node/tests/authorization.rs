@@ -20,11 +20,12 @@ use super::error_codes::{TOPIC_AUTHORIZATION_FAILED, UNKNOWN_TOPIC_OR_PARTITION}
 use super::queries::{COMMITTED, fetch_request, fetched};
 use super::requests::{
     COMMIT, LONG_MS, TestProducer, batch, create_topics, delete_topics, end, init, inited, produce,
-    text,
+    produced, text,
 };
 use crate::access::{Operation, Principal, ScramCredential, ScramMechanism};
 use crate::error::ErrorCode;
 use crate::io::{ConnId, Input};
+use crate::node::StateKind;
 use crate::node::testing::TestNode;
 use crate::wire::{Request, Response};
 
@@ -457,10 +458,51 @@ fn denied_first_batch_is_not_overtaken_by_the_third() {
     let p = node.idempotent();
     let write = |node: &mut TestNode, sequence| {
         let request = produce(12, None, "orders-0", batch(p, sequence, 1, false));
-        super::requests::produced(node.as_bob(12, request))
+        produced(node.as_bob(12, request))
     };
     assert_eq!(write(&mut node, 0), Err(TOPIC_AUTHORIZATION_FAILED));
     node.allow(Operation::Write, "orders");
     assert_eq!(write(&mut node, 2), Err(ErrorCode::NotEnoughReplicas.code()));
     assert_eq!(write(&mut node, 0), Ok(3));
+}
+
+impl TestNode {
+    fn write_as_bob(
+        &mut self,
+        to: &str,
+        producer: TestProducer,
+        sequence: i32,
+    ) -> Result<i64, i16> {
+        produced(self.as_bob(9, produce(9, None, to, batch(producer, sequence, 1, false))))
+    }
+}
+
+#[test]
+fn denied_batch_does_not_delay_the_producer_that_it_names() {
+    let mut node = with_authorizer();
+    let producer = node.idempotent();
+    assert_eq!(node.write_as_bob("orders-0", producer, 0), Err(TOPIC_AUTHORIZATION_FAILED));
+    assert_eq!(node.write("orders-0", producer, 7, 1), Ok(3));
+}
+
+#[test]
+fn producer_that_skips_a_denied_first_batch_continues_in_an_empty_log() {
+    let mut node = with_authorizer();
+    let producer = node.idempotent();
+    assert_eq!(node.write_as_bob("others-0", producer, 0), Err(TOPIC_AUTHORIZATION_FAILED));
+    node.allow(Operation::Write, "others");
+    assert_eq!(node.write_as_bob("others-0", producer, 1), Ok(0));
+}
+
+#[test]
+fn user_gets_a_small_share_of_producers_after_another_has_used_up_the_limit() {
+    let mut node = with_authorizer();
+    node.allow(Operation::Write, "orders");
+    node.inner.set_state_limit(StateKind::Producers, 200 * 128);
+    let admitted = (1_000..1_200)
+        .filter(|id| node.write_as_bob("orders-0", TestProducer(*id, 0), 0).is_ok())
+        .count();
+    assert_eq!(admitted, 128 + 2);
+    node.input(Input::LoggedIn { conn: ConnId(BOB), principal: Principal::anonymous() });
+    assert!(node.write_as_bob("orders-0", TestProducer(2_000, 0), 0).is_ok());
 }

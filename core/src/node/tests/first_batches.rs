@@ -111,6 +111,18 @@ fn second_batch_follows_a_permanently_rejected_first_batch_at_once() {
 }
 
 #[test]
+fn producer_that_skips_an_oversized_first_batch_continues_in_an_empty_log() {
+    let mut node = TestNode::open();
+    node.topic_with("t", 1, &[("max.message.bytes", "200")]);
+    let p = node.idempotent();
+    assert_eq!(node.write("t-0", p, 0, 30), Err(MESSAGE_TOO_LARGE));
+    // The client may be splitting the first batch.
+    assert_eq!(node.write("t-0", p, 30, 1), Err(NOT_ENOUGH_REPLICAS));
+    node.pass_ms(DEFERRAL_MS);
+    assert_eq!(node.write("t-0", p, 30, 1), Ok(0));
+}
+
+#[test]
 fn expired_producer_continues_at_once_after_two_restarts() {
     let (mut node, p) = used_log();
     assert_eq!(node.write("t-0", p, 0, 1), Ok(1));

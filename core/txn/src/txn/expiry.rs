@@ -60,9 +60,15 @@ impl TxnCoordinator {
     }
 
     /// Expires the ids that have been idle the longest, and at least for `idle_ms_min`, until they free the
-    /// memory of a new one. Returns whether there were enough.
+    /// memory of a new one. Adds them to `expired`, and returns whether there were enough.
     #[doc(hidden)]
-    pub fn expire_for_new_id(&mut self, now: Now, new_id: &str, idle_ms_min: i64) -> bool {
+    pub fn expire_for_new_id(
+        &mut self,
+        now: Now,
+        new_id: &str,
+        idle_ms_min: i64,
+        expired: &mut Vec<TransactionalId>,
+    ) -> bool {
         let bound_ms = now.wall_ms.saturating_sub(idle_ms_min);
         let mut missing = ENTRY_BYTES + new_id.len() as u64;
         while missing > 0 {
@@ -75,6 +81,7 @@ impl TxnCoordinator {
             });
             let Some((_, partition, id)) = oldest.min() else { return false };
             missing = missing.saturating_sub(ENTRY_BYTES + id.len() as u64);
+            expired.push(Arc::clone(id));
             self.append_tombstones(partition, alloc::vec![Arc::clone(id)]);
         }
         true

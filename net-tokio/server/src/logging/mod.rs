@@ -7,6 +7,7 @@
 //! levels and the audit events are not limited.
 
 mod target_aliases;
+mod text_fields;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,13 +22,13 @@ use tokio::time::Instant;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Metadata, Subscriber};
-use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::Targets;
-use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::{Context, Filter, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, reload};
 use verdict_core::config::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER};
+
+use self::text_fields::TextFields;
 
 /// The number of lines per second that one call site may log about one address.
 const LINES_PER_SECOND: u32 = 10;
@@ -66,34 +67,12 @@ pub fn start(filter: Targets, format: LogFormat) {
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_target(false);
     let lines = match format {
         LogFormat::Text => {
-            lines.with_ansi(std::io::stderr().is_terminal()).fmt_fields(EscapedFields).boxed()
+            lines.with_ansi(std::io::stderr().is_terminal()).fmt_fields(TextFields).boxed()
         }
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
     };
     let lines = lines.with_filter(LogRateLimiter::default());
     tracing_subscriber::registry().with(filter).with(lines).init();
-}
-
-/// Formats the message and the fields of a text line with control characters escaped, so that a
-/// client id or another name from a client cannot start a line or move a terminal's cursor.
-struct EscapedFields;
-
-impl<'writer> FormatFields<'writer> for EscapedFields {
-    fn format_fields<R: RecordFields>(
-        &self,
-        mut writer: Writer<'writer>,
-        fields: R,
-    ) -> fmt::Result {
-        let mut text = String::new();
-        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
-        text.chars().try_for_each(|character| {
-            if character.is_control() || matches!(character, '\u{2028}' | '\u{2029}') {
-                write!(writer, "{}", character.escape_default())
-            } else {
-                writer.write_char(character)
-            }
-        })
-    }
 }
 
 /// Returns the initial level of each logger.
@@ -292,23 +271,6 @@ mod tests {
             89,
             "all addresses share a limit of 100"
         );
-    }
-
-    #[test]
-    fn text_from_a_client_cannot_start_a_line() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let lines = tracing_subscriber::fmt()
-            .fmt_fields(EscapedFields)
-            .with_ansi(false)
-            .with_writer(file.reopen().unwrap());
-        let client = "a\r\nERROR \u{1b}[2J\u{2028}";
-        tracing::subscriber::with_default(
-            lines.finish(),
-            || tracing::info!(%client, "from {client}"),
-        );
-        let text = std::fs::read_to_string(file.path()).unwrap();
-        assert!(!text.trim_end_matches('\n').contains(char::is_control), "{text:?}");
-        assert!(text.ends_with("client=a\\r\\nERROR \\u{1b}[2J\\u{2028}\n"), "{text:?}");
     }
 
     #[test]

@@ -53,7 +53,12 @@ impl LongestTurns {
         match cause {
             TurnCause::Request { api_key, client_id } => {
                 let api = api_range(*api_key).map_or("unknown", |api| api.name);
-                tracing::info!(api, ?client_id, elapsed_ms, "a request delayed other clients");
+                tracing::info!(
+                    api,
+                    client_id = &**client_id,
+                    elapsed_ms,
+                    "a request delayed other clients"
+                );
             }
             TurnCause::Other(input) => {
                 tracing::info!(input, elapsed_ms, "background work delayed clients");

@@ -34,17 +34,25 @@ struct RawProperty {
 /// The file line, environment variable or command-line option that set a property.
 #[derive(Clone, Debug)]
 enum PropertyOrigin {
-    Line { file: Arc<str>, line: usize },
-    Variable { name: String },
-    Option { written: String },
+    Line {
+        file: Arc<str>,
+        line: usize,
+        /// Whether the line may be the rest of a secret whose line lacks its backslash.
+        follows_secret: bool,
+    },
+    Variable {
+        name: String,
+    },
+    Option,
 }
 
 impl fmt::Display for PropertyOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Line { file, line } => write!(f, "{file}, line {line}: "),
+            Self::Line { file, line, .. } => write!(f, "{file}, line {line}: "),
             Self::Variable { name } => write!(f, "{name}: "),
-            Self::Option { written } => write!(f, "-o {written}: "),
+            // The value may be a secret.
+            Self::Option => write!(f, "option -o: "),
         }
     }
 }
@@ -66,13 +74,22 @@ impl RawProperties {
     /// Fails if the file cannot be read.
     pub fn add_file(&mut self, path: &Path) -> std::io::Result<()> {
         let file: Arc<str> = Arc::from(path.display().to_string());
+        let mut follows_secret = false;
         for entry in load(&decode(&std::fs::read(path)?)) {
             match entry {
                 Ok(PropertyEntry { line, name, value }) => {
-                    let origin = PropertyOrigin::Line { file: Arc::clone(&file), line };
+                    let origin =
+                        PropertyOrigin::Line { file: Arc::clone(&file), line, follows_secret };
+                    follows_secret = is_secret(&name) || (follows_secret && !name.contains('.'));
                     self.properties.insert(name, RawProperty { value, origin });
                 }
+                Err(FileError::Line { line, .. }) if follows_secret => {
+                    let error = format!("{file}, line {line}: has an invalid \\u escape");
+                    self.syntax_errors.push((Some(line), error));
+                }
                 Err(FileError::Line { line, error }) => {
+                    follows_secret =
+                        matches!(&error, ConfigError::BadEscape { name } if is_secret(name));
                     self.syntax_errors.push((Some(line), format!("{file}, line {line}: {error}")));
                 }
                 Err(FileError::Whole(error)) => {
@@ -118,7 +135,7 @@ impl RawProperties {
     /// Adds a `KEY=VALUE` override from the command line.
     pub fn add_option(&mut self, setting: &str) {
         let (name, value) = split(setting);
-        let origin = PropertyOrigin::Option { written: setting.to_owned() };
+        let origin = PropertyOrigin::Option;
         self.properties.insert(name.to_owned(), RawProperty { value: value.to_owned(), origin });
     }
 
@@ -211,6 +228,14 @@ impl RawProperties {
             {
                 diagnostics.warnings.push(format!("{origin}ignored, as in Apache Kafka: {error}"));
             }
+            Err(ConfigError::UnknownProperty { .. })
+                if matches!(origin, PropertyOrigin::Line { follows_secret: true, .. })
+                    && suggest_property(name).is_none() =>
+            {
+                let reason = "unknown property; if this line continues a value, end the previous \
+                              one with a backslash";
+                diagnostics.errors.push((origin.line(), format!("{origin}{reason}")));
+            }
             Err(error) => diagnostics.errors.push((origin.line(), format!("{origin}{error}"))),
         }
     }
@@ -228,9 +253,13 @@ impl PropertyOrigin {
     fn line(&self) -> Option<usize> {
         match self {
             Self::Line { line, .. } => Some(*line),
-            Self::Variable { .. } | Self::Option { .. } => None,
+            Self::Variable { .. } | Self::Option => None,
         }
     }
+}
+
+fn is_secret(name: &str) -> bool {
+    ["password", "passphrase", "secret", "key", "jaas.config"].iter().any(|end| name.ends_with(end))
 }
 
 /// Returns whether an unknown property may belong to a plugin: it looks like a property name, and
@@ -291,6 +320,43 @@ mod tests {
         raw
     }
 
+    proptest::proptest! {
+        #![proptest_config(proptest::test_runner::Config {
+            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+            ..Default::default()
+        })]
+
+        #[test]
+        fn no_error_or_warning_repeats_a_part_of_a_secret(
+            secret in r#"(Tq7|["'\\;= /*{}$:\n]|\\u){1,8}Tq7"#,
+        ) {
+            let jaas = |module: &str| {
+                format!("org.apache.kafka.common.security.{module} required user_a=\"{secret}\";")
+            };
+            let sasl = "listeners=SASL_PLAINTEXT://h:1\nsasl.enabled.mechanisms=PLAIN,OAUTHBEARER\n";
+            let tls = "listeners=SSL://h:1\nssl.keystore.type=PEM\nssl.keystore.certificate.chain=x\n";
+            let pem = format!("-----BEGIN PRIVATE KEY-----{secret}-----END PRIVATE KEY-----");
+            for (others, name, value) in [
+                (sasl, "listener.name.sasl_plaintext.plain.sasl.jaas.config", jaas("plain.PlainLoginModule")),
+                (sasl, "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config", jaas("oauthbearer.OAuthBearerLoginModule")),
+                (tls, "ssl.keystore.key", pem),
+                (tls, "ssl.key.password", secret.clone()),
+                (tls, "ssl.keystore.password", secret.clone()),
+                ("", "delegation.token.secret.key", secret.clone()),
+            ] {
+                let setting = format!("{name}={value}");
+                let in_file = raw_properties(&format!("{others}{setting}"), &[]);
+                for raw in [in_file, raw_properties(others, &[&setting])] {
+                    let (Ok(lines) | Err(lines)) = raw.apply(&mut ServerConfig::default(), true);
+                    // The name of the temporary file is random.
+                    let text = lines.iter().filter_map(|it| it.rsplit("server.properties").next());
+                    let text = text.collect::<String>().to_lowercase();
+                    proptest::prop_assert!(!text.contains("tq7"), "{lines:?}");
+                }
+            }
+        }
+    }
+
     #[test]
     fn all_errors_are_reported_together_with_their_origin() {
         let text = "num.partitions=many\nnum.partition=3\nauthorizer.class.name=x.Y\n\
@@ -308,7 +374,7 @@ mod tests {
             "line 6: log.retention.ms: ",
             "line 7: unknown property \"verdict.durable\"",
             "line 8: node.id: ",
-            "-o max.connections=-5: max.connections: ",
+            "option -o: max.connections: ",
         ] {
             let count = errors.iter().filter(|line| line.contains(expected)).count();
             assert_eq!(count, 1, "{expected}: {errors:#?}");

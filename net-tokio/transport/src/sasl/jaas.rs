@@ -33,7 +33,10 @@ impl JaasModule {
     }
 }
 
-/// The reason why a JAAS configuration is invalid. The message follows the property name.
+const QUOTING: &str = "a quote or a backslash within a value needs a backslash before it";
+
+/// The reason why a JAAS configuration is invalid. The message follows the property name. It repeats no
+/// token, because after a stray quote any token can be part of a password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JaasError {
     /// There is no login module.
@@ -43,10 +46,10 @@ pub enum JaasError {
     #[error("contains several login modules, but only one is allowed")]
     SeveralModules,
     /// The module with this class name has no control flag.
-    #[error("expected a control flag such as `required` after {0}")]
+    #[error("expected a control flag such as `required` after the login module; {QUOTING}")]
     MissingControlFlag(String),
     /// The control flag is not one that JAAS defines.
-    #[error("expected a control flag such as `required` after {class}, found `{flag}`")]
+    #[error("expected a control flag such as `required` after the login module; {QUOTING}")]
     UnknownControlFlag {
         /// The class name of the module.
         class: String,
@@ -60,16 +63,13 @@ pub enum JaasError {
     #[error("must end with a semicolon")]
     MissingSemicolon,
     /// This character is in the place of an option name.
-    #[error("unexpected character `{0}`")]
+    #[error("expected the name of an option; {QUOTING}")]
     UnexpectedCharacter(char),
     /// The option with this name has no value.
-    #[error("missing value for option `{0}`")]
+    #[error("has an option without a value; {QUOTING}")]
     MissingValue(String),
     /// The clock skew option of the unsecured token validator has this invalid value.
-    #[error(
-        "invalid value `{0}` for unsecuredValidatorAllowableClockSkewMs; expected a \
-         non-negative number of milliseconds"
-    )]
+    #[error("unsecuredValidatorAllowableClockSkewMs must be a non-negative number of milliseconds")]
     InvalidClockSkew(String),
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use verdict_core::config::{decode, load};
+use verdict_core::config::{decode, entries, load};
 use verdict_transport::properties::Properties;
 
 /// Reads a properties file.
@@ -16,6 +16,12 @@ pub fn read_file(file: &Path) -> Result<Properties, String> {
     for entry in load(&decode(&text)) {
         let entry = entry.map_err(|error| format!("cannot parse {}: {error}", file.display()))?;
         properties.set(&entry.name, &entry.value);
+    }
+    // Java reads a file as ISO 8859-1, but only librdkafka has these properties.
+    for entry in std::str::from_utf8(&text).map(entries).unwrap_or_default() {
+        if matches!(entry.name.as_str(), "sasl.username" | "sasl.password") {
+            properties.set(&entry.name, &entry.value);
+        }
     }
     Ok(properties)
 }
@@ -77,4 +83,20 @@ pub(crate) fn with_java_names(properties: &Properties) -> Result<Properties, Str
         java.set("ssl.endpoint.identification.algorithm", "");
     }
     Ok(java)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn user_and_password_are_read_as_utf8_with_the_escapes_of_java() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "\u{feff}sasl.username=zoë\nsasl.password=ä\\\\\\u00f6\nother=ä")
+            .unwrap();
+        let properties = read_file(file.path()).unwrap();
+        let values =
+            ["sasl.username", "sasl.password", "other"].map(|it| properties.get(it).unwrap());
+        assert_eq!(values, ["zoë", "ä\\ö", "Ã¤"]);
+    }
 }

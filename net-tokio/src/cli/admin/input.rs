@@ -9,17 +9,27 @@ use tokio::sync::mpsc;
 /// The longest record. No broker accepts a longer one by default.
 const RECORD_BYTES_MAX: u64 = 100 << 20;
 const READ_BYTES: usize = 256 << 10;
+/// Editors on Windows put this at the start of a UTF-8 file.
+pub(super) const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 /// The records that were available without waiting.
 type Message = io::Result<Vec<Bytes>>;
 
-/// Reads the files, or stdin if there are none. Without a delimiter, each is one record.
-pub(super) fn read(files: Vec<PathBuf>, delimiter: Option<Bytes>) -> mpsc::Receiver<Message> {
+/// The way in which a file is divided into records.
+pub(super) enum Splitting {
+    WholeFile,
+    /// Lines that end in LF or CRLF, after a byte order mark if there is one.
+    Lines,
+    Delimiter(Bytes),
+}
+
+/// Reads the files, or stdin if there are none.
+pub(super) fn read(files: Vec<PathBuf>, splitting: Splitting) -> mpsc::Receiver<Message> {
     let (sender, receiver) = mpsc::channel(4);
     std::thread::spawn(move || {
         for path in if files.is_empty() { vec!["-".into()] } else { files } {
             let is_stdin = path.as_os_str() == "-";
-            let split = |source: &mut dyn Read| split(source, delimiter.as_deref(), &sender);
+            let split = |source: &mut dyn Read| split(source, &splitting, &sender);
             let result = if is_stdin {
                 split(&mut io::stdin())
             } else {
@@ -39,10 +49,17 @@ pub(super) fn read(files: Vec<PathBuf>, delimiter: Option<Bytes>) -> mpsc::Recei
 
 fn split(
     source: &mut dyn Read,
-    delimiter: Option<&[u8]>,
+    splitting: &Splitting,
     sender: &mpsc::Sender<Message>,
 ) -> io::Result<()> {
     let mut source = BufReader::with_capacity(READ_BYTES, source);
+    let delimiter: Option<&[u8]> = match splitting {
+        Splitting::WholeFile => None,
+        Splitting::Lines => Some(b"\n"),
+        Splitting::Delimiter(delimiter) => Some(delimiter),
+    };
+    let has_lines = matches!(splitting, Splitting::Lines);
+    let mut may_have_mark = has_lines;
     let mut records = Vec::new();
     loop {
         let mut record = Vec::new();
@@ -55,6 +72,12 @@ fn split(
         }
         if limited.limit() == 0 {
             return Err(io::Error::other("a record is longer than 100 MiB"));
+        }
+        if std::mem::take(&mut may_have_mark) && record.starts_with(BYTE_ORDER_MARK.as_bytes()) {
+            record.drain(..BYTE_ORDER_MARK.len());
+        }
+        if has_lines && record.ends_with(b"\r\n") {
+            record.remove(record.len() - 2);
         }
         let found = delimiter.filter(|delimiter| record.ends_with(delimiter));
         if delimiter.is_none() || !record.is_empty() {
@@ -70,5 +93,30 @@ fn split(
         if found.is_none() {
             return Ok(());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WINDOWS_TEXT: &str = "\u{feff}a\r\n\r\n\u{feff}b\rc\n";
+
+    fn records(splitting: &Splitting) -> Vec<Bytes> {
+        let (sender, mut receiver) = mpsc::channel(10);
+        split(&mut WINDOWS_TEXT.as_bytes(), splitting, &sender).unwrap();
+        std::iter::from_fn(|| receiver.try_recv().ok()).flat_map(Result::unwrap).collect()
+    }
+
+    #[test]
+    fn lines_lose_the_cr_of_a_crlf_and_a_leading_byte_order_mark() {
+        assert_eq!(records(&Splitting::Lines), ["a", "", "\u{feff}b\rc"]);
+    }
+
+    #[test]
+    fn whole_file_and_explicit_delimiter_stay_exact() {
+        assert_eq!(records(&Splitting::WholeFile), [WINDOWS_TEXT]);
+        let parts = records(&Splitting::Delimiter("\n".into()));
+        assert_eq!(parts, ["\u{feff}a\r", "\r", "\u{feff}b\rc"]);
     }
 }

@@ -21,6 +21,7 @@ use verdict_testkit::topics::TestRecord;
 use verdict_transport::clock::wall_ms;
 
 use super::cluster::{Cluster, Message, Target, call, check};
+use super::input::Splitting;
 use super::output::Report;
 use super::template::unescape;
 use super::txn::ProducerIdentity;
@@ -216,8 +217,12 @@ pub(super) async fn run(cluster: &mut Cluster, options: Options) -> Result<Repor
 impl Producer<'_> {
     async fn copy_input(&mut self, options: &Options) -> Result<(), CliError> {
         let has_lines = options.files.is_empty() || options.json || options.key_separator.is_some();
-        let delimiter = options.delimiter.as_deref().or(has_lines.then_some("\n"));
-        let mut input = super::input::read(options.files.clone(), delimiter.map(unescape));
+        let splitting = match &options.delimiter {
+            Some(delimiter) => Splitting::Delimiter(unescape(delimiter)),
+            None if has_lines => Splitting::Lines,
+            None => Splitting::WholeFile,
+        };
+        let mut input = super::input::read(options.files.clone(), splitting);
         let mut number = 0_u64;
         while let Some(lines) = input.recv().await {
             for line in lines.map_err(failure)? {

@@ -118,7 +118,9 @@ pub(super) fn connection_error(
     let is_rejected = matches!(error, ClientError::Refused(_))
         || (matches!(error, ClientError::Protocol(_)) && security.login.is_some());
     let hint = match (error, security.tls.is_some()) {
-        _ if is_rejected => "check security.protocol, sasl.mechanism and the credentials",
+        _ if is_rejected => {
+            "check security.protocol, sasl.mechanism and the credentials; in a properties file, a backslash starts an escape, so write it as \\\\"
+        }
         _ if kind == Some(ConnectionRefused) => {
             "no broker listens there; start one, or set --bootstrap"
         }

@@ -117,7 +117,8 @@ fn read_password() -> Result<String, CliError> {
         tcsetattr(std::io::stdin(), OptionalActions::Now, &terminal).map_err(failure)?;
     }
     let line = line.map_err(|error| failure(format_args!("cannot read the password: {error}")))?;
-    line.filter(|it| !it.is_empty())
+    line.map(|it| it.strip_prefix(super::input::BYTE_ORDER_MARK).unwrap_or(&it).to_owned())
+        .filter(|it| !it.is_empty())
         .ok_or_else(|| usage_error("the password is empty; write it to stdin"))
 }
 

@@ -155,6 +155,20 @@ fn record_browser_requires_a_user_with_read_permission() {
 }
 
 #[test]
+fn console_shows_users_and_addresses_only_after_a_login() {
+    let broker = Broker::with_acls(&[]);
+    broker.write_transactions();
+    await_page(&broker, "/", Some(ALICE), &["User:admin at "]);
+    for credentials in [None, Some(WRONG_PASSWORD)] {
+        let page = broker.get("/", credentials);
+        assert_contains(&page, &["HTTP/1.1 200", "href=\"/login\""]);
+        assert!(!page.contains("User:admin"), "{page}");
+        assert_contains(&broker.get("/login", credentials), &["HTTP/1.1 401", "Basic realm"]);
+    }
+    assert_contains(&broker.get("/login", Some(ALICE)), &["HTTP/1.1 303"]);
+}
+
+#[test]
 fn record_browser_rejects_the_password_of_a_listener_that_requires_a_certificate() {
     for (client_auth, is_rejected) in [("required", true), ("none", false)] {
         let broker = Broker::with_acls(&[

@@ -51,7 +51,7 @@ pub(super) fn writers(context: &PageContext<'_>) -> Markup {
                     @for it in writers.iter().take(WRITERS_MAX) {
                         li {
                             "About " (bytes(it.count.unsigned_abs())) " to " (link("/topic", &it.object))
-                            " from " bdi { (it.clients) }
+                            " from " (context.client(&it.clients))
                         }
                     }
                 }
@@ -114,16 +114,16 @@ fn problem(context: &PageContext<'_>, report: &ClientReport) -> Option<Markup> {
     Some(match report.kind {
         ClientReportKind::Fencing => html! {
             strong { "Producers fence each other on the transactional id " bdi { (display_name(object)) } ": " }
-            (count) " times, most recently " (ago) " ago. They are " bdi { (clients) } ". Give each instance its own id."
+            (count) " times, most recently " (ago) " ago. They are " (context.client(clients)) ". Give each instance its own id."
         },
         ClientReportKind::Rebalancing if exceeds_a_rolling_update(context, report) => html! {
             strong { "Group " (link("/group", object)) " keeps rebalancing: " }
-            (count) " times, most recently " (ago) " ago. The last to join was " bdi { (clients) } ". "
+            (count) " times, most recently " (ago) " ago. The last to join was " (context.client(clients)) ". "
             "Check whether it crashes on a record or exceeds " code { "max.poll.interval.ms" } "."
         },
         ClientReportKind::SkippedRecords => html! {
             strong { "Records of " (link("/topic", object)) " were deleted before a consumer read them: " }
-            "up to " (number(*count)) ". The last to ask for them was " bdi { (clients) } ", " (ago) " ago."
+            "up to " (number(*count)) ". The last to ask for them was " (context.client(clients)) ", " (ago) " ago."
         },
         _ => return None,
     })

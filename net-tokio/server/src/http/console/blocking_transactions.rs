@@ -170,7 +170,7 @@ pub(super) fn next_step(open: &OpenTransaction, context: &PageContext<'_>) -> Ma
         it.kind == ClientReportKind::OpenTransaction && it.object == *open.transactional_id
     });
     html! {
-        @if let Some(owner) = owner { p { "Its producer is " bdi { (owner.clients) } "." } }
+        @if let Some(owner) = owner { p { "Its producer is " (context.client(&owner.clients)) "." } }
         @match open.timeout_ms {
             Some(timeout_ms) => {
                 @let end_ms = open.start_ms.saturating_add(timeout_ms.into());

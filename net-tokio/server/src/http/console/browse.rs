@@ -2,22 +2,15 @@
 
 use kacrab_protocol::generated::{MetadataRequestData, metadata_request::MetadataRequestTopic};
 use std::collections::VecDeque;
-use std::net::{IpAddr, SocketAddr};
 use std::ops::ControlFlow;
 use std::ops::Range;
-use std::time::Duration;
 use verdict_collections::IndirectSort;
 
-use axum::http::HeaderMap;
-use axum::http::header::{AUTHORIZATION, HOST};
-use axum::http::uri::Authority;
-use base64::Engine;
 use bytes::Bytes;
 use verdict_client::consumer::{
     FetchedPartition, IsolationLevel, fetch_request, list_offsets_request,
 };
 use verdict_client::records::{LogEntry, RecordStatus};
-use verdict_core::access::Principal;
 use verdict_core::batch::{self, CheckedBatch};
 use verdict_core::error::ErrorCode;
 use verdict_core::types::{Offset, TopicPartition, TxnDecision};
@@ -25,7 +18,6 @@ use verdict_core::wire::{Request, Response, code_name};
 
 use super::query::PageQuery;
 use super::query::ROWS_PER_PAGE;
-use crate::http::AppState;
 use crate::http::cluster_client::ClusterError;
 use crate::http::local_client::LocalClient;
 
@@ -39,8 +31,6 @@ const FETCH_BYTES: i32 = 1 << 20;
 pub(super) const SCAN_BYTES_MAX: usize = 32 << 20;
 /// The number of offsets of a topic that a search covers, in equal parts of its partitions.
 const SEARCH_OFFSETS_MAX: Offset = 100_000;
-/// The delay before a wrong password is reported, which slows down guessing.
-const FAILED_LOGIN_DELAY: Duration = Duration::from_millis(500);
 
 /// The reason why no records are shown.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -129,64 +119,6 @@ pub(super) struct RecordPage {
     pub(super) from: Offset,
     /// The offset at which the next page starts.
     pub(super) next: Offset,
-}
-
-/// Returns the principal as which records are read.
-pub(super) async fn authenticate(
-    state: &AppState,
-    peer: SocketAddr,
-    headers: &HeaderMap,
-) -> Result<Principal, BrowseError> {
-    if !state.bootstrap_info.shows_records {
-        return Err(BrowseError::Disabled);
-    }
-    if !is_known_host(headers, &state.bootstrap_info.hosts) {
-        return Err(BrowseError::UnknownHost);
-    }
-    if !state.bootstrap_info.has_authorizer {
-        return Ok(Principal::anonymous());
-    }
-    let (user, password) = basic_credentials(headers).ok_or(BrowseError::Unauthenticated)?;
-    let states = state.listeners.borrow().clone();
-    let open = states.listeners.iter().enumerate().filter(|(index, _)| states.is_open(*index));
-    // The console cannot ask for the second factor of a listener that requires a certificate.
-    let open = open.filter(|(_, it)| {
-        it.security.tls.as_ref().is_none_or(|tls| !tls.requires_client_certificate())
-    });
-    let mechanisms: Vec<_> = open
-        .filter_map(|(_, it)| it.security.sasl.as_ref())
-        .flat_map(|sasl| &sasl.mechanisms)
-        .collect();
-    for mechanism in mechanisms {
-        let stored = match mechanism.scram() {
-            Some(scram) => state.shared.credential(scram, &user).await,
-            None => None,
-        };
-        if mechanism.accepts_password(&user, &password, stored.as_ref()) {
-            return Ok(Principal::user(&user));
-        }
-    }
-    tracing::warn!(%peer, user, "console authentication failed");
-    tokio::time::sleep(FAILED_LOGIN_DELAY).await;
-    Err(BrowseError::Unauthenticated)
-}
-
-/// Any web site can point its own DNS name at this address, and then read the pages in a visitor's
-/// browser. The `Host` header has that name. Browsers always send one.
-fn is_known_host(headers: &HeaderMap, known: &[String]) -> bool {
-    let Some(header) = headers.get(HOST) else { return true };
-    let Ok(authority) = Authority::try_from(header.as_bytes()) else { return false };
-    let host = authority.host().trim_matches(['[', ']']).trim_end_matches('.');
-    host.parse::<IpAddr>().is_ok()
-        || host.eq_ignore_ascii_case("localhost")
-        || known.iter().any(|name| name.eq_ignore_ascii_case(host))
-}
-
-fn basic_credentials(headers: &HeaderMap) -> Option<(String, String)> {
-    let encoded = headers.get(AUTHORIZATION)?.to_str().ok()?.strip_prefix("Basic ")?;
-    let text =
-        String::from_utf8(base64::engine::general_purpose::STANDARD.decode(encoded).ok()?).ok()?;
-    text.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))
 }
 
 /// Reads logs, up to a total size.
@@ -541,22 +473,6 @@ async fn fetch(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_addresses_and_known_names_are_accepted_as_the_host() {
-        let accepts = |host: &str| {
-            is_known_host(
-                &HeaderMap::from_iter([(HOST, host.parse().unwrap())]),
-                &["broker".into()],
-            )
-        };
-        for host in ["127.0.0.1:80", "[::1]:80", "localhost", "Broker.:9"] {
-            assert!(accepts(host), "{host}");
-        }
-        for host in ["other.example", "localhost.example:80", "127.0.0.1.example", ""] {
-            assert!(!accepts(host), "{host}");
-        }
-    }
 
     #[test]
     fn start_is_an_offset_or_a_time_of_any_precision() {

@@ -62,7 +62,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
             (pagination("/group", &context.query, rows.len(), "partition", "partitions"))
             (partition_table(context.query.rows(&rows), group.is_share))
         }
-        (members(group))
+        (members(context, group))
     };
     Some((format!("Group {name}"), content))
 }
@@ -160,7 +160,7 @@ fn partition_table(rows: &[(TopicPartition, PartitionProgress<'_>)], is_share: b
     )
 }
 
-fn members(group: &GroupMetrics) -> Markup {
+fn members(context: &PageContext<'_>, group: &GroupMetrics) -> Markup {
     html! {
         h2 { "Members" }
         @if group.members.is_empty() {
@@ -173,7 +173,7 @@ fn members(group: &GroupMetrics) -> Markup {
                         th scope="row" {
                             bdi { (display_name(&member.client_id)) }
                             div.why {
-                                "host " (member.client_host.trim_start_matches('/'))
+                                "host " (context.client(member.client_host.trim_start_matches('/')))
                                 @if let Some(instance) = &member.instance {
                                     ", instance id " bdi { (display_name(instance)) }
                                 }

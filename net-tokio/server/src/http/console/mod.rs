@@ -14,6 +14,7 @@ mod group;
 mod groups;
 mod lag;
 mod layout;
+mod login;
 mod overview;
 mod query;
 mod record;
@@ -23,16 +24,17 @@ mod state;
 mod topics;
 mod transactions;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::State;
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
-use axum::http::{StatusCode, Uri};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Extension, Router};
 use maud::{Markup, html};
 use verdict_core::metadata::DescribedConfig;
 
@@ -56,6 +58,19 @@ struct PageContext<'a> {
     query: PageQuery,
     /// The configs of the topic that the page is about.
     topic_configs: Vec<DescribedConfig>,
+    /// Whether the visitor may see user names and client addresses.
+    shows_clients: bool,
+}
+
+impl PageContext<'_> {
+    /// Renders a text with a user name or a client address, or a link to the login in its place.
+    fn client(&self, text: &str) -> Markup {
+        if self.shows_clients {
+            html! { bdi { (text) } }
+        } else {
+            html! { "hidden (" a href=(login::PATH) { "log in" } ")" }
+        }
+    }
 }
 
 /// A function that renders a page's title and content. It returns `None` if the topic or group does
@@ -75,18 +90,24 @@ pub(super) fn routes() -> Router<AppState> {
     let style = || async { ([(CONTENT_TYPE, "text/css"), (CACHE_CONTROL, "max-age=600")], STYLE) };
     let routes = Router::new()
         .route("/style.css", get(style))
+        .route(login::PATH, get(login::respond))
         .route(records::PATH, get(records::respond))
         .route("/record", get(records::respond))
         .route("/value", get(records::respond));
     PAGES.into_iter().fold(routes, |routes, (path, page)| {
-        let handler = move |State(state): State<AppState>, uri: Uri| async move {
-            respond(&state, &uri, page).await
+        let handler = move |State(state): State<AppState>,
+                            Extension(peer): Extension<SocketAddr>,
+                            uri: Uri,
+                            headers: HeaderMap| async move {
+            let shows_clients = !state.bootstrap_info.has_authorizer
+                || login::authenticate(&state, peer, &headers).await.is_ok();
+            respond(&state, &uri, page, shows_clients).await
         };
         routes.route(path, get(handler))
     })
 }
 
-async fn respond(state: &AppState, uri: &Uri, page: PageRenderer) -> Response {
+async fn respond(state: &AppState, uri: &Uri, page: PageRenderer, shows_clients: bool) -> Response {
     let is_ready = *state.ready.borrow();
     let snapshot: Option<Arc<BrokerSnapshot>> =
         state.snapshot.get().await.flatten().filter(|_| is_ready);
@@ -111,7 +132,8 @@ async fn respond(state: &AppState, uri: &Uri, page: PageRenderer) -> Response {
                     .await
                     .unwrap_or_default();
             }
-            match page(&PageContext { snapshot, state, rates, query, topic_configs }) {
+            match page(&PageContext { snapshot, state, rates, query, topic_configs, shows_clients })
+            {
                 Some((title, content)) => (
                     StatusCode::OK,
                     title,

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 
 use axum::Extension;
 use axum::extract::State;
-use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::response::IntoResponse as _;
 use axum::response::Response;
@@ -48,7 +47,10 @@ pub(super) async fn respond(
     let query = PageQuery::parse(uri.query().unwrap_or(""));
     let now_ms = wall_ms();
     let read = async {
-        let principal = browse::authenticate(&state, peer, &headers).await?;
+        if !state.bootstrap_info.shows_records {
+            return Err(BrowseError::Disabled);
+        }
+        let principal = super::login::authenticate(&state, peer, &headers).await?;
         let client = LocalClient::connect(&state, peer.ip(), principal)
             .await
             .ok_or_else(browse::no_response)?;
@@ -101,13 +103,7 @@ pub(super) async fn respond(
     if query.follows && status == StatusCode::OK {
         response.headers_mut().insert("refresh", HeaderValue::from_static("2"));
     }
-    if status == StatusCode::UNAUTHORIZED {
-        response.headers_mut().insert(
-            WWW_AUTHENTICATE,
-            HeaderValue::from_static("Basic realm=\"Verdict\", charset=\"UTF-8\""),
-        );
-    }
-    response
+    super::login::with_challenge(response)
 }
 
 fn form(query: &PageQuery) -> Markup {

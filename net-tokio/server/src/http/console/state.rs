@@ -28,7 +28,7 @@ pub(super) fn section(context: &PageContext<'_>) -> Markup {
                     ul {
                         @for it in usage.creators.iter().take(CREATORS_MAX) {
                             li {
-                                (number(it.count)) " created by " (it.principal) " at " (it.host)
+                                (number(it.count)) " created by " (context.client(&format!("{} at {}", it.principal, it.host)))
                                 ", most recently with client id " code { (it.client_id) }
                             }
                         }

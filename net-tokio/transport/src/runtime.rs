@@ -15,6 +15,10 @@ use std::future::Future;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
+/// The number of threads on which one runtime performs blocking work. The allocator keeps memory for each.
+#[doc(hidden)]
+pub const BLOCKING_THREADS_MAX: usize = 32;
+
 /// A handle for waiting until a worker has finished.
 pub struct WorkerHandle {
     ended: oneshot::Receiver<()>,
@@ -52,7 +56,10 @@ pub fn dedicated_with_io(
     name: &str,
     work: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<WorkerHandle> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .max_blocking_threads(BLOCKING_THREADS_MAX)
+        .enable_all()
+        .build()?;
     on_thread(name, runtime, work)
 }
 

@@ -51,3 +51,12 @@ impl OpClass {
         matches!(self, Self::JournalWrite | Self::MetadataWrite | Self::Lookup)
     }
 }
+
+impl BucketOp {
+    /// Returns whether a client or the lease waits for the operation.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_urgent(&self) -> bool {
+        OpClass::of(self).is_urgent()
+    }
+}

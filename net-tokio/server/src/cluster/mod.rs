@@ -12,6 +12,8 @@ mod bucket_worker;
 #[cfg(not(madsim))]
 mod credentials;
 #[cfg(not(madsim))]
+mod directory_threads;
+#[cfg(not(madsim))]
 mod directory_writer;
 mod inter_broker_config;
 mod journal_bucket;

@@ -28,6 +28,8 @@ pub(super) struct ObjectBucket {
     rejected_puts: Mutex<RejectedPuts>,
     #[cfg(not(madsim))]
     directory: Option<Arc<super::directory_writer::DirectoryWriter>>,
+    #[cfg(not(madsim))]
+    directory_threads: Box<super::directory_threads::DirectoryThreads>,
     /// Makes the credential provider discard its cache.
     are_credentials_rejected: Arc<AtomicBool>,
 }
@@ -42,6 +44,8 @@ impl ObjectBucket {
             rejected_puts: Mutex::default(),
             #[cfg(not(madsim))]
             directory: super::directory_writer::DirectoryWriter::of(name),
+            #[cfg(not(madsim))]
+            directory_threads: Box::new(super::directory_threads::DirectoryThreads::new()),
             are_credentials_rejected,
         })
     }
@@ -54,6 +58,11 @@ impl ObjectBucket {
         progress: ProgressFn<'_>,
     ) -> Result<BucketOutcome, BucketError> {
         let key = Path::from(format!("{prefix}{}", op.key()));
+        #[cfg(not(madsim))]
+        let _thread = match self.directory {
+            Some(_) => self.directory_threads.acquire(op).await,
+            None => None,
+        };
         match *op {
             BucketOp::Create { ref data, .. } => {
                 #[cfg(not(madsim))]

@@ -23,10 +23,6 @@ use verdict_transport::listeners::{host_and_port, reachable};
 use super::{CliError, EXIT_CONFIG, EXIT_DATA_DIR, EXIT_FAILURE, EXIT_SECOND_SIGNAL, entropy};
 use crate::cli::systemd;
 
-/// A bucket that is a directory takes a thread for each request, and the allocator keeps about 200 KiB for
-/// each thread.
-const BLOCKING_THREADS_MAX: usize = 32;
-
 /// The flags that a broker with the control API would ignore. clap waives a required flag if one that
 /// conflicts with it is present, so `requires` alone does not reject them.
 const STORAGE_FLAGS: [&str; 3] = ["data", "bucket", "durability"];
@@ -177,7 +173,10 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
 
 fn new_runtime() -> std::io::Result<tokio::runtime::Runtime> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.max_blocking_threads(BLOCKING_THREADS_MAX).enable_all().build()
+    builder
+        .max_blocking_threads(verdict_transport::runtime::BLOCKING_THREADS_MAX)
+        .enable_all()
+        .build()
 }
 
 /// Ends the process as the default action would. The first process of a container has none, and could

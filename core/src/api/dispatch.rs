@@ -8,6 +8,7 @@ use super::client_diagnosis;
 use super::context::RequestContext;
 use super::coordinator_requests;
 use super::delayed_request_state::DelayedRequest;
+use super::duplicates;
 use super::error_response::reject;
 use super::fetch;
 use super::groups::delete_groups;
@@ -105,6 +106,7 @@ pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, mut re
     if let Err(error) = admit_state(broker, &context, &request) {
         return reject(broker, &context, &request, error.into());
     }
+    duplicates::limit_repeats(&mut request);
     run_handler(broker, context, request);
 }
 

@@ -1,9 +1,92 @@
 //! Handling of duplicate entries in requests.
 
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 
 use kacrab_protocol::KafkaString;
 use verdict_collections::{ChunkMap, ChunkSet};
+
+use crate::types::TopicId;
+use crate::wire::Request;
+
+/// The number of repeated entries of one request that are described again, as Kafka describes all.
+const REPEATS_MAX: usize = 8;
+
+/// Removes the entries of a request that repeat an earlier one, after the first few. The description of
+/// one entry can be as large as all stored state.
+pub(super) fn limit_repeats(request: &mut Request) {
+    match request {
+        Request::DescribeGroups(it) => Repeats::new().limit(&mut it.groups, text),
+        Request::ConsumerGroupDescribe(it) => Repeats::new().limit(&mut it.group_ids, text),
+        Request::ShareGroupDescribe(it) => Repeats::new().limit(&mut it.group_ids, text),
+        Request::StreamsGroupDescribe(it) => Repeats::new().limit(&mut it.group_ids, Clone::clone),
+        Request::DescribeTransactions(it) => Repeats::new().limit(&mut it.transactional_ids, text),
+        Request::DescribeShareGroupOffsets(it) => {
+            Repeats::new().limit(&mut it.groups, |group| text(&group.group_id));
+        }
+        Request::DescribeProducers(it) => {
+            let mut repeats = Repeats::new();
+            for topic in &mut it.topics {
+                repeats.limit(&mut topic.partition_indexes, |index| (*index, text(&topic.name)));
+            }
+        }
+        Request::OffsetFetch(it) => {
+            let mut repeats = Repeats::new();
+            for topic in it.topics.iter_mut().flatten() {
+                repeats.limit(&mut topic.partition_indexes, |index| (*index, text(&topic.name)));
+            }
+            Repeats::new().limit(&mut it.groups, |group| text(&group.group_id));
+            for group in &mut it.groups {
+                let mut repeats = Repeats::new();
+                for topic in group.topics.iter_mut().flatten() {
+                    let id = TopicId::from(topic.topic_id);
+                    repeats.limit(&mut topic.partition_indexes, |it| (*it, id, text(&topic.name)));
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Returns a key that shares the bytes of a string.
+fn text(string: &KafkaString) -> SharedText {
+    SharedText(string.clone())
+}
+
+#[derive(PartialEq, Eq)]
+struct SharedText(KafkaString);
+
+impl Ord for SharedText {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.as_bytes().cmp(other.0.as_bytes())
+    }
+}
+
+impl PartialOrd for SharedText {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+/// The keys of the entries so far, and how many of them were repeated.
+struct Repeats<K> {
+    seen: ChunkSet<K>,
+    count: usize,
+}
+
+impl<K: Ord> Repeats<K> {
+    const fn new() -> Self {
+        Self { seen: ChunkSet::new(), count: 0 }
+    }
+
+    fn limit<T>(&mut self, entries: &mut Vec<T>, key: impl Fn(&T) -> K) {
+        entries.retain(|entry| {
+            let is_new = self.seen.insert(key(entry));
+            self.count += usize::from(!is_new);
+            is_new || self.count <= REPEATS_MAX
+        });
+    }
+}
 
 /// Returns the items that occur more than once.
 pub(super) fn duplicates<T: Ord + Copy>(items: impl Iterator<Item = T>) -> ChunkSet<T> {

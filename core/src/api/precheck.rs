@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::metadata_request::MetadataRequestTopic;
 
 use crate::error::ErrorCode;
@@ -9,6 +10,9 @@ use crate::wire::Request;
 
 /// The first Metadata version that can identify topics by id.
 const METADATA_BY_ID_VERSION: i16 = 12;
+
+/// The state of each share partition, and each request about it, has a copy of its group's id.
+const SHARE_GROUP_ID_BYTES_MAX: usize = 1_024;
 
 /// Returns the error code if the request must be rejected.
 pub(super) fn check(version: i16, request: &Request) -> Option<ErrorCode> {
@@ -22,8 +26,18 @@ pub(super) fn check(version: i16, request: &Request) -> Option<ErrorCode> {
             let topics = request.topics.as_deref().unwrap_or_default();
             has_invalid_topics(version, topics).then_some(ErrorCode::InvalidRequest)
         }
+        Request::ShareGroupHeartbeat(request) => check_share_group(&request.group_id),
+        Request::AlterShareGroupOffsets(request) => check_share_group(&request.group_id),
+        Request::InitializeShareGroupState(request) => check_share_group(&request.group_id),
+        Request::DescribeShareGroupOffsets(request) => {
+            request.groups.iter().find_map(|group| check_share_group(&group.group_id))
+        }
         change => is_already_expired(change).then_some(ErrorCode::RequestTimedOut),
     }
+}
+
+fn check_share_group(id: &KafkaString) -> Option<ErrorCode> {
+    (id.len() > SHARE_GROUP_ID_BYTES_MAX).then_some(ErrorCode::InvalidGroupId)
 }
 
 /// Returns whether the topic names and ids of a Metadata request are invalid for its version.

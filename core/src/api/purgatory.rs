@@ -12,6 +12,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::context::RequestContext;
 use super::delayed_request_state::DelayedRequest;
+use super::fetch::partition_state::LargeFetches;
 use super::metadata_wait::MetadataWaiter;
 use crate::broker::BrokerTimerQueue;
 use crate::io::{ConnId, RequestId};
@@ -55,6 +56,7 @@ pub(crate) struct Purgatory {
     watchers: ChunkSet<(PartitionId, RequestId)>,
     /// Fetch requests that may be able to complete. It is empty between inputs.
     pub(super) woken: ChunkSet<RequestId>,
+    pub(super) large_fetches: LargeFetches,
     /// The DescribeProducers request for which each request to a leader was sent.
     pub(super) leader_calls: ChunkMap<RequestId, RequestId>,
     /// Requests with a storage read in flight.
@@ -173,6 +175,7 @@ impl Purgatory {
         work.add("requests waiting for verification", self.verifications.len());
         work.add("transactional ids with requests waiting to retry", self.concurrent.len());
         work.add("bytes reserved by fetches", self.memory_bytes);
+        work.add("bytes of large waiting fetches", self.large_fetches.bytes);
         work.add("requests of a replica to leaders", self.leader_calls.len());
         work.add("fetch watchers", self.watchers.len());
         work.add("requests waiting for a read", self.reads.len());

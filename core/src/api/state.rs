@@ -119,7 +119,8 @@ impl ApiState {
             activity: ClientActivity::default(),
             expected_batches: ExpectedBatchesByUser::default(),
             stale_requests: StaleRequests::new(config.entropy),
-            fetch_sessions: FetchSessionCache::new(config.entropy),
+            fetch_sessions: FetchSessionCache::new(config.entropy)
+                .with_memory(config.verdict_inflight_bytes.saturating_mul(2)),
             followers: FollowerFetchState::default(),
             share: ShareApiState::default(),
             quota_meters: QuotaMeters::new(),

@@ -49,6 +49,7 @@ impl<A> Broker<A> {
                 self.txn.own_topic_changed(partitions, batch_bytes);
             } else {
                 self.group.own_topic_changed(partitions, batch_bytes);
+                self.group.batch_bytes_max = config.max_message_bytes.unsigned_abs() as usize;
             }
         }
     }

@@ -359,6 +359,8 @@ pub struct GroupCoordinator {
     in_flight: InFlightAppends,
     cleanup: OffsetCleanup,
     next_append: u64,
+    /// The `max.message.bytes` of `__consumer_offsets`.
+    pub(crate) batch_bytes_max: usize,
     /// The appends that go to the audit log.
     origins: ChunkMap<AppendId, Origin>,
     effects: VecDeque<GroupEffect>,
@@ -381,6 +383,7 @@ impl GroupCoordinator {
             in_flight: InFlightAppends::new(),
             cleanup: OffsetCleanup::new(),
             next_append: 0,
+            batch_bytes_max: usize::MAX,
             origins: ChunkMap::new(),
             effects: VecDeque::new(),
             timers: GroupTimers::new(),
@@ -626,6 +629,16 @@ impl GroupCoordinator {
             };
             bytes > RECORD_BYTES_MAX
         });
+        // Each key repeats the group's id, so a small request can ask for a very large batch.
+        let group_bytes = in_flight.entries.iter().map(|entry| match &entry.key {
+            GroupKey::Offset { group, .. } => group.len(),
+            _ => 0,
+        });
+        let is_commit = matches!(in_flight.purpose, AppendPurpose::Commit { .. });
+        if is_commit && group_bytes.sum::<usize>() > self.batch_bytes_max {
+            self.in_flight.insert(id, in_flight);
+            return self.appended(now, id, Err(ErrorCode::MessageTooLarge));
+        }
         if too_large {
             self.in_flight.insert(id, in_flight);
             return self.appended(now, id, Err(ErrorCode::RecordListTooLarge));

@@ -21,7 +21,9 @@ impl From<&BatchError> for ErrorCode {
                 Self::UnsupportedCompressionType
             }
             // The client can succeed by sending smaller batches.
-            BatchErrorReason::DecompressedTooLarge => Self::MessageTooLarge,
+            BatchErrorReason::DecompressedTooLarge | BatchErrorReason::ExceedsMemory => {
+                Self::MessageTooLarge
+            }
             BatchErrorReason::Undecodable => Self::InvalidRecord,
             _ => Self::InvalidRecord,
         }

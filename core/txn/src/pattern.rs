@@ -9,6 +9,10 @@ use regex::{Regex, RegexBuilder};
 
 /// The maximum size of a compiled pattern, in bytes.
 const LIMIT_BYTES: usize = 256 * 1024;
+/// The parser takes about 100 bytes for each byte of a pattern, and 10 kB for each Unicode class, before
+/// that limit applies.
+const PATTERN_BYTES_MAX: usize = i16::MAX as usize;
+const UNICODE_CLASSES_MAX: usize = 100;
 /// The maximum nesting depth of a pattern.
 const NEST_LIMIT: u32 = 50;
 
@@ -22,6 +26,10 @@ pub struct InvalidPattern;
 /// # Errors
 /// Returns [`InvalidPattern`] if the pattern is invalid or exceeds the limits.
 pub fn compile_full_match(pattern: &str) -> Result<Regex, InvalidPattern> {
+    let classes = pattern.matches(r"\p").count() + pattern.matches(r"\P").count();
+    if pattern.len() > PATTERN_BYTES_MAX || classes > UNICODE_CLASSES_MAX {
+        return Err(InvalidPattern);
+    }
     let build = |text: &str| {
         RegexBuilder::new(text)
             .size_limit(LIMIT_BYTES)

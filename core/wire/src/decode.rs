@@ -30,22 +30,67 @@ pub struct DecodedRequest {
 ///
 /// On any error the connection must be closed without a response (`docs/protocol.md` §1.4).
 pub fn decode_request(frame: Bytes, limits: &DecodeLimits) -> Result<DecodedRequest, WireError> {
-    if frame.len() > limits.max_request_bytes as usize {
-        let size = i32::try_from(frame.len()).unwrap_or(i32::MAX);
-        return Err(WireError::FrameSize { size, max: limits.max_request_bytes });
-    }
-    let mut body = frame;
-    let (header, kind) = read_header(&mut body, limits)?;
-    let request = match kind {
-        HeaderKind::ApiVersionsUnsupported => Request::ApiVersionsUnsupported,
-        HeaderKind::Supported => {
-            match decode_body(header.api_key, header.version, body.clone(), limits) {
-                Ok(request) => request,
-                Err(error) => return decode_with_valid_text(header, &body, limits, error),
-            }
+    CheckedRequest::new(frame, limits)?.decode(limits)
+}
+
+/// A frame that matches its schema. Nothing has been built from it yet.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct CheckedRequest {
+    pub header: RequestHeader,
+    /// `None` for an unsupported version of ApiVersions.
+    body: Option<Bytes>,
+    /// An upper bound on the memory for the frame, its decoded form, its work and its response. It omits the
+    /// stored state that a response [describes](super::Response::state_memory_bytes).
+    pub memory_bytes: usize,
+}
+
+impl CheckedRequest {
+    /// The memory for an array element. `core/tests/request_memory` checks this and the next for every API.
+    const ELEMENT_BYTES: usize = 1_280;
+    /// The memory for a byte that is not part of a record set.
+    const BYTES_PER_BYTE: usize = 12;
+
+    /// Checks a frame without its size prefix.
+    ///
+    /// # Errors
+    ///
+    /// See [`decode_request`].
+    pub fn new(frame: Bytes, limits: &DecodeLimits) -> Result<Self, WireError> {
+        let frame_bytes = frame.len();
+        if frame_bytes > limits.max_request_bytes as usize {
+            let size = i32::try_from(frame_bytes).unwrap_or(i32::MAX);
+            return Err(WireError::FrameSize { size, max: limits.max_request_bytes });
         }
-    };
-    Ok(DecodedRequest { header, request })
+        let mut body = frame;
+        let (header, kind) = read_header(&mut body, limits)?;
+        if matches!(kind, HeaderKind::ApiVersionsUnsupported) {
+            return Ok(Self { header, body: None, memory_bytes: frame_bytes });
+        }
+        let RequestHeader { api_key, version, .. } = header;
+        let contents = schema::check_request(api_key, version, &body, limits.max_elements)
+            .map_err(|fault| WireError::BadShape { api_key, version, fault })?;
+        let memory_bytes = contents.record_bytes
+            + (frame_bytes - contents.record_bytes) * Self::BYTES_PER_BYTE
+            + contents.elements * Self::ELEMENT_BYTES;
+        Ok(Self { header, body: Some(body), memory_bytes })
+    }
+
+    /// Builds the request.
+    ///
+    /// # Errors
+    ///
+    /// See [`decode_request`].
+    pub fn decode(&self, limits: &DecodeLimits) -> Result<DecodedRequest, WireError> {
+        let header = self.header.clone();
+        let Some(body) = &self.body else {
+            return Ok(DecodedRequest { header, request: Request::ApiVersionsUnsupported });
+        };
+        match decode_body(header.api_key, header.version, body.clone(), limits) {
+            Ok(request) => Ok(DecodedRequest { header, request }),
+            Err(error) => decode_with_valid_text(header, body, limits, error),
+        }
+    }
 }
 
 /// Decodes a body again after replacing its invalid strings, which the decoders reject. Returns
@@ -70,8 +115,6 @@ fn decode_body(
     limits: &DecodeLimits,
 ) -> Result<Request, WireError> {
     let frame_bytes = body.len();
-    schema::check_request(api_key, version, &body, limits.max_elements)
-        .map_err(|fault| WireError::BadShape { api_key, version, fault })?;
     let bad_body = |source| WireError::BadBody { api_key, version, source };
     let key = match (ApiKey::from_i16(api_key), api_key) {
         (_, streams::HEARTBEAT) => {

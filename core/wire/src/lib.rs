@@ -45,6 +45,7 @@ mod request;
 mod response;
 mod response_code;
 mod response_errors;
+mod response_memory;
 mod schema;
 pub mod streams;
 #[doc(hidden)]
@@ -59,6 +60,8 @@ use verdict_io as io;
 use verdict_txn::{batch, codec, types};
 
 pub use self::apis::{API_VERSIONS, APIS, ApiRange, INIT_PRODUCER_ID_UNSTABLE_MAX, api_range};
+#[doc(hidden)]
+pub use self::decode::CheckedRequest;
 pub use self::decode::{DecodedRequest, decode_request};
 pub use self::encode::{FrameParts, encode_response, encode_response_parts};
 pub use self::error::WireError;

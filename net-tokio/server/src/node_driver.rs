@@ -70,6 +70,8 @@ pub(crate) struct NodeDriver {
     pending_requests: PendingRequests,
     scheduler: RequestScheduler<NodeEvent>,
     fetches: FetchQueue<Box<RequestEnvelope>>,
+    /// The requests for stored state that wait until earlier responses are sent.
+    descriptions: FetchQueue<Box<RequestEnvelope>>,
     /// The value of `verdict.cluster.id`.
     cluster_id: Option<String>,
     /// Results of inline file operations that have not been passed to the node yet.
@@ -146,6 +148,7 @@ impl NodeDriver {
             phase,
             pending_requests: PendingRequests::default(),
             scheduler,
+            descriptions: fetches.with_own_memory(),
             fetches,
             cluster_id,
             inline_results: VecDeque::new(),
@@ -186,6 +189,14 @@ impl NodeDriver {
                 }
                 return;
             }
+            NodeEvent::RequestEnvelope(envelope) if envelope.request.describes_state() => {
+                self.descriptions.push(envelope.conn, envelope);
+                self.admit_descriptions();
+                if !self.descriptions.is_empty() {
+                    drop(self.metrics.overload.fetch_memory.wait());
+                }
+                return;
+            }
             NodeEvent::RequestEnvelope(envelope) => self.register_request(*envelope),
             NodeEvent::Opened(conn, host) => Input::ConnectionOpened { conn, host },
             NodeEvent::Authenticated(conn, principal) => Input::LoggedIn { conn, principal },
@@ -212,6 +223,7 @@ impl NodeDriver {
             NodeEvent::Closed(conn) => {
                 self.pending_requests.remove_connection(conn);
                 self.fetches.remove_connection(conn);
+                self.descriptions.remove_connection(conn);
                 Input::ConnectionClosed { conn }
             }
         };
@@ -273,6 +285,19 @@ impl NodeDriver {
         any
     }
 
+    /// Like [`Self::admit_fetches`], for the requests that describe stored state.
+    fn admit_descriptions(&mut self) -> bool {
+        let mut any = false;
+        while let Some((envelope, _)) = self.descriptions.pop(0)
+            && !self.is_over()
+        {
+            let input = self.register_request(*envelope);
+            self.feed(input);
+            any = true;
+        }
+        any
+    }
+
     /// Handles the result of a file operation. The node starts the next journal write as soon as it
     /// learns that the previous one completed, so requests for that write must be admitted first.
     fn file_done(&mut self, ticket: Ticket, result: FileResult) {
@@ -289,8 +314,8 @@ impl NodeDriver {
     }
 
     fn register_request(&mut self, envelope: RequestEnvelope) -> Input {
-        let RequestEnvelope { conn, version, client_id, request, size_class, reply } = envelope;
-        let id = self.pending_requests.register(conn, size_class.is_small(), reply);
+        let RequestEnvelope { conn, version, client_id, request, size_class, reply, .. } = envelope;
+        let id = self.pending_requests.register(conn, version, size_class.is_small(), reply);
         Input::Request { id, conn, version, client_id, request }
     }
 
@@ -305,8 +330,12 @@ impl NodeDriver {
     fn complete_request(&mut self, id: RequestId, reply: RequestOutcome) {
         let node = &self.node;
         let clock = &self.clock;
-        let memory = match &reply {
-            RequestOutcome::Respond(response, _) => self.fetches.reserve(response),
+        let memory = match (&reply, self.pending_requests.version(id)) {
+            (RequestOutcome::Respond(response, _), Some(version)) => {
+                let has_records = matches!(response, Response::Fetch(_) | Response::ShareFetch(_));
+                if has_records { &self.fetches } else { &self.descriptions }
+                    .reserve(response, version)
+            }
             _ => None,
         };
         self.pending_requests.complete(id, reply, memory, |conn| {
@@ -602,7 +631,7 @@ impl StateMachine for NodeDriver {
         }
         let ahead = self.clock.ahead();
         let now = self.clock.at();
-        let admitted = self.admit_queued(now) | self.admit_fetches();
+        let admitted = self.admit_queued(now) | self.admit_fetches() | self.admit_descriptions();
         if admitted && self.is_over() {
             return true;
         }

@@ -17,6 +17,7 @@ mod local_cluster;
 mod module_layers;
 mod operations;
 mod platform;
+mod request_memory;
 mod sigkill;
 mod sockets;
 #[path = "../support/mod.rs"]

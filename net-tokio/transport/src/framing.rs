@@ -147,7 +147,27 @@ impl FrameReader {
     pub fn take(&mut self, length: usize) -> Bytes {
         self.last_bytes = length;
         self.buffer.advance(PREFIX);
-        self.buffer.split_to(length).freeze()
+        let frame = self.buffer.split_to(length).freeze();
+        // The rest of the buffer would keep a large frame allocated while the connection is idle.
+        if length > READ_AHEAD_BYTES && self.buffer.len() <= READ_STEP {
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
+        frame
+    }
+
+    /// Reads and removes the next bytes, wherever they are in a frame.
+    #[doc(hidden)]
+    pub async fn next_bytes<R>(&mut self, stream: &mut R, count: usize) -> Result<Bytes, FrameError>
+    where
+        R: AsyncRead + Unpin,
+    {
+        while self.buffer.len() < count {
+            self.buffer.reserve((count - self.buffer.len()).max(READ_STEP));
+            if stream.read_buf(&mut self.buffer).await? == 0 {
+                return Err(FrameError::Truncated);
+            }
+        }
+        Ok(self.buffer.split_to(count).freeze())
     }
 
     /// Reads ahead up to [`READ_AHEAD_BYTES`] and returns when the peer disconnects. Never returns

@@ -27,9 +27,10 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use crate::api::context::RequestContext;
 use crate::api::planned_change::PlannedChange;
 use crate::api::state::ApiBroker;
+use crate::config::topic_name::NAME_BYTES_MAX;
 use crate::error::ErrorCode;
 use crate::metadata::assignment;
-use crate::types::{PartitionId, TopicPartition};
+use crate::types::{PartitionId, TopicName, TopicPartition};
 use crate::wire::Response;
 
 /// The election types: preferred and unclean.
@@ -45,6 +46,11 @@ type TopicPartitionPlans = Vec<(KafkaString, Vec<(i32, PartitionPlan)>)>;
 fn records(plans: &TopicPartitionPlans) -> Vec<Bytes> {
     let all = plans.iter().flat_map(|(_, partitions)| partitions);
     all.filter_map(|(_, planned)| planned.as_ref().ok()?.clone()).collect()
+}
+
+/// Cuts a name that is too long for a topic, because the message of each partition repeats it.
+fn shortened(topic: &str) -> &str {
+    &topic[..topic.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
 /// Returns a partition's error code and message, given the outcome of the metadata write.
@@ -110,7 +116,7 @@ pub(crate) fn elect(
 fn plan_election(broker: &ApiBroker, kind: i8, topic: &str, partition: i32) -> PartitionPlan {
     let unknown = |message| Err((ErrorCode::UnknownTopicOrPartition, message));
     if broker.meta.topic(topic).is_none() {
-        return unknown(format!("No such topic as {topic}"));
+        return unknown(format!("No such topic as {}", shortened(topic)));
     }
     let Some(id) = broker.meta.partition_id(&TopicPartition::new(topic, partition)) else {
         return unknown(format!("No such partition as {topic}-{partition}"));
@@ -138,8 +144,9 @@ pub(crate) fn reassign(
 ) -> PlannedChange {
     let mut plans = TopicPartitionPlans::new();
     for topic in &request.topics {
+        let name = TopicName::from(topic.name.as_str());
         let partitions = topic.partitions.iter().map(|requested| {
-            let to = TopicPartition::new(topic.name.as_str(), requested.partition_index);
+            let to = TopicPartition::new(name.clone(), requested.partition_index);
             (to.partition, plan_reassignment(broker, &to, requested.replicas.as_deref()))
         });
         plans.push((topic.name.clone(), partitions.collect()));
@@ -175,7 +182,7 @@ fn plan_reassignment(
     let unknown = |message| Err((ErrorCode::UnknownTopicOrPartition, message));
     let topic = to.topic.as_str();
     if broker.meta.topic(topic).is_none() {
-        return unknown(format!("Unable to find a topic named {topic}."));
+        return unknown(format!("Unable to find a topic named {}.", shortened(topic)));
     }
     let Some(id) = broker.meta.partition_id(to) else {
         return unknown(format!("Unable to find partition {topic}:{}.", to.partition));

@@ -32,6 +32,9 @@ struct DescribeConfigsOptions {
 /// The maximum number of duplicate resources in a request. Each duplicate is described again, so a
 /// few request bytes produce kilobytes of response.
 const MAX_DUPLICATES: usize = 100;
+/// A response has at most one config for so many bytes of `verdict.inflight.bytes`. Each takes about three
+/// times that, so the response can use 3/16 of the memory.
+const BYTES_PER_ENTRY: u64 = 96;
 
 pub(crate) fn describe(
     broker: &ApiBroker,
@@ -71,7 +74,15 @@ pub(crate) fn describe(
         }
         result
     });
-    let results = results.collect();
+    // Any name describes a group's defaults, so even distinct resources have no other limit.
+    let mut entries_left = broker.config.verdict_inflight_bytes.max(1 << 20) / BYTES_PER_ENTRY;
+    let within_limit = |result: DescribeConfigsResult| {
+        let synonyms: usize = result.configs.iter().map(|it| it.synonyms.len()).sum();
+        let entries = (result.configs.len() + synonyms / 2) as u64;
+        entries_left = entries_left.checked_sub(entries).ok_or(ErrorCode::PolicyViolation)?;
+        Ok(result)
+    };
+    let results = results.map(within_limit).collect::<Result<_, ErrorCode>>()?;
     let data = DescribeConfigsResponseData { results, ..Default::default() };
     Ok(Response::DescribeConfigs(data))
 }

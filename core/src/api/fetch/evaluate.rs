@@ -14,13 +14,13 @@ use super::partition_state::DelayedFetch;
 use super::partition_state::FetchPartitionStatus;
 use super::partition_state::FetchTopicStatus;
 use super::partition_state::empty_partition_data;
-use super::{follower, non_negative, object_reads, response};
+use super::{follower, non_negative, object_reads, response, waiting};
 use crate::access::{AclResource, Operation};
 use crate::api::context::RequestContext;
 use crate::api::delayed_request_state::DelayedRequest;
 use crate::api::purgatory::ReadTarget;
 use crate::api::state::ApiBroker;
-use crate::broker::{BrokerTimer, OpenPartitions};
+use crate::broker::OpenPartitions;
 use crate::error::ErrorCode;
 use crate::io::RequestId;
 use crate::mark;
@@ -31,6 +31,7 @@ use crate::wire::FetchResponse;
 
 /// Reads the available records, then responds or waits.
 pub(super) fn evaluate(broker: &mut ApiBroker, context: RequestContext, mut fetch: DelayedFetch) {
+    waiting::expand(&mut broker.api.purgatory.large_fetches, context.id, &mut fetch);
     reject_unauthorized(broker, &context, &mut fetch);
     let id = context.id;
     if fetch.may_follow && follower::request_locations(broker, id, &mut fetch) {
@@ -58,9 +59,10 @@ pub(super) fn evaluate(broker: &mut ApiBroker, context: RequestContext, mut fetc
     if fetch.pending_reads > 0 {
         mark!(FetchReadsFile);
         // The first batch is read even if it exceeds the budget.
-        fetch.memory_bytes = used.max(non_negative(broker.config.message_max_bytes)) as usize;
-    } else if fetch.watched.is_empty() {
-        watch(broker, id, &mut fetch);
+        fetch.memory_bytes = used.max(non_negative(broker.config.message_max_bytes)) as usize
+            + waiting::memory_bytes(&fetch);
+    } else {
+        waiting::begin(broker, id, &mut fetch);
     }
     broker.api.purgatory.insert(context, DelayedRequest::Fetch(fetch));
 }
@@ -160,7 +162,7 @@ pub(super) fn finish(broker: &mut ApiBroker, context: RequestContext, mut fetch:
         mark!(FetchReadAgain);
         return evaluate(broker, context, fetch);
     }
-    release(broker, context.id, &fetch);
+    waiting::release(broker, context.id, &fetch);
     response::respond(broker, &context, fetch);
 }
 
@@ -438,7 +440,7 @@ pub(crate) fn on_partition_changed(broker: &mut ApiBroker, partition: PartitionI
         let purgatory = &mut broker.api.purgatory;
         if !purgatory.woken.contains(&id)
             && let Some(DelayedRequest::Fetch(fetch)) = purgatory.get_mut(id)
-            && may_complete(fetch, &broker.partitions, &broker.store, partition)
+            && waiting::may_complete(fetch, &broker.partitions, &broker.store, partition)
         {
             purgatory.woken.insert(id);
         }
@@ -465,72 +467,4 @@ pub(crate) fn on_timeout(broker: &mut ApiBroker, context: RequestContext, fetch:
         return broker.api.purgatory.insert(context, DelayedRequest::Fetch(fetch));
     }
     evaluate(broker, context, fetch);
-}
-
-/// Checks one partition of a delayed Fetch and returns whether the request may now complete. False
-/// positives are possible, but it never returns `false` if a full evaluation would complete the
-/// request.
-fn may_complete(
-    fetch: &mut DelayedFetch,
-    partitions: &OpenPartitions,
-    store: &Store,
-    partition: PartitionId,
-) -> bool {
-    let isolation = fetch.isolation;
-    let min_bytes = fetch.min_bytes;
-    let from = fetch.watched.partition_point(|(id, ..)| *id < partition);
-    let mut enough = false;
-    for at in from..fetch.watched.len() {
-        let (watched, topic, index) = fetch.watched[at];
-        if watched != partition {
-            break;
-        }
-        let part = &mut fetch.topics[topic].partitions[index];
-        let before = part.bytes;
-        let offset = part.offset;
-        let limit = non_negative(part.max_bytes.min(fetch.max_bytes));
-        let Some(log) = partitions.get(&partition) else { return true };
-        if offset < log.log_start()
-            || check_epoch(log, part.leader_epoch).is_err()
-            || diverging_epoch(log, part.last_fetched_epoch, offset) != Ok(None)
-        {
-            return true;
-        }
-        let bound = log.fetch_bound(isolation);
-        if offset >= bound {
-            mark!(FetchWokenInVain);
-            continue;
-        }
-        if min_bytes <= 1 {
-            return true;
-        }
-        let outcome = store.peek(partition, offset, bound, limit);
-        let Some(bytes) = outcome else { return true };
-        part.bytes = bytes;
-        fetch.total = fetch.total.saturating_sub(before).saturating_add(bytes);
-        enough |= fetch.total >= min_bytes;
-    }
-    enough
-}
-
-/// Registers the request as a watcher of its partitions and sets its deadline timer.
-fn watch(broker: &mut ApiBroker, id: RequestId, fetch: &mut DelayedFetch) {
-    for (topic, entry) in fetch.topics.iter().enumerate() {
-        for (index, part) in entry.partitions.iter().enumerate() {
-            if let Ok(partition) = part.id {
-                broker.api.purgatory.watch(partition, id);
-                fetch.watched.push((partition, topic, index));
-            }
-        }
-    }
-    fetch.watched.sort_unstable();
-    broker.timers.set(fetch.deadline, BrokerTimer::Deadline(id));
-}
-
-/// Removes a finished Fetch from the partition watchers and cancels its timer.
-pub(crate) fn release(broker: &mut ApiBroker, id: RequestId, fetch: &DelayedFetch) {
-    for (partition, ..) in &fetch.watched {
-        broker.api.purgatory.unwatch(*partition, id);
-    }
-    broker.timers.cancel(fetch.deadline, BrokerTimer::Deadline(id));
 }

@@ -23,16 +23,16 @@ pub(super) mod partition_state;
 mod redirect;
 mod response;
 pub(super) mod sessions;
+mod waiting;
 
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 
 use kacrab_protocol::generated::FetchRequestData;
-use kacrab_protocol::generated::fetch_response::PartitionData;
 use verdict_collections::ChunkMap;
 
 use self::evaluate::evaluate;
-pub(super) use self::evaluate::{evaluate_woken, on_read_done, on_timeout, release};
+pub(super) use self::evaluate::{evaluate_woken, on_read_done, on_timeout};
 use self::partition_state::DelayedFetch;
 use self::partition_state::FetchPartitionStatus;
 use self::partition_state::FetchSessionMode;
@@ -41,6 +41,7 @@ use self::sessions::{
     CachedPartition, FINAL_EPOCH, FetchCircumstances, FetchPartitionKey, INITIAL_EPOCH,
     TOPIC_ID_VERSION,
 };
+pub(super) use self::waiting::release;
 use super::context::RequestContext;
 use super::delayed_request_state::DelayedRequest;
 use super::error_response::reject;
@@ -49,7 +50,6 @@ use crate::access::{AclResource, Operation};
 use crate::error::ErrorCode;
 use crate::mark;
 use crate::metadata::TopicImage;
-use crate::store::ReadBatches;
 use crate::types::{IsolationLevel, PartitionId, TopicId, TopicName};
 use crate::wire::Request;
 
@@ -173,14 +173,7 @@ fn wake_idle(broker: &mut ApiBroker, partition: PartitionId) {
         topic.partitions[0].id = Ok(partition);
         broker.api.purgatory.watch(partition, id);
         if let Some(DelayedRequest::Fetch(fetch)) = broker.api.purgatory.get_mut(id) {
-            let key = (&topic.request_name, topic.topic_id);
-            match fetch.topics.last_mut().filter(|it| (&it.request_name, it.topic_id) == key) {
-                Some(last) => last.partitions.append(&mut topic.partitions),
-                None => fetch.topics.push(topic),
-            }
-            let last = fetch.topics.len() - 1;
-            let watched = (partition, last, fetch.topics[last].partitions.len() - 1);
-            fetch.watched.insert(fetch.watched.partition_point(|it| *it < watched), watched);
+            waiting::add_partition(fetch, partition, topic);
         }
     }
 }
@@ -285,6 +278,7 @@ fn by_topic(
         image = name.as_ref().and_then(|name| broker.meta.topic(name.as_str()));
         topics.push(FetchTopicStatus {
             partitions: alloc::vec![prepare(broker, name.is_some(), image, *index, cached)],
+            compact_count: 0,
             is_known: name.is_some(),
             name: name.unwrap_or_else(|| request_name.clone()),
             request_name: request_name.clone(),
@@ -326,21 +320,5 @@ fn prepare(
         }),
         Some(topic) => topic.partition_id(index).ok_or(ErrorCode::UnknownTopicOrPartition),
     };
-    FetchPartitionStatus {
-        index,
-        id,
-        offset: requested.offset,
-        // Any negative epoch means "no epoch".
-        leader_epoch: requested.leader_epoch.max(-1),
-        last_fetched_epoch: requested.last_fetched_epoch.max(-1),
-        max_bytes: requested.max_bytes,
-        data: PartitionData::default(),
-        batches: ReadBatches::default(),
-        search: None,
-        file_region: None,
-        bytes: 0,
-        respond_now: false,
-        preferred_replica: None,
-        followed: None,
-    }
+    FetchPartitionStatus::new(index, id, requested)
 }

@@ -7,6 +7,7 @@ use kacrab_protocol::generated::fetch_response::PartitionData;
 
 use super::empty_batches::RecordSearch;
 use super::follower_state::FollowedPartition;
+use super::sessions::CachedPartition;
 use crate::broker::BrokerTimerQueue;
 use crate::cluster::NodeId;
 use crate::error::ErrorCode;
@@ -15,7 +16,7 @@ use crate::io::RequestId;
 use crate::store::ReadBatches;
 use crate::time::Timestamp;
 use crate::types::{IsolationLevel, Offset, PartitionId, TopicId, TopicName};
-use verdict_collections::ChunkSet;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 /// An in-flight Fetch request.
 #[derive(Clone, Debug)]
@@ -39,9 +40,38 @@ pub(crate) struct DelayedFetch {
     pub(super) pending_reads: usize,
     /// An upper bound on the records in memory when those reads complete, or 0 if there are none.
     pub(crate) memory_bytes: usize,
-    /// The position of each partition in `topics`, sorted by partition. Empty until the request
-    /// starts waiting for data.
-    pub(super) watched: Vec<(PartitionId, usize, usize)>,
+    /// The known partitions, sorted by id. Empty until the request starts waiting for data.
+    pub(super) watched: Vec<WatchedPartition>,
+}
+
+/// The memory of the waiting fetches that are not small.
+#[derive(Clone, Debug, Default)]
+pub(in crate::api) struct LargeFetches {
+    pub(super) by_age: ChunkMap<RequestId, usize>,
+    pub(in crate::api) bytes: usize,
+}
+
+impl LargeFetches {
+    pub(super) fn remove(&mut self, id: RequestId) {
+        if self.bytes > 0 {
+            self.bytes -= self.by_age.remove(&id).unwrap_or(0);
+        }
+    }
+}
+
+/// What a waiting Fetch keeps of a partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WatchedPartition {
+    pub(super) id: PartitionId,
+    /// The index in [`DelayedFetch::topics`], and (next field) in the partitions of that topic.
+    pub(super) topic: u32,
+    pub(super) position: u32,
+    pub(super) offset: Offset,
+    pub(super) leader_epoch: i32,
+    pub(super) last_fetched_epoch: i32,
+    pub(super) max_bytes: i32,
+    /// The bytes available at the last check.
+    pub(super) bytes: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -52,7 +82,10 @@ pub(super) struct FetchTopicStatus {
     /// The topic name in the request; empty from v13 on.
     pub(super) request_name: TopicName,
     pub(super) topic_id: TopicId,
+    /// Empty while the topic is [compact](super::waiting).
     pub(super) partitions: Vec<FetchPartitionStatus>,
+    /// The number of its partitions if the topic is compact, and otherwise 0.
+    pub(super) compact_count: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -80,6 +113,32 @@ pub(super) struct FetchPartitionStatus {
     pub(super) preferred_replica: Option<NodeId>,
     /// Set if this broker serves the partition as a follower.
     pub(super) followed: Option<Box<FollowedPartition>>,
+}
+
+impl FetchPartitionStatus {
+    pub(super) fn new(
+        index: i32,
+        id: Result<PartitionId, ErrorCode>,
+        requested: &CachedPartition,
+    ) -> Self {
+        Self {
+            index,
+            id,
+            offset: requested.offset,
+            // Any negative epoch means "no epoch".
+            leader_epoch: requested.leader_epoch.max(-1),
+            last_fetched_epoch: requested.last_fetched_epoch.max(-1),
+            max_bytes: requested.max_bytes,
+            data: PartitionData::default(),
+            batches: ReadBatches::default(),
+            search: None,
+            file_region: None,
+            bytes: 0,
+            respond_now: false,
+            preferred_replica: None,
+            followed: None,
+        }
+    }
 }
 
 pub(super) fn empty_partition_data(index: i32) -> PartitionData {
@@ -116,9 +175,9 @@ impl DelayedFetch {
             self.pending_reads > 0 || timers.has_deadline(self.deadline, id),
             "a Fetch has no timer"
         );
-        assert!(self.watched.is_sorted_by_key(|it| it.0), "watched partitions are out of order");
-        for &(partition, ..) in &self.watched {
-            assert!(watchers.contains(&(partition, id)), "an append would not wake a Fetch");
+        assert!(self.watched.is_sorted_by_key(|it| it.id), "watched partitions are out of order");
+        for partition in &self.watched {
+            assert!(watchers.contains(&(partition.id, id)), "an append would not wake a Fetch");
         }
     }
 }

@@ -30,6 +30,8 @@ pub(super) const FINAL_EPOCH: i32 = -1;
 /// The maximum number of cached partitions across all sessions. Kafka limits only the number of
 /// sessions.
 const PARTITIONS_MAX: usize = 1 << 20;
+/// The memory of a cached partition.
+const PARTITION_BYTES: u64 = 256;
 
 /// The maximum length of a cached topic name, in bytes. It is slightly above the limit for topic
 /// names, so that a name that is only a little too long does not cost the client its session.
@@ -138,6 +140,7 @@ pub(crate) struct FetchSessionCache {
     /// The sessions ordered by last use. The first is the next eviction candidate.
     by_last_use: ChunkSet<(u64, i32)>,
     partitions: usize,
+    partitions_max: usize,
     idle: IdlePositions,
     ids: IdGenerator,
 }
@@ -149,10 +152,17 @@ impl FetchSessionCache {
             sessions: ChunkMap::new(),
             by_last_use: ChunkSet::new(),
             partitions: 0,
+            partitions_max: PARTITIONS_MAX,
             idle: ChunkMap::new(),
             // Use a different sequence from topic ids, which are derived from the same entropy.
             ids: IdGenerator::new(entropy ^ 0x6665_7463_6820_7365_7373),
         }
+    }
+
+    /// Lowers the limit on cached partitions to what fits into `bytes`.
+    pub(crate) fn with_memory(self, bytes: u64) -> Self {
+        let partitions = usize::try_from(bytes / PARTITION_BYTES).unwrap_or(usize::MAX);
+        Self { partitions_max: partitions.clamp(PARTITIONS_MAX >> 6, PARTITIONS_MAX), ..self }
     }
 
     /// Removes the session with this id, if it exists.
@@ -210,10 +220,10 @@ impl FetchSessionCache {
     /// old sessions that are smaller than the new one. Returns whether it fits.
     fn try_evict(&mut self, now_ms: u64, limits: FetchSessionLimits, size: usize) -> bool {
         let FetchSessionLimits { slots, eviction_ms } = limits;
-        if slots == 0 || size > PARTITIONS_MAX {
+        if slots == 0 || size > self.partitions_max {
             return false;
         }
-        while self.sessions.len() >= slots || self.partitions + size > PARTITIONS_MAX {
+        while self.sessions.len() >= slots || self.partitions + size > self.partitions_max {
             let Some(&(used_ms, oldest)) = self.by_last_use.first() else {
                 impossible("a full cache has no session");
                 return false;
@@ -263,7 +273,7 @@ impl FetchSessionCache {
         changed: impl Iterator<Item = (FetchPartitionKey, CachedPartition)>,
         forgotten: impl Iterator<Item = FetchPartitionKey>,
     ) -> Result<Option<i32>, ErrorCode> {
-        let capacity = PARTITIONS_MAX - self.partitions;
+        let capacity = self.partitions_max - self.partitions;
         let session = self.sessions.get_mut(&id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         if session.epoch != epoch {
             mark!(FetchSessionEpochRefused);

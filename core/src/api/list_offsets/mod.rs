@@ -10,6 +10,7 @@ use kacrab_protocol::generated::ListOffsetsRequestData;
 use kacrab_protocol::generated::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponseData, ListOffsetsTopicResponse,
 };
+use verdict_collections::ChunkSet;
 
 use self::partition_state::DelayedListOffsets;
 use self::partition_state::ListOffsetsPartitionStatus;
@@ -88,17 +89,13 @@ pub(super) fn handle(
     respond_or_wait(broker, context, list);
 }
 
-fn duplicates(request: &ListOffsetsRequestData) -> Vec<TopicPartition> {
-    let mut all: Vec<_> = request
-        .topics
-        .iter()
-        .flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|part| TopicPartition::new(topic.name.as_str(), part.partition_index))
-        })
-        .collect();
+fn duplicates(request: &ListOffsetsRequestData) -> ChunkSet<TopicPartition> {
+    let mut all = Vec::new();
+    for topic in &request.topics {
+        let name = TopicName::from(topic.name.as_str());
+        let indexes = topic.partitions.iter().map(|part| part.partition_index);
+        all.extend(indexes.map(|index| TopicPartition::new(name.clone(), index)));
+    }
     all.sort();
     all.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0].clone()).collect()
 }

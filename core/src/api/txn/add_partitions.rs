@@ -24,7 +24,7 @@ use crate::error::ErrorCode;
 use crate::io::RequestId;
 use crate::mark;
 use crate::txn::{TxnError, TxnProducer, TxnProtocol, TxnReply, TxnReplyTo};
-use crate::types::TopicPartition;
+use crate::types::{TopicName, TopicPartition};
 use crate::wire::Response;
 
 pub(in crate::api) fn handle(
@@ -143,10 +143,8 @@ fn partitions_of(topics: &[AddPartitionsToTxnTopic]) -> Vec<TopicPartition> {
     topics
         .iter()
         .flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|&partition| TopicPartition::new(topic.name.as_str(), partition))
+            let name = TopicName::from(topic.name.as_str());
+            topic.partitions.iter().map(move |&index| TopicPartition::new(name.clone(), index))
         })
         .collect()
 }

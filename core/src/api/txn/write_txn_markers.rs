@@ -17,7 +17,7 @@ use crate::api::delayed_request_state::DelayedRequest;
 use crate::api::state::ApiBroker;
 use crate::broker::{MarkerReply, Message};
 use crate::error::ErrorCode;
-use crate::types::{TopicPartition, TxnDecision, TxnMarker};
+use crate::types::{TopicName, TopicPartition, TxnDecision, TxnMarker};
 use crate::wire::Response;
 
 pub(in crate::api) fn handle(
@@ -44,9 +44,11 @@ pub(in crate::api) fn handle(
             transaction_version: if has_txn_version { marker.transaction_version } else { 0 },
         };
         for topic in &marker.topics {
+            let name = TopicName::from(topic.name.as_str());
             for &partition in &topic.partition_indexes {
-                let to = TopicPartition::new(topic.name.as_str(), partition);
-                if !broker.mode.is_clustered() || broker.api.is_admin(context.conn) {
+                let to = TopicPartition::new(name.clone(), partition);
+                let is_operator = !broker.mode.is_clustered() || broker.api.is_admin(context.conn);
+                if is_operator && broker.meta.partition_id(&to).is_some() {
                     audit!(&broker.api.origin(&context), "marker_requested", partition = %to, producer_id = marker.producer_id, decision = ?decided.decision, "ending a transaction in one partition");
                 }
                 let reply = MarkerReply::Request { request: context.id, part: markers.parts.len() };

@@ -124,6 +124,9 @@ pub enum BatchErrorReason {
     /// The records decompress to more than [`super::ValidationLimits::max_decompressed_batch_bytes`].
     #[error("decompressed records exceed the size limit")]
     DecompressedTooLarge,
+    /// The server has discarded the batch while receiving it.
+    #[error("the request is too large for the broker's memory limit")]
+    ExceedsMemory,
     /// A record is larger than `max.decompressed.message.bytes`.
     #[error("record {0} is larger than max.decompressed.message.bytes")]
     RecordTooLarge(u32),

@@ -65,13 +65,22 @@ pub enum SchemaError {
     TooManyElements(&'static str),
 }
 
+/// The parts of a message from which a broker builds more than their size.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Contents {
+    /// The array elements and tagged fields, apart from single bytes.
+    pub(super) elements: usize,
+    /// The bytes of record sets, which are never copied more than once.
+    pub(super) record_bytes: usize,
+}
+
 /// Validates a request body.
 pub(super) fn check_request(
     key: i16,
     version: i16,
     body: &[u8],
     elements: usize,
-) -> Result<(), SchemaError> {
+) -> Result<Contents, SchemaError> {
     check(REQUESTS, key, version, body, elements)
 }
 
@@ -82,7 +91,7 @@ pub(super) fn check_response(
     body: &[u8],
     elements: usize,
 ) -> Result<(), SchemaError> {
-    check(RESPONSES, key, version, body, elements)
+    check(RESPONSES, key, version, body, elements).map(drop)
 }
 
 /// Returns the first flexible version of an API.
@@ -96,11 +105,14 @@ fn check(
     version: i16,
     body: &[u8],
     elements: usize,
-) -> Result<(), SchemaError> {
-    let Some(schema) = find_schema(schemas, key) else { return Ok(()) };
-    let flexible = version >= schema.flexible;
-    let mut validator = SchemaValidator { rest: body, version, flexible, elements, edits: None };
-    validator.fields(schema.fields)
+) -> Result<Contents, SchemaError> {
+    let Some(schema) = find_schema(schemas, key) else { return Ok(Contents::default()) };
+    let mut validator = SchemaValidator::new(schema, version, body, elements);
+    validator.fields(schema.fields)?;
+    Ok(Contents {
+        elements: elements - validator.elements - validator.single_bytes,
+        record_bytes: validator.record_bytes,
+    })
 }
 
 /// Returns a request body in which every string is UTF-8, or `None` if the body has no invalid string
@@ -112,9 +124,8 @@ pub(super) fn with_valid_text(
     elements: usize,
 ) -> Option<Bytes> {
     let schema = find_schema(REQUESTS, key)?;
-    let flexible = version >= schema.flexible;
-    let edits = Some(Vec::new());
-    let mut validator = SchemaValidator { rest: body, version, flexible, elements, edits };
+    let mut validator = SchemaValidator::new(schema, version, body, elements);
+    validator.edits = Some(Vec::new());
     validator.fields(schema.fields).ok()?;
     let edits = validator.edits.filter(|edits| !edits.is_empty())?;
     Some(apply(body, &edits).freeze())
@@ -145,11 +156,19 @@ struct SchemaValidator<'a> {
     flexible: bool,
     /// The number of further elements allowed.
     elements: usize,
+    /// The number of elements that were single bytes.
+    single_bytes: usize,
+    record_bytes: usize,
     /// If it is set, collects the edits that make every string UTF-8.
     edits: Option<Vec<Edit>>,
 }
 
-impl SchemaValidator<'_> {
+impl<'a> SchemaValidator<'a> {
+    const fn new(schema: &MessageSchema, version: i16, rest: &'a [u8], elements: usize) -> Self {
+        let flexible = version >= schema.flexible;
+        Self { rest, version, flexible, elements, single_bytes: 0, record_bytes: 0, edits: None }
+    }
+
     fn fields(&mut self, fields: &'static [SchemaField]) -> Result<(), SchemaError> {
         for field in fields {
             if field.tag.is_none() && field.is_in(self.version) {
@@ -174,6 +193,9 @@ impl SchemaValidator<'_> {
                     Some(length) => {
                         if self.edits.is_some() && !wide {
                             self.edit_string(start, length);
+                        }
+                        if wide && field.name == "records" {
+                            self.record_bytes += length;
                         }
                         self.skip(field.name, length)
                     }
@@ -211,6 +233,7 @@ impl SchemaValidator<'_> {
         }
         self.charge(field.name, count)?;
         if let SchemaFieldType::Fixed(size) = element {
+            self.single_bytes += if *size == 1 { count } else { 0 };
             return self.skip(field.name, size.saturating_mul(count));
         }
         (0..count).try_for_each(|_| match element {

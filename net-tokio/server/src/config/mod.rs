@@ -202,6 +202,12 @@ impl ServerConfig {
         node.set_index_limit(resources::share_bytes(memory));
     }
 
+    /// Returns the size of the largest request that the broker keeps in memory.
+    pub(crate) fn request_bytes_max(&self) -> usize {
+        let memory = self.asked.memory_bytes().or_else(resources::detect_memory_limit);
+        usize::try_from(resources::request_bytes_max(&self.broker, memory)).unwrap_or(usize::MAX)
+    }
+
     /// Fits the buffer sizes and the number of connections to the memory limit and to the open file
     /// limit of the process. Returns the warnings.
     pub fn apply_resource_limits(&mut self) -> Vec<String> {

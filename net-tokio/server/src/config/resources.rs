@@ -23,11 +23,16 @@ const SHARES: u64 = 16;
 
 const JOURNAL_MAX: &str = "verdict.journal.max.bytes";
 
+const REQUEST_MAX: &str = "socket.request.max.bytes";
+const DECOMPRESSED_MAX: &str = "max.decompressed.message.bytes";
+/// The shares that a request or a decompressed batch can take. Only one at a time can be so large.
+const REQUEST_SHARES: u64 = 2;
+
 const BUFFER_SIZES: [&str; 7] = [
     // This limit applies to requests and to responses.
     "verdict.inflight.bytes",
-    "socket.request.max.bytes",
-    "max.decompressed.message.bytes",
+    REQUEST_MAX,
+    DECOMPRESSED_MAX,
     "verdict.cache.bytes",
     // This also limits the unwritten batches, and the block cache of a clustered broker.
     "verdict.journal.bytes",
@@ -79,14 +84,17 @@ pub(super) fn divide_memory(broker: &mut BrokerConfig, limit: u64) -> Vec<String
         broker.given.contains("verdict.journal.bytes") && !broker.given.contains(JOURNAL_MAX);
     for name in BUFFER_SIZES {
         let size: u64 = broker.get(name).and_then(|size| size.parse().ok()).unwrap_or(0);
-        if !broker.given.contains(name) && size > share {
+        let share = if name == DECOMPRESSED_MAX { share * REQUEST_SHARES } else { share };
+        if name == REQUEST_MAX && !broker.given.contains(name) {
+            // It closes the connection. A request that only exceeds the memory gets an error instead.
+        } else if !broker.given.contains(name) && size > share {
             broker
                 .set(name, &share.to_string())
                 .expect("the share is between the minimum and the default");
         } else if size > limit / 4 {
             warnings.push(format!(
                 "{name}: {size} is more than a quarter of the memory limit of {limit} bytes, so the \
-                 broker may run out of memory; remove the property to use {share}"
+                 broker may run out of memory; remove the property to derive it from that limit"
             ));
         }
     }
@@ -94,7 +102,23 @@ pub(super) fn divide_memory(broker: &mut BrokerConfig, limit: u64) -> Vec<String
     if has_fixed_journal {
         broker.given.remove(JOURNAL_MAX);
     }
+    let request_bytes = request_bytes_max(broker, Some(limit));
+    if u64::from(broker.message_max_bytes.unsigned_abs()) > request_bytes {
+        warnings.push(format!(
+            "message.max.bytes: the memory limit of {limit} bytes admits requests of at most \
+             {request_bytes} bytes, so larger records get MESSAGE_TOO_LARGE"
+        ));
+    }
     warnings
+}
+
+/// Returns the size of the largest request that the broker keeps in memory.
+pub(super) fn request_bytes_max(broker: &BrokerConfig, limit: Option<u64>) -> u64 {
+    match limit.filter(|_| !broker.given.contains(REQUEST_MAX)) {
+        Some(_) => share_bytes(limit) * REQUEST_SHARES,
+        None => u64::from(broker.socket_request_max_bytes.unsigned_abs())
+            .max(share_bytes(limit) * REQUEST_SHARES),
+    }
 }
 
 /// Returns the default memory for a kind of state.
@@ -173,6 +197,16 @@ mod tests {
             matches!(&warnings[..], [only] if only.starts_with("verdict.cache.bytes: ")),
             "{warnings:?}"
         );
+    }
+
+    #[test]
+    fn record_size_that_exceeds_the_memory_gives_a_warning() {
+        let warnings = |limit| {
+            let mut broker = BrokerConfig::default();
+            broker.set("message.max.bytes", "50000000").unwrap();
+            divide_memory(&mut broker, limit).len()
+        };
+        assert_eq!([warnings(512 * MIB), warnings(256 * MIB)], [0, 1]);
     }
 
     #[test]

@@ -71,6 +71,8 @@ pub(crate) struct RequestEnvelope {
     pub(crate) request: Request,
     pub(crate) size_class: SizeClass,
     pub(crate) reply: oneshot::Sender<Completion>,
+    /// Dropped when the node takes the request.
+    pub(crate) _queued: Option<oneshot::Sender<()>>,
 }
 
 /// An input that takes priority over requests.

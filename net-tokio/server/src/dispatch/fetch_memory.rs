@@ -6,6 +6,8 @@
 //!
 //! A consumer that replays old records holds its memory for as long as the disk or the bucket takes.
 //! Such consumers therefore leave a quarter of it to the others.
+//!
+//! The responses that describe stored state, such as Metadata, have a second queue of the same kind.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,6 +18,9 @@ use verdict_collections::ChunkSet;
 use bytes::Bytes;
 use verdict_core::io::ConnId;
 use verdict_core::wire::{FetchResponse, Response};
+
+/// The stored state in a response that counts as part of its connection.
+const OWN_STATE_BYTES: usize = 32 << 10;
 
 /// The memory of the responses that have left the node and are not sent yet.
 #[derive(Default)]
@@ -36,6 +41,23 @@ impl ResponseMemory {
 pub(crate) struct ResponseReservation {
     memory: Arc<ResponseMemory>,
     bytes: usize,
+}
+
+impl ResponseReservation {
+    pub(crate) fn has_waiters(&self) -> bool {
+        self.memory.has_waiters()
+    }
+
+    /// Releases what exceeds `bytes`. Returns whether a request waits for that memory.
+    pub(crate) fn shrink_to(&mut self, bytes: usize) -> bool {
+        let released = self.bytes.saturating_sub(bytes);
+        if released == 0 {
+            return false;
+        }
+        self.bytes -= released;
+        self.memory.bytes.fetch_sub(released, SeqCst);
+        self.has_waiters()
+    }
 }
 
 impl Drop for ResponseReservation {
@@ -71,6 +93,11 @@ impl<R> FetchQueue<R> {
             replaying_connections: ChunkSet::new(),
             arrivals: 0,
         }
+    }
+
+    /// Returns an empty queue that has the same limit, but memory of its own.
+    pub(crate) fn with_own_memory(&self) -> Self {
+        Self::new(self.limit, Arc::default())
     }
 
     /// Returns the free memory, given that the node uses `node_bytes`.
@@ -129,9 +156,10 @@ impl<R> FetchQueue<R> {
         }
     }
 
-    /// Accounts for the records that a response has in memory, if it has any.
-    pub(crate) fn reserve(&self, response: &Response) -> Option<ResponseReservation> {
-        let bytes: usize = match response {
+    /// Accounts for the records and the stored state that a response has in memory, if it has any.
+    pub(crate) fn reserve(&self, response: &Response, version: i16) -> Option<ResponseReservation> {
+        let state_bytes = response.state_memory_bytes(version).saturating_sub(OWN_STATE_BYTES);
+        let record_bytes: usize = match response {
             Response::Fetch(fetch) => {
                 fetch.records.iter().flatten().flatten().map(Bytes::len).sum()
             }
@@ -141,6 +169,7 @@ impl<R> FetchQueue<R> {
             }
             _ => 0,
         };
+        let bytes = state_bytes + record_bytes;
         (bytes > 0).then(|| {
             self.memory.bytes.fetch_add(bytes, SeqCst);
             ResponseReservation { memory: Arc::clone(&self.memory), bytes }
@@ -171,7 +200,7 @@ mod tests {
         let mut queue = FetchQueue::new(1_000, Arc::default());
         (1..=2).for_each(|conn| queue.push(ConnId(conn), conn));
         assert_eq!(queue.pop(0), Some((1, 250)));
-        let _unsent = queue.reserve(&response(400));
+        let _unsent = queue.reserve(&response(400), 12);
         assert_eq!(queue.pop(200), Some((2, 100)));
     }
 
@@ -179,7 +208,7 @@ mod tests {
     fn requests_wait_in_order_until_a_response_is_sent() {
         let memory = Arc::new(ResponseMemory::default());
         let mut queue = FetchQueue::new(1_000, Arc::clone(&memory));
-        let unsent = queue.reserve(&response(1_000));
+        let unsent = queue.reserve(&response(1_000), 12);
         (1..=3).for_each(|conn| queue.push(ConnId(conn), conn));
         assert_eq!(queue.pop(0), None);
         assert!(memory.has_waiters());

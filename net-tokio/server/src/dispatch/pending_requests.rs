@@ -28,7 +28,7 @@ pub(crate) struct Completion {
     pub(crate) muted_until: Option<Instant>,
     /// The times at which the node received, handled and completed the request.
     pub(crate) node_times: NodeTimestamps,
-    /// The memory of the records in the response.
+    /// The memory of the records or the stored state in the response.
     pub(crate) memory: Option<ResponseReservation>,
 }
 
@@ -44,6 +44,7 @@ impl Completion {
 /// A request that has not completed yet.
 struct PendingRequest {
     conn: ConnId,
+    version: i16,
     reply: oneshot::Sender<Completion>,
     is_small: bool,
     taken: Instant,
@@ -66,6 +67,7 @@ impl PendingRequests {
     pub(crate) fn register(
         &mut self,
         conn: ConnId,
+        version: i16,
         is_small: bool,
         answer: oneshot::Sender<Completion>,
     ) -> RequestId {
@@ -74,10 +76,22 @@ impl PendingRequests {
         self.small_count += usize::from(is_small);
         self.requests.insert(
             id,
-            PendingRequest { conn, reply: answer, is_small, taken: Instant::now(), handled: None },
+            PendingRequest {
+                conn,
+                version,
+                reply: answer,
+                is_small,
+                taken: Instant::now(),
+                handled: None,
+            },
         );
         self.by_conn.insert((conn, id));
         id
+    }
+
+    /// Returns the API version of a request, unless its connection has closed.
+    pub(crate) fn version(&self, id: RequestId) -> Option<i16> {
+        Some(self.requests.get(&id)?.version)
     }
 
     /// Returns whether a small request is pending.
@@ -103,7 +117,7 @@ impl PendingRequests {
         muted: impl FnOnce(ConnId) -> Option<Instant>,
     ) {
         // There is no entry if the connection closed first.
-        if let Some(PendingRequest { conn, reply: waiting, is_small, taken, handled }) =
+        if let Some(PendingRequest { conn, reply: waiting, is_small, taken, handled, .. }) =
             self.requests.remove(&id)
         {
             self.small_count -= usize::from(is_small);

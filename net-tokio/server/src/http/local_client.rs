@@ -74,6 +74,7 @@ impl LocalClient {
             request,
             size_class: SizeClass::Other,
             reply,
+            _queued: None,
         };
         self.context.submit(NodeEvent::RequestEnvelope(Box::new(envelope))).await.ok()?;
         let RequestOutcome::Respond(mut response, regions) = completion.await.ok()?.outcome else {

@@ -88,7 +88,7 @@ impl Default for Overload {
             ),
             fetch_memory: SharedResource::new(
                 "fetch_memory",
-                "consumers wait for memory; raise verdict.inflight.bytes or add brokers",
+                "clients wait for the memory of their responses; raise verdict.inflight.bytes or add brokers",
             ),
             login_memory: SharedResource::new(
                 "login_memory",

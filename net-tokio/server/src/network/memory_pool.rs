@@ -2,8 +2,8 @@
 //!
 //! A reservation grows with the bytes that have arrived, so a length prefix alone reserves no
 //! memory. If several connections hold partial reservations and need more than is free, one of them
-//! may exceed the limit. It then completes and releases the memory that the others wait for. Usage
-//! never exceeds the pool size plus the largest single reservation.
+//! may exceed the limit. It then completes and releases the memory that the others wait for. A
+//! reservation that is larger than the pool always waits to be that one. Usage never exceeds the pool size plus the largest single reservation.
 
 use crate::metrics::overload::SharedResource;
 use std::sync::Arc;
@@ -47,27 +47,57 @@ pub(crate) struct MemoryReservation<'b> {
 }
 
 impl<'b> MemoryReservation<'b> {
-    /// Waits until the reservation covers `bytes`, capped at the size of the pool.
+    /// Returns whether the reservation has no memory.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.bytes.is_none() && self.overdraft.is_none()
+    }
+
+    /// Waits until the reservation covers `bytes`. Cancel safe.
     pub(crate) async fn grow_to(&mut self, bytes: usize) {
         let have = self.bytes.as_ref().map_or(0, SemaphorePermit::num_permits);
-        let more = bytes.min(self.pool.total).saturating_sub(have);
+        let more = bytes.saturating_sub(have);
         if more == 0 || self.overdraft.is_some() {
             return;
         }
+        let fits = bytes <= self.pool.total;
         let more = u32::try_from(more).unwrap_or(u32::MAX);
-        if let Ok(reserved) = self.pool.bytes.try_acquire_many(more) {
+        if fits && let Ok(reserved) = self.pool.bytes.try_acquire_many(more) {
             return self.add(reserved);
+        }
+        if !fits && let Ok(beyond) = self.pool.overdraft.try_acquire() {
+            return self.overdraw(beyond);
         }
         let _waiter = self.pool.resource.wait();
         tokio::select! {
             biased;
-            drawn = self.pool.bytes.acquire_many(more) => {
+            drawn = self.pool.bytes.acquire_many(more), if fits => {
                 self.add(drawn.expect("the semaphore is never closed"));
             }
             beyond = self.pool.overdraft.acquire() => {
-                self.overdraft = Some(beyond.expect("the semaphore is never closed"));
+                self.overdraw(beyond.expect("the semaphore is never closed"));
             }
         }
+    }
+
+    /// Releases what exceeds `bytes`. A reservation beyond the limit stays so if the pool has no room for them.
+    pub(crate) fn shrink_to(&mut self, bytes: usize) {
+        if bytes == 0 {
+            self.bytes = None;
+            self.overdraft = None;
+        } else if let Some(reserved) = &mut self.bytes {
+            drop(reserved.split(reserved.num_permits().saturating_sub(bytes)));
+        } else if self.overdraft.is_some()
+            && let Ok(bytes) = u32::try_from(bytes)
+            && let Ok(reserved) = self.pool.bytes.try_acquire_many(bytes)
+        {
+            self.bytes = Some(reserved);
+            self.overdraft = None;
+        }
+    }
+
+    fn overdraw(&mut self, beyond: SemaphorePermit<'b>) {
+        self.overdraft = Some(beyond);
+        self.bytes = None;
     }
 
     fn add(&mut self, reserved: SemaphorePermit<'b>) {
@@ -126,9 +156,20 @@ mod tests {
         let [one, two, three] = &mut all;
         assert!(is_ready(one.grow_to(8)), "the first reservation exceeds the limit");
         assert!(is_ready(one.grow_to(1_000)), "the first reservation can keep growing");
-        assert!(!is_ready(two.grow_to(8)));
-        assert!(!is_ready(three.grow_to(1)));
+        assert!(is_ready(two.grow_to(8)), "the first reservation has left the pool");
+        assert!(!is_ready(three.grow_to(3)));
         *one = pool.empty_reservation();
-        assert!(is_ready(two.grow_to(8)));
+        assert!(is_ready(three.grow_to(3)));
+    }
+
+    #[test]
+    fn only_one_reservation_is_larger_than_the_pool() {
+        let pool = MemoryPool::new(10, SharedResource::new("", ""));
+        let mut one = pool.empty_reservation();
+        let mut two = pool.empty_reservation();
+        assert!(is_ready(one.grow_to(100)));
+        assert!(!is_ready(two.grow_to(100)));
+        one.shrink_to(10);
+        assert!(is_ready(two.grow_to(100)));
     }
 }

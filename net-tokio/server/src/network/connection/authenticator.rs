@@ -134,6 +134,7 @@ impl<'s> Connection<'s> {
             request,
             size_class: SizeClass::Other,
             reply,
+            _queued: None,
         };
         self.context
             .submit(NodeEvent::RequestEnvelope(Box::new(envelope)))
@@ -366,7 +367,7 @@ impl<'s> Connection<'s> {
                 u32::try_from(auth_bytes.len()).expect("token length fits in u32").to_be_bytes();
             let parts = vec![Bytes::copy_from_slice(&length), auth_bytes];
             return self
-                .write(ResponseSend::new(FrameParts { parts, files_at: vec![] }, vec![]))
+                .write(ResponseSend::new(FrameParts { parts, files_at: vec![] }, vec![]), || false)
                 .await;
         };
         let session_lifetime_ms = i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX);

@@ -23,6 +23,12 @@ pub(super) enum CloseReason {
     /// The request is invalid and gets no response.
     #[error("{0}")]
     InvalidRequest(#[from] WireError),
+    /// The request could never fit into the memory.
+    #[error(
+        "the request needs {bytes} bytes of memory, but the memory limit admits {bytes_max}; send \
+         smaller requests, or raise verdict.memory.bytes"
+    )]
+    ExceedsMemory { bytes: usize, bytes_max: usize },
     /// A response cannot be encoded in the requested version.
     #[error("failed to encode the response: {0}")]
     Unencodable(WireError),

@@ -33,12 +33,18 @@ const UNAUTHENTICATED_POOL_BYTES: usize = 32 * 1024 * 1024;
 /// The state that all connections of a server share.
 pub(crate) struct ConnectionContext {
     pub(super) limits: DecodeLimits,
+    /// The same with a low limit on decompressed batches, which any number of threads can use at once.
+    pub(super) uncharged_limits: DecodeLimits,
+    /// The size of the largest frame that is kept in memory.
+    pub(super) frame_bytes_max: usize,
     pub(super) max_idle: Option<Duration>,
     node: Arc<Combiner<NodeDriver>>,
     token_credentials: TokenCredentialCache,
     /// The clock by which sessions and tokens expire.
     pub(super) clock: NodeClock,
     pub(super) request_pool: MemoryPool,
+    /// A separate pool for what is built from small frames, so that they do not wait for batches.
+    pub(super) small_request_pool: MemoryPool,
     /// A separate pool for unauthenticated clients, so that they cannot block authenticated ones.
     pub(super) unauthenticated_pool: MemoryPool,
     pub(crate) response_memory: Arc<ResponseMemory>,
@@ -67,9 +73,24 @@ impl ConnectionContext {
             }
             _ => NodeClock::start(None, None),
         };
+        let frame_bytes_max = settings.request_bytes_max();
+        let mut limits = DecodeLimits::from(broker);
+        let screen = &mut limits.screen;
+        screen.max_decompressed_batch_bytes = screen
+            .max_decompressed_batch_bytes
+            .min(frame_bytes_max.max(screen.max_decompressed_record_bytes));
+        let mut uncharged_limits = limits.clone();
+        uncharged_limits.screen.max_decompressed_batch_bytes =
+            limits.screen.max_decompressed_batch_bytes.min((inflight / 8).max(2 << 20));
         Self {
             clock,
-            limits: DecodeLimits::from(broker),
+            limits,
+            uncharged_limits,
+            frame_bytes_max,
+            small_request_pool: MemoryPool::new(
+                inflight / 4,
+                Arc::clone(&metrics.overload.request_memory),
+            ),
             max_idle: settings.max_idle(),
             request_pool: MemoryPool::new(inflight, Arc::clone(&metrics.overload.request_memory)),
             unauthenticated_pool: MemoryPool::new(

@@ -4,15 +4,17 @@
 //! Decoding, CRC checks and encoding run here, concurrently with the node. The connection drives
 //! the node itself if no other thread does.
 //!
-//! Memory is bounded. A request reserves memory from the pool as its bytes arrive, regardless of
-//! its length prefix, and releases it when the response has been sent. A response holds a
-//! reservation until it is written. A peer that stalls within a request or does not read its
-//! response is disconnected, so that it cannot keep its reservation (see `transfer_timeout`).
+//! Memory is bounded. A request [reserves memory](receive) and releases it when the response has been
+//! sent, or when it starts to wait for other clients. A response holds a reservation until it is
+//! written. A peer that stalls within a request or does not read its response is disconnected, so that
+//! it cannot keep its reservation (see `transfer_timeout`).
 
 mod authenticator;
 mod close_reason;
 mod context;
 mod interception;
+mod oversized_produce;
+mod receive;
 mod token_credentials;
 
 use std::collections::VecDeque;
@@ -34,16 +36,18 @@ use self::authenticator::SaslSession;
 use self::close_reason::CloseReason;
 pub(crate) use self::context::ConnectionContext;
 use self::interception::PendingInterception;
+use self::receive::UndecodedRequest;
 use crate::config::listener_security::ListenerSecurity;
 use crate::dispatch::combiner::CombinerClosed;
 use crate::dispatch::events::{NodeEvent, RequestEnvelope};
+use crate::dispatch::fetch_memory::ResponseReservation;
 use crate::dispatch::pending_requests::{Completion, RequestOutcome};
 use crate::dispatch::scheduler::{SizeClass, SizeClassifier};
 use crate::lifecycle::{LifecycleState, reached};
 use crate::metrics::client_software::ClientSoftwareGuard;
 use crate::metrics::requests::RequestTimestamps;
 use crate::network::listener_state::{ListenerState, ListenerStates};
-use crate::network::memory_pool::{MemoryPool, MemoryReservation};
+use crate::network::memory_pool::MemoryReservation;
 use crate::network::response_send::ResponseSend;
 use crate::network::slow_peer::{ProgressWindow, WINDOW};
 use crate::network::stream::ConnectionStream;
@@ -66,6 +70,8 @@ const REQUEST_BYTES_MIN: usize = 4 << 10;
 /// The size of one request that each connection can have in flight without the shared pool. Pings,
 /// markers, heartbeats and admin requests therefore do not wait for the batches of other connections.
 const OWN_REQUEST_BYTES_MAX: usize = 16 << 10;
+/// The memory that such a request and its response can take without any pool.
+const OWN_MEMORY_BYTES: usize = 128 << 10;
 
 /// The number of requests and responses after which a connection yields to other tasks. Without it,
 /// a producer that always had a request ready kept its thread for tokio's budget of 128 operations,
@@ -137,6 +143,7 @@ pub(crate) async fn serve(
         in_flight: VecDeque::new(),
         in_flight_bytes: 0,
         pipeline: Pipeline::default(),
+        undecoded: None,
         queued: None,
         classifier: SizeClassifier::default(),
         muted: None,
@@ -150,10 +157,7 @@ pub(crate) async fn serve(
         end = conn.run() => end,
     };
     let last = conn.last_header.take();
-    if listener.security.protocol.is_encrypted() {
-        // The connection is closed even if this times out.
-        let _ = timeout(CLOSE_NOTIFY_TIMEOUT, conn.stream.send_close_notify()).await;
-    }
+    conn.send_close_notify().await;
     // Close the socket first, because notifying the node may have to wait.
     drop(conn);
     log_close(peer, last, &close_reason);
@@ -295,6 +299,7 @@ struct Connection<'s> {
     in_flight: VecDeque<InFlightRequest<'s>>,
     in_flight_bytes: usize,
     pipeline: Pipeline,
+    undecoded: Option<UndecodedRequest<'s>>,
     queued: Option<QueuedRequest<'s>>,
     classifier: SizeClassifier,
     muted: Option<MuteState>,
@@ -324,6 +329,13 @@ impl<'s> Connection<'s> {
         }
     }
 
+    async fn send_close_notify(&mut self) {
+        if self.listener.security.protocol.is_encrypted() {
+            // The connection is closed even if this times out.
+            let _ = timeout(CLOSE_NOTIFY_TIMEOUT, self.stream.send_close_notify()).await;
+        }
+    }
+
     /// Reads the next request and submits it to the node. Called when no request is in flight.
     async fn read_and_submit(&mut self) -> Result<(), CloseReason> {
         if let Some(close_reason) = self.deferred_close.take() {
@@ -331,8 +343,7 @@ impl<'s> Connection<'s> {
         }
         self.wait_while_muted().await?;
         if self.queued.is_none() {
-            let length = self.next_length().await?;
-            self.queued = Some(self.next_request(length).await?);
+            self.queued = Some(self.read_request().await?);
         }
         self.submit_queued().await
     }
@@ -341,7 +352,8 @@ impl<'s> Connection<'s> {
     /// delayed.
     async fn wait_while_muted(&mut self) -> Result<(), CloseReason> {
         let may_continue = |muted: &mut MuteState| std::mem::take(&mut muted.may_finish_frame);
-        if self.queued.is_some() || self.muted.as_mut().is_some_and(may_continue) {
+        let has_request = self.queued.is_some() || self.undecoded.is_some();
+        if has_request || self.muted.as_mut().is_some_and(may_continue) {
             return Ok(());
         }
         let Some(MuteState { until, .. }) = self.muted.take() else { return Ok(()) };
@@ -378,7 +390,7 @@ impl<'s> Connection<'s> {
                 read = self.read_ahead() => {
                     match read {
                         Ok(held) => self.queued = Some(held),
-                        Err(end @ CloseReason::InvalidRequest(_)) => self.deferred_close = Some(end),
+                        Err(end @ (CloseReason::InvalidRequest(_) | CloseReason::ExceedsMemory { .. })) => self.deferred_close = Some(end),
                         Err(end) => return Err(end),
                     }
                     self.in_flight.push_front(oldest);
@@ -394,8 +406,16 @@ impl<'s> Connection<'s> {
                 () = self.frames.wait_for_disconnect(&mut self.stream), if oldest.class != PipelineClass::Produce => return Err(CloseReason::Peer),
             }
         };
-        let Completion { outcome, muted_until, node_times: in_node, memory } =
-            outcome.map_err(|_| CloseReason::Shutdown)?;
+        self.complete(oldest, outcome.map_err(|_| CloseReason::Shutdown)?).await
+    }
+
+    /// Sends the response to the oldest request, and releases its memory.
+    async fn complete(
+        &mut self,
+        mut oldest: InFlightRequest<'s>,
+        completion: Completion,
+    ) -> Result<(), CloseReason> {
+        let Completion { outcome, muted_until, node_times: in_node, mut memory } = completion;
         let seen = Instant::now();
         if let Some(until) = muted_until {
             let may_finish_frame = self.frames.buffered() > READ_AHEAD_BYTES;
@@ -408,7 +428,17 @@ impl<'s> Connection<'s> {
         match outcome {
             RequestOutcome::Respond(response, regions) => {
                 self.context.metrics.requests.add_errors(&response);
-                self.respond(oldest.version, oldest.correlation_id, response, regions).await?;
+                let parts = self.encode(oldest.version, oldest.correlation_id, response)?;
+                let bytes: usize = parts.parts.iter().map(Bytes::len).sum();
+                oldest.reservation.shrink_to(bytes.saturating_sub(OWN_MEMORY_BYTES));
+                self.shrink_response_memory(memory.as_mut(), bytes).await;
+                let holds_requests = !oldest.reservation.is_empty() || !self.in_flight.is_empty();
+                let context = self.context;
+                let has_waiters = || {
+                    memory.as_ref().is_some_and(ResponseReservation::has_waiters)
+                        || (holds_requests && context.request_pool.has_waiters())
+                };
+                self.write(ResponseSend::new(parts, regions), has_waiters).await?;
             }
             RequestOutcome::NoResponse => {}
             RequestOutcome::Disconnect(reason) => return Err(CloseReason::Node(reason)),
@@ -423,65 +453,15 @@ impl<'s> Connection<'s> {
         self.in_flight_bytes -= oldest.bytes;
         self.pipeline.end(oldest.class);
         drop(oldest.reservation);
-        if memory.map(drop).is_some() && self.context.response_memory.has_waiters() {
-            // Any event makes the node check its waiting fetches. It may have stopped.
-            let _ = self.context.submit(NodeEvent::Inspect(Box::new(|_| {}))).await;
-        }
+        self.shrink_response_memory(memory.as_mut(), 0).await;
         self.submit_queued().await
     }
 
-    /// Reads the next request while others are in flight. Neither the idle timeout nor shutdown
-    /// interrupts this, so that the pending responses are still sent. Cancel safe.
-    async fn read_ahead(&mut self) -> Result<QueuedRequest<'s>, CloseReason> {
-        let length = self.frames.length(&mut self.stream).await?.ok_or(CloseReason::Peer)?;
-        self.next_request(length).await
-    }
-
-    /// Reads and decodes a request of the given length. Cancel safe.
-    async fn next_request(&mut self, length: usize) -> Result<QueuedRequest<'s>, CloseReason> {
-        let pool = &self.context.request_pool;
-        let is_own = self.in_flight_bytes == 0 && length <= OWN_REQUEST_BYTES_MAX;
-        let (frame, reservation) =
-            self.next_frame(length, pool, if is_own { length } else { 0 }).await?;
-        let decoded = wire::decode_request(frame, &self.context.limits)?;
-        self.last_header = Some(decoded.header.clone());
-        let size_class = self.classifier.classify(&decoded.request, length as u64);
-        Ok(QueuedRequest { decoded, length, size_class, reservation })
-    }
-
-    /// Reads a frame of the given length, reserving memory from a pool as it arrives, apart from its first
-    /// `own_bytes`. Cancel safe.
-    async fn next_frame(
-        &mut self,
-        length: usize,
-        pool: &'s MemoryPool,
-        own_bytes: usize,
-    ) -> Result<(Bytes, MemoryReservation<'s>), CloseReason> {
-        let mut reservation = pool.empty_reservation();
-        let mut reading = Duration::ZERO;
-        let mut progress = ProgressWindow::default();
-        loop {
-            let missing = self.frames.missing(length);
-            let arrived = length.saturating_sub(missing);
-            reservation
-                .grow_to((arrived + self.frames.step(length)).saturating_sub(own_bytes))
-                .await;
-            if missing == 0 {
-                break;
-            }
-            let start = Instant::now();
-            let read = self.frames.read_some(&mut self.stream, length);
-            if let Ok(read) = timeout(WINDOW, read).await {
-                read?;
-            }
-            reading += start.elapsed();
-            let is_blocking_others =
-                length > own_bytes && progress.was_slow(reading, arrived) && pool.has_waiters();
-            if is_blocking_others || reading > transfer_timeout(arrived) {
-                return Err(CloseReason::SlowPeer);
-            }
+    async fn shrink_response_memory(&self, memory: Option<&mut ResponseReservation>, bytes: usize) {
+        if memory.is_some_and(|memory| memory.shrink_to(bytes)) {
+            // Any event makes the node check its waiting requests. It may have stopped.
+            let _ = self.context.submit(NodeEvent::Inspect(Box::new(|_| {}))).await;
         }
-        Ok((self.frames.take(length), reservation))
     }
 
     /// Submits the queued request to the node, if it may overlap with those in flight.
@@ -504,7 +484,7 @@ impl<'s> Connection<'s> {
         self.record_client_software(&request);
         let (outcome, completion) = oneshot::channel();
         let hook_outcome = self.intercept_request(&header, &request).await?;
-        let in_node = InFlightRequest {
+        let mut in_node = InFlightRequest {
             version: header.version,
             correlation_id: header.correlation_id,
             class: PipelineClass::of(&request),
@@ -516,6 +496,9 @@ impl<'s> Connection<'s> {
             reservation,
             interception: hook_outcome.interception,
         };
+        // The node limits the memory of such a request while it waits.
+        let is_handed_over = in_node.waits_for_other_clients && !in_node.reservation.is_empty();
+        let (queued, taken) = is_handed_over.then(oneshot::channel).unzip();
         let envelope = RequestEnvelope {
             conn: self.id,
             version: header.version,
@@ -523,6 +506,7 @@ impl<'s> Connection<'s> {
             request,
             size_class,
             reply: outcome,
+            _queued: queued,
         };
         match hook_outcome.rejection {
             Some(rejection) => {
@@ -533,6 +517,11 @@ impl<'s> Connection<'s> {
                 let submitted =
                     self.context.submit(NodeEvent::RequestEnvelope(Box::new(envelope))).await;
                 submitted.map_err(|CombinerClosed| CloseReason::Shutdown)?;
+                if let Some(taken) = taken {
+                    // The sender is only ever dropped.
+                    let _ = taken.await;
+                    in_node.reservation.shrink_to(0);
+                }
             }
         }
         self.in_flight_bytes += in_node.bytes;
@@ -576,20 +565,40 @@ impl<'s> Connection<'s> {
         &mut self,
         version: i16,
         correlation_id: i32,
-        mut response: Response,
+        response: Response,
         regions: OpenRegions,
     ) -> Result<(), CloseReason> {
+        let parts = self.encode(version, correlation_id, response)?;
+        self.write(ResponseSend::new(parts, regions), || false).await
+    }
+
+    fn encode(
+        &mut self,
+        version: i16,
+        correlation_id: i32,
+        mut response: Response,
+    ) -> Result<wire::FrameParts, CloseReason> {
         if let Some(advertised) = &self.listener.advertised {
             advertised.rewrite(&mut response);
         }
         self.out.reserve(RESPONSE_BUFFER_BYTES);
-        let out = wire::encode_response_parts(version, correlation_id, &response, &mut self.out)
-            .map_err(CloseReason::Unencodable)?;
-        drop(response);
-        self.write(ResponseSend::new(out, regions)).await
+        let parts = wire::encode_response_parts(version, correlation_id, &response, &mut self.out);
+        // The buffer would otherwise keep the size of the largest response.
+        if parts
+            .as_ref()
+            .is_ok_and(|it| it.parts.iter().map(Bytes::len).sum::<usize>() > OWN_MEMORY_BYTES)
+        {
+            self.out = BytesMut::new();
+        }
+        parts.map_err(CloseReason::Unencodable)
     }
 
-    async fn write(&mut self, mut out: ResponseSend) -> Result<(), CloseReason> {
+    /// `has_waiters` returns whether another client waits for memory that this connection holds.
+    async fn write(
+        &mut self,
+        mut out: ResponseSend,
+        has_waiters: impl Fn() -> bool,
+    ) -> Result<(), CloseReason> {
         let bytes = out.remaining();
         let start = Instant::now();
         let mut progress = ProgressWindow::default();
@@ -601,7 +610,7 @@ impl<'s> Connection<'s> {
             let elapsed = start.elapsed();
             let transferred = bytes - out.remaining();
             let is_blocking_others = progress.was_slow(elapsed, transferred)
-                && self.context.response_memory.has_waiters();
+                && (has_waiters() || self.context.response_memory.has_waiters());
             if is_blocking_others || elapsed > transfer_timeout(bytes) {
                 return Err(CloseReason::SlowPeer);
             }

@@ -1,0 +1,109 @@
+//! Tests the requests that are large for the broker's memory limit.
+
+use std::net::TcpStream;
+
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchTopic};
+use kacrab_protocol::generated::offset_fetch_request::OffsetFetchRequestTopic;
+use kacrab_protocol::generated::{
+    FetchRequestData, OffsetFetchRequestData, PartitionProduceData, ProduceRequestData,
+    TopicProduceData,
+};
+use verdict_core::batch::{BatchBuilder, Compression, recompressed};
+use verdict_core::in_memory::requests::{creatable_topic, create_topics};
+use verdict_core::wire::{Request, Response, client};
+use verdict_testkit::test_broker::TestBroker;
+
+use crate::support::connection;
+
+const MIB: usize = 1 << 20;
+const MESSAGE_TOO_LARGE: i16 = 10;
+const TOPIC: KafkaString = KafkaString::from_static("t");
+
+/// Starts a broker that keeps requests of up to 8 MiB, with a topic that allows any record.
+fn broker() -> (TestBroker, TcpStream) {
+    let broker = TestBroker::start_with(&[
+        ("verdict.memory.bytes", "67108864"),
+        ("max.decompressed.message.bytes", "8388608"),
+        ("verdict.inflight.bytes", "1048576"),
+        ("verdict.journal.bytes", "1048576"),
+    ]);
+    let mut stream = connection::plain(&broker.bootstrap());
+    let topic = creatable_topic("t", 3, &[("max.message.bytes", "100000000")]);
+    call(&mut stream, 5, &create_topics(vec![topic])).expect("a response");
+    (broker, stream)
+}
+
+fn call(stream: &mut TcpStream, version: i16, request: &Request) -> std::io::Result<Vec<u8>> {
+    connection::round_trip(
+        stream,
+        &client::encode_request(request, version, 0, None).expect("valid"),
+    )
+}
+
+/// Writes a record of each size to a partition of its own, and returns the error codes.
+fn produce(stream: &mut TcpStream, version: i16, codec: Compression, sizes: &[usize]) -> Vec<i16> {
+    let partitions = (0..).zip(sizes).map(|(index, bytes)| {
+        let mut batch = BatchBuilder::new(-1);
+        batch.push(None, Some(&vec![7; *bytes]), &[]);
+        let records =
+            Some(recompressed(&batch.build(), codec, None).expect("valid").bytes().clone());
+        PartitionProduceData::default().with_index(index).with_records(records)
+    });
+    let topic =
+        TopicProduceData::default().with_name(TOPIC).with_partition_data(partitions.collect());
+    let data = ProduceRequestData::default().with_acks(-1).with_timeout_ms(600_000);
+    let request = client::encode_produce(&data.with_topic_data(vec![topic]), version, 0, None);
+    let frame = connection::round_trip(stream, &request.expect("valid")).expect("a response");
+    let (_, response) = client::decode_response(0, version, frame.into()).expect("valid");
+    let Response::Produce(response) = response else { panic!("unexpected response type") };
+    response.responses[0].partition_responses.iter().map(|it| it.error_code).collect()
+}
+
+#[test]
+fn record_that_is_larger_than_the_journal_and_the_pool_is_stored() {
+    let (_broker, mut stream) = broker();
+    for codec in [Compression::None, Compression::Zstd] {
+        assert_eq!(produce(&mut stream, 9, codec, &[7 * MIB, 100]), [0, 0]);
+    }
+}
+
+#[test]
+fn only_the_record_that_exceeds_the_memory_is_rejected() {
+    let (_broker, mut stream) = broker();
+    for (version, codec) in [(7, Compression::None), (9, Compression::None), (9, Compression::Zstd)]
+    {
+        assert_eq!(produce(&mut stream, version, codec, &[9 * MIB, 100]), [MESSAGE_TOO_LARGE, 0]);
+    }
+}
+
+#[test]
+fn request_that_could_never_fit_closes_its_connection() {
+    let (_broker, mut stream) = broker();
+    let request = |partitions: i32| {
+        let topic = OffsetFetchRequestTopic::default().with_name(TOPIC);
+        let topic = topic.with_partition_indexes((0..partitions).collect());
+        Request::OffsetFetch(OffsetFetchRequestData::default().with_topics(Some(vec![topic])))
+    };
+    assert!(call(&mut stream, 5, &request(10_000)).is_ok());
+    assert!(call(&mut stream, 5, &request(20_000)).is_err());
+}
+
+#[test]
+fn waiting_fetches_do_not_keep_a_producer_waiting_for_memory() {
+    let (broker, mut stream) = broker();
+    // Each request is charged more than the pool has.
+    let partitions = (0..1_500).map(|_| FetchPartition::default().with_partition(2));
+    let topic = FetchTopic::default().with_topic(TOPIC).with_partitions(partitions.collect());
+    let fetch = FetchRequestData::default().with_max_wait_ms(i32::MAX).with_min_bytes(i32::MAX);
+    let fetch = Request::Fetch(fetch.with_topics(vec![topic]));
+    let _waiting = [0, 1].map(|_| {
+        let mut stream = connection::plain(&broker.bootstrap());
+        let request = client::encode_request(&fetch, 11, 0, None).expect("valid");
+        std::io::Write::write_all(&mut stream, &request).expect("sent");
+        stream
+    });
+    for _ in 0..5 {
+        assert_eq!(produce(&mut stream, 9, Compression::None, &[2 * MIB]), [0]);
+    }
+}

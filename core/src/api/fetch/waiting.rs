@@ -66,7 +66,7 @@ pub(super) fn begin(broker: &mut ApiBroker, id: RequestId, fetch: &mut DelayedFe
         let part = &fetch.topics[it.topic as usize].partitions[it.position as usize];
         it.bytes = u32::try_from(part.bytes).unwrap_or(u32::MAX);
     }
-    // A follower keeps what the leaders have told it.
+    // A follower keeps the locations that the leaders have returned.
     for topic in fetch.topics.iter_mut().filter(|_| !fetch.may_follow) {
         if topic.partitions.iter().all(|part| part.id.is_ok()) {
             topic.compact_count = core::mem::take(&mut topic.partitions).len();

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use kacrab_protocol::generated::DescribeProducersRequestData;
-use verdict_collections::ChunkMap;
+use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::batch;
 use verdict_core::cluster::{MetadataObserver, PartitionLeader};
 use verdict_core::io::ConnId;
@@ -18,6 +18,9 @@ use crate::env::Env;
 use crate::history::Exemption;
 use crate::oracles::{HarnessCheck, Oracle};
 use crate::requests::{RequestKey, SIDE_TOPIC};
+
+/// The most objects that a broker has in flight, and that can therefore follow a seal.
+const IN_FLIGHT_MAX: u64 = 16;
 
 /// The machine of a broker process. A host runs one process of a broker at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,6 +59,8 @@ pub(super) struct LeaseTracker {
     timeouts_us: ChunkMap<Host, u64>,
     /// Per journal object: its writer, and the earliest time at which that lease can have expired.
     expiries_us: ChunkMap<String, (Host, u64)>,
+    /// The keys of the seals.
+    seals: ChunkSet<String>,
     /// Per host: the time at which it sent the newest of its journal objects that exist.
     renewed_us: ChunkMap<Host, u64>,
     requests: ChunkMap<(ConnId, u32), LedRequest>,
@@ -85,11 +90,14 @@ impl LeaseTracker {
             *renewed_us = sent_us.max(*renewed_us);
             return;
         }
-        let previous = number.parse::<u64>().ok().and_then(|number| number.checked_sub(1));
-        let previous = previous.map(|number| format!("{prefix}/journal/{number:020}"));
-        let Some(&(writer, expiry_us)) = previous.and_then(|key| self.expiries_us.get(&key)) else {
-            return;
-        };
+        let Ok(number) = number.parse::<u64>() else { return };
+        let key_before = |count| format!("{prefix}/journal/{:020}", number.saturating_sub(count));
+        // The journal ends at its first seal, so an object that was in flight then has renewed no lease.
+        let has_ended =
+            self.seals.range(key_before(IN_FLIGHT_MAX)..key.to_owned()).next().is_some();
+        self.seals.insert(key.to_owned());
+        let expiry = self.expiries_us.get(&key_before(1)).filter(|_| !has_ended);
+        let Some(&(writer, expiry_us)) = expiry else { return };
         assert!(
             writer == host || sent_us >= expiry_us,
             "b{} sent the seal {key} at {sent_us} us, but the lease lasts until {expiry_us} us",

@@ -1,4 +1,4 @@
-//! The login with the password of a SASL user. With an authorizer, records, user names and client
+//! Authentication with the password of a SASL user. With an authorizer, records, user names and client
 //! addresses need it.
 
 use std::net::{IpAddr, SocketAddr};

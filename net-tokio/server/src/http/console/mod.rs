@@ -63,7 +63,7 @@ struct PageContext<'a> {
 }
 
 impl PageContext<'_> {
-    /// Renders a text with a user name or a client address, or a link to the login in its place.
+    /// Renders a text with a user name or a client address, or a link to authenticate in its place.
     fn client(&self, text: &str) -> Markup {
         if self.shows_clients {
             html! { bdi { (text) } }

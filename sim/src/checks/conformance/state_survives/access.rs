@@ -151,6 +151,18 @@ pub(super) fn alter_acls(run: &mut Run<'_>) -> CheckResult {
     run.call("CreateAcls", 0, &json!({"creations": creations})).map(drop)
 }
 
+/// Denies a user every operation on every resource.
+pub(super) fn deny_everything(run: &mut Run<'_>, user: &str) -> CheckResult {
+    let resources = [(TOPIC, "*"), (GROUP, "*"), (CLUSTER, CLUSTER_NAME), (TRANSACTION, "*")];
+    let creations = resources.map(|(kind, name)| {
+        let principal = format!("User:{user}");
+        run.model.acls.put(7, json!([kind, name, LITERAL, principal, "*", ALL, DENY]));
+        json!({"resource_type": kind, "resource_name": name, "resource_pattern_type": LITERAL,
+            "principal": principal, "host": "*", "operation": ALL, "permission_type": DENY})
+    });
+    run.call("CreateAcls", 0, &json!({"creations": creations})).map(drop)
+}
+
 fn is_allowed(run: &Run<'_>, kind: i64, name: &str, operation: i64) -> bool {
     let acls = run.model.acls.filter(&|acl| acl[0] == kind && covers(acl, name)).0;
     if acls.is_empty() {

@@ -48,6 +48,15 @@ pub(super) fn metadata(run: &mut Run<'_>) -> CheckResult<Value> {
 
 /// Returns all responses, by API. `timestamp` is looked up in every partition.
 pub(super) fn everything(run: &mut Run<'_>, timestamp: i64) -> CheckResult<Value> {
+    let mut state = all_but_partitions(run)?;
+    for at in run.partitions() {
+        state[format!("{}-{}", at.topic, at.index)] = partition(run, &at, timestamp)?;
+    }
+    Ok(state)
+}
+
+/// Returns the responses about the metadata and from the coordinators, by API.
+pub(super) fn all_but_partitions(run: &mut Run<'_>) -> CheckResult<Value> {
     let mut state = metadata(run)?;
     let requests = [
         ("DescribeTransactions", json!({"transactional_ids": transactions::IDS})),
@@ -71,9 +80,6 @@ pub(super) fn everything(run: &mut Run<'_>, timestamp: i64) -> CheckResult<Value
         "/StreamsGroupDescribe/groups/0/topology/subtopologies/1/state_changelog_topics";
     if let Some(changelogs) = state.pointer_mut(changelogs) {
         remove(changelogs, "partitions");
-    }
-    for at in run.partitions() {
-        state[format!("{}-{}", at.topic, at.index)] = partition(run, &at, timestamp)?;
     }
     Ok(state)
 }

@@ -13,6 +13,7 @@ mod cluster_facts;
 mod compaction;
 mod configs;
 mod deadlines;
+mod denied_requests;
 mod describe;
 mod elements;
 mod fetch_sessions;
@@ -149,9 +150,13 @@ struct SentRequest {
 }
 
 impl SentRequest {
-    fn text(&self) -> String {
+    fn decode(&self) -> Value {
         let (schema, _) = wire::schemas_of(api_named(self.api).key).expect("the API exists");
-        let mut body = self.codec.read(schema.fields, &mut self.body.clone());
+        self.codec.read(schema.fields, &mut self.body.clone())
+    }
+
+    fn text(&self) -> String {
+        let mut body = self.decode();
         json::remove_empty(&mut body);
         format!("{} {body}", self.api)
     }
@@ -183,7 +188,7 @@ struct Model {
 /// Compares one feature of a new broker with a detailed model.
 pub(super) fn feature_model(env: &mut Env) -> CheckResult {
     let mut run = new_run(env)?;
-    let checks: [Step; 19] = [
+    let checks: [Step; 20] = [
         memberships::check_assignment_interval,
         compaction::check,
         compaction::check,
@@ -203,6 +208,7 @@ pub(super) fn feature_model(env: &mut Env) -> CheckResult {
         recreated_topics::check,
         recreated_topics::check,
         cluster_facts::check,
+        denied_requests::check,
     ];
     run.pick(&checks)(&mut run).map_err(|failure| run.explain(failure))
 }
@@ -338,6 +344,10 @@ impl Run<'_> {
         let response = self.send(api, least, body)?;
         check_code(api, &response, 0)?;
         Ok(response)
+    }
+
+    fn send_again(&mut self, request: &SentRequest) -> CheckResult<Value> {
+        self.send_at(request.api, request.codec.version, &request.decode())
     }
 
     fn send_at(&mut self, api: &str, version: i16, body: &Value) -> CheckResult<Value> {

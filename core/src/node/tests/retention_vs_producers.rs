@@ -61,18 +61,29 @@ fn producer_with_an_open_transaction_does_not_expire() {
 
 #[test]
 fn transaction_whose_records_are_deleted_stays_open_without_a_checkpoint() {
-    let mut node = TestNode::open();
+    let mut node = TestNode::open_with(|config| config.segment_bytes_max = 600);
     node.topic("t", 1);
-    let p = node.init("a").unwrap();
+    let p = node.init_for("a", 900_000).unwrap();
     node.write_as(TV2, "a", "t-0", p, 0, 2).unwrap();
-    node = node.crash();
-    node.delete_records("t-0", 2).unwrap();
-    node = node.crash();
-    node.files.remove_all("verdict-checkpoint");
-    node = node.crash();
-    assert_eq!(node.producers("t-0")[0].current_txn_start_offset, 0);
+    let other = node.idempotent();
+    // These checkpoints remove the transaction's batch from the journal.
+    for sequence in 0..12 {
+        node.write("t-0", other, sequence, 1).unwrap();
+        node.pass_ms(61_000);
+    }
+    node.delete_records("t-0", 14).unwrap();
+    node.pass_ms(2_000);
+    assert_eq!(node.files.length("t-0/00000000000000000000.log"), 0);
+    node = node.restart_after(|disk| {
+        disk.remove_all("verdict-checkpoint");
+        disk.remove_all("verdict-checkpoint.copy");
+    });
+    let has_open_transaction = |node: &mut TestNode| {
+        node.producers("t-0").iter().any(|it| it.current_txn_start_offset == 0)
+    };
+    assert!(has_open_transaction(&mut node));
     node.end(TV2.end, "a", p, COMMIT).unwrap();
-    assert_eq!(node.producers("t-0")[0].current_txn_start_offset, -1);
+    assert!(!has_open_transaction(&mut node));
 }
 
 #[test]

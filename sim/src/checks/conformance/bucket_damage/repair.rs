@@ -133,8 +133,15 @@ impl Repaired<'_> {
         damaged: &DamagedObject,
         copies: &ChunkSet<BatchId>,
     ) -> bool {
-        let Some(marker) = batch.marker else { return false };
-        let has_marker = |log: &&WrittenLog| log.values().any(|other| other.marker == Some(marker));
+        let Some(marker @ BatchId::Marker { offset, producer_id }) = batch.marker else {
+            return false;
+        };
+        // A coordinator that has moved may write a marker again.
+        let original = BatchId::Marker { offset: offset - 1, producer_id };
+        let has_marker = |log: &&WrittenLog| {
+            let mut markers = log.values().filter_map(|other| other.marker);
+            markers.any(|it| it == marker || (it == original && !log.contains_key(&offset)))
+        };
         let may_be_of_other_log = self.workload.written.iter().filter(has_marker).count() > 1;
         !damaged.kind.has_segments()
             && batches_in([&damaged.original[..]]).contains(&marker)

@@ -189,9 +189,16 @@ impl ServerConfig {
         if errors.is_empty() { Ok(warnings) } else { Err(errors) }
     }
 
+    /// Returns `verdict.memory.bytes`, or else the memory limit of the process, if it has one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory_limit(&self) -> Option<u64> {
+        self.asked.memory_bytes().or_else(resources::detect_memory_limit)
+    }
+
     /// Gives a node its limits on the state that clients create.
     pub(crate) fn limit_state(&self, node: &mut verdict_core::node::Node, is_clustered: bool) {
-        let memory = self.asked.memory_bytes().or_else(resources::detect_memory_limit);
+        let memory = self.memory_limit();
         // A takeover adds the state of another broker, which no limit can reject, and the checkpoints of a
         // cluster keep an encoded copy.
         let divisor = if is_clustered { 3 } else { 1 };
@@ -204,14 +211,14 @@ impl ServerConfig {
 
     /// Returns the size of the largest request that the broker keeps in memory.
     pub(crate) fn request_bytes_max(&self) -> usize {
-        let memory = self.asked.memory_bytes().or_else(resources::detect_memory_limit);
+        let memory = self.memory_limit();
         usize::try_from(resources::request_bytes_max(&self.broker, memory)).unwrap_or(usize::MAX)
     }
 
     /// Fits the buffer sizes and the number of connections to the memory limit and to the open file
     /// limit of the process. Returns the warnings.
     pub fn apply_resource_limits(&mut self) -> Vec<String> {
-        let memory = self.asked.memory_bytes().or_else(resources::detect_memory_limit);
+        let memory = self.memory_limit();
         let mut warnings = Vec::new();
         if let Some(limit) = memory {
             warnings = resources::divide_memory(&mut self.broker, limit);

@@ -3,7 +3,8 @@
 //! A reservation grows with the bytes that have arrived, so a length prefix alone reserves no
 //! memory. If several connections hold partial reservations and need more than is free, one of them
 //! may exceed the limit. It then completes and releases the memory that the others wait for. A
-//! reservation that is larger than the pool always waits to be that one. Usage never exceeds the pool size plus the largest single reservation.
+//! reservation that is larger than the pool always waits to be that one. Usage never exceeds the pool
+//! size plus the largest single reservation.
 
 use crate::metrics::overload::SharedResource;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! The `verdict serve` subcommand: loads the configuration, opens the data directory and handles
 //! signals.
 
+mod allocator;
 pub(crate) mod clustered;
 pub(crate) mod control;
 
@@ -259,6 +260,9 @@ fn console_address(text: &str) -> Result<String, String> {
 
 /// Fits the configuration to the limits of the process.
 fn apply_resource_limits(config: &mut ServerConfig) {
+    if let Some(limit) = config.memory_limit() {
+        allocator::fit_to(limit);
+    }
     for warning in config.apply_resource_limits() {
         tracing::warn!("{warning}");
     }

@@ -27,7 +27,7 @@ pub(super) const COMPACTED: &str = "compacted";
 
 impl ModelLog {
     pub(super) fn end(&self) -> i64 {
-        self.batches.last().map_or(0, |batch| batch.end())
+        self.batches.last().map_or(0, |batch| batch.end()).max(self.start)
     }
 
     pub(super) fn dir_name(&self) -> String {

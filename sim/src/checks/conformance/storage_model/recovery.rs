@@ -44,12 +44,13 @@ impl StoreHarness<'_> {
             let skipped =
                 || log.batches_from(log.start).take_while(|batch| batch.base() < found.log_start);
             if self.lost_data && skipped().all(|batch| log.supersedes(batch, cleaned_to)) {
-                std::rc::Rc::make_mut(log).start = found.log_start.max(log.start);
+                std::rc::Rc::make_mut(log).start = found.log_start.clamp(log.start, log.end());
             }
             if self.may_be_shortened == Some(*id) {
                 let log = std::rc::Rc::make_mut(log);
                 let count = log.batches.len();
-                log.batches.retain(|batch| batch.base() < found.log_end.max(log.start));
+                // The log start offset may lie inside the first lost batch.
+                log.batches.retain(|batch| batch.end() <= found.log_end.max(log.start));
                 self.env.exempts(Exemption::UndetectableDamage, log.batches.len() < count);
             }
             check_recovered_log(log, found, cleaned_to).map_err(|CheckFailure(what)| {

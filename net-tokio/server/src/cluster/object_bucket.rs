@@ -1,7 +1,5 @@
 //! Sends requests to one object store.
 
-use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,7 +10,6 @@ use object_store::{
     Error, GetOptions, GetRange, GetResultPayload, ObjectStoreExt, PutMode, PutPayload,
 };
 use verdict_core::cluster::{BucketOp, BucketOutcome, ObjectVersion};
-use verdict_transport::runtime::compute;
 
 use super::backends::{OpenFailure, open_store};
 use super::bucket_error::{BucketError, FailureKind, is_absent};
@@ -186,24 +183,22 @@ impl ObjectBucket {
     ) -> object_store::Result<()> {
         let mut options = GetOptions { range: range.map(GetRange::from), ..GetOptions::default() };
         loop {
-            let object = self.backend.store.get_opts(key, options.clone()).await?;
+            let mut object = self.backend.store.get_opts(key, options.clone()).await?;
             let tag = object.meta.e_tag.clone();
             let version =
                 ObjectVersion::new(object.meta.size, tag.as_deref().unwrap_or("").as_bytes());
-            let GetResultPayload::File(file, _) = object.payload else {
+            if matches!(object.payload, GetResultPayload::Stream(_)) {
                 let mut chunks = object.into_stream();
                 while let Some(chunk) = chunks.try_next().await? {
                     progress(Progress::Data(version, chunk));
                 }
                 return Ok(());
-            };
+            }
             // The stream of a file would switch threads for every 8 KiB.
             let end = object.range.end;
             let rest = end.min(object.range.start + FILE_READ_BYTES)..end;
-            let bytes = read_file(file, object.range.start..rest.start).await;
-            let bytes = bytes
-                .map_err(|it| Error::Generic { store: "LocalFileSystem", source: it.into() })?;
-            progress(Progress::Data(version, bytes));
+            object.range.end = rest.start;
+            progress(Progress::Data(version, read_bytes(object).await?));
             if rest.is_empty() {
                 return Ok(());
             }
@@ -220,10 +215,20 @@ impl ObjectBucket {
     }
 }
 
-/// Reads a part of a file into a buffer from the calling thread. The allocator gives a freed buffer back to
-/// the thread that allocated it, so each thread of the blocking pool would keep megabytes.
-async fn read_file(file: File, range: std::ops::Range<u64>) -> std::io::Result<Bytes> {
-    let mut buffer = vec![0; (range.end - range.start) as usize];
-    let read = move || file.read_exact_at(&mut buffer, range.start).map(|()| buffer.into());
-    compute(read).await.unwrap_or_else(|| Err(std::io::ErrorKind::Interrupted.into()))
+/// Like `GetResult::bytes`, but allocates the buffer for a file on the calling thread. The allocator gives a
+/// freed buffer back to the thread that allocated it, so each thread of the blocking pool would keep megabytes.
+async fn read_bytes(object: object_store::GetResult) -> object_store::Result<Bytes> {
+    #[cfg(not(madsim))]
+    if let GetResultPayload::File(file, _) = object.payload {
+        use std::os::unix::fs::FileExt;
+
+        let position = object.range.start;
+        let mut buffer = vec![0; (object.range.end - position) as usize];
+        let read = move || file.read_exact_at(&mut buffer, position).map(|()| buffer.into());
+        let result = verdict_transport::runtime::compute(read).await;
+        return result
+            .unwrap_or_else(|| Err(std::io::ErrorKind::Interrupted.into()))
+            .map_err(|error| Error::Generic { store: "LocalFileSystem", source: error.into() });
+    }
+    object.bytes().await
 }

@@ -457,7 +457,11 @@ impl<'s> Connection<'s> {
         self.submit_queued().await
     }
 
-    async fn shrink_response_memory(&self, memory: Option<&mut ResponseReservation>, bytes: usize) {
+    async fn shrink_response_memory(
+        &mut self,
+        memory: Option<&mut ResponseReservation>,
+        bytes: usize,
+    ) {
         if memory.is_some_and(|memory| memory.shrink_to(bytes)) {
             // Any event makes the node check its waiting requests. It may have stopped.
             let _ = self.context.submit(NodeEvent::Inspect(Box::new(|_| {}))).await;

@@ -16,6 +16,9 @@ pub(crate) struct MemoryPool {
     bytes: Semaphore,
     /// Allows one reservation at a time to exceed the limit.
     overdraft: Semaphore,
+    /// Lets one empty reservation at a time wait for `bytes`. A request that has some memory would otherwise
+    /// wait for the rest behind all new ones, which can only start when it has finished.
+    admission: Semaphore,
     total: usize,
     resource: Arc<SharedResource>,
 }
@@ -26,7 +29,7 @@ impl MemoryPool {
         let total = total.clamp(1, Semaphore::MAX_PERMITS);
         let bytes = Semaphore::new(total);
         let overdraft = Semaphore::new(1);
-        Self { bytes, overdraft, total, resource }
+        Self { bytes, overdraft, admission: Semaphore::new(1), total, resource }
     }
 
     /// Returns whether a reservation is waiting for memory.
@@ -69,6 +72,8 @@ impl<'b> MemoryReservation<'b> {
             return self.overdraw(beyond);
         }
         let _waiter = self.pool.resource.wait();
+        let _admitted =
+            if have == 0 && fits { Some(self.pool.admission.acquire().await) } else { None };
         tokio::select! {
             biased;
             drawn = self.pool.bytes.acquire_many(more), if fits => {
@@ -172,5 +177,20 @@ mod tests {
         assert!(!is_ready(two.grow_to(100)));
         one.shrink_to(10);
         assert!(is_ready(two.grow_to(100)));
+    }
+
+    #[test]
+    fn reservation_grows_before_most_new_ones_start() {
+        let pool = MemoryPool::new(100, SharedResource::new("", ""));
+        let [mut beyond, mut done, mut started] = [(); 3].map(|()| pool.empty_reservation());
+        assert!(is_ready(beyond.grow_to(200)));
+        assert!(is_ready(done.grow_to(50)) && is_ready(started.grow_to(50)));
+        let [mut first, mut second] = [(); 2].map(|()| pool.empty_reservation());
+        let mut first = pin!(first.grow_to(40));
+        let mut second = pin!(second.grow_to(40));
+        let mut growth = pin!(started.grow_to(60));
+        assert!(!poll(first.as_mut()) && !poll(second.as_mut()) && !poll(growth.as_mut()));
+        drop(done);
+        assert!(poll(growth));
     }
 }

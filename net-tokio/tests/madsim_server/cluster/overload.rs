@@ -107,7 +107,7 @@ async fn write_burst() -> HistoryRecorder {
     }
     assert_steady_commits(&cluster, 2).await;
     assert_eq!(leaders(&cluster).await, before);
-    assert!(written.load(Relaxed) > 1_000, "only {written:?} batches were written");
+    assert!(written.load(Relaxed) > 2_000, "only {written:?} batches were written");
     writers.iter().for_each(|writer| writer.abort());
     finish(cluster).await
 }

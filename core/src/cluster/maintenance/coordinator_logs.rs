@@ -25,7 +25,7 @@ pub(super) fn read_history(
     inspection: &Inspection,
     salvage: &Salvage,
 ) -> Result<TxnHistory, MaintenanceError> {
-    let mut history = TxnHistory::default();
+    let mut history = salvage.decisions.clone();
     for (current, log) in &inspection.logs {
         let id = current.partition;
         if inspection.name(id).topic.as_str() != TRANSACTION_STATE_TOPIC {

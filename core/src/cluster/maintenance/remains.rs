@@ -24,7 +24,8 @@ use crate::cluster::logs::image::{BucketLogImage, BucketLogImages};
 use crate::cluster::logs::{checkpoint_layers, handover_object, shared_object};
 use crate::cluster::{BucketOp, Incarnation, Leadership};
 use crate::codec::RecordReader;
-use crate::types::{Offset, PartitionId, TopicId};
+use crate::txn::history::TxnHistory;
+use crate::types::{Offset, PartitionId, TRANSACTION_STATE_TOPIC, TopicId};
 
 /// The position of the kind in an envelope.
 const KIND_POSITION: usize = 4;
@@ -59,6 +60,8 @@ pub(super) struct Remains {
     /// The objects with a single flipped bit, as they were written.
     pub(super) originals: ChunkMap<String, Bytes>,
     pub(super) exact: Vec<ExactEntries>,
+    /// The decisions in all copies of the coordinators' batches, whether or not their logs are damaged.
+    pub(super) decisions: TxnHistory,
     /// The keys of the corrupt objects.
     pub(super) corrupt: Vec<String>,
     /// The keys of the checkpoints, layers and handover objects of each incarnation.
@@ -92,6 +95,7 @@ struct Search<'a, 'b, 'c> {
     bucket: &'a mut BucketAccess<'b, 'c>,
     inspection: &'a Inspection,
     topics: &'a ChunkSet<TopicId>,
+    transaction_logs: &'a ChunkSet<PartitionId>,
     incarnation: Incarnation,
     remains: &'a mut Remains,
 }
@@ -109,6 +113,9 @@ impl Remains {
             return Ok(remains);
         }
         let topics = inspection.logs.keys().map(|it| it.partition.topic_id).collect();
+        let logs = inspection.logs.keys().map(|it| it.partition);
+        let transaction_logs =
+            logs.filter(|id| inspection.name(*id).topic.as_str() == TRANSACTION_STATE_TOPIC).collect();
         let mut owned: ChunkMap<Incarnation, ChunkSet<SharedObjectId>> = ChunkMap::new();
         for id in bucket.list(keys::SHARED)?.iter().filter_map(|key| SharedObjectId::parse(key)) {
             owned.entry(id.owner).or_default().insert(id);
@@ -122,9 +129,15 @@ impl Remains {
             if let Some(end) = inspection.state.journal_end(incarnation)
                 && !inspection.interrupted.contains(&incarnation)
             {
-                let topics = &topics;
-                Search { bucket, inspection, topics, incarnation, remains: &mut remains }
-                    .run(end, &shared)?;
+                let mut search = Search {
+                    bucket,
+                    inspection,
+                    topics: &topics,
+                    transaction_logs: &transaction_logs,
+                    incarnation,
+                    remains: &mut remains,
+                };
+                search.run(end, &shared)?;
             }
         }
         Ok(remains)
@@ -355,15 +368,17 @@ impl Search<'_, '_, '_> {
             return None;
         };
         for found in scan.batches {
-            let Some(copies) = self.remains.copies.get_mut(&found.leadership.partition) else {
-                continue;
-            };
             let offset = found.batch.base_offset();
             // The records of a producer are never corrected. Heavier damage to a batch of 1 MB has the
             // checksum of a flipped bit in 1 of 500 cases, and the batch's CRC would then agree too.
             let has_flip = object.flipped_at.is_some_and(|at| found.checksummed.contains(&at));
             // A leader takes over only the committed batches of earlier ones.
             let is_inherited = found.batch.header().partition_leader_epoch < found.leadership.epoch;
+            let id = found.leadership.partition;
+            if !has_flip && (is_committed || is_inherited) && self.transaction_logs.contains(&id) {
+                self.remains.decisions.add_old_copy(&found.batch);
+            }
+            let Some(copies) = self.remains.copies.get_mut(&id) else { continue };
             if has_flip && !found.batch.header().is_control() {
                 copies.corrupt.insert(offset);
             } else if is_committed || is_inherited {

@@ -18,6 +18,7 @@ use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::brokers_and_leaders::JournalSpan;
 use crate::cluster::metadata::entry::FORMAT_3;
 use crate::cluster::{BucketOp, BucketOutcome, Leadership, keys};
+use crate::txn::history::TxnHistory;
 use crate::types::PartitionId;
 
 /// Everything that remains of a damaged log.
@@ -67,6 +68,8 @@ pub(super) struct Salvage {
     pub(super) logs: ChunkMap<Leadership, SalvagedLog>,
     /// The keys of the corrupt objects, and of those with entries that could be used only in part.
     pub(super) incomplete_objects: Vec<String>,
+    /// The decisions in old copies of the coordinators' batches.
+    pub(super) decisions: TxnHistory,
 }
 
 impl Salvage {
@@ -94,7 +97,7 @@ impl Salvage {
                 }
             }
         }
-        let mut salvage = Self { logs: ChunkMap::new(), incomplete_objects: remains.corrupt };
+        let mut salvage = Self { logs: ChunkMap::new(), incomplete_objects: remains.corrupt, decisions: remains.decisions };
         for (current, log) in logs {
             let id = current.partition;
             if log.is_checkpoint_lost {

@@ -126,6 +126,15 @@ impl TxnHistory {
         }
     }
 
+    /// Adds an old copy of a batch, which compaction may have removed from its log. Only a decision that
+    /// ended an epoch is taken from it, because that holds whatever was logged before or after.
+    pub fn add_old_copy(&mut self, batch: &impl RecordSource) {
+        let values = records(batch).filter_map(|record| record.ok()?.value);
+        for metadata in values.filter_map(|value| decode_value(&value).ok()) {
+            self.add_bumping_decision(&metadata);
+        }
+    }
+
     /// Notes that the current log may lack records at this point.
     pub fn add_gap(&mut self) {
         self.complete_so_far = ChunkSet::new();
@@ -144,25 +153,23 @@ impl TxnHistory {
         if state == TxnState::Empty || (state == TxnState::Ongoing && is_bumping) {
             self.complete_so_far.insert(producer);
         }
-        let decision = match state {
-            TxnState::PrepareCommit | TxnState::CompleteCommit => TxnDecision::Commit,
-            TxnState::PrepareAbort | TxnState::CompleteAbort => TxnDecision::Abort,
-            TxnState::Ongoing | TxnState::Empty | TxnState::Dead | TxnState::PrepareEpochFence => {
-                return;
-            }
-        };
-        if is_bumping {
-            self.bumped.insert((producer_id, producer_epoch.saturating_sub(1)), decision);
-        }
-        if !state.is_prepared() {
-            return;
-        }
+        self.add_bumping_decision(metadata);
+        let Some(decision) = decision_of(state).filter(|_| state.is_prepared()) else { return };
         for partition in metadata.partitions.iter().cloned() {
             let counts = self.decided.entry(partition).or_default().entry(producer).or_default();
             match decision {
                 TxnDecision::Commit => counts.commits += 1,
                 TxnDecision::Abort => counts.aborts += u64::from(!is_bumping),
             }
+        }
+    }
+
+    fn add_bumping_decision(&mut self, metadata: &TransactionMetadata) {
+        if metadata.client_version == TV2
+            && let Some(decision) = decision_of(metadata.state)
+        {
+            let producer = (metadata.producer_id, metadata.producer_epoch.saturating_sub(1));
+            self.bumped.insert(producer, decision);
         }
     }
 
@@ -248,5 +255,13 @@ impl TxnHistory {
             }
         }
         producers
+    }
+}
+
+const fn decision_of(state: TxnState) -> Option<TxnDecision> {
+    match state {
+        TxnState::PrepareCommit | TxnState::CompleteCommit => Some(TxnDecision::Commit),
+        TxnState::PrepareAbort | TxnState::CompleteAbort => Some(TxnDecision::Abort),
+        TxnState::Ongoing | TxnState::Empty | TxnState::Dead | TxnState::PrepareEpochFence => None,
     }
 }

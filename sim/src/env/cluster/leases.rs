@@ -95,7 +95,10 @@ impl LeaseTracker {
         // The journal ends at its first seal, so an object that was in flight then has renewed no lease.
         let has_ended =
             self.seals.range(key_before(IN_FLIGHT_MAX)..key.to_owned()).next().is_some();
-        self.seals.insert(key.to_owned());
+        // A late seal in place of a deleted object ends nothing.
+        if !self.expiries_us.contains_key(key) {
+            self.seals.insert(key.to_owned());
+        }
         let expiry = self.expiries_us.get(&key_before(1)).filter(|_| !has_ended);
         let Some(&(writer, expiry_us)) = expiry else { return };
         assert!(

@@ -424,6 +424,37 @@ fn committed_records_stay_visible_when_their_marker_is_lost() {
 }
 
 #[test]
+fn commit_that_only_an_old_journal_still_has_keeps_its_records_visible() {
+    let mut cluster = TestCluster::with(&[1, 2], |config| {
+        config.log_cleaner_backoff_ms = 1_000;
+    });
+    cluster.create(2, &[]);
+    let producer = cluster.init("a");
+    let coordinator = cluster.coordinator("a");
+    let mut partitions = ["t-0", "t-1"];
+    partitions.sort_by_key(|it| cluster.leader(it) == coordinator);
+    let damaged = partitions[0];
+    cluster.produce_record(damaged, 0, 1);
+    cluster.write(damaged, Some("a"), producer, 0).unwrap();
+    let lost = cluster.journal_record(damaged);
+    ended(cluster.call(coordinator, TV2.end, end("a", producer, COMMIT))).unwrap();
+    cluster.pass_ms(50);
+    let journal = cluster.keys("/journal/").into_iter();
+    let journal = Vec::from_iter(journal.map(|key| (cluster.bucket.objects[&key].clone(), key)));
+    // Only the coordinator's broker compacts and writes checkpoints.
+    (0..1_000).for_each(|_| _ = cluster.init("a"));
+    cluster.pass_ms(3_000);
+    cluster.brokers.remove(&(3 - coordinator));
+    cluster.remove(&lost);
+    cluster.pass_ms(60_000);
+    cluster.stop(coordinator);
+    let old = journal.into_iter().filter(|(_, key)| *key != lost);
+    cluster.bucket.objects.extend(old.map(|(bytes, key)| (key, bytes)));
+    cluster.repair_and_start();
+    assert_eq!(cluster.read(damaged, 0), [0, 1]);
+}
+
+#[test]
 fn aborted_records_stay_hidden_between_committed_transactions() {
     for flavour in [TV2, CLASSIC] {
         assert_eq!(visible_without_second_marker(flavour, &[COMMIT, ABORT]), [0, 1, 5]);

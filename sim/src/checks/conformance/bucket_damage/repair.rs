@@ -149,7 +149,7 @@ impl Repaired<'_> {
     }
 
     /// Returns whether a lost batch before a record's marker may have been an ABORT marker, because
-    /// compaction has removed the commit from the coordinator's log.
+    /// no object has the coordinator's record of the commit any more.
     fn may_have_aborted(
         &self,
         partition: usize,
@@ -167,9 +167,7 @@ impl Repaired<'_> {
             [&id.to_be_bytes()[..], &(epoch + 1).to_be_bytes(), &TIMEOUT_MS.to_be_bytes()].concat();
         let is_commit =
             |it: &[u8]| it.starts_with(&head) && COMMIT_STATES.contains(&it[head.len()]);
-        // The last broker has moved the coordinator's log out of the earlier journals.
-        let objects = self.before.objects.iter().filter(|(key, _)| !key.contains("/journal/"));
-        let mut objects = objects.map(|(_, object)| object);
+        let mut objects = self.before.objects.values();
         let is_between = |id: &BatchId| matches!(id, BatchId::Marker { offset: at, .. } if (offset..end).contains(at));
         let markers = log.values().filter_map(|batch| batch.marker).filter(is_between);
         let mut between = log.range(offset..end).map(|(_, batch)| batch.id).chain(markers);

@@ -204,6 +204,14 @@ impl DelayedRequest {
             _ => 0,
         }
     }
+
+    /// Returns the memory of the stored state in the incomplete response.
+    pub(super) const fn description_bytes(&self) -> usize {
+        match self {
+            Self::ShareOffsets(request) => request.state_bytes,
+            _ => 0,
+        }
+    }
 }
 
 /// The result of a handler that uses one coordinator.

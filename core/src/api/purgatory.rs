@@ -65,6 +65,8 @@ pub(crate) struct Purgatory {
     pub(super) metadata_waiters: Vec<MetadataWaiter>,
     /// The sum of [`DelayedRequest::memory_bytes`].
     pub(super) memory_bytes: usize,
+    /// The sum of [`DelayedRequest::description_bytes`].
+    pub(super) description_bytes: usize,
 }
 
 impl Purgatory {
@@ -72,6 +74,7 @@ impl Purgatory {
     pub(super) fn insert(&mut self, context: RequestContext, delayed: DelayedRequest) {
         self.connections.insert((context.conn, context.id));
         self.memory_bytes += delayed.memory_bytes();
+        self.description_bytes += delayed.description_bytes();
         let slot = self.free_slots.pop().unwrap_or(self.slots.len());
         if slot == self.slots.len() {
             self.slots.push(None);
@@ -89,6 +92,7 @@ impl Purgatory {
         let (context, delayed) = self.slots[slot].as_ref().expect("the slot is in use");
         self.connections.remove(&(context.conn, id));
         self.memory_bytes -= delayed.memory_bytes();
+        self.description_bytes -= delayed.description_bytes();
         if self.requests.is_empty() && self.slots.len() > SPARE_SLOTS_MAX {
             self.free_slots = Vec::new();
             return core::mem::take(&mut self.slots).swap_remove(slot);
@@ -175,6 +179,7 @@ impl Purgatory {
         work.add("requests waiting for verification", self.verifications.len());
         work.add("transactional ids with requests waiting to retry", self.concurrent.len());
         work.add("bytes reserved by fetches", self.memory_bytes);
+        work.add("bytes of incomplete descriptions", self.description_bytes);
         work.add("bytes of large waiting fetches", self.large_fetches.bytes);
         work.add("requests of a replica to leaders", self.leader_calls.len());
         work.add("fetch watchers", self.watchers.len());

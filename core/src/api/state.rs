@@ -267,6 +267,10 @@ impl ApiState {
         if latest.context.id == id { Some(latest) } else { self.metered.get(&id) }
     }
 
+    pub(crate) const fn description_memory_bytes(&self) -> usize {
+        self.purgatory.description_bytes
+    }
+
     pub(crate) const fn fetch_memory_bytes(&self) -> usize {
         self.purgatory.memory_bytes
     }

@@ -114,9 +114,26 @@ impl<A> Broker<A> {
         }
     }
 
+    /// Logs a warning if the batch size limit of a topic, or else of the broker, exceeds the memory.
+    pub(super) fn warn_of_batch_limit(&self, topic: Option<&TopicName>, bytes: i32) {
+        if u64::from(bytes.unsigned_abs()) > self.request_bytes_max {
+            tracing::warn!(
+                topic = topic.map(TopicName::as_str),
+                bytes,
+                bytes_max = self.request_bytes_max,
+                "the configured batch size is too large for the memory limit, so larger records get \
+                 MESSAGE_TOO_LARGE; raise verdict.memory.bytes"
+            );
+        }
+    }
+
     /// Applies changed dynamic broker configs to the broker and to its topics.
     pub(super) fn broker_configs_changed(&mut self) {
+        let former_bytes = self.config.message_max_bytes;
         self.apply_dynamic_configs();
+        if self.config.message_max_bytes != former_bytes {
+            self.warn_of_batch_limit(None, self.config.message_max_bytes);
+        }
         let names: Vec<TopicName> = self.meta.topics().map(|topic| topic.name.clone()).collect();
         for name in names {
             self.topic_config_changed(&name);

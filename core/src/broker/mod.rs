@@ -90,6 +90,8 @@ pub(crate) struct Broker<A> {
     /// Whether a change to configs or partition counts is being written.
     change_in_flight: bool,
     pub(crate) state_limits: [StateLimit; StateKind::ALL.len()],
+    /// The size of the largest request that the driver keeps in memory.
+    pub(crate) request_bytes_max: u64,
     /// A cap on the items in one step of any sweep.
     pub(crate) step_items_max: usize,
     pub(crate) now: Now,
@@ -173,6 +175,7 @@ impl<A> Broker<A> {
             reserved_producer_ids: 0..0,
             change_in_flight: false,
             state_limits: Default::default(),
+            request_bytes_max: u64::MAX,
             step_items_max: usize::MAX,
             static_config: config.clone(),
             config,

@@ -127,6 +127,13 @@ impl<A> Broker<A> {
         internal |= broker || topics.iter().any(TopicName::is_internal);
         for name in topics {
             self.topic_config_changed(&name);
+            if self
+                .meta
+                .topic(name.as_str())
+                .is_some_and(|it| it.configs.contains_key("max.message.bytes"))
+            {
+                self.warn_of_batch_limit(Some(&name), self.log_config(&name).max_message_bytes);
+            }
         }
         if internal {
             self.internal_topics_changed();

@@ -130,6 +130,12 @@ impl Node {
         self.broker.store.set_index_limit(bytes);
     }
 
+    /// Logs a warning when a dynamic config allows larger batches than the driver keeps in memory.
+    #[doc(hidden)]
+    pub const fn set_request_limit(&mut self, bytes: u64) {
+        self.broker.request_bytes_max = bytes;
+    }
+
     /// Makes each step of a sweep visit at most this many items, so that a simulation with little
     /// state handles requests between the steps.
     #[doc(hidden)]
@@ -332,6 +338,15 @@ impl<'a> NodeView<'a> {
     #[must_use]
     pub const fn fetch_memory_bytes(&self) -> usize {
         self.broker.api.fetch_memory_bytes()
+    }
+
+    /// Returns the memory of the responses that describe stored state and are not complete or not safe to
+    /// send yet, in bytes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn description_memory_bytes(&self) -> usize {
+        self.broker.api.description_memory_bytes()
+            + self.cluster.map_or(0, ClusterRuntime::description_memory_bytes)
     }
 
     /// Returns the effective configs of a topic. Empty if the topic does not exist.

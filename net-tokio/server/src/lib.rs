@@ -42,3 +42,6 @@ pub mod platform;
 pub mod server;
 pub(crate) mod shutdown;
 pub mod storage;
+
+#[cfg(not(madsim))]
+pub use self::network::connection::fuzz_oversized_produce;

@@ -288,7 +288,9 @@ impl NodeDriver {
     /// Like [`Self::admit_fetches`], for the requests that describe stored state.
     fn admit_descriptions(&mut self) -> bool {
         let mut any = false;
-        while let Some((envelope, _)) = self.descriptions.pop(0)
+        while !self.descriptions.is_empty()
+            && let Some((envelope, _)) =
+                self.descriptions.pop(self.node.view().description_memory_bytes())
             && !self.is_over()
         {
             let input = self.register_request(*envelope);

@@ -23,7 +23,7 @@ pub(super) mod partition_state;
 mod redirect;
 mod response;
 pub(super) mod sessions;
-mod waiting;
+pub(super) mod waiting;
 
 use alloc::vec::Vec;
 use core::borrow::Borrow;

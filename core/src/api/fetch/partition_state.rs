@@ -52,7 +52,7 @@ pub(in crate::api) struct LargeFetches {
 }
 
 impl LargeFetches {
-    pub(super) fn remove(&mut self, id: RequestId) {
+    pub(in crate::api) fn remove(&mut self, id: RequestId) {
         if self.bytes > 0 {
             self.bytes -= self.by_age.remove(&id).unwrap_or(0);
         }

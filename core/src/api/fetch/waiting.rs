@@ -3,7 +3,7 @@
 //! The result of a partition is several times as large as its request, and the next evaluation computes it
 //! again. A waiting topic is therefore *compact*: it has only a [`WatchedPartition`] for each partition.
 //!
-//! The large fetches share a limit. If they exceed it, the oldest ones get their response early, so that
+//! The large fetches, and those of share groups, have one limit. If they exceed it, the oldest ones get their response early, so that
 //! no request waits for their memory.
 
 use alloc::vec::Vec;
@@ -72,7 +72,11 @@ pub(super) fn begin(broker: &mut ApiBroker, id: RequestId, fetch: &mut DelayedFe
             topic.compact_count = core::mem::take(&mut topic.partitions).len();
         }
     }
-    let bytes = memory_bytes(fetch);
+    reserve(broker, id, memory_bytes(fetch));
+}
+
+/// Counts the memory of a Fetch or a ShareFetch that begins to wait.
+pub(in crate::api) fn reserve(broker: &mut ApiBroker, id: RequestId, bytes: usize) {
     if bytes > SMALL_FETCH_BYTES {
         make_room(broker, bytes);
         let large = &mut broker.api.purgatory.large_fetches;
@@ -89,11 +93,18 @@ fn make_room(broker: &mut ApiBroker, bytes: usize) {
         && let Some((&oldest, _)) = purgatory.large_fetches.by_age.first_key_value()
     {
         purgatory.large_fetches.remove(oldest);
-        let Some(DelayedRequest::Fetch(fetch)) = purgatory.get_mut(oldest) else {
-            unreachable!("a large fetch is in the purgatory");
-        };
-        fetch.min_bytes = 0;
-        purgatory.woken.insert(oldest);
+        match purgatory.get_mut(oldest) {
+            Some(DelayedRequest::Fetch(fetch)) => {
+                fetch.min_bytes = 0;
+                purgatory.woken.insert(oldest);
+            }
+            Some(DelayedRequest::Share(request)) => {
+                let deadline = request.end_wait(broker.now.at);
+                broker.timers.cancel(deadline, BrokerTimer::Deadline(oldest));
+                broker.timers.set(broker.now.at, BrokerTimer::Deadline(oldest));
+            }
+            _ => unreachable!("a large fetch is in the purgatory"),
+        }
     }
 }
 

@@ -48,6 +48,12 @@ impl DelayedShareRequest {
             bytes: 0,
         }
     }
+
+    /// Moves the deadline of a waiting fetch to `now`, and returns the former one.
+    pub(in crate::api) const fn end_wait(&mut self, now: Timestamp) -> Timestamp {
+        let fetch = self.fetch.as_mut().expect("the request waits for records");
+        core::mem::replace(&mut fetch.deadline, now)
+    }
 }
 
 /// The part of a ShareFetch request that acquires records.
@@ -82,6 +88,8 @@ impl FetchProgress {
 pub(crate) struct DelayedShareOffsets {
     pub(super) response: Response,
     pub(super) pending: usize,
+    /// The memory of the stored state that the response describes.
+    pub(crate) state_bytes: usize,
 }
 
 /// A request whose partitions are being processed.

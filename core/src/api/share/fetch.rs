@@ -18,6 +18,7 @@ use super::response::{check_partition, respond_or_wait};
 use super::sessions::{self, CLOSE, OPEN, PARTITIONS_MAX};
 use crate::api::context::RequestContext;
 use crate::api::delayed_request_state::DelayedRequest;
+use crate::api::fetch::waiting;
 use crate::api::purgatory::ReadTarget;
 use crate::api::state::ApiBroker;
 use crate::batch::{self, BatchHeader};
@@ -35,6 +36,8 @@ use crate::wire::FetchResponse;
 const RECORD_LIMIT_MODE: i8 = 1;
 /// The size by which a read exceeds the estimate for its records, so that it rarely returns too few.
 const READ_SLACK_BYTES: u64 = 32 << 10;
+/// The memory of a partition in a waiting fetch, with its outcome and its entry in the purgatory's index.
+const WAITING_PARTITION_BYTES: usize = 256;
 
 pub(in crate::api) fn acknowledge(
     broker: &mut ApiBroker,
@@ -73,11 +76,13 @@ pub(in crate::api) fn fetch(
         return Err(ErrorCode::UnknownServerError);
     }
     let mut request = DelayedShareRequest::new(key, true);
-    let partitions = match sessions::advance(broker, &context, &request.session, epoch) {
-        Ok(()) => update_session(broker, &mut request, data)?,
+    let advanced = sessions::advance(broker, &context, &request.session, epoch);
+    let partitions = match advanced.and_then(|()| update_session(broker, &mut request, data)) {
+        Ok(partitions) => partitions,
         // The response waits, so that the client does not retry at once.
         Err(code @ ErrorCode::ShareSessionLimitReached) => {
             request.error = Some(code);
+            request.outcomes.clear();
             Vec::new()
         }
         Err(code) => return Err(code),
@@ -141,12 +146,17 @@ fn update_session(
     }
     session.partitions.retain(|partition| !forgotten.contains(partition));
     let mut partitions: Vec<_> = session.partitions.iter().copied().collect();
+    let epoch = session.epoch;
     if partitions.len() > PARTITIONS_MAX {
         sessions::close(broker, key);
         return Err(ErrorCode::InvalidRequest);
     }
+    if !request.outcomes.is_empty() && sessions::exceeds_memory(broker, partitions.len()) {
+        sessions::close(broker, key);
+        return Err(ErrorCode::ShareSessionLimitReached);
+    }
     // Each request starts at another partition, so that a busy one cannot starve the others.
-    let first = (session.epoch - 1).unsigned_abs() as usize % partitions.len().max(1);
+    let first = (epoch - 1).unsigned_abs() as usize % partitions.len().max(1);
     partitions.rotate_left(first);
     for partition in forgotten {
         sessions::forget(broker, key, partition);
@@ -476,6 +486,7 @@ fn watch(broker: &mut ApiBroker, id: RequestId, fetch: &mut FetchProgress) {
             broker.api.purgatory.watch(*partition, id);
         }
         broker.timers.set(fetch.deadline, BrokerTimer::Deadline(id));
+        waiting::reserve(broker, id, fetch.partitions.len() * WAITING_PARTITION_BYTES);
     }
 }
 
@@ -485,6 +496,7 @@ fn unwatch(broker: &mut ApiBroker, id: RequestId, fetch: &FetchProgress) {
             broker.api.purgatory.unwatch(*partition, id);
         }
         broker.timers.cancel(fetch.deadline, BrokerTimer::Deadline(id));
+        broker.api.purgatory.large_fetches.remove(id);
     }
 }
 

@@ -61,7 +61,8 @@ fn respond_or_wait(
     if pending == 0 {
         return broker.respond(context.id, response);
     }
-    let delayed = DelayedShareOffsets { response, pending };
+    let state_bytes = response.state_memory_bytes(context.version);
+    let delayed = DelayedShareOffsets { response, pending, state_bytes };
     broker.api.purgatory.insert(context, DelayedRequest::ShareOffsets(delayed.into()));
 }
 

@@ -22,6 +22,9 @@ pub(super) const CLOSE: i32 = -1;
 
 /// The maximum number of partitions in a session, including those that do not exist.
 pub(super) const PARTITIONS_MAX: usize = 100_000;
+/// The number of partitions up to which a session counts as part of its connection.
+const SMALL_SESSION_PARTITIONS: usize = 128;
+const PARTITION_BYTES: usize = 64;
 
 impl SessionKey {
     pub(super) fn new(
@@ -76,6 +79,16 @@ pub(super) fn advance(
         forget(broker, key, partition);
     }
     Ok(())
+}
+
+/// Returns whether a session that has grown to this many partitions takes the large ones above their limit.
+pub(super) fn exceeds_memory(broker: &ApiBroker, partitions: usize) -> bool {
+    if partitions <= SMALL_SESSION_PARTITIONS {
+        return false;
+    }
+    let sizes = broker.api.share.sessions.values().map(|session| session.partitions.len());
+    let total: usize = sizes.filter(|size| *size > SMALL_SESSION_PARTITIONS).sum();
+    (total * PARTITION_BYTES) as u64 > broker.config.verdict_inflight_bytes.saturating_mul(2)
 }
 
 /// Handles the removal of a partition from a session. The member keeps the records that it has acquired.

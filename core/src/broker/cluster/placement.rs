@@ -38,8 +38,8 @@ pub(in crate::broker) struct Placement {
     /// The racks of the live brokers that have one.
     racks: ChunkMap<NodeId, String>,
     candidates: Candidates,
-    /// The replicas of the topics that clients have asked for. With racks, choosing them visits every
-    /// broker for each partition.
+    /// The replicas of the topics that clients have asked for, if the brokers have racks. Choosing them
+    /// then visits every broker for each partition.
     cached_replicas: ChunkMap<TopicId, TopicReplicas>,
 }
 
@@ -326,7 +326,7 @@ impl<A> Broker<A> {
         let cached = self.cluster.placement.cached_replicas.get(&id);
         let is_current = cached
             .is_some_and(|it| it.replication_factor == count && it.partitions.len() == partitions);
-        if count > 1 && !is_current {
+        if count > 1 && !is_current && self.placement().has_racks() {
             let chosen = self.placement().choose_topic_replicas(id, partitions, count);
             self.cluster.placement.cached_replicas.insert(id, chosen);
         }

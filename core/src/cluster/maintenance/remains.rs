@@ -114,8 +114,9 @@ impl Remains {
         }
         let topics = inspection.logs.keys().map(|it| it.partition.topic_id).collect();
         let logs = inspection.logs.keys().map(|it| it.partition);
-        let transaction_logs =
-            logs.filter(|id| inspection.name(*id).topic.as_str() == TRANSACTION_STATE_TOPIC).collect();
+        let transaction_logs = logs
+            .filter(|id| inspection.name(*id).topic.as_str() == TRANSACTION_STATE_TOPIC)
+            .collect();
         let mut owned: ChunkMap<Incarnation, ChunkSet<SharedObjectId>> = ChunkMap::new();
         for id in bucket.list(keys::SHARED)?.iter().filter_map(|key| SharedObjectId::parse(key)) {
             owned.entry(id.owner).or_default().insert(id);

@@ -97,7 +97,11 @@ impl Salvage {
                 }
             }
         }
-        let mut salvage = Self { logs: ChunkMap::new(), incomplete_objects: remains.corrupt, decisions: remains.decisions };
+        let mut salvage = Self {
+            logs: ChunkMap::new(),
+            incomplete_objects: remains.corrupt,
+            decisions: remains.decisions,
+        };
         for (current, log) in logs {
             let id = current.partition;
             if log.is_checkpoint_lost {

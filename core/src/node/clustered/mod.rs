@@ -12,7 +12,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use self::disk_probe::DiskProbe;
-use self::output_barrier::OutputBarrier;
+use self::output_barrier::{InFlightRequest, OutputBarrier};
 use self::unverified_requests::{
     UnverifiedRequest, UnverifiedRequests, Verification, verified_request,
 };
@@ -81,10 +81,10 @@ impl ClusterRuntime {
     pub(super) fn handle(&mut self, broker: &mut ApiBroker, now: Now, mut input: Input) {
         self.membership.observe_clocks(now);
         // An input is large, so a client's request is examined without moving it.
-        if let Input::Request { id, conn, client_id, request, .. } = &input
+        if let Input::Request { id, conn, version, client_id, request } = &input
             && JoinId::from_client_id(client_id).is_none()
         {
-            if !self.admit_request(broker, now, *id, *conn, request) {
+            if !self.admit_request(broker, now, *id, *conn, *version, request) {
                 return;
             }
         } else {
@@ -102,6 +102,7 @@ impl ClusterRuntime {
         now: Now,
         id: RequestId,
         conn: ConnId,
+        version: i16,
         request: &Request,
     ) -> bool {
         if let Request::ListOffsets(data) = request
@@ -111,7 +112,8 @@ impl ClusterRuntime {
             self.membership.on_ping(now.at, id.0, ping);
             return false;
         }
-        self.barrier.on_request(id, conn, matches!(request, Request::Produce(_)));
+        let is_produce = matches!(request, Request::Produce(_));
+        self.barrier.on_request(id, InFlightRequest { conn, version, is_produce });
         broker.cluster.uncommitted.set_backlogged(self.membership.is_backlogged());
         // Other brokers must be able to connect, to learn whether they share an outage.
         !self.membership.is_cut_off(now.at) || peer_ping::is_handshake(request)
@@ -158,8 +160,8 @@ impl ClusterRuntime {
                 let request = UnverifiedRequest { sender, deadline, id, conn, version, request };
                 self.unverified.push(request);
             }
-            Input::Request { id, conn, ref request, .. } => {
-                if self.admit_request(broker, now, id, conn, request) {
+            Input::Request { id, conn, version, ref request, .. } => {
+                if self.admit_request(broker, now, id, conn, version, request) {
                     return Some(input);
                 }
             }
@@ -184,7 +186,11 @@ impl ClusterRuntime {
 
     /// Registers a request that the node rejects itself, so that its outcome passes the barrier.
     pub(super) fn on_rejected_request(&mut self, id: RequestId, conn: ConnId) {
-        self.barrier.on_request(id, conn, false);
+        self.barrier.on_request(id, InFlightRequest { conn, version: 0, is_produce: false });
+    }
+
+    pub(super) const fn description_memory_bytes(&self) -> usize {
+        self.barrier.description_bytes
     }
 
     /// Lets the repetition of a bad read bypass the block cache.

@@ -28,9 +28,10 @@ use crate::wire::{Request, Response};
 type HeldOutput = (Timestamp, Output);
 
 #[derive(Clone, Copy, Debug)]
-struct InFlightRequest {
-    conn: ConnId,
-    is_produce: bool,
+pub(super) struct InFlightRequest {
+    pub(super) conn: ConnId,
+    pub(super) version: i16,
+    pub(super) is_produce: bool,
 }
 
 /// The queues of outputs that have not been passed to the driver yet.
@@ -43,11 +44,14 @@ pub(super) struct OutputBarrier {
     awaiting_lease: VecDeque<HeldOutput>,
     released: VecDeque<Output>,
     delayed: DelayedRejections,
+    /// The memory of each held response that describes stored state, and (next field) its sum.
+    descriptions: ChunkMap<RequestId, usize>,
+    pub(super) description_bytes: usize,
 }
 
 impl OutputBarrier {
-    pub(super) fn on_request(&mut self, id: RequestId, conn: ConnId, is_produce: bool) {
-        self.in_flight.insert(id, InFlightRequest { conn, is_produce });
+    pub(super) fn on_request(&mut self, id: RequestId, request: InFlightRequest) {
+        self.in_flight.insert(id, request);
     }
 
     pub(super) fn on_connection_closed(&mut self, conn: ConnId) {
@@ -81,6 +85,14 @@ impl OutputBarrier {
         broker: &ApiBroker,
         membership: &Membership,
     ) {
+        if let Output::Respond { id, response } = &output
+            && !matches!(response, Response::Fetch(_))
+            && let Some(request) = self.in_flight.get(id)
+            && let bytes @ 1.. = response.state_memory_bytes(request.version)
+        {
+            self.descriptions.insert(*id, bytes);
+            self.description_bytes += bytes;
+        }
         if let Some(turn) = required_turn(broker, &output) {
             self.uncommitted.entry(turn).or_default().push((now, output));
         } else if let (Some(end), Output::Respond { response, .. }) = (changed, &output)
@@ -162,10 +174,20 @@ impl OutputBarrier {
 
     /// Disconnects every client that has a request in flight, so that it retries on another broker.
     pub(super) fn disconnect_all(&mut self) {
-        self.awaiting_lease.clear();
+        for (_, output) in core::mem::take(&mut self.awaiting_lease) {
+            self.release_memory(&output);
+        }
         for id in self.in_flight.keys().copied().collect::<Vec<_>>() {
             mark!(ClientDismissed);
             self.disconnect(id);
+        }
+    }
+
+    fn release_memory(&mut self, output: &Output) {
+        if self.description_bytes > 0
+            && let Output::Respond { id, .. } | Output::Disconnect { id, .. } = output
+        {
+            self.description_bytes -= self.descriptions.remove(id).unwrap_or(0);
         }
     }
 
@@ -188,6 +210,7 @@ impl OutputBarrier {
         membership: &Membership,
     ) -> Option<Output> {
         while let Some(output) = self.released.pop_front() {
+            self.release_memory(&output);
             let closes_producer =
                 matches!(&output, Output::Disconnect { id, .. } if self.is_produce(*id));
             let may_wait = closes_producer || matches!(output, Output::Respond { .. });
@@ -237,6 +260,7 @@ impl OutputBarrier {
         work.add("requests without a response", self.in_flight.len());
         work.add("outputs waiting for a commit", self.uncommitted.len());
         work.add("responses waiting for metadata propagation", self.awaiting_propagation.len());
+        work.add("bytes of held descriptions", self.description_bytes);
         work.add("responses waiting for a move", self.delayed.len());
         work.add("responses waiting for the lease", self.awaiting_lease.len());
     }

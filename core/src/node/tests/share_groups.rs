@@ -448,3 +448,44 @@ fn added_partition_is_assigned_although_a_member_leaves_before_the_next_heartbea
     let assignment = node.share_heartbeat(0).assignment.unwrap();
     assert_eq!(assignment.topic_partitions[0].partitions, [0, 1]);
 }
+
+/// Opens a session with the partitions `0..partitions` of `t`, of which only the first exists.
+fn open_large_session(node: &mut TestNode, conn: u64, member: &str, partitions: i32) -> RequestId {
+    use kafka::share_fetch_request::{FetchPartition, FetchTopic};
+    let topic_id = node.inner.broker.meta.topic("t").unwrap().id.to_kafka();
+    let partitions = (0..partitions).map(|it| FetchPartition::default().with_partition_index(it));
+    let topic = FetchTopic::default().with_topic_id(topic_id).with_partitions(partitions.collect());
+    let request = kafka::ShareFetchRequestData {
+        group_id: Some(text("g")),
+        member_id: Some(text(member)),
+        max_wait_ms: 5_000,
+        max_bytes: 1 << 20,
+        max_records: 500,
+        topics: vec![topic],
+        ..Default::default()
+    };
+    node.send_over(conn, 2, Request::ShareFetch(request))
+}
+
+#[test]
+fn oldest_large_share_fetch_gets_its_response_early_when_their_memory_is_full() {
+    let mut node = start(&[]);
+    node.inner.broker.config.verdict_inflight_bytes = 300_000;
+    let ids = [(1, "a"), (2, "b"), (3, "c")]
+        .map(|(conn, member)| open_large_session(&mut node, conn, member, 1_000));
+    node.pass_ms(100);
+    assert_eq!(ids.map(|id| node.take(id).is_some()), [true, false, false]);
+}
+
+#[test]
+fn large_share_session_is_rejected_when_their_memory_is_full() {
+    let mut node = start(&[]);
+    node.inner.broker.config.verdict_inflight_bytes = 80_000;
+    let codes = [("a", 1_000), ("b", 1_000), ("c", 1_000), ("d", 100)].map(|(member, size)| {
+        let id = open_large_session(&mut node, 1, member, size);
+        node.pass_ms(5_000);
+        let Response::ShareFetch(data) = node.await_response(id) else { panic!() };
+        data.error_code
+    });
+    assert_eq!(codes, [0, 0, crate::error::ErrorCode::ShareSessionLimitReached.code(), 0]);
+}

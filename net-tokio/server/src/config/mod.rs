@@ -207,6 +207,7 @@ impl ServerConfig {
             node.set_state_limit(kind, self.asked.state_bytes(kind).unwrap_or(default));
         }
         node.set_index_limit(resources::share_bytes(memory));
+        node.set_request_limit(resources::request_bytes_max(&self.broker, memory));
     }
 
     /// Returns the size of the largest request that the broker keeps in memory.

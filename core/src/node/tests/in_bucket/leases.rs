@@ -111,3 +111,18 @@ fn late_result_for_a_replaced_failure_detector_is_ignored() {
     cluster.send_input(2, ClusterInput::Bucket { ticket, result });
     assert!(cluster.broker(2).cluster_outputs.is_empty());
 }
+
+#[test]
+fn description_that_waits_for_a_commit_counts_as_memory() {
+    let mut cluster = TestCluster::start(&[1]);
+    cluster.create(1, &[]);
+    let producer = cluster.init("a");
+    cluster.put_latency_ms = 200;
+    cluster.broker(1).send_over(2, 3, crate::node::tests::requests::add("a", producer, &["t-0"]));
+    cluster.pass_ms(20);
+    let list = crate::wire::Request::ListTransactions(Default::default());
+    let id = cluster.broker(1).send(1, list);
+    assert!(cluster.broker(1).inner.view().description_memory_bytes() > 0);
+    cluster.await_response(1, id);
+    assert_eq!(cluster.broker(1).inner.view().description_memory_bytes(), 0);
+}

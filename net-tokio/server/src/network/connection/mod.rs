@@ -36,6 +36,8 @@ use self::authenticator::SaslSession;
 use self::close_reason::CloseReason;
 pub(crate) use self::context::ConnectionContext;
 use self::interception::PendingInterception;
+#[cfg(not(madsim))]
+pub use self::oversized_produce::fuzz_oversized_produce;
 use self::receive::UndecodedRequest;
 use crate::config::listener_security::ListenerSecurity;
 use crate::dispatch::combiner::CombinerClosed;

@@ -74,6 +74,47 @@ impl<'s> Connection<'s> {
     }
 }
 
+/// The fuzz target for the body of an oversized frame. A Produce request that the ordinary decoder accepts
+/// must keep its partitions.
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub fn fuzz_oversized_produce(data: &[u8]) {
+    use verdict_core::wire::{DecodeLimits, decode_request};
+
+    use crate::metrics::overload::SharedResource;
+    use crate::network::memory_pool::MemoryPool;
+
+    const BYTES_MAX: usize = 4 << 10;
+    let partitions =
+        |frame: Bytes| match decode_request(frame, &DecodeLimits::default()).ok()?.request {
+            Request::Produce(produce) => {
+                let sets = produce.topics.iter().flat_map(|topic| &topic.partitions);
+                Some(Vec::from_iter(sets.map(|(index, _)| *index)))
+            }
+            _ => None,
+        };
+    let pool = MemoryPool::new(BYTES_MAX, SharedResource::new("", ""));
+    let frame = [&[0; size_of::<u32>()], data].concat();
+    let mut copy = FrameCopy {
+        frames: &mut FrameReader::new(usize::MAX),
+        stream: &mut &frame[..],
+        reservation: &mut pool.empty_reservation(),
+        out: BytesMut::new(),
+        length: data.len(),
+        left: data.len(),
+        bytes_max: BYTES_MAX,
+        is_flexible: false,
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    let copied = runtime.expect("a runtime").block_on(copy.produce(&mut DiscardedSets::default()));
+    assert!(copy.out.len() <= BYTES_MAX, "the copy exceeds its memory");
+    if let Some(expected) = partitions(Bytes::copy_from_slice(data))
+        && !matches!(copied, Err(CloseReason::ExceedsMemory { .. }))
+    {
+        assert_eq!(partitions(copy.out.freeze()), Some(expected));
+    }
+}
+
 /// Copies the fields of a frame as they arrive.
 struct FrameCopy<'a, 's, R> {
     frames: &'a mut FrameReader,
@@ -215,5 +256,38 @@ impl<R: AsyncRead + Unpin> FrameCopy<'_, '_, R> {
             self.copy(size).await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use kacrab_protocol::generated::{PartitionProduceData, ProduceRequestData, TopicProduceData};
+    use proptest::prelude::*;
+    use verdict_core::wire::client::encode_produce;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn copy_has_the_partitions_of_the_request(
+            version in 3..=13_i16,
+            topics in prop::collection::vec(prop::collection::vec(0..900_usize, 0..4), 0..3),
+            damage in prop::option::of(any::<(prop::sample::Index, u8)>()),
+        ) {
+            let topics = topics.into_iter().map(|sizes| {
+                let sets = (0..).zip(sizes).map(|(index, size)| {
+                    PartitionProduceData::default().with_index(index).with_records(Some(vec![7; size].into()))
+                });
+                TopicProduceData::default().with_partition_data(sets.collect())
+            });
+            let data = ProduceRequestData::default().with_topic_data(topics.collect());
+            let mut frame = encode_produce(&data, version, 0, None).unwrap()[4..].to_vec();
+            if let Some((position, byte)) = damage {
+                *position.get_mut(&mut frame) = byte;
+            }
+            fuzz_oversized_produce(&frame);
+        }
     }
 }

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 
 use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::offset_fetch_request::OffsetFetchRequestTopics;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use crate::types::TopicId;
@@ -31,14 +32,24 @@ pub(super) fn limit_repeats(request: &mut Request) {
             }
         }
         Request::OffsetFetch(it) => {
-            let mut repeats = Repeats::new();
-            for topic in it.topics.iter_mut().flatten() {
-                repeats.limit(&mut topic.partition_indexes, |index| (*index, text(&topic.name)));
+            let topics = it.topics.as_deref_mut().unwrap_or_default();
+            if may_repeat(topics.iter().map(|it| (it.name.as_bytes(), &it.partition_indexes[..]))) {
+                let mut repeats = Repeats::new();
+                for topic in topics {
+                    repeats
+                        .limit(&mut topic.partition_indexes, |index| (*index, text(&topic.name)));
+                }
             }
             Repeats::new().limit(&mut it.groups, |group| text(&group.group_id));
-            for group in &mut it.groups {
+            for topics in it.groups.iter_mut().filter_map(|group| group.topics.as_mut()) {
+                let key = |it: &OffsetFetchRequestTopics| {
+                    [it.name.as_bytes(), &TopicId::from(it.topic_id).0.to_be_bytes()].concat()
+                };
+                if !may_repeat(topics.iter().map(|it| (key(it), &it.partition_indexes[..]))) {
+                    continue;
+                }
                 let mut repeats = Repeats::new();
-                for topic in group.topics.iter_mut().flatten() {
+                for topic in topics {
                     let id = TopicId::from(topic.topic_id);
                     repeats.limit(&mut topic.partition_indexes, |it| (*it, id, text(&topic.name)));
                 }
@@ -46,6 +57,18 @@ pub(super) fn limit_repeats(request: &mut Request) {
         }
         _ => {}
     }
+}
+
+/// Returns `false` if the partitions of these topics have too few repeats to be limited. Comparing hashes is several
+/// times as fast as comparing names.
+fn may_repeat<'a>(topics: impl Iterator<Item = (impl AsRef<[u8]>, &'a [i32])>) -> bool {
+    let mut hashes = Vec::new();
+    for (topic, indexes) in topics {
+        let hash = u64::from(crc32c::crc32c(topic.as_ref())) << 32;
+        hashes.extend(indexes.iter().map(|index| hash | u64::from(index.cast_unsigned())));
+    }
+    hashes.sort_unstable();
+    hashes.windows(2).filter(|pair| pair[0] == pair[1]).count() > REPEATS_MAX
 }
 
 /// Returns a key that shares the bytes of a string.

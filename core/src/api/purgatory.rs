@@ -101,6 +101,10 @@ impl Purgatory {
         self.slots[slot].take()
     }
 
+    pub(super) fn connection_of(&self, id: RequestId) -> Option<ConnId> {
+        Some(self.entry(id)?.0.conn)
+    }
+
     fn entry(&self, id: RequestId) -> Option<&(RequestContext, DelayedRequest)> {
         self.slots[*self.requests.get(&id)?].as_ref()
     }

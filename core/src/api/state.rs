@@ -120,7 +120,7 @@ impl ApiState {
             expected_batches: ExpectedBatchesByUser::default(),
             stale_requests: StaleRequests::new(config.entropy),
             fetch_sessions: FetchSessionCache::new(config.entropy)
-                .with_memory(config.verdict_inflight_bytes.saturating_mul(2)),
+                .with_memory(super::fetch::waiting::bytes_max(config)),
             followers: FollowerFetchState::default(),
             share: ShareApiState::default(),
             quota_meters: QuotaMeters::new(),

@@ -175,3 +175,13 @@ fn oldest_large_fetch_gets_its_response_early_when_their_memory_is_full() {
     assert_eq!(large.map(|id| driver.take(id).is_some()), [true, false, false, false]);
     assert!(driver.take(small).is_none());
 }
+
+#[test]
+fn consumer_that_got_an_early_response_cannot_fetch_again_at_once() {
+    let mut driver = broker_for_large_fetches();
+    for conn in 1..=4 {
+        driver.send(conn, FETCH, fetch("t", 0..2_000, 0, 10_000));
+    }
+    let is_muted = |conn| driver.node.view().muted_until(ConnId(conn)).is_some();
+    assert_eq!([1, 2].map(is_muted), [true, false]);
+}

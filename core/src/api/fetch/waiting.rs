@@ -19,6 +19,7 @@ use super::sessions::CachedPartition;
 use crate::api::delayed_request_state::DelayedRequest;
 use crate::api::state::ApiBroker;
 use crate::broker::{BrokerTimer, OpenPartitions};
+use crate::config::BrokerConfig;
 use crate::io::RequestId;
 use crate::mark;
 use crate::store::Store;
@@ -28,6 +29,19 @@ use crate::types::PartitionId;
 const WATCHED_BYTES: usize = size_of::<WatchedPartition>() + 64;
 /// The memory up to which a waiting Fetch counts as part of its connection.
 const SMALL_FETCH_BYTES: usize = 32 << 10;
+/// The longest time for which a consumer's next request is not read after an early response. It is the default of
+/// `fetch.max.wait.ms`.
+const MUTE_MS_MAX: u64 = 500;
+
+/// Returns the limit on the memory of the large fetches, and separately on that of the sessions. A small broker
+/// has less to spare, because its fixed needs take a larger part.
+pub(in crate::api) fn bytes_max(config: &BrokerConfig) -> u64 {
+    const SMALL_BROKER_BYTES: u64 = 16 << 20;
+    let bytes = config.verdict_inflight_bytes;
+    bytes
+        .saturating_mul(2)
+        .saturating_add(bytes.saturating_sub(SMALL_BROKER_BYTES).saturating_mul(3))
+}
 
 /// Returns the memory of a request, apart from its records.
 pub(super) fn memory_bytes(fetch: &DelayedFetch) -> usize {
@@ -87,24 +101,32 @@ pub(in crate::api) fn reserve(broker: &mut ApiBroker, id: RequestId, bytes: usiz
 
 /// Ends the wait of the oldest large fetches, until another one fits.
 fn make_room(broker: &mut ApiBroker, bytes: usize) {
-    let limit = usize::try_from(broker.config.verdict_inflight_bytes).unwrap_or(usize::MAX);
+    let limit = usize::try_from(bytes_max(&broker.config)).unwrap_or(usize::MAX);
     let purgatory = &mut broker.api.purgatory;
-    while purgatory.large_fetches.bytes + bytes > limit.saturating_mul(2)
+    while purgatory.large_fetches.bytes + bytes > limit
         && let Some((&oldest, _)) = purgatory.large_fetches.by_age.first_key_value()
     {
         purgatory.large_fetches.remove(oldest);
-        match purgatory.get_mut(oldest) {
+        let deadline = match purgatory.get_mut(oldest) {
             Some(DelayedRequest::Fetch(fetch)) => {
                 fetch.min_bytes = 0;
+                let deadline = fetch.deadline;
                 purgatory.woken.insert(oldest);
+                deadline
             }
             Some(DelayedRequest::Share(request)) => {
                 let deadline = request.end_wait(broker.now.at);
                 broker.timers.cancel(deadline, BrokerTimer::Deadline(oldest));
                 broker.timers.set(broker.now.at, BrokerTimer::Deadline(oldest));
+                deadline
             }
             _ => unreachable!("a large fetch is in the purgatory"),
-        }
+        };
+        // The consumer would fetch again at once, and so end the wait of another one.
+        let until = deadline.min(broker.now.at.after_ms(MUTE_MS_MAX));
+        let conn = purgatory.connection_of(oldest).expect("the fetch is in the purgatory");
+        let muted = broker.api.muted.entry(conn).or_insert(until);
+        *muted = until.max(*muted);
     }
 }
 

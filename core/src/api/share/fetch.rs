@@ -15,7 +15,7 @@ use super::api_state::SessionKey;
 use super::delayed::{DelayedShareRequest, FetchProgress};
 use super::leader;
 use super::response::{check_partition, respond_or_wait};
-use super::sessions::{self, CLOSE, OPEN, PARTITIONS_MAX};
+use super::sessions::{self, CLOSE, OPEN, PARTITIONS_MAX, SMALL_SESSION_PARTITIONS};
 use crate::api::context::RequestContext;
 use crate::api::delayed_request_state::DelayedRequest;
 use crate::api::fetch::waiting;
@@ -471,7 +471,16 @@ fn update_watchers(
             if let Some(fetch) = &mut request.fetch {
                 fetch.is_stale = true;
             }
-            update(request)
+            let is_large = request
+                .fetch
+                .as_ref()
+                .is_some_and(|it| it.partitions.len() > SMALL_SESSION_PARTITIONS);
+            let is_due = update(request);
+            // A pass visits every partition, and many of them often change together, as when they are loaded.
+            if is_due && is_large {
+                broker.timers.set(broker.now.at, BrokerTimer::Deadline(id));
+            }
+            is_due && !is_large
         });
         if let Some((context, DelayedRequest::Share(request))) = taken {
             resume(broker, context, *request);

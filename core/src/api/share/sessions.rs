@@ -23,7 +23,7 @@ pub(super) const CLOSE: i32 = -1;
 /// The maximum number of partitions in a session, including those that do not exist.
 pub(super) const PARTITIONS_MAX: usize = 100_000;
 /// The number of partitions up to which a session counts as part of its connection.
-const SMALL_SESSION_PARTITIONS: usize = 128;
+pub(super) const SMALL_SESSION_PARTITIONS: usize = 128;
 const PARTITION_BYTES: usize = 64;
 
 impl SessionKey {
@@ -88,7 +88,7 @@ pub(super) fn exceeds_memory(broker: &ApiBroker, partitions: usize) -> bool {
     }
     let sizes = broker.api.share.sessions.values().map(|session| session.partitions.len());
     let total: usize = sizes.filter(|size| *size > SMALL_SESSION_PARTITIONS).sum();
-    (total * PARTITION_BYTES) as u64 > broker.config.verdict_inflight_bytes.saturating_mul(2)
+    (total * PARTITION_BYTES) as u64 > crate::api::fetch::waiting::bytes_max(&broker.config)
 }
 
 /// Handles the removal of a partition from a session. The member keeps the records that it has acquired.

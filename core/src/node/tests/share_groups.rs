@@ -489,3 +489,14 @@ fn large_share_session_is_rejected_when_their_memory_is_full() {
     });
     assert_eq!(codes, [0, 0, crate::error::ErrorCode::ShareSessionLimitReached.code(), 0]);
 }
+
+#[test]
+fn large_share_fetch_gets_the_records_that_arrive_while_it_waits() {
+    let mut node = start(&[]);
+    let id = open_large_session(&mut node, 2, "a", 1_000);
+    node.pass_ms(100);
+    node.plain("t-0", 1);
+    node.pass_ms(100);
+    let Some(Response::ShareFetch(data)) = node.take(id) else { panic!() };
+    assert_eq!(data.responses[0].partitions[0].acquired_records[0].first_offset, 3);
+}

@@ -84,7 +84,7 @@ impl Default for Overload {
             ),
             request_memory: SharedResource::new(
                 "request_memory",
-                "producers send faster than the storage writes, and have to wait; add brokers or set quotas",
+                "requests wait for memory, as when producers send faster than the storage writes; add brokers or set quotas",
             ),
             fetch_memory: SharedResource::new(
                 "fetch_memory",

@@ -46,8 +46,8 @@ struct CommonOptions {
     )]
     bootstrap: Vec<String>,
     /// Set a client property, overriding the file. Can be repeated
-    #[arg(short = 'X', global = true, value_name = "KEY=VALUE", value_parser = key_value)]
-    properties: Vec<(String, String)>,
+    #[arg(short = 'X', global = true, value_name = "KEY=VALUE")]
+    properties: Vec<String>,
     /// Client properties for TLS and SASL, as for Kafka's tools or kcat [default:
     /// VERDICT_COMMAND_CONFIG, or ~/.config/verdict/client.properties]
     #[arg(long, short = 'F', global = true, value_name = "FILE")]
@@ -116,5 +116,7 @@ fn names_or_stdin(names: &[String]) -> Result<Vec<String>, CliError> {
         .lines()
         .collect::<Result<_, _>>()
         .map_err(|error| failure(format_args!("cannot read stdin: {error}")))?;
-    Ok(lines.into_iter().filter(|line| !line.is_empty()).collect())
+    let lines =
+        lines.into_iter().map(|line| line.trim_start_matches(input::BYTE_ORDER_MARK).to_owned());
+    Ok(lines.filter(|line| !line.is_empty()).collect())
 }

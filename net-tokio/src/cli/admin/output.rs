@@ -160,8 +160,16 @@ fn align(rows: Vec<Vec<String>>) -> String {
 
 /// Escapes control characters, so that a name cannot start a line or control the terminal.
 pub(super) fn escape(text: &str) -> String {
+    // These separate lines, or change the direction of the text that follows.
+    let is_layout = |c| matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     text.chars()
-        .map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() })
+        .map(|c| {
+            if c.is_control() || is_layout(c) {
+                c.escape_default().to_string()
+            } else {
+                c.to_string()
+            }
+        })
         .collect()
 }
 

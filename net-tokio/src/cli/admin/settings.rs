@@ -46,6 +46,14 @@ fn default_file() -> Option<PathBuf> {
     file.exists().then_some(file)
 }
 
+/// Splits the value of `-X`. The error repeats none of it, unlike those of the argument parser.
+fn property(option: &str) -> Result<(&str, &str), CliError> {
+    let is_name =
+        |name: &str| name.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it));
+    let property = option.split_once('=').filter(|(name, _)| is_name(name));
+    property.ok_or_else(|| usage_error("invalid value for -X: expected KEY=VALUE"))
+}
+
 impl ConnectionSettings {
     pub(super) fn of(options: &CommonOptions) -> Result<Self, CliError> {
         let file = options.command_config.clone().or_else(default_file);
@@ -53,9 +61,11 @@ impl ConnectionSettings {
         let mut properties = properties.map_err(usage_error)?.unwrap_or_default();
         let in_file = SERVERS.iter().find_map(|name| properties.get(name)).map(str::to_owned);
         let mut servers = variable("VERDICT_BOOTSTRAP").or(in_file);
-        for (name, value) in &options.properties {
-            if SERVERS.contains(&name.as_str()) {
-                servers = Some(value.clone());
+        let overrides: Vec<_> =
+            options.properties.iter().map(|it| property(it)).collect::<Result<_, _>>()?;
+        for &(name, value) in &overrides {
+            if SERVERS.contains(&name) {
+                servers = Some(value.to_owned());
             } else if name != PROTOCOL && !SECURITY_PROPERTIES.split(' ').any(|known| known == name)
             {
                 return Err(usage_error(format_args!(
@@ -98,7 +108,7 @@ impl ConnectionSettings {
             (name.starts_with("sasl.") && security.login.is_none())
                 || (name.starts_with("ssl.") && security.tls.is_none())
         };
-        if let Some((name, _)) = options.properties.iter().find(|(name, _)| is_unused(name)) {
+        if let Some((name, _)) = overrides.iter().find(|(name, _)| is_unused(name)) {
             return Err(usage_error(format_args!("-X {name} needs a {PROTOCOL} that uses it")));
         }
         Ok(Self { bootstrap, security })
@@ -136,4 +146,16 @@ pub(super) fn connection_error(
         _ => "check the host name, the port and the firewall",
     };
     format!("cannot connect to {address}: {error}; {hint}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn malformed_property_is_not_repeated() {
+        for option in ["sasl.password:Secret", "sasl.password Secret=="] {
+            assert!(!property(option).unwrap_err().message.contains("Secret"));
+        }
+    }
 }

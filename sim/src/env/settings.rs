@@ -95,7 +95,7 @@ pub(crate) fn only_corrupt_partition(history: &History) -> Option<PartitionNumbe
 }
 
 /// Returns whether this epoch of a producer wrote to a partition that was then corrupt during a
-/// recovery without a checkpoint.
+/// recovery without a checkpoint. So can any producer lose its coordinator's state, if an internal log was.
 pub(crate) fn may_have_lost_marker(
     history: &History,
     log: &TopicPartition,
@@ -105,14 +105,17 @@ pub(crate) fn may_have_lost_marker(
     let is_log = |part| *log == TopicPartition::new(TOPIC, i32::from(part));
     let mut is_corrupt = false;
     let mut has_written = false;
+    let mut is_internal_corrupt = false;
     for entry in &history.entries {
         match entry.event {
+            Event::Damaged { records: true } if is_internal_corrupt => return true,
+            Event::Corrupted { part: None } => is_internal_corrupt = true,
             Event::Damaged { records: true } if is_corrupt && has_written => return true,
             Event::Sent { part, pid, epoch, .. } if pid == producer_id => {
                 has_written |= i32::from(epoch) == producer_epoch && is_log(part);
             }
             Event::Corrupted { part: Some(part) } => is_corrupt |= is_log(part),
-            Event::Restored => is_corrupt = false,
+            Event::Restored => (is_corrupt, is_internal_corrupt) = (false, false),
             _ => {}
         }
     }

@@ -25,8 +25,9 @@ const SNAPSHOTS_MAX: usize = 2;
 /// With the smallest offset map, a compaction advances by about one key, so a log can need hundreds
 /// of them. The limit on the timeouts still exposes a compaction that does not advance.
 const COMPACTING_TIMEOUTS_MAX: u32 = 5;
-/// The number of compactions during one timeout that shows that a log is still being compacted.
-const COMPACTING_PASSES_MIN: u64 = 30;
+/// The number of compactions during one timeout that shows that a log is still being compacted. On a
+/// slow bucket, one takes several seconds.
+const COMPACTING_PASSES_MIN: u64 = 15;
 
 /// Descriptions of what is held, each with a count.
 type Held = ChunkMap<String, usize>;

@@ -15,14 +15,28 @@ fn field<const N: usize>(bytes: &[u8], position: usize) -> Option<[u8; N]> {
     bytes.get(position..)?.first_chunk().copied()
 }
 
-/// Returns the last turn that an intact checkpoint file covers.
-fn covered_turn(checkpoint: &[u8]) -> Option<u64> {
+/// A position in the journal.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Turn {
+    generation: u64,
+    number: u64,
+}
+
+impl Turn {
+    fn at(bytes: &[u8], position: usize) -> Option<Self> {
+        let generation = u64::from_be_bytes(field(bytes, position)?);
+        Some(Self { generation, number: u64::from_be_bytes(field(bytes, position + 8)?) })
+    }
+}
+
+/// Returns the last turn that an intact checkpoint file covers, with the generation in which it was written.
+fn covered_turn(checkpoint: &[u8]) -> Option<Turn> {
     let is_intact = field(checkpoint, 6)? == crc32c::crc32c(&checkpoint[10..]).to_be_bytes();
-    field(checkpoint, 18).filter(|_| is_intact).map(u64::from_be_bytes)
+    Turn::at(checkpoint, 10).filter(|_| is_intact)
 }
 
 /// Returns the turn and the entries of the frame at the start of `bytes`, if it is intact.
-fn intact_frame(bytes: &[u8]) -> Option<(u64, &[u8])> {
+fn intact_frame(bytes: &[u8]) -> Option<(Turn, &[u8])> {
     if !bytes.starts_with(b"VJF1") && !bytes.starts_with(b"VJS2") {
         return None;
     }
@@ -30,7 +44,7 @@ fn intact_frame(bytes: &[u8]) -> Option<(u64, &[u8])> {
     if field(frame, 8)? != crc32c::crc32c(&frame[12..]).to_be_bytes() {
         return None;
     }
-    Some((u64::from_be_bytes(field(frame, 20)?), &frame[FRAME_HEADER_BYTES..]))
+    Some((Turn::at(frame, 12)?, &frame[FRAME_HEADER_BYTES..]))
 }
 
 impl SimDisk {
@@ -46,7 +60,8 @@ impl SimDisk {
     }
 
     /// Returns whether an intact frame after the checkpoint has the batch. An earlier frame is no copy,
-    /// because nothing shows any more whether its write had failed.
+    /// because nothing shows any more whether its write had failed. Neither is a later one of an earlier
+    /// generation, which a recovery has discarded.
     pub(super) fn has_journal_copy(&self, dir: &str, batch: &[u8]) -> bool {
         let covered =
             CHECKPOINT_FILES.into_iter().filter_map(|it| covered_turn(self.bytes(it))).max();
@@ -59,9 +74,11 @@ impl SimDisk {
         JOURNAL_FILES.into_iter().any(|name| {
             let file = self.bytes(name);
             let frames = (0..file.len()).filter_map(|position| intact_frame(&file[position..]));
-            frames.filter(|(turn, _)| *turn > covered).any(|(_, entries)| {
-                entries.windows(PARTITION_TO_MAGIC_BYTES + rest.len()).any(is_entry)
-            })
+            frames
+                .filter(|(it, _)| it.number > covered.number && it.generation >= covered.generation)
+                .any(|(_, entries)| {
+                    entries.windows(PARTITION_TO_MAGIC_BYTES + rest.len()).any(is_entry)
+                })
         })
     }
 }

@@ -108,6 +108,8 @@ described! {
         ClientResponse = "a response to a client",
         InstanceResponse = "a response to an instance of a service",
         ServiceRequest = "a request of an instance of a service",
+        LocalStep = "a step of an instance of a service",
+        Assignment = "the trigger `step = \"assignment\"`",
         Observable = "any event whose effect a request could observe",
     }
 }
@@ -149,6 +151,8 @@ pub enum Argument {
     Shift,
     /// A number of turns.
     Turns,
+    /// A number of places in the order of a group's members.
+    Places,
     /// The number of a held request, by default 1.
     Held,
     /// The clients' topic or an internal one.
@@ -170,6 +174,7 @@ impl Argument {
             Self::Downtime | Self::BucketDelay => "[MS]",
             Self::Late => "[late MS]",
             Self::Turns => "TURNS",
+            Self::Places => "N",
             Self::Held => "[N]",
             Self::Topic => "TOPIC",
             Self::Partition => "PARTITION",
@@ -277,4 +282,6 @@ pub enum Length {
 
     /// Between each two timeouts of the scenario, and longer than them all.
     Outage,
+    /// Only the longest of those, which the search also ends at each later point.
+    Longest,
 }

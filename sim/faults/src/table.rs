@@ -2,7 +2,7 @@
 //!
 //! A seed draws its rates in the order of the rows, so a new row with a rate goes at the end.
 
-use crate::Length::{Brief, Outage};
+use crate::Length::{Brief, Longest, Outage};
 use crate::Tool::{Kit, Play, Random, Rehearse, Scenario, Torture};
 use crate::{Argument, Attempt, Kind, Label, Length, Message, Rate, Row, Site, Topology};
 
@@ -131,7 +131,7 @@ faults! {
         rate: Rate::per_operation(Label::ClientDies, 300).outage(),
         attempts: &[
             attempt(12, Kind::Instance, &[Site::ClientRequest], Brief),
-            attempt(71, Kind::Instance, &[Site::InstanceResponse], Brief),
+            attempt(71, Kind::Instance, &[Site::InstanceResponse, Site::LocalStep], Brief),
         ],
         story: "client {client} crashes",
     }
@@ -140,7 +140,7 @@ faults! {
         tools: &[(Scenario, "pause"), (Random, "client-paused"), (Play, "pause"), (Kit, "pause")],
         arguments: &[Argument::Client, Argument::Duration],
         rate: Rate::per_operation(Label::ClientPaused, 300).outage(),
-        attempts: &[attempt(13, Kind::Timeout, &[Site::ClientResponse], Outage)],
+        attempts: &[attempt(13, Kind::Timeout, &[Site::ClientResponse, Site::LocalStep], Outage)],
         story: "client {client} pauses",
     }
     JumpClock = "jump-clock" {
@@ -452,7 +452,7 @@ faults! {
         effect: "The batch of an instance takes this much longer, while its heartbeats continue.",
         tools: &[(Scenario, "slow")],
         arguments: &[Argument::Instance, Argument::Duration],
-        attempts: &[attempt(70, Kind::Timeout, &[Site::InstanceResponse], Outage)],
+        attempts: &[attempt(70, Kind::Timeout, &[Site::InstanceResponse, Site::LocalStep], Outage)],
         story: "the batch of client {client} is delayed",
     }
     RestartService = "restart-service" {
@@ -460,9 +460,11 @@ faults! {
         tools: &[(Rehearse, "restart")],
     }
     Zombie = "zombie" {
-        effect: "The process is paused with a request in flight, and resumes when another has \
-                 taken over.",
-        tools: &[(Rehearse, "")],
+        effect: "The process is paused while another one replaces it, and then resumes.",
+        tools: &[(Scenario, ""), (Rehearse, "")],
+        arguments: &[Argument::Instance, Argument::Duration],
+        attempts: &[attempt(74, Kind::Timeout, &[Site::InstanceResponse, Site::LocalStep], Longest)],
+        story: "a replacement starts, and client {client} pauses",
     }
     SecondInstance = "second-instance" {
         effect: "Another process joins the group while a request is in flight.",
@@ -501,5 +503,12 @@ faults! {
                  step of the protocol.",
         tools: &[(Random, "")],
         rate: Rate::per_operation(Label::BucketHeld, 200).clustered().outage(),
+    }
+    ShiftAssignment = "shift-assignment" {
+        effect: "The rebalance gives the partitions to other members than it would by default.",
+        tools: &[(Scenario, "")],
+        arguments: &[Argument::Places],
+        sites: &[Site::Assignment],
+        story: "the owners of the partitions shift by {number}",
     }
 }

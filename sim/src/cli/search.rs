@@ -1,6 +1,6 @@
 //! `explore` and `exhaust` with a scenario.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 use verdict_sim::search::FaultKind;
 
 use verdict_sim::save::{commit, save_page};
-use verdict_sim::search::{Bounds, Counterexample, Coverage, Search, SearchError, SearchReport};
+use verdict_sim::search::{
+    Bounds, Counterexample, Coverage, Remark, RemarkKind, Search, SearchError, SearchReport,
+};
 use verdict_sim::{say, stdout};
 
 use super::args::SearchArgs;
@@ -83,6 +85,9 @@ impl SearchCommand<'_> {
             "checking all oracles and {} of the file",
             counted(search.invariants() as u64, "invariant")
         );
+        if !is_random {
+            say!("latencies: the same in every schedule; `explore` draws others");
+        }
         if !search.ignored.is_empty() {
             say!("not applied, because they describe one run: {}", search.ignored.join(", "));
         }
@@ -114,14 +119,22 @@ impl SearchCommand<'_> {
                 None => case,
             };
         }
-        super::print_account(account);
+        if search.has_services() && !super::is_verbose() {
+            say!("{}", account.summary_without_oracles());
+        } else {
+            super::print_account(account);
+        }
         let schedules = counted(account.runs, "schedule");
         say!(
             "{schedules}, {events} events, {} distinct final logs, {:.1} s",
             outcomes.len(),
             took.as_secs_f64()
         );
-        print_scope(search, &report.coverage);
+        print_scope(search, &report.coverage, &self.strategy);
+        let mut command = None;
+        for remark in search.remarks(&report.coverage) {
+            command = self.report_remark(&remark).filter(|_| remark.kind == RemarkKind::Unfinished);
+        }
         if report.is_complete
             && account.runs > 0
             && let Some(reason) = gap(search, &report.coverage)
@@ -145,18 +158,50 @@ impl SearchCommand<'_> {
             ),
         };
         say!("INCOMPLETE: {reason}");
-        TestCase::incomplete(name, took, "stopped", &reason)
+        let case = TestCase::incomplete(name, took, "stopped", &reason);
+        match command {
+            Some(command) => case.with_command(command),
+            None => case,
+        }
+    }
+
+    /// Writes a scenario and its timeline.
+    fn save(&self, extension: &str, scenario: &str) -> SavedRun {
+        let directory = self.save.unwrap_or(Path::new("found"));
+        let mut path = directory.join(self.file.file_stem().unwrap_or_default());
+        path.add_extension(extension);
+        let page = std::fs::create_dir_all(directory)
+            .and_then(|()| std::fs::write(&path, scenario))
+            .and_then(|()| save_page(&path, &commit()));
+        SavedRun { path, page }
+    }
+
+    /// Saves and prints a run that violates no invariant of the file, and returns the command that replays it.
+    fn report_remark(&self, remark: &Remark) -> Option<String> {
+        let text = &remark.text;
+        let (extension, heading) = match remark.kind {
+            RemarkKind::BehaviourOfKafka => (
+                "kafka.toml",
+                format!(
+                    "warning: {text}\n  This is Apache Kafka's behaviour, which `verdict serve` prevents by \
+                     default. The file's invariants hold."
+                ),
+            ),
+            RemarkKind::LateOutput => ("late.toml", format!("warning: {text}")),
+            _ => ("unfinished.toml", format!("a run that did not finish:{text}")),
+        };
+        let saved = self.save(extension, &remark.scenario);
+        say!("{heading}");
+        for fault in &remark.faults {
+            say!("  {fault}");
+        }
+        saved.report(&remark.scenario)
     }
 
     /// Saves and prints a counterexample, and returns the command that replays it.
     fn report_counterexample(&self, found: &Counterexample) -> Option<String> {
-        let directory = self.save.unwrap_or(Path::new("found"));
-        let mut path = directory.join(self.file.file_stem().unwrap_or_default());
-        path.add_extension("found.toml");
         // Save before printing, because printing exits the process if stdout is closed.
-        let page = std::fs::create_dir_all(directory)
-            .and_then(|()| std::fs::write(&path, &found.scenario))
-            .and_then(|()| save_page(&path, &commit()));
+        let saved = self.save("found.toml", &found.scenario);
         stdout::found(found.failure.exit_code());
         say!("{}", found.failure);
         say!(
@@ -174,14 +219,27 @@ impl SearchCommand<'_> {
                 "This is Apache Kafka's behaviour. `verdict serve` prevents it by default; search that with --broker server."
             );
         }
-        match page {
+        saved.report(&found.scenario)
+    }
+}
+
+/// The path of a scenario, and that of its timeline if both were written.
+struct SavedRun {
+    path: PathBuf,
+    page: std::io::Result<PathBuf>,
+}
+
+impl SavedRun {
+    /// Prints where the run is, or else its scenario. Returns the command that replays it.
+    fn report(self, scenario: &str) -> Option<String> {
+        match self.page {
             Ok(page) => {
-                let command = format!("verdict-sim replay {} --trace", shell_word(&path));
+                let command = format!("verdict-sim replay {} --trace", shell_word(&self.path));
                 say!("timeline: {}\nto reproduce: {command}", page.display());
                 Some(command)
             }
             Err(error) => {
-                say!("failed to save {}: {error}\n{}", path.display(), found.scenario);
+                say!("failed to save {}: {error}\n{scenario}", self.path.display());
                 None
             }
         }
@@ -233,7 +291,7 @@ fn deepen(
     }
 }
 
-fn print_scope(search: &Search, coverage: &Coverage) {
+fn print_scope(search: &Search, coverage: &Coverage, strategy: &Strategy) {
     let names = |is_covered| {
         let kinds = search.kinds.iter().filter(|kind| coverage.kinds.contains(kind) == is_covered);
         kinds.map(ToString::to_string).collect::<Vec<_>>().join(", ")
@@ -250,10 +308,20 @@ fn print_scope(search: &Search, coverage: &Coverage) {
     if !names(false).is_empty() {
         say!("not injected: {}", names(false));
     }
-    if search.skips_idle_requests() {
-        say!("reduced: no idle requests and fewer checks of the broker (skip_idle_requests)");
+    let unused = search.unused_settings(coverage);
+    if !unused.is_empty() {
+        say!("not exercised: {}", unused.join(", "));
     }
-    say!("not covered: more faults, other records, clock jumps and damaged data");
+    if search.skips_idle_requests() {
+        say!(
+            "reduced: no idle requests, and the broker was checked less closely (skip_idle_requests)"
+        );
+    }
+    let latencies = match strategy {
+        Strategy::Random { .. } => "",
+        Strategy::Exhaustive { .. } => " other latencies,",
+    };
+    say!("not covered: more faults, other records,{latencies} clock jumps and damaged data");
 }
 
 /// Returns why a search that has run all its schedules still cannot approve the file.
@@ -264,7 +332,7 @@ fn gap(search: &Search, coverage: &Coverage) -> Option<String> {
     } else if coverage.kinds.is_empty() && search.faults != Some(0) {
         Some("no fault of the chosen kinds applies to this file".to_owned())
     } else if unused.is_empty() {
-        None
+        search.idle_invariant(coverage)
     } else {
         Some(format!(
             "no record reached {}; add records or keys, set partition_by, or use fewer partitions",

@@ -3,9 +3,63 @@
 use verdict_core::marks::Mark;
 
 pub use crate::faults::action::MovedTopic;
-pub use crate::faults::scripted::FaultTrigger;
 use crate::faults::{Action, Fault, scripted as own};
 use crate::history::{ClientId, PartitionNumber};
+
+/// The point at which a scripted fault fires.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FaultTrigger {
+    /// Immediately after the core hits a coverage mark.
+    Mark(Mark),
+    /// When a client sends a request of this API.
+    Request {
+        /// The API name, such as `EndTxn`.
+        api: String,
+        /// If set, matches only requests from this client.
+        client: Option<ClientId>,
+    },
+    /// When a node responds to a request of this API.
+    Response {
+        /// The API name, such as `EndTxn`.
+        api: String,
+        /// If set, matches only responses to this client.
+        client: Option<ClientId>,
+    },
+    /// When a node submits a file operation of this kind.
+    Disk {
+        /// The operation's name, such as `WriteSync`.
+        op: String,
+        /// Matches only paths with this prefix.
+        path: String,
+    },
+    /// When a broker submits a bucket operation of this kind.
+    Bucket {
+        /// The operation's name, such as `create`.
+        op: String,
+        /// Matches only keys that contain this string.
+        path: String,
+        /// If set, matches only operations of this broker.
+        member: Option<usize>,
+    },
+    /// When a node becomes ready.
+    Ready,
+    /// At a simulated time, in microseconds.
+    Time(u64),
+}
+
+impl FaultTrigger {
+    fn into_own(self) -> own::FaultTrigger {
+        match self {
+            Self::Mark(mark) => own::FaultTrigger::Mark(mark),
+            Self::Request { api, client } => own::FaultTrigger::Request { api, client },
+            Self::Response { api, client } => own::FaultTrigger::Response { api, client },
+            Self::Disk { op, path } => own::FaultTrigger::Disk { op, path },
+            Self::Bucket { op, path, member } => own::FaultTrigger::Bucket { op, path, member },
+            Self::Ready => own::FaultTrigger::Ready,
+            Self::Time(us) => own::FaultTrigger::Time(us),
+        }
+    }
+}
 
 /// The effect of a scripted fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,7 +197,7 @@ impl ScriptedFault {
                 Action { partition, ..of(Fault::Corrupt) }
             }
         };
-        own::ScriptedFault::new(self.at, self.nth, action).after(self.after)
+        own::ScriptedFault::new(self.at.into_own(), self.nth, action).after(self.after)
     }
 }
 

@@ -56,6 +56,10 @@ pub(crate) struct ApplicationLog {
     pub(crate) readers: ChunkMap<(u16, PartitionNumber), ClientId>,
     /// The number of processes of each instance that have ended.
     pub(crate) exits: ChunkMap<ClientId, u32>,
+    /// The settings of each service, by their key, that have had an effect.
+    pub(crate) used_settings: ChunkMap<String, ChunkSet<&'static str>>,
+    /// The number of ways in which the latest assignment can be shifted.
+    pub(crate) assignment_shifts: usize,
     actions: Vec<Action>,
     /// The last time at which a client began or finished a write.
     pub(crate) last_write_us: u64,
@@ -96,6 +100,16 @@ impl ApplicationLog {
     /// Returns whether a broker has just sent records to an instance.
     pub(crate) fn is_delivering(&self, now_us: u64, client: ClientId) -> bool {
         self.last_delivery_us.get(&client) == Some(&now_us)
+    }
+
+    pub(crate) fn note_used(&mut self, service: &str, key: &'static str) {
+        if !self.has_used(service, key) {
+            self.used_settings.entry(service.to_owned()).or_default().insert(key);
+        }
+    }
+
+    pub(crate) fn has_used(&self, service: &str, key: &'static str) -> bool {
+        self.used_settings.get(service).is_some_and(|keys| keys.contains(key))
     }
 
     pub(crate) fn add_output(&mut self, output: u64, input: u64) {

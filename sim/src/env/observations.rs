@@ -7,7 +7,7 @@ use verdict_core::marks::Mark;
 
 use crate::env::names::Names;
 use crate::env::snapshot::Snapshot;
-use crate::history::{ClientId, Event, TxnNumber};
+use crate::history::{ClientId, Event, PartitionNumber, TxnNumber};
 use crate::marks;
 use crate::requests::RequestKey;
 
@@ -66,12 +66,22 @@ pub(crate) struct ObservedPoint {
     pub(crate) snapshot: Option<Snapshot>,
 }
 
+/// An advance of the last stable offset of a partition.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StableOffset {
+    pub(crate) part: PartitionNumber,
+    pub(crate) offset: i64,
+    pub(crate) at_us: u64,
+}
+
 /// The observations of a run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Observations {
     pub(crate) ops: ChunkMap<OpKey, ObservedOp>,
     pub(crate) points: Vec<ObservedPoint>,
     pub(crate) names: Names,
+    /// Set if the scenario needs the times at which records became visible.
+    pub(crate) stable_offsets: Option<Vec<StableOffset>>,
     /// The operation that is being executed.
     current: Option<OpKey>,
     /// The operation of each producer whose request is sent before a later operation.

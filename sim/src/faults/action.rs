@@ -25,7 +25,7 @@ pub(crate) struct Action {
     pub(crate) client: ClientId,
     pub(crate) us: u64,
     pub(crate) shift_ms: i64,
-    /// A number of turns, or that of a held request or a segment.
+    /// A number of turns or places, or that of a held request or a segment.
     pub(crate) number: usize,
     pub(crate) topic: MovedTopic,
     pub(crate) partition: PartitionNumber,
@@ -61,7 +61,9 @@ impl Action {
                 Argument::Shift => self.shift_ms.to_string(),
                 Argument::Held if self.number == 1 => return None,
                 Argument::Segment if self.number == COMPACTED_SEGMENT => "compacted".to_owned(),
-                Argument::Turns | Argument::Held | Argument::Segment => self.number.to_string(),
+                Argument::Turns | Argument::Places | Argument::Held | Argument::Segment => {
+                    self.number.to_string()
+                }
                 Argument::Topic => TOPICS[self.topic as usize].0.to_owned(),
                 Argument::Partition => self.partition.to_string(),
             })

@@ -145,6 +145,7 @@ impl EventLog {
         let is_protocol_event = match &at {
             FaultTrigger::Request { api, .. } | FaultTrigger::Response { api, .. } => !is_poll(api),
             FaultTrigger::Mark(mark) => is_countable(*mark, nth),
+            FaultTrigger::Step { .. } => true,
             _ => false,
         };
         if is_protocol_event {

@@ -28,44 +28,44 @@ pub(crate) fn is_write_api(api: &str) -> bool {
     )
 }
 
-/// The point at which a scripted fault fires.
+/// A step of a service that sends no message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ServiceStep {
+    /// It has called the other system for one record.
+    SideEffect,
+    /// It has updated its store for a batch.
+    Count,
+    /// It has made the changes to its store final.
+    Finish,
+    /// It is about to determine the owners of its group's partitions.
+    Assignment,
+}
+
+impl ServiceStep {
+    pub(crate) const ALL: [Self; 4] =
+        [Self::SideEffect, Self::Count, Self::Finish, Self::Assignment];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::SideEffect => "side-effect",
+            Self::Count => "count",
+            Self::Finish => "finish",
+            Self::Assignment => "assignment",
+        }
+    }
+}
+
+/// The point at which a scripted fault fires. It has the variants of the
+/// [released type](crate::compat::scripted_faults::FaultTrigger), and the steps of services.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum FaultTrigger {
-    /// Immediately after the core hits a coverage mark.
+pub(crate) enum FaultTrigger {
     Mark(Mark),
-    /// When a client sends a request of this API.
-    Request {
-        /// The API name, such as `EndTxn`.
-        api: String,
-        /// If set, matches only requests from this client.
-        client: Option<ClientId>,
-    },
-    /// When a node responds to a request of this API.
-    Response {
-        /// The API name, such as `EndTxn`.
-        api: String,
-        /// If set, matches only responses to this client.
-        client: Option<ClientId>,
-    },
-    /// When a node submits a file operation of this kind.
-    Disk {
-        /// The operation's name, such as `WriteSync`.
-        op: String,
-        /// Matches only paths with this prefix.
-        path: String,
-    },
-    /// When a broker submits a bucket operation of this kind.
-    Bucket {
-        /// The operation's name, such as `create`.
-        op: String,
-        /// Matches only keys that contain this string.
-        path: String,
-        /// If set, matches only operations of this broker.
-        member: Option<usize>,
-    },
-    /// When a node becomes ready.
+    Request { api: String, client: Option<ClientId> },
+    Response { api: String, client: Option<ClientId> },
+    Step { step: ServiceStep, client: Option<ClientId> },
+    Disk { op: String, path: String },
+    Bucket { op: String, path: String, member: Option<usize> },
     Ready,
-    /// At a simulated time, in microseconds.
     Time(u64),
 }
 
@@ -79,6 +79,10 @@ impl FaultTrigger {
     pub(crate) fn is_at(&self, site: Site) -> bool {
         match (site, self) {
             (Site::Observable, Self::Disk { path, .. }) => path.starts_with("journal"),
+            (Site::Assignment, Self::Step { step, .. }) => *step == ServiceStep::Assignment,
+            (Site::LocalStep, Self::Step { step, .. }) => *step != ServiceStep::Assignment,
+            // A late request or a zombie can meet a side effect, but nothing else of another process.
+            (Site::Observable, Self::Step { step, .. }) => *step == ServiceStep::SideEffect,
             (Site::Anywhere | Site::Observable, _)
             | (Site::Request, Self::Request { .. })
             | (Site::Response, Self::Response { .. })
@@ -439,6 +443,20 @@ impl ScriptedFaults {
             });
         }
         fired.map(|fired| fired.action)
+    }
+
+    pub(crate) fn step(&mut self, step: ServiceStep, client: ClientId) -> Option<Action> {
+        self.log(|| FaultTrigger::Step { step, client: Some(client) });
+        let fired = self.hit(|at| {
+            matches!(at, FaultTrigger::Step { step: name, client: of }
+                if *name == step && of.is_none_or(|of| of == client))
+        });
+        fired.map(|fired| fired.action)
+    }
+
+    /// Returns whether the world has a fault to apply after the current event.
+    pub(crate) fn has_due(&self) -> bool {
+        !self.due.is_empty()
     }
 
     pub(crate) fn disk(&mut self, op: &str, path: &str) -> Option<FiredFault> {

@@ -145,7 +145,7 @@ impl ActionParser<'_> {
                 action.shift_ms = word.parse().map_err(|_| Mismatch::Form)?;
             }
             Argument::Segment if word == "compacted" => action.number = COMPACTED_SEGMENT,
-            Argument::Turns | Argument::Held | Argument::Segment => {
+            Argument::Turns | Argument::Places | Argument::Held | Argument::Segment => {
                 action.number = count(word)? as usize;
             }
             Argument::Topic => {

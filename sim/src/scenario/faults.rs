@@ -12,7 +12,7 @@ use super::source::{
     MS_MAX, ParseError, ParseResult, line_of, mark, number, numbered, resolve, unknown,
 };
 use crate::faults::event_log::{Anchor, ProtocolEvent};
-use crate::faults::scripted::{COMMIT, FaultTrigger, PEER, PUT, ScriptedFault};
+use crate::faults::scripted::{COMMIT, FaultTrigger, PEER, PUT, ScriptedFault, ServiceStep};
 use crate::history::ClientId;
 
 const FILE_OPS: [&str; 14] = [
@@ -129,6 +129,10 @@ impl FaultParser<'_> {
                 client: self.sender(at, api)?,
             });
         }
+        if let Some(name) = &at.step {
+            let step = resolve("step", name, ServiceStep::ALL.map(|it| (it.name(), it)))?;
+            found.push(FaultTrigger::Step { step, client: self.sender(at, name)? });
+        }
         if let Some(op) = &at.disk {
             let op = resolve("file operation", op, FILE_OPS.map(|op| (op, op)))?.to_owned();
             found.push(FaultTrigger::Disk { op, path: path.clone() });
@@ -141,7 +145,7 @@ impl FaultParser<'_> {
             found.push(FaultTrigger::Time(number(Some(ms), 0, 0..=MS_MAX)? * 1_000));
         }
         found.extend(at.ready.then_some(FaultTrigger::Ready));
-        let keys = "mark, request, response, disk, bucket, ready and ms";
+        let keys = "mark, request, response, step, disk, bucket, ready and ms";
         let only = found.pop().filter(|_| found.is_empty());
         only.ok_or_else(|| {
             ParseError::at(&entry.at, format!("a trigger has exactly one of {keys}"))
@@ -202,7 +206,7 @@ impl FaultParser<'_> {
 
 /// Rejects the keys that the trigger would ignore.
 fn check_filters(entry: &FaultEntry, trigger: &FaultTrigger) -> ParseResult<()> {
-    use FaultTrigger::{Bucket, Disk, Request, Response, Time};
+    use FaultTrigger::{Bucket, Disk, Request, Response, Step, Time};
     fn reject<T>(key: Option<&Spanned<T>>, applies: bool, message: &str) -> ParseResult<()> {
         key.filter(|_| !applies).map_or(Ok(()), |key| Err(ParseError::at(key, message)))
     }
@@ -215,8 +219,8 @@ fn check_filters(entry: &FaultEntry, trigger: &FaultTrigger) -> ParseResult<()> 
     let has_path = is_bucket || matches!(trigger, Disk { .. });
     reject(
         at.client.as_ref(),
-        api.is_some(),
-        "client applies only to a request or response trigger",
+        api.is_some() || matches!(trigger, Step { .. }),
+        "client applies only to a request or response trigger, or to a step",
     )?;
     reject(at.path.as_ref(), has_path, "path applies only to a disk or bucket trigger")?;
     reject(

@@ -250,6 +250,7 @@ pub(super) struct TriggerEntry {
     pub(super) mark: Option<Text>,
     pub(super) request: Option<Text>,
     pub(super) response: Option<Text>,
+    pub(super) step: Option<Text>,
     pub(super) client: Option<Spanned<NumberOrName>>,
     pub(super) disk: Option<Text>,
     pub(super) bucket: Option<Text>,

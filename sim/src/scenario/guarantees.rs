@@ -18,6 +18,8 @@ const COUNT: &str = "exact_count";
 struct Arrival {
     app: u64,
     at_us: u64,
+    /// The time from which a `read_committed` consumer can receive it, if the run has recorded that.
+    visible_us: u64,
     /// `None` for a side effect.
     part: Option<crate::history::PartitionNumber>,
 }
@@ -31,7 +33,9 @@ enum Endpoint {
 
 /// How often each committed input must reach the end of a chain.
 #[derive(Clone, Debug)]
-pub(super) struct Delivery {
+pub(crate) struct Delivery {
+    /// The invariant as the file names it.
+    title: String,
     key: &'static str,
     counts: core::ops::RangeInclusive<usize>,
     /// The topics with the inputs.
@@ -48,11 +52,20 @@ pub(super) struct Delivery {
 
 /// An invariant about services.
 #[derive(Clone, Debug)]
-pub(super) enum Guarantee {
+pub(crate) enum Guarantee {
     Delivery(Delivery),
     /// The last count of each key includes each of its inputs once.
     Count(Delivery),
     NeverFenced(String),
+}
+
+/// A part of an invariant, which needs records of its own to mean anything.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Aspect {
+    Whole,
+    Order,
+    /// The ends in `or`.
+    OtherEnds,
 }
 
 pub(super) fn parse(
@@ -90,6 +103,11 @@ pub(super) fn parse(
                 ends.push(chain_end(file, topology, &topics, from, name)?);
             }
             let delivery = Delivery {
+                title: format!(
+                    "{key} from {from} to {to}",
+                    from = from.get_ref(),
+                    to = to.get_ref()
+                ),
                 key,
                 counts,
                 topics,
@@ -173,6 +191,93 @@ fn inputs_of_effect(
 }
 
 impl Guarantee {
+    pub(super) const fn has_deadline(&self) -> bool {
+        matches!(self, Self::Delivery(it) if it.within_ms < MS_MAX)
+    }
+
+    /// Returns the aspects of the invariant, each with what to say if no run has records for it.
+    pub(crate) fn aspects(&self) -> Vec<(Aspect, String)> {
+        let delivery = match self {
+            Self::Delivery(delivery) | Self::Count(delivery) => delivery,
+            Self::NeverFenced(service) => {
+                let text = format!(
+                    "never_fenced has nothing to check, because {service} began no transaction"
+                );
+                return vec![(Aspect::Whole, text)];
+            }
+        };
+        let title = &delivery.title;
+        let mut all = vec![(Aspect::Whole, format!("{title} had no record to compare"))];
+        if delivery.is_ordered || delivery.ends_with_latest {
+            let text = format!("{title} had no order to compare; give two records the same key");
+            all.push((Aspect::Order, text));
+        }
+        if !delivery.others.is_empty() {
+            all.push((Aspect::OtherEnds, format!("`or` of {title}")));
+        }
+        all
+    }
+
+    /// Returns the aspects for which a run has records.
+    pub(super) fn compared(
+        &self,
+        outcome: &ScenarioOutcome<'_>,
+        log: &ApplicationLog,
+    ) -> Vec<Aspect> {
+        let delivery = match self {
+            Self::Delivery(delivery) | Self::Count(delivery) => delivery,
+            Self::NeverFenced(service) => {
+                return Vec::from_iter(
+                    log.has_used(service, "transactions").then_some(Aspect::Whole),
+                );
+            }
+        };
+        let arrivals = delivery.to.arrivals(outcome, log);
+        let has_others = delivery.others.iter().any(|it| !it.arrivals(outcome, log).is_empty());
+        let sequences = delivery.sequences(outcome, log);
+        let has_arrived = |input: &&&SentRecord| {
+            arrivals.iter().any(|it| log.ancestors(it.app).any(|app| app == input.app))
+        };
+        let arrived_max =
+            sequences.iter().map(|inputs| inputs.iter().filter(has_arrived).count()).max();
+        // That an aborted input has no output is a result too.
+        let has_aborted = !delivery.counts.contains(&2)
+            && sequences.iter().flatten().any(|it| !delivery.is_committed(it, outcome, log));
+        let mut aspects = Vec::new();
+        aspects
+            .extend((arrived_max > Some(0) || has_others || has_aborted).then_some(Aspect::Whole));
+        aspects.extend((arrived_max > Some(1)).then_some(Aspect::Order));
+        aspects.extend(has_others.then_some(Aspect::OtherEnds));
+        aspects
+    }
+
+    /// Describes an input whose first output became visible after its deadline.
+    pub(super) fn late_output(
+        &self,
+        outcome: &ScenarioOutcome<'_>,
+        log: &ApplicationLog,
+    ) -> Option<String> {
+        let Self::Delivery(delivery) = self else { return None };
+        if !self.has_deadline() {
+            return None;
+        }
+        let ends = [&delivery.to].into_iter().chain(&delivery.others);
+        let arrivals: Vec<_> = ends.flat_map(|it| it.arrivals(outcome, log)).collect();
+        for input in delivery.sequences(outcome, log).into_iter().flatten() {
+            let own =
+                arrivals.iter().filter(|it| log.ancestors(it.app).any(|app| app == input.app));
+            let delay_ms = own.map(|it| (it.visible_us - input.sent_us) / 1_000).min().unwrap_or(0);
+            if delay_ms > delivery.within_ms && delivery.is_committed(input, outcome, log) {
+                return Some(format!(
+                    "the output of record {} became visible to read_committed consumers only after \
+                     {delay_ms} ms; within_ms is {}, and counts only until the write",
+                    input.app, delivery.within_ms
+                ));
+            }
+        }
+        None
+    }
+
     /// Describes how a run violates the invariant, if it does, and what the instances did.
     pub(super) fn violation(
         &self,
@@ -388,7 +493,12 @@ impl Endpoint {
                     .iter()
                     .flat_map(|it| {
                         vec![
-                            Arrival { app: it.app, at_us: it.sent_us, part: Some(it.part) };
+                            Arrival {
+                                app: it.app,
+                                at_us: it.sent_us,
+                                visible_us: outcome.visible_us(it),
+                                part: Some(it.part)
+                            };
                             outcome.commits(it)
                         ]
                     })
@@ -398,7 +508,12 @@ impl Endpoint {
                 .side_effects
                 .iter()
                 .filter(|it| it.name == *name)
-                .map(|it| Arrival { app: it.input, at_us: it.at_us, part: None })
+                .map(|it| Arrival {
+                    app: it.input,
+                    at_us: it.at_us,
+                    visible_us: it.at_us,
+                    part: None,
+                })
                 .collect(),
         }
     }

@@ -16,14 +16,13 @@ pub(crate) mod describe;
 mod faults;
 mod features;
 mod format;
-mod guarantees;
+pub(crate) mod guarantees;
 mod invariants;
 mod members;
 mod outcome;
 pub(crate) mod play;
 pub(crate) mod random;
 pub mod recorded_run;
-pub(crate) mod remedy;
 pub(crate) mod runs;
 #[cfg(test)]
 mod service_tests;
@@ -118,6 +117,17 @@ pub enum ExpectedResult {
     Violates(u8),
 }
 
+/// How a finished run compares with the checks and invariants of its file.
+#[derive(Debug, Default)]
+pub(crate) struct Evaluation {
+    /// A message for each that does not hold.
+    pub(crate) failed: Vec<String>,
+    /// What each guarantee, by its index, had records for.
+    pub(crate) compared: Vec<(usize, guarantees::Aspect)>,
+    /// Describes an output that was written within its deadline, but became visible after it.
+    pub(crate) late_output: Option<String>,
+}
+
 /// A parsed scenario file.
 #[derive(Clone, Debug)]
 pub struct Scenario {
@@ -206,8 +216,9 @@ impl Scenario {
         file.expect_on_server.as_ref().map(expected_result).transpose()?;
         let cluster = ClusterSettings::parse(&file)?;
         let mut clients = ScenarioClients::parse(&file, &topology, cluster)?;
+        let actions = file.faults.iter().map(|fault| fault.action.get_ref());
         let instances =
-            file.faults.iter().filter(|fault| fault.action.get_ref().starts_with("new-instance"));
+            actions.filter(|it| it.starts_with("new-instance") || it.starts_with("zombie"));
         clients.added = instances.take(1_000).count() as ClientId;
         let invariants = invariants::parse(&file.invariants, &clients)?;
         let guarantees = guarantees::parse(&file, &topology, &clients)?;
@@ -227,6 +238,9 @@ impl Scenario {
         let mut observations = Observations::new(ops, &points);
         observations.scripts_end_us = members::scripts_end_us(&file.clients, cluster);
         observations.idle.is_skipped = cluster.skips_idle_requests;
+        if cluster.is_searched && guarantees.iter().any(guarantees::Guarantee::has_deadline) {
+            observations.stable_offsets = Some(Vec::new());
+        }
         observations.names = topology.names;
         observations.names.clients =
             clients.names.iter().map(|(name, id)| (*id, name.clone())).collect();
@@ -369,10 +383,29 @@ impl Scenario {
         first.into_values()
     }
 
-    /// Returns a message for each check and invariant that does not hold in a finished run.
-    pub(crate) fn failed_expectations(&self, world: &mut World) -> Vec<String> {
+    pub(crate) fn has_protections(&self) -> bool {
+        self.plan.has_protections()
+    }
+
+    /// Returns the faults of the file.
+    pub(crate) fn faults(&self) -> impl Iterator<Item = crate::faults::Action> {
+        self.scripted_faults.iter().map(|fault| fault.action)
+    }
+
+    /// Returns the id of the first client that a fault adds.
+    pub(crate) const fn first_added_client(&self) -> ClientId {
+        self.plan.clients.len() as ClientId + 1
+    }
+
+    pub(crate) fn guarantees(&self) -> &[guarantees::Guarantee] {
+        &self.guarantees
+    }
+
+    /// Checks a finished run.
+    pub(crate) fn evaluate(&self, world: &mut World) -> Evaluation {
+        let mut evaluation = Evaluation::default();
         if self.checks.is_empty() && self.invariant_count() == 0 {
-            return Vec::new();
+            return evaluation;
         }
         world.note_checked(Oracle::Expectations);
         let outcome = ScenarioOutcome::of(world);
@@ -385,6 +418,12 @@ impl Scenario {
             failed.extend(
                 self.guarantees.iter().filter_map(|guarantee| guarantee.violation(&outcome, log)),
             );
+            for (index, guarantee) in self.guarantees.iter().enumerate() {
+                let compared = guarantee.compared(&outcome, log).into_iter();
+                evaluation.compared.extend(compared.map(|aspect| (index, aspect)));
+            }
+            evaluation.late_output =
+                self.guarantees.iter().find_map(|guarantee| guarantee.late_output(&outcome, log));
         } else if self.invariant_count() > 0 {
             failed.push(
                 "the invariants cannot be checked, because the run has no final read".to_owned(),
@@ -394,7 +433,7 @@ impl Scenario {
             self.guarantees.iter().any(|it| !matches!(it, guarantees::Guarantee::NeverFenced(_)));
         let may_repeat = has_delivery && outcome.has_duplicates();
         world.env.exempts(crate::history::Exemption::PlainRetry, may_repeat);
-        failed
+        Evaluation { failed, ..evaluation }
     }
 
     /// Runs the scenario. If it has several runs, returns the first that fails, or else one that

@@ -191,6 +191,14 @@ impl<'w> ScenarioOutcome<'w> {
         record.committed_reads.max(usize::from(was_committed && !record.is_in_final_log))
     }
 
+    /// Returns the time at which the last stable offset passed a record, or else that at which it was sent.
+    pub(super) fn visible_us(&self, record: &SentRecord) -> u64 {
+        let mut advances = self.observations.stable_offsets.iter().flatten();
+        let passed = advances
+            .find(|it| it.part == record.part && record.offset.is_some_and(|at| at < it.offset));
+        passed.map_or(record.sent_us, |it| it.at_us)
+    }
+
     pub(super) fn has_duplicates(&self) -> bool {
         self.records.values().any(|record| record.committed_reads > 1)
     }

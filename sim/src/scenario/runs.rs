@@ -133,7 +133,7 @@ impl Scenario {
             || self.world_of(id, trace),
             |world| {
                 drive(world);
-                failed = self.failed_expectations(world);
+                failed = self.evaluate(world).failed;
                 names.clone_from(&world.observations().names);
                 let story = || world.application().story(None, &|_| false);
                 unfinished = world.observations().is_cut_short.then(story);

@@ -8,7 +8,7 @@ use crate::history::ClientId;
 
 const LINE_WIDTH: usize = 116;
 /// The keys that come first, in this order. Most others follow in alphabetical order.
-const FIRST_KEYS: [&str; 22] = [
+const FIRST_KEYS: [&str; 23] = [
     "title",
     "marks",
     "oracle",
@@ -24,6 +24,7 @@ const FIRST_KEYS: [&str; 22] = [
     "at",
     "request",
     "response",
+    "step",
     "disk",
     "bucket",
     "mark",
@@ -164,6 +165,7 @@ pub(crate) fn fault_keys(trigger: &NamedTrigger, action: &str, names: ClientName
         FaultTrigger::Mark(mark) => keys([("mark", mark.name().into())]),
         FaultTrigger::Request { api, client } => message("request", api, *client, names),
         FaultTrigger::Response { api, client } => message("response", api, *client, names),
+        FaultTrigger::Step { step, client } => message("step", step.name(), *client, names),
         FaultTrigger::Disk { op, path } => {
             keys([("disk", (&**op).into()), ("path", (&**path).into())])
         }

@@ -251,7 +251,7 @@ pub fn save_page(file: &Path, commit: &str) -> std::io::Result<PathBuf> {
         vec![("to reproduce:", format!("verdict-sim replay {name}")), ("commit", commit.into())];
     if run.failure.is_some()
         && let Some(mistake) =
-            crate::scenario::remedy::likely_mistake(&std::fs::read_to_string(file)?)
+            super::schedules::remedy::likely_mistake(&std::fs::read_to_string(file)?)
     {
         facts.insert(0, ("likely mistake:", mistake));
     }

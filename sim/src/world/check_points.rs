@@ -2,7 +2,7 @@
 
 use super::World;
 use crate::env::application::ApplicationLog;
-use crate::env::observations::{CheckPoint, Observations};
+use crate::env::observations::{CheckPoint, Observations, StableOffset};
 use crate::env::snapshot::Snapshot;
 use crate::history::History;
 use crate::oracles::Oracle;
@@ -52,6 +52,23 @@ impl World {
         while let Some(due) = self.env.observations.next_due(self.env.now_us) {
             let snapshot = self.snapshot(self.env.observations.points[due].at_mark.as_ref());
             self.env.observations.points[due].snapshot = Some(snapshot);
+        }
+    }
+
+    /// Records the last stable offsets that have advanced, if the scenario needs them.
+    pub(super) fn observe_stable_offsets(&mut self) {
+        let Some(advances) = &mut self.env.observations.stable_offsets else { return };
+        let views =
+            Vec::from_iter(self.brokers.iter().filter_map(|it| Some(it.node.as_ref()?.view())));
+        for log in views.iter().flat_map(verdict_core::node::NodeView::partitions) {
+            if log.topic().topic.as_str() != crate::requests::TOPIC {
+                continue;
+            }
+            let part = log.topic().partition.try_into().expect("the topic has few partitions");
+            let offset = log.last_stable_offset();
+            if advances.iter().rfind(|it| it.part == part).is_none_or(|it| it.offset < offset) {
+                advances.push(StableOffset { part, offset, at_us: self.env.now_us });
+            }
         }
     }
 

@@ -56,6 +56,13 @@ impl World {
             Fault::ResumeClient => self.resume_client(client)?,
             Fault::CrashClient => self.crash_client(client)?,
             Fault::NewInstance => self.add_instance(client)?,
+            Fault::Zombie if !env.application.instances.contains(&client) => {
+                return Err("the client is not an instance of a service");
+            }
+            Fault::Zombie => {
+                self.add_instance(client)?;
+                self.pause_client(client, us)?;
+            }
             Fault::FailBatch => self.fail_batch(client)?,
             Fault::SlowBatch => member(&mut self.clients, client)?.slow_batch(env, us)?,
             _ => unreachable!("{fault:?} has no handler"),

@@ -395,6 +395,7 @@ impl World {
             self.swap_replaced();
         }
         if is_delivered {
+            self.observe_stable_offsets();
             self.apply_due_faults();
         }
     }

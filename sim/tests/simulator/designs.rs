@@ -1,5 +1,5 @@
-//! Compares `exhaust` with single faults that are drawn without its points and durations, on generated
-//! designs. `VERDICT_DESIGNS=FIRST..END` selects their seeds.
+//! Compares `exhaust` on generated designs with `explore`, with another seed, and with single faults that are
+//! drawn without its points and durations. `VERDICT_DESIGNS=FIRST..END` selects their seeds.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -10,35 +10,89 @@ use verdict_sim::scenario::Scenario;
 use verdict_sim::search::{Bounds, FaultKind, Search};
 use verdict_sim::trace::Trace;
 
-const FAULTS_PER_DESIGN: usize = 300;
+const FAULTS_PER_DESIGN: usize = 150;
+const RANDOM_SCHEDULES: u64 = 100;
 
-/// A design has few of these, because most that have many are broken by any crash.
-const SETTINGS: [&[&str]; 14] = [
+/// A design has few of these, because most that have many are broken by any crash. Together with `design`,
+/// they have every key of `services.md`. `MS` stands for a random duration.
+const SETTINGS: [&[&str]; 25] = [
     &[
         "offsets = 'after'",
         "offsets = 'before'",
         "offsets = 'automatic'",
+        "offsets = 'automatic'\nsend_offsets = true",
         "offsets = 'background'",
-        "offsets = 'periodic'",
+        "offsets = 'periodic'\nauto_commit_ms = MS",
+        "offsets = 'with-side-effect'",
+        "offsets = 'never'",
     ],
-    &["producer = 'idempotent'", "producer = 'plain'", "producer = 'classic'"],
+    &[
+        "producer = 'idempotent'",
+        "producer = 'idempotent'\nflush = false",
+        "producer = 'plain'",
+        "producer = 'classic'",
+    ],
     &[
         "assignment = 'manual'",
-        "assignment = 'share'",
+        "assignment = 'share'\nlock_ms = MS",
         "protocol = 'consumer'",
+        "protocol = 'consumer'\nstatic_members = true",
         "static_members = true",
     ],
     &["after_abort = 'continue'", "after_abort = 'restart'", "after_abort = 'close'"],
     &["after_fenced = 'continue'", "after_fenced = 'rewind'"],
-    &["after_unknown_commit = 'continue'", "after_unknown_commit = 'restart'"],
-    &["transactional_id = 'per-partition'", "transactional_id = 'new-at-each-start'"],
+    &[
+        "after_unknown_commit = 'continue'",
+        "after_unknown_commit = 'restart'",
+        "after_unknown_commit = 'repeat'",
+    ],
+    &[
+        "transactional_id = 'per-partition'",
+        "transactional_id = 'new-at-each-start'",
+        "transactional_id = 'shared'",
+    ],
     &["group_metadata = false", "require_stable = false", "rebalances = 'in-background'"],
-    &["batch = 2", "workers = { count = 2 }"],
+    &[
+        "batch = 2",
+        "workers = { count = 2 }",
+        "workers = { count = 2, order = 'none', commits = 'own' }",
+    ],
+    &["instances = 2", "instances = 2\nstart_ms = [0, MS]"],
     &["instances = 2"],
     &["commit_timeout_ms = MS"],
     &["transaction_timeout_ms = MS"],
     &["max_poll_ms = MS"],
-    &["restart_ms = MS"],
+    &["restart_ms = MS", "restarts = 20"],
+    &["process_ms = 200"],
+    &["isolation = 'read_uncommitted'", "auto_offset_reset = 'latest'", "group = 'g'"],
+    &["committed_offset = 'position'", "committed_offset = 'last-processed'"],
+    &["partition_by = 'round-robin'", "partition_by = 'input-partition'"],
+    &[
+        "fails_on = { a = 1 }",
+        "fails_on = { b = 1 }\non_failure = { topic = 'dead' }",
+        "fails_on = { a = 1 }\non_failure = { topic = 'dead', when = 'before-commit' }",
+    ],
+    STATES,
+    STATES,
+    SIDE_EFFECTS,
+    SIDE_EFFECTS,
+    SIDE_EFFECTS,
+];
+const STATES: &[&str] = &[
+    "state = { changelog = 'log' }",
+    "state = { changelog = 'log', deduplicate = true }",
+    "state = { changelog = 'log', after_abort = 'keep' }",
+    "state = { changelog = 'log', store = 'disk' }",
+    "state = { changelog = 'log', store = 'disk', after_crash = 'keep' }",
+    "state = { store = 'disk', deduplicate = true }",
+    "state = { store = 'disk', deduplicate = true, after_crash = 'keep', after_abort = 'keep' }",
+];
+const SIDE_EFFECTS: &[&str] = &[
+    "side_effect = { name = 'effect' }",
+    "side_effect = { name = 'effect', when = 'after-commit' }",
+    "side_effect = { name = 'effect', idempotent = true }",
+    "side_effect = { name = 'effect', idempotent = true, when = 'before-write' }",
+    "side_effect = { name = 'effect', versioned = true }",
 ];
 const APIS: [&str; 11] = [
     "InitProducerId",
@@ -53,7 +107,7 @@ const APIS: [&str; 11] = [
     "ShareFetch",
     "ShareAcknowledge",
 ];
-const ACTIONS: [&str; 9] = [
+const ACTIONS: [&str; 10] = [
     "lose-MESSAGE",
     "delay-MESSAGE MS",
     "crash-broker MS",
@@ -63,6 +117,7 @@ const ACTIONS: [&str; 9] = [
     "slow-batch CLIENT MS",
     "fail-batch CLIENT",
     "new-instance CLIENT",
+    "zombie CLIENT MS",
 ];
 
 fn pick<'a>(random: &mut ChaCha8Rng, values: &[&'a str]) -> &'a str {
@@ -70,37 +125,56 @@ fn pick<'a>(random: &mut ChaCha8Rng, values: &[&'a str]) -> &'a str {
 }
 
 fn design(random: &mut ChaCha8Rng) -> String {
-    let guarantee = pick(random, &["exactly_once", "at_least_once", "at_most_once"]);
-    let mut text = format!(
-        "title = 't'\n[search]\n[cluster]\nsession_ms = {}\n[[topic]]\nname = 'in'\nrecords = ['a', 'b']\n\
-         [[topic]]\nname = 'out'\n[[invariant]]\n{guarantee} = {{ from = 'in', to = 'out' }}\n\
-         [[service]]\nname = 's'\nreads = ['in']\nwrites = ['out']\n",
-        random.random_range(500..3_000)
-    );
+    let mut settings = BTreeMap::new();
     for values in SETTINGS {
-        if random.random_ratio(1, 4) {
-            text +=
-                &pick(random, values).replace("MS", &random.random_range(300..6_000).to_string());
-            text.push('\n');
+        if random.random_ratio(1, 6) {
+            let ms = random.random_range(300..6_000).to_string();
+            let setting = pick(random, values);
+            settings.insert(setting.split(' ').next().unwrap(), setting.replace("MS", &ms) + "\n");
         }
     }
-    text
+    let is_to_effect = settings.contains_key("side_effect") && random.random_ratio(3, 4);
+    let is_count = settings.contains_key("state") && !is_to_effect && random.random_ratio(1, 2);
+    let writes = if is_to_effect && random.random_ratio(1, 2) { "" } else { "writes = ['out']\n" };
+    let settings: String = settings.into_values().collect();
+    let to = if is_to_effect { "effect" } else { "out" };
+    let or = if settings.contains("'dead'") { ", or = ['dead']" } else { "" };
+    let keys = pick(random, &["", "keys = { a = 'k', b = 'k' }\n"]);
+    let invariant = if is_count {
+        "exact_count = { from = 'in', to = 'out' }".to_owned()
+    } else {
+        let guarantee = pick(random, &["exactly_once", "at_least_once", "at_most_once"]);
+        let order = pick(random, &["", "", ", in_order = true", ", ends_with_latest = true"]);
+        format!("{guarantee} = {{ from = 'in', to = '{to}'{or}{order} }}")
+    };
+    let topics = ["log", "dead"].into_iter().filter(|it| settings.contains(&format!("'{it}'")));
+    let topics: String = topics.map(|it| format!("[[topic]]\nname = '{it}'\n")).collect();
+    format!(
+        "title = 't'\n[search]\n[cluster]\nsession_ms = {}\n[[topic]]\nname = 'in'\nrecords = ['a', 'b']\n{keys}\
+         [[topic]]\nname = 'out'\n{topics}[[invariant]]\n{invariant}\n\
+         [[service]]\nname = 's'\nreads = ['in']\n{writes}{settings}",
+        random.random_range(500..3_000)
+    )
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    let range = std::env::var_os("VERDICT_DESIGNS").unwrap_or_else(|| "0..6".into());
+    let range = std::env::var_os("VERDICT_DESIGNS").unwrap_or_else(|| "0..12".into());
     let (first, end) = range.to_str().unwrap().split_once("..").unwrap();
     first.parse().unwrap()..end.parse().unwrap()
 }
 
 fn fault(random: &mut ChaCha8Rng, client: &str) -> String {
     let ms = random.random_range(40..80) << random.random_range(0..9);
-    let text = format!(
-        "[[fault]]\nat = {{ MESSAGE = '{}', client = 'CLIENT' }}\nnth = {}\ndo = '{}'",
-        pick(random, &APIS),
-        random.random_range(1..=2),
-        pick(random, &ACTIONS)
-    );
+    let action = pick(random, &ACTIONS);
+    let trigger =
+        if action.contains("CLIENT") && !action.starts_with("fail") && random.random_ratio(1, 4) {
+            format!("step = '{}'", pick(random, &["side-effect", "count", "finish"]))
+        } else {
+            format!("MESSAGE = '{}'", pick(random, &APIS))
+        };
+    let nth = random.random_range(1..=2);
+    let text =
+        format!("[[fault]]\nat = {{ {trigger}, client = 'CLIENT' }}\nnth = {nth}\ndo = '{action}'");
     text.replace("MESSAGE", pick(random, &["request", "response"]))
         .replace("CLIENT", client)
         .replace("MS", &format!("{ms}"))
@@ -115,17 +189,37 @@ enum Outcome {
 
 fn try_design(seed: u64) -> Outcome {
     let random = &mut ChaCha8Rng::seed_from_u64(seed);
-    let text =
-        std::iter::repeat_with(|| design(random)).find(|it| Scenario::parse(it).is_ok()).unwrap();
-    let search =
-        Search::new(&text, Bounds::default()).unwrap_or_else(|error| panic!("{error}\n{text}"));
-    if !(0..=1).all(|faults| search.exhaust(faults, &|_| true).unwrap().is_complete) {
+    let text = std::iter::repeat_with(|| design(random))
+        .find(|it| Search::new(it, Bounds::default()).is_ok())
+        .unwrap();
+    let search = Search::new(&text, Bounds::default()).unwrap();
+    let approves = |faults| {
+        let report =
+            search.exhaust(faults, &|_| true).unwrap_or_else(|error| panic!("{error}\n{text}"));
+        report.is_complete && search.idle_invariant(&report.coverage).is_none()
+    };
+    if !(0..=1).all(approves) {
         return Outcome::Rejected;
+    }
+    // Other latencies and member IDs, with one random fault, and with every fault of an instance.
+    let first = seed * RANDOM_SCHEDULES;
+    let explored = search.explore(first..first + RANDOM_SCHEDULES, 1, &|_| true).unwrap();
+    let mut seeded = Search::new(&format!("seed = {seed}\n{text}"), Bounds::default()).unwrap();
+    seeded.kinds = vec![FaultKind::Instance, FaultKind::Exception, FaultKind::Replacement];
+    if let Some(found) =
+        explored.counterexample.or(seeded.exhaust(1, &|_| true).unwrap().counterexample)
+    {
+        return Outcome::Missed(format!("design {seed}:\n{}\n{}", found.scenario, found.failure));
     }
     let client = if text.contains("instances") { "s-1" } else { "s" };
     for _ in 0..FAULTS_PER_DESIGN {
         let text = text.clone() + &fault(random, client);
-        if let Some(failure) = Scenario::parse(&text).unwrap().run(Trace::quiet()).failure {
+        // The search only warns of an oracle that fails as on Kafka.
+        let protected = text.replace("[cluster]\n", "[cluster]\nbroker = 'server'\n");
+        let run = |text: &str| Scenario::parse(text).unwrap().run(Trace::quiet()).failure;
+        if let Some(failure) = run(&text)
+            && (failure.to_string().contains("O22") || run(&protected).is_some())
+        {
             return Outcome::Missed(format!("design {seed}:\n{text}\n{failure}"));
         }
     }
@@ -207,7 +301,9 @@ fn skipped_endings_do_not_change_the_result() {
                 .replace("to = 'out'", "to = 'end'")
                 + "instances = 2\n[[topic]]\nname = 'end'\npartitions = 2\n[[service]]\nname = 'next'\nreads = ['out']\nwrites = ['end']"
         };
-        let text = std::iter::repeat_with(chain).find(|it| Scenario::parse(it).is_ok()).unwrap();
+        let text = std::iter::repeat_with(chain)
+            .find(|it| Search::new(it, Bounds::default()).is_ok())
+            .unwrap();
         let mut search = Search::new(&text, Bounds::default()).unwrap();
         for kind in [FaultKind::Late, FaultKind::Timeout] {
             search.kinds = vec![kind];

@@ -5,6 +5,7 @@
 
 mod catalogue;
 mod conformance;
+mod design_reports;
 mod designs;
 mod determinism;
 mod emit;

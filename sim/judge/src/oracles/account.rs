@@ -157,6 +157,18 @@ impl Account {
     /// Returns a short form of the report, which names only the oracles that had nothing to check.
     #[must_use]
     pub fn summary(&self) -> String {
+        let idle = (1..=Oracle::ALL.len() as u8).filter(|oracle| !self.has_checked(*oracle));
+        self.summary_with(Some(&Vec::from_iter(idle.map(oracle_label))))
+    }
+
+    /// Returns the [`Self::summary`] for a reader who tests an application, and not the broker.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn summary_without_oracles(&self) -> String {
+        self.summary_with(None)
+    }
+
+    fn summary_with(&self, idle: Option<&[String]>) -> String {
         let mut text = format!(
             "exercised: {} commits, {} broker restarts, {} recoveries from PrepareCommit, {} fenced requests",
             self.commits.total,
@@ -164,10 +176,10 @@ impl Account {
             self.recoveries.total,
             self.fenced_producers.total.saturating_add(self.fenced_members.total)
         );
-        let idle = (1..=Oracle::ALL.len() as u8).filter(|oracle| !self.has_checked(*oracle));
-        let idle: Vec<String> = idle.map(oracle_label).collect();
         // Writing to a string cannot fail.
-        let _ = write_list(&mut text, "nothing to check", &idle);
+        if let Some(idle) = idle {
+            let _ = write_list(&mut text, "nothing to check", idle);
+        }
         if !self.exemptions.is_empty() {
             let _ = write_list(&mut text, "runs with exemptions", &self.applied_exemptions());
         }

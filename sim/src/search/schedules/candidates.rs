@@ -7,14 +7,17 @@ use verdict_core::marks::Mark;
 use verdict_faults::{Argument, Attempt, Length, Site};
 
 use super::{FaultKind, Search};
-use crate::faults::scripted::{COMMIT, FaultTrigger, is_write_api};
+use crate::faults::scripted::{COMMIT, FaultTrigger, ServiceStep, is_write_api};
 use crate::faults::{Action, Fault};
 use crate::history::ClientId;
 use crate::workloads::member::service::activity::Activity;
+use crate::workloads::{Client, Member};
 use crate::world::World;
 
 /// The number of places at which a journal write is torn.
 const TEARS_MAX: usize = 8;
+/// The number of rebalances in one schedule that have other owners than by default.
+pub(super) const SHIFTS_MAX: usize = 2;
 
 /// The place of a fault in a run. A schedule's positions increase, so it has only one spelling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +36,7 @@ pub(super) struct Candidate {
     pub(super) trigger: FaultTrigger,
     /// The occurrence of the trigger within its event.
     pub(super) nth: u64,
-    /// `None` if the action only ends an earlier fault.
+    /// `None` if the action only ends an earlier fault, or chooses the owners after a rebalance.
     pub(super) kind: Option<FaultKind>,
     pub(super) action: Action,
     /// Whether the search also ends this fault at each later point.
@@ -81,6 +84,7 @@ fn is_point(search: &Search, world: &World, trigger: &FaultTrigger) -> bool {
                 }
             }
         }
+        FaultTrigger::Step { .. } => true,
         // The disk of a broker in a cluster is only a cache.
         FaultTrigger::Disk { op, .. } => {
             let is_read = ["List", "Length", "Read"].contains(&op.as_str());
@@ -110,8 +114,37 @@ pub(super) fn expiry_count() -> u64 {
     EXPIRIES.into_iter().map(crate::marks::count).sum()
 }
 
-/// Returns the actions to try at a trigger. `expiries` is the [`expiry_count`] at the previous point.
-pub(super) fn at(
+/// Returns the other owners to try for the partitions that an instance is about to have assigned.
+fn shifts(
+    search: &Search,
+    world: &World,
+    schedule: &[Candidate],
+    trigger: &FaultTrigger,
+) -> Vec<Choice> {
+    let own = activity_at(world, trigger).expect("an instance takes the step");
+    let members = world.clients.iter().filter_map(Client::as_service).filter(|it| it.is_in_group());
+    let members = members.filter_map(Member::activity).filter(|it| it.group() == own.group());
+    if members.count() < 2 || schedule.iter().filter(|it| it.is_shift()).count() >= SHIFTS_MAX {
+        return Vec::new();
+    }
+    // Until one of them has read or failed, the instances are interchangeable. Only the other assignor of the
+    // consumer protocol then makes a difference.
+    let is_symmetric = !world.application().readers.keys().any(|(group, _)| *group == own.group())
+        && search.scenario.faults().next().is_none()
+        && schedule.iter().all(Candidate::is_shift);
+    let count = if is_symmetric {
+        own.rebalances_by_heartbeat.into()
+    } else {
+        world.application().assignment_shifts
+    };
+    let shift =
+        |number| Choice::ending(number, Action { number, ..Action::of(Fault::ShiftAssignment) });
+    (1..=count).map(shift).collect()
+}
+
+/// Returns the actions to try at a trigger that cost no fault. `expiries` is the [`expiry_count`] at the
+/// previous point.
+pub(super) fn free_choices_at(
     search: &Search,
     world: &World,
     schedule: &[Candidate],
@@ -122,9 +155,11 @@ pub(super) fn at(
     if !world.has_started_clients() || !is_point(search, world, trigger) {
         return options;
     }
+    if let FaultTrigger::Step { step: ServiceStep::Assignment, .. } = trigger {
+        return shifts(search, world, schedule, trigger);
+    }
     // An ending has a lower index than any fault, so it follows its fault at a later trigger.
     let mut held = world.held_requests();
-    let is_paused = |client| world.paused_clients().any(|paused| paused == client);
     if is_at(search, world, trigger, Site::Observable) {
         // A timeout changes the broker without any request.
         let follows_expiry = core::mem::replace(expiries, expiry_count()) != *expiries;
@@ -139,13 +174,28 @@ pub(super) fn at(
                     number,
                     Action { number, ..Action::of(Fault::ReleaseRequest) },
                 ));
-            } else if earlier.has_endings && fault == Fault::PauseClient && is_paused(client) {
+            } else if earlier.has_endings && fault != Fault::HoldRequest && is_paused(world, client)
+            {
                 options.push(Choice::ending(
                     100 + index,
                     Action { client, ..Action::of(Fault::ResumeClient) },
                 ));
             }
         }
+    }
+    options
+}
+
+fn is_paused(world: &World, client: ClientId) -> bool {
+    world.paused_clients().any(|paused| paused == client)
+}
+
+/// Returns the faults to try at a trigger.
+pub(super) fn faults_at(search: &Search, world: &World, trigger: &FaultTrigger) -> Vec<Choice> {
+    let mut options = Vec::new();
+    let is_assignment = trigger.is_at(Site::Assignment);
+    if !world.has_started_clients() || !is_point(search, world, trigger) || is_assignment {
+        return options;
     }
     let mut option = 200;
     for &(fault, attempt) in &*ATTEMPTS {
@@ -156,14 +206,19 @@ pub(super) fn at(
         let durations = match attempt.length {
             Length::Brief => &[Action::of(fault).us][..],
             Length::Outage => search.scenario.durations_us(),
+            Length::Longest => {
+                search.scenario.durations_us().last().map(core::slice::from_ref).unwrap_or_default()
+            }
         };
         let all = durations.iter().flat_map(|&us| {
             actions(search, world, trigger, Action { us, ..Action::of(fault) }, attempt)
         });
         for action in all {
             let repeats_pause =
-                matches!(fault, Fault::PauseClient | Fault::SlowBatch) && is_paused(action.client);
-            if search.kinds.contains(&kind) && !repeats_pause {
+                matches!(fault, Fault::PauseClient | Fault::SlowBatch | Fault::Zombie)
+                    && is_paused(world, action.client);
+            let is_chosen = search.only_faults.as_ref().is_none_or(|it| it.contains(&fault));
+            if search.kinds.contains(&kind) && is_chosen && !repeats_pause {
                 options.push(Choice { option, kind: Some(kind), action });
             }
             option += 1;
@@ -172,12 +227,15 @@ pub(super) fn at(
     options
 }
 
-/// Returns the activity of the instance that sends or receives a message.
+/// Returns the activity of the instance that takes a step, or sends or receives a message.
 pub(super) fn activity_at(world: &World, trigger: &FaultTrigger) -> Option<Activity> {
     match trigger {
         FaultTrigger::Request { api, client } | FaultTrigger::Response { api, client }
             if !api.starts_with("peer ") =>
         {
+            world.clients[usize::from((*client)?)].as_service()?.activity()
+        }
+        FaultTrigger::Step { client, .. } => {
             world.clients[usize::from((*client)?)].as_service()?.activity()
         }
         _ => None,
@@ -224,11 +282,13 @@ static ATTEMPTS: LazyLock<Vec<(Fault, Attempt)>> = LazyLock::new(|| {
     attempts
 });
 
-/// Returns the client or the broker that has sent the request of a trigger.
+/// Returns the client or the broker that has sent the request of a trigger, or taken its step.
 fn sender(trigger: &FaultTrigger) -> ClientId {
-    let (FaultTrigger::Request { client, .. } | FaultTrigger::Response { client, .. }) = trigger
+    let (FaultTrigger::Request { client, .. }
+    | FaultTrigger::Response { client, .. }
+    | FaultTrigger::Step { client, .. }) = trigger
     else {
-        unreachable!("the site of the fault is a message")
+        unreachable!("the site of the fault is a message or a step")
     };
     client.expect("a logged message has a sender")
 }
@@ -277,6 +337,10 @@ fn actions(
 }
 
 impl Candidate {
+    pub(super) fn is_shift(&self) -> bool {
+        self.action.fault == Fault::ShiftAssignment
+    }
+
     /// Returns the group of the instance whose message triggers the fault, if any.
     pub(super) fn group(&self) -> Option<u16> {
         self.activity.as_ref().map(Activity::group)
@@ -285,7 +349,9 @@ impl Candidate {
     /// Returns the client whose message triggers the fault, if any.
     pub(super) const fn client(&self) -> Option<ClientId> {
         match self.trigger {
-            FaultTrigger::Request { client, .. } | FaultTrigger::Response { client, .. } => client,
+            FaultTrigger::Request { client, .. }
+            | FaultTrigger::Response { client, .. }
+            | FaultTrigger::Step { client, .. } => client,
             _ => None,
         }
     }

@@ -6,14 +6,14 @@ use super::candidates::Candidate;
 use super::cursor::Cursor;
 use super::{Search, SearchError};
 use crate::faults::event_log::{Anchor, NamedTrigger, ProtocolEvent};
-use crate::faults::scripted::FaultTrigger;
+use crate::faults::scripted::{FaultTrigger, ServiceStep};
 use crate::faults::{Action, Fault};
 use crate::history::ClientId;
 use crate::scenario::{Scenario, text};
 use crate::search::emit::Goal;
 use crate::search::emit::situation::{PassingRuns, Situation};
 use crate::trace::Trace;
-use crate::world::run::RunFailure;
+use crate::world::run::{RunFailure, RunResult};
 
 /// The number of runs with other latencies in which a counterexample is measured, at most.
 const MEASURED_RUNS_MAX: usize = 200;
@@ -43,7 +43,7 @@ impl AddedFault {
         } else {
             self.action.story()
         };
-        search.scenario.names().apply(&format!("At {}, {words}.", trigger_words(&self.trigger)))
+        format!("At {}, {words}.", trigger_words(&self.trigger))
     }
 
     /// Returns the action in the syntax of a scenario.
@@ -70,20 +70,15 @@ impl Counterexample {
     /// Returns the settings of services without which the same faults do no harm, as a sentence.
     #[must_use]
     pub fn likely_mistake(&self) -> Option<String> {
-        crate::scenario::remedy::likely_mistake(&self.scenario)
+        super::remedy::likely_mistake(&self.scenario)
     }
 
     /// Returns whether the same faults do no harm to a broker with the protections of `verdict serve`.
     #[must_use]
     pub fn is_prevented_by_protections(&self) -> bool {
-        let Ok(mut file) = self.scenario.parse::<Table>() else { return false };
-        // The other keys describe the failing run.
-        file.retain(|key, _| !super::KEYS_OF_ONE_RUN.contains(&key));
-        let protected = Scenario::parse(&super::with_protections(file).to_string());
         // A fault that no longer fires proves nothing.
-        protected
-            .map(|scenario| scenario.run(Trace::quiet()))
-            .is_ok_and(|result| result.failure.is_none() && result.unused_pins.is_empty())
+        run_with_protections(&self.scenario)
+            .is_some_and(|result| result.failure.is_none() && result.unused_pins.is_empty())
     }
 
     pub(super) fn of(
@@ -150,7 +145,7 @@ impl Counterexample {
             file.extend(
                 Situation::of(&file, goal, MEASURED_RUNS_MAX, PassingRuns::default())?.keys,
             );
-            let faults: Vec<String> = faults.iter().map(|fault| fault.sentence(search)).collect();
+            let faults = sentences_of(search, &faults);
             let scenario = text::of_file(&file, &faults);
             let failure = Scenario::parse(&scenario).ok()?.run(Trace::quiet()).failure?;
             (failure.kind() == self.failure.kind()).then_some(Self { scenario, faults, failure })
@@ -163,10 +158,39 @@ impl Counterexample {
     fn replay(search: &Search, seed: Option<u64>, script: &[Candidate]) -> Option<(Self, usize)> {
         let scenario = scenario_text(search, seed, script);
         let run = Scenario::parse(&scenario).ok()?.run(Trace::quiet());
-        let faults =
-            script.iter().map(|fault| AddedFault::counted(fault).sentence(search)).collect();
+        let faults = sentences(search, script);
         Some((Self { scenario, faults, failure: run.failure? }, run.unused_pins.len()))
     }
+}
+
+/// Runs the faults of a scenario against a broker with the protections of `verdict serve`.
+pub(super) fn run_with_protections(scenario: &str) -> Option<RunResult> {
+    let mut file = scenario.parse::<Table>().ok()?;
+    // The other keys describe the failing run.
+    file.retain(|key, _| !super::KEYS_OF_ONE_RUN.contains(&key));
+    Some(Scenario::parse(&super::with_protections(file).to_string()).ok()?.run(Trace::quiet()))
+}
+
+/// Returns one sentence for each fault of a script.
+pub(super) fn sentences(search: &Search, script: &[Candidate]) -> Vec<String> {
+    sentences_of(search, &Vec::from_iter(script.iter().map(AddedFault::counted)))
+}
+
+fn sentences_of(search: &Search, faults: &[AddedFault]) -> Vec<String> {
+    let mut names = search.scenario.names().clone();
+    // The number of a replacement depends on the order in which the faults fire.
+    if search.scenario.faults().next().is_none() {
+        let replacing = faults
+            .iter()
+            .map(|it| it.action)
+            .filter(|it| matches!(it.fault, Fault::NewInstance | Fault::Zombie));
+        for (id, action) in (search.scenario.first_added_client()..).zip(replacing) {
+            if search.scenario.is_instance(action.client) {
+                names.clients.insert(id, format!("{}-new", names.clients[&action.client]));
+            }
+        }
+    }
+    faults.iter().map(|fault| names.apply(&fault.sentence(search))).collect()
 }
 
 /// Removes a fault, and renumbers the held requests after it.
@@ -243,6 +267,10 @@ fn trigger_words(trigger: &NamedTrigger) -> String {
     let event = match &trigger.at {
         FaultTrigger::Request { api, client } => message_words("request", api, &nth, *client),
         FaultTrigger::Response { api, client } => message_words("response", api, &nth, *client),
+        FaultTrigger::Step { step, client } => {
+            let end = if *step == ServiceStep::Assignment { "" } else { "the end of " };
+            format!("{end}step \"{}\"{nth} of client {}", step.name(), client.unwrap_or(0))
+        }
         FaultTrigger::Disk { op, path }
             if path.starts_with("journal-") && op.starts_with("Write") =>
         {

@@ -3,6 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::candidates::{Candidate, Choice, Position};
+use super::remarks::{RemarkKind, RemarkedRun, is_behaviour_of_kafka};
 use super::{Coverage, Halt, Search, candidates};
 use crate::faults::Fault;
 use crate::faults::scripted::{FaultTrigger, ScriptedFault};
@@ -66,14 +67,18 @@ impl Cursor {
         self.schedule.last()?.group()
     }
 
-    /// Returns whether a request may be released or a client resumed, which costs no fault.
-    pub(super) fn may_have_endings(&self) -> bool {
+    /// Returns whether a request may be released, a client resumed or an assignment shifted, which costs
+    /// no fault.
+    pub(super) fn may_have_free_choices(&self) -> bool {
         let mut open = 0;
+        let mut shifts = 0;
         for fault in &self.schedule {
             open += i32::from(fault.has_endings);
-            open -= i32::from(fault.kind.is_none());
+            open -= i32::from(fault.kind.is_none() && !fault.is_shift());
+            shifts += usize::from(fault.is_shift());
         }
         open > 0
+            || (shifts < candidates::SHIFTS_MAX && !self.world.application().instances.is_empty())
     }
 
     /// Processes the event of the last fault, and returns whether all added faults had an effect.
@@ -107,17 +112,26 @@ impl Cursor {
                 for (index, trigger) in triggers.iter().enumerate() {
                     let position = Position { event: world.events_processed(), index, option: 0 };
                     let nth = occurrences(trigger, &triggers[..=index]);
-                    let options =
-                        candidates::at(search, world, &self.schedule, trigger, &mut expiries);
+                    let mut options = candidates::free_choices_at(
+                        search,
+                        world,
+                        &self.schedule,
+                        trigger,
+                        &mut expiries,
+                    );
+                    if adds_faults {
+                        options.extend(candidates::faults_at(search, world, trigger));
+                    }
                     for Choice { option, kind, action } in options {
                         let position = Position { option, ..position };
-                        if Some(position) > last && (adds_faults || kind.is_none()) {
+                        if Some(position) > last {
                             let trigger = trigger.clone();
                             // The endings of the longest pause include those of the shorter ones.
                             let is_longest =
                                 search.scenario.durations_us().last() == Some(&action.us);
                             let has_endings = action.fault == Fault::HoldRequest
-                                || (action.fault == Fault::PauseClient && is_longest);
+                                || (matches!(action.fault, Fault::PauseClient | Fault::Zombie)
+                                    && is_longest);
                             found.push(Candidate {
                                 activity: candidates::activity_at(world, &trigger),
                                 position,
@@ -141,11 +155,13 @@ impl Cursor {
         if !self.fires()? {
             return Ok(());
         }
-        let (assessment, violated) = self.run(|world| {
+        let (assessment, evaluation) = self.run(|world| {
             world.run_to_end();
-            let violated = search.scenario.failed_expectations(world);
-            (assess_history(world.observed_history()), violated)
+            coverage.scope.add_run(world);
+            let evaluation = search.scenario.evaluate(world);
+            (assess_history(world.observed_history()), evaluation)
         })?;
+        coverage.scope.compared.extend(evaluation.compared);
         let shared = self.schedule.last().map_or(0, |last| last.position.event);
         coverage.events += self.world.events_processed() - shared;
         coverage.account.add(&assessment.account);
@@ -163,11 +179,31 @@ impl Cursor {
             _ => None,
         }));
         coverage.outcomes.insert(outcome_hash(self.world.observed_history()));
-        if assessment.violations.is_empty() && violated.is_empty() {
-            Ok(())
-        } else {
-            Err(self.failed())
+        if !evaluation.failed.is_empty() {
+            return Err(self.failed());
         }
+        let mut remark = |kind, text: &str| {
+            let text = self.world.observations().names.apply(text);
+            coverage
+                .remarks
+                .add(kind, RemarkedRun { seed: self.seed, schedule: self.schedule.clone(), text });
+        };
+        if let Some(violation) = assessment.violations.first() {
+            if !is_behaviour_of_kafka(search, self.seed, &self.schedule) {
+                return Err(self.failed());
+            }
+            remark(
+                RemarkKind::BehaviourOfKafka,
+                &format!("O{}: {}", violation.oracle, violation.summary()),
+            );
+        }
+        if let Some(text) = &evaluation.late_output {
+            remark(RemarkKind::LateOutput, text);
+        }
+        if self.world.observations().is_cut_short {
+            remark(RemarkKind::Unfinished, &self.world.application().story(None, &|_| false));
+        }
+        Ok(())
     }
 
     /// Returns a schedule's faults, with their occurrences counted from the start of the run.

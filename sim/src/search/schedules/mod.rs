@@ -8,7 +8,10 @@
 mod candidates;
 mod counterexample;
 mod cursor;
+mod remarks;
+pub(crate) mod remedy;
 mod sampling;
+mod scope;
 #[cfg(test)]
 mod tests;
 
@@ -25,6 +28,10 @@ use rand_chacha::ChaCha8Rng;
 use self::candidates::Candidate;
 pub use self::counterexample::Counterexample;
 use self::cursor::Cursor;
+#[doc(hidden)]
+pub use self::remarks::{Remark, RemarkKind};
+use crate::faults::Fault;
+use crate::faults::scripted::FaultTrigger;
 use crate::oracles::Account;
 pub use crate::scenario::bounds::{Bounds, FAULTS_MAX, FaultKind};
 use crate::scenario::{Scenario, ScenarioError};
@@ -83,6 +90,8 @@ pub struct Coverage {
     pub kinds: BTreeSet<FaultKind>,
     /// The partitions to which the workload sent a record.
     written: BTreeSet<u16>,
+    scope: scope::Scope,
+    remarks: remarks::Remarks,
 }
 
 impl Coverage {
@@ -95,6 +104,8 @@ impl Coverage {
         self.outcomes.extend(other.outcomes);
         self.kinds.extend(other.kinds);
         self.written.extend(other.written);
+        self.scope.merge(other.scope);
+        self.remarks.merge(other.remarks);
     }
 }
 
@@ -133,6 +144,8 @@ pub struct Search {
     /// Whether the fault of an instance also ends at points that cannot affect it. Tests compare both searches.
     #[doc(hidden)]
     pub tries_every_ending: bool,
+    /// If set, the search tries only these faults of its kinds.
+    only_faults: Option<Vec<Fault>>,
 }
 
 /// The reason why a task ended early.
@@ -205,6 +218,7 @@ impl Search {
             jobs: 1,
             is_unreduced: false,
             tries_every_ending: false,
+            only_faults: None,
         })
     }
 
@@ -246,7 +260,14 @@ impl Search {
         let mut table = self.table.clone();
         table["cluster"]["skip_idle_requests"] = false.into();
         let scenario = Self::new(&table.to_string(), Bounds::default())?.scenario;
-        Ok(Some(Self { table, scenario, kinds: self.kinds.clone(), ignored: Vec::new(), ..*self }))
+        Ok(Some(Self {
+            table,
+            scenario,
+            kinds: self.kinds.clone(),
+            ignored: Vec::new(),
+            only_faults: self.only_faults.clone(),
+            ..*self
+        }))
     }
 
     fn has_skip_idle_requests(&self) -> bool {
@@ -322,13 +343,16 @@ impl Search {
         // For a service, that is a fault of its own process.
         let own = [FaultKind::Instance, FaultKind::Exception, FaultKind::Replacement].map(Some);
         let is_simplest = |kind| self.scenario.has_services() && own.contains(&kind);
-        first_faults.sort_by_key(|fault| (!is_simplest(fault.kind), fault.kind));
+        // Only a fault at a message can be replayed against a real service.
+        let is_at_step = |fault: &Candidate| matches!(fault.trigger, FaultTrigger::Step { .. });
+        first_faults
+            .sort_by_key(|it| (it.is_shift(), is_at_step(it), !is_simplest(it.kind), it.kind));
         self.run_tasks(first_faults.len() as u64, observer, &|worker, task| {
             let fault = &first_faults[task as usize];
             // The faults of one kind are in the order of their points.
             let root = worker.fault_free.take().filter(|root| !root.has_passed(fault));
             let branch = worker.fault_free.insert(root.map_or_else(start, Ok)?).branch(fault);
-            worker.visit(branch, faults - 1)
+            worker.visit(branch, faults - u8::from(fault.kind.is_some()))
         })
     }
 
@@ -428,7 +452,7 @@ impl Worker<'_> {
         if !(self.may_continue)() {
             return Err(Halt::Stopped);
         }
-        if faults == 0 && !cursor.may_have_endings() {
+        if faults == 0 && !cursor.may_have_free_choices() {
             return cursor.check(self.search, &mut self.coverage);
         }
         let (candidates, ahead) = cursor.look_ahead(self.search, faults > 0)?;

@@ -65,7 +65,7 @@ impl Worker<'_> {
     ) -> Result<(), Halt> {
         let first = self.draw(&root, first_faults, faults, random);
         let mut cursor = root.branch(first);
-        let left = faults - 1;
+        let left = faults - u8::from(first.kind.is_some());
         let candidates =
             if left > 0 { cursor.look_ahead(self.search, true)?.0 } else { Vec::new() };
         if candidates.is_empty() {
@@ -92,7 +92,7 @@ impl Worker<'_> {
         if !(self.may_continue)() {
             return Err(Halt::Stopped);
         }
-        while faults > 0 || cursor.may_have_endings() {
+        while faults > 0 || cursor.may_have_free_choices() {
             let (candidates, ahead) = cursor.look_ahead(self.search, faults > 0)?;
             if candidates.is_empty() || (faults == 0 && random.random_ratio(1, 5)) {
                 return ahead.check(self.search, &mut self.coverage);

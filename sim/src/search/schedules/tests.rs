@@ -162,7 +162,7 @@ fn transaction_needs_two_journal_syncs() {
         let mut world = search.scenario.world(Trace::quiet()).unwrap();
         world.scripted_faults().log_events();
         world.run();
-        let is_sync = |trigger: &&_| matches!(trigger, crate::faults::scripted::FaultTrigger::Disk { op, path } if op == "WriteSync" && path.starts_with("journal"));
+        let is_sync = |trigger: &&_| matches!(trigger, FaultTrigger::Disk { op, path } if op == "WriteSync" && path.starts_with("journal"));
         world.scripted_faults().take_events().iter().filter(is_sync).count()
     };
     assert_eq!(syncs(11) - syncs(1), 20);

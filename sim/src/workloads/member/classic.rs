@@ -175,9 +175,10 @@ impl Member {
         let is_leader = data.leader.as_str() == data.member_id.as_str() && !data.skip_assignment;
         let members = data.members.iter().map(|one| one.member_id.as_str().to_owned());
         let plan = if is_leader {
+            let shift = self.assignment_shift(env, data.members.len().saturating_sub(1));
             let all: Vec<_> = (0..self.plan.inputs).collect();
             let inputs = self.service.as_ref().map_or(&all[..], |service| service.reads());
-            assign_round_robin(members.collect(), inputs)
+            assign_round_robin(members.collect(), inputs, shift)
         } else {
             Vec::new()
         };

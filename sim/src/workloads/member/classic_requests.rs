@@ -141,13 +141,15 @@ pub(super) fn decode_assignment(mut bytes: Bytes) -> Vec<PartitionNumber> {
     parts
 }
 
-/// Assigns the partitions to the members round-robin.
+/// Assigns the partitions to the members round-robin, beginning `shift` places after the first.
 pub(super) fn assign_round_robin(
     mut members: Vec<String>,
     parts: &[PartitionNumber],
+    shift: usize,
 ) -> Vec<(String, Vec<PartitionNumber>)> {
     members.sort();
     let count = members.len();
+    members.rotate_left(shift % count.max(1));
     let parts_of = |at: usize| parts.iter().copied().skip(at).step_by(count).collect();
     members.into_iter().enumerate().map(|(at, member)| (member, parts_of(at))).collect()
 }
@@ -172,7 +174,7 @@ mod tests {
 
     #[test]
     fn each_partition_is_assigned_to_one_member() {
-        let plan = assign_round_robin(vec!["b".to_owned(), "a".to_owned()], &[0, 1, 2]);
+        let plan = assign_round_robin(vec!["b".to_owned(), "a".to_owned()], &[0, 1, 2], 0);
         assert_eq!(plan, [("a".to_owned(), vec![0, 2]), ("b".to_owned(), vec![1])]);
     }
 

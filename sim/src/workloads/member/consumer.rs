@@ -80,6 +80,8 @@ pub(super) struct ConsumerProtocolState {
     revocation: Option<Revocation>,
     /// The send time of the last request whose response revoked nothing.
     stable_since_us: u64,
+    /// Whether it has sent a join that has not succeeded yet.
+    is_joining: bool,
     /// The earliest time at which the coordinator may remove the current member ID.
     member_until_us: u64,
 }
@@ -97,6 +99,7 @@ impl ConsumerProtocolState {
     pub(super) fn reset(&mut self) {
         self.clear_assignment();
         self.member_until_us = 0;
+        self.is_joining = false;
         (self.subscription, self.assignor, self.subscription_changed) = (0, 0, false);
     }
 
@@ -185,7 +188,32 @@ impl Member {
         self.send_consumer_heartbeat(env);
     }
 
+    /// Applies a fault that changes the owners. The default assignor keeps partitions where they are, whereas
+    /// the range assignor follows the order of the member IDs, which real clients draw at random.
+    fn choose_position_in_group(&mut self, env: &mut Env) {
+        const RANGE: u32 = 1;
+        /// They sort first, last and among the others.
+        const PREFIXES: [&str; 3] = ["a", "z", "m"];
+        let Some(config) = self.service_config() else { return };
+        // Static members are ordered by their instance IDs.
+        let shifts = if self.plan.instance.is_some() {
+            1
+        } else {
+            config.instances.clamp(2, PREFIXES.len())
+        };
+        let Some(index) = self.assignment_shift(env, shifts).checked_sub(1) else { return };
+        self.consumer_state.assignor = RANGE;
+        if self.plan.instance.is_none() {
+            self.consumer_state.ids += 1;
+            let prefix = PREFIXES[index % PREFIXES.len()];
+            self.membership.member = format!("{prefix}{}-{}", self.client, self.consumer_state.ids);
+        }
+    }
+
     fn join_by_heartbeat(&mut self, env: &mut Env) {
+        if !core::mem::replace(&mut self.consumer_state.is_joining, true) {
+            self.choose_position_in_group(env);
+        }
         if self.membership.member.is_empty() && self.plan.heartbeat_version >= 1 {
             self.consumer_state.ids += 1;
             self.membership.member = format!("m{}-{}", self.client, self.consumer_state.ids);
@@ -348,6 +376,7 @@ impl Member {
             self.set_member_id(member.as_str());
         }
         self.membership.generation = data.member_epoch;
+        self.consumer_state.is_joining = false;
         if self.stage != JoinStage::Member {
             self.stage = JoinStage::Member;
             self.consumer_state.stable_since_us = asked_us;

@@ -14,6 +14,7 @@ use super::{
 };
 use crate::env::Env;
 use crate::env::application::SideEffect;
+use crate::faults::scripted::ServiceStep;
 use crate::history::{PartitionNumber, TxnNumber};
 use crate::workloads::client::transaction::{NewBatch, TxnCall, TxnRequest};
 use crate::workloads::member::classic_requests;
@@ -23,7 +24,8 @@ use crate::workloads::share::model::{ACCEPT, RELEASE};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     CommitOffset,
-    SideEffect,
+    /// Calls the other system for the record with this index.
+    SideEffect(usize),
     Begin,
     /// Sets the records aside that go to the topic for failures.
     Route,
@@ -69,7 +71,7 @@ pub(super) struct Batch {
 pub(super) fn processing_steps(config: &ServiceConfig) -> VecDeque<Step> {
     let effect = |when| {
         let is_due = config.side_effect.as_ref().is_some_and(|effect| effect.when == when);
-        is_due.then_some(Step::SideEffect)
+        is_due.then_some(Step::SideEffect(0))
     };
 
     let failures = |when| {
@@ -165,13 +167,18 @@ impl Service {
         let attempts =
             env.application.failures.entry((self.config.name.clone(), origin)).or_default();
         *attempts += 1;
-        *attempts <= times
+        let throws = *attempts <= times;
+        if throws {
+            self.note_used(env, "fails_on");
+        }
+        throws
     }
 
     fn route(&mut self, env: &mut Env) {
         for input in core::mem::take(&mut self.batch().records) {
             if self.throws(env, input) {
                 self.tell(env, &[input], "failed to process it");
+                self.note_used(env, "on_failure");
                 self.batch().failed.push(input);
             } else {
                 self.batch().records.push(input);
@@ -193,6 +200,17 @@ impl Service {
         }
     }
 
+    /// Returns the next step, if it has a lasting effect without sending a message.
+    pub(super) fn next_local_step(&self) -> Option<ServiceStep> {
+        let batch = self.process.batch.as_ref()?;
+        match batch.steps.front()? {
+            Step::SideEffect(_) if !batch.records.is_empty() => Some(ServiceStep::SideEffect),
+            Step::Count => Some(ServiceStep::Count),
+            Step::Finish if self.config.state.is_some() => Some(ServiceStep::Finish),
+            _ => None,
+        }
+    }
+
     /// Starts the next step.
     pub(super) fn run_step(&mut self, env: &mut Env) -> Option<MemberAction> {
         let part = self.batch().input.part;
@@ -205,8 +223,11 @@ impl Service {
                 let identity = self.batch().identity.clone();
                 self.commit_offset(env, &identity, part, offset);
             }
-            Step::SideEffect => self.perform_side_effect(env),
-            Step::Begin => self.batch().txn = Some(self.producer().writer.begin(env)),
+            Step::SideEffect(index) => self.perform_side_effect(env, index),
+            Step::Begin => {
+                self.note_used(env, "transactions");
+                self.batch().txn = Some(self.producer().writer.begin(env));
+            }
             Step::Route => self.route(env),
             Step::Count => self.count(env),
             Step::Produce(destination, from) => self.produce(env, destination, from),
@@ -215,6 +236,7 @@ impl Service {
             Step::TxnOffsets => self.send_txn_offsets(env, part, offset),
             Step::Commit => self.end_transaction(env, true),
             Step::Abort => {
+                self.note_used(env, "after_abort");
                 if self.batch().has_failed {
                     self.tell_about_batch(env, "failed to process it");
                 }
@@ -278,6 +300,9 @@ impl Service {
             if is_failure { self.batch().failed.clone() } else { self.batch().records.clone() };
         let Some(&first) = inputs.get(from) else { return };
         let part = self.output_partition(env, destination, first);
+        if topic.parts.len() > 1 && destination != Destination::Changelog {
+            self.note_used(env, "partition_by");
+        }
         let is_separate = is_failure
             && config.on_failure.as_ref().is_some_and(|it| it.when != FailureWrite::WithOutputs);
         if is_separate && !self.prepare_producer(env, ProducerKey::Failures) {
@@ -342,13 +367,19 @@ impl Service {
         self.send(env, end);
     }
 
-    fn perform_side_effect(&mut self, env: &mut Env) {
+    fn perform_side_effect(&mut self, env: &mut Env, index: usize) {
         let config = self.config.clone();
         let effect = config.side_effect.as_ref().expect("the service has a side effect");
         let name = &effect.name;
         let part = self.batch().input.part;
         let mut is_outdated = effect.versioned;
-        for input in self.batch().records.clone() {
+        let mut inputs = self.batch().records.split_at(index).1.to_vec();
+        // An offset that is stored with the effects makes them one database transaction.
+        if config.offsets != OffsetPolicy::WithSideEffect && inputs.len() > 1 {
+            inputs.truncate(1);
+            self.batch().steps.push_front(Step::SideEffect(index + 1));
+        }
+        for input in inputs {
             let log = &mut env.application;
             let is_same = |effect: &SideEffect| {
                 effect.name == *name && log.origin(effect.input) == log.origin(input)
@@ -363,8 +394,11 @@ impl Service {
             let (present, past) = if (effect.idempotent || effect.versioned)
                 && log.side_effects.iter().any(is_same)
             {
+                log.note_used(&config.name, "side_effect.idempotent");
+                log.note_used(&config.name, "side_effect.versioned");
                 ("skips the repeated", "skipped the repeated")
             } else if effect.versioned && log.side_effects.iter().any(is_later) {
+                log.note_used(&config.name, "side_effect.versioned");
                 ("skips the outdated", "skipped the outdated")
             } else {
                 is_outdated = false;

@@ -10,6 +10,7 @@ use super::batch::Step;
 use super::config::{AssignmentMode, ServiceConfig};
 use super::{Assignment, MemberAction, Process, Service, ServiceCall};
 use crate::env::Env;
+use crate::faults::scripted::ServiceStep;
 use crate::history::{ClientId, PartitionNumber};
 use crate::workloads::client::connections::ClientSession;
 use crate::workloads::client::error_codes::UNRELEASED_INSTANCE_ID;
@@ -60,7 +61,7 @@ impl Service {
     fn can_fail(&self) -> bool {
         let Some(batch) = &self.process.batch else { return false };
         let is_left =
-            |step: &Step| matches!(step, Step::Commit | Step::SideEffect | Step::CommitOffset);
+            |step: &Step| matches!(step, Step::Commit | Step::SideEffect(_) | Step::CommitOffset);
         batch.steps.iter().any(is_left) && !batch.is_commit_unknown
     }
 }
@@ -95,6 +96,24 @@ impl Member {
 
     pub(crate) fn service_config(&self) -> Option<&ServiceConfig> {
         self.service.as_ref().map(|service| &*service.config)
+    }
+
+    /// Returns the number of places by which a fault shifts the next assignment, of which there are
+    /// `shifts` besides the default.
+    pub(in crate::workloads::member) fn assignment_shift(
+        &self,
+        env: &mut Env,
+        shifts: usize,
+    ) -> usize {
+        if !self.is_service() || shifts == 0 {
+            return 0;
+        }
+        env.application.assignment_shifts = shifts;
+        env.scripted_faults.step(ServiceStep::Assignment, self.client).map_or(0, |it| it.number)
+    }
+
+    pub(crate) const fn is_in_group(&self) -> bool {
+        !self.membership.member.is_empty()
     }
 
     pub(crate) const fn is_service(&self) -> bool {
@@ -177,11 +196,13 @@ impl Member {
     ) -> bool {
         let Some(service) = self.service.as_ref().filter(|_| !self.done) else { return true };
         // With the consumer protocol, the replacement of a static member waits for as long as that runs.
-        let is_joined = (self.stage == JoinStage::Member && !service.process.must_rejoin)
-            || self.last_code == UNRELEASED_INSTANCE_ID;
+        // It sleeps between its attempts, and two such replacements may never be awake together.
+        let is_locked_out = self.last_code == UNRELEASED_INSTANCE_ID;
+        let is_joined =
+            (self.stage == JoinStage::Member && !service.process.must_rejoin) || is_locked_out;
         let is_drained =
             |part| all.clone().any(|member| member.has_drained(env, service.config.group, part));
-        env.now_us >= self.asleep_until_us
+        (env.now_us >= self.asleep_until_us || (is_locked_out && service.start.is_none()))
             && env.paused.get(&self.client).is_none_or(|until_us| *until_us < env.now_us)
             && service.busy_partition().is_none()
             && service.session.calls().all(|call| {
@@ -256,10 +277,12 @@ impl Member {
 
     /// Ends the process of an instance, and schedules its restart. `verb` says how it has ended.
     pub(in crate::workloads::member) fn end_service(&mut self, env: &mut Env, verb: &str) {
+        self.service.as_ref().expect("the member runs a service").note_crash_of_state(env);
         self.stop_service(env);
         self.restarts += 1;
         let service = self.service.as_mut().expect("the member runs a service");
         let gives_up = self.restarts > service.config.restarts;
+        service.note_used(env, if gives_up { "restarts" } else { "restart_ms" });
         let suffix = if gives_up { " without another restart" } else { "" };
         service.tell(env, &[], format!("{verb}{suffix}"));
         *env.application.exits.entry(self.client).or_default() += 1;

@@ -162,6 +162,11 @@ impl Service {
         env.application.add_action(self.client, records, text);
     }
 
+    /// Notes that the setting with this key has had an effect.
+    fn note_used(&self, env: &mut Env, key: &'static str) {
+        env.application.note_used(&self.config.name, key);
+    }
+
     /// Works until it has to wait.
     fn poll(&mut self, env: &mut Env, group: Assignment<'_>) -> Option<MemberAction> {
         if let Some(text) = self.start.take() {
@@ -172,6 +177,7 @@ impl Service {
             && env.now_us > batch.started_us + self.config.max_poll_us
         {
             batch.is_overdue = true;
+            self.note_used(env, "max_poll_ms");
             self.tell_about_batch(env, "exceeded max_poll_ms and left the group");
             return Some(MemberAction::Leave);
         }
@@ -179,10 +185,20 @@ impl Service {
             let Some(input) = self.process.batch.as_ref().map(|batch| batch.input) else {
                 return self.poll_consumer(env, group);
             };
-            if self.prepare_producer(env, self.producer_key(Some(input)))
-                && let Some(action) = self.run_step(env)
-            {
+            if !self.prepare_producer(env, self.producer_key(Some(input))) {
+                continue;
+            }
+            let local_step = self.next_local_step();
+            if let Some(action) = self.run_step(env) {
                 return Some(action);
+            }
+            if let Some(step) = local_step {
+                env.scripted_faults.step(step, self.client);
+                // The world applies a fault after this event, and must do so before the next step.
+                if env.scripted_faults.has_due() {
+                    env.wake(self.client, env.now_us);
+                    break;
+                }
             }
         }
         None

@@ -55,6 +55,7 @@ impl Service {
         }
         if code == UNSTABLE_OFFSET_COMMIT && !core::mem::replace(&mut self.process.has_waited, true)
         {
+            self.note_used(env, "require_stable");
             self.tell(env, &[], "waited for a pending offset (UNSTABLE_OFFSET_COMMIT)");
         }
         match call.kind.reaction(code) {
@@ -200,6 +201,13 @@ impl Service {
             self.tell(env, &[record.app], text);
             self.process.uncommitted.entry(owned.part).or_default().push(record.app);
         }
+        if records.len() > 1 {
+            self.note_used(env, "batch");
+            self.note_used(env, "workers");
+        }
+        if self.index > 0 {
+            self.note_used(env, "instances");
+        }
         let mut steps = processing_steps(&self.config);
         // A timer can be due at any moment. It is due in the first batch of a process, and not in the next.
         let is_due = self.config.offsets.has_interval()
@@ -283,6 +291,7 @@ impl Service {
         };
         let text = format!("got {} for {:?}", code_name(code), call.request.api_key());
         if is_fatal {
+            self.note_used(env, "after_fenced");
             let timeout_us = u64::from(self.config.timeout_ms.unsigned_abs()) * 1_000;
             let is_late =
                 |batch: &Batch| batch.txn.is_some() && env.now_us > batch.started_us + timeout_us;
@@ -376,6 +385,8 @@ impl Service {
         call: &ClientCall<ServiceCall>,
     ) -> Option<MemberAction> {
         let policy = self.config.after_unknown_commit;
+        self.note_used(env, "after_unknown_commit");
+        self.note_used(env, "commit_timeout_ms");
         if !core::mem::replace(&mut self.batch().is_commit_unknown, true) {
             self.decide(env, "its commit times out", "timed out in its commit");
             env.application.set_evidence(self.batch().last_output);

@@ -59,6 +59,7 @@ impl Service {
             let origin = env.application.origin(record);
             if deduplicates && count.iter().any(|it| env.application.origin(*it) == origin) {
                 self.batch().records.retain(|it| *it != record);
+                self.note_used(env, "state.deduplicate");
                 self.tell(env, &[record], "skipped it as a duplicate");
                 continue;
             }
@@ -70,10 +71,23 @@ impl Service {
     }
 
     pub(super) fn abort_state(&mut self, env: &mut Env) {
+        if self.state.before_batch.is_some() {
+            self.note_used(env, "state.after_abort");
+        }
         match &self.config.state {
             Some(state) if state.after_abort == Uncommitted::Discard => self.state.discard(),
             _ if self.state.before_batch.is_some() => self.tell_about_batch(env, "kept its count"),
             _ => {}
+        }
+    }
+
+    /// Notes the settings that decide what the end of the process does to the store.
+    pub(super) fn note_crash_of_state(&self, env: &mut Env) {
+        if !self.state.counts.by_key.is_empty() {
+            self.note_used(env, "state.store");
+        }
+        if self.state.before_batch.is_some() {
+            self.note_used(env, "state.after_crash");
         }
     }
 
@@ -131,6 +145,7 @@ impl Service {
             {
                 let key = env.observations.names.key(env.application.origin(record.app));
                 self.state.counts.by_key.insert((owned.part, key), count.clone());
+                self.note_used(env, "state.changelog");
             }
         }
         let end = fetched.batches.last().map_or(from, |batch| batch.last + 1);

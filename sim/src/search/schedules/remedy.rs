@@ -1,9 +1,16 @@
 //! Finds the setting that allows an anomaly, by repeating the run with one safe default at a time.
 
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
+
 use toml::{Table, Value};
 
-use super::Scenario;
+use super::{Bounds, KEYS_OF_ONE_RUN, Search};
+use crate::scenario::Scenario;
 use crate::trace::Trace;
+
+/// The number of schedules in which a change is tried. That covers every crash of a few services.
+const SCHEDULES_MAX: u32 = 2_000;
 
 /// The keys that describe the task of a service rather than the way in which it does it.
 const TASK_KEYS: [&str; 10] = [
@@ -40,12 +47,30 @@ fn variants(table: &Table) -> Vec<(Table, String)> {
     all
 }
 
+/// Returns whether a changed design has the same kind of failure when one of the counterexample's faults fires
+/// at another point. The change has then only moved the problem.
+fn fails_at_another_point(changed: &Table, original: &Scenario, failure_kind: &str) -> bool {
+    let mut file = changed.clone();
+    file.retain(|key, _| key != "fault" && !KEYS_OF_ONE_RUN.contains(&key));
+    if file.remove("search").is_none() {
+        return false;
+    }
+    let Ok(mut search) = Search::new(&file.to_string(), Bounds::default()) else { return false };
+    search.only_faults = Some(original.faults().map(|action| action.fault).collect());
+    let tried = AtomicU32::new(0);
+    let continues = |_| tried.fetch_add(1, Relaxed) < SCHEDULES_MAX;
+    let found = search.exhaust(1, &continues).ok().and_then(|report| report.counterexample);
+    found.is_some_and(|found| found.failure.kind() == failure_kind)
+}
+
 /// Describes the first setting of a service without which a failing file passes.
 pub(crate) fn likely_mistake(text: &str) -> Option<String> {
     let mut file: Table = text.parse().ok()?;
     file.retain(|key, _| {
         !["check", "marks", "counts", "expect", "runs", "min_reached"].contains(&key)
     });
+    let original = Scenario::parse(&file.to_string()).ok()?;
+    let failure_kind = original.run(Trace::quiet()).failure?.kind();
     let mut without_fault = None;
     for (index, service) in file.get("service")?.as_array()?.iter().enumerate() {
         for (variant, setting) in variants(service.as_table()?) {
@@ -58,10 +83,11 @@ pub(crate) fn likely_mistake(text: &str) -> Option<String> {
             };
             let start = format!("{} has {setting}. {change},", service["name"].as_str()?);
             match passes(&changed) {
+                Some(false) if without_fault.is_some() => {}
+                Some(_) if fails_at_another_point(&changed, &original, &failure_kind) => {}
                 Some(true) => return Some(format!("{start} this run has no violation.")),
                 Some(false) => {
-                    _ = without_fault
-                        .get_or_insert(format!("{start} it never gets into this situation."));
+                    without_fault = Some(format!("{start} it never gets into this situation."));
                 }
                 None => {}
             }

@@ -116,6 +116,25 @@ impl Node {
         self.broker.set_separate_syncs(is_separate);
     }
 
+    /// Notes that the driver has rejected a Produce request in place of the node. Which batches the node
+    /// accepts from a producer depends on its earlier rejections.
+    #[doc(hidden)]
+    pub fn on_produce_rejected(
+        &mut self,
+        now: Now,
+        conn: ConnId,
+        mut request: crate::wire::ProduceRequest,
+        code: crate::error::ErrorCode,
+    ) {
+        self.broker.now = now;
+        for topic in &mut request.topics {
+            if let Some(known) = self.broker.meta.topic(topic.name.as_str()) {
+                topic.topic_id = known.id;
+            }
+        }
+        api::record_rejected_produce(&mut self.broker, conn, &request, code);
+    }
+
     /// Makes the node create those of these topics that do not exist, before [`Output::Ready`].
     ///
     /// # Panics

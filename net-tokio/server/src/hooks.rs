@@ -95,6 +95,13 @@ pub trait Hooks: Send + Sync {
 
 /// The callback for the response to one intercepted request.
 pub trait ResponseHook: Send + Sync {
+    /// Returns a future if the network holds the request. The client's connection then closes at once,
+    /// and the request reaches the node when the future completes.
+    #[doc(hidden)]
+    fn take_hold(&mut self) -> Option<HookFuture<'static, ()>> {
+        None
+    }
+
     /// Called before the response is sent.
     fn on_response<'a>(
         self: Box<Self>,

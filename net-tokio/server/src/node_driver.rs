@@ -198,6 +198,9 @@ impl NodeDriver {
                 return;
             }
             NodeEvent::RequestEnvelope(envelope) => self.register_request(*envelope),
+            NodeEvent::ProduceRejected { conn, request, code } => {
+                return self.node.on_produce_rejected(self.clock.now(), conn, *request, code);
+            }
             NodeEvent::Opened(conn, host) => Input::ConnectionOpened { conn, host },
             NodeEvent::Authenticated(conn, principal) => Input::LoggedIn { conn, principal },
             NodeEvent::TokenAuthenticated(conn, owner) => Input::TokenAuthenticated { conn, owner },

@@ -115,7 +115,7 @@ pub(super) fn on_appended(broker: &mut ApiBroker, conn: ConnId, batch: ProducedB
 }
 
 /// Records the batches of a request that the handler does not see.
-pub(in crate::api) fn record_request(
+pub(crate) fn record_request(
     broker: &mut ApiBroker,
     conn: ConnId,
     request: &ProduceRequest,

@@ -8,10 +8,11 @@ use tokio::sync::oneshot;
 use verdict_core::access::Principal;
 use verdict_core::clean::CleanerJobResult;
 use verdict_core::cluster::ClusterInput;
+use verdict_core::error::ErrorCode;
 use verdict_core::io::{ConnId, FileResult, RequestId, Ticket};
 use verdict_core::node::{MetricsScan, NodeView};
 use verdict_core::partition::RecompressionResult;
-use verdict_core::wire::Request;
+use verdict_core::wire::{ProduceRequest, Request};
 
 use crate::dispatch::pending_requests::Completion;
 use crate::dispatch::scheduler::SizeClass;
@@ -21,6 +22,8 @@ pub(crate) enum NodeEvent {
     /// A decoded request. A connection has several in flight only if all of them are Produce
     /// requests.
     RequestEnvelope(Box<RequestEnvelope>),
+    /// A test hook has rejected a Produce request, which the node therefore does not receive.
+    ProduceRejected { conn: ConnId, request: Box<ProduceRequest>, code: ErrorCode },
     /// A connection was accepted from this client host.
     Opened(ConnId, Arc<str>),
     /// A connection authenticated as this principal.
@@ -42,7 +45,8 @@ impl NodeEvent {
     pub(crate) fn origin(&self) -> Option<(ConnId, SizeClass)> {
         match self {
             Self::RequestEnvelope(envelope) => Some((envelope.conn, envelope.size_class)),
-            Self::Opened(conn, _)
+            Self::ProduceRejected { conn, .. }
+            | Self::Opened(conn, _)
             | Self::Authenticated(conn, _)
             | Self::TokenAuthenticated(conn, _)
             | Self::Closed(conn) => Some((*conn, SizeClass::Other)),

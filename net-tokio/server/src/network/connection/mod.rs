@@ -479,7 +479,7 @@ impl<'s> Connection<'s> {
         let queued =
             if self.session.is_some() { self.check_session(queued).await? } else { Some(queued) };
         let Some(QueuedRequest {
-            decoded: DecodedRequest { header, request },
+            decoded: DecodedRequest { header, mut request },
             length,
             size_class,
             reservation,
@@ -489,7 +489,7 @@ impl<'s> Connection<'s> {
         };
         self.record_client_software(&request);
         let (outcome, completion) = oneshot::channel();
-        let hook_outcome = self.intercept_request(&header, &request).await?;
+        let hook_outcome = self.intercept_request(&header, &mut request).await?;
         let mut in_node = InFlightRequest {
             version: header.version,
             correlation_id: header.correlation_id,
@@ -529,6 +529,10 @@ impl<'s> Connection<'s> {
                     in_node.reservation.shrink_to(0);
                 }
             }
+        }
+        if hook_outcome.was_held {
+            // The box keeps the future of a connection without hooks small.
+            return Err(Box::pin(self.finish_held(in_node)).await);
         }
         self.in_flight_bytes += in_node.bytes;
         self.pipeline.begin(in_node.class);

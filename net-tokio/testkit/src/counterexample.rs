@@ -103,6 +103,17 @@ pub(crate) fn translate(text: &str, supervisor: Supervisor) -> Result<Vec<Fault>
 }
 
 impl Scenario {
+    /// Returns the number of the response to the nth request of an API. Held and lost requests get none.
+    fn response_number(&self, api: &str, nth: u64) -> u64 {
+        let is_unanswered = |fault: &&SimulatedFault| {
+            let spelled = Tool::Scenario.resolve(&fault.action, Some(Message::Request));
+            fault.at.request.as_deref() == Some(api)
+                && fault.nth.unwrap_or(1) < nth
+                && spelled.is_ok_and(|it| matches!(it.fault, Kind::HoldRequest | Kind::LoseRequest))
+        };
+        nth.saturating_sub(self.fault.iter().filter(is_unanswered).count() as u64)
+    }
+
     fn point<'a>(&'a self, fault: &'a SimulatedFault) -> Option<Point<'a>> {
         let nth = fault.nth.unwrap_or(1);
         let (trigger, message, api, nth) =
@@ -113,7 +124,13 @@ impl Scenario {
                 }
                 // A client sees a fault in the write for its request as one of the response.
                 (None, None, Some(after)) => {
-                    (after, Message::Response, after.request.as_ref()?, after.nth.unwrap_or(1))
+                    let api = after.request.as_ref()?;
+                    (
+                        after,
+                        Message::Response,
+                        api,
+                        self.response_number(api, after.nth.unwrap_or(1)),
+                    )
                 }
                 _ => return None,
             };
@@ -153,6 +170,8 @@ fn equivalent(fault: &SimulatedFault, point: &Point<'_>, supervisor: Supervisor)
         (Kind::LoseResponse, _) => (Kind::LoseResponse, ""),
         (Kind::DelayRequest | Kind::DelayResponse, _) if is_request => (Kind::DelayRequest, ms),
         (Kind::DelayResponse, _) => (Kind::DelayResponse, ms),
+        (Kind::HoldRequest, _) => (Kind::HoldRequest, ""),
+        (Kind::ReleaseRequest, _) => (Kind::ReleaseRequest, spelled.arguments),
         (Kind::CrashBroker | Kind::PowerOff | Kind::KillBroker, _) => (Kind::CrashBroker, ms),
         // No client retries this error, so it reaches the application's handler for a failed batch.
         (Kind::FailBatch, _) if point.api == "Produce" || !point.service?.writes.is_empty() => {
@@ -170,14 +189,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn faults_of_every_design_in_the_catalogue_can_be_injected() {
+    fn every_counterexample_of_the_catalogue_at_client_messages_can_be_injected() {
         let files =
             std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../scenarios/catalogue"))
                 .unwrap();
         let mut translated = 0;
         for path in files.map(|entry| entry.unwrap().path()) {
             let text = std::fs::read_to_string(&path).unwrap();
-            if text.contains("[[service]]") && text.contains("[[fault]]") {
+            if text.contains("[[fault]]") && !text.contains("request = \"peer ") {
                 crate::rehearse::Schedule::read(&path).unwrap();
                 translate(&text, Supervisor::Test)
                     .unwrap()
@@ -186,7 +205,20 @@ mod tests {
                 translated += 1;
             }
         }
-        assert!(translated >= 10);
+        assert!(translated >= 19);
+    }
+
+    #[test]
+    fn release_counts_only_the_requests_that_get_a_response() {
+        let text = "[[fault]]\nat = { request = 'Produce' }\ndo = 'hold-request'\n[[fault]]\n\
+                    after = { request = 'Produce', nth = 3 }\nat = { disk = 'WriteSync' }\ndo = 'release-request 1'";
+        assert_eq!(
+            translate(text, Supervisor::Test).unwrap(),
+            [
+                Fault::at_request("Produce", "hold-request"),
+                Fault::at_response("Produce", "release-request 1").nth(2)
+            ]
+        );
     }
 
     #[test]
@@ -203,7 +235,7 @@ mod tests {
         for (text, reason) in [
             ("", "no [[fault]]"),
             ("[[fault]]\nat = { ms = 5 }\ndo = 'crash-broker'", "not a client's message"),
-            ("[[fault]]\nat = { request = 'EndTxn' }\ndo = 'hold-request'", "only the simulator"),
+            ("[[fault]]\nat = { request = 'EndTxn' }\ndo = 'shutdown'", "only the simulator"),
         ] {
             assert!(
                 translate(text, Supervisor::Rehearsal).unwrap_err().0.contains(reason),

@@ -41,6 +41,24 @@ fn commit_takes_effect_once_when_its_response_is_lost() {
 }
 
 #[test]
+fn held_abort_tears_the_next_transaction_unless_the_protections_are_on() {
+    for (protections, expected) in [("false", &["c"][..]), ("true", &["b", "c"])] {
+        let broker = FaultyBroker::start_with(&[("verdict.protections.enable", protections)])
+            .with_strict_faults();
+        broker.fault(&Fault::at_request("EndTxn", "hold-request"));
+        broker.fault(&Fault::at_response("Produce", "release-request").nth(2));
+        let producer = producer_in_transaction(&broker, "a");
+        producer.abort_transaction(TIMEOUT).expect("the client retries");
+        write(&producer, "b");
+        producer.send(BaseRecord::<(), str>::to("u").payload("c")).expect("queued");
+        producer.commit_transaction(TIMEOUT).expect("the client sees no error");
+        consumer::until_committed(&broker.bootstrap(), "u", &["c"]);
+        let values = ["t", "u"].map(|topic| consumer::committed(&broker.bootstrap(), topic));
+        assert_eq!(values.concat(), expected, "protections: {protections}");
+    }
+}
+
+#[test]
 fn producer_is_fenced_after_the_transaction_timeout() {
     let broker = FaultyBroker::start();
     let producer = producer_in_transaction(&broker, "late");

@@ -326,7 +326,7 @@ faults! {
     HoldRequest = "hold-request" {
         effect: "The connection closes, but the network keeps the request until \
                  `release-request`. At random, it keeps it until a later step of the protocol.",
-        tools: &[(Scenario, "hold"), (Random, "")],
+        tools: &[(Scenario, "hold"), (Random, ""), (Kit, "")],
         message: Some(Message::Request),
         sites: &[Site::Request],
         rate: Rate { most_scaled: Some(1_500), ..Rate::per_operation(Label::RequestHeld, 1_000) },
@@ -335,7 +335,7 @@ faults! {
     }
     ReleaseRequest = "release-request" {
         effect: "The first or the Nth held request arrives.",
-        tools: &[(Scenario, "release")],
+        tools: &[(Scenario, "release"), (Kit, "")],
         arguments: &[Argument::Held],
         story: "held request {number} arrives",
     }

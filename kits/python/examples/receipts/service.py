@@ -8,7 +8,9 @@ from confluent_kafka import Consumer, Producer
 config = {"bootstrap.servers": os.environ["BROKERS"], "metadata.recovery.strategy": "none"}
 producer = Producer({**config, "transactional.id": "receipts"})
 producer.init_transactions()
-consumer = Consumer({**config, "group.id": "receipts", "auto.offset.reset": "earliest", "enable.auto.commit": False})
+# A killed process keeps its partitions until its session times out.
+group = {"group.id": "receipts", "session.timeout.ms": 10000}
+consumer = Consumer({**config, **group, "auto.offset.reset": "earliest", "enable.auto.commit": False})
 consumer.subscribe(["orders"])
 
 # Any exception ends the process, and its supervisor starts it again.

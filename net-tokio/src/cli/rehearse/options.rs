@@ -126,7 +126,7 @@ pub(in crate::cli) struct Options {
     /// Also try the fault points that are equivalent to another
     #[arg(long, help_heading = SEARCH)]
     pub(super) all_points: bool,
-    /// Longest time that a fault waits for one of the service's own timeouts [default: 130s]
+    /// Longest time that a fault waits for one of the program's own timeouts [default: 130s]
     #[arg(long, value_name = "TIME", help_heading = SEARCH)]
     pub(super) client_timeout: Option<String>,
     /// Random seed for the schedules that combine several faults [default: 0]

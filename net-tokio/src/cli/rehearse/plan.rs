@@ -4,21 +4,18 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::time::Duration;
 
 use verdict_server::config::{RawProperties, ServerConfig};
 use verdict_testkit::exactly_once_check::ExactlyOnceCheck;
 use verdict_testkit::fault_injection::SETTINGS;
 use verdict_testkit::rehearse::{
-    Expectation, FAULT_KINDS, RehearsalPlan, ServicePlan, fault_names,
+    CLIENT_TIMEOUT_DEFAULT, Expectation, FAULT_KINDS, RehearsalPlan, ServicePlan, fault_names,
 };
 use verdict_testkit::topics::TestRecord;
 
 use super::options::{Options, config_error, parse_time};
 use crate::cli::{CliError, EXIT_CONFIG};
 
-/// Exceeds the default `delivery.timeout.ms` of the Java producer.
-const CLIENT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(130);
 const INSTANCES_MAX: usize = 16;
 
 fn invalid(option: &str, value: &str, problem: impl Display) -> CliError {
@@ -180,14 +177,12 @@ fn topics(
 
 fn service(options: &Options, directory: &Path) -> Result<Option<ServicePlan>, CliError> {
     let Options { instances, settle, client_timeout, link, .. } = options;
+    let client_timeout =
+        parse_time("client-timeout", client_timeout.as_deref())?.unwrap_or(CLIENT_TIMEOUT_DEFAULT);
     if !options.service {
-        let is_unused =
-            instances.is_none() && settle.is_none() && client_timeout.is_none() && link.is_empty();
-        return require(
-            is_unused,
-            "--instances, --settle, --client-timeout and --link require --service",
-        )
-        .map(|()| None);
+        let is_unused = instances.is_none() && settle.is_none() && link.is_empty();
+        return require(is_unused, "--instances, --settle and --link require --service")
+            .map(|()| None);
     }
     let instances = instances.unwrap_or(1);
     require(
@@ -202,8 +197,7 @@ fn service(options: &Options, directory: &Path) -> Result<Option<ServicePlan>, C
     Ok(Some(ServicePlan {
         instances,
         settle: parse_time("settle", settle.as_deref())?,
-        client_timeout: parse_time("client-timeout", client_timeout.as_deref())?
-            .unwrap_or(CLIENT_TIMEOUT_DEFAULT),
+        client_timeout,
         links: link.clone(),
     }))
 }

@@ -146,6 +146,14 @@ struct ResponseInterceptor {
 }
 
 impl ResponseHook for ResponseInterceptor {
+    fn take_hold(&mut self) -> Option<HookFuture<'static, ()>> {
+        let released = self.tracked.hold.as_mut()?.released.take()?;
+        Some(Box::pin(async move {
+            // The sender is only ever dropped.
+            let _ = released.await;
+        }))
+    }
+
     fn on_response<'a>(
         self: Box<Self>,
         request: &'a Request,

@@ -1,13 +1,15 @@
 //! Intercepts requests and responses, and applies message faults to them.
 
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use verdict_core::wire::{Request, Response, code_name, code_of};
 use verdict_server::hooks::Disposition;
 
 use super::FaultInjector;
 use super::events::{Event, RequestInfo};
+use super::held_requests::RequestHold;
 use super::message_attributes::MessageAttributes;
 use super::message_attributes::MessageDirection;
 use super::observer::RequestTreatment;
@@ -18,6 +20,20 @@ pub(super) struct TrackedRequest {
     info: RequestInfo,
     /// Whether faults may fire at the response.
     is_counted: bool,
+    pub(super) hold: Option<RequestHold>,
+}
+
+/// What the faults at a message do with it.
+struct MessageFate {
+    disposition: Disposition,
+    /// Set if the network holds the request.
+    hold: Option<RequestHold>,
+}
+
+impl MessageFate {
+    const fn of(disposition: Disposition) -> Self {
+        Self { disposition, hold: None }
+    }
 }
 
 impl FaultInjector {
@@ -35,26 +51,32 @@ impl FaultInjector {
         let treatment = self.observer.as_ref().map_or(RequestTreatment::Counted, |observer| {
             observer.on_request(self.now_us(), &info, request)
         });
-        let disposition = match treatment {
+        let MessageFate { disposition, hold } = match treatment {
             RequestTreatment::Counted => {
                 self.apply_message_faults(MessageDirection::Request, &info).await
             }
-            RequestTreatment::Exempt => Disposition::Deliver,
-            RequestTreatment::Rejected(code) => Disposition::Reject(code),
+            RequestTreatment::Exempt => MessageFate::of(Disposition::Deliver),
+            RequestTreatment::Rejected(code) => MessageFate::of(Disposition::Reject(code)),
         };
+        if let Some(observer) = &self.observer
+            && hold.is_some()
+        {
+            observer.on_disconnected(connection);
+        }
         if disposition == Disposition::Deliver {
             let mut state = self.state();
             let now_us = state.events.now_us();
             state.recorder.on_request(now_us, &info, request);
         }
-        (TrackedRequest { info, is_counted: treatment == RequestTreatment::Counted }, disposition)
+        let is_counted = treatment == RequestTreatment::Counted;
+        (TrackedRequest { info, is_counted, hold }, disposition)
     }
 
     /// Applies the faults for a response, records it, and returns what the connection should do
     /// with it.
     pub(super) async fn intercept_response(
         &self,
-        TrackedRequest { info: request, is_counted }: TrackedRequest,
+        TrackedRequest { info: request, is_counted, hold }: TrackedRequest,
         request_body: &Request,
         response: &Response,
     ) -> Disposition {
@@ -62,14 +84,17 @@ impl FaultInjector {
         self.observer
             .iter()
             .for_each(|observer| observer.on_response(self.now_us(), &request, response));
-        let disposition = match is_counted {
-            true => self.apply_message_faults(MessageDirection::Response, &request).await,
-            false => Disposition::Deliver,
+        let disposition = if hold.is_some() {
+            Disposition::Disconnect
+        } else if is_counted {
+            self.apply_message_faults(MessageDirection::Response, &request).await.disposition
+        } else {
+            Disposition::Deliver
         };
         if let Some(observer) =
             self.observer.as_ref().filter(|_| disposition != Disposition::Deliver)
         {
-            observer.on_response_lost(&request, disposition);
+            observer.on_response_lost(&request);
         }
         let late_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let late_ms = if late_ms < REPORTED_DELAY_MIN_MS { 0 } else { late_ms };
@@ -99,8 +124,10 @@ impl FaultInjector {
         &self,
         direction: MessageDirection,
         info: &RequestInfo,
-    ) -> Disposition {
-        let (message, mut disposition) = (info.message(), Disposition::Deliver);
+    ) -> MessageFate {
+        let message = info.message();
+        let mut disposition = Disposition::Deliver;
+        let mut hold = None;
         let (actions, releases) =
             self.fire_numbered(|trigger| trigger.matches_message(direction, &message));
         for (number, action) in actions {
@@ -116,6 +143,8 @@ impl FaultInjector {
                     }
                 }
                 FaultAction::Hold => self.hold_message(message.api, releases).await,
+                FaultAction::HoldRequest => hold = Some(self.state().held_requests.hold()),
+                FaultAction::ReleaseRequest(nth) => self.release_before_message(number, nth).await,
                 // Never return: the crash closes the connection.
                 FaultAction::Crash(down) => {
                     self.crash(down);
@@ -125,7 +154,24 @@ impl FaultInjector {
             }
         }
         self.wait_while_paused(&message.client).await;
-        disposition
+        if let Some(observer) = &self.observer
+            && disposition == Disposition::Hang
+        {
+            observer.on_silence(self.now_us(), info);
+        }
+        // Another fault may have discarded the request.
+        MessageFate { disposition, hold: hold.filter(|_| disposition == Disposition::Deliver) }
+    }
+
+    /// Releases a held request and waits until the broker has handled it, so that the client's next
+    /// request does not overtake it.
+    async fn release_before_message(&self, fault: u64, nth: NonZeroUsize) {
+        let handled = self.state().held_requests.release(nth);
+        match handled {
+            // A request that waits for other clients, such as JoinGroup, may outlast the timeout.
+            Some(handled) => drop(timeout(RELEASE_TIMEOUT, handled).await),
+            None => self.state().faults.set_lack_of_effect(fault, "no request was held"),
+        }
     }
 
     async fn delay_message(&self, time: Duration) {
@@ -183,8 +229,65 @@ const TRANSACTION_TIMEOUT_MAX: Duration = Duration::from_secs(15 * 60);
 /// The time that the coordinator may take to persist the abort of a transaction.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The longest time that a message waits for the request that it has released.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The shortest delay that events report.
 const REPORTED_DELAY_MIN_MS: u64 = 20;
 
 /// A timeout that is longer than any test.
 const FOREVER: Duration = Duration::from_secs(365 * 24 * 3_600);
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use kacrab_protocol::generated as kafka;
+    use verdict_client::Client;
+    use verdict_core::batch::BatchBuilder;
+    use verdict_core::error::ErrorCode;
+    use verdict_transport::clock::wall_ms;
+
+    use super::*;
+    use crate::fault_injection::{Fault, FaultyBroker};
+
+    #[tokio::test]
+    async fn producer_may_skip_its_first_batch_after_an_injected_rejection() {
+        for code in [
+            ErrorCode::MessageTooLarge,
+            ErrorCode::InvalidRecord,
+            ErrorCode::TopicAuthorizationFailed,
+        ] {
+            assert_eq!(results_after_rejection(code).await, [code.code(), 0, 0]);
+        }
+    }
+
+    /// Returns the error codes for a producer's first three batches, the first of which is rejected.
+    async fn results_after_rejection(code: ErrorCode) -> Vec<i16> {
+        let broker = FaultyBroker::start().with_strict_faults();
+        broker.create_topic("t", 1);
+        broker.fault(&Fault::at_request("Produce", &format!("reject {}", code_name(code.code()))));
+        let mut client = Client::connect(&broker.bootstrap(), "application").await.unwrap();
+        let init = kafka::InitProducerIdRequestData::default()
+            .with_transactional_id(None)
+            .with_producer_id(-1)
+            .with_producer_epoch(-1);
+        let response = client.call(4, &Request::InitProducerId(init)).await.unwrap();
+        let Response::InitProducerId(producer) = response else { panic!("{response:?}") };
+        let mut codes = Vec::new();
+        for sequence in 0..3 {
+            let mut batch =
+                BatchBuilder::new(wall_ms()).producer(producer.producer_id, 0, sequence);
+            batch.push(None, Some(b"v"), &[]);
+            let partition = kafka::PartitionProduceData::default()
+                .with_records(Some(batch.build().bytes().clone()));
+            let topic = kafka::TopicProduceData::default()
+                .with_name("t".to_owned().into())
+                .with_partition_data(vec![partition]);
+            let data = kafka::ProduceRequestData::default()
+                .with_acks(-1)
+                .with_timeout_ms(i32::MAX)
+                .with_topic_data(vec![topic]);
+            codes.push(code_of(&client.produce(9, &data).await.unwrap()));
+        }
+        codes
+    }
+}

@@ -13,6 +13,7 @@ mod fault;
 mod file_system;
 mod final_check;
 pub(crate) mod group_members;
+mod held_requests;
 mod history;
 mod hooks;
 mod intercept;
@@ -188,6 +189,7 @@ impl FaultInjector {
     pub(crate) async fn drain_connections(&self, max_wait: Duration) {
         self.forget(None);
         self.state().skips_delays = true;
+        self.state().held_requests.release_all();
         self.resume();
         self.wait(max_wait, || self.state().connections == 0).await;
     }
@@ -295,7 +297,9 @@ impl FaultInjector {
             FaultAction::Pause(client, time) => {
                 self.state().paused.insert(client.clone(), Instant::now() + *time);
             }
+            FaultAction::ReleaseRequest(nth) => drop(self.state().held_requests.release(*nth)),
             FaultAction::Hold
+            | FaultAction::HoldRequest
             | FaultAction::Observer
             | FaultAction::Drop
             | FaultAction::Silence

@@ -32,8 +32,11 @@ pub(crate) trait TrafficObserver: Send + Sync {
     /// Called when a request has taken effect or has been rejected, before any fault fires.
     fn on_response(&self, at_us: u64, info: &RequestInfo, response: &Response);
 
+    /// Called when a fault has left a request or its response unanswered on an open connection.
+    fn on_silence(&self, at_us: u64, info: &RequestInfo);
+
     /// Called when a fault has dropped a response, or replaced it with an error.
-    fn on_response_lost(&self, info: &RequestInfo, disposition: Disposition);
+    fn on_response_lost(&self, info: &RequestInfo);
 
     /// Applies a fault that was registered with [`super::FaultInjector::observer_fault`]. The
     /// message waits until the future completes.

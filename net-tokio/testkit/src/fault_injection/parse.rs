@@ -1,6 +1,7 @@
 //! Parses the trigger and the action of a fault.
 
 use std::fmt;
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use verdict_core::error::ErrorCode;
@@ -142,6 +143,10 @@ pub(super) enum FaultAction {
     Reject(ErrorCode),
     /// Blocks until the test resumes the broker.
     Hold,
+    /// Closes the request's connection, and keeps the request until it is released.
+    HoldRequest,
+    /// Delivers the request that was held as the nth.
+    ReleaseRequest(NonZeroUsize),
     Crash(Duration),
     Pause(String, Duration),
     DiskIo,
@@ -159,6 +164,10 @@ impl FaultAction {
             Self::Drop | Self::Silence | Self::Delay(_) | Self::Reject(_) | Self::Observer => {
                 matches!(trigger, Trigger::Message { .. })
             }
+            Self::HoldRequest => {
+                matches!(trigger, Trigger::Message { direction: MessageDirection::Request, .. })
+            }
+            Self::ReleaseRequest(_) => matches!(trigger, Trigger::Now | Trigger::Message { .. }),
             Self::Hold => !matches!(trigger, Trigger::Now | Trigger::Ready),
             Self::DiskIo | Self::DiskNoSpace => matches!(trigger, Trigger::Disk { .. }),
             Self::Crash(_) | Self::Pause(..) | Self::Advance(_) | Self::Jump(_) => true,
@@ -170,6 +179,7 @@ impl FaultAction {
             let form = match fault {
                 Kind::CrashBroker => " [MS]",
                 Kind::PauseClient => " CLIENT MS",
+                Kind::ReleaseRequest => " [N]",
                 Kind::DelayRequest | Kind::DelayResponse | Kind::AdvanceClock | Kind::JumpClock => {
                     " MS"
                 }
@@ -189,6 +199,11 @@ impl FaultAction {
             (Kind::LoseRequest | Kind::LoseResponse, "") => Self::Drop,
             (Kind::HangRequest | Kind::HangResponse, "") => Self::Silence,
             (Kind::Block, "") => Self::Hold,
+            (Kind::HoldRequest, "") => Self::HoldRequest,
+            (Kind::ReleaseRequest, "") => Self::ReleaseRequest(NonZeroUsize::MIN),
+            (Kind::ReleaseRequest, nth) => {
+                Self::ReleaseRequest(nth.parse().map_err(|_| unknown())?)
+            }
             (Kind::DiskError, "") => Self::DiskIo,
             (Kind::DiskFull, "") => Self::DiskNoSpace,
             (Kind::CrashBroker, "") => Self::Crash(DEFAULT_DOWNTIME),

@@ -13,6 +13,7 @@ use verdict_server::lifecycle::LifecycleState;
 use super::AfterStop;
 use super::events::EventLog;
 use super::fault::Fault;
+use super::held_requests::HeldRequests;
 use super::history::TrafficRecorder;
 use super::parse::{FaultAction, Trigger};
 
@@ -24,6 +25,7 @@ pub(super) struct InjectorState {
     pub(super) paused: BTreeMap<String, Instant>,
     /// The point at which the broker is held.
     pub(super) held: Option<&'static str>,
+    pub(super) held_requests: HeldRequests,
     /// The number of times that held work has been resumed.
     pub(super) releases: u64,
     /// The channel that stops or kills the running broker, or `None` while the broker is down.
@@ -61,6 +63,7 @@ impl InjectorState {
             recorder: TrafficRecorder::default(),
             paused: BTreeMap::new(),
             held: None,
+            held_requests: HeldRequests::default(),
             releases: 0,
             phase: None,
             after_stop: AfterStop::Exit,

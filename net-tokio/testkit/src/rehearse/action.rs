@@ -23,13 +23,17 @@ pub const FAULT_KINDS: [&str; 13] = [
 
 /// The action of [`ServiceAction::LateKill`].
 pub(super) const LATE_KILL: &str = "crash-client late";
+/// The action of [`ServiceAction::ShortKill`].
+pub(super) const SHORT_KILL: &str = "crash-client expire";
 
 /// A fault that concerns the processes or the input of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ServiceAction {
-    /// Drops the message and kills its process.
+    /// Drops the message and kills its process, whose sessions and transactions remain until they time out.
     Kill,
-    /// The same, but first holds the message for longer than the usual interval of automatic commits.
+    /// The same, but they expire at once.
+    ShortKill,
+    /// Like a short kill, but first holds the message for longer than the usual interval of automatic commits.
     LateKill,
     /// Kills all processes once the service has finished.
     Restart,
@@ -50,6 +54,7 @@ impl ServiceAction {
         let spelled = fault.spelled(Tool::Rehearse).ok()?;
         Some(match (spelled.fault, spelled.arguments) {
             (Kind::CrashClient, "") => Self::Kill,
+            (Kind::CrashClient, "expire") => Self::ShortKill,
             (Kind::CrashClient, "late") => Self::LateKill,
             (Kind::RestartService, "") => Self::Restart,
             (Kind::Zombie, "") => Self::Zombie,
@@ -80,6 +85,10 @@ pub(super) fn is_among(fault: &Fault, names: &[String]) -> bool {
 pub(super) fn with_released_names(faults: &[Fault]) -> Vec<Fault> {
     let mut faults = faults.to_vec();
     for fault in &mut faults {
+        // The released name for a kill has no argument, and stands for both kinds.
+        if fault.act == SHORT_KILL {
+            Kind::CrashClient.name().clone_into(&mut fault.act);
+        }
         if let Some(kind) = kind_of(fault)
             && let Some(arguments) = fault.act.strip_prefix(kind.name())
             && let Some(name) =
@@ -119,15 +128,18 @@ pub(super) fn validate(fault: &Fault) -> Result<(), BadFault> {
         let trigger = format!("{DEPENDENCY_PREFIX}{name}");
         let spelled =
             fault.spelled(Tool::Rehearse).map(|spelled| (spelled.fault, spelled.arguments));
-        let is_known =
-            matches!(spelled, Ok((Kind::CrashClient | Kind::LoseRequest | Kind::LoseResponse, "")));
+        let is_known = matches!(
+            spelled,
+            Ok((Kind::CrashClient | Kind::Zombie | Kind::LoseRequest | Kind::LoseResponse, "")
+                | (Kind::CrashClient, "expire"))
+        );
         let plain =
             [Fault::at_request(&trigger, &fault.act), Fault::at_response(&trigger, &fault.act)];
         if is_known && plain.map(|plain| plain.nth(fault.nth.max(1))).contains(fault) {
             return Ok(());
         }
         return Err(BadFault(format!(
-            "a fault at `{trigger}` must be `crash-client`, or lose that message, with no other condition"
+            "a fault at `{trigger}` must be `crash-client` or `zombie`, or lose that message, with no other condition"
         )));
     }
     let (is_valid, requirement) = match ServiceAction::of(fault) {
@@ -156,12 +168,17 @@ mod tests {
 
     #[test]
     fn json_reports_keep_the_released_names() {
-        let faults = |acts: [&str; 4]| acts.map(|act| Fault::at_request("Produce", act));
-        let current =
-            faults([LATE_KILL, "lose-request", "crash-broker 6000", "reject NOT_COORDINATOR"]);
+        let faults = |acts: [&str; 5]| acts.map(|act| Fault::at_request("Produce", act));
+        let current = faults([
+            LATE_KILL,
+            SHORT_KILL,
+            "lose-request",
+            "crash-broker 6000",
+            "reject NOT_COORDINATOR",
+        ]);
         assert_eq!(
             with_released_names(&current),
-            faults(["kill late", "drop", "crash 6000", "reject NOT_COORDINATOR"])
+            faults(["kill late", "kill", "drop", "crash 6000", "reject NOT_COORDINATOR"])
         );
     }
 }

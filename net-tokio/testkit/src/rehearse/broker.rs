@@ -14,18 +14,20 @@ use tokio::task::AbortHandle;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use verdict_client::ClientError;
+use verdict_faults::Fault as Kind;
 use verdict_transport::listeners::{Listener, SecurityProtocol};
 use verdict_transport::reserved_port::ReservedPort;
 
+use super::action::{dependency_of, kind_of};
 use super::dependency::Dependencies;
 use super::error::RunError;
 use super::group_offsets;
-use super::outcome::BrokerSnapshot;
+use super::outcome::{BrokerSnapshot, IneffectiveFaults};
 use super::plan::RehearsalPlan;
 use super::process::{Launch, Process, ProcessLog, ProcessRole};
 use super::traffic::{FiredFault, Traffic, TrafficTap};
 use crate::control;
-use crate::fault_injection::{FaultInjector, supervise};
+use crate::fault_injection::{Fault, FaultInjector, supervise};
 use crate::topics::{TopicReader, TxnOutcome};
 
 /// The number of processes that faults can add to the instances of a service.
@@ -65,13 +67,14 @@ impl RunBroker {
     pub(super) async fn start(
         plan: &RehearsalPlan,
     ) -> Result<(Self, mpsc::UnboundedReceiver<FiredFault>), RunError> {
-        let (tap, fired) = TrafficTap::new();
-        let tap = Arc::new(tap);
+        // The channel holds at most one message for each fault of the schedule.
+        let (fire, fired) = mpsc::unbounded_channel();
+        let tap = Arc::new(TrafficTap::new(fire.clone()));
         let injector = Arc::new(FaultInjector::with_observer(Arc::<TrafficTap>::clone(&tap)));
         let log = ProcessLog::new(Arc::clone(&injector));
         let broker_error = |error: std::io::Error| RunError::Broker(error.to_string());
-        let dependencies =
-            Dependencies::new(plan.dependencies(), Arc::clone(&injector)).map_err(broker_error)?;
+        let dependencies = Dependencies::new(plan.dependencies(), Arc::clone(&injector), fire)
+            .map_err(broker_error)?;
         let mut broker = Self {
             dependencies,
             own_address: None,
@@ -124,6 +127,36 @@ impl RunBroker {
 
     pub(super) fn traffic(&self) -> MutexGuard<'_, Traffic> {
         self.tap.traffic()
+    }
+
+    /// Returns why a fault has had no effect so far, or `None` if it has had one.
+    pub(super) fn lack_of_effect(&self, number: u64, fault: &Fault) -> Option<&'static str> {
+        if dependency_of(fault).is_none() {
+            return self.injector.lack_of_effect(number);
+        }
+        let is_pending = self.dependencies.state().pending_faults.contains_key(&number);
+        is_pending.then_some("its trigger did not occur")
+    }
+
+    /// Closes the connections if a client has waited for a withheld response for longer than `limit`.
+    /// Returns the faults that have no effect because of that.
+    pub(super) fn end_overdue_silence(
+        &self,
+        limit: Duration,
+        faults: &BTreeMap<u64, &Fault>,
+    ) -> IneffectiveFaults {
+        let mut ineffective = IneffectiveFaults::new();
+        let Some(since_us) = self.traffic().silent_since_us() else { return ineffective };
+        if Duration::from_micros(self.injector.now_us().saturating_sub(since_us)) <= limit {
+            return ineffective;
+        }
+        self.injector.crash(Duration::ZERO);
+        for (number, fault) in faults {
+            if matches!(kind_of(fault), Some(Kind::HangRequest | Kind::HangResponse)) {
+                ineffective.insert(*number, "the client was still waiting after --client-timeout");
+            }
+        }
+        ineffective
     }
 
     /// Starts one of the user's commands. Only the connections of the program meet faults.

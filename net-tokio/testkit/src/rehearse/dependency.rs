@@ -11,14 +11,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
-use verdict_faults::Fault as Kind;
+use verdict_server::hooks::Disposition;
 use verdict_transport::reserved_port::ReservedPort;
 
-use super::action::{dependency_of, kind_of};
+use super::action::{ServiceAction, dependency_of};
 use super::plan::Dependency;
 use super::process::ProcessNumber;
+use super::traffic::FiredFault;
 use crate::fault_injection::{Fault, FaultInjector};
 
 const BUFFER_BYTES: usize = 16 << 10;
@@ -37,7 +38,7 @@ pub(super) struct Exchange {
     pub(super) request_bytes: usize,
     request_hash: DefaultHasher,
     pub(super) response_us: Option<u64>,
-    /// The fault that ended the exchange.
+    /// The fault that fired in the exchange.
     pub(super) fault: Option<Fault>,
 }
 
@@ -48,18 +49,12 @@ impl Exchange {
     }
 }
 
-/// Asks the supervisor to kill a process. Its connection stays open until this is dropped.
-pub(super) struct KillRequest {
-    pub(super) process: ProcessNumber,
-    _done: oneshot::Sender<()>,
-}
-
 /// What the proxies of a run have seen and have yet to do.
 #[derive(Default)]
 pub(super) struct ProxyState {
     pub(super) exchanges: Vec<Exchange>,
-    pub(super) pending_faults: Vec<Fault>,
-    pub(super) kills: Vec<KillRequest>,
+    /// The faults that have not fired, by number.
+    pub(super) pending_faults: BTreeMap<u64, Fault>,
     counts: BTreeMap<String, u64>,
     /// The current process and the proxy addresses of each instance of the service.
     instances: BTreeMap<usize, (ProcessNumber, BTreeMap<String, String>)>,
@@ -76,12 +71,17 @@ pub(super) struct Dependencies {
     pub(super) addresses: BTreeMap<String, String>,
     clock: Arc<FaultInjector>,
     state: Arc<Mutex<ProxyState>>,
+    fired: mpsc::UnboundedSender<FiredFault>,
     /// The ports of the companions, which bind them only after they have started.
     _ports: Vec<ReservedPort>,
 }
 
 impl Dependencies {
-    pub(super) fn new(all: Vec<Dependency>, clock: Arc<FaultInjector>) -> io::Result<Self> {
+    pub(super) fn new(
+        all: Vec<Dependency>,
+        clock: Arc<FaultInjector>,
+        fired: mpsc::UnboundedSender<FiredFault>,
+    ) -> io::Result<Self> {
         let mut addresses = BTreeMap::new();
         let mut ports = Vec::new();
         for Dependency { name, address } in all {
@@ -96,7 +96,7 @@ impl Dependencies {
             };
             addresses.insert(name, address);
         }
-        Ok(Self { addresses, clock, state: Arc::default(), _ports: ports })
+        Ok(Self { addresses, clock, state: Arc::default(), fired, _ports: ports })
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, ProxyState> {
@@ -125,6 +125,7 @@ impl Dependencies {
                 instance,
                 clock: Arc::clone(&self.clock),
                 state: Arc::clone(&self.state),
+                fired: self.fired.clone(),
             });
             self.state().tasks.spawn(proxy.serve(TcpListener::from_std(listener)?));
         }
@@ -152,6 +153,15 @@ struct Proxy {
     instance: usize,
     clock: Arc<FaultInjector>,
     state: Arc<Mutex<ProxyState>>,
+    /// Passes the faults that concern a process to the supervisor of the service.
+    fired: mpsc::UnboundedSender<FiredFault>,
+}
+
+/// A fault whose exchange has occurred.
+struct TriggeredFault {
+    number: u64,
+    fault: Fault,
+    process: ProcessNumber,
 }
 
 /// The index of a connection's exchange that has no response yet.
@@ -194,25 +204,38 @@ impl Proxy {
             if length == 0 {
                 return to.shutdown().await;
             }
-            if let Some((fault, process)) = self.record(direction, open, &buffer[..length]) {
-                if kind_of(&fault) == Some(Kind::CrashClient) {
-                    let (done, killed) = oneshot::channel();
-                    lock(&self.state).kills.push(KillRequest { process, _done: done });
-                    let _ = killed.await;
+            if let Some(triggered) = self.record(direction, open, &buffer[..length]) {
+                let disposition = self.apply(triggered).await;
+                if disposition != Disposition::Deliver {
+                    return Err(io::ErrorKind::ConnectionAborted.into());
                 }
-                return Err(io::ErrorKind::ConnectionAborted.into());
             }
             to.write_all(&buffer[..length]).await?;
         }
     }
 
-    /// Records bytes that are about to be forwarded. Returns the fault that they trigger, and its process.
+    /// Waits while the supervisor kills or pauses the process, and returns what to do with the bytes.
+    async fn apply(
+        &self,
+        TriggeredFault { number, fault, process }: TriggeredFault,
+    ) -> Disposition {
+        if ServiceAction::of(&fault).is_none() {
+            return Disposition::Disconnect;
+        }
+        let (release, released) = oneshot::channel();
+        // This fails only if the service has been stopped.
+        let _ =
+            self.fired.send(FiredFault { number, process: Some(process), request: None, release });
+        released.await.unwrap_or(Disposition::Deliver)
+    }
+
+    /// Records bytes that are about to be forwarded. Returns the fault that they trigger.
     fn record(
         &self,
         direction: Direction,
         open: &OpenExchange,
         bytes: &[u8],
-    ) -> Option<(Fault, ProcessNumber)> {
+    ) -> Option<TriggeredFault> {
         let now_us = self.clock.now_us();
         let state = &mut *lock(&self.state);
         let mut open = open.lock().unwrap_or_else(PoisonError::into_inner);
@@ -245,13 +268,13 @@ impl Proxy {
                 *open = None;
             }
         }
-        let index = state.pending_faults.iter().position(|fault| {
+        let (&number, _) = state.pending_faults.iter().find(|(_, fault)| {
             dependency_of(fault) == Some(&self.name)
                 && fault.nth == exchange.nth
                 && fault.at.request.is_some() == (direction == Direction::Request)
         })?;
-        let fault = state.pending_faults.remove(index);
+        let fault = state.pending_faults.remove(&number)?;
         exchange.fault = Some(fault.clone());
-        Some((fault, exchange.process))
+        Some(TriggeredFault { number, fault, process: exchange.process })
     }
 }

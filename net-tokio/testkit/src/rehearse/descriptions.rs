@@ -2,7 +2,7 @@
 
 use verdict_faults::{Fault as Kind, Spelled, Tool};
 
-use super::action::dependency_of;
+use super::action::{ServiceAction, dependency_of};
 use super::outcome::RunOutcome;
 use crate::exactly_once_check::summarize;
 use crate::fault_injection::Fault;
@@ -53,7 +53,12 @@ pub(super) fn describe_fault(fault: &Fault) -> String {
         Kind::HangRequest | Kind::HangResponse => {
             format!("{response_prefix}{message} was withheld until the client gave up")
         }
-        Kind::CrashClient if !argument.is_empty() => {
+        Kind::HoldRequest => format!("the connection closed and the network held {message}"),
+        Kind::ReleaseRequest => format!("a held request arrived {when}"),
+        Kind::CrashClient if argument.is_empty() => {
+            format!("the process was killed {when}, and its session and transaction stayed behind")
+        }
+        Kind::CrashClient if ServiceAction::of(fault) == Some(ServiceAction::LateKill) => {
             format!("the process was killed after {message} had been in flight for 6 s")
         }
         Kind::RestartService => "the service was restarted after it had finished".to_owned(),

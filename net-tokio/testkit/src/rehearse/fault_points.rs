@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use verdict_faults::Fault as Kind;
 
 use self::FaultTiming::{After, Before};
-use self::Scope::{AnyProgram, Service, SlowInService};
+use self::Scope::{AnyProgram, Service};
 use super::action::DEPENDENCY_PREFIX;
-use super::action::{LATE_KILL, ServiceAction, is_among, kind_of};
+use super::action::{LATE_KILL, SHORT_KILL, ServiceAction, fault_names, is_among, kind_of};
 use super::plan::RehearsalPlan;
 use super::traffic::{Traffic, key_of};
 use crate::fault_injection::{Event, Fault, RequestInfo, TimedEvent};
@@ -38,20 +38,18 @@ enum Scope {
     AnyProgram,
     /// Only service mode, because the program must be restarted or must not write its own input.
     Service,
-    /// The same, for a fault that waits for a client's timeout. It is tried once, after all others.
-    SlowInService,
 }
 
 /// The faults to try for each API, starting with those most likely to expose a bug.
 const FAULT_TEMPLATES: &[(&str, FaultTiming, &str, Scope)] = &[
-    ("OffsetCommit", Before, "crash-client", Service),
-    ("Produce", Before, "crash-client", Service),
-    ("EndTxn", Before, "crash-client", Service),
-    ("OffsetCommit", After, "crash-client", Service),
-    ("ShareAcknowledge", Before, "crash-client", Service),
-    ("ShareFetch", Before, "crash-client", Service),
-    ("ShareAcknowledge", After, "crash-client", Service),
-    ("ShareFetch", After, "crash-client", Service),
+    ("OffsetCommit", Before, SHORT_KILL, Service),
+    ("Produce", Before, SHORT_KILL, Service),
+    ("EndTxn", Before, SHORT_KILL, Service),
+    ("OffsetCommit", After, SHORT_KILL, Service),
+    ("ShareAcknowledge", Before, SHORT_KILL, Service),
+    ("ShareFetch", Before, SHORT_KILL, Service),
+    ("ShareAcknowledge", After, SHORT_KILL, Service),
+    ("ShareFetch", After, SHORT_KILL, Service),
     (INPUT, Before, "aborted-input", Service),
     ("EndTxn", Before, "zombie", Service),
     ("Produce", Before, "reject MESSAGE_TOO_LARGE", Service),
@@ -61,10 +59,10 @@ const FAULT_TEMPLATES: &[(&str, FaultTiming, &str, Scope)] = &[
     ("EndTxn", After, "crash-broker", AnyProgram),
     ("Produce", After, "lose-response", AnyProgram),
     ("EndTxn", Before, EXPIRE_TRANSACTION, AnyProgram),
-    ("EndTxn", After, "crash-client", Service),
-    ("Produce", After, "crash-client", Service),
-    ("TxnOffsetCommit", Before, "crash-client", Service),
-    ("TxnOffsetCommit", After, "crash-client", Service),
+    ("EndTxn", After, SHORT_KILL, Service),
+    ("Produce", After, SHORT_KILL, Service),
+    ("TxnOffsetCommit", Before, SHORT_KILL, Service),
+    ("TxnOffsetCommit", After, SHORT_KILL, Service),
     (INPUT, Before, "open-input", Service),
     ("Produce", Before, LATE_KILL, Service),
     ("Produce", Before, "zombie", Service),
@@ -112,10 +110,11 @@ const FAULT_TEMPLATES: &[(&str, FaultTiming, &str, Scope)] = &[
     ("Fetch", After, "lose-response", AnyProgram),
     ("FindCoordinator", After, "lose-response", AnyProgram),
     ("Metadata", After, "lose-response", AnyProgram),
-    ("EndTxn", After, "hang-response", SlowInService),
-    ("Produce", After, "hang-response", SlowInService),
-    ("OffsetCommit", After, "hang-response", SlowInService),
-    ("Produce", Before, "outage", SlowInService),
+    ("EndTxn", After, "hang-response", AnyProgram),
+    ("EndTxn", Before, "hang-request", AnyProgram),
+    ("Produce", After, "hang-response", AnyProgram),
+    ("OffsetCommit", After, "hang-response", AnyProgram),
+    ("Produce", Before, "outage", Service),
 ];
 
 /// The sender of a request, identified by the name that is most likely to be stable across runs.
@@ -184,13 +183,33 @@ impl<'a> PointSelection<'a> {
 /// the same topics, as the iterations of a processing loop do.
 type RequestClass = (&'static str, BTreeSet<String>);
 
-/// Returns whether a fault waits for a client's timeout.
+/// Returns whether a fault waits for a timeout of the client or the broker.
 pub(super) fn is_slow(fault: &Fault) -> bool {
     matches!(kind_of(fault), Some(Kind::HangRequest | Kind::HangResponse | Kind::Outage))
+        || ServiceAction::of(fault) == Some(ServiceAction::Kill)
+}
+
+/// Returns the names of the kinds of faults that have no fault point, although the user has not skipped them.
+pub(super) fn kinds_without_points(
+    points: &[Fault],
+    skipped_kinds: &[String],
+) -> Vec<&'static str> {
+    let mut names = fault_names();
+    names.retain(|name| {
+        let faults = [Fault::at_request("*", name), Fault::at_response("*", name)];
+        !faults.iter().any(|fault| is_among(fault, skipped_kinds))
+            && !points.iter().filter_map(kind_of).any(|kind| kind.name() == *name)
+    });
+    names
+}
+
+/// Returns a kill at the same trigger that leaves the sessions and transactions of its process behind.
+fn as_real_kill(fault: &Fault) -> Fault {
+    Fault { act: Kind::CrashClient.name().to_owned(), ..fault.clone() }
 }
 
 /// Returns one fault per fault point, in the order in which to try them. Every kind of fault is
-/// tried once before any kind is repeated.
+/// tried once before any kind is repeated, and the slow ones are tried last.
 pub(super) fn points(
     events: &[TimedEvent],
     traffic: &Traffic,
@@ -207,6 +226,7 @@ pub(super) fn points(
                 .push((RequestOwner::of(request), class_of(request, traffic)));
         }
     }
+    let mut real_kills = Vec::new();
     let mut rounds = BTreeMap::new();
     for (kind, &(api, when, action, scope)) in FAULT_TEMPLATES.iter().enumerate() {
         let fault = match when {
@@ -219,26 +239,34 @@ pub(super) fn points(
         {
             continue;
         }
+        let is_tried_once = is_slow(&fault) || action == LATE_KILL;
+        if action == SHORT_KILL
+            && let Some(requests) = requests.get(api)
+        {
+            real_kills.push(at_last_request(&as_real_kill(&fault), requests));
+        }
         let mut faults = match requests.get(api) {
             Some(requests) => occurrences(&fault, requests, selection),
             None if api == FINISHED || (api == INPUT && selection.has_input) => vec![fault],
             None => continue,
         };
-        if (scope == SlowInService || action == LATE_KILL) && !selection.tries_all {
+        if is_tried_once && !selection.tries_all {
             faults.truncate(1);
         }
         for (round, fault) in faults.into_iter().enumerate() {
-            // The key sorts slow faults last, and each kind's first fault before any second one.
-            rounds.insert((scope == SlowInService, round, kind), fault);
+            // The key sorts each kind's first fault before any second one.
+            rounds.insert((round, kind), fault);
         }
     }
-    let mut points: Vec<Fault> = rounds.into_values().collect();
-    let quick = points.iter().filter(|fault| !is_slow(fault)).count();
+    let (slow, mut points): (Vec<Fault>, Vec<Fault>) = rounds.into_values().partition(is_slow);
+    let quick = points.len();
+    let (slow_at_dependencies, at_dependencies): (Vec<Fault>, Vec<Fault>) =
+        dependency_points(traffic, selection).into_iter().partition(is_slow);
     // These alternate with the faults at the broker.
-    for (index, fault) in dependency_points(traffic, selection).into_iter().enumerate() {
+    for (index, fault) in at_dependencies.into_iter().enumerate() {
         points.insert(index + index.min(quick), fault);
     }
-    points
+    [points, real_kills, slow_at_dependencies, slow].concat()
 }
 
 /// Returns the faults at the exchanges with dependencies. The last exchanges are tried first,
@@ -247,14 +275,22 @@ fn dependency_points(traffic: &Traffic, selection: PointSelection<'_>) -> Vec<Fa
     let counts: BTreeMap<&str, u64> =
         traffic.exchanges.iter().map(|it| (it.dependency.as_str(), it.nth)).collect();
     let limit = if selection.tries_all { usize::MAX } else { KILLS_PER_CLASS };
+    let mut real_kills = Vec::new();
     let mut rounds = BTreeMap::new();
     for (name, count) in counts {
         let trigger = format!("{DEPENDENCY_PREFIX}{name}");
         let faults = [
-            Fault::at_response(&trigger, "crash-client"),
+            Fault::at_response(&trigger, SHORT_KILL),
             Fault::at_response(&trigger, "lose-response"),
-            Fault::at_request(&trigger, "crash-client"),
+            Fault::at_request(&trigger, SHORT_KILL),
+            Fault::at_request(&trigger, "zombie"),
         ];
+        // A last message without a response usually closes the connection during the shutdown.
+        let answered =
+            traffic.exchanges.iter().rfind(|it| it.dependency == name && it.response_us.is_some());
+        for kill in faults.iter().rev().filter(|fault| fault.act == SHORT_KILL) {
+            real_kills.push(as_real_kill(kill).nth(answered.map_or(count, |it| it.nth)));
+        }
         let last: Vec<u64> = (1..=count).rev().take(EXCHANGES_PER_RECORD).collect();
         let others = bisection_order(count).into_iter().filter(|nth| !last.contains(nth));
         for (round, nth) in last.iter().copied().chain(others).take(limit).enumerate() {
@@ -263,7 +299,11 @@ fn dependency_points(traffic: &Traffic, selection: PointSelection<'_>) -> Vec<Fa
             }
         }
     }
-    rounds.into_values().filter(|fault| !is_among(fault, selection.skipped_kinds)).collect()
+    rounds
+        .into_values()
+        .chain(real_kills)
+        .filter(|fault| !is_among(fault, selection.skipped_kinds))
+        .collect()
 }
 
 /// Returns the class of a write, and `None` for other requests.
@@ -282,15 +322,29 @@ fn class_of(request: &RequestInfo, traffic: &Traffic) -> Option<RequestClass> {
     Some((previous, topics))
 }
 
+/// Returns whether faults name the sender of their request. That requires several senders, whose names
+/// are all stable across runs.
+fn filters_by_owner(requests: &[(RequestOwner<'_>, Option<RequestClass>)]) -> bool {
+    let owners: BTreeSet<RequestOwner<'_>> = requests.iter().map(|(owner, _)| *owner).collect();
+    owners.len() > 1 && !owners.iter().any(|owner| owner.is_random())
+}
+
+fn at_last_request(fault: &Fault, requests: &[(RequestOwner<'_>, Option<RequestClass>)]) -> Fault {
+    let (last, _) = requests.last().expect("an API is listed only with a request");
+    if !filters_by_owner(requests) {
+        return fault.clone().nth(requests.len() as u64);
+    }
+    let count = requests.iter().filter(|(owner, _)| owner == last).count();
+    last.restrict(fault.clone()).nth(count as u64)
+}
+
 /// Returns the fault at the first and last of each class of requests, or at more for a kill.
 fn occurrences(
     fault: &Fault,
     requests: &[(RequestOwner<'_>, Option<RequestClass>)],
     selection: PointSelection<'_>,
 ) -> Vec<Fault> {
-    let owners: BTreeSet<RequestOwner<'_>> = requests.iter().map(|(owner, _)| *owner).collect();
-    // Filter by owner only if there are several owners and all their names are stable across runs.
-    let filters_by_owner = owners.len() > 1 && !owners.iter().any(|owner| owner.is_random());
+    let filters_by_owner = filters_by_owner(requests);
     // A trigger counts the requests of its owner, whatever their class.
     let mut counts = BTreeMap::<_, u64>::new();
     let mut classes = BTreeMap::<_, Vec<u64>>::new();
@@ -304,7 +358,9 @@ fn occurrences(
     for ((owner, class), numbers) in classes {
         let limit = match class {
             _ if selection.tries_all => usize::MAX,
-            Some(_) if ServiceAction::of(fault) == Some(ServiceAction::Kill) => KILLS_PER_CLASS,
+            Some(_) if ServiceAction::of(fault) == Some(ServiceAction::ShortKill) => {
+                KILLS_PER_CLASS
+            }
             Some(_) => 2,
             None => 1,
         };
@@ -370,9 +426,44 @@ mod tests {
             &Traffic::default(),
             PointSelection { is_service: true, ..PointSelection::default() },
         );
-        assert_eq!(points[0], Fault::at_request("OffsetCommit", "crash-client"));
+        assert_eq!(points[0], Fault::at_request("OffsetCommit", SHORT_KILL));
         assert!(points.iter().skip_while(|fault| !is_slow(fault)).all(is_slow));
         assert_eq!(points.last(), Some(&Fault::at_request("Produce", "outage")));
+    }
+
+    #[test]
+    fn kills_at_the_last_request_of_each_api_wait_for_the_real_timeouts() {
+        let events =
+            ["Produce", "EndTxn", "Produce", "Produce", "EndTxn"].map(|api| request(api, "a"));
+        let selection = PointSelection { is_service: true, ..PointSelection::default() };
+        let mut kills = super::points(&events, &Traffic::default(), selection);
+        kills.retain(|fault| ServiceAction::of(fault) == Some(ServiceAction::Kill));
+        assert_eq!(
+            kills,
+            [
+                Fault::at_request("Produce", "crash-client").nth(3),
+                Fault::at_request("EndTxn", "crash-client").nth(2),
+                Fault::at_response("EndTxn", "crash-client").nth(2),
+                Fault::at_response("Produce", "crash-client").nth(3),
+            ]
+        );
+    }
+
+    #[test]
+    fn commit_of_a_program_that_exits_is_left_unanswered() {
+        let points = points(&[request("EndTxn", "a")]);
+        assert!(points.contains(&Fault::at_response("EndTxn", "hang-response")));
+        assert!(points.contains(&Fault::at_request("EndTxn", "hang-request")));
+    }
+
+    #[test]
+    fn kind_is_named_only_if_it_has_no_point_and_is_not_skipped() {
+        let skipped = ["silence".to_owned(), "outage".to_owned()];
+        let names = kinds_without_points(&[Fault::at_request("Produce", SHORT_KILL)], &skipped);
+        assert!(names.contains(&"zombie") && names.contains(&"lose-response"), "{names:?}");
+        for name in ["crash-client", "outage", "hang-request", "hang-response"] {
+            assert!(!names.contains(&name), "{name}");
+        }
     }
 
     #[test]

@@ -37,7 +37,7 @@ mod work_dir;
 pub use self::action::{FAULT_KINDS, fault_names};
 pub use self::error::RunError;
 pub use self::outcome::RunOutcome;
-pub use self::plan::{Expectation, RehearsalPlan, ServicePlan};
+pub use self::plan::{CLIENT_TIMEOUT_DEFAULT, Expectation, RehearsalPlan, ServicePlan};
 pub use self::report::RehearsalReport;
 pub use self::schedule::Schedule;
 pub use self::search::Rehearsal;

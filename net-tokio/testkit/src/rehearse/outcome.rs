@@ -1,5 +1,6 @@
 //! The result of a run.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::process::ProcessEvent;
@@ -35,6 +36,9 @@ impl RunOutcome {
         }
     }
 }
+
+/// The reasons why faults had no effect, by fault number.
+pub(super) type IneffectiveFaults = BTreeMap<u64, &'static str>;
 
 /// The contents of the broker at one time.
 #[derive(Clone, Debug, Default)]

@@ -9,6 +9,10 @@ use verdict_server::config::ServerConfig;
 use crate::exactly_once_check::{ExactlyOnceCheck, IgnoredField};
 use crate::topics::TestRecord;
 
+/// Exceeds the default `delivery.timeout.ms` of the Java producer.
+#[doc(hidden)]
+pub const CLIENT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(130);
+
 /// The program to rehearse and the configuration of each run.
 #[derive(Clone, Debug)]
 pub struct RehearsalPlan {
@@ -46,7 +50,8 @@ pub struct RehearsalPlan {
     /// The number of times that a failed command is restarted. A service is always restarted.
     pub restarts: u32,
     /// The options that this plan was made from, which are saved with a violation. The
-    /// companions and dependencies are read from its lists `companion` and `dependency`.
+    /// companions and dependencies are read from its lists `companion` and `dependency`, and without
+    /// service mode the longest wait for a timeout from `client-timeout`.
     pub options: toml::Table,
 }
 
@@ -76,6 +81,31 @@ impl RehearsalPlan {
             None => Dependency { name: text.to_owned(), address: None },
         };
         self.list("dependency").into_iter().map(parse).collect()
+    }
+
+    /// Returns the longest time that a fault waits for a timeout.
+    pub(super) fn client_timeout(&self) -> Duration {
+        if let Some(service) = &self.service {
+            return service.client_timeout;
+        }
+        let text = self.options.get("client-timeout").and_then(toml::Value::as_str);
+        text.and_then(|text| humantime::parse_duration(text).ok()).unwrap_or(CLIENT_TIMEOUT_DEFAULT)
+    }
+
+    /// Returns whether the program's command or environment has `{NAME}` or `{NAME.port}`.
+    pub(super) fn uses_placeholder(&self, name: &str) -> bool {
+        let forms = [format!("{{{name}}}"), format!("{{{name}.port}}")];
+        let mut words = self.command.iter().chain(self.env.iter().map(|(_, value)| value));
+        words.any(|word| forms.iter().any(|form| word.contains(form)))
+    }
+
+    /// Returns the advice for a program that has not connected to the address with this placeholder.
+    pub(super) fn advice_for_address(&self, name: &str) -> String {
+        if self.uses_placeholder(name) {
+            format!("check that it uses the address that it gets in place of {{{name}}}")
+        } else {
+            format!("pass the address with --env 'NAME={{{name}}}'")
+        }
     }
 
     /// Returns the input topics that have their records before the program starts.

@@ -6,11 +6,12 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::action::ServiceAction;
-use super::action::with_released_names;
+use super::action::{kind_of, with_released_names};
 use super::descriptions::describe_faults;
 use super::error::RunError;
 use super::outcome::RunOutcome;
 use super::outcome::RunResult;
+use super::plan::RehearsalPlan;
 use super::process::{ProcessEventKind, ProcessLog, ProcessRole, last_lines, repeated_exits};
 use super::violation::Violation;
 use crate::fault_injection::Fault;
@@ -42,12 +43,16 @@ pub struct RehearsalReport {
     /// The number of fault points, and (next field) the number of those that no run has tried.
     pub(super) points: usize,
     pub(super) untried: usize,
+    /// The names of the kinds of faults for which the run without faults has no point.
+    pub(super) kinds_without_points: Vec<&'static str>,
     /// Whether the search was interrupted.
     pub(super) is_stopped: bool,
     /// The events of the run without faults, if it has not finished.
     pub(super) first_run_log: Option<ProcessLog>,
     /// The output of the first additional instance that failed to start.
     failed_instance: Option<String>,
+    /// Whether the options already give each instance its own port or number.
+    has_instance_placeholder: bool,
     /// The error that ended the search, if any.
     pub error: Option<RunError>,
 }
@@ -59,7 +64,12 @@ impl RehearsalReport {
     }
 
     /// Keeps the output of the additional instance in a skipped run, if that instance failed.
-    pub(super) fn note_failed_instance(&mut self, faults: &[Fault], result: &RunResult) {
+    pub(super) fn note_failed_instance(
+        &mut self,
+        plan: &RehearsalPlan,
+        faults: &[Fault],
+        result: &RunResult,
+    ) {
         let adds_instance = faults
             .iter()
             .filter_map(ServiceAction::of)
@@ -67,6 +77,8 @@ impl RehearsalReport {
         let events = &result.process_events;
         let failed = events.iter().find(|it| matches!((it.role, &it.kind), (ProcessRole::Program(2..), ProcessEventKind::Exited(status)) if !status.success()));
         if adds_instance && let Some(failed) = failed {
+            self.has_instance_placeholder =
+                plan.uses_placeholder("instance") || plan.uses_placeholder("free-port");
             self.failed_instance
                 .get_or_insert_with(|| last_lines(events, SHOWN_LINES, |role| role == failed.role));
         }
@@ -88,6 +100,27 @@ impl RehearsalReport {
         text + &self.summary()
     }
 
+    /// Returns the lines that name the kinds of faults about which a pass says nothing.
+    fn untested_kinds(&self) -> String {
+        let mut text = String::new();
+        if !self.kinds_without_points.is_empty() {
+            let names = self.kinds_without_points.join(", ");
+            text += &format!("  not tested, because they had no fault point: {names}\n");
+        }
+        let mut has_had_effect = BTreeMap::<&str, bool>::new();
+        for run in &self.runs {
+            for kind in run.faults.iter().filter_map(kind_of) {
+                *has_had_effect.entry(kind.name()).or_default() |= run.status == RunStatus::Passed;
+            }
+        }
+        has_had_effect.retain(|_, has_effect| !*has_effect);
+        if !has_had_effect.is_empty() {
+            let names = Vec::from_iter(has_had_effect.into_keys()).join(", ");
+            text += &format!("  not tested, because all their runs were skipped: {names}\n");
+        }
+        text
+    }
+
     fn summary(&self) -> String {
         let mut skipped = BTreeMap::<&str, usize>::new();
         for run in &self.runs {
@@ -104,6 +137,9 @@ impl RehearsalReport {
             text += "; no violation found";
         }
         text.push('\n');
+        if self.violations.is_empty() && self.error.is_none() {
+            text += &self.untested_kinds();
+        }
         for (reason, count) in skipped {
             text += &format!("  {count} skipped, because the fault had no effect: {reason}\n");
         }
@@ -111,7 +147,11 @@ impl RehearsalReport {
             output.lines().fold(String::new(), |text, line| text + "  | " + line + "\n")
         };
         if let Some(output) = &self.failed_instance {
-            text += "  a second instance failed; give each its own port or file with {free-port} or {instance}:\n";
+            text += if self.has_instance_placeholder {
+                "  a second instance failed:\n"
+            } else {
+                "  a second instance failed; give each its own port or file with {free-port} or {instance}:\n"
+            };
             text += &quote(output);
         }
         if let Some(log) = &self.first_run_log {
@@ -165,6 +205,7 @@ impl RehearsalReport {
         json!({
             "status": status, "error": self.error.as_ref().map(ToString::to_string), "stopped": self.is_stopped,
             "fault_points": self.points, "untried": self.untried,
+            "kinds_without_points": self.kinds_without_points,
             "runs": runs.collect::<Vec<_>>(), "violations": violations.collect::<Vec<_>>(),
         })
     }

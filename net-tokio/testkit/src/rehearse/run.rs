@@ -18,6 +18,7 @@ use super::process::{Process, ProcessLog};
 use super::process::{ProcessRole, last_lines};
 use super::service::{Service, ServiceRun};
 use super::traffic::FiredFault;
+use super::violation::SKIPPED_INPUT_ADVICE;
 use super::work_dir::WorkDir;
 use super::{command, descriptions, input};
 
@@ -62,12 +63,10 @@ pub(super) async fn run_first(
         }
         if !preset_topics.is_empty() {
             // A program that passes has chosen its start offsets itself.
-            let advice =
-                "the program skips its input; set auto.offset.reset=earliest or a group.id";
             let result = result?;
             return match result.outcome {
                 RunOutcome::Passed => Ok(result),
-                _ => Err(RunError::NothingToCheck(advice.to_owned())),
+                _ => Err(RunError::NothingToCheck(SKIPPED_INPUT_ADVICE.to_owned())),
             };
         }
         preset_topics = plan.preloaded_topics();
@@ -118,11 +117,11 @@ async fn execute(
             };
             Service::new(context, open_input).supervise(fired).await?
         }
-        None => (command::run(plan, broker, hang_timeout).await?, BTreeMap::new()),
+        None => command::run(plan, broker, &registered, hang_timeout).await?,
     };
     let mut lack_of_effect = None;
     for (number, fault) in &registered {
-        let reason = ineffective.get(number).copied().or(broker.injector.lack_of_effect(*number));
+        let reason = ineffective.get(number).copied().or(broker.lack_of_effect(*number, fault));
         let Some(reason) = reason else { continue };
         lack_of_effect = Some(match faults {
             [_] => reason.to_owned(),
@@ -133,12 +132,6 @@ async fn execute(
     let (events, _) = broker.injector.events(0);
     let mut traffic = broker.traffic().clone();
     traffic.exchanges.clone_from(&broker.dependencies.state().exchanges);
-    let has_fired = |fault| traffic.exchanges.iter().any(|it| it.fault.as_ref() == Some(fault));
-    let has_unfired =
-        faults.iter().any(|fault| dependency_of(fault).is_some() && !has_fired(fault));
-    if lack_of_effect.is_none() && has_unfired {
-        lack_of_effect = Some("its trigger did not occur".to_owned());
-    }
     let snapshot = broker.settle().await?;
     let outcome = run.classify(end, &snapshot).await?;
     let process_events = broker.log.events();
@@ -218,14 +211,12 @@ impl<'a> Run<'a> {
         self.broker.launch(self.plan, CommandSpec { role, words: &words, listener: 0, directory })
     }
 
-    /// Registers the faults, and returns those at the broker by number.
+    /// Registers the faults, and returns them by number.
     fn register<'f>(&self, faults: &'f [Fault]) -> Result<BTreeMap<u64, &'f Fault>, BadFault> {
         let mut registered = BTreeMap::new();
-        for fault in faults {
-            if dependency_of(fault).is_some() {
-                self.broker.dependencies.state().pending_faults.push(fault.clone());
-                continue;
-            }
+        let (at_dependencies, at_broker): (Vec<&Fault>, Vec<&Fault>) =
+            faults.iter().partition(|fault| dependency_of(fault).is_some());
+        for fault in at_broker {
             let number = if ServiceAction::of(fault).is_none() {
                 self.broker.injector.fault(fault)?
             } else if self.plan.service.is_some() {
@@ -233,6 +224,11 @@ impl<'a> Run<'a> {
             } else {
                 return Err(BadFault(format!("action `{}` requires --service", fault.act)));
             };
+            registered.insert(number, fault);
+        }
+        for fault in at_dependencies {
+            let number = registered.last_key_value().map_or(1, |(last, _)| last + 1);
+            self.broker.dependencies.state().pending_faults.insert(number, fault.clone());
             registered.insert(number, fault);
         }
         Ok(registered)

@@ -16,7 +16,7 @@ use super::action::kind_of;
 use super::baseline::Baseline;
 use super::descriptions::{describe_faults, describe_outcome};
 use super::error::RunError;
-use super::fault_points::{PointSelection, is_slow, points};
+use super::fault_points::{PointSelection, is_slow, kinds_without_points, points};
 use super::outcome::{RunOutcome, RunResult};
 use super::plan::RehearsalPlan;
 use super::report::{RehearsalReport, RunRecord, RunStatus};
@@ -158,8 +158,9 @@ impl Search<'_> {
         for dependency in plan.dependencies() {
             let name = dependency.name;
             if first.traffic.exchanges.iter().all(|it| it.dependency != name) {
+                let advice = plan.advice_for_address(&name);
                 return Err(RunError::NothingToCheck(format!(
-                    "the service sent nothing to dependency {name}; pass its address with --env 'NAME={{{name}}}'"
+                    "the service sent nothing to dependency {name}; {advice}"
                 )));
             }
         }
@@ -221,6 +222,8 @@ impl Search<'_> {
         let rehearsal = self.rehearsal;
         self.report.points = points.len();
         self.report.untried = points.len();
+        self.report.kinds_without_points =
+            kinds_without_points(&points, &rehearsal.plan.skipped_kinds);
         self.print(&format!("{} fault points to try", points.len()));
         let has_limit = rehearsal.runs.is_some() || rehearsal.time.is_some();
         // Random combinations never run out, so only a search with a limit tries them.
@@ -332,7 +335,7 @@ impl Search<'_> {
         let (status, text) = match (&result.outcome, &result.lack_of_effect) {
             (RunOutcome::Passed, None) => (RunStatus::Passed, "ok".to_owned()),
             (RunOutcome::Passed, Some(reason)) => {
-                self.report.note_failed_instance(faults, result);
+                self.report.note_failed_instance(&self.rehearsal.plan, faults, result);
                 (RunStatus::Skipped(reason.clone()), format!("skipped, {reason}"))
             }
             (outcome, _) => {
@@ -353,7 +356,7 @@ impl Search<'_> {
     }
 
     /// Estimates the remaining time from the average duration of a run, and from the number of
-    /// remaining faults that wait for a client's timeout.
+    /// remaining faults that wait for a timeout.
     fn estimate(&self, slow_points: usize) -> String {
         let Rehearsal { runs, time, jobs, .. } = *self.rehearsal;
         let done = &self.report.runs;

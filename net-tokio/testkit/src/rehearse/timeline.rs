@@ -194,9 +194,11 @@ impl<'a> TimelineBuilder<'a> {
         let dependency = self.lane(exchange.dependency.clone());
         let text = format!("request #{nth}, {request_bytes} bytes");
         let request = self.timeline.send(request_us, process, dependency, StepKind::Request, text);
+        let zombie = exchange.fault.as_ref().filter(|fault| kind_of(fault) == Some(Kind::Zombie));
+        let is_request_held = zombie.is_some_and(|fault| fault.at.request.is_some());
         let mut last = request;
         if let Some(at_us) = response_us {
-            self.timeline.arrive(request, request_us);
+            self.timeline.arrive(request, if is_request_held { at_us } else { request_us });
             last = self.timeline.send(
                 at_us,
                 dependency,
@@ -207,17 +209,15 @@ impl<'a> TimelineBuilder<'a> {
             self.timeline.steps[last].answer_to = Some(request);
         }
         let at_us = response_us.unwrap_or(request_us);
-        match &exchange.fault {
-            Some(fault) => {
-                let step = self.timeline.note(
-                    at_us,
-                    dependency,
-                    StepKind::Fault,
-                    descriptions::describe_fault(fault),
-                );
-                self.first_fault.get_or_insert(step);
-            }
-            None => self.timeline.arrive(last, at_us),
+        // The message of a zombie is only held.
+        if exchange.fault.is_none() || zombie.is_some() {
+            self.timeline.arrive(last, at_us);
+        }
+        if let Some(fault) = &exchange.fault {
+            let at_us = if is_request_held { request_us } else { at_us };
+            let text = descriptions::describe_fault(fault);
+            let step = self.timeline.note(at_us, dependency, StepKind::Fault, text);
+            self.first_fault.get_or_insert(step);
         }
     }
 

@@ -17,6 +17,10 @@ use crate::fault_injection::Fault;
 /// The number of lines that are shown of the output of a program that failed or hung.
 const SHOWN_LINES: usize = 12;
 
+/// The broker cannot see which setting or call has made a program skip its input.
+pub(super) const SKIPPED_INPUT_ADVICE: &str = "the program skips its input, because it starts at the end of a partition; \
+    make it start at the committed offset of its group, or else at the beginning";
+
 /// A failure of the rehearsed program.
 pub(super) struct Violation {
     pub(super) outcome: RunOutcome,
@@ -175,9 +179,7 @@ fn hint_for_baseline(plan: &RehearsalPlan, result: &RunResult) -> Option<String>
     let written: BTreeSet<&str> = batches.map(|it| it.partition.topic.as_str()).collect();
     let to = &plan.check.to;
     let hint = match (&result.outcome, plan.expectation) {
-        _ if result.traffic.has_started_at_end(&plan.check.from) => {
-            "the program started at the end of its input; set auto.offset.reset=earliest, or give it a group.id"
-        }
+        _ if result.traffic.has_started_at_end(&plan.check.from) => SKIPPED_INPUT_ADVICE,
         (RunOutcome::Violated(_), _)
             if !written.is_empty() && to.iter().all(|it| !written.contains(it.as_str())) =>
         {

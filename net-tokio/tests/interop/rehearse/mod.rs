@@ -52,6 +52,18 @@ fn service_that_resumes_from_committed_offsets_passes() {
 }
 
 #[test]
+fn unanswered_request_of_a_program_that_exits_ends_at_the_client_timeout() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let file = dir.path().join("fault.toml");
+    std::fs::write(&file, "[[fault]]\nat = { response = 'Produce' }\ndo = 'hang-response'")
+        .expect("written");
+    let options = ["--replay", &file.display().to_string(), "--runs=2", "--client-timeout=0s"];
+    let progress = rehearse(dir.path(), "fixed", &options).stderr;
+    let progress = String::from_utf8_lossy(&progress);
+    assert!(progress.contains("skipped, the client was still waiting"), "{progress}");
+}
+
+#[test]
 fn missing_match_key_is_reported_before_any_fault() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let reported = rehearse(dir.path(), "fixed", &["--match", "header:order"]);

@@ -10,6 +10,11 @@ use tempfile::TempDir;
 
 use super::example;
 
+/// A kill that does not wait for the session timeout.
+const SHORT_KILL: &str = "crash-client expire";
+/// The client properties for the shortest session that a broker allows by default.
+const SHORT_SESSION: &str = "session.timeout.ms=6000 heartbeat.interval.ms=500";
+
 /// A directory with an input file, a link to the service, and a `rehearse.toml`.
 struct Project(TempDir);
 
@@ -154,7 +159,7 @@ fn offsets_outside_the_transaction_are_found_explained_and_replayed() {
 
 #[test]
 fn commit_before_the_output_is_found() {
-    let result = Project::new("commit-first").with_fault(&before("Produce", "kill"), &[]);
+    let result = Project::new("commit-first").with_fault(&before("Produce", SHORT_KILL), &[]);
     result.assert(
         129,
         &["`order-0` was never processed", "committed past its input, offset 0 of orders-0"],
@@ -170,7 +175,8 @@ fn read_uncommitted_is_found_with_an_open_transaction_in_the_input() {
 
 #[test]
 fn duplicate_without_transactions_is_not_blamed_on_a_transaction() {
-    let result = Project::new("no-transactions").with_fault(&before("OffsetCommit", "kill"), &[]);
+    let result =
+        Project::new("no-transactions").with_fault(&before("OffsetCommit", SHORT_KILL), &[]);
     result.assert(129, &["processed twice", "without a transaction"]);
     assert!(!result.text.contains("another transaction"), "{}", result.text);
 }
@@ -179,7 +185,7 @@ fn duplicate_without_transactions_is_not_blamed_on_a_transaction() {
 fn at_least_once_allows_duplicates() {
     let options = ["--expect", "at-least-once", "--instances", "2"];
     let result =
-        Project::new("no-transactions").with_fault(&before("OffsetCommit", "kill"), &options);
+        Project::new("no-transactions").with_fault(&before("OffsetCommit", SHORT_KILL), &options);
     assert_eq!((result.code, result.statuses()), (0, vec!["passed"; 2]), "{}", result.text);
 }
 
@@ -317,6 +323,10 @@ fn share_consumer_that_accepts_after_its_output_is_at_least_once() {
     let project = Project::of("share_receipts", "correct");
     let result = project.rehearse(&["--expect", "at-least-once", "--runs", "4", "--jobs", "3"]);
     result.assert(0, &["killed just before ShareFetch #1", "killed just after ShareFetch #1"]);
+    result.assert(
+        0,
+        &["not tested, because they had no fault point: hang-request, delay-response\n"],
+    );
     assert_eq!(result.statuses(), ["passed"; 4]);
 }
 
@@ -332,7 +342,7 @@ fn kill_behind(script: &str) -> Rehearsed {
     let project = Project::new("");
     project.write("start.sh", script);
     project.write("rehearse.toml", "command = 'bash start.sh'");
-    project.with_fault(&before("Produce", "kill"), &["--link", "service"])
+    project.with_fault(&before("Produce", SHORT_KILL), &["--link", "service"])
 }
 
 #[test]
@@ -400,9 +410,8 @@ fn companion_that_exits_is_an_error() {
         .assert(1, &["companion 1 exited", "no licence"]);
 }
 
-#[test]
-fn kill_after_the_response_of_a_dependency_finds_a_double_payment() {
-    let project = Project::new("correct");
+/// Starts a bank, and returns the options that make it a dependency and check for double payments.
+fn start_bank(project: &Project) -> [String; 5] {
     let bank = TcpListener::bind("127.0.0.1:0").unwrap();
     let dependency = format!("--dependency=bank={}", bank.local_addr().unwrap());
     let ledger = project.path("ledger");
@@ -417,8 +426,75 @@ fn kill_after_the_response_of_a_dependency_finds_a_double_payment() {
             }
         }
     });
-    let options =
-        [&dependency, &setup, &check, "--env=BROKERS={bootstrap}", "--env=BANK={bank}", "--runs=2"];
+    [
+        dependency,
+        setup,
+        check,
+        "--env=BROKERS={bootstrap}".to_owned(),
+        "--env=BANK={bank}".to_owned(),
+    ]
+}
+
+#[test]
+fn zombie_before_a_call_to_a_dependency_finds_a_double_payment() {
+    let project = Project::new("correct");
+    let bank = start_bank(&project);
+    let mut options = Vec::from_iter(bank.iter().map(String::as_str));
+    options.extend(["--skip=crash-client", "--skip=lose-response", "--runs=2", "--jobs=2"]);
+    project.rehearse(&options).assert(129, &["paused just before request #2 to bank", "| order-1"]);
+}
+
+#[test]
+fn kill_leaves_the_session_behind() {
+    let project = Project::new("correct session.timeout.ms=1800000 max.poll.interval.ms=1800000");
+    let result = project.with_fault(&before("EndTxn", "crash-client"), &["--client-timeout=1s"]);
+    result.assert(1, &["skipped, its session or transaction still existed"]);
+}
+
+#[test]
+fn restarts_that_fail_while_the_old_session_exists_are_no_violation() {
+    let project = Project::new("");
+    // The second process and its five successors fail, and the last one ends the old session.
+    let script = r#"echo >> starts
+        case $(($(wc -l < starts))) in
+            [2-6]) exit 1 ;;
+            7) address=${VERDICT_CONTROL#http://}
+               exec 3<>/dev/tcp/${address/://}
+               printf 'POST /advance HTTP/1.0\r\nContent-Length: 14\r\n\r\n{"ms":1800001}' >&3
+               cat <&3
+               exit 1 ;;
+        esac
+        exec ./service correct session.timeout.ms=1800000 max.poll.interval.ms=1800000"#;
+    project.write("start.sh", script);
+    project.write("rehearse.toml", "command = 'bash start.sh'");
+    let result = project.with_fault(&before("EndTxn", "crash-client"), &["--link", "service"]);
+    assert_eq!((result.code, result.statuses()), (0, vec!["passed"; 2]), "{}", result.text);
+}
+
+#[test]
+fn counterexample_with_a_held_request_is_replayed() {
+    let found =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../scenarios/catalogue/torn-transaction.found.toml");
+    // Without the protections, the late commit breaks even this service.
+    let options = ["--replay", found, "--runs=2", "-overdict.protections.enable=true"];
+    let result = Project::new("correct").rehearse(&options);
+    result.assert(0, &["the network held EndTxn #1, then a held request arrived"]);
+}
+
+#[test]
+fn address_that_the_service_already_gets_is_not_recommended() {
+    let result =
+        Project::new("").rehearse(&["--config=rehearse.toml", "--hang=1s", "--", "sleep", "600"]);
+    result.assert(128, &["never connected"]);
+    assert!(!result.text.contains("--env"), "{}", result.text);
+}
+
+#[test]
+fn kill_after_the_response_of_a_dependency_finds_a_double_payment() {
+    let project = Project::new("correct");
+    let bank = start_bank(&project);
+    let mut options = Vec::from_iter(bank.iter().map(String::as_str));
+    options.push("--runs=2");
     project.rehearse(&options).assert(
         129,
         &["killed just after request #2 to bank", "same bytes again in request #3", "| order-1"],
@@ -433,7 +509,10 @@ fn counterexample_of_the_simulator_breaks_only_the_service_with_its_mistake() {
         env!("CARGO_MANIFEST_DIR"),
         "/../scenarios/catalogue/offsets-outside-transaction.found.toml"
     );
-    let replay = |mode| Project::new(mode).rehearse(&["--replay", found, "--runs", "2"]);
+    let replay = |mode| {
+        Project::new(&format!("{mode} {SHORT_SESSION}"))
+            .rehearse(&["--replay", found, "--runs", "2"])
+    };
     replay("offsets-outside").assert(129, &["`order-0` was processed twice"]);
     replay("correct").assert(0, &[]);
 }
@@ -443,8 +522,10 @@ fn check_that_fails_after_a_kill_behind_the_commit_is_explained_as_a_loss() {
     let project = Project::new("correct");
     // The check passes only in the run without faults.
     let check = format!("mkdir {}", project.path("checked").display());
-    let result = project
-        .with_fault("at = { response = 'EndTxn' }\ndo = 'crash-client'", &["--check", &check]);
+    let result = project.with_fault(
+        "at = { response = 'EndTxn' }\ndo = 'crash-client expire'",
+        &["--check", &check],
+    );
     assert_eq!(
         result.json["violations"][0]["cause"], "commit-before-side-effect",
         "{}",

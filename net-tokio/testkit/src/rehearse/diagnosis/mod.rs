@@ -14,7 +14,7 @@ use super::action::ServiceAction;
 use super::outcome::{RunOutcome, RunResult};
 use super::plan::RehearsalPlan;
 use super::process::{ProcessEvent, ProcessEventKind, ProcessNumber, ProcessRole, repeated_exits};
-use super::traffic::{Write, WriteContents};
+use super::traffic::{Traffic, Write, WriteContents};
 use crate::exactly_once_check::Mismatch;
 use crate::fault_injection::{Event, Fault};
 use crate::topics::{ScannedRecord, TxnOutcome};
@@ -276,11 +276,9 @@ impl<'a> Examination<'a> {
         }
         let is_disconnection =
             |event: &Event| matches!(event, Event::Crashed | Event::Response { lost: true, .. });
-        let was_disconnected =
-            self.result.events.iter().any(|timed| is_disconnection(&timed.event));
-        if !was_disconnected {
-            return None;
-        }
+        let disconnected_us =
+            self.result.events.iter().find(|it| is_disconnection(&it.event))?.at_us;
+        let process = rebootstrapped_producer(&self.result.traffic, disconnected_us)?;
         let affected: BTreeSet<String> = self
             .result
             .traffic
@@ -291,10 +289,28 @@ impl<'a> Examination<'a> {
             .collect();
         let software = affected.first()?;
         self.evidence.push(format!(
-            "the client is {software}, and it lost its connection to the only broker"
+            "the client is {software}, and process {process} bootstrapped again after it had lost its connection to the only broker"
         ));
         Some(Cause::RebootstrapHang)
     }
+}
+
+/// Returns a process that bootstrapped after a disconnection and left the transaction of its earlier producer open.
+/// A client with `metadata.recovery.strategy=none` only reconnects.
+fn rebootstrapped_producer(traffic: &Traffic, disconnected_us: u64) -> Option<ProcessNumber> {
+    for (&number, process) in &traffic.processes {
+        let last_init = traffic
+            .writes
+            .iter()
+            .rfind(|it| it.process == number && matches!(it.contents, WriteContents::Init { .. }));
+        if last_init.is_some_and(|init| init.at_us < disconnected_us)
+            && process.bootstrap_us.is_some_and(|at_us| at_us > disconnected_us)
+            && !traffic.unfinished_transactions(number).is_empty()
+        {
+            return Some(number);
+        }
+    }
+    None
 }
 
 /// Returns whether a client software is such a version of librdkafka. Its bindings
@@ -313,7 +329,44 @@ fn rebootstraps(name: &str, version: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use kacrab_protocol::generated as kafka;
+    use verdict_core::wire::Request;
+
     use super::*;
+    use crate::fault_injection::{RequestInfo, TrafficObserver};
+    use crate::rehearse::traffic::TrafficTap;
+
+    #[test]
+    fn only_a_client_that_has_bootstrapped_again_is_told_not_to() {
+        for (closes_connection, expected) in [(true, Some(1)), (false, None)] {
+            let tap = TrafficTap::new(tokio::sync::mpsc::unbounded_channel().0);
+            tap.traffic().listeners.insert(0, 1);
+            let send = |at_us, connection, api, request| {
+                let info = RequestInfo {
+                    client: "a".into(),
+                    connection,
+                    api,
+                    nth: at_us,
+                    id: Some("t".to_owned()),
+                    group: None,
+                };
+                tap.on_request(at_us, &info, &request);
+            };
+            let init = kafka::InitProducerIdRequestData::default()
+                .with_transactional_id(Some("t".to_owned().into()));
+            tap.on_connected(1, 0);
+            send(1, 1, "InitProducerId", Request::InitProducerId(init));
+            tap.on_connected(2, 0);
+            send(3, 2, "Metadata", Request::Metadata(kafka::MetadataRequestData::default()));
+            if closes_connection {
+                tap.on_disconnected(2);
+            }
+            send(4, 1, "EndTxn", Request::EndTxn(kafka::EndTxnRequestData::default()));
+            // The kill at the end of the run closes every connection.
+            tap.on_disconnected(2);
+            assert_eq!(rebootstrapped_producer(&tap.traffic(), 2), expected);
+        }
+    }
 
     #[test]
     fn librdkafka_is_recognized_in_its_bindings() {

@@ -49,6 +49,8 @@ pub(super) struct Observation {
     pub(super) stalled: Option<Duration>,
     pub(super) has_ongoing_fault: bool,
     pub(super) idle_restarts: u32,
+    /// Whether no process is consuming after a kill that left its session behind.
+    pub(super) awaits_successor: bool,
     pub(super) has_input: bool,
     pub(super) hang_timeout: Duration,
     pub(super) settle_time: Duration,
@@ -121,7 +123,8 @@ pub(super) fn decide(run: &Observation, assessment: Option<&Assessment>) -> Deci
     }
     // It would read the uncommitted records again after its next restart, so that is part of the run.
     let is_idle = !assessment.is_output_missing && quiet > MISSING_OUTPUT_TIMEOUT.max(pause);
-    if is_idle && run.idle_restarts < IDLE_RESTARTS_MAX {
+    // A restart would hide that the old session has stopped the successor for good.
+    if is_idle && !run.awaits_successor && run.idle_restarts < IDLE_RESTARTS_MAX {
         Decision::Restart
     } else {
         Decision::Wait
@@ -212,6 +215,12 @@ mod tests {
         ] {
             assert_eq!(first_action(run(), &assessment), None);
         }
+    }
+
+    #[test]
+    fn successor_that_never_consumes_is_not_restarted() {
+        let stuck = Observation { awaits_successor: true, ..run() };
+        assert_eq!(first_action(stuck, &uncommitted()), None);
     }
 
     #[test]

@@ -5,11 +5,11 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use verdict_core::error::ErrorCode;
-use verdict_faults::Fault as Kind;
 use verdict_server::hooks::Disposition;
 
-use super::Service;
-use crate::rehearse::action::{ServiceAction, kind_of};
+use super::leftovers::Leftovers;
+use super::{Service, ServiceRun};
+use crate::rehearse::action::ServiceAction;
 use crate::rehearse::process::ProcessNumber;
 use crate::rehearse::traffic::{FiredFault, Outage};
 use crate::topics::{OpenTransaction, TopicWriter};
@@ -38,10 +38,22 @@ pub(super) struct HeldMessage {
 
 /// A fault that has fired and has not ended.
 pub(super) enum OngoingFault {
-    Kill { process: ProcessNumber, at: Instant, release: oneshot::Sender<Disposition> },
-    Zombie { held: HeldMessage, has_transaction_expired: bool },
+    Kill {
+        process: ProcessNumber,
+        at: Instant,
+        is_short: bool,
+        release: oneshot::Sender<Disposition>,
+    },
+    Leftovers(Leftovers),
+    Zombie {
+        held: HeldMessage,
+        has_transaction_expired: bool,
+    },
     SecondInstance(HeldMessage),
-    Outage { process: ProcessNumber, since: Instant },
+    Outage {
+        process: ProcessNumber,
+        since: Instant,
+    },
     OpenInput(OpenTransaction),
 }
 
@@ -96,10 +108,9 @@ impl Service<'_> {
 
     pub(super) async fn begin_fault(
         &mut self,
-        FiredFault { number, request, release }: FiredFault,
+        FiredFault { number, process, request, release }: FiredFault,
     ) {
         let broker = self.run.broker;
-        let process = broker.traffic().connections.get(&request.connection).map(|it| it.process);
         let instance =
             process.and_then(|process| Some((process, self.instances.get_mut(&process)?)));
         let (Some(fault), Some((process, instance))) = (self.run.faults.get(&number), instance)
@@ -110,14 +121,22 @@ impl Service<'_> {
         let since = Instant::now();
         let last_number = self.last_number;
         let ongoing = match ServiceAction::of(fault) {
-            Some(ServiceAction::Kill) => {
+            Some(action @ (ServiceAction::Kill | ServiceAction::ShortKill)) => {
                 let is_in_flight = fault.at.request.as_deref() == Some("Produce");
                 let at = if is_in_flight { since + IN_FLIGHT_BEFORE_KILL } else { since };
-                OngoingFault::Kill { process, at, release }
+                OngoingFault::Kill {
+                    process,
+                    at,
+                    is_short: action == ServiceAction::ShortKill,
+                    release,
+                }
             }
-            Some(ServiceAction::LateKill) => {
-                OngoingFault::Kill { process, at: since + IN_FLIGHT_BEFORE_LATE_KILL, release }
-            }
+            Some(ServiceAction::LateKill) => OngoingFault::Kill {
+                process,
+                at: since + IN_FLIGHT_BEFORE_LATE_KILL,
+                is_short: true,
+                release,
+            },
             Some(ServiceAction::Zombie) => {
                 instance.process.pause();
                 instance.is_paused = true;
@@ -135,8 +154,8 @@ impl Service<'_> {
             Some(ServiceAction::Outage) => {
                 let last_attempt_us = broker.injector.now_us();
                 let mut traffic = broker.traffic();
-                traffic.outage =
-                    traffic.write_index(&request).map(|first| Outage { first, last_attempt_us });
+                let first = request.and_then(|request| traffic.write_index(&request));
+                traffic.outage = first.map(|first| Outage { first, last_attempt_us });
                 // This fails only if the broker has crashed.
                 let _ = release.send(Disposition::Reject(ErrorCode::NotEnoughReplicas));
                 OngoingFault::Outage { process, since }
@@ -162,22 +181,28 @@ impl Service<'_> {
                 }
             }
         }
-        self.end_overdue_silence();
+        let ServiceRun { broker, service, faults, .. } = self.run;
+        self.ineffective.extend(broker.end_overdue_silence(service.client_timeout, faults));
     }
 
     async fn continue_fault(&mut self, fault: OngoingFault) -> FaultState {
         let broker = self.run.broker;
         match fault {
-            OngoingFault::Kill { process, at, release } if at <= Instant::now() => {
+            OngoingFault::Kill { process, at, is_short, release } if at <= Instant::now() => {
                 let was_running = self.kill(process, "an injected fault").await;
                 // This fails only if the broker has crashed.
                 let _ = release.send(Disposition::Disconnect);
-                if was_running {
+                if !was_running {
+                    FaultState::Ineffective("the process had already exited")
+                } else if is_short {
+                    self.to_expire.push((process, Instant::now()));
                     FaultState::Ended
                 } else {
-                    FaultState::Ineffective("the process had already exited")
+                    self.has_had_leftovers = true;
+                    FaultState::Ongoing(OngoingFault::Leftovers(Leftovers::of(process)))
                 }
             }
+            OngoingFault::Leftovers(leftovers) => self.continue_leftovers(leftovers).await,
             OngoingFault::Zombie { held, has_transaction_expired } => {
                 self.continue_zombie(held, has_transaction_expired).await
             }
@@ -268,28 +293,9 @@ impl Service<'_> {
             || waited > TAKEOVER_TIMEOUT + baseline
             || held.since.elapsed() > self.run.hang_timeout
     }
-
-    /// Closes the connections if a client has waited for a withheld response for too long.
-    fn end_overdue_silence(&mut self) {
-        let broker = self.run.broker;
-        let since_us =
-            broker.traffic().connections.values().filter_map(|it| it.silent_since_us).min();
-        let Some(since_us) = since_us else { return };
-        let waited = Duration::from_micros(broker.injector.now_us().saturating_sub(since_us));
-        if waited <= self.run.service.client_timeout {
-            return;
-        }
-        broker.injector.crash(Duration::ZERO);
-        for (number, fault) in self.run.faults {
-            if matches!(kind_of(fault), Some(Kind::HangRequest | Kind::HangResponse)) {
-                self.ineffective
-                    .insert(*number, "the client was still waiting after --client-timeout");
-            }
-        }
-    }
 }
 
-enum FaultState {
+pub(super) enum FaultState {
     Ongoing(OngoingFault),
     Ended,
     /// The fault has ended without its effect, for this reason.

@@ -3,6 +3,7 @@
 
 mod decision;
 mod faults;
+mod leftovers;
 mod progress;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +18,7 @@ use self::progress::Progress;
 use super::baseline::Baseline;
 use super::broker::{CommandSpec, RunBroker};
 use super::error::RunError;
-use super::outcome::RunOutcome;
+use super::outcome::{IneffectiveFaults, RunOutcome};
 use super::plan::{RehearsalPlan, ServicePlan};
 use super::process::{END_OF_RUN, Process, ProcessNumber, ProcessRole};
 use super::traffic::FiredFault;
@@ -59,9 +60,6 @@ struct Instance {
     started: Instant,
 }
 
-/// The reasons why faults had no effect, by fault number.
-pub(super) type IneffectiveFaults = BTreeMap<u64, &'static str>;
-
 /// A service under supervision.
 pub(super) struct Service<'a> {
     run: ServiceRun<'a>,
@@ -78,6 +76,8 @@ pub(super) struct Service<'a> {
     next_start: Instant,
     /// The number of `restart` faults that have been applied.
     restarts: usize,
+    /// Whether a kill has left the sessions and transactions of its process behind.
+    has_had_leftovers: bool,
     ongoing: BTreeMap<u64, OngoingFault>,
     ineffective: IneffectiveFaults,
     progress: Progress,
@@ -95,6 +95,7 @@ impl<'a> Service<'a> {
             failures: 0,
             next_start: Instant::now(),
             restarts: 0,
+            has_had_leftovers: false,
             ongoing: BTreeMap::new(),
             ineffective: BTreeMap::new(),
             progress: Progress::new(run.broker.injector.now_us()),
@@ -112,10 +113,6 @@ impl<'a> Service<'a> {
         let outcome = loop {
             if let Ok(Some(fault)) = timeout(POLL_INTERVAL, fired.recv()).await {
                 self.begin_fault(fault).await;
-            }
-            let kills = std::mem::take(&mut self.run.broker.dependencies.state().kills);
-            for request in kills {
-                self.kill(request.process, "an injected fault").await;
             }
             if self.needs_preset_offsets() {
                 break RunOutcome::Failed("the service skipped its input".to_owned());
@@ -137,13 +134,14 @@ impl<'a> Service<'a> {
         };
         self.check_input_faults();
         // A fault must not fire during the shutdown, and then count as tested.
-        for number in self.run.faults.keys() {
-            if let Some(reason) = self.run.broker.injector.lack_of_effect(*number) {
+        for (number, fault) in self.run.faults {
+            if let Some(reason) = self.run.broker.lack_of_effect(*number, fault) {
                 self.ineffective.entry(*number).or_insert(reason);
             }
         }
         self.run.broker.injector.cancel_pending_faults();
         self.run.broker.dependencies.state().pending_faults.clear();
+        drop(fired);
         self.stop(outcome == RunOutcome::Passed).await;
         if outcome == RunOutcome::Passed {
             self.verify_kills().await?;
@@ -276,11 +274,11 @@ impl<'a> Service<'a> {
         Ok(None)
     }
 
+    /// Kills a process, and returns whether it was running. Its sessions and transactions remain.
     async fn kill(&mut self, number: ProcessNumber, reason: &'static str) -> bool {
         let Some(instance) = self.instances.remove(&number) else { return false };
         instance.process.kill(reason).await;
         self.killed.insert(number);
-        self.to_expire.push((number, Instant::now()));
         self.progress.require_reconnection();
         true
     }
@@ -288,6 +286,7 @@ impl<'a> Service<'a> {
     async fn kill_all(&mut self, reason: &'static str) {
         for number in self.instances.keys().copied().collect::<Vec<_>>() {
             self.kill(number, reason).await;
+            self.to_expire.push((number, Instant::now()));
         }
         self.progress.require_reconnection();
     }
@@ -319,14 +318,21 @@ impl<'a> Service<'a> {
         Ok(())
     }
 
-    async fn expire_sessions(&self, number: ProcessNumber) -> Result<(), ClientError> {
-        let broker = self.run.broker;
-        let members = broker
+    /// Returns the member ids of a process by group.
+    fn members_of(&self, number: ProcessNumber) -> BTreeMap<String, BTreeSet<String>> {
+        self.run
+            .broker
             .traffic()
             .processes
             .get(&number)
             .map(|it| it.members.clone())
-            .unwrap_or_default();
+            .unwrap_or_default()
+    }
+
+    async fn expire_sessions(&self, number: ProcessNumber) -> Result<(), ClientError> {
+        let broker = self.run.broker;
+        let members = self.members_of(number);
+        let leftovers = self.leftover_members();
         // The id of a member is unknown until its first response.
         let is_alone = self.instances.keys().all(|other| *other == number);
         for (group, ids) in &members {
@@ -335,7 +341,7 @@ impl<'a> Service<'a> {
                 .into_iter()
                 .map(|it| it.member)
                 .collect();
-            for id in current.iter().filter(|id| is_alone || ids.contains(*id)) {
+            for id in current.difference(&leftovers).filter(|id| is_alone || ids.contains(*id)) {
                 group_members::remove(broker.address(), group, Some(id)).await?;
             }
         }

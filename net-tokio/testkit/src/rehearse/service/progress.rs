@@ -157,8 +157,7 @@ impl Service<'_> {
     fn update_times(&mut self) {
         let injector = &self.run.broker.injector;
         let now_us = injector.now_us();
-        let is_silent =
-            self.run.broker.traffic().connections.values().any(|it| it.silent_since_us.is_some());
+        let is_silent = self.run.broker.traffic().silent_since_us().is_some();
         if injector.is_disrupted()
             || is_silent
             || self.ongoing.values().any(|fault| !fault.is_input_fault())
@@ -224,6 +223,7 @@ impl Service<'_> {
             stalled: if detects_stall { Some(self.time_without_writes()) } else { None },
             has_ongoing_fault: !self.ongoing.is_empty(),
             idle_restarts: self.progress.idle_restarts,
+            awaits_successor: self.has_had_leftovers && !self.has_connection(),
             has_input: !self.run.plan.check.from.is_empty(),
             hang_timeout: self.run.hang_timeout,
             settle_time: self.settle_time(),
@@ -236,9 +236,8 @@ impl Service<'_> {
         let assessment = &self.progress.assessment;
         let reason = match &assessment.unconsumed {
             _ if self.run.broker.traffic().processes.is_empty() => {
-                let mut reason = String::from(
-                    "it never connected to the broker; pass the address with --env 'NAME={bootstrap}'",
-                );
+                let advice = self.run.plan.advice_for_address("bootstrap");
+                let mut reason = format!("it never connected to the broker; {advice}");
                 if self.run.broker.address() != self.run.broker.addresses[0] {
                     reason += ", and check its credentials; a certificate must include 127.0.0.1";
                 }

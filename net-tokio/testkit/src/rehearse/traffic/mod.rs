@@ -116,6 +116,21 @@ pub(super) struct ProcessTraffic {
     pub(super) blocked_us: Option<u64>,
     /// Whether it looked up a position with ListOffsets during such a wait.
     pub(super) has_reset_while_blocked: bool,
+    /// The time at which one of its clients last bootstrapped.
+    pub(super) bootstrap_us: Option<u64>,
+    /// The start of the last discovery whose connection has closed.
+    closed_discovery_us: Option<u64>,
+}
+
+/// The purpose for which a client has used a connection so far.
+#[derive(Clone, Copy, Debug)]
+enum ConnectionUsage {
+    Handshake,
+    /// It has only looked for brokers, since this time.
+    Discovery {
+        since_us: u64,
+    },
+    Work,
 }
 
 /// An open connection of a process.
@@ -125,6 +140,7 @@ pub(super) struct ClientConnection {
     pub(super) has_fetched: bool,
     /// The time since which a fault withholds a response.
     pub(super) silent_since_us: Option<u64>,
+    usage: ConnectionUsage,
 }
 
 /// A period in which every Produce request is rejected.
@@ -207,6 +223,11 @@ impl Traffic {
         let committed = self.writes.iter().filter_map(Write::offsets).flatten();
         topics.extend(committed.map(|(partition, _)| partition.topic.as_str()));
         topics
+    }
+
+    /// Returns the time since which a client has been waiting for a response that a fault withholds.
+    pub(super) fn silent_since_us(&self) -> Option<u64> {
+        self.connections.values().filter_map(|it| it.silent_since_us).min()
     }
 
     /// Returns whether any process has fetched records.

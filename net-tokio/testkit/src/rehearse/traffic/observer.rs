@@ -12,7 +12,7 @@ use verdict_core::types::{Offset, TopicId, TopicPartition};
 use verdict_core::wire::{Request, Response, code_of};
 use verdict_server::hooks::{Disposition, HookFuture};
 
-use super::{ClientConnection, SentBatch, Traffic, Write, WriteContents, key_of};
+use super::{ClientConnection, ConnectionUsage, SentBatch, Traffic, Write, WriteContents, key_of};
 use crate::fault_injection::{RequestInfo, RequestTreatment, TrafficObserver};
 use crate::rehearse::group_offsets;
 use crate::rehearse::process::ProcessNumber;
@@ -21,11 +21,17 @@ use crate::rehearse::process::ProcessNumber;
 const ACCEPT: i8 = 1;
 const REJECT: i8 = 3;
 const LATEST_TIMESTAMP: i64 = -1;
+/// The requests that a client may send to a bootstrap address.
+const DISCOVERY_APIS: [&str; 4] =
+    ["ApiVersions", "Metadata", "FindCoordinator", "GetTelemetrySubscriptions"];
 
 /// A fault of service mode whose trigger has occurred.
 pub(in crate::rehearse) struct FiredFault {
     pub(in crate::rehearse) number: u64,
-    pub(in crate::rehearse) request: RequestInfo,
+    /// The sender of the request, unless it has disconnected.
+    pub(in crate::rehearse) process: Option<ProcessNumber>,
+    /// The request, if it is one to the broker.
+    pub(in crate::rehearse) request: Option<RequestInfo>,
     /// Releases the message. Dropping it delivers the message.
     pub(in crate::rehearse) release: oneshot::Sender<Disposition>,
 }
@@ -39,9 +45,8 @@ pub(in crate::rehearse) struct TrafficTap {
 }
 
 impl TrafficTap {
-    pub(in crate::rehearse) fn new() -> (Self, mpsc::UnboundedReceiver<FiredFault>) {
-        let (fired, receiver) = mpsc::unbounded_channel();
-        (Self { traffic: Mutex::default(), broker: OnceLock::new(), fired }, receiver)
+    pub(in crate::rehearse) fn new(fired: mpsc::UnboundedSender<FiredFault>) -> Self {
+        Self { traffic: Mutex::default(), broker: OnceLock::new(), fired }
     }
 
     pub(in crate::rehearse) fn set_broker(&self, address: SocketAddr) {
@@ -74,13 +79,23 @@ impl TrafficObserver for TrafficTap {
         if let Some(&process) = traffic.listeners.get(&listener) {
             traffic.connections.insert(
                 connection,
-                ClientConnection { process, has_fetched: false, silent_since_us: None },
+                ClientConnection {
+                    process,
+                    has_fetched: false,
+                    silent_since_us: None,
+                    usage: ConnectionUsage::Handshake,
+                },
             );
         }
     }
 
     fn on_disconnected(&self, connection: u64) {
-        self.traffic().connections.remove(&connection);
+        let mut traffic = self.traffic();
+        let Some(closed) = traffic.connections.remove(&connection) else { return };
+        if let ConnectionUsage::Discovery { since_us } = closed.usage {
+            traffic.processes.entry(closed.process).or_default().closed_discovery_us =
+                Some(since_us);
+        }
     }
 
     fn prepare<'a>(&'a self, info: &'a RequestInfo) -> Option<HookFuture<'a, ()>> {
@@ -123,22 +138,24 @@ impl TrafficObserver for TrafficTap {
         self.traffic().add_response(at_us, info, response);
     }
 
-    fn on_response_lost(&self, info: &RequestInfo, disposition: Disposition) {
-        let mut traffic = self.traffic();
-        let Some(index) = traffic.write_index(info) else { return };
-        traffic.writes[index].is_response_lost = true;
-        let at_us = traffic.writes[index].at_us;
-        if disposition == Disposition::Hang
-            && let Some(connection) = traffic.connections.get_mut(&info.connection)
-        {
+    fn on_silence(&self, at_us: u64, info: &RequestInfo) {
+        if let Some(connection) = self.traffic().connections.get_mut(&info.connection) {
             connection.silent_since_us = Some(at_us);
         }
     }
 
+    fn on_response_lost(&self, info: &RequestInfo) {
+        let mut traffic = self.traffic();
+        let Some(index) = traffic.write_index(info) else { return };
+        traffic.writes[index].is_response_lost = true;
+    }
+
     fn on_fault(&self, number: u64, info: &RequestInfo) -> HookFuture<'static, Disposition> {
         let (release, released) = oneshot::channel();
+        let process = self.traffic().connections.get(&info.connection).map(|it| it.process);
         // This fails only if the service has been stopped.
-        let _ = self.fired.send(FiredFault { number, request: info.clone(), release });
+        let _ =
+            self.fired.send(FiredFault { number, process, request: Some(info.clone()), release });
         Box::pin(async move { released.await.unwrap_or(Disposition::Deliver) })
     }
 }
@@ -185,6 +202,7 @@ impl Traffic {
     ) -> RequestTreatment {
         self.processes.entry(process).or_default().first_request_us.get_or_insert(at_us);
         self.senders.insert(key_of(info), process);
+        self.add_usage(at_us, process, info);
         self.add_read(process, info, request);
         let Some(contents) = self.contents_of(request) else { return RequestTreatment::Counted };
         let write = Write {
@@ -221,6 +239,21 @@ impl Traffic {
         self.by_request.insert(key_of(info), self.writes.len());
         self.writes.push(write);
         treatment
+    }
+
+    /// Recognizes a bootstrap: the client discovers the brokers on a connection, and then closes it.
+    fn add_usage(&mut self, at_us: u64, process: ProcessNumber, info: &RequestInfo) {
+        let process = self.processes.entry(process).or_default();
+        // This request shows that the connection did not close because the process had ended.
+        process.bootstrap_us = process.closed_discovery_us;
+        let Some(connection) = self.connections.get_mut(&info.connection) else { return };
+        connection.usage = match (connection.usage, info.api) {
+            (ConnectionUsage::Handshake, "Metadata") => {
+                ConnectionUsage::Discovery { since_us: at_us }
+            }
+            (usage, api) if DISCOVERY_APIS.contains(&api) => usage,
+            _ => ConnectionUsage::Work,
+        };
     }
 
     /// Records what a request shows about the client, its groups and its positions.

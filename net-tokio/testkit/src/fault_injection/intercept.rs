@@ -265,12 +265,14 @@ mod tests {
         let broker = FaultyBroker::start().with_strict_faults();
         broker.create_topic("t", 1);
         broker.fault(&Fault::at_request("Produce", &format!("reject {}", code_name(code.code()))));
-        let mut client = Client::connect(&broker.bootstrap(), "application").await.unwrap();
+        let mut client =
+            Client::connect(&broker.bootstrap(), "application").await.expect("the broker responds");
         let init = kafka::InitProducerIdRequestData::default()
             .with_transactional_id(None)
             .with_producer_id(-1)
             .with_producer_epoch(-1);
-        let response = client.call(4, &Request::InitProducerId(init)).await.unwrap();
+        let response =
+            client.call(4, &Request::InitProducerId(init)).await.expect("the broker responds");
         let Response::InitProducerId(producer) = response else { panic!("{response:?}") };
         let mut codes = Vec::new();
         for sequence in 0..3 {
@@ -286,7 +288,7 @@ mod tests {
                 .with_acks(-1)
                 .with_timeout_ms(i32::MAX)
                 .with_topic_data(vec![topic]);
-            codes.push(code_of(&client.produce(9, &data).await.unwrap()));
+            codes.push(code_of(&client.produce(9, &data).await.expect("the broker responds")));
         }
         codes
     }

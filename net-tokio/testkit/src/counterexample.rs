@@ -69,10 +69,10 @@ pub(crate) fn translate(text: &str, supervisor: Supervisor) -> Result<Vec<Fault>
     let mut faults = Vec::new();
     let mut services = BTreeSet::new();
     for fault in &scenario.fault {
-        // A zombie resumes when its successor has taken over.
+        // A zombie resumes when its successor has taken over, and a real group chooses its own owners.
         if Tool::Scenario
             .resolve(&fault.action, None)
-            .is_ok_and(|it| it.fault == Kind::ResumeClient)
+            .is_ok_and(|it| matches!(it.fault, Kind::ResumeClient | Kind::ShiftAssignment))
         {
             continue;
         }
@@ -160,11 +160,14 @@ fn equivalent(fault: &SimulatedFault, point: &Point<'_>, supervisor: Supervisor)
     let hang = if is_request { Kind::HangRequest } else { Kind::HangResponse };
     let (kind, argument) = match (spelled.fault, supervisor) {
         (Kind::CrashClient, Supervisor::Rehearsal) => (Kind::CrashClient, ""),
-        (Kind::PauseClient | Kind::SlowBatch, Supervisor::Rehearsal) => (Kind::Zombie, ""),
-        (Kind::NewInstance, Supervisor::Rehearsal) => (Kind::SecondInstance, ""),
-        (Kind::PauseClient | Kind::SlowBatch | Kind::NewInstance, Supervisor::Test) => {
-            (Kind::Block, "")
+        (Kind::PauseClient | Kind::SlowBatch | Kind::Zombie, Supervisor::Rehearsal) => {
+            (Kind::Zombie, "")
         }
+        (Kind::NewInstance, Supervisor::Rehearsal) => (Kind::SecondInstance, ""),
+        (
+            Kind::PauseClient | Kind::SlowBatch | Kind::Zombie | Kind::NewInstance,
+            Supervisor::Test,
+        ) => (Kind::Block, ""),
         (Kind::CrashClient | Kind::Stall, _) => (hang, ""),
         (Kind::LoseRequest | Kind::LoseResponse, _) if is_request => (Kind::LoseRequest, ""),
         (Kind::LoseResponse, _) => (Kind::LoseResponse, ""),
@@ -218,6 +221,16 @@ mod tests {
                 Fault::at_request("Produce", "hold-request"),
                 Fault::at_response("Produce", "release-request 1").nth(2)
             ]
+        );
+    }
+
+    #[test]
+    fn zombie_of_a_search_is_replayed_without_its_choice_of_owners() {
+        let text = "[[fault]]\nat = { response = 'Produce' }\ndo = 'zombie s 13200'\n[[fault]]\n\
+                    at = { step = 'assignment' }\ndo = 'shift-assignment 1'";
+        assert_eq!(
+            translate(text, Supervisor::Rehearsal).unwrap(),
+            [Fault::at_response("Produce", "zombie")]
         );
     }
 

@@ -108,6 +108,10 @@ fn simulator_sets_everything_that_the_server_sets_on_a_node() {
         .map(|(name, _)| format!("node.{name}("))
         .filter(|call| server.contains(call) && !simulator.contains(call))
         .collect();
-    // Only a test broker's hooks call this one. Worlds draw the setting that it suspends.
-    assert_eq!(unused, ["node.set_separate_syncs("]);
+    // Only a test broker's hooks call the first two. Worlds draw the setting that the first suspends,
+    // and get real rejections. The third only selects a warning.
+    assert_eq!(
+        unused,
+        ["node.set_separate_syncs(", "node.on_produce_rejected(", "node.set_request_limit("]
+    );
 }

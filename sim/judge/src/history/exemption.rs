@@ -67,7 +67,7 @@ exemptions! {
     DataDestroyed = "data-destroyed" {
         scope: "After both checkpoints are lost while a batch is corrupt or recovery needs them, only \
                 received records and the final logs of intact partitions are checked. In the corrupt partition, an earlier transaction may \
-                hang, or commit with its producer's next one.",
+                hang, or commit with its producer's next one. If the corrupt log is an internal one, a transaction may hang in any partition.",
         reason: "Without a checkpoint, recovery cannot tell corruption from a torn write, and may \
                  fail on direct writes or an interrupted compaction."
     }

@@ -66,6 +66,8 @@ def finds(verdict: Path, design: Design, kind: str, needs_fault: bool, session_m
     if code != EXIT_VIOLATION or not confirmed.exists():
         raise NotChecked(f"rehearse exited with {code}, without a violation of the invariants ({log})")
     [violation, *_] = json.loads(report.read_text())["violations"]
-    if violation["kind"] != "check failed" or (needs_fault and not violation["faults"]):
+    # Instances that start at different times cause a rebalance, which can be enough to break a design.
+    is_unexplained = needs_fault and not violation["faults"] and service.instances == 1
+    if violation["kind"] != "check failed" or is_unexplained:
         raise NotChecked(f"rehearse reported something else: {violation['title']} ({log})")
     return True

@@ -52,6 +52,8 @@ pub mod config;
 pub mod error;
 mod error_codes;
 pub mod group;
+#[doc(hidden)]
+pub mod group_lag;
 pub mod health;
 mod id_generator;
 pub mod in_memory;

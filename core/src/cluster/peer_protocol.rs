@@ -14,6 +14,7 @@
 //! | The origin of a marker | [`ORIGIN_TAG`], [`LEADER_EPOCH_TAG`] | 0.3.0 |
 //! | Reports about clients | [`REPORTS_TAG`] | 0.3.0 |
 //! | DescribeProducers for a replica | [`REPLICA_TAG`] | after 0.3.0 |
+//! | The last deleted record of a partition | [`DELETED_RECORD_TAG`] | after 0.3.0 |
 //! | A backup's pause | A `Load` entry of [`PAUSE_NODE`] | 0.1.2 |
 //! | A broker's faults | A `Load` entry of [`HEALTH_NODE`] | 0.2.0 |
 //! | The check of the journal bucket | `Load` entries of [`CHALLENGE_NODE`] and [`ANSWER_NODE`] | after 0.3.0 |
@@ -43,6 +44,8 @@ pub(crate) const LEADER_EPOCH_TAG: u32 = 10_000;
 pub(crate) const REPORTS_TAG: u32 = 10_200;
 /// In DescribeProducers: empty, and marks the request that a replica sends to the leader.
 pub(crate) const REPLICA_TAG: u32 = 10_000;
+/// In ListOffsets: empty, and asks for the last deleted record. In a partition of the response: its offset.
+pub(crate) const DELETED_RECORD_TAG: u32 = 10_002;
 
 /// No broker has a negative id, so earlier releases ignore the `Load` entries of these nodes.
 pub(super) const PAUSE_NODE: NodeId = -1;

@@ -270,6 +270,14 @@ impl<'a> NodeView<'a> {
         self.broker.partitions.values()
     }
 
+    /// Returns [`Partition::last_deleted_record`] if this node leads the partition.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_deleted_record(&self, partition: &TopicPartition) -> Option<i64> {
+        let id = self.broker.meta.partition_id(partition)?;
+        self.broker.partitions.get(&id)?.last_deleted_record()
+    }
+
     /// Returns the id of the broker that leads a partition of a cluster, as far as this node knows.
     #[doc(hidden)]
     #[must_use]

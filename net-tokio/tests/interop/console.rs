@@ -89,7 +89,7 @@ async fn console_shows_the_lag_of_a_group() {
     reader.commit(&offsets, CommitMode::Sync).expect("committed");
 
     let page = wait_for_text(&address, "/groups", "1 group<").await;
-    assert!(page.contains("<strong>Not consuming</strong>") && !page.contains("<script"), "{page}");
+    assert!(page.contains("or assign their own partitions") && !page.contains("<script"), "{page}");
     let (_, link) = page.split_once("href=\"/group?").expect("a link to the group");
     let (query, _) = link.split_once('"').expect("its end");
     let one = get(&address, &format!("/group?{query}"));

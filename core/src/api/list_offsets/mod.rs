@@ -24,6 +24,7 @@ use super::purgatory::ReadTarget;
 use super::state::ApiBroker;
 use crate::batch::{self, CheckedBatch};
 use crate::error::ErrorCode;
+use crate::group_lag::LogStart;
 use crate::io::RequestId;
 use crate::mark;
 use crate::store::{ReadBatches, ReadOutcome, ReadRequest, StorageError};
@@ -63,6 +64,7 @@ pub(super) fn handle(
     } else {
         IsolationLevel::ReadUncommitted
     };
+    let wants_deleted_record = LogStart::is_requested(&request);
     for topic in &request.topics {
         let name = TopicName::from(topic.name.as_str());
         list.topics.push((name.clone(), topic.partitions.len()));
@@ -77,6 +79,7 @@ pub(super) fn handle(
                     isolation,
                     replica: request.replica_id,
                     version: context.version,
+                    wants_deleted_record,
                 };
                 look_up(broker, &to, &query)
             };
@@ -106,6 +109,7 @@ struct OffsetQuery {
     isolation: IsolationLevel,
     replica: i32,
     version: i16,
+    wants_deleted_record: bool,
 }
 
 /// Returns the first version that supports a special timestamp.
@@ -169,6 +173,10 @@ fn look_up(
     };
     match query.timestamp {
         LATEST => found(bound),
+        EARLIEST if query.wants_deleted_record => ListOffsetsPartitionStatus::Start {
+            start: LogStart { offset: start, last_deleted_record: partition.last_deleted_record() },
+            leader_epoch,
+        },
         EARLIEST | EARLIEST_LOCAL => found(start),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => ListOffsetsPartitionStatus::Done(Ok(NOT_FOUND)),
         MAX_TIMESTAMP => match broker.store.max_timestamp(id) {
@@ -358,7 +366,15 @@ fn partition_response(
     part: &ListOffsetsPartitionStatus,
     version: i16,
 ) -> ListOffsetsPartitionResponse {
+    let mut fields = Vec::new();
     let (found, code) = match part {
+        &ListOffsetsPartitionStatus::Start { start, leader_epoch } => {
+            fields = start.response_fields();
+            (
+                TimestampAndOffset { timestamp: -1, offset: start.offset, leader_epoch },
+                ErrorCode::None,
+            )
+        }
         ListOffsetsPartitionStatus::Done(Ok(found)) => (*found, ErrorCode::None),
         ListOffsetsPartitionStatus::Done(Err(code)) => (NOT_FOUND, *code),
         ListOffsetsPartitionStatus::Scanning(_) => (NOT_FOUND, ErrorCode::UnknownServerError),
@@ -369,6 +385,6 @@ fn partition_response(
         timestamp: found.timestamp,
         offset: found.offset,
         leader_epoch: if version >= 4 { found.leader_epoch } else { -1 },
-        ..Default::default()
+        _unknown_tagged_fields: fields,
     }
 }

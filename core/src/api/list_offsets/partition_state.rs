@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::error::ErrorCode;
+use crate::group_lag::LogStart;
 use crate::types::{Offset, PartitionId, TopicName};
 
 /// A ListOffsets request that waits for file reads.
@@ -15,6 +16,11 @@ pub(crate) struct DelayedListOffsets {
 #[derive(Clone, Debug)]
 pub(super) enum ListOffsetsPartitionStatus {
     Scanning(TimestampScan),
+    /// The earliest offset, for a request that also asks for the last deleted record.
+    Start {
+        start: LogStart,
+        leader_epoch: i32,
+    },
     Done(Result<TimestampAndOffset, ErrorCode>),
 }
 

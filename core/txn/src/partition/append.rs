@@ -3,6 +3,7 @@
 
 use verdict_collections::Entry;
 
+use super::deleted_records::BatchContent;
 use super::error::AppendError;
 use super::last_stable_offset::UnstableTransactions;
 use super::producers::ProducerStateEntry;
@@ -193,7 +194,8 @@ impl Partition {
             verification,
             transaction: first.map_or(TxnChange::None, TxnChange::Completed),
         });
-        self.undo.push_back(AppendUndo { last_offset: base_offset, producer });
+        let content = BatchContent::Marker(marker.producer_id, marker.decision);
+        self.undo.push_back(AppendUndo { last_offset: base_offset, content, producer });
         Ok(NewBatch { batch, base_offset, last_offset: base_offset, log_append_time_ms: -1 })
     }
 
@@ -360,9 +362,13 @@ impl Partition {
     }
 
     fn update_producer_state(&mut self, now_ms: i64, stored: &BatchHeader) {
-        let undo = self
-            .undo
-            .push_back_mut(AppendUndo { last_offset: stored.last_offset(), producer: None });
+        let content = if stored.is_transactional() {
+            BatchContent::TransactionalRecords(stored.producer_id)
+        } else {
+            BatchContent::Records
+        };
+        let last_offset = stored.last_offset();
+        let undo = self.undo.push_back_mut(AppendUndo { last_offset, content, producer: None });
         if !stored.has_producer() {
             return;
         }

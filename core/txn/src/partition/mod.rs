@@ -15,6 +15,7 @@ mod append;
 mod changed_producers;
 mod cleaning;
 mod config;
+mod deleted_records;
 mod describe;
 mod error;
 pub mod fuzz;
@@ -44,6 +45,7 @@ pub use self::aborted_index::AbortedTxn;
 pub use self::append::{AppendOrigin, AppendOutcome, NewBatch};
 use self::changed_producers::ChangedProducers;
 pub use self::config::{LogConfig, TimestampType};
+use self::deleted_records::DeletedRecords;
 pub use self::describe::ProducerDescription;
 pub use self::error::{AppendError, RecordError};
 #[doc(hidden)]
@@ -85,6 +87,7 @@ pub struct Partition {
     /// The offset below which records are permanently deleted. It lags `log_start` until the
     /// cluster has agreed on the deletion.
     deleted_to: Offset,
+    deleted_records: DeletedRecords,
     log_end: Offset,
     high_watermark: Offset,
     producers: ChunkMap<ProducerId, ProducerStateEntry>,
@@ -121,6 +124,7 @@ impl Partition {
             leader_epochs,
             log_start: 0,
             deleted_to: 0,
+            deleted_records: DeletedRecords::new(0..0),
             log_end: 0,
             high_watermark: 0,
             producers: ChunkMap::new(),
@@ -195,6 +199,14 @@ impl Partition {
     #[must_use]
     pub const fn deleted_to(&self) -> Offset {
         self.deleted_to
+    }
+
+    /// Returns the last offset below the log start offset that had a record for `read_committed`
+    /// consumers, -1 if there is none, or `None` if that is unknown.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn last_deleted_record(&self) -> Option<Offset> {
+        self.deleted_records.last()
     }
 
     /// Returns the log end offset, which includes appends that are not yet persisted.

@@ -7,6 +7,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::aborted_index::AbortedIndex;
+use super::deleted_records::DeletedRecords;
 use super::last_stable_offset::UnstableTransactions;
 use super::leader_epochs::LeaderEpochCache;
 use super::producers::ProducerStateEntry;
@@ -56,6 +57,7 @@ impl Partition {
             leader_epochs: LeaderEpochCache::default(),
             log_start: log.log_start,
             deleted_to: log.log_start,
+            deleted_records: DeletedRecords::new(log.log_start..log.log_end),
             log_end: log.log_end,
             high_watermark: log.log_end,
             producers,
@@ -101,6 +103,7 @@ impl Partition {
         self.replay(batch);
         self.log_end = batch.header.last_offset().saturating_add(1);
         self.high_watermark = self.log_end;
+        self.deleted_records = DeletedRecords::new(self.log_start..self.log_end);
         self.transactions.replicated(self.log_end);
         let aborted = self.drain_new_aborted();
         self.aborted.remove_below(self.log_end);
@@ -166,6 +169,7 @@ impl Partition {
         if self.transactions.oldest_open().is_some_and(|first| first < offset) {
             mark!(OpenTransactionDeleted);
         }
+        self.deleted_records.delete(self.log_start..offset);
         self.log_start = offset;
         self.aborted.remove_below(offset);
         self.leader_epochs.truncate_below(offset);

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
+use super::deleted_records::BatchContent;
 use super::producers::ProducerStateEntry;
 use super::verification::VerificationState;
 use super::{Partition, snapshot};
@@ -39,6 +40,7 @@ pub(super) struct ProducerUndo {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct AppendUndo {
     pub(super) last_offset: Offset,
+    pub(super) content: BatchContent,
     /// `None` for a batch without a producer.
     pub(super) producer: Option<ProducerUndo>,
 }
@@ -53,7 +55,8 @@ impl Partition {
             return;
         }
         self.high_watermark = reached;
-        while self.undo.front().is_some_and(|undo| undo.last_offset < reached) {
+        while let Some(undo) = self.undo.front().filter(|undo| undo.last_offset < reached) {
+            self.deleted_records.append(undo.last_offset, undo.content);
             self.undo.pop_front();
         }
         self.transactions.replicated(reached);

@@ -1,7 +1,6 @@
 //! Completes the lag of this broker's groups with the end offsets that other brokers have.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use verdict_core::cluster::NodeId;
@@ -10,11 +9,12 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use verdict_client::consumer::IsolationLevel;
 use verdict_collections::IndirectSort;
+use verdict_core::group_lag::LogStart;
 use verdict_core::node::CommittedOffset;
 use verdict_core::types::{Offset, TopicPartition};
 
 use super::cluster_client::{ClusterClient, ClusterError};
-use super::cluster_view::{list_offsets, partition_mut};
+use super::cluster_view::{list_offsets, log_starts, partition_mut};
 use super::snapshot::BrokerSnapshot;
 use crate::cluster::InterBrokerConfig;
 use crate::network::connection::ConnectionContext;
@@ -22,9 +22,13 @@ use crate::network::connection::ConnectionContext;
 /// Well below the scrape timeout of Prometheus, so that a hung broker does not hide all metrics.
 const TIME_MAX: Duration = Duration::from_secs(3);
 
-/// The timestamps with which ListOffsets returns the start and the end of the log.
-const EARLIEST: i64 = -2;
+/// The timestamp with which ListOffsets returns the end of the log.
 const LATEST: i64 = -1;
+
+struct LogRange {
+    start: LogStart,
+    end: Offset,
+}
 
 /// Returns `local` with the offsets whose leaders responded. The others stay in `remote_offsets`.
 pub(super) async fn complete(
@@ -43,7 +47,7 @@ pub(super) async fn complete(
     let mut metrics = local.broker_metrics.clone();
     for (partition, range) in &ends {
         if let Some(log) = partition_mut(&mut metrics, partition) {
-            log.log_start = range.start;
+            log.log_start = range.start.offset;
         }
     }
     for (group, remote) in metrics.group_figures.iter_mut().zip(&local.remote_offsets) {
@@ -53,7 +57,9 @@ pub(super) async fn complete(
         }
         group.offsets.order_by(|one, other| one.partition.cmp(&other.partition));
     }
-    Arc::new(local.with_metrics(metrics))
+    let mut complete = local.with_metrics(metrics);
+    complete.add_log_starts(ends.into_iter().map(|(partition, log)| (partition, log.start)));
+    Arc::new(complete)
 }
 
 /// Asks the leaders concurrently, so that one that fails or hangs does not affect the others.
@@ -61,7 +67,7 @@ async fn read_ends(
     shared: &ConnectionContext,
     config: &InterBrokerConfig,
     local: &BrokerSnapshot,
-    ends: &mut BTreeMap<TopicPartition, Range<Offset>>,
+    ends: &mut BTreeMap<TopicPartition, LogRange>,
 ) -> Result<(), ClusterError> {
     let client = ClusterClient::connect(shared, config).await?;
     let offsets = local.remote_offsets.iter().flatten();
@@ -90,11 +96,13 @@ async fn read_ends(
 async fn log_ranges(
     client: &mut ClusterClient,
     leader: NodeId,
-) -> Result<BTreeMap<TopicPartition, Range<Offset>>, ClusterError> {
-    let starts = list_offsets(client, leader, EARLIEST, IsolationLevel::Uncommitted).await?;
+) -> Result<BTreeMap<TopicPartition, LogRange>, ClusterError> {
+    let starts = log_starts(client, leader).await?;
     let ends = list_offsets(client, leader, LATEST, IsolationLevel::Uncommitted).await?;
     Ok(starts
         .into_iter()
-        .filter_map(|(partition, start)| ends.get(&partition).map(|end| (partition, start..*end)))
+        .filter_map(|(partition, start)| {
+            ends.get(&partition).map(|end| (partition, LogRange { start, end: *end }))
+        })
         .collect())
 }

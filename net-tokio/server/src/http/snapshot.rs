@@ -6,12 +6,13 @@ use verdict_core::api::ClientReport;
 
 use bytes::Bytes;
 use tokio::time::timeout;
-use verdict_collections::{ChunkMap, IndirectSort};
+use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 use verdict_core::api::{ConnectedClients, StaleRequestCount};
+use verdict_core::group_lag::{self, LogStart, UnreadDeletion};
 use verdict_core::node::PartitionMetrics;
 use verdict_core::node::TopicTraffic;
 use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics, SharePartitionMetrics};
-use verdict_core::types::{Offset, TopicPartition};
+use verdict_core::types::{Offset, TopicName, TopicPartition};
 
 use crate::network::connection::ConnectionContext;
 
@@ -26,8 +27,20 @@ pub(super) struct GroupLag {
     /// The number of partitions in which an open transaction blocks the group, if it uses
     /// `read_committed`.
     pub(super) blocked_partitions: usize,
-    /// The number of assigned partitions that have records but no committed offset.
+    /// The number of partitions of the group's topics whose lag is unknown, because they have records
+    /// but no committed offset.
     pub(super) uncommitted_partitions: usize,
+}
+
+/// Returns the topics in which a group has an offset or an assignment.
+pub(super) fn topics_of(group: &GroupMetrics) -> ChunkSet<&TopicName> {
+    let assigned = group.members.iter().flat_map(|it| &it.partitions).map(|(topic, _)| topic);
+    group.offsets.iter().map(|it| &it.partition.topic).chain(assigned).collect()
+}
+
+/// Returns whether the lag in this partition is unknown without a committed offset.
+pub(super) fn needs_offset(log: &PartitionMetrics) -> bool {
+    group_lag::lag(None, log.log_start..log.high_watermark).is_none()
 }
 
 /// Returns the share partitions of a group. The metrics must be those of a [`BrokerSnapshot`].
@@ -54,6 +67,11 @@ fn group_lags(broker_metrics: &BrokerMetrics) -> Vec<GroupLag> {
         .iter()
         .map(|blocked| (&blocked.partition, blocked.last_stable_offset))
         .collect();
+    let offsets_needed: ChunkMap<&TopicName, usize> = broker_metrics
+        .topics
+        .iter()
+        .map(|topic| (&topic.name, topic.partitions.iter().filter(|it| needs_offset(it)).count()))
+        .collect();
     let group_lag = |group: &GroupMetrics| {
         if group.is_share {
             let lags =
@@ -66,20 +84,21 @@ fn group_lags(broker_metrics: &BrokerMetrics) -> Vec<GroupLag> {
         };
         // An assigned partition without a committed offset may be blocked from its first record.
         let mut new = 0;
-        let mut uncommitted_partitions = 0;
         for (topic, indexes) in group.members.iter().flat_map(|member| &member.partitions) {
             for index in indexes {
                 let partition = TopicPartition { topic: topic.clone(), partition: *index };
                 if group.offsets.binary_search_by(|one| one.partition.cmp(&partition)).is_err() {
-                    let log = partition_metrics(broker_metrics, &partition);
                     new += usize::from(blocked.contains_key(&partition));
-                    uncommitted_partitions +=
-                        usize::from(log.is_some_and(|it| it.high_watermark > it.log_start));
                 }
             }
         }
+        let needed: usize = topics_of(group).iter().filter_map(|it| offsets_needed.get(it)).sum();
+        let logs =
+            group.offsets.iter().filter_map(|it| partition_metrics(broker_metrics, &it.partition));
+        let committed = logs.filter(|it| needs_offset(it)).count();
         GroupLag {
-            uncommitted_partitions,
+            // The list of offsets is incomplete if the group is cut.
+            uncommitted_partitions: if group.is_cut { 0 } else { needed.saturating_sub(committed) },
             lag: group.offsets.iter().map(CommittedOffset::lag).sum(),
             blocked_partitions: new + group.offsets.iter().filter(is_blocked).count(),
         }
@@ -103,6 +122,8 @@ pub(super) struct BrokerSnapshot {
     /// The offsets of each group whose end offset only another broker knows, in the same order.
     /// They are not in `broker_metrics`.
     pub(super) remote_offsets: Vec<Vec<CommittedOffset>>,
+    /// See [`LogStart::last_deleted_record`].
+    pub(super) last_deleted_records: ChunkMap<TopicPartition, Offset>,
     /// The metrics text, rendered on first use.
     metrics_text: OnceLock<Bytes>,
 }
@@ -122,12 +143,25 @@ impl BrokerSnapshot {
         )
         .await
         .ok()??;
-        Some(Arc::new(Self {
+        let mut snapshot = Self {
             stale_requests,
             client_reports,
             connected_clients,
             ..Self::new(broker_metrics, total_traffic, wall_ms)
-        }))
+        };
+        let offsets = snapshot.broker_metrics.group_figures.iter().flat_map(|it| &it.offsets);
+        let behind: ChunkSet<TopicPartition> = offsets
+            .filter(|it| snapshot.possible_deletion(it).is_some())
+            .map(|it| it.partition.clone())
+            .collect();
+        let records = shared.inspect(move |view| {
+            behind
+                .iter()
+                .filter_map(|it| Some((it.clone(), view.last_deleted_record(it)?)))
+                .collect()
+        });
+        snapshot.last_deleted_records = timeout(NODE_TIMEOUT, records).await.ok()??;
+        Some(Arc::new(snapshot))
     }
 
     pub(super) fn new(
@@ -155,6 +189,7 @@ impl BrokerSnapshot {
             wall_ms,
             group_lags,
             remote_offsets,
+            last_deleted_records: ChunkMap::new(),
             metrics_text: OnceLock::new(),
         }
     }
@@ -165,23 +200,45 @@ impl BrokerSnapshot {
             stale_requests: self.stale_requests.clone(),
             client_reports: self.client_reports.clone(),
             connected_clients: self.connected_clients.clone(),
+            last_deleted_records: self.last_deleted_records.clone(),
             ..Self::new(metrics, self.total_traffic, self.wall_ms)
         }
     }
 
+    /// Adds what the leaders of partitions have said about their deleted records.
+    pub(super) fn add_log_starts(
+        &mut self,
+        starts: impl Iterator<Item = (TopicPartition, LogStart)>,
+    ) {
+        for (partition, start) in starts {
+            match start.last_deleted_record {
+                Some(last) => self.last_deleted_records.insert(partition, last),
+                None => self.last_deleted_records.remove(&partition),
+            };
+        }
+    }
+
+    /// Returns the deleted offsets after a committed one, if they raise the alert.
+    pub(super) fn unread_deletion(&self, committed: &CommittedOffset) -> Option<UnreadDeletion> {
+        self.possible_deletion(committed).filter(|it| it.raises_alert())
+    }
+
+    fn possible_deletion(&self, committed: &CommittedOffset) -> Option<UnreadDeletion> {
+        let start = LogStart {
+            offset: partition_metrics(&self.broker_metrics, &committed.partition)?.log_start,
+            last_deleted_record: self.last_deleted_records.get(&committed.partition).copied(),
+        };
+        start.unread_deletion(committed.offset)
+    }
+
     /// Returns, for each group and topic, the offsets that were deleted before the group committed them.
-    ///
-    /// A group that has read all records of a transactional topic is still one marker behind, so one offset does not count.
     pub(super) fn unread_deletions(&self) -> ChunkMap<(&str, &str), u64> {
         let mut unread = ChunkMap::<_, u64>::new();
         for group in &self.broker_metrics.group_figures {
             for committed in &group.offsets {
-                let start = partition_metrics(&self.broker_metrics, &committed.partition)
-                    .map_or(0, |log| log.log_start);
-                if (0..start - 1).contains(&committed.offset) {
-                    *unread
-                        .entry((&*group.group.id, committed.partition.topic.as_str()))
-                        .or_default() += start.abs_diff(committed.offset);
+                if let Some(deletion) = self.unread_deletion(committed) {
+                    let key = (&*group.group.id, committed.partition.topic.as_str());
+                    *unread.entry(key).or_default() += deletion.offsets;
                 }
             }
         }

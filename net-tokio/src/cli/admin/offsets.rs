@@ -4,11 +4,15 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::UNIX_EPOCH;
 
+use kacrab_protocol::generated::list_offsets_response::ListOffsetsPartitionResponse;
 use kacrab_protocol::generated::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use kacrab_protocol::generated::{OffsetCommitRequestData, OffsetFetchRequestData};
+use kacrab_protocol::generated::{
+    ApiKey, ListOffsetsRequestData, OffsetCommitRequestData, OffsetFetchRequestData,
+};
 use verdict_client::consumer::{IsolationLevel, list_offsets_request};
+use verdict_core::group_lag::LogStart;
 use verdict_core::types::{Offset, TopicPartition};
 use verdict_core::wire::{Request, Response};
 use verdict_transport::clock::wall_ms;
@@ -118,9 +122,40 @@ impl Cluster {
         isolation: IsolationLevel,
         offsets: &mut Offsets,
     ) -> Result<(), CliError> {
+        let request = |group: &[TopicPartition]| list_offsets_request(group, timestamp, isolation);
+        self.ask_leaders(partitions, 5, request, |found| found.offset, offsets).await
+    }
+
+    /// Returns the start of each log.
+    pub(super) async fn log_starts(
+        &mut self,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, LogStart>, CliError> {
+        let version = LogStart::LIST_OFFSETS_VERSION;
+        let has_tags = self.max_version(ApiKey::ListOffsets) >= Some(version);
         let request = |group: &[TopicPartition]| {
-            Request::ListOffsets(list_offsets_request(group, timestamp, isolation))
+            let mut request = list_offsets_request(group, EARLIEST, IsolationLevel::Uncommitted);
+            if has_tags {
+                LogStart::extend_request(&mut request);
+            }
+            request
         };
+        let version = if has_tags { version } else { 5 };
+        let mut starts = BTreeMap::new();
+        self.ask_leaders(partitions, version, request, LogStart::from_response, &mut starts)
+            .await?;
+        Ok(starts)
+    }
+
+    async fn ask_leaders<T>(
+        &mut self,
+        partitions: &[TopicPartition],
+        version: i16,
+        request: impl Fn(&[TopicPartition]) -> ListOffsetsRequestData,
+        read: impl Fn(&ListOffsetsPartitionResponse) -> T,
+        offsets: &mut BTreeMap<TopicPartition, T>,
+    ) -> Result<(), CliError> {
+        let request = |group: &[TopicPartition]| Request::ListOffsets(request(group));
         let collect = |response| {
             let (Response::ListOffsets(response), mut failed) = (response, Vec::new()) else {
                 return Vec::new();
@@ -129,14 +164,14 @@ impl Cluster {
                 for found in topic.partitions {
                     let partition = TopicPartition::new(topic.name.as_str(), found.partition_index);
                     match found.error_code {
-                        0 => drop(offsets.insert(partition, found.offset)),
+                        0 => drop(offsets.insert(partition, read(&found))),
                         code => failed.push((partition, code)),
                     }
                 }
             }
             failed
         };
-        self.call_leaders(partitions, 5, request, collect).await?;
+        self.call_leaders(partitions, version, request, collect).await?;
         match partitions.iter().find(|partition| !offsets.contains_key(partition)) {
             Some(missing) => {
                 Err(failure(format_args!("the broker returned no offset for partition {missing}")))

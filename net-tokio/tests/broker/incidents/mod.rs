@@ -2,6 +2,7 @@
 
 mod audit;
 mod comparison;
+mod group_reports;
 mod migration;
 
 use std::io::Write;

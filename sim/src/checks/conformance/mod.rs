@@ -57,7 +57,7 @@ type CheckResult<T = ()> = Result<T, CheckFailure>;
 type BrokerCheck = fn(&mut BrokerHarness<'_>) -> CheckResult;
 
 /// All broker checks. Scenarios refer to them by name.
-const BROKER_CHECKS: [(&str, BrokerCheck); 22] = [
+const BROKER_CHECKS: [(&str, BrokerCheck); 23] = [
     ("classic group lifecycle", recorded::classic_lifecycle),
     ("classic group static membership", recording!("group-classic-static-members")),
     ("consumer group lifecycle", recording!("group-consumer-lifecycle")),
@@ -83,6 +83,7 @@ const BROKER_CHECKS: [(&str, BrokerCheck); 22] = [
     ("log compaction scheduling", record_validation::compaction_schedule),
     ("producer epoch exhaustion", transactions::epoch_exhaustion::epoch_exhaustion),
     ("expiration during a write", offsets::expiration_during_write),
+    ("records deleted unread", transactions::deleted_records::check_alert),
 ];
 
 /// The index of the first short check. A world runs one long check followed by one short check.

@@ -10,6 +10,7 @@ use verdict_core::api::ClientReport;
 use kacrab_protocol::generated as kafka;
 use verdict_client::consumer::list_offsets_request;
 use verdict_core::cluster::NodeId;
+use verdict_core::group_lag::LogStart;
 use verdict_core::node::{BlockedPartition, BrokerMetrics, PartitionMetrics};
 use verdict_core::partition::ProducerDescription;
 use verdict_core::txn::{OpenTransaction, TxnState};
@@ -32,8 +33,10 @@ pub(super) async fn capture(
     metrics.transactional_ids = 0;
     metrics.group_figures.clear();
     metrics.share.partitions.clear();
+    let mut starts = BTreeMap::new();
     for node in client.nodes() {
-        read_partitions(client, node, &mut metrics).await?;
+        starts.extend(log_starts(client, node).await?);
+        read_partitions(client, node, &starts, &mut metrics).await?;
     }
     let blocked_before = blocked_partitions(client, &metrics).await?;
     let mut reports = Vec::new();
@@ -58,6 +61,7 @@ pub(super) async fn capture(
     metrics.groups = metrics.group_figures.len();
     let mut whole = local.with_metrics(metrics);
     whole.client_reports = reports;
+    whole.add_log_starts(starts.into_iter());
     Ok(Arc::new(whole))
 }
 
@@ -85,23 +89,39 @@ pub(super) async fn list_offsets(
     Ok(offsets)
 }
 
+pub(super) async fn log_starts(
+    client: &mut ClusterClient,
+    node: NodeId,
+) -> Result<BTreeMap<TopicPartition, LogStart>, ClusterError> {
+    let mut request = list_offsets_request(&client.led_by(node), -2, IsolationLevel::Uncommitted);
+    LogStart::extend_request(&mut request);
+    let mut starts = BTreeMap::new();
+    for topic in call!(client, node, ListOffsets 6, request).topics {
+        for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
+            let partition = TopicPartition::new(topic.name.as_str(), it.partition_index);
+            starts.insert(partition, LogStart::from_response(it));
+        }
+    }
+    Ok(starts)
+}
+
 async fn read_partitions(
     client: &mut ClusterClient,
     node: NodeId,
+    starts: &BTreeMap<TopicPartition, LogStart>,
     metrics: &mut BrokerMetrics,
 ) -> Result<(), ClusterError> {
-    // Offsets only grow, so in this order none exceeds the next.
-    let starts = list_offsets(client, node, -2, IsolationLevel::Uncommitted).await?;
+    // Offsets only grow and `starts` was read first, so in this order none exceeds the next.
     let stable = list_offsets(client, node, -1, IsolationLevel::Committed).await?;
     for (partition, end) in list_offsets(client, node, -1, IsolationLevel::Uncommitted).await? {
         if let Some(log) = partition_mut(metrics, &partition)
-            && let Some(&log_start) = starts.get(&partition)
+            && let Some(start) = starts.get(&partition)
             && let Some(&last_stable_offset) = stable.get(&partition)
         {
             *log = PartitionMetrics {
                 is_led: true,
                 is_led_elsewhere: false,
-                log_start,
+                log_start: start.offset,
                 last_stable_offset,
                 high_watermark: end,
                 log_end: end,

@@ -8,18 +8,18 @@ use verdict_core::types::TopicPartition;
 
 use super::PageContext;
 use super::format::{display_name, number, offset};
-use super::groups::lag_reason;
+use super::groups::{lag_reason, total};
 use super::layout::{pagination, table};
 use super::query::ROWS_PER_PAGE;
-use crate::http::snapshot::partition_metrics;
-use crate::http::snapshot::share_partitions;
+use crate::http::snapshot::{needs_offset, partition_metrics, share_partitions, topics_of};
 
 /// A group's progress in one partition.
 #[derive(Default)]
 struct PartitionProgress<'a> {
-    /// The committed offset or the start offset, or `None` if an assigned partition has none.
+    /// The committed offset or the start offset, if there is one.
     committed: Option<i64>,
-    lag: u64,
+    /// `None` if the lag is unknown.
+    lag: Option<u64>,
     end: Option<i64>,
     /// The members to which the partition is assigned. Only a share group has several.
     consumers: Vec<&'a MemberView>,
@@ -34,17 +34,12 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
     let group_lag = context.snapshot.group_lags[at];
     let name = display_name(&group.group.id);
     let rows = partition_progress(context, group);
-    let log_start =
-        |it| partition_metrics(&context.snapshot.broker_metrics, it).map_or(0, |log| log.log_start);
-    let deleted = group
-        .offsets
-        .iter()
-        .filter(|it| (0..log_start(&it.partition)).contains(&it.offset))
-        .count();
+    let deleted =
+        group.offsets.iter().filter_map(|it| context.snapshot.unread_deletion(it)).count();
     let content = html! {
         h1 { @if group.is_share { "Share group " } @else { "Group " } bdi { (name) } }
         p {
-            strong { "Total lag: " (number(group_lag.lag)) ". " } (lag_reason(context, group, group_lag)) ". "
+            strong { "Total lag: " (total(group, group_lag)) ". " } (lag_reason(context, group, group_lag)) ". "
             "State: " (group.group.state) "."
         }
         @if deleted > 0 {
@@ -67,8 +62,8 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
     Some((format!("Group {name}"), content))
 }
 
-/// Returns the partitions that are assigned or have a committed offset: blocked ones first, then by
-/// descending lag.
+/// Returns the partitions of the group's topics that have an owner, an offset or records: blocked ones
+/// first, then those with an unknown lag, and then by descending lag.
 fn partition_progress<'a>(
     context: &PageContext<'a>,
     group: &'a GroupMetrics,
@@ -78,7 +73,7 @@ fn partition_progress<'a>(
         let committed = Some(offset.offset);
         let progress = PartitionProgress {
             committed,
-            lag: offset.lag(),
+            lag: Some(offset.lag()),
             end: high_watermark(context, &offset.partition),
             ..PartitionProgress::default()
         };
@@ -87,11 +82,19 @@ fn partition_progress<'a>(
     for it in share_partitions(&context.snapshot.broker_metrics, group) {
         let progress = PartitionProgress {
             committed: Some(it.start),
-            lag: it.lag().unsigned_abs(),
+            lag: Some(it.lag().unsigned_abs()),
             end: Some(it.end),
             ..PartitionProgress::default()
         };
         rows.insert(it.partition.clone(), progress);
+    }
+    let metrics = &context.snapshot.broker_metrics;
+    let topics = topics_of(group);
+    for topic in metrics.topics.iter().filter(|it| !group.is_cut && topics.contains(&&it.name)) {
+        for (index, log) in (0..).zip(&topic.partitions).filter(|(_, log)| needs_offset(log)) {
+            let partition = TopicPartition::new(topic.name.clone(), index);
+            rows.entry(partition).or_default().end = Some(log.high_watermark);
+        }
     }
     for member in &group.members {
         for (topic, partition) in
@@ -99,7 +102,9 @@ fn partition_progress<'a>(
         {
             let partition = TopicPartition { topic: topic.clone(), partition: *partition };
             let end = high_watermark(context, &partition);
+            let log = partition_metrics(metrics, &partition);
             let progress = rows.entry(partition).or_default();
+            progress.lag = progress.lag.or(log.filter(|it| !needs_offset(it)).map(|_| 0));
             progress.consumers.push(member);
             progress.end = progress.end.or(end);
         }
@@ -107,12 +112,14 @@ fn partition_progress<'a>(
     for blocked in context.snapshot.broker_metrics.held.iter().filter(|_| !group.is_share) {
         if let Some(progress) = rows.get_mut(&blocked.partition) {
             let is_stalled =
-                |committed| progress.lag > 0 && committed >= blocked.last_stable_offset;
+                |committed| progress.lag > Some(0) && committed >= blocked.last_stable_offset;
             progress.is_blocked = progress.committed.is_none_or(is_stalled);
         }
     }
     let mut rows: Vec<_> = rows.into_iter().collect();
-    rows.order_by_key(|(_, progress)| std::cmp::Reverse((progress.is_blocked, progress.lag)));
+    rows.order_by_key(|(_, progress)| {
+        std::cmp::Reverse((progress.is_blocked, progress.lag.unwrap_or(u64::MAX)))
+    });
     rows
 }
 
@@ -146,13 +153,8 @@ fn partition_table(rows: &[(TopicPartition, PartitionProgress<'_>)], is_share: b
                         }
                         }
                     }
-                    @if let Some(committed) = place.committed {
-                        td.number { (number(place.lag)) }
-                        td.number { (offset(committed)) }
-                    } @else {
-                        td.number { "–" }
-                        td.number { "none" }
-                    }
+                    td.number { @if let Some(lag) = place.lag { (number(lag)) } @else { "unknown" } }
+                    td.number { @if let Some(committed) = place.committed { (offset(committed)) } @else { "none" } }
                     td.number { @if let Some(end) = place.end { (number(end)) } @else { "–" } }
                 }
             } }

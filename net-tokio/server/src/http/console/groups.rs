@@ -45,8 +45,9 @@ pub(super) fn lag_reason(
     let state = group.group.state;
     html! {
         @if group.group.members == 0 {
-            @if group_lag.lag > 0 { strong { "Not consuming" } ": no active members" }
-            @else { "No active members" }
+            @if group_lag == GroupLag::default() { "No active members" }
+            @else if group.is_share { strong { "Not consuming" } ": no active members" }
+            @else { strong { "No active members" } ": its consumers have stopped, or assign their own partitions" }
         } @else if group_lag.blocked_partitions > 0 {
             strong { a href="/#held" { "Open transaction" } } " in "
             (count(group_lag.blocked_partitions, "partition", "partitions"))
@@ -63,6 +64,16 @@ pub(super) fn lag_reason(
         } @else {
             "Consuming"
         }
+    }
+}
+
+/// Renders a group's lag, which is only a lower bound if that of a partition is unknown.
+pub(super) fn total(group: &GroupMetrics, group_lag: GroupLag) -> Markup {
+    let is_complete = !group.is_cut && group_lag.uncommitted_partitions == 0;
+    html! {
+        @if is_complete { (number(group_lag.lag)) }
+        @else if group_lag.lag > 0 { "≥ " (number(group_lag.lag)) }
+        @else { "unknown" }
     }
 }
 
@@ -89,7 +100,7 @@ pub(super) fn table(
                         (link(group))
                         div.why { @if group.is_share { "Share group. " } (lag_reason(context, group, *behind)) }
                     }
-                    td.number { @if group.is_cut { "≥ " } (number(behind.lag)) }
+                    td.number { (total(group, *behind)) }
                     td.number { (number(group.group.members as u64)) }
                 }
             } }

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use maud::{Markup, html};
 use verdict_client::records::RecordStatus;
 use verdict_core::access::Principal;
+use verdict_core::group_lag;
 
 use super::browse::Scanner;
 use crate::http::AppState;
@@ -42,8 +43,9 @@ pub(super) async fn without_markers_and_deleted(
     let mut metrics = snapshot.broker_metrics.clone();
     for committed in metrics.group_figures.iter_mut().flat_map(|group| &mut group.offsets) {
         let log = partition_metrics(&snapshot.broker_metrics, &committed.partition);
-        let from = committed.offset.max(log.map_or(0, |log| log.log_start)).max(0);
-        let mut lag = (committed.end - from).max(0);
+        let offsets = log.map_or(0, |log| log.log_start)..committed.end;
+        let mut lag = group_lag::lag(Some(committed.offset), offsets).unwrap_or(0).cast_signed();
+        let from = committed.end - lag;
         if let Some(scanner) = &mut scanner
             && (1..=EXACT_LAG_MAX).contains(&lag)
         {

@@ -1,9 +1,10 @@
 //! The `verdict group` subcommand.
 
+mod describe;
 pub(super) mod share;
 mod streams;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use clap::{Args, Subcommand};
@@ -14,12 +15,10 @@ use kacrab_protocol::generated::{
 use kacrab_protocol::generated::{
     OffsetDeleteRequestData, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use serde_json::json;
 use verdict_client::consumer::IsolationLevel;
 use verdict_core::types::TopicPartition;
 
 use super::cluster::{Cluster, Target, call, check};
-use super::offsets::EARLIEST;
 use super::offsets::{LATEST, Offsets, Position};
 use super::output::{Report, Table, row};
 use super::{CommonOptions, failure, names_or_stdin, text};
@@ -118,7 +117,7 @@ pub(in crate::cli) fn run(Options { command, common }: Options) -> Result<(), Cl
         Command::DeleteOffsets { group, topic, partition } => {
             delete_offsets(cluster, &group, &topic, &partition).await
         }
-        Command::Describe { group } => describe(cluster, &group).await,
+        Command::Describe { group } => describe::describe(cluster, &group, common.output).await,
         Command::Reset(options) => reset(cluster, &options).await,
         Command::Delete { groups } => delete(cluster, names_or_stdin(&groups)?).await,
     })
@@ -220,90 +219,6 @@ fn classic_assignment(bytes: Bytes) -> Vec<TopicPartition> {
     assigned.iter().flat_map(|(topic, indexes)| of_topic(topic.as_str(), indexes)).collect()
 }
 
-async fn describe(cluster: &mut Cluster, id: &str) -> Result<Report, CliError> {
-    let group = find(cluster, id)
-        .await?
-        .ok_or_else(|| failure(format_args!("group {id} does not exist")))?;
-    let (committed, share_lags) = match group.kind {
-        share::KIND => share::offsets(cluster, id).await?,
-        _ => (cluster.committed_offsets(id).await?, BTreeMap::new()),
-    };
-    let owners: BTreeMap<_, _> = group
-        .members
-        .iter()
-        .flat_map(|member| member.partitions.iter().map(move |it| (it, &member.id)))
-        .collect();
-    let partitions: BTreeSet<&TopicPartition> =
-        committed.keys().chain(owners.keys().copied()).collect();
-    // A partition that is deleted or offline has no end offset.
-    let mut readable = cluster.partitions(None).await?;
-    readable.retain(|it| partitions.contains(it) && cluster.has_leader(it));
-    let ends = cluster.list_offsets(&readable, LATEST, IsolationLevel::Uncommitted).await?;
-    let starts = cluster.list_offsets(&readable, EARLIEST, IsolationLevel::Uncommitted).await?;
-    let mut offsets =
-        Table::new(&["topic", "partition", "committed_offset", "end_offset", "lag", "member"]);
-    let mut total = 0;
-    for key in partitions {
-        // Deleted records are not left to read.
-        let next = committed.get(key).map(|offset| offset.max(starts.get(key).unwrap_or(&0)));
-        let lag = next.zip(ends.get(key)).map(|(offset, end)| (end - offset).max(0));
-        let lag = share_lags.get(key).copied().or(lag);
-        total += lag.unwrap_or(0);
-        row!(
-            offsets,
-            key.topic.as_str(),
-            key.partition,
-            committed.get(key),
-            ends.get(key),
-            lag,
-            owners.get(key)
-        );
-    }
-    let mut members = Table::new(&["member", "instance_id", "client_id", "host", "partitions"]);
-    for it in &group.members {
-        row!(
-            members,
-            it.id,
-            it.instance_id,
-            it.client_id,
-            it.host.trim_start_matches('/'),
-            it.partitions.len()
-        );
-    }
-    let mut fields = vec![
-        ("group", json!(id)),
-        ("type", json!(group.kind)),
-        ("state", json!(group.state)),
-        ("assignor", json!(group.assignor)),
-        ("lag", json!(total)),
-    ];
-    fields.extend(
-        unread_deletions(&committed, &starts).map(|count| ("deleted_unread", json!(count))),
-    );
-    Ok(Report {
-        fields,
-        tables: vec![("offsets", offsets), ("members", members.sorted())],
-        errors: Vec::new(),
-    })
-}
-
-/// Warns of the offsets that were deleted before the group committed them, and returns their number, if any.
-fn unread_deletions(committed: &Offsets, starts: &Offsets) -> Option<i64> {
-    let mut total = 0;
-    for (partition, offset) in committed {
-        if let Some(start) = starts.get(partition).filter(|start| *start > offset) {
-            let doubt =
-                if start - offset == 1 { "; this may be only a transaction marker" } else { "" };
-            super::warn(format_args!(
-                "offsets {offset} to {} of {partition} were deleted before the group read them{doubt}",
-                start - 1
-            ));
-            total += start - offset;
-        }
-    }
-    (total > 0).then_some(total)
-}
-
 async fn reset(cluster: &mut Cluster, options: &ResetOptions) -> Result<Report, CliError> {
     let group = &options.group;
     let found = find(cluster, group).await?;
@@ -330,6 +245,8 @@ async fn reset(cluster: &mut Cluster, options: &ResetOptions) -> Result<Report, 
     if let Some(position) = options.to {
         let partitions = cluster.select_partitions(&topics, &options.partition).await?;
         after = cluster.resolve(&partitions, position, IsolationLevel::Uncommitted).await?;
+    } else {
+        check_exact_offsets(cluster, &after).await?;
     }
     if !options.dry_run && is_share {
         share::alter(cluster, group, &after).await?;
@@ -348,6 +265,28 @@ async fn reset(cluster: &mut Cluster, options: &ResetOptions) -> Result<Report, 
         );
     }
     Ok(table.into())
+}
+
+/// Fails for an unknown partition. An offset beyond the end may be meant for records that are still being copied.
+async fn check_exact_offsets(cluster: &mut Cluster, offsets: &Offsets) -> Result<(), CliError> {
+    let mut topics: Vec<_> = offsets.keys().map(|it| it.topic.to_string()).collect();
+    topics.dedup();
+    let existing: BTreeSet<_> = cluster.partitions(Some(&topics)).await?.into_iter().collect();
+    if let Some(unknown) = offsets.keys().find(|it| !existing.contains(it)) {
+        return Err(failure(format_args!("partition {unknown} does not exist")));
+    }
+    let readable: Vec<_> = offsets.keys().filter(|it| cluster.has_leader(it)).cloned().collect();
+    for (partition, end) in
+        cluster.list_offsets(&readable, LATEST, IsolationLevel::Uncommitted).await?
+    {
+        if let Some(offset) = offsets.get(&partition).filter(|offset| **offset > end) {
+            super::warn(format_args!(
+                "offset {offset} of {partition} is beyond the end of the log, which is {end}; \
+                 a consumer will apply its auto.offset.reset"
+            ));
+        }
+    }
+    Ok(())
 }
 
 async fn delete(cluster: &mut Cluster, groups: Vec<String>) -> Result<Report, CliError> {

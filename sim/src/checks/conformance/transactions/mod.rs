@@ -1,5 +1,6 @@
 //! Transactions, checked step by step through the admin APIs and through Fetch.
 
+pub(super) mod deleted_records;
 pub(super) mod epoch_exhaustion;
 
 use kacrab_protocol::generated as k;

@@ -1,0 +1,115 @@
+//! What can be said about a group's position in a partition. The console, the metrics and
+//! `verdict group describe` all use these rules.
+
+use alloc::vec;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use bytes::Bytes;
+use kacrab_protocol::RawTaggedField;
+use kacrab_protocol::generated::ListOffsetsRequestData;
+use kacrab_protocol::generated::list_offsets_response::ListOffsetsPartitionResponse;
+
+use crate::cluster::peer_protocol::DELETED_RECORD_TAG;
+use crate::types::Offset;
+
+/// Returns the number of offsets of the log that a group has yet to read. Without a committed offset,
+/// that is unknown, because the position of its consumers depends on their configuration.
+#[must_use]
+pub fn lag(committed: Option<Offset>, log: Range<Offset>) -> Option<u64> {
+    match committed {
+        _ if log.is_empty() => Some(0),
+        Some(offset) => Some(log.end.abs_diff(offset.clamp(log.start, log.end))),
+        None => None,
+    }
+}
+
+/// The start of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogStart {
+    /// The log start offset.
+    pub offset: Offset,
+    /// The last offset below it that had a record for `read_committed` consumers, if the leader knows it.
+    pub last_deleted_record: Option<Offset>,
+}
+
+/// Offsets that were deleted before a group committed them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnreadDeletion {
+    /// The number of offsets, including those of markers and aborted records.
+    pub offsets: u64,
+    /// Whether the leader knows that one of them had a record.
+    pub is_certain: bool,
+}
+
+impl UnreadDeletion {
+    /// A group that has read all records of a transactional topic is still one marker behind.
+    #[must_use]
+    pub const fn raises_alert(self) -> bool {
+        self.is_certain || self.offsets > 1
+    }
+}
+
+impl LogStart {
+    /// The first version of ListOffsets that has tagged fields.
+    pub const LIST_OFFSETS_VERSION: i16 = 6;
+
+    /// Returns what a group with this committed offset has lost, or may have lost.
+    #[must_use]
+    pub fn unread_deletion(self, committed: Offset) -> Option<UnreadDeletion> {
+        let last = self.last_deleted_record.unwrap_or(Offset::MAX);
+        ((0..self.offset).contains(&committed) && committed <= last).then(|| UnreadDeletion {
+            offsets: self.offset.abs_diff(committed),
+            is_certain: self.last_deleted_record.is_some(),
+        })
+    }
+
+    /// Lets a request for the earliest offsets also ask for the last deleted records. Kafka ignores that.
+    pub fn extend_request(request: &mut ListOffsetsRequestData) {
+        let field = RawTaggedField { tag: DELETED_RECORD_TAG, data: Bytes::new() };
+        request._unknown_tagged_fields.push(field);
+    }
+
+    /// Reads the response to such a request.
+    #[must_use]
+    pub fn from_response(response: &ListOffsetsPartitionResponse) -> Self {
+        let field = response._unknown_tagged_fields.iter().find(|it| it.tag == DELETED_RECORD_TAG);
+        let bytes = field.and_then(|it| it.data.first_chunk().copied());
+        Self { offset: response.offset, last_deleted_record: bytes.map(Offset::from_be_bytes) }
+    }
+
+    pub(crate) fn is_requested(request: &ListOffsetsRequestData) -> bool {
+        request._unknown_tagged_fields.iter().any(|it| it.tag == DELETED_RECORD_TAG)
+    }
+
+    pub(crate) fn response_fields(self) -> Vec<RawTaggedField> {
+        let Some(last) = self.last_deleted_record.filter(|_| self.offset > 0) else {
+            return Vec::new();
+        };
+        let data = Bytes::copy_from_slice(&last.to_be_bytes());
+        vec![RawTaggedField { tag: DELETED_RECORD_TAG, data }]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lag_without_a_commit_is_known_only_in_an_empty_log() {
+        assert_eq!([lag(None, 3..9), lag(None, 9..9)], [None, Some(0)]);
+    }
+
+    #[test]
+    fn lag_counts_only_offsets_of_the_log() {
+        assert_eq!([0, 5, 20].map(|offset| lag(Some(offset), 3..9)), [Some(6), Some(4), Some(0)]);
+    }
+
+    #[test]
+    fn alert_needs_two_offsets_if_the_leader_cannot_tell() {
+        let start = LogStart { offset: 9, last_deleted_record: None };
+        let alerts =
+            [7, 8, 9].map(|it| start.unread_deletion(it).map(UnreadDeletion::raises_alert));
+        assert_eq!(alerts, [Some(true), Some(false), None]);
+    }
+}

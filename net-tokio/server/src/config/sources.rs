@@ -224,7 +224,8 @@ impl RawProperties {
                     .push(format!("{origin}ignored, because {name} is not a broker property"));
             }
             Err(error @ ConfigError::UnknownProperty { .. })
-                if matches!(origin, PropertyOrigin::Variable { .. }) && is_harmless_typo(name) =>
+                if matches!(origin, PropertyOrigin::Variable { .. })
+                    && (is_harmless_typo(name) || self.has_intended_variable(name)) =>
             {
                 diagnostics.warnings.push(format!("{origin}ignored, as in Apache Kafka: {error}"));
             }
@@ -238,6 +239,13 @@ impl RawProperties {
             }
             Err(error) => diagnostics.errors.push((origin.line(), format!("{origin}{error}"))),
         }
+    }
+
+    /// Returns whether a variable also sets the property that an unknown name resembles. Compose files
+    /// often have a limit under the names that brokers, topics and consumers use for it.
+    fn has_intended_variable(&self, name: &str) -> bool {
+        let intended = suggest_property(name).and_then(|it| self.properties.get(it));
+        intended.is_some_and(|it| matches!(it.origin, PropertyOrigin::Variable { .. }))
     }
 
     /// Formats an error with the origin of its property, if the property was set.

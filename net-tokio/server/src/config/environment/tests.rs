@@ -197,6 +197,14 @@ fn a_mounted_properties_file_does_not_move_existing_data() {
 }
 
 #[test]
+fn other_names_of_a_limit_are_only_a_warning_if_the_limit_is_set_too() {
+    let others = "KAFKA_MAX_MESSAGE_BYTES=2000000\nKAFKA_FETCH_MESSAGE_MAX_BYTES=2000000";
+    assert_eq!(Container::new(others, &[]).apply().unwrap_err().len(), 2);
+    let all = format!("{others}\nKAFKA_MESSAGE_MAX_BYTES=2000000");
+    assert_eq!(Container::new(&all, &[]).apply().unwrap().len(), 2);
+}
+
+#[test]
 fn misspelled_replication_factor_is_only_a_warning() {
     let warnings = Container::new("KAFKA_OFFSET_TOPIC_REPLICATION_FACTOR=1", &[]).apply().unwrap();
     assert!(warnings[0].contains("did you mean offsets.topic.replication.factor"), "{warnings:?}");

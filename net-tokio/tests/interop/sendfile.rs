@@ -52,7 +52,7 @@ fn consume_over(mut stream: impl Read + Write) -> io::Result<Vec<u8>> {
         let (_, response) = client::decode_response(FETCH, 12, frame.into()).expect("a response");
         let Response::Fetch(mut response) = response else { panic!("unexpected response type") };
         let bytes = response.records.remove(0).remove(0).concat();
-        let batches = verdict_sim::history::parse_batches(bytes.clone().into());
+        let batches = verdict_judge::history::parse_batches(bytes.clone().into());
         let last = batches.expect("whole batches").last().expect("some records").last;
         (next, all) = (last + 1, [all, bytes].concat());
     }

@@ -15,8 +15,8 @@
 use std::path::PathBuf;
 
 use crate::history_builder::{HistoryBuilder, ResponseSource};
+use verdict_judge::oracles::check_history;
 use verdict_recordings::Recording;
-use verdict_sim::oracles::check_history;
 
 /// Recordings that the model does not cover, with the reason.
 const NOT_MODELLED: [(&str, &str); 3] = [

@@ -5,10 +5,10 @@ use std::sync::LazyLock;
 
 use kacrab_protocol::generated::AddPartitionsToTxnRequestData;
 use verdict_core::wire::{ProduceRequest, Request};
+use verdict_judge::history::{ClientId, Event, History, TxnRequestKind};
 use verdict_recordings::format::{ActionStep, RecordingLine, RequestStep};
 use verdict_recordings::names::SymbolTable;
 use verdict_recordings::{Recording, steps};
-use verdict_sim::history::{ClientId, Event, History, TxnRequestKind};
 
 /// The duration of every step.
 const STEP_US: u64 = 1_000;

@@ -146,7 +146,7 @@ pub(super) enum Command {
     },
     /// Runs scenario files, saved seeds and recorded runs.
     Replay {
-        /// Files to run.
+        /// Files to run. A directory stands for its .toml files, without those of subdirectories.
         #[arg(required = true)]
         files: Vec<PathBuf>,
         /// Behaviour of the brokers, whatever the files say.

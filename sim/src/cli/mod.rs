@@ -53,11 +53,12 @@ pub(crate) fn main() -> ExitCode {
             print_history(Seed { number: seed, given: given(size, os, bucket) })
         }
         Command::Check { file } => check_history_file(&file),
-        Command::Replay { files, page: Some(_), .. } if files.len() > 1 => {
-            eprintln!("--page requires a single input file");
-            ExitCode::from(2)
-        }
         Command::Replay { files, broker, as_server, trace, page, results } => {
+            let files: Vec<_> = files.iter().flat_map(|path| run::scenario_files(path)).collect();
+            if page.is_some() && files.len() > 1 {
+                eprintln!("--page requires a single input file");
+                return ExitCode::from(2);
+            }
             let brokers = Brokers::of_flags(broker, as_server);
             exit_code(replay(&files, brokers, trace, page.as_deref(), &results))
         }

@@ -146,6 +146,16 @@ impl Brokers {
     }
 }
 
+/// Returns the scenarios of a directory. If there are none, returns the path itself, which then fails to load.
+pub(super) fn scenario_files(path: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let mut files: Vec<_> =
+        entries.unwrap_or_default().iter().map(std::fs::DirEntry::path).collect();
+    files.retain(|file| file.extension().is_some_and(|it| it == "toml"));
+    files.sort();
+    if files.is_empty() { vec![path.to_owned()] } else { files }
+}
+
 pub(super) fn replay(
     files: &[PathBuf],
     brokers: Brokers,

@@ -164,6 +164,17 @@ fn replay_reports_one_case_per_file() {
 }
 
 #[test]
+fn replay_of_a_directory_runs_its_scenarios_and_fails_without_any() {
+    let dir = WorkDir::new("directory");
+    assert_eq!(dir.run(&["replay", "."]).status.code(), Some(127));
+    dir.write("a.toml", PASSING);
+    dir.write("b.toml", PASSING);
+    dir.write("notes.txt", "");
+    assert_eq!(dir.run(&["replay", "."]).status.code(), Some(0));
+    assert_eq!(dir.elements(), ["testcase", "testcase"]);
+}
+
+#[test]
 fn file_name_stays_text_in_xml() {
     let dir = WorkDir::new("markup");
     dir.run(&["replay", "\"><b>&\u{1}.toml"]);

@@ -155,3 +155,20 @@ fn former_scenario_keywords_describe_the_same_run() {
         assert_eq!(hash(text), hash(&text.replace(&current, &former)), "{former}");
     }
 }
+
+#[test]
+fn manual_lists_every_scenario_by_its_title() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
+    let mut lines = std::collections::BTreeMap::new();
+    for entry in std::fs::read_dir(directory).unwrap().flatten() {
+        let file = entry.file_name().into_string().unwrap();
+        if let Some(name) = file.strip_suffix(".toml") {
+            let text = std::fs::read_to_string(entry.path()).unwrap();
+            let table: toml::Table = text.parse().unwrap();
+            let title = table["title"].as_str().unwrap();
+            lines.insert(name.to_owned(), format!("* [{name}]({file}): {title}\n"));
+        }
+    }
+    let list: String = lines.into_values().collect();
+    verdict_manual_tables::check("../../scenarios/INDEX.md", "scenarios", &format!("\n{list}"));
+}

@@ -103,9 +103,10 @@ pub(crate) fn request_text(request: &Request) -> String {
             format!(": pid {} epoch {}", init.producer_id, init.producer_epoch)
         }
         Request::JoinGroup(join) => {
+            let instance = join.group_instance_id.as_ref();
             let instance =
-                join.group_instance_id.as_ref().map(kacrab_protocol::KafkaString::as_str);
-            format!(": member {:?} instance {instance:?}", join.member_id.as_str())
+                instance.map_or(String::new(), |it| format!(" instance {:?}", it.as_str()));
+            format!(": member {:?}{instance}", join.member_id.as_str())
         }
         Request::SyncGroup(sync) => {
             format!(": member {:?} generation {}", sync.member_id.as_str(), sync.generation_id)

@@ -1,8 +1,10 @@
 //! Routes a clustered broker's cluster inputs and outputs.
 
 use bytes::Bytes;
+use verdict_core::batch;
 use verdict_core::cluster::{
-    BucketAction, BucketTicket, ClusterInput, ClusterOutput, ObjectVersion,
+    BucketAction, BucketOp, BucketTicket, ClusterInput, ClusterOutput, MetadataObserver,
+    ObjectVersion,
 };
 use verdict_core::io::Input;
 use verdict_core::time::Timestamp;
@@ -87,7 +89,10 @@ impl Broker {
             match action {
                 BucketAction::Send { request, op, cause } => {
                     self.trace_line(env, || {
-                        format!("> bucket {} {} ({cause:?})", op.name(), op.key())
+                        let is_seal = matches!(&op, BucketOp::Create { data, .. }
+                            if MetadataObserver::is_seal(&batch::join(data)));
+                        let seal = if is_seal { ": a seal" } else { "" };
+                        format!("> bucket {} {} ({cause:?}){seal}", op.name(), op.key())
                     });
                     env.with_bucket(|bucket, scheduler| {
                         bucket.send(scheduler, me, request, op, cause);

@@ -70,6 +70,19 @@ config: {}
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+# Further containers of each pod, such as a sidecar that keeps a PostgreSQL password_file up to date.
+extraContainers: []
+extraInitContainers: []
+
+# Rejects all connections to the pods, except those between brokers and those listed here. Each list has
+# the format of a NetworkPolicy's `from`. An empty list allows nobody.
+networkPolicy:
+  enabled: false
+  # The Kafka clients. By default, these are the pods of the same namespace.
+  clientsFrom:
+    - podSelector: {}
+  # The users of the console and of the metrics, such as Prometheus.
+  httpFrom: []
 
 # The broker derives verdict.memory.bytes from the memory limit. A clustered broker also requests 5Gi of
 # ephemeral-storage for its cache, unless you set that here.

@@ -8,6 +8,7 @@ import itertools
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
@@ -131,7 +132,7 @@ class Release:
         [self.stateful_set] = self.all("StatefulSet")
         self.name: str = self.stateful_set["metadata"]["name"]
         self.pod = self.stateful_set["spec"]["template"]["spec"]
-        [self.container] = self.pod["containers"]
+        self.container = self.pod["containers"][0]
         self.ports = {port["name"]: port["containerPort"] for port in self.container["ports"]}
         self.domain = f"{self.stateful_set['spec']['serviceName']}.{NAMESPACE}.svc.cluster.local"
         self.check_selectors()
@@ -332,7 +333,7 @@ def check_chart_cluster(image: Image, network: Network, work: Path, s3_credentia
 
 
 def check_postgres_configuration(image: Image) -> None:
-    """Only renders it. The brokers run on PostgreSQL in net-tokio/postgres."""
+    """Only renders it. The brokers run on PostgreSQL in net-tokio/tests/postgres."""
     assert load_compose_services("postgres.yaml")["broker-1"]["image"] == default_image_name(image)
     journal = "postgres://shop@db:5432/verdict"
     [config] = Release("fast", "--set", f"bucket.url=s3://verdict,bucket.journalUrl={journal}").all("ConfigMap")
@@ -376,6 +377,31 @@ def check_rollout_steps() -> None:
     print("ok the steps for a new password and for TLS keep the brokers connected")
 
 
+def check_sidecar_and_network_policy() -> None:
+    assert not Release("open").all("NetworkPolicy")
+    sidecar = "extraContainers[0].name=token,extraContainers[0].image=token"
+    release = Release("closed", "--set", f"{sidecar},networkPolicy.enabled=true")
+    assert [container["name"] for container in release.pod["containers"]] == ["verdict", "token"]
+    [policy] = release.all("NetworkPolicy")
+    brokers, clients = policy["spec"]["ingress"]
+    assert brokers == {"from": [{"podSelector": release.stateful_set["spec"]["selector"]}]}
+    assert clients == {"from": [{"podSelector": {}}], "ports": [{"port": release.ports["clients"]}]}
+    print("ok the chart takes a sidecar, and its NetworkPolicy admits only brokers and clients")
+
+
+def check_chart_as_dependency(work: Path) -> None:
+    parent = work / "parent"
+    shutil.copytree(CHART, parent / "charts/verdict")
+    dependency = {"name": "verdict", "version": "*", "condition": "verdict.enabled"}
+    chart = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]}
+    (parent / "Chart.yaml").write_text(yaml.safe_dump(chart))
+    for is_enabled in (True, False):
+        values = f"verdict.enabled={str(is_enabled).lower()},verdict.bucket.url=s3://verdict"
+        text = run("helm", "template", "shop", parent, f"--kube-version={KUBERNETES}", "--set", values)
+        assert ("kind: StatefulSet" in text) == is_enabled
+    print("ok the chart can be a conditional dependency of another")
+
+
 def main(path: str) -> None:
     with sandbox() as work:
         image, network = Image(path, work / "image"), Network(work)
@@ -386,6 +412,8 @@ def main(path: str) -> None:
             check_invalid_values_are_rejected()
             check_postgres_configuration(image)
             check_rollout_steps()
+            check_sidecar_and_network_policy()
+            check_chart_as_dependency(work)
             check_chart_defaults(image, network)
             check_chart_standalone(image, network, work)
             check_compose_file("cluster.yaml", image, network)

@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2154,SC2164  # .ci/run sets the variables, and stops at an error.
 # What .ci/run keeps in $cache between runs. Every function also works with an empty cache.
 
 # The archive of third-party crates for these stages, this compiler and these dependencies.

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Timed steps and concurrent jobs for .ci/run.
 #
 # A job is a function that runs in a subshell. The shell counts the CPU time of its own children, so

@@ -382,7 +382,7 @@ function decodeRecord({ key_base64, value_base64, ...record }) {
 
 /** Formats the events, one per line. */
 function formatEvents(events) {
-  return events.map(({ number, at_us, event, client = "", api = "", ...rest }) => {
+  return events.map(({ number: _number, at_us, event, client = "", api = "", ...rest }) => {
     const at = (at_us / 1e6).toFixed(6).padStart(12);
     const details = Object.entries(rest).map(([name, value]) => `${name}=${value}`);
     return [at, event.padEnd(9), client.padEnd(20), api.padEnd(20), ...details].join(" ");

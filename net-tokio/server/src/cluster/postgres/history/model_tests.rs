@@ -1,4 +1,4 @@
-//! Runs brokers against a model of PostgreSQL and of its administrator. `net-tokio/postgres/tests.py`
+//! Runs brokers against a model of PostgreSQL and of its administrator. `net-tokio/tests/postgres/tests.py`
 //! confirms each behaviour of the model on real servers.
 //!
 //! The oracles know the requests in each server's log, whereas the brokers see only receipts. A broker

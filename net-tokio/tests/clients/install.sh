@@ -2,10 +2,10 @@
 # `run` and `disrupt` source this file. It needs Java 17, Maven, Go, Node and Python.
 # shellcheck shell=bash
 here=$(cd "$(dirname "$0")" && pwd)
-mkdir -p "$here/../../target/clients"
-cd "$here/../../target/clients" || exit
+mkdir -p "$here/../../../target/clients"
+cd "$here/../../../target/clients" || exit
 
-[ -d jars ] || mvn --quiet --batch-mode --file "$here/../bench/compare/pom.xml" dependency:copy-dependencies "-DoutputDirectory=$PWD/jars"
+[ -d jars ] || mvn --quiet --batch-mode --file "$here/../../bench/compare/pom.xml" dependency:copy-dependencies "-DoutputDirectory=$PWD/jars"
 [ -d jars-3.9 ] || mvn --quiet --batch-mode dependency:copy -Dartifact=org.apache.kafka:kafka-clients:3.9.1 -DoutputDirectory=jars-3.9
 javac -Xlint:all,-path -Werror -cp 'jars/*' -d classes "$here"/*.java
 [ -d python ] || python3 -m venv python
@@ -15,4 +15,4 @@ go -C "$here/go" build -o "$PWD/go-driver" .
 [ -d node_modules/kafkajs ] || npm install --silent --prefix . kafkajs@2.2.4
 cp "$here/driver.mjs" .
 
-export PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$here/../bench/compare:$here/../tests/support
+export PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$here/../../bench/compare:$here/../support

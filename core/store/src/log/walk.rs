@@ -125,7 +125,7 @@ impl SegmentWalk {
                         continue;
                     }
                     Err(BatchDecodeError::Corrupt) if bytes.len() as u64 >= with_next => {
-                        skip = skip_for(&header, &bytes);
+                        skip = skip_for(&header, &bytes, self.span.offsets.end);
                     }
                     Err(_) => return self.needed = with_next,
                 }
@@ -193,12 +193,56 @@ fn distance_to_next_magic(bytes: &[u8]) -> usize {
 
 /// Returns how far to advance past a batch with a wrong CRC. If its length is consistent with what
 /// follows, its records are not searched, because they may contain bytes that look like a batch.
-fn skip_for(header: &BatchHeader, bytes: &[u8]) -> usize {
-    let rest = &bytes[header.size()..];
-    let follows = |next: BatchHeader| next.magic == 2 && next.base_offset > header.base_offset;
-    if rest.is_empty() || BatchHeader::decode(rest).is_some_and(follows) {
-        header.size()
-    } else {
-        1
+fn skip_for(header: &BatchHeader, bytes: &[u8], end_offset: Offset) -> usize {
+    const CRC_START: usize = 21;
+    let is_followed_at = |position: usize| {
+        BatchHeader::decode(&bytes[position..]).is_some_and(|next| {
+            next.magic == 2
+                && next.base_offset > header.base_offset
+                && next.base_offset < end_offset
+        })
+    };
+    // The CRC does not cover the length. If it matches a shorter batch, the length is what is damaged, and
+    // would skip intact batches.
+    let mut crc = 0;
+    let mut covered = CRC_START;
+    for length in (BatchHeader::LENGTH..header.size()).filter(|it| is_followed_at(*it)) {
+        crc = crc32c::crc32c_append(crc, &bytes[covered..length]);
+        covered = length;
+        if crc == header.crc {
+            return length;
+        }
+    }
+    if bytes.len() == header.size() || is_followed_at(header.size()) { header.size() } else { 1 }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+    use crate::testing::batch_at;
+
+    #[test]
+    fn damaged_length_hides_no_other_batch() {
+        let batches = (0..9).map(|offset| batch_at(offset, 1, &[2; 40], 1_000));
+        let intact: Vec<u8> =
+            batches.flat_map(|it| it.bytes().flatten().copied().collect::<Vec<_>>()).collect();
+        let size = intact.len() / 9;
+        for length in 0..intact.len() as u32 {
+            let mut bytes = intact.clone();
+            bytes[size + 8..size + 12].copy_from_slice(&length.to_be_bytes());
+            let path = FilePath::from("segment");
+            let span = SegmentSpan { path, size: bytes.len() as u64, offsets: 0..9, holes_end: 0 };
+            let mut walk = SegmentWalk::new(span);
+            let mut found = 0;
+            while let Some((position, length)) = walk.next_read(256) {
+                let read = &bytes[position as usize..][..length as usize];
+                walk.feed(Bytes::copy_from_slice(read), |part| {
+                    found += usize::from(matches!(part, SegmentPart::Batch(_)));
+                });
+            }
+            assert!(found >= 8, "a length of {length} leaves {found} batches");
+        }
     }
 }

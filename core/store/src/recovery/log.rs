@@ -182,6 +182,7 @@ impl LogRecovery {
         &mut self,
         steps: &mut StepResults,
         config: &StoreConfig,
+        is_repair: bool,
     ) -> Result<Option<LogRecoveryResult>, StepInterrupt> {
         match self.step {
             LogRecoveryStep::Open if self.is_wiped => {
@@ -190,7 +191,7 @@ impl LogRecovery {
                 self.step = LogRecoveryStep::End;
             }
             LogRecoveryStep::Open => self.open(steps)?,
-            LogRecoveryStep::Segment(at) => self.load_segment(steps, at, config)?,
+            LogRecoveryStep::Segment(at) => self.load_segment(steps, at, config, is_repair)?,
             LogRecoveryStep::Inspect { .. } => self.inspect(steps)?,
             LogRecoveryStep::RewriteSuffix => self.rewrite_suffix(steps)?,
             LogRecoveryStep::Snapshot => self.load_snapshot(steps, config.index_interval_bytes)?,
@@ -325,6 +326,7 @@ impl LogRecovery {
         steps: &mut StepResults,
         at: usize,
         config: &StoreConfig,
+        is_repair: bool,
     ) -> Result<(), StepInterrupt> {
         let Some(image) = self.plan.image.segments.get(at).copied() else {
             self.step = LogRecoveryStep::RewriteSuffix;
@@ -341,8 +343,11 @@ impl LogRecovery {
         if !loaded.txn_good {
             self.report_rebuilt(&LogFileKind::TxnIndex.path(&self.dir, image.base));
         }
-        // The metadata log is small and irreplaceable, so it is compared with its copy.
-        if loaded.length < image.size || (self.plan.id == PartitionId::METADATA && image.size > 0) {
+        // The metadata log is small and irreplaceable, so it is compared with its copy. A repair must use
+        // the copies in the journal now, because recovery ends by reusing its files.
+        let has_copy =
+            self.plan.id == PartitionId::METADATA || (is_repair && self.is_in_journal(at));
+        if loaded.length < image.size || (has_copy && image.size > 0) {
             self.begin_inspection(at, false, config);
         } else {
             self.segment_loaded(at);

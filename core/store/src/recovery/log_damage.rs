@@ -63,6 +63,16 @@ impl LogRecovery {
         self.step = LogRecoveryStep::Inspect { inspection, segment: at, is_scanning };
     }
 
+    /// Returns whether the journal's tail has batches that the checkpoint includes in this segment.
+    pub(super) fn is_in_journal(&self, at: usize) -> bool {
+        let segments = &self.plan.image.segments;
+        let next = segments.get(at + 1).map_or(Offset::MAX, |next| next.base);
+        let offsets = segments[at].base..next.min(self.log.durable.end);
+        self.plan.entries.iter().any(|entry| {
+            matches!(entry, JournalEntry::Append { block, .. } if offsets.contains(&block.header.base_offset))
+        })
+    }
+
     /// Performs the next operation of the inspection, or acts on its result.
     pub(super) fn inspect(&mut self, steps: &mut StepResults) -> Result<(), StepInterrupt> {
         let LogRecoveryStep::Inspect { inspection, segment: at, is_scanning } = &mut self.step

@@ -209,7 +209,8 @@ impl Store {
                 return Err(StepInterrupt::AwaitOwnership);
             }
             RecoveryStep::Log(log) => {
-                let end = log.step(&mut recovery.results, &self.config)?;
+                let end =
+                    log.step(&mut recovery.results, &self.config, self.logs.damage.accepts_loss)?;
                 if let Some(end) = end {
                     self.log_recovered(end)?;
                     recovery.next_log();

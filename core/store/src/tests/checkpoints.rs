@@ -260,6 +260,18 @@ fn turn_during_checkpoint(begin: impl FnOnce(&mut World)) -> World {
 }
 
 #[test]
+fn repair_restores_a_batch_that_is_both_in_the_checkpoint_and_after_it() {
+    let mut world = turn_during_checkpoint(|world| world.advance_time(2000));
+    let segment = "u-0/00000000000000000000.log";
+    let intact = world.disk.file(segment).unwrap().to_vec();
+    world.disk.corrupt(segment, |bytes| bytes.fill(0));
+    world.restart();
+    world.store.logs.damage.accepts_loss = true;
+    world.settle();
+    assert_eq!(world.disk.file(segment).unwrap().to_vec(), intact);
+}
+
+#[test]
 fn clean_stop_covers_a_turn_persisted_during_its_last_checkpoint() {
     let world = turn_during_checkpoint(|world| world.store.stop());
     assert_eq!(exportable(&world), Ok(()));

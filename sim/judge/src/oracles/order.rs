@@ -3,7 +3,7 @@
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::{HistoryIndex, Invariant, Oracle, Report, Violations};
-use crate::history::{BatchKind, Exemption, ObservedBatch};
+use crate::history::{BatchKind, Event, Exemption, ObservedBatch, PartitionNumber};
 
 const SEQUENCES_ARE_CONSECUTIVE: Invariant = Invariant::new(
     Oracle::Ordering,
@@ -62,26 +62,18 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                     && committed.get(&key).is_none_or(|end| !precedes(batch.sequence, *end))
                     && may_reuse_sequences(index, batch)
             };
-            let may_start_late =
-                || !next.contains_key(&key) && index.follows_abandoned_records(*part, batch);
+            let may_start_late = || {
+                !next.contains_key(&key)
+                    && (index.follows_abandoned_records(*part, batch)
+                        || has_expired_at_restart(index, &log.batches, batch, before_us))
+            };
             let fits = if precedes(batch.sequence, expected) {
                 may_go_back()
             } else {
                 batch.sequence == expected || may_have_gap() || may_start_late()
             };
             if !fits {
-                violations.add(SEQUENCES_ARE_CONSECUTIVE, || {
-                    Report::new(format!(
-                        "partition {part} offset {}: producer {} epoch {} has sequence {}, \
-                         expected {expected}",
-                        batch.base, batch.pid, batch.epoch, batch.sequence
-                    ))
-                    .expected(format!("sequence {expected}"))
-                    .observed(format!("sequence {}", batch.sequence))
-                    .records(index.record_with_sequence(*part, batch, expected))
-                    .offset(*part, batch.base)
-                    .final_read(*part)
-                });
+                violations.add(SEQUENCES_ARE_CONSECUTIVE, || report(index, *part, batch, expected));
             }
             let count = i32::try_from(batch.last - batch.base + 1).unwrap_or(i32::MAX);
             next.insert(key, batch.sequence.wrapping_add(count) & i32::MAX);
@@ -99,4 +91,54 @@ fn may_reuse_sequences(index: &HistoryIndex<'_>, batch: &ObservedBatch) -> bool 
 /// Compares two sequences, which wrap around.
 const fn precedes(sequence: i32, other: i32) -> bool {
     sequence.wrapping_sub(other) & i32::MAX >= i32::MAX / 2
+}
+
+/// Returns whether a broker restarted while a batch was in flight, and may then have expired its producer.
+/// It has forgotten that it rejected the preceding batch. `before_us` is the time of the producer's last write.
+fn has_expired_at_restart(
+    index: &HistoryIndex<'_>,
+    log: &[ObservedBatch],
+    batch: &ObservedBatch,
+    before_us: Option<u64>,
+) -> bool {
+    let Some(&first) = batch.apps.first() else { return false };
+    // Markers also give a producer state that can expire.
+    if !log.iter().any(|it| it.pid == batch.pid && it.base < batch.base) {
+        return false;
+    }
+    let mut is_sent = false;
+    let mut has_restarted = false;
+    let mut ended_us = 0;
+    for entry in &index.history.entries {
+        ended_us = entry.at_us;
+        match entry.event {
+            Event::Sent { app, .. } if app == first => is_sent = true,
+            Event::Crashed => has_restarted |= is_sent,
+            Event::SendEnded { app, .. } if app == first => break,
+            _ => {}
+        }
+    }
+    let idle_us = ended_us.saturating_sub(before_us.unwrap_or(0));
+    index.exempts(
+        Exemption::ProducerExpired,
+        has_restarted && idle_us > index.producer_expiration_us,
+    )
+}
+
+fn report(
+    index: &HistoryIndex<'_>,
+    part: PartitionNumber,
+    batch: &ObservedBatch,
+    expected: i32,
+) -> Report {
+    Report::new(format!(
+        "partition {part} offset {}: producer {} epoch {} has sequence {}, \
+         expected {expected}",
+        batch.base, batch.pid, batch.epoch, batch.sequence
+    ))
+    .expected(format!("sequence {expected}"))
+    .observed(format!("sequence {}", batch.sequence))
+    .records(index.record_with_sequence(part, batch, expected))
+    .offset(part, batch.base)
+    .final_read(part)
 }

@@ -110,6 +110,27 @@ fn producer_may_be_rejected_only_after_its_expiration() {
 }
 
 #[test]
+fn first_batch_may_be_missing_only_after_an_expiry_and_a_restart() {
+    let history = |producer_expiration_ms, between| {
+        HistoryBuilder::new()
+            .then(Event::ProducerSettings {
+                producer_expiration_ms,
+                id_expiration_ms: 1 << 40,
+                first_epoch: 0,
+            })
+            .sent(1, 0, None, 7, 0)
+            .then(Event::Sent { app: 2, part: 0, txn: None, pid: 7, epoch: 0, sequence: 1 })
+            .then(between)
+            .acked(2, 1)
+            .final_read(0, &[marker(0, 7, 0, false), plain(1, 7, 1, &[2])], &[])
+            .violated_oracles()
+    };
+    assert!(!history(3, Event::Crashed).contains(&3));
+    assert!(history(100, Event::Crashed).contains(&3));
+    assert!(history(3, Event::Restored).contains(&3));
+}
+
+#[test]
 fn late_retry_excuses_only_the_first_batch_of_a_transaction() {
     assert_exempt(&second_batch_rejected(100, 2), Exemption::LateClassicRetry);
     second_batch_rejected(100, 1).assert_violates(13);

@@ -60,6 +60,8 @@ pub(crate) struct ApplicationLog {
     pub(crate) used_settings: ChunkMap<String, ChunkSet<&'static str>>,
     /// The number of ways in which the latest assignment can be shifted.
     pub(crate) assignment_shifts: usize,
+    /// For each group, the time at which a restarted static member can join, if it is to be the first to notice.
+    pub(crate) early_rejoins: ChunkMap<u16, u64>,
     actions: Vec<Action>,
     /// The last time at which a client began or finished a write.
     pub(crate) last_write_us: u64,

@@ -122,6 +122,30 @@ fn run_with_two_waiting_replacements_of_static_members_finishes() {
     assert_eq!(output.code, 0, "{}", output.text);
 }
 
+const STATIC_MEMBERS_KEEP_COUNTS: &str = "writes = ['out']\ninstances = 2\nprotocol = 'consumer'\n\
+    static_members = true\nstate = { changelog = 'log', store = 'disk', after_crash = 'keep' }\n\
+    [[invariant]]\nexact_count = { from = 'in', to = 'out' }";
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn restarted_static_member_gets_its_partition_back_with_every_seed() {
+    for seed in 0..8 {
+        let design = format!("seed = {seed}\n{TOPICS}{STATIC_MEMBERS_KEEP_COUNTS}");
+        let output = run("exhaust d.toml --kinds instance", &design);
+        assert_eq!(output.code, 129, "seed {seed}: {}", output.text);
+    }
+}
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn protections_are_not_recommended_for_a_design_that_a_crash_still_breaks() {
+    for seed in 0..4 {
+        let design = format!("seed = {seed}\n{TOPICS}{STATIC_MEMBERS_KEEP_COUNTS}");
+        let output = run("exhaust d.toml --kinds timeout", &design);
+        assert!(!output.text.contains("prevents it"), "seed {seed}: {}", output.text);
+    }
+}
+
 #[test]
 #[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn run_that_does_not_finish_is_saved() {

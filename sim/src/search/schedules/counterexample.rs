@@ -79,6 +79,7 @@ impl Counterexample {
         // A fault that no longer fires proves nothing.
         run_with_protections(&self.scenario)
             .is_some_and(|result| result.failure.is_none() && result.unused_pins.is_empty())
+            && !super::remedy::fails_with_protections(&self.scenario)
     }
 
     pub(super) fn of(

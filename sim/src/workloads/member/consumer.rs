@@ -56,6 +56,9 @@ const STEPS: [(u32, Step); 8] = [
     (2, Step::Stall),
 ];
 
+/// The interval at which members check whether a restarted static member can join, or has joined.
+const REJOIN_POLL_MS: u64 = 20;
+
 /// A member's state for the consumer protocol.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ConsumerProtocolState {
@@ -84,6 +87,10 @@ pub(super) struct ConsumerProtocolState {
     is_joining: bool,
     /// The earliest time at which the coordinator may remove the current member ID.
     member_until_us: u64,
+    /// That time for the member ID of the previous process, which has the same instance ID.
+    previous_until_us: u64,
+    /// When to repeat a join that the previous session has blocked, if a fault has chosen that.
+    rejoin_us: Option<u64>,
 }
 
 /// A pending revocation.
@@ -98,7 +105,9 @@ impl ConsumerProtocolState {
     /// Resets the state when the process exits.
     pub(super) fn reset(&mut self) {
         self.clear_assignment();
+        self.previous_until_us = self.previous_until_us.max(self.member_until_us);
         self.member_until_us = 0;
+        self.rejoin_us = None;
         self.is_joining = false;
         (self.subscription, self.assignor, self.subscription_changed) = (0, 0, false);
     }
@@ -153,6 +162,9 @@ impl Member {
         if env.now_us < self.next_heartbeat_us {
             return env.wake(self.client, self.next_heartbeat_us);
         }
+        if self.waits_for_rejoin(env) {
+            return env.wake(self.client, env.now_us + REJOIN_POLL_MS * 1_000);
+        }
         if self.is_steady() {
             return self.send_consumer_heartbeat(env);
         }
@@ -195,19 +207,42 @@ impl Member {
         /// They sort first, last and among the others.
         const PREFIXES: [&str; 3] = ["a", "z", "m"];
         let Some(config) = self.service_config() else { return };
-        // Static members are ordered by their instance IDs.
+        // Static members are ordered by their instance IDs. After a restart, one must wait for its previous
+        // session to expire, and then joins before or after the others have taken its partitions.
+        let expiry_us = self.consumer_state.previous_until_us;
+        let is_blocked = self.plan.instance.is_some() && env.now_us < expiry_us;
         let shifts = if self.plan.instance.is_some() {
-            1
+            1 + usize::from(is_blocked)
         } else {
             config.instances.clamp(2, PREFIXES.len())
         };
         let Some(index) = self.assignment_shift(env, shifts).checked_sub(1) else { return };
         self.consumer_state.assignor = RANGE;
+        if is_blocked && index == 0 {
+            self.consumer_state.rejoin_us = Some(expiry_us);
+            env.application.early_rejoins.insert(self.plan.group, expiry_us);
+        } else if is_blocked {
+            self.consumer_state.rejoin_us = Some(expiry_us + self.session_us());
+        }
         if self.plan.instance.is_none() {
             self.consumer_state.ids += 1;
             let prefix = PREFIXES[index % PREFIXES.len()];
             self.membership.member = format!("{prefix}{}-{}", self.client, self.consumer_state.ids);
         }
+    }
+
+    fn session_us(&self) -> u64 {
+        u64::try_from(self.plan.consumer_session_ms).unwrap_or(0) * 1_000
+    }
+
+    /// Returns whether to delay a heartbeat, so that a restarted static member gets its partitions back
+    /// before this one learns that they are free. The delay never endangers the session.
+    fn waits_for_rejoin(&self, env: &Env) -> bool {
+        let session_us = self.session_us();
+        env.application.early_rejoins.get(&self.plan.group).is_some_and(|expiry_us| {
+            (expiry_us.saturating_sub(session_us / 8)..expiry_us + session_us / 3)
+                .contains(&env.now_us)
+        })
     }
 
     fn join_by_heartbeat(&mut self, env: &mut Env) {
@@ -343,7 +378,10 @@ impl Member {
                 format!("member {member} got UNRELEASED_INSTANCE_ID for its own instance ID");
             env.judge(self.client, HarnessCheck::RESPONSES, Err(what));
         }
-        self.sleep(env, 200);
+        let until_rejoin_ms =
+            |at_us: u64| at_us.saturating_sub(env.now_us) / 1_000 + REJOIN_POLL_MS;
+        let ms = self.consumer_state.rejoin_us.map_or(200, until_rejoin_ms);
+        self.sleep(env, ms);
     }
 
     /// Returns whether the coordinator must still know the instance ID under the current member ID.
@@ -377,6 +415,9 @@ impl Member {
         }
         self.membership.generation = data.member_epoch;
         self.consumer_state.is_joining = false;
+        if self.consumer_state.rejoin_us.take().is_some() {
+            env.application.early_rejoins.remove(&self.plan.group);
+        }
         if self.stage != JoinStage::Member {
             self.stage = JoinStage::Member;
             self.consumer_state.stable_since_us = asked_us;

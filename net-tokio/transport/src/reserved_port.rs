@@ -37,6 +37,13 @@ impl ReservedPort {
         Err(io::Error::other(format!("no port in the range {PORTS:?} is free")))
     }
 
+    /// Keeps a port that has another use from being reserved. Returns `None` if it cannot be reserved anyway.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn exclude(number: u16) -> Option<Self> {
+        PORTS.contains(&number).then(|| Self::reserve(number).ok())?
+    }
+
     fn reserve(number: u16) -> io::Result<Self> {
         let address = (Ipv4Addr::LOCALHOST, number);
         let lock = UdpSocket::bind(address)?;

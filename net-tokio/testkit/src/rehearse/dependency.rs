@@ -86,7 +86,12 @@ impl Dependencies {
         let mut ports = Vec::new();
         for Dependency { name, address } in all {
             let address = match address {
-                Some(address) => address,
+                Some(address) => {
+                    // A companion may bind this port later, so the broker must not take it.
+                    let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+                    ports.extend(port.and_then(ReservedPort::exclude));
+                    address
+                }
                 None => {
                     let port = ReservedPort::new()?;
                     let address = format!("127.0.0.1:{}", port.number());
@@ -276,5 +281,20 @@ impl Proxy {
         let fault = state.pending_faults.remove(&number)?;
         exchange.fault = Some(fault.clone());
         Some(TriggeredFault { number, fault, process: exchange.process })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn declared_port_of_a_dependency_cannot_be_given_to_a_broker() {
+        let port = ReservedPort::new().unwrap().number();
+        let all =
+            vec![Dependency { name: "db".into(), address: Some(format!("127.0.0.1:{port}")) }];
+        let _dependencies =
+            Dependencies::new(all, Arc::default(), mpsc::unbounded_channel().0).unwrap();
+        assert!(ReservedPort::exclude(port).is_none());
     }
 }

@@ -243,7 +243,12 @@ pub(super) fn points(
         if action == SHORT_KILL
             && let Some(requests) = requests.get(api)
         {
-            real_kills.push(at_last_request(&as_real_kill(&fault), requests));
+            let kill = as_real_kill(&fault);
+            if selection.tries_all {
+                real_kills.extend(occurrences(&kill, requests, selection));
+            } else {
+                real_kills.push(at_last_request(&kill, requests));
+            }
         }
         let mut faults = match requests.get(api) {
             Some(requests) => occurrences(&fault, requests, selection),
@@ -269,6 +274,16 @@ pub(super) fn points(
     [points, real_kills, slow_at_dependencies, slow].concat()
 }
 
+/// Returns the number of further fault points that `--all-points` adds.
+pub(super) fn omitted_points(
+    events: &[TimedEvent],
+    traffic: &Traffic,
+    selection: PointSelection<'_>,
+) -> usize {
+    let all = points(events, traffic, PointSelection { tries_all: true, ..selection });
+    all.len() - points(events, traffic, selection).len()
+}
+
 /// Returns the faults at the exchanges with dependencies. The last exchanges are tried first,
 /// because the first ones are often a handshake.
 fn dependency_points(traffic: &Traffic, selection: PointSelection<'_>) -> Vec<Fault> {
@@ -289,7 +304,9 @@ fn dependency_points(traffic: &Traffic, selection: PointSelection<'_>) -> Vec<Fa
         let answered =
             traffic.exchanges.iter().rfind(|it| it.dependency == name && it.response_us.is_some());
         for kill in faults.iter().rev().filter(|fault| fault.act == SHORT_KILL) {
-            real_kills.push(as_real_kill(kill).nth(answered.map_or(count, |it| it.nth)));
+            let last = answered.map_or(count, |it| it.nth);
+            let first = if selection.tries_all { 1 } else { last };
+            real_kills.extend((first..=last).rev().map(|nth| as_real_kill(kill).nth(nth)));
         }
         let last: Vec<u64> = (1..=count).rev().take(EXCHANGES_PER_RECORD).collect();
         let others = bisection_order(count).into_iter().filter(|nth| !last.contains(nth));
@@ -447,6 +464,32 @@ mod tests {
                 Fault::at_response("Produce", "crash-client").nth(3),
             ]
         );
+    }
+
+    #[test]
+    fn all_points_include_a_real_kill_at_every_request() {
+        let events = ["Produce"; 3].map(|api| request(api, "a"));
+        let selection =
+            PointSelection { is_service: true, tries_all: true, ..PointSelection::default() };
+        let points = super::points(&events, &Traffic::default(), selection);
+        for nth in 1..=3 {
+            assert!(
+                points.contains(&Fault::at_request("Produce", "crash-client").nth(nth)),
+                "{nth}"
+            );
+        }
+    }
+
+    #[test]
+    fn repeated_requests_are_counted_as_omitted_points() {
+        let omitted = |count| {
+            omitted_points(
+                &vec![request("Fetch", "a"); count],
+                &Traffic::default(),
+                PointSelection::default(),
+            )
+        };
+        assert_eq!((omitted(1), omitted(500)), (0, 2 * 499));
     }
 
     #[test]

@@ -43,6 +43,8 @@ pub struct RehearsalReport {
     /// The number of fault points, and (next field) the number of those that no run has tried.
     pub(super) points: usize,
     pub(super) untried: usize,
+    /// The number of further fault points that were taken to be equivalent to one of those.
+    pub(super) omitted: usize,
     /// The names of the kinds of faults for which the run without faults has no point.
     pub(super) kinds_without_points: Vec<&'static str>,
     /// Whether the search was interrupted.
@@ -106,6 +108,13 @@ impl RehearsalReport {
         if !self.kinds_without_points.is_empty() {
             let names = self.kinds_without_points.join(", ");
             text += &format!("  not tested, because they had no fault point: {names}\n");
+        }
+        if self.points > 0 && self.omitted > 0 {
+            let count = self.omitted;
+            text += &format!(
+                "  not tested without --all-points: {count} fault points at repeated requests, so a \
+                 mistake that affects only some records can pass\n"
+            );
         }
         let mut has_had_effect = BTreeMap::<&str, bool>::new();
         for run in &self.runs {
@@ -204,7 +213,7 @@ impl RehearsalReport {
         };
         json!({
             "status": status, "error": self.error.as_ref().map(ToString::to_string), "stopped": self.is_stopped,
-            "fault_points": self.points, "untried": self.untried,
+            "fault_points": self.points, "untried": self.untried, "omitted": self.omitted,
             "kinds_without_points": self.kinds_without_points,
             "runs": runs.collect::<Vec<_>>(), "violations": violations.collect::<Vec<_>>(),
         })

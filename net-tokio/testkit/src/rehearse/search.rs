@@ -16,7 +16,7 @@ use super::action::kind_of;
 use super::baseline::Baseline;
 use super::descriptions::{describe_faults, describe_outcome};
 use super::error::RunError;
-use super::fault_points::{PointSelection, is_slow, kinds_without_points, points};
+use super::fault_points::{PointSelection, is_slow, kinds_without_points, omitted_points, points};
 use super::outcome::{RunOutcome, RunResult};
 use super::plan::RehearsalPlan;
 use super::report::{RehearsalReport, RunRecord, RunStatus};
@@ -178,7 +178,9 @@ impl Search<'_> {
                 return Ok(None);
             }
         }
-        Ok(Some((baseline, points(&first.events, &first.traffic, PointSelection::of(plan)))))
+        let selection = PointSelection::of(plan);
+        self.report.omitted = omitted_points(&first.events, &first.traffic, selection);
+        Ok(Some((baseline, points(&first.events, &first.traffic, selection))))
     }
 
     fn record_baseline(&mut self, result: &RunResult) {

@@ -1,4 +1,4 @@
-//! Tests that the console, the metrics and `group describe` give the same true answer about a group.
+//! Tests that the console, the metrics and `group describe` agree about a group, and are right.
 
 use super::{Broker, Value, assert_contains};
 use crate::support::http;

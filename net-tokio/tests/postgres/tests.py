@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
@@ -22,6 +23,11 @@ WAITING = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 def cancel_results(log: Path) -> list[str]:
     """Returns the reasons why PgBouncer has closed the connections of cancel requests."""
     return re.findall(r"verdict/\(nouser\)\S* closing because: (.*) \(age", log.read_text())
+
+
+def anonymous_bytes(status: Path) -> int:
+    [kib] = re.findall(r"RssAnon:\s+(\d+)", status.read_text())
+    return int(kib) << 10
 
 
 class Tests:
@@ -436,6 +442,21 @@ class Tests:
             with self.broker(url(primary)) as broker:
                 broker.wait_for()
                 self.assert_contains(broker, ["kept"])
+
+    def test_bulk_load_stays_within_the_memory_limit(self) -> None:
+        limit = 128 << 20
+        with pair() as (primary, _), self.broker(url(primary), "-o", f"verdict.memory.bytes={limit}") as broker:
+            broker.wait_for()
+            self.run("topic", "create", "t", "--partitions", 8, "--bootstrap", broker.address)
+            records = self.work / "records"
+            records.write_text(("x" * 500_000 + "\n") * 50)
+            produce = [self.binary, "topic", "produce", "t", "--bootstrap", broker.address]
+            with ExitStack() as stack:
+                inputs = [stack.enter_context(records.open()) for _ in range(16)]
+                producers = [subprocess.Popen(produce, stdin=it, stdout=subprocess.DEVNULL) for it in inputs]
+                assert not any([producer.wait() for producer in producers])
+            status = Path(f"/proc/{broker.process.pid}/status")
+            wait_until("the memory is released", lambda: anonymous_bytes(status) < limit * 3 // 4, 30)
 
     def test_unsafe_server_is_refused(self) -> None:
         with pair() as (primary, standby):

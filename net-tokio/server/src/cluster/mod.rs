@@ -84,9 +84,15 @@ impl ClusterIoConfig {
         let Some(name) = settings.bucket() else { return Ok(None) };
         let broker = &settings.broker;
         let bucket = BucketClient::open_cluster(name, settings.journal_bucket());
+        let bucket = bucket.map_err(|error| ServeError::Unusable(error.to_string()))?;
+        #[cfg(not(madsim))]
+        if let Some(bytes) = settings.memory_limit() {
+            let stores = std::iter::once(&bucket.main).chain(&bucket.journal);
+            stores.filter_map(store::Store::database).for_each(|it| it.limit_memory(bytes));
+        }
         let request_timeout = u64::try_from(broker.request_timeout_ms).unwrap_or(0);
         Ok(Some(Self {
-            bucket: bucket.map_err(|error| ServeError::Unusable(error.to_string()))?,
+            bucket,
             queue: BucketQueue::new(broker),
             node_id: broker.node_id,
             inter_broker: InterBrokerConfig::read(settings)

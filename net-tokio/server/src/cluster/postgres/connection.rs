@@ -1,7 +1,7 @@
 //! A connection to the primary, and the statements of the requests.
 
-use bytes::Bytes;
-use tokio_postgres::types::ToSql;
+use bytes::{Bytes, BytesMut};
+use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 use tokio_postgres::{Row, Statement};
 
 use super::failure::Failure;
@@ -13,7 +13,7 @@ use super::url::Durability;
 pub(super) enum Query {
     Insert {
         key: String,
-        data: Bytes,
+        data: ObjectParts,
     },
     Read {
         key: String,
@@ -32,6 +32,47 @@ pub(super) enum Query {
     Hide {
         key: String,
     },
+}
+
+impl Query {
+    /// Returns the size of the object that the request sends.
+    pub(super) fn bytes(&self) -> usize {
+        if let Self::Insert { data, .. } = self { data.len() } else { 0 }
+    }
+}
+
+/// The content of an object, which is concatenated only in the driver's buffer.
+#[derive(Debug)]
+pub(super) struct ObjectParts(pub(super) Vec<Bytes>);
+
+impl ObjectParts {
+    fn len(&self) -> usize {
+        self.0.iter().map(Bytes::len).sum()
+    }
+}
+
+impl ToSql for ObjectParts {
+    fn to_sql(
+        &self,
+        _: &Type,
+        out: &mut BytesMut,
+    ) -> Result<IsNull, Box<dyn std::error::Error + Sync + Send>> {
+        // The connection keeps this buffer, and `reserve` would double it. The rest of the statement follows.
+        let needed = out.len() + self.len() + 1024;
+        if out.capacity() < needed {
+            let mut exact = BytesMut::with_capacity(needed);
+            exact.extend_from_slice(out);
+            *out = exact;
+        }
+        self.0.iter().for_each(|part| out.extend_from_slice(part));
+        Ok(IsNull::No)
+    }
+
+    fn accepts(kind: &Type) -> bool {
+        *kind == Type::BYTEA
+    }
+
+    to_sql_checked!();
 }
 
 /// The result of a [`Query`].
@@ -124,7 +165,7 @@ impl Connection {
         self.session.take_warning();
         let (row, reply) = match query {
             Query::Insert { key, data } => {
-                let row = self.commit(&self.insert, attempt, &[key, &&data[..]]).await?;
+                let row = self.commit(&self.insert, attempt, &[key, data]).await?;
                 let reply = Reply::Inserted(row.try_get("is_new")?);
                 (row, reply)
             }

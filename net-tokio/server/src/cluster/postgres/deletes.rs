@@ -1,7 +1,6 @@
 //! Combines concurrent DELETEs into one statement. A broker deletes as many objects as it writes, but
 //! hundreds at a time, and most of a statement's cost is its commit.
 
-use super::pool::Purpose;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::FutureExt;
@@ -9,6 +8,7 @@ use futures_util::future::{BoxFuture, WeakShared};
 
 use super::connection::Query;
 use super::failure::Failure;
+use super::large_writes::Purpose;
 use super::pool::Pool;
 
 /// A statement that has not been sent yet. It ends when all its callers have given up.

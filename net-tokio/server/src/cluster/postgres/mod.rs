@@ -11,6 +11,7 @@ mod connection;
 mod deletes;
 mod failure;
 mod history;
+mod large_writes;
 mod password;
 mod pool;
 mod primary;
@@ -20,14 +21,14 @@ mod url;
 
 use std::sync::Arc;
 
-use verdict_core::batch::join;
 use verdict_core::cluster::{BucketOp, BucketOutcome};
 
-use self::connection::{Query, Reply};
+use self::connection::{ObjectParts, Query, Reply};
 use self::deletes::Deletes;
 pub(super) use self::history::Evidence;
 pub use self::history::fuzz_database_evidence;
-use self::pool::{Pool, Purpose};
+use self::large_writes::Purpose;
+use self::pool::Pool;
 use self::reads::ObjectReader;
 use self::url::DatabaseUrl;
 pub use self::url::fuzz_database_url;
@@ -76,6 +77,10 @@ impl PostgresBucket {
         Arc::clone(&self.pool.servers.monitor)
     }
 
+    pub(super) fn limit_memory(&self, bytes: u64) {
+        self.pool.large_writes.limit_memory(bytes);
+    }
+
     pub(super) fn keep_evidence(&self) {
         self.pool.servers.history().keep_evidence();
     }
@@ -108,7 +113,7 @@ impl PostgresBucket {
         };
         let outcome = match *op {
             BucketOp::Create { ref data, .. } => {
-                let query = Query::Insert { key, data: join(data) };
+                let query = Query::Insert { key, data: ObjectParts(data.clone()) };
                 self.pool.run(purpose, query).await.map(|reply| match reply {
                     Reply::Inserted(true) => BucketOutcome::Done,
                     _ => BucketOutcome::Exists,

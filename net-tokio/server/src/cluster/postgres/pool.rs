@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::connection::{Connection, Query, Reply, Response};
 use super::failure::Failure;
 use super::history::{Attempt, Rejection};
+use super::large_writes::{IdleChoice, LargeWriter, LargeWrites, Purpose};
 use super::primary::Servers;
 use super::url::{DatabaseUrl, Durability, InvalidUrl};
 
@@ -24,18 +25,14 @@ const ABANDONED_TIMEOUT: Duration = Duration::from_millis(500);
 /// The time for which the open connections are shared after a failure to open another.
 const CONNECT_BACKOFF: Duration = Duration::from_secs(5);
 
-/// The purpose of a request, which decides the connections that it can take.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
-    JournalWrite,
-    /// An upload or a download. These leave a connection to the metadata and the failure detectors.
-    Transfer,
-    Other,
+struct PooledConnection {
+    connection: Connection,
+    large_writer: Option<LargeWriter>,
 }
 
 struct PoolState {
     /// The last one is used first, so that a connection is opened only under load.
-    idle: Vec<Connection>,
+    idle: Vec<PooledConnection>,
     busy: usize,
     /// A commit holds its locks until the standby has confirmed it, so each request in flight has a
     /// counter of its own.
@@ -52,6 +49,7 @@ pub(super) struct Pool {
     journal: Arc<Semaphore>,
     others: Arc<Semaphore>,
     transfers: Semaphore,
+    pub(super) large_writes: LargeWrites,
     state: Mutex<PoolState>,
     released: Notify,
 }
@@ -64,6 +62,7 @@ impl Pool {
             journal: Arc::new(Semaphore::new(JOURNAL_CONNECTIONS)),
             others: Arc::new(Semaphore::new(OTHER_CONNECTIONS)),
             transfers: Semaphore::new(OTHER_CONNECTIONS - 1),
+            large_writes: LargeWrites::default(),
             state: Mutex::new(PoolState {
                 idle: Vec::new(),
                 busy: 0,
@@ -94,29 +93,40 @@ impl Pool {
         let pool = Arc::clone(self);
         // A search for the primary can take longer than the caller waits, and must still end.
         tokio::spawn(async move {
-            match pool.check_out(&mut caller).await {
+            match pool.check_out(purpose, query.bytes(), &mut caller).await {
                 Ok(connection) => pool.run_on(connection, &query, caller).await,
                 // The caller may have given up.
                 Err(failure) => drop(caller.send(Err(failure))),
             }
+            pool.released.notify_waiters();
             drop(permit);
         });
         receiver.await.unwrap_or(Err(Failure::TimedOut))
     }
 
-    async fn check_out(self: &Arc<Self>, caller: &mut ReplySender) -> Result<Connection, Failure> {
+    async fn check_out(
+        self: &Arc<Self>,
+        purpose: Purpose,
+        bytes: usize,
+        caller: &mut ReplySender,
+    ) -> Result<PooledConnection, Failure> {
         let mut failure = None;
         loop {
             let released = self.released.notified();
+            let mut large_writer = None;
             let must_wait = {
                 let primary = self.servers.history().primary();
                 let mut state = self.state();
-                state
-                    .idle
-                    .retain(|it| Some(it.primary) == primary && !it.session.client.is_closed());
+                state.idle.retain(|PooledConnection { connection, .. }| {
+                    Some(connection.primary) == primary && !connection.session.client.is_closed()
+                });
                 let shares =
                     state.connect_failed_at.is_some_and(|at| at.elapsed() < CONNECT_BACKOFF);
-                if let Some(connection) = state.idle.pop() {
+                let idle = state.idle.iter().map(|it| it.large_writer.as_ref());
+                let choice = self.large_writes.choose(idle, purpose, bytes, &mut large_writer);
+                if let IdleChoice::Take(index) = choice {
+                    let mut connection = state.idle.remove(index);
+                    connection.large_writer = large_writer.or(connection.large_writer);
                     if self.servers.is_in_doubt.load(Relaxed) && !shares && !state.is_searching {
                         state.is_searching = true;
                         tokio::spawn(Arc::clone(self).search());
@@ -124,9 +134,10 @@ impl Pool {
                     state.busy += 1;
                     return Ok(connection);
                 }
-                (shares || state.is_searching) && state.busy > 0
+                choice == IdleChoice::Wait || ((shares || state.is_searching) && state.busy > 0)
             };
             if must_wait {
+                drop(large_writer);
                 tokio::select! {
                     biased;
                     () = caller.closed() => return Err(Failure::TimedOut),
@@ -141,8 +152,7 @@ impl Pool {
                     let mut state = self.state();
                     state.connect_failed_at = None;
                     state.busy += 1;
-
-                    return Ok(connection);
+                    return Ok(PooledConnection { connection, large_writer });
                 }
                 Err(lost @ Failure::Rejected(Rejection::DataLost(_))) => return Err(lost),
                 Err(other) => self.on_connect_failed(failure.insert(other)),
@@ -171,17 +181,18 @@ impl Pool {
         }
     }
 
-    async fn run_on(&self, connection: Connection, query: &Query, mut caller: ReplySender) {
+    async fn run_on(&self, pooled: PooledConnection, query: &Query, mut caller: ReplySender) {
+        let connection = &pooled.connection;
         let mut is_usable = true;
         if !caller.is_closed() {
             let slot = self.state().free_slots.pop().expect("there is a slot for each permit");
             let attempt = self.servers.history().begin(connection.primary, slot);
-            let response = self.exchange(&connection, &attempt, query, &mut caller).await;
+            let response = self.exchange(connection, &attempt, query, &mut caller).await;
             let result = response.and_then(|response| self.accept(&attempt, response));
             self.state().free_slots.push(slot);
             if let Err(failure) = &result {
                 is_usable = failure.leaves_connection_usable();
-                self.on_request_failed(&connection, failure);
+                self.on_request_failed(connection, failure);
             }
             // The caller may have given up.
             let _ = caller.send(result);
@@ -192,9 +203,8 @@ impl Pool {
         let mut state = self.state();
         state.busy -= 1;
         if is_usable {
-            state.idle.push(connection);
+            state.idle.push(pooled);
         }
-        self.released.notify_waiters();
     }
 
     fn on_request_failed(&self, connection: &Connection, failure: &Failure) {

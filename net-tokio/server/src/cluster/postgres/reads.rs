@@ -12,7 +12,8 @@ use verdict_core::cluster::{BucketOutcome, ObjectVersion};
 
 use super::connection::{Query, Reply};
 use super::failure::{CORRUPTION_REMEDY, Failure};
-use super::pool::{Pool, Purpose};
+use super::large_writes::Purpose;
+use super::pool::Pool;
 use crate::cluster::request::{Progress, ProgressFn};
 
 /// The bytes that one statement returns. Each statement counts as progress of a long request.

@@ -28,11 +28,24 @@ struct Gap {
     open: Option<ProducerId>,
 }
 
+impl Gap {
+    /// Extends this gap if the other continues it.
+    fn absorb(&mut self, next: &Self) -> bool {
+        let continues = self.open == next.open && self.offsets.end == next.offsets.start;
+        if continues {
+            self.offsets.end = next.offsets.end;
+        }
+        continues
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct DeletedRecords {
     /// The offsets that `gaps` describes. Those outside a gap have visible records.
     known: Range<Offset>,
     gaps: Vec<Gap>,
+    /// The number of gaps of open transactions. They are usually the last ones.
+    open_gaps: usize,
     last: Option<Offset>,
 }
 
@@ -40,7 +53,7 @@ impl DeletedRecords {
     /// Starts with a log of which only these offsets are known.
     pub(super) const fn new(log: Range<Offset>) -> Self {
         let last = if log.start == 0 { Some(-1) } else { None };
-        Self { known: log.end..log.end, gaps: Vec::new(), last }
+        Self { known: log.end..log.end, gaps: Vec::new(), open_gaps: 0, last }
     }
 
     pub(super) const fn last(&self) -> Option<Offset> {
@@ -48,30 +61,51 @@ impl DeletedRecords {
     }
 
     /// Adds the next persisted batch.
+    #[inline]
     pub(super) fn append(&mut self, last_offset: Offset, content: BatchContent) {
         let offsets = self.known.end..last_offset + 1;
         self.known.end = offsets.end;
         match content {
-            BatchContent::Records => return,
-            BatchContent::TransactionalRecords(id) => {
-                self.gaps.push(Gap { offsets, open: Some(id) });
-            }
+            BatchContent::Records => {}
+            BatchContent::TransactionalRecords(id) => self.add_gap(Gap { offsets, open: Some(id) }),
             BatchContent::Marker(id, decision) => {
-                self.gaps.retain_mut(|gap| {
-                    gap.open.take_if(|open| *open == id).is_none() || decision == TxnDecision::Abort
-                });
-                self.gaps.push(Gap { offsets, open: None });
+                self.end_transaction(id, decision);
+                self.add_gap(Gap { offsets, open: None });
             }
         }
-        self.gaps.dedup_by(|next, gap| {
-            let continues = gap.open == next.open && gap.offsets.end == next.offsets.start;
-            if continues {
-                gap.offsets.end = next.offsets.end;
+    }
+
+    #[inline(never)]
+    fn add_gap(&mut self, gap: Gap) {
+        if self.gaps.last_mut().is_some_and(|last| last.absorb(&gap)) {
+            return;
+        }
+        if self.gaps.len() == GAPS_MAX {
+            let oldest = self.gaps.remove(0);
+            self.known.start = oldest.offsets.end;
+            self.open_gaps -= usize::from(oldest.open.is_some());
+        }
+        self.open_gaps += usize::from(gap.open.is_some());
+        self.gaps.push(gap);
+    }
+
+    #[inline(never)]
+    fn end_transaction(&mut self, id: ProducerId, decision: TxnDecision) {
+        let mut index = self.gaps.len();
+        let mut unvisited = self.open_gaps;
+        while unvisited > 0 {
+            index -= 1;
+            let gap = &mut self.gaps[index];
+            unvisited -= usize::from(gap.open.is_some());
+            if gap.open.take_if(|open| *open == id).is_some() {
+                self.open_gaps -= 1;
+                if decision == TxnDecision::Commit {
+                    self.gaps.remove(index);
+                }
             }
-            continues
-        });
-        if self.gaps.len() > GAPS_MAX {
-            self.known.start = self.gaps.remove(0).offsets.end;
+        }
+        if decision == TxnDecision::Abort {
+            self.gaps.dedup_by(|next, gap| gap.open.is_none() && gap.absorb(next));
         }
     }
 

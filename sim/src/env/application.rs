@@ -62,6 +62,10 @@ pub(crate) struct ApplicationLog {
     pub(crate) assignment_shifts: usize,
     /// For each group, the time at which a restarted static member can join, if it is to be the first to notice.
     pub(crate) early_rejoins: ChunkMap<u16, u64>,
+    /// For each group, an instance that restarts about when its session expires, and the time of that.
+    pub(crate) close_restarts: ChunkMap<u16, (ClientId, u64)>,
+    /// Whether the latest assignment has given away the partitions of such an instance.
+    pub(crate) is_assignment_before_restart: bool,
     actions: Vec<Action>,
     /// The last time at which a client began or finished a write.
     pub(crate) last_write_us: u64,

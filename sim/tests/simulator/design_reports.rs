@@ -138,6 +138,18 @@ fn restarted_static_member_gets_its_partition_back_with_every_seed() {
 
 #[test]
 #[ignore = "slow without optimization; `.ci/run sim` runs it"]
+fn instance_that_restarts_just_after_its_session_can_get_its_partition_back() {
+    let service = STATIC_MEMBERS_KEEP_COUNTS
+        .replace("protocol = 'consumer'\nstatic_members = true", "restart_ms = 1100");
+    for seed in 0..8 {
+        let output =
+            run("exhaust d.toml --kinds instance", &format!("seed = {seed}\n{TOPICS}{service}"));
+        assert_eq!(output.code, 129, "seed {seed}: {}", output.text);
+    }
+}
+
+#[test]
+#[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn protections_are_not_recommended_for_a_design_that_a_crash_still_breaks() {
     for seed in 0..4 {
         let design = format!("seed = {seed}\n{TOPICS}{STATIC_MEMBERS_KEEP_COUNTS}");

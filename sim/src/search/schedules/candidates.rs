@@ -124,7 +124,8 @@ fn shifts(
     let own = activity_at(world, trigger).expect("an instance takes the step");
     let members = world.clients.iter().filter_map(Client::as_service).filter(|it| it.is_in_group());
     let members = members.filter_map(Member::activity).filter(|it| it.group() == own.group());
-    if members.count() < 2 || schedule.iter().filter(|it| it.is_shift()).count() >= SHIFTS_MAX {
+    let has_rival = members.count() > 1 || world.application().is_assignment_before_restart;
+    if !has_rival || schedule.iter().filter(|it| it.is_shift()).count() >= SHIFTS_MAX {
         return Vec::new();
     }
     // Until one of them has read or failed, the instances are interchangeable. Only the other assignor of the

@@ -56,6 +56,8 @@ const STEPS: [(u32, Step); 8] = [
     (2, Step::Stall),
 ];
 
+/// The index of the range assignor in [`ASSIGNORS`].
+const RANGE: u32 = 1;
 /// The interval at which members check whether a restarted static member can join, or has joined.
 const REJOIN_POLL_MS: u64 = 20;
 
@@ -203,7 +205,6 @@ impl Member {
     /// Applies a fault that changes the owners. The default assignor keeps partitions where they are, whereas
     /// the range assignor follows the order of the member IDs, which real clients draw at random.
     fn choose_position_in_group(&mut self, env: &mut Env) {
-        const RANGE: u32 = 1;
         /// They sort first, last and among the others.
         const PREFIXES: [&str; 3] = ["a", "z", "m"];
         let Some(config) = self.service_config() else { return };
@@ -231,7 +232,15 @@ impl Member {
         }
     }
 
-    fn session_us(&self) -> u64 {
+    /// Makes a static member request the assignor that returns a partition to its previous owner.
+    pub(super) fn keep_static_order(&mut self) {
+        if self.plan.instance.is_some() {
+            self.consumer_state.assignor = RANGE;
+            self.consumer_state.send_all_fields = true;
+        }
+    }
+
+    pub(super) fn session_us(&self) -> u64 {
         u64::try_from(self.plan.consumer_session_ms).unwrap_or(0) * 1_000
     }
 

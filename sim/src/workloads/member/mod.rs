@@ -126,6 +126,8 @@ pub struct Member {
     transform_txn: Option<TransformTxn>,
     next_fetch_us: u64,
     asleep_until_us: u64,
+    /// The time before which a service begins no batch.
+    reads_from_us: u64,
     restarts: u32,
     healed: bool,
     checking_liveness: bool,
@@ -179,6 +181,7 @@ impl Member {
             transform_txn: None,
             next_fetch_us: 0,
             asleep_until_us: 0,
+            reads_from_us: 0,
             restarts: 0,
             healed: false,
             checking_liveness: false,

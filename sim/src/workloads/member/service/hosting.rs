@@ -109,6 +109,7 @@ impl Member {
             return 0;
         }
         env.application.assignment_shifts = shifts;
+        env.application.is_assignment_before_restart = false;
         env.scripted_faults.step(ServiceStep::Assignment, self.client).map_or(0, |it| it.number)
     }
 
@@ -248,10 +249,37 @@ impl Member {
         if is_between_steps && self.maybe_crash(env) {
             return;
         }
+        self.maybe_wait_for_restart(env);
+        let service = self.service.as_ref().expect("the member runs a service");
+        if env.now_us < self.reads_from_us && service.process.batch.is_none() {
+            return env.wake_once(self.client, self.reads_from_us);
+        }
         let service = self.service.as_mut().expect("the member runs a service");
         let action =
             service.poll(env, Assignment { identity: &self.membership, parts: &self.parts });
         self.perform(env, action);
+    }
+
+    /// An instance that restarts about when its session expires races with the heartbeats of the others. If
+    /// this one has won, a fault can make it read only after the next rebalance, as if it had lost.
+    fn maybe_wait_for_restart(&mut self, env: &mut Env) {
+        let group = self.service_config().expect("the member runs a service").group;
+        let Some(&(restarting, at_us)) = env.application.close_restarts.get(&group) else { return };
+        let session_us = self.session_us();
+        let readers = &env.application.readers;
+        let takes_over =
+            self.parts.keys().any(|part| readers.get(&(group, *part)) == Some(&restarting));
+        if self.client == restarting || !takes_over {
+            return;
+        }
+        env.application.close_restarts.remove(&group);
+        if env.now_us < at_us + session_us / 10 {
+            if self.assignment_shift(env, 1) > 0 {
+                self.reads_from_us = at_us + session_us / 2;
+                self.keep_static_order();
+            }
+            env.application.is_assignment_before_restart = true;
+        }
     }
 
     fn perform(&mut self, env: &mut Env, action: Option<MemberAction>) {
@@ -289,6 +317,13 @@ impl Member {
         service.start = Some("restarted".to_owned());
         self.done |= gives_up || service.is_replaced;
         let restart_ms = service.config.restart_ms;
+        let group = service.config.group;
+        // A member sends a heartbeat at least three times in a session.
+        if !self.done && (restart_ms * 1_000).abs_diff(self.session_us()) <= self.session_us() / 3 {
+            env.application
+                .close_restarts
+                .insert(group, (self.client, env.now_us + restart_ms * 1_000));
+        }
         self.sleep(env, restart_ms);
     }
 

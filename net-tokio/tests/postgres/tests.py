@@ -454,7 +454,7 @@ class Tests:
             with ExitStack() as stack:
                 inputs = [stack.enter_context(records.open()) for _ in range(16)]
                 producers = [subprocess.Popen(produce, stdin=it, stdout=subprocess.DEVNULL) for it in inputs]
-                assert not any([producer.wait() for producer in producers])
+                assert {producer.wait() for producer in producers} == {0}
             status = Path(f"/proc/{broker.process.pid}/status")
             wait_until("the memory is released", lambda: anonymous_bytes(status) < limit * 3 // 4, 30)
 

@@ -253,3 +253,16 @@ fn paused_member_becomes_a_zombie_beside_its_pending_offset() {
     ]);
     assert_eq!(seen, expected);
 }
+
+#[test]
+fn output_partition_of_a_service_is_visible_without_scrolling() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../scenarios/catalogue/side-effect-in-transaction.found.toml");
+    let script = "
+        await step('next-fault');
+        await step('advance-clock 10000');
+        const state = document.querySelector('#partitions').parentElement;
+        return [texts('#partitions .log').length, state.scrollHeight - state.clientHeight];";
+    let Some(seen) = run_script(&Server::start(&[&file]), script) else { return };
+    assert_eq!(seen, json!([2, 0]));
+}

@@ -392,11 +392,6 @@ impl Scenario {
         self.scripted_faults.iter().map(|fault| fault.action)
     }
 
-    /// Returns the id of the first client that a fault adds.
-    pub(crate) const fn first_added_client(&self) -> ClientId {
-        self.plan.clients.len() as ClientId + 1
-    }
-
     pub(crate) fn guarantees(&self) -> &[guarantees::Guarantee] {
         &self.guarantees
     }

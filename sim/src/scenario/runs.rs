@@ -5,6 +5,7 @@ use super::format::ScenarioFile;
 use super::random::fault_named;
 use super::source::{ParseError, ParseResult, number};
 use super::{CHECKS_ORACLE, Scenario};
+use crate::env::names::Names;
 use crate::faults::Fault;
 use crate::faults::choices::ChoiceSource;
 use crate::faults::event_log::EventLog;
@@ -117,6 +118,17 @@ impl Scenario {
     /// Returns the events of the first run.
     pub(crate) fn first_log(&self) -> EventLog {
         self.log_of(RunId { seed: self.file.seed, variant: 0 })
+    }
+
+    /// Returns the names of the clients, including those that the first run adds.
+    pub(crate) fn names_after_first_run(&self) -> Names {
+        let mut names = self.names().clone();
+        let make = || self.world_of(RunId { seed: self.file.seed, variant: 0 }, Trace::quiet());
+        drive_world(make, |world| {
+            world.run();
+            names.clone_from(&world.observations().names);
+        });
+        names
     }
 
     fn random_kinds(&self) -> impl Iterator<Item = Fault> {

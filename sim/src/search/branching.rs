@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "a long simulated run; `.ci/run test` runs it"]
+    #[ignore = "a long simulated run; `.ci/run builds` runs it"]
     fn branch_hits_the_mark_at_the_same_event_and_then_differs() {
         let (run, branch, hit) = run_and_branch();
         assert!(observe(&branch).hits.contains(&hit));

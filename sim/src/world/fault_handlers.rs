@@ -72,7 +72,9 @@ impl World {
 
     fn pause_client(&mut self, client: ClientId, us: u64) -> Effect {
         self.require_working(client)?;
-        self.env.mark(client, StepKind::Fault, || format!("is paused for {} ms", us / 1_000));
+        // Another fault may resume the client earlier.
+        let text = || format!("is paused for up to {} ms", us / 1_000);
+        self.env.mark(client, StepKind::Fault, text);
         self.env.pause(client, self.env.now_us + us);
         if self.env.application.instances.contains(&client) {
             self.env.application.add_action(client, &[], "was paused".to_owned());

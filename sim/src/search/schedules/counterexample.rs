@@ -32,14 +32,20 @@ impl AddedFault {
         Self { trigger, action: fault.action }
     }
 
-    fn sentence(&self, search: &Search) -> String {
+    fn sentence(&self, search: &Search, later: &[Self]) -> String {
         let Action { fault, client, .. } = self.action;
+        let is_resumed = later
+            .iter()
+            .any(|it| it.action.fault == Fault::ResumeClient && it.action.client == client);
         let words = if fault == Fault::NewInstance && search.scenario.is_instance(client) {
             format!("a replacement starts while client {client} still runs")
         } else if fault == Fault::CrashBroker
             && matches!(self.trigger.at, FaultTrigger::Request { .. })
         {
             format!("the broker is down for {} ms", self.action.us / 1_000)
+        } else if is_resumed && matches!(fault, Fault::PauseClient | Fault::Zombie) {
+            // The later fault ends the pause, so its length would mislead.
+            Action { us: Action::of(fault).us, ..self.action }.story()
         } else {
             self.action.story()
         };
@@ -146,7 +152,7 @@ impl Counterexample {
             file.extend(
                 Situation::of(&file, goal, MEASURED_RUNS_MAX, PassingRuns::default())?.keys,
             );
-            let faults = sentences_of(search, &faults);
+            let faults = sentences_of(search, seed, &faults);
             let scenario = text::of_file(&file, &faults);
             let failure = Scenario::parse(&scenario).ok()?.run(Trace::quiet()).failure?;
             (failure.kind() == self.failure.kind()).then_some(Self { scenario, faults, failure })
@@ -159,8 +165,9 @@ impl Counterexample {
     fn replay(search: &Search, seed: Option<u64>, script: &[Candidate]) -> Option<(Self, usize)> {
         let scenario = scenario_text(search, seed, script);
         let run = Scenario::parse(&scenario).ok()?.run(Trace::quiet());
-        let faults = sentences(search, script);
-        Some((Self { scenario, faults, failure: run.failure? }, run.unused_pins.len()))
+        let failure = run.failure?;
+        let faults = sentences(search, seed, script);
+        Some((Self { scenario, faults, failure }, run.unused_pins.len()))
     }
 }
 
@@ -173,25 +180,20 @@ pub(super) fn run_with_protections(scenario: &str) -> Option<RunResult> {
 }
 
 /// Returns one sentence for each fault of a script.
-pub(super) fn sentences(search: &Search, script: &[Candidate]) -> Vec<String> {
-    sentences_of(search, &Vec::from_iter(script.iter().map(AddedFault::counted)))
+pub(super) fn sentences(search: &Search, seed: Option<u64>, script: &[Candidate]) -> Vec<String> {
+    sentences_of(search, seed, &Vec::from_iter(script.iter().map(AddedFault::counted)))
 }
 
-fn sentences_of(search: &Search, faults: &[AddedFault]) -> Vec<String> {
-    let mut names = search.scenario.names().clone();
+fn sentences_of(search: &Search, seed: Option<u64>, faults: &[AddedFault]) -> Vec<String> {
     // The number of a replacement depends on the order in which the faults fire.
-    if search.scenario.faults().next().is_none() {
-        let replacing = faults
-            .iter()
-            .map(|it| it.action)
-            .filter(|it| matches!(it.fault, Fault::NewInstance | Fault::Zombie));
-        for (id, action) in (search.scenario.first_added_client()..).zip(replacing) {
-            if search.scenario.is_instance(action.client) {
-                names.clients.insert(id, format!("{}-new", names.clients[&action.client]));
-            }
-        }
-    }
-    faults.iter().map(|fault| names.apply(&fault.sentence(search))).collect()
+    let names = match Scenario::parse(&file_of(search, seed, faults).to_string()) {
+        Ok(scenario) => scenario.names_after_first_run(),
+        Err(_) => search.scenario.names().clone(),
+    };
+    let sentence = |(index, fault): (usize, &AddedFault)| {
+        names.apply(&fault.sentence(search, &faults[index + 1..]))
+    };
+    faults.iter().enumerate().map(sentence).collect()
 }
 
 /// Removes a fault, and renumbers the held requests after it.

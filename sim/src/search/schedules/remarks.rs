@@ -93,7 +93,7 @@ impl Search {
                 kind: *kind,
                 text: run.text.clone(),
                 scenario: scenario_text(self, run.seed, &script),
-                faults: sentences(self, &script),
+                faults: sentences(self, run.seed, &script),
             }
         };
         coverage.remarks.0.iter().map(remark).collect()

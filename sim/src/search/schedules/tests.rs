@@ -104,7 +104,7 @@ fn restarted_producer_commits_with_its_saved_id_and_epoch() {
 }
 
 #[test]
-#[ignore = "a long simulated run; `.ci/run test` runs it"]
+#[ignore = "a long simulated run; `.ci/run builds` runs it"]
 fn copied_world_runs_like_the_scenario_of_its_schedule() {
     let own_fault = "[[fault]]\nat = { mark = 'txn.prepare.persisted' }\ndo = 'crash'";
     for (rest, stride) in [(own_fault, 17), ("[cluster]\nbrokers = 2\nbucket = true", 41)] {
@@ -126,7 +126,7 @@ fn copied_world_runs_like_the_scenario_of_its_schedule() {
 }
 
 #[test]
-#[ignore = "a long simulated run; `.ci/run test` runs it"]
+#[ignore = "a long simulated run; `.ci/run builds` runs it"]
 fn healthy_producer_is_never_told_to_retry() {
     let ops = "begin, send p0, send p1, offsets g0 p0, commit, begin, offsets g0 p1, send p0, abort, begin, send p1, commit, init, begin, send p0, commit";
     for cluster in [
@@ -219,9 +219,27 @@ fn search_around_services_needs_an_invariant() {
 }
 
 #[test]
-#[ignore = "a long simulated run; `.ci/run test` runs it"]
+#[ignore = "a long simulated run; `.ci/run builds` runs it"]
 fn crash_during_a_journal_put_duplicates_a_plain_record() {
     let text = "title = 't'\n[cluster]\nbucket = true\n[[client]]\nkind = 'plain'\nops = ['send p0']\n[search]\nkinds = ['crash']";
     let found = exhaust(&Search::new(text, Bounds::default()).unwrap(), 1).counterexample.unwrap();
     assert!(found.faults[0].contains("journal/"), "{:?}", found.faults);
+}
+
+#[test]
+fn counterexample_does_not_give_the_length_of_a_pause_that_ends_early() {
+    let design = include_str!("../../../../scenarios/catalogue/zombie-consumer.toml");
+    let search = Search::new(design, Bounds::default()).unwrap();
+    let faults = exhaust(&search, 1).counterexample.unwrap().faults;
+    assert!(faults[0].ends_with("old pauses.") && faults[1].ends_with("early."), "{faults:?}");
+}
+
+#[test]
+fn counterexample_names_a_replacement_that_the_file_starts() {
+    let design = include_str!("../../../../scenarios/catalogue/side-effect-in-transaction.toml");
+    let replace = "[[fault]]\nat = { request = 'JoinGroup', client = 'billing' }\n\
+        do = 'zombie billing 30000'";
+    let search = Search::new(&format!("{design}\n{replace}"), Bounds::default()).unwrap();
+    let faults = exhaust(&search, 1).counterexample.unwrap().faults;
+    assert!(faults.iter().any(|fault| fault.contains("billing-new")), "{faults:?}");
 }

@@ -93,7 +93,7 @@ fn random_ops(choices: &mut ChoiceSource, kind: ProducerKind) -> Vec<ClientOp> {
 }
 
 #[test]
-#[ignore = "a long simulated run; `.ci/run test` runs it"]
+#[ignore = "a long simulated run; `.ci/run builds` runs it"]
 fn random_operations_do_not_blame_a_correct_broker() {
     for seed in 0..200 {
         let mut choices = ChoiceSource::seeded(seed);

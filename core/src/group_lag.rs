@@ -13,14 +13,15 @@ use kacrab_protocol::generated::list_offsets_response::ListOffsetsPartitionRespo
 use crate::cluster::peer_protocol::DELETED_RECORD_TAG;
 use crate::types::Offset;
 
-/// Returns the number of offsets of the log that a group has yet to read. Without a committed offset,
-/// that is unknown, because the position of its consumers depends on their configuration.
+/// Returns the number of offsets of the log that a group has yet to read. Without a committed offset, or with
+/// one beyond the end, that is unknown, because the position of its consumers depends on their configuration.
+/// The end must have been read after the committed offset.
 #[must_use]
 pub fn lag(committed: Option<Offset>, log: Range<Offset>) -> Option<u64> {
     match committed {
         _ if log.is_empty() => Some(0),
-        Some(offset) => Some(log.end.abs_diff(offset.clamp(log.start, log.end))),
-        None => None,
+        Some(offset) if offset <= log.end => Some(log.end.abs_diff(offset.max(log.start))),
+        _ => None,
     }
 }
 
@@ -102,7 +103,8 @@ mod tests {
 
     #[test]
     fn lag_counts_only_offsets_of_the_log() {
-        assert_eq!([0, 5, 20].map(|offset| lag(Some(offset), 3..9)), [Some(6), Some(4), Some(0)]);
+        let lags = [0, 5, 9, 10].map(|offset| lag(Some(offset), 3..9));
+        assert_eq!(lags, [Some(6), Some(4), Some(0), None]);
     }
 
     #[test]

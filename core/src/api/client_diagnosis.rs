@@ -11,6 +11,7 @@ use super::state::ApiBroker;
 use crate::access::{AclResource, Operation, ResourceType};
 use crate::audit::ClientIdentity;
 use crate::error::{ErrorCode, is_retriable};
+use crate::group_lag::{LogStart, UnreadDeletion};
 use crate::io::ConnId;
 use crate::txn::{TxnError, TxnReply, TxnState};
 use crate::types::{NO_PRODUCER_ID, Offset, PartitionId};
@@ -233,8 +234,9 @@ pub(super) fn on_out_of_range(
 ) {
     let Some(log) = broker.partitions.get(&partition) else { return };
     let log_start = log.log_start();
-    // Many tools ask for offset 0 to get the oldest records, and a single offset may be only a marker.
-    if (1..log_start - 1).contains(&offset) {
+    let start = LogStart { offset: log_start, last_deleted_record: log.last_deleted_record() };
+    // Many tools ask for offset 0 to get the oldest records.
+    if offset > 0 && start.unread_deletion(offset).is_some_and(UnreadDeletion::raises_alert) {
         let identity = broker.api.identity(context);
         let ClientIdentity { user, client_id, address } = &*identity;
         tracing::warn!(partition = %log.topic(), offset, log_start, %user, client = %client_id, peer = %address, "records were deleted before a consumer read them");

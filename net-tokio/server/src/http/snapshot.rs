@@ -30,6 +30,14 @@ pub(super) struct GroupLag {
     /// The number of partitions of the group's topics whose lag is unknown, because they have records
     /// but no committed offset.
     pub(super) uncommitted_partitions: usize,
+    /// The number of partitions whose lag is unknown, because the committed offset is beyond the end.
+    pub(super) partitions_beyond_end: usize,
+}
+
+/// Returns the lag in one partition, if it is known.
+pub(super) fn known_lag(metrics: &BrokerMetrics, committed: &CommittedOffset) -> Option<u64> {
+    let start = partition_metrics(metrics, &committed.partition).map_or(0, |log| log.log_start);
+    group_lag::lag(Some(committed.offset), start..committed.end).map(|_| committed.lag())
 }
 
 /// Returns the topics in which a group has an offset or an assignment.
@@ -96,7 +104,9 @@ fn group_lags(broker_metrics: &BrokerMetrics) -> Vec<GroupLag> {
         let logs =
             group.offsets.iter().filter_map(|it| partition_metrics(broker_metrics, &it.partition));
         let committed = logs.filter(|it| needs_offset(it)).count();
+        let is_beyond_end = |it: &&CommittedOffset| known_lag(broker_metrics, it).is_none();
         GroupLag {
+            partitions_beyond_end: group.offsets.iter().filter(is_beyond_end).count(),
             // The list of offsets is incomplete if the group is cut.
             uncommitted_partitions: if group.is_cut { 0 } else { needed.saturating_sub(committed) },
             lag: group.offsets.iter().map(CommittedOffset::lag).sum(),
@@ -203,6 +213,14 @@ impl BrokerSnapshot {
             last_deleted_records: self.last_deleted_records.clone(),
             ..Self::new(metrics, self.total_traffic, self.wall_ms)
         }
+    }
+
+    /// Returns this snapshot of one broker of a cluster, with every group marked as incomplete.
+    pub(super) fn without_other_brokers(&self) -> Self {
+        let mut metrics = self.broker_metrics.clone();
+        metrics.knows_groups = false;
+        metrics.group_figures.iter_mut().for_each(|group| group.is_cut = true);
+        self.with_metrics(metrics)
     }
 
     /// Adds what the leaders of partitions have said about their deleted records.

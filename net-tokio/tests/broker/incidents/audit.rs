@@ -10,15 +10,9 @@ use kacrab_protocol::generated::{
 use verdict_client::Client;
 use verdict_core::wire::{Request, Response};
 
-use super::{Broker, PROMPT, Value, assert_contains, wait_until};
+use super::{Broker, PROMPT, Value, assert_contains, call, wait_until};
 
 const CLUSTERED: &str = "--bucket bucket --node-id 1";
-
-fn call(broker: &Broker, version: i16, request: &Request) -> Response {
-    let call =
-        async { Client::connect(&broker.address, "old").await?.call(version, request).await };
-    tokio::runtime::Runtime::new().unwrap().block_on(call).unwrap()
-}
 
 #[test]
 fn each_destructive_request_is_logged_with_its_client_and_the_former_value() {

@@ -1,7 +1,12 @@
 //! Tests that the console, the metrics and `group describe` agree about a group, and are right.
 
-use super::{Broker, Value, assert_contains};
-use crate::support::http;
+use kacrab_protocol::generated::FetchRequestData;
+use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchTopic};
+use rustix::process::Signal;
+use verdict_core::wire::Request;
+
+use super::{Broker, Value, assert_contains, call};
+use crate::support::{http, wait_until};
 
 const MODES: [&str; 2] = ["", "--bucket bucket --node-id 1"];
 
@@ -53,6 +58,76 @@ fn lag_is_unknown_in_a_partition_that_nobody_reads() {
         assert_eq!(json["partitions_with_unknown_lag"], 1);
         assert_eq!(json["offsets"].as_array().unwrap().len(), 1);
     }
+}
+
+#[test]
+fn lag_of_an_offset_beyond_the_end_is_unknown() {
+    for options in MODES {
+        let broker = Broker::start(options).with_orders();
+        broker.run("group reset g --offsets orders:0=900");
+        broker.wait_for_page("/group?name=g", "Total lag: unknown");
+        broker.wait_for_page("/topic?name=orders", ": lag unknown");
+        assert!(!http::get(&broker.console, "/").body.contains("No lag"));
+        let text = broker.run("group describe g");
+        assert_eq!(text.matches("unknown").count(), 2, "{text}");
+        assert_contains(&text, &["offset 900 of orders-0 is beyond the end"]);
+        let json = broker.run("group describe g --output json");
+        let json: Value =
+            serde_json::Deserializer::from_str(&json).into_iter().next().unwrap().unwrap();
+        assert_eq!([&json["lag"], &json["offsets"][0]["lag"]], [0, 0]);
+    }
+}
+
+#[test]
+fn lag_of_a_group_without_partitions_is_unknown() {
+    for options in MODES {
+        let broker = Broker::start(options).with_orders();
+        broker.run("group reset idle --offsets orders:0=0");
+        broker.run("group delete-offsets idle --topic orders");
+        broker.wait_for_page("/group?name=idle", "Total lag: unknown");
+        assert_contains(&broker.run("group describe idle"), &["unknown"]);
+    }
+}
+
+#[test]
+fn lag_is_unknown_while_another_broker_does_not_respond() {
+    let bucket = tempfile::tempdir().unwrap();
+    let start = |id| {
+        let bucket = bucket.path().display();
+        Broker::start(&format!("--bucket {bucket} --node-id {id} -o verdict.lease.ms=600000"))
+    };
+    let one = start(1);
+    let mut other = start(2);
+    wait_until("both brokers are listed", || one.run("broker list").lines().count() == 3);
+    one.run("topic create orders --partitions 2");
+    // Their names fall into both partitions of the offsets topic.
+    for group in ["a", "b"] {
+        one.run(&format!("group reset {group} --offsets orders:0=0,orders:1=0"));
+    }
+    one.wait_for_page("/", "No lag");
+    other.process.signal(Signal::STOP).unwrap();
+    wait_until("the page covers only one broker", || {
+        let page = http::get(&one.console, "/groups").body;
+        page.contains("covers only this broker") && page.contains("unknown")
+    });
+}
+
+#[test]
+fn consumer_that_asks_for_deleted_offsets_is_reported_only_for_a_record() {
+    let broker = Broker::start("").with_orders();
+    broker.run("topic create aborted");
+    broker.produce("aborted", "a:1");
+    broker.produce("aborted --transaction abort", "b:2 c:3");
+    for (topic, offset, start) in [("aborted", 1, 3), ("orders", 2, 3)] {
+        broker.run(&format!("topic delete-records {topic} --before {start}"));
+        let partition = FetchPartition::default().with_fetch_offset(offset);
+        let topic = FetchTopic::default().with_topic(topic.to_owned().into());
+        let topics = vec![topic.with_partitions(vec![partition])];
+        call(&broker, 11, &Request::Fetch(FetchRequestData::default().with_topics(topics)));
+    }
+    broker.wait_for_page("/metrics", r#"deleted_offsets{consumergroup="",topic="orders"} 1"#);
+    let metrics = http::get(&broker.console, "/metrics").body;
+    assert!(!metrics.contains(r#"consumergroup="",topic="aborted""#), "{metrics}");
 }
 
 #[test]

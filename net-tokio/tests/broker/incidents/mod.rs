@@ -11,6 +11,8 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
+use verdict_client::Client;
+use verdict_core::wire::{Request, Response};
 use verdict_torture::serve_process::ServeProcess;
 
 use crate::support::{http, reserved_address, wait_until};
@@ -32,6 +34,12 @@ fn verdict(line: &str, input: &str) -> Result<String, String> {
     let output = child.wait_with_output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     if output.status.success() { Ok(text) } else { Err(text) }
+}
+
+fn call(broker: &Broker, version: i16, request: &Request) -> Response {
+    let call =
+        async { Client::connect(&broker.address, "old").await?.call(version, request).await };
+    tokio::runtime::Runtime::new().unwrap().block_on(call).unwrap()
 }
 
 #[track_caller]

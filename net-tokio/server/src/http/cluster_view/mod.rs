@@ -54,6 +54,12 @@ pub(super) async fn capture(
         let served = list_offsets(client, node, -1, IsolationLevel::Uncommitted).await?;
         has_coordinators &=
             client.led_by(node).iter().all(|it| !it.topic.is_internal() || served.contains_key(it));
+        // A group may have read and committed records that were written after the ends were read.
+        for committed in metrics.group_figures.iter_mut().flat_map(|group| &mut group.offsets) {
+            if served.get(&committed.partition).is_some_and(|end| *end >= committed.offset) {
+                committed.end = committed.end.max(committed.offset);
+            }
+        }
     }
     metrics.transactions.order_by_key(|open| open.start_ms);
     metrics.knows_transactions = has_coordinators;

@@ -11,7 +11,9 @@ use super::format::{display_name, number, offset};
 use super::groups::{lag_reason, total};
 use super::layout::{pagination, table};
 use super::query::ROWS_PER_PAGE;
-use crate::http::snapshot::{needs_offset, partition_metrics, share_partitions, topics_of};
+use crate::http::snapshot::{
+    known_lag, needs_offset, partition_metrics, share_partitions, topics_of,
+};
 
 /// A group's progress in one partition.
 #[derive(Default)]
@@ -39,7 +41,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
     let content = html! {
         h1 { @if group.is_share { "Share group " } @else { "Group " } bdi { (name) } }
         p {
-            strong { "Total lag: " (total(group, group_lag)) ". " } (lag_reason(context, group, group_lag)) ". "
+            strong { "Total lag: " (total(context, group, group_lag)) ". " } (lag_reason(context, group, group_lag)) ". "
             "State: " (group.group.state) "."
         }
         @if deleted > 0 {
@@ -48,7 +50,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
         (super::lag::note(context.state, group_lag.lag))
         @if group.is_cut {
             p.bad { "This page is incomplete because the broker has too many groups, members and \
-                 offsets to list, or because a partition has no leader." }
+                 offsets to list, or because a partition has no leader that responds." }
         }
         h2 { "Partitions" }
         @if rows.is_empty() {
@@ -73,7 +75,7 @@ fn partition_progress<'a>(
         let committed = Some(offset.offset);
         let progress = PartitionProgress {
             committed,
-            lag: Some(offset.lag()),
+            lag: known_lag(&context.snapshot.broker_metrics, offset),
             end: high_watermark(context, &offset.partition),
             ..PartitionProgress::default()
         };

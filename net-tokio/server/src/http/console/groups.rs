@@ -8,7 +8,7 @@ use super::PageContext;
 use super::format::{count, display_name, number};
 use super::layout::{self, pagination, search_form, sort_header};
 use super::query::detail_url;
-use crate::http::snapshot::{BrokerSnapshot, GroupLag};
+use crate::http::snapshot::{BrokerSnapshot, GroupLag, share_partitions, topics_of};
 
 const PATH: &str = "/groups";
 
@@ -55,6 +55,13 @@ pub(super) fn lag_reason(
         } @else if group_lag.uncommitted_partitions > 0 {
             strong { "No committed offset" }
             " in " (count(group_lag.uncommitted_partitions, "partition", "partitions")) " with records"
+        } @else if group_lag.partitions_beyond_end > 0 {
+            strong { "Committed offset beyond the end" }
+            " in " (count(group_lag.partitions_beyond_end, "partition", "partitions"))
+        } @else if group.is_cut {
+            "Some partitions are omitted"
+        } @else if !has_partitions(context, group) {
+            "No partitions are assigned"
         } @else if group_lag.lag == 0 {
             "Caught up"
         } @else if state != "Stable" {
@@ -67,9 +74,20 @@ pub(super) fn lag_reason(
     }
 }
 
+/// Returns whether the broker knows of a partition that the group reads.
+fn has_partitions(context: &PageContext<'_>, group: &GroupMetrics) -> bool {
+    !topics_of(group).is_empty()
+        || !share_partitions(&context.snapshot.broker_metrics, group).is_empty()
+}
+
 /// Renders a group's lag, which is only a lower bound if that of a partition is unknown.
-pub(super) fn total(group: &GroupMetrics, group_lag: GroupLag) -> Markup {
-    let is_complete = !group.is_cut && group_lag.uncommitted_partitions == 0;
+pub(super) fn total(
+    context: &PageContext<'_>,
+    group: &GroupMetrics,
+    group_lag: GroupLag,
+) -> Markup {
+    let unknown = group_lag.uncommitted_partitions + group_lag.partitions_beyond_end;
+    let is_complete = !group.is_cut && unknown == 0 && has_partitions(context, group);
     html! {
         @if is_complete { (number(group_lag.lag)) }
         @else if group_lag.lag > 0 { "≥ " (number(group_lag.lag)) }
@@ -100,7 +118,7 @@ pub(super) fn table(
                         (link(group))
                         div.why { @if group.is_share { "Share group. " } (lag_reason(context, group, *behind)) }
                     }
-                    td.number { (total(group, *behind)) }
+                    td.number { (total(context, group, *behind)) }
                     td.number { (number(group.group.members as u64)) }
                 }
             } }

@@ -44,7 +44,8 @@ pub(super) async fn without_markers_and_deleted(
     for committed in metrics.group_figures.iter_mut().flat_map(|group| &mut group.offsets) {
         let log = partition_metrics(&snapshot.broker_metrics, &committed.partition);
         let offsets = log.map_or(0, |log| log.log_start)..committed.end;
-        let mut lag = group_lag::lag(Some(committed.offset), offsets).unwrap_or(0).cast_signed();
+        let Some(lag) = group_lag::lag(Some(committed.offset), offsets) else { continue };
+        let mut lag = lag.cast_signed();
         let from = committed.end - lag;
         if let Some(scanner) = &mut scanner
             && (1..=EXACT_LAG_MAX).contains(&lag)

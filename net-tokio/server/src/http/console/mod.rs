@@ -174,6 +174,7 @@ async fn shown_snapshot(
             }
             Err(error) => {
                 notices.push(format!("This page covers only this broker, because {error}."));
+                snapshot = Arc::new(snapshot.without_other_brokers());
             }
         }
     }

@@ -3,13 +3,14 @@
 use maud::{Markup, html};
 use verdict_collections::IndirectSort;
 use verdict_core::metadata::{ConfigSource, DescribedConfig};
-use verdict_core::node::{CommittedOffset, TopicMetrics};
+use verdict_core::node::TopicMetrics;
 
 use super::format::{bytes, display_name, number};
 use super::groups::link;
 use super::layout::{pagination, search_form, sort_header, table};
 use super::query::{ROWS_PER_PAGE, detail_url};
 use super::{PageContext, chart, records};
+use crate::http::snapshot::{known_lag, needs_offset, partition_metrics};
 
 const PATH: &str = "/topics";
 
@@ -158,23 +159,32 @@ fn configuration(configs: &[DescribedConfig]) -> Markup {
 
 /// Renders the groups that have committed offsets for a topic.
 fn consumer_groups(context: &PageContext<'_>, name: &str) -> Markup {
-    let groups = context.snapshot.broker_metrics.group_figures.iter().filter_map(|group| {
-        let of_topic = group.offsets.iter().filter(|one| one.partition.topic.as_str() == name);
-        let lags: Vec<u64> = of_topic.map(CommittedOffset::lag).collect();
-        (!lags.is_empty()).then(|| (group, lags.iter().sum::<u64>()))
+    let metrics = &context.snapshot.broker_metrics;
+    let topic = metrics.topics.iter().filter(|it| it.name.as_str() == name);
+    let needed = topic.flat_map(|it| &it.partitions).filter(|it| needs_offset(it)).count();
+    let groups = metrics.group_figures.iter().filter_map(|group| {
+        let offsets: Vec<_> =
+            group.offsets.iter().filter(|one| one.partition.topic.as_str() == name).collect();
+        let known = offsets.iter().filter(|it| known_lag(metrics, it).is_some());
+        let logs = known.filter_map(|it| partition_metrics(metrics, &it.partition));
+        let is_complete = !group.is_cut && logs.filter(|it| needs_offset(it)).count() == needed;
+        let lag: u64 = offsets.iter().map(|it| it.lag()).sum();
+        (!offsets.is_empty()).then_some((group, lag, is_complete))
     });
     let mut consumers: Vec<_> = groups.collect();
-    consumers.order_by_key(|(_, lag)| std::cmp::Reverse(*lag));
+    consumers.order_by_key(|(_, lag, _)| std::cmp::Reverse(*lag));
     html! {
         h2 { "Consumer groups" }
         @if consumers.is_empty() {
             p { "No group has committed an offset for this topic." }
         } @else {
             ul.places {
-                @for (group, lag) in consumers.iter().take(ROWS_PER_PAGE) {
+                @for (group, lag, is_complete) in consumers.iter().take(ROWS_PER_PAGE) {
                     li {
                         (link(group))
-                        @if *lag > 0 { ": lag " (number(*lag)) } @else { ": caught up" }
+                        @if *lag > 0 { ": lag " @if !is_complete { "≥ " } (number(*lag)) }
+                        @else if *is_complete { ": caught up" }
+                        @else { ": lag unknown" }
                     }
                 }
                 @if consumers.len() > ROWS_PER_PAGE { li { "and " (consumers.len() - ROWS_PER_PAGE) " more" } }

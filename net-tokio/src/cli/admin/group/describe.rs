@@ -47,14 +47,19 @@ pub(super) async fn describe(
     let mut unknown = 0;
     for key in listed.iter().copied().chain(&of_topics).collect::<BTreeSet<_>>() {
         let log = starts.get(key).zip(ends.get(key)).map(|(start, end)| start.offset..*end);
-        let lag = log.and_then(|log| group_lag::lag(committed.get(key).copied(), log));
+        let lag = log.clone().and_then(|log| group_lag::lag(committed.get(key).copied(), log));
         let lag = share_lags.get(key).map(|it| it.unsigned_abs()).or(lag);
+        let has_offsets = log.is_some() && committed.contains_key(key);
+        if has_offsets && lag.is_none() {
+            warn(format_args!("offset {} of {key} is beyond the end of the log", committed[key]));
+        }
         total += lag.unwrap_or(0);
         unknown += usize::from(lag.is_none());
         // JSON has only the partitions with an offset or an owner, and a lag only with an offset.
         let lag = match lag {
             None if is_text => json!("unknown"),
             _ if !listed.contains(key) => continue,
+            None if has_offsets => json!(0),
             _ => json!(lag.filter(|_| is_text || committed.contains_key(key))),
         };
         row!(
@@ -74,7 +79,7 @@ pub(super) async fn describe(
         ("assignor", json!(group.assignor)),
     ];
     fields.push(match total {
-        0 if is_text && unknown > 0 => ("lag", json!("unknown")),
+        0 if is_text && (unknown > 0 || listed.is_empty()) => ("lag", json!("unknown")),
         _ if is_text && unknown > 0 => ("lag", json!(format!("at least {total}"))),
         _ => ("lag", json!(total)),
     });

@@ -17,7 +17,7 @@ from brokers import Broker, Launcher, delaying_proxy
 from compare import JARS, JAVA, Comparison, Figures, build_workloads
 from report import Results
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "postgres"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/postgres"))
 from servers import Server, pair, tool, url
 
 CLUSTER = "Verdict on PostgreSQL"

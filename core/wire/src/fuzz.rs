@@ -4,6 +4,7 @@
 //! Each takes arbitrary bytes and must not panic or allocate out of proportion to the input. A
 //! message that decodes must survive a round trip.
 
+use alloc::format;
 use alloc::vec::Vec;
 
 use bytes::{Bytes, BytesMut};
@@ -32,7 +33,11 @@ pub fn decode_any_request(data: &[u8]) {
     if let (true, Ok(mut frame)) = (comparable, again) {
         let frame = frame.split_off(SIZE_BYTES);
         let read = decode_request(frame, &limits).expect("an encoded request must decode");
-        assert_eq!(read, decoded, "the request changed in a round trip");
+        if read != decoded {
+            // A quota of NaN is not equal to itself, but it prints the same.
+            let before = format!("{decoded:?}");
+            assert_eq!(format!("{read:?}"), before, "the request changed in a round trip");
+        }
     }
 }
 

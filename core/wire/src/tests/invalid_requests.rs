@@ -153,6 +153,17 @@ fn unknown_tagged_fields_are_tolerated() {
     assert!(decode(&request_frame(65, 0, &[1, 1, 77, 2, 9, 9])).is_ok());
 }
 
+#[test]
+fn fuzz_target_accepts_a_quota_that_is_not_a_number() {
+    // AlterClientQuotas with one entry, no entity, and one operation on the key "k".
+    let mut body = [0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 1, 0, 1, b'k'].to_vec();
+    body.extend(f64::NAN.to_be_bytes());
+    body.extend([0, 0]);
+    let frame = request_frame(49, 0, &body);
+    assert!(decode(&frame).is_ok());
+    fuzz::decode_any_request(&frame);
+}
+
 proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(data: Vec<u8>) {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::json;
+use serde_json::{Value, json};
 use verdict_client::consumer::IsolationLevel;
 use verdict_core::group_lag::{self, LogStart};
 use verdict_core::types::TopicPartition;
@@ -43,8 +43,7 @@ pub(super) async fn describe(
     let mut offsets =
         Table::new(&["topic", "partition", "committed_offset", "end_offset", "lag", "member"]);
     let is_text = format == Format::Table;
-    let mut total = 0;
-    let mut unknown = 0;
+    let mut total = TotalLag { known: 0, unknown_partitions: 0, is_unused: listed.is_empty() };
     for key in listed.iter().copied().chain(&of_topics).collect::<BTreeSet<_>>() {
         let log = starts.get(key).zip(ends.get(key)).map(|(start, end)| start.offset..*end);
         let lag = log.clone().and_then(|log| group_lag::lag(committed.get(key).copied(), log));
@@ -53,8 +52,8 @@ pub(super) async fn describe(
         if has_offsets && lag.is_none() {
             warn(format_args!("offset {} of {key} is beyond the end of the log", committed[key]));
         }
-        total += lag.unwrap_or(0);
-        unknown += usize::from(lag.is_none());
+        total.known += lag.unwrap_or(0);
+        total.unknown_partitions += usize::from(lag.is_none());
         // JSON has only the partitions with an offset or an owner, and a lag only with an offset.
         let lag = match lag {
             None if is_text => json!("unknown"),
@@ -78,14 +77,7 @@ pub(super) async fn describe(
         ("state", json!(group.state)),
         ("assignor", json!(group.assignor)),
     ];
-    fields.push(match total {
-        0 if is_text && (unknown > 0 || listed.is_empty()) => ("lag", json!("unknown")),
-        _ if is_text && unknown > 0 => ("lag", json!(format!("at least {total}"))),
-        _ => ("lag", json!(total)),
-    });
-    if !is_text && unknown > 0 {
-        fields.push(("partitions_with_unknown_lag", json!(unknown)));
-    }
+    fields.extend(total.fields(format));
     fields.extend(
         unread_deletions(&committed, &starts).map(|count| ("deleted_unread", json!(count))),
     );
@@ -94,6 +86,30 @@ pub(super) async fn describe(
         tables: vec![("offsets", offsets), ("members", members(&group))],
         errors: Vec::new(),
     })
+}
+
+struct TotalLag {
+    known: u64,
+    unknown_partitions: usize,
+    /// The group has no offset and owns no partition.
+    is_unused: bool,
+}
+
+impl TotalLag {
+    fn fields(&self, format: Format) -> Vec<(&'static str, Value)> {
+        let is_partial = self.unknown_partitions > 0;
+        let lag = match self.known {
+            known if format != Format::Table => json!(known),
+            0 if is_partial || self.is_unused => json!("unknown"),
+            known if is_partial => json!(format!("at least {known}")),
+            known => json!(known),
+        };
+        let mut fields = vec![("lag", lag)];
+        if format != Format::Table && is_partial {
+            fields.push(("partitions_with_unknown_lag", json!(self.unknown_partitions)));
+        }
+        fields
+    }
 }
 
 fn members(group: &Group) -> Table {

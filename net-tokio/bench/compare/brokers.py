@@ -20,7 +20,8 @@ from broker_process import TIMEOUT_SECONDS, BrokerProcess, free_port
 NO_REBALANCE_DELAY = "group.initial.rebalance.delay.ms=0"
 
 
-@dataclass(frozen=True)
+# A broker is a dictionary key, and its command cannot be hashed.
+@dataclass(frozen=True, eq=False)
 class Broker:
     address: str
     process: subprocess.Popen[bytes]

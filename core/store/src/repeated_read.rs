@@ -89,13 +89,17 @@ pub fn batch_headers(mut bytes: &[u8]) -> Vec<BatchHeader> {
 }
 
 /// Returns whether a single read proves the base offsets and leader epochs of the batches that begin
-/// at offset `first`. The offsets must have no gaps, and the epochs must agree with each other or be
-/// the expected ones.
+/// at offset `first`. The offsets must have no gaps, and the epochs must agree with each other or with
+/// `leader_epochs`, which are those of the log with their start offsets.
 pub fn are_headers_proven(
     headers: &[BatchHeader],
     first: Offset,
-    has_expected_epoch: impl Fn(&BatchHeader) -> bool,
+    leader_epochs: &[(i32, Offset)],
 ) -> bool {
+    let has_expected_epoch = |header: &BatchHeader| {
+        let begun = leader_epochs.partition_point(|(_, start)| *start <= header.base_offset);
+        leader_epochs[..begun].last().is_some_and(|it| it.0 == header.partition_leader_epoch)
+    };
     let mut order = ContinuityCheck::new(first, true, 0, Offset::MAX);
     let is_uniform = headers.len() > 1
         && headers.iter().all(|it| it.partition_leader_epoch == headers[0].partition_leader_epoch);

@@ -96,7 +96,7 @@ fn copy_log(
 ) -> Result<Vec<FileEntry>, CopyError> {
     let mut entries = Vec::new();
     for segment in &log.segments {
-        let (entry, was_read) = copy_segment(files, writer, segment)?;
+        let (entry, was_read) = copy_segment(files, writer, segment, &log.leader_epochs)?;
         if was_read {
             check_directory_owner(files, log)?;
             if !segment.is_unchanged_in(&checkpoints.newest(files)?.image, log.id) {

@@ -57,6 +57,8 @@ pub(super) struct LogPlan {
     pub(super) is_new: bool,
     pub(super) segments: Vec<SegmentPlan>,
     pub(super) snapshot: Option<SmallFile>,
+    /// The leader epochs up to the checkpoint, with their start offsets.
+    pub(super) leader_epochs: Vec<(i32, Offset)>,
     /// Files that repeat the checkpoint, by name. They are generated, because those on disk may be
     /// newer.
     pub(super) text_files: Vec<(&'static str, String)>,
@@ -164,7 +166,8 @@ impl LogPlan {
             }
         });
         let segments = plan_segments(changes, &dir);
-        Self { id: image.id, dir, is_new: *is_new, segments, snapshot, text_files }
+        let leader_epochs = image.leader_epochs.clone();
+        Self { id: image.id, dir, is_new: *is_new, segments, snapshot, leader_epochs, text_files }
     }
 
     pub(super) fn bytes(&self) -> u64 {

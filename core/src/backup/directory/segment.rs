@@ -24,6 +24,7 @@ const TAIL_BYTES: usize = 64 << 10;
 struct SegmentCopy<'a, 'io> {
     files: &'a mut FileIo<'io>,
     plan: &'a SegmentPlan,
+    leader_epochs: &'a [(i32, Offset)],
     chunks: Vec<Chunk>,
     position: u64,
     next_offset: Offset,
@@ -35,10 +36,12 @@ pub(super) fn copy_segment(
     files: &mut FileIo<'_>,
     writer: &mut BackupWriter<'_, '_>,
     plan: &SegmentPlan,
+    leader_epochs: &[(i32, Offset)],
 ) -> Result<(FileEntry, bool), CopyError> {
     let mut copy = SegmentCopy {
         files,
         plan,
+        leader_epochs,
         chunks: Vec::new(),
         position: 0,
         next_offset: plan.base,
@@ -67,6 +70,8 @@ pub(super) fn copy_segment(
     let chunks = u32::try_from(copy.chunks.len()).expect("a segment has fewer than 2^32 chunks");
     let stable = StablePrefix { chunks, next_offset: copy.next_offset, tail };
     copy.next_offset = plan.stable_end;
+    // The batches after the checkpoint may have a later epoch.
+    copy.leader_epochs = &[];
     while copy.position < plan.bytes {
         copy.copy_chunk(writer, plan.bytes)?;
     }
@@ -134,8 +139,9 @@ impl SegmentCopy<'_, '_> {
         let mut length = writer.piece_bytes.min(end - start);
         loop {
             let first = self.next_offset;
+            let epochs = self.leader_epochs;
             let is_proven =
-                |bytes: &Bytes| are_headers_proven(&batch_headers(bytes), first, |_| false);
+                |bytes: &Bytes| are_headers_proven(&batch_headers(bytes), first, epochs);
             let plan = self.plan;
             let unstable = || plan.problem(UNSTABLE).into();
             let bytes = read_until_confirmed(|| self.read(start, length), is_proven, unstable)?;

@@ -113,6 +113,21 @@ fn backup_does_not_store_a_bad_read() {
 }
 
 #[test]
+fn backup_reads_a_segment_of_one_batch_once() {
+    let mut world = World::new(CONFIG);
+    let id = world.create(1, "a");
+    fill(&mut world, id, 1, 1);
+    checkpoint(&mut world);
+    let mut reads = 0;
+    let report = TestBackups::default().create(Storage::Directory(&mut |op| {
+        reads += usize::from(matches!(op, FileOp::Read { .. }) && op.path() == FIRST_SEGMENT);
+        world.disk.perform(&op)
+    }));
+    report.unwrap();
+    assert_eq!(reads, 1);
+}
+
+#[test]
 fn backup_survives_reuse_of_the_journal() {
     assert_backup_survives(|world, id| fill(world, id, 80, 3));
 }

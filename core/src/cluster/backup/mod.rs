@@ -37,8 +37,7 @@ use crate::cluster::{BucketOp, BucketOutcome, Leadership, keys};
 use crate::id_generator::IdGenerator;
 use crate::in_memory::InMemoryBucket;
 use crate::store::CORRUPT_INDEX;
-use crate::store::repeated_read::{UNSTABLE, read_until_confirmed};
-use crate::types::Offset;
+use crate::store::repeated_read::{UNSTABLE, are_headers_proven, read_until_confirmed};
 
 /// The maximum number of remote segments that are read together, and (next constant) their size in
 /// units of the piece size.
@@ -55,17 +54,17 @@ pub(crate) fn starts_metadata(key: &str) -> bool {
 }
 
 /// An object with remote segments to copy.
-struct SegmentObject {
+struct SegmentObject<'a> {
     key: String,
     /// The size of its referenced batches.
     bytes: u64,
     /// The segments whose records are not deleted. If there are none, the object may be gone.
-    needed: Vec<NeededSegment>,
+    needed: Vec<NeededSegment<'a>>,
 }
 
-struct NeededSegment {
-    segment: RemoteSegment,
-    holes_end: Offset,
+struct NeededSegment<'a> {
+    segment: &'a RemoteSegment,
+    log: &'a BucketLogImage,
 }
 
 /// The result of verifying one download of an object with segments, from the worst to the best.
@@ -78,10 +77,10 @@ enum Integrity {
     Proven,
 }
 
-impl SegmentObject {
+impl<'a> SegmentObject<'a> {
     /// Returns the objects that the logs reference. Shared objects come first and the newest of them
     /// at the very start, because brokers replace those soonest.
-    fn all(images: &[(Leadership, BucketLogImage)]) -> Vec<Self> {
+    fn all(images: &'a [(Leadership, BucketLogImage)]) -> Vec<Self> {
         let mut objects = ChunkMap::new();
         for (leadership, image) in images {
             for segment in &image.prefix.segments {
@@ -91,8 +90,7 @@ impl SegmentObject {
                     objects.entry(order).or_insert(Self { key, bytes: 0, needed: Vec::new() });
                 object.bytes += segment.bytes;
                 if segment.end > image.log_start {
-                    let holes_end = image.holes_end();
-                    object.needed.push(NeededSegment { segment: *segment, holes_end });
+                    object.needed.push(NeededSegment { segment, log: image });
                 }
             }
         }
@@ -100,12 +98,16 @@ impl SegmentObject {
     }
 
     fn verify(&self, object: &Bytes) -> Integrity {
-        let of_segment = |NeededSegment { segment, holes_end }: &NeededSegment| {
+        let of_segment = |NeededSegment { segment, log }: &NeededSegment<'_>| {
             let stored = shared_object::slice(object, segment.position(), segment.stored_bytes());
-            match segment.verify(&shared_object::slice(&stored, 0, segment.bytes), *holes_end) {
+            let epochs = &log.prefix.log_state.leader_epochs;
+            match segment.verify(&shared_object::slice(&stored, 0, segment.bytes), log.holes_end())
+            {
                 None => Integrity::CorruptBatch,
                 Some(_) if !segment.is_index_valid(&stored) => Integrity::CorruptIndex,
-                Some(headers) if segment.is_proven_by(&headers) => Integrity::Proven,
+                Some(headers) if are_headers_proven(&headers, segment.base, epochs) => {
+                    Integrity::Proven
+                }
                 Some(_) => Integrity::Unconfirmed,
             }
         };
@@ -293,7 +295,7 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
     fn copy_segments(
         &mut self,
         writer: &mut BackupWriter<'_, '_>,
-        segments: Vec<SegmentObject>,
+        segments: Vec<SegmentObject<'_>>,
         attempt: &mut Attempt,
     ) -> Result<(), BackupError> {
         let mut group = Vec::new();
@@ -320,7 +322,7 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
     fn copy_group(
         &mut self,
         writer: &mut BackupWriter<'_, '_>,
-        group: &[SegmentObject],
+        group: &[SegmentObject<'_>],
         attempt: &mut Attempt,
     ) -> Result<(), BackupError> {
         let objects = get_all(self.bucket, group.iter().map(|segment| segment.key.clone()))?;

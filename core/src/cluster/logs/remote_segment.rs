@@ -11,7 +11,6 @@ use super::segment_download::VerifiedSegment;
 use crate::batch::{BatchHeader, ContinuityCheck, StoredBatch, batches};
 use crate::cluster::keys::SharedObjectId;
 use crate::cluster::{BucketOp, Leadership, keys};
-use crate::store::repeated_read::are_headers_proven;
 use crate::store::{RemoteIndex, RemoteIndexEntry};
 use crate::time::retention_time;
 use crate::types::{Offset, PartitionId};
@@ -127,11 +126,6 @@ impl RemoteSegment {
             .collect::<Option<Vec<_>>>()?;
         let size: u64 = headers.iter().map(|header| header.size() as u64).sum();
         (size == self.bytes && headers.last()?.last_offset() + 1 == self.end).then_some(headers)
-    }
-
-    /// Returns whether verified headers need no second read to confirm the fields that no CRC covers.
-    pub(crate) fn is_proven_by(&self, headers: &[BatchHeader]) -> bool {
-        are_headers_proven(headers, self.base, |it| it.partition_leader_epoch == self.epoch)
     }
 
     /// Returns whether the segment has no index or an intact one. `stored` begins with the batches.

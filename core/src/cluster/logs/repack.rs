@@ -11,7 +11,9 @@ use verdict_collections::ChunkMap;
 
 use super::image::BucketLogImage;
 use super::remote_segment::{RemoteSegment, RemoteSegmentBuilder};
-use super::segment_download::{DownloadStep, SegmentDownload, UnreadableSegment, VerifiedSegment};
+use super::segment_download::{
+    DownloadStep, ExpectedHeaders, SegmentDownload, UnreadableSegment, VerifiedSegment,
+};
 use super::shared_object::{self, NewSharedObject, SharedObjectBuilder};
 use super::shared_registry::RepackSources;
 use super::size_policy::SizePolicy;
@@ -19,7 +21,6 @@ use crate::cluster::keys::SharedObjectId;
 use crate::cluster::{BucketOp, BucketOutcome, Incarnation, Leadership};
 use crate::mark;
 use crate::partition::Partition;
-use crate::types::Offset;
 
 /// The maximum number of operations that one job has in flight.
 const IN_FLIGHT_MAX: usize = 8;
@@ -32,7 +33,7 @@ pub(crate) struct SegmentGroup {
     /// Whether the new segment gets an object of its own.
     has_own_object: bool,
     number: u64,
-    holes_end: Offset,
+    expected: ExpectedHeaders,
 }
 
 impl SegmentGroup {
@@ -54,7 +55,6 @@ impl SegmentGroup {
             return Vec::new();
         }
         let number = image.next_number();
-        let holes_end = image.holes_end();
         let mut groups = Vec::new();
         let mut rest = &image.prefix.segments[..];
         let bytes_max = policy.remote_segment_bytes_max(Some(log));
@@ -78,7 +78,8 @@ impl SegmentGroup {
             let mergeable =
                 rest[start..end].chunk_by(|a, b| has_own_object || is_source(a) == is_source(b));
             for sources in mergeable.filter(|all| all.iter().any(is_source)).map(<[_]>::to_vec) {
-                groups.push(Self { leadership, sources, has_own_object, number, holes_end });
+                let expected = ExpectedHeaders::of(image);
+                groups.push(Self { leadership, sources, has_own_object, number, expected });
             }
             rest = &rest[end..];
         }
@@ -198,7 +199,7 @@ impl RepackJob {
                 Bytes::copy_from_slice(&part)
             });
             let mut download = self.downloads.remove(&source).unwrap_or_default();
-            match download.on_read(&segment, group.holes_end, bytes) {
+            match download.on_read(&segment, &group.expected, bytes) {
                 DownloadStep::Verified(verified) => {
                     self.intact.insert(source, verified);
                 }

@@ -12,7 +12,8 @@ use verdict_collections::ChunkMap;
 use super::image::BucketLogImage;
 use super::remote_segment::{RemoteSegment, RemoteSegmentBuilder};
 use super::segment_download::{
-    DownloadStep, SegmentDownload, SegmentProblem, UnreadableSegment, VerifiedSegment,
+    DownloadStep, ExpectedHeaders, SegmentDownload, SegmentProblem, UnreadableSegment,
+    VerifiedSegment,
 };
 use super::size_policy::SizePolicy;
 use crate::clean::{CleanPlan, Cleaner, CleanerJob, CleanerJobResult};
@@ -46,7 +47,7 @@ pub(crate) enum RewriteOpKind {
 pub(crate) struct SegmentRewrite {
     pub(crate) leadership: Leadership,
     old: Vec<RemoteSegment>,
-    holes_end: Offset,
+    expected: ExpectedHeaders,
     pass: RewritePass,
     /// The index of the segment to process next, and (next field) of the first one not yet
     /// requested.
@@ -103,7 +104,7 @@ impl SegmentRewrite {
                 old.first()?.base,
                 policy.index_interval_bytes(),
             ),
-            holes_end: image.holes_end(),
+            expected: ExpectedHeaders::of(image),
             old,
             pass,
             at,
@@ -156,7 +157,7 @@ impl SegmentRewrite {
             return Ok(());
         }
         let mut download = self.downloads.remove(&at).unwrap_or_default();
-        match download.on_read(&self.old[at], self.holes_end, outcome.into_bytes()) {
+        match download.on_read(&self.old[at], &self.expected, outcome.into_bytes()) {
             DownloadStep::Verified(verified) => {
                 self.read.insert(at, verified);
             }

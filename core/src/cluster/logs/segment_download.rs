@@ -7,10 +7,11 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::image::BucketLogImage;
 use super::remote_segment::RemoteSegment;
 use crate::batch::BatchHeader;
 use crate::cluster::chain::envelope::MISSING;
-use crate::store::repeated_read::{Agreement, RepeatedRead};
+use crate::store::repeated_read::{Agreement, RepeatedRead, are_headers_proven};
 use crate::types::Offset;
 
 /// The batches of a segment, which have been verified.
@@ -51,6 +52,20 @@ pub(super) enum DownloadStep {
     Unreadable(UnreadableSegment),
 }
 
+/// What a log's image says about the header fields that no CRC covers.
+#[derive(Clone, Debug)]
+pub(super) struct ExpectedHeaders {
+    holes_end: Offset,
+    leader_epochs: Vec<(i32, Offset)>,
+}
+
+impl ExpectedHeaders {
+    pub(super) fn of(image: &BucketLogImage) -> Self {
+        let leader_epochs = image.prefix.log_state.leader_epochs.clone();
+        Self { holes_end: image.holes_end(), leader_epochs }
+    }
+}
+
 /// The earlier downloads of one segment.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SegmentDownload {
@@ -62,14 +77,16 @@ impl SegmentDownload {
     pub(super) fn on_read(
         &mut self,
         segment: &RemoteSegment,
-        holes_end: Offset,
+        expected: &ExpectedHeaders,
         bytes: Option<Bytes>,
     ) -> DownloadStep {
+        let ExpectedHeaders { holes_end, leader_epochs } = expected;
         let headers = match &bytes {
-            Some(bytes) => segment.verify(bytes, holes_end).ok_or(SegmentProblem::Corrupt),
+            Some(bytes) => segment.verify(bytes, *holes_end).ok_or(SegmentProblem::Corrupt),
             None => Err(SegmentProblem::Missing),
         };
-        let is_proven = headers.as_ref().is_ok_and(|headers| segment.is_proven_by(headers));
+        let is_proven =
+            headers.as_ref().is_ok_and(|it| are_headers_proven(it, segment.base, leader_epochs));
         let agreement =
             if is_proven { Agreement::Confirmed } else { self.earlier.add(headers.clone()) };
         let problem = match (agreement, headers) {

@@ -84,7 +84,7 @@ impl DownloadableLog {
             let headers: Vec<BatchHeader> = headers.collect::<Option<_>>().unwrap_or_default();
             let first = headers.first().map_or(0, |header| header.base_offset);
             headers.last().is_some_and(|last| last.last_offset() == end - 1)
-                && are_headers_proven(&headers, first, |_| false)
+                && are_headers_proven(&headers, first, &[])
         };
         read_until_confirmed(read, is_proven, unstable)
     }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::{CleaningRun, CleaningStage, SourceSegment};
-use crate::batch::{BatchHeader, CheckedBatch};
+use crate::batch::CheckedBatch;
 use crate::clean::CleanedChunk;
 use crate::files::{self, LogFileKind, SEGMENT_KINDS, replace_ops};
 use crate::io::{FileOp, FilePath, IoQueue};
@@ -101,14 +101,9 @@ impl CleaningRun {
     pub(super) fn on_chunk_read(&mut self, bytes: &Bytes, logs: &LogRegistry) -> Agreement {
         let headers = batch_headers(bytes);
         let is_proven = logs.by_id.get(&self.id).is_some_and(|log| {
-            let epochs = &log.durable.leader_epochs;
-            let has_expected_epoch = |header: &BatchHeader| {
-                let begun = epochs.partition_point(|(_, start)| *start <= header.base_offset);
-                epochs[..begun].last().is_some_and(|it| it.0 == header.partition_leader_epoch)
-            };
             let first = headers.first().map_or(0, |header| header.base_offset);
             self.sources[self.source_index].base >= log.cleaned.holes_end
-                && are_headers_proven(&headers, first, has_expected_epoch)
+                && are_headers_proven(&headers, first, &log.durable.leader_epochs)
         });
         if is_proven {
             self.reads = RepeatedRead::default();

@@ -253,6 +253,51 @@ fn backup_does_not_store_a_bad_download() {
     assert_no_effect("segments/", LEADER_EPOCH, copied);
 }
 
+/// Returns a stopped cluster in which a later leader has copied segments of one batch each.
+fn copied_by_a_later_leader() -> TestCluster {
+    let mut cluster = TestCluster::with(&[1], |it| it.verdict_journal_bytes = 32 << 10);
+    cluster.create(100, &[]);
+    for at in 0..100 {
+        cluster.produce_record(&format!("t-{at}"), 0, 720);
+    }
+    cluster.pass_ms(100);
+    let is_layer = |key: &String| cluster.layers().contains(key);
+    let source = cluster.keys("segments/shared").into_iter().find(|key| !is_layer(key)).unwrap();
+    cluster.stop(1);
+    cluster.restart(1);
+    cluster.pass_ms(2 * SETTLE_MS);
+    assert!(cluster.keys(&source).is_empty());
+    cluster.stop(1);
+    cluster
+}
+
+#[test]
+fn backup_downloads_the_batches_of_an_earlier_leader_once() {
+    let mut cluster = copied_by_a_later_leader();
+    cluster.take_daily_backup(&mut TestBackups::default());
+    let segments = cluster.keys("segments/");
+    let gets = |key: &String| cluster.bucket_ops.iter().filter(|(_, it)| it == key).count();
+    assert_eq!(segments.iter().map(gets).max(), Some(1));
+}
+
+#[test]
+fn repack_does_not_store_a_bad_download_that_has_the_epoch_of_the_last_copier() {
+    let stopped = copied_by_a_later_leader();
+    let is_layer = |key: &String| stopped.layers().contains(key);
+    let source = stopped.keys("segments/shared").into_iter().find(|key| !is_layer(key));
+    let prefix = &*source.unwrap().leak();
+    // The bad bit turns epoch 0 into 1.
+    assert_no_effect(prefix, LEADER_EPOCH + 1, |bad_read| {
+        let mut cluster = stopped.copy();
+        cluster.bad_read = bad_read;
+        cluster.restart(1);
+        cluster.pass_ms(2 * SETTLE_MS);
+        assert!(cluster.keys(prefix).is_empty());
+        let logs: Vec<_> = (0..100).map(|at| contents(&mut cluster, &format!("t-{at}"))).collect();
+        (cluster, logs)
+    });
+}
+
 #[test]
 fn restore_reads_a_bad_download_again() {
     let mut backups = TestBackups::default();

@@ -34,10 +34,39 @@ pub(super) struct GroupLag {
     pub(super) partitions_beyond_end: usize,
 }
 
+impl GroupLag {
+    /// Returns the lag of these offsets, in topics of which `needed` partitions [need an offset](needs_offset).
+    pub(super) fn of<'a>(
+        metrics: &BrokerMetrics,
+        offsets: impl IntoIterator<Item = &'a CommittedOffset>,
+        needed: usize,
+    ) -> Self {
+        let mut total = Self { uncommitted_partitions: needed, ..Self::default() };
+        for committed in offsets {
+            total.lag += committed.lag();
+            total.partitions_beyond_end += usize::from(known_lag(metrics, committed).is_none());
+            if partition_metrics(metrics, &committed.partition).is_some_and(needs_offset) {
+                total.uncommitted_partitions = total.uncommitted_partitions.saturating_sub(1);
+            }
+        }
+        total
+    }
+
+    /// Returns whether the lag of every partition is known.
+    pub(super) const fn is_complete(self, group: &GroupMetrics) -> bool {
+        !group.is_cut && self.uncommitted_partitions == 0 && self.partitions_beyond_end == 0
+    }
+}
+
+/// Returns the lag in one partition without the deleted offsets, if it is known.
+pub(super) fn lag_within_log(metrics: &BrokerMetrics, committed: &CommittedOffset) -> Option<u64> {
+    let start = partition_metrics(metrics, &committed.partition).map_or(0, |log| log.log_start);
+    group_lag::lag(Some(committed.offset), start..committed.end)
+}
+
 /// Returns the lag in one partition, if it is known.
 pub(super) fn known_lag(metrics: &BrokerMetrics, committed: &CommittedOffset) -> Option<u64> {
-    let start = partition_metrics(metrics, &committed.partition).map_or(0, |log| log.log_start);
-    group_lag::lag(Some(committed.offset), start..committed.end).map(|_| committed.lag())
+    lag_within_log(metrics, committed).map(|_| committed.lag())
 }
 
 /// Returns the topics in which a group has an offset or an assignment.
@@ -101,16 +130,11 @@ fn group_lags(broker_metrics: &BrokerMetrics) -> Vec<GroupLag> {
             }
         }
         let needed: usize = topics_of(group).iter().filter_map(|it| offsets_needed.get(it)).sum();
-        let logs =
-            group.offsets.iter().filter_map(|it| partition_metrics(broker_metrics, &it.partition));
-        let committed = logs.filter(|it| needs_offset(it)).count();
-        let is_beyond_end = |it: &&CommittedOffset| known_lag(broker_metrics, it).is_none();
+        // The list of offsets is incomplete if the group is cut.
+        let needed = if group.is_cut { 0 } else { needed };
         GroupLag {
-            partitions_beyond_end: group.offsets.iter().filter(is_beyond_end).count(),
-            // The list of offsets is incomplete if the group is cut.
-            uncommitted_partitions: if group.is_cut { 0 } else { needed.saturating_sub(committed) },
-            lag: group.offsets.iter().map(CommittedOffset::lag).sum(),
             blocked_partitions: new + group.offsets.iter().filter(is_blocked).count(),
+            ..GroupLag::of(broker_metrics, &group.offsets, needed)
         }
     };
     broker_metrics.group_figures.iter().map(group_lag).collect()

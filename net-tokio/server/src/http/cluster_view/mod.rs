@@ -11,7 +11,7 @@ use kacrab_protocol::generated as kafka;
 use verdict_client::consumer::list_offsets_request;
 use verdict_core::cluster::NodeId;
 use verdict_core::group_lag::LogStart;
-use verdict_core::node::{BlockedPartition, BrokerMetrics, PartitionMetrics};
+use verdict_core::node::{BlockedPartition, BrokerMetrics, CommittedOffset, PartitionMetrics};
 use verdict_core::partition::ProducerDescription;
 use verdict_core::txn::{OpenTransaction, TxnState};
 use verdict_core::types::{Offset, ProducerId, TopicPartition};
@@ -54,12 +54,7 @@ pub(super) async fn capture(
         let served = list_offsets(client, node, -1, IsolationLevel::Uncommitted).await?;
         has_coordinators &=
             client.led_by(node).iter().all(|it| !it.topic.is_internal() || served.contains_key(it));
-        // A group may have read and committed records that were written after the ends were read.
-        for committed in metrics.group_figures.iter_mut().flat_map(|group| &mut group.offsets) {
-            if served.get(&committed.partition).is_some_and(|end| *end >= committed.offset) {
-                committed.end = committed.end.max(committed.offset);
-            }
-        }
+        update_ends(metrics.group_figures.iter_mut().flat_map(|it| &mut it.offsets), &served);
     }
     metrics.transactions.order_by_key(|open| open.start_ms);
     metrics.knows_transactions = has_coordinators;
@@ -69,6 +64,19 @@ pub(super) async fn capture(
     whole.client_reports = reports;
     whole.add_log_starts(starts.into_iter());
     Ok(Arc::new(whole))
+}
+
+/// Applies the ends that were read after the committed offsets. A group may have committed records that
+/// were written after the earlier ends were read.
+fn update_ends<'a>(
+    offsets: impl IntoIterator<Item = &'a mut CommittedOffset>,
+    ends: &BTreeMap<TopicPartition, Offset>,
+) {
+    for committed in offsets {
+        if let Some(end) = ends.get(&committed.partition) {
+            committed.end = *end;
+        }
+    }
 }
 
 pub(super) fn partition_mut<'a>(
@@ -277,4 +285,17 @@ pub(super) async fn find_producer(
         transactional_id,
         failure: None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn group_that_overtook_the_first_end_still_lags_behind_the_second() {
+        let partition = TopicPartition::new("t", 0);
+        let mut committed = CommittedOffset { partition: partition.clone(), offset: 15, end: 10 };
+        update_ends([&mut committed], &BTreeMap::from([(partition, 40)]));
+        assert_eq!(committed.lag(), 25);
+    }
 }

@@ -86,8 +86,7 @@ pub(super) fn total(
     group: &GroupMetrics,
     group_lag: GroupLag,
 ) -> Markup {
-    let unknown = group_lag.uncommitted_partitions + group_lag.partitions_beyond_end;
-    let is_complete = !group.is_cut && unknown == 0 && has_partitions(context, group);
+    let is_complete = group_lag.is_complete(group) && has_partitions(context, group);
     html! {
         @if is_complete { (number(group_lag.lag)) }
         @else if group_lag.lag > 0 { "≥ " (number(group_lag.lag)) }

@@ -6,12 +6,11 @@ use std::ops::ControlFlow;
 use maud::{Markup, html};
 use verdict_client::records::RecordStatus;
 use verdict_core::access::Principal;
-use verdict_core::group_lag;
 
 use super::browse::Scanner;
 use crate::http::AppState;
 use crate::http::local_client::LocalClient;
-use crate::http::snapshot::{BrokerSnapshot, partition_metrics};
+use crate::http::snapshot::{BrokerSnapshot, lag_within_log};
 
 /// The largest lag from which markers and aborted records are subtracted, which takes a read of the log.
 const EXACT_LAG_MAX: i64 = 20;
@@ -42,9 +41,7 @@ pub(super) async fn without_markers_and_deleted(
     let mut scanner = client.as_ref().map(Scanner::new);
     let mut metrics = snapshot.broker_metrics.clone();
     for committed in metrics.group_figures.iter_mut().flat_map(|group| &mut group.offsets) {
-        let log = partition_metrics(&snapshot.broker_metrics, &committed.partition);
-        let offsets = log.map_or(0, |log| log.log_start)..committed.end;
-        let Some(lag) = group_lag::lag(Some(committed.offset), offsets) else { continue };
+        let Some(lag) = lag_within_log(&snapshot.broker_metrics, committed) else { continue };
         let mut lag = lag.cast_signed();
         let from = committed.end - lag;
         if let Some(scanner) = &mut scanner

@@ -10,7 +10,7 @@ use super::groups::link;
 use super::layout::{pagination, search_form, sort_header, table};
 use super::query::{ROWS_PER_PAGE, detail_url};
 use super::{PageContext, chart, records};
-use crate::http::snapshot::{known_lag, needs_offset, partition_metrics};
+use crate::http::snapshot::{GroupLag, needs_offset};
 
 const PATH: &str = "/topics";
 
@@ -165,11 +165,8 @@ fn consumer_groups(context: &PageContext<'_>, name: &str) -> Markup {
     let groups = metrics.group_figures.iter().filter_map(|group| {
         let offsets: Vec<_> =
             group.offsets.iter().filter(|one| one.partition.topic.as_str() == name).collect();
-        let known = offsets.iter().filter(|it| known_lag(metrics, it).is_some());
-        let logs = known.filter_map(|it| partition_metrics(metrics, &it.partition));
-        let is_complete = !group.is_cut && logs.filter(|it| needs_offset(it)).count() == needed;
-        let lag: u64 = offsets.iter().map(|it| it.lag()).sum();
-        (!offsets.is_empty()).then_some((group, lag, is_complete))
+        let total = GroupLag::of(metrics, offsets.iter().copied(), needed);
+        (!offsets.is_empty()).then_some((group, total.lag, total.is_complete(group)))
     });
     let mut consumers: Vec<_> = groups.collect();
     consumers.order_by_key(|(_, lag, _)| std::cmp::Reverse(*lag));

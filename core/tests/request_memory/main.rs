@@ -2,6 +2,7 @@
 //! each takes with what the server charges for it.
 
 mod generator;
+mod large_deployment;
 #[path = "../support/mod.rs"]
 mod support;
 

@@ -45,12 +45,32 @@ pub struct CheckedRequest {
     pub memory_bytes: usize,
 }
 
-impl CheckedRequest {
-    /// The memory for an array element. `core/tests/request_memory` checks this and the next for every API.
-    const ELEMENT_BYTES: usize = 1_280;
-    /// The memory for a byte that is not part of a record set.
-    const BYTES_PER_BYTE: usize = 12;
+/// The memory for each part of a request, in bytes. `core/tests/request_memory` checks it for every API.
+#[derive(Clone, Copy)]
+struct MemoryFactors {
+    /// For a byte that is not part of a record set.
+    byte: usize,
+    /// For an element of an array of strings, and (next field) of any other array.
+    string: usize,
+    element: usize,
+}
 
+impl MemoryFactors {
+    const DEFAULT: Self = Self { byte: 12, string: 1_280, element: 1_280 };
+
+    /// The default covers the most expensive API. It would reject large requests of correct clients in the
+    /// APIs whose size is a product, such as groups times partitions.
+    fn of(api_key: i16) -> Self {
+        match ApiKey::from_i16(api_key) {
+            Some(ApiKey::OffsetFetch) => Self { byte: 5, element: 192, ..Self::DEFAULT },
+            Some(ApiKey::DescribeConfigs) => Self { string: 32, ..Self::DEFAULT },
+            Some(ApiKey::SyncGroup) => Self { byte: 5, ..Self::DEFAULT },
+            _ => Self::DEFAULT,
+        }
+    }
+}
+
+impl CheckedRequest {
     /// Checks a frame without its size prefix.
     ///
     /// # Errors
@@ -70,9 +90,11 @@ impl CheckedRequest {
         let RequestHeader { api_key, version, .. } = header;
         let contents = schema::check_request(api_key, version, &body, limits.max_elements)
             .map_err(|fault| WireError::BadShape { api_key, version, fault })?;
+        let factors = MemoryFactors::of(api_key);
         let memory_bytes = contents.record_bytes
-            + (frame_bytes - contents.record_bytes) * Self::BYTES_PER_BYTE
-            + contents.elements * Self::ELEMENT_BYTES;
+            + (frame_bytes - contents.record_bytes) * factors.byte
+            + contents.strings * factors.string
+            + (contents.elements - contents.strings) * factors.element;
         Ok(Self { header, body: Some(body), memory_bytes })
     }
 

@@ -36,6 +36,9 @@ pub fn encode_response(
     encode(version, correlation_id, response, out, &mut ZeroCopyParts::copy_all())
 }
 
+/// The size, the correlation id and the empty tagged fields.
+const HEADER_BYTES_MAX: usize = SIZE_BYTES + 5;
+
 /// Record buffers of at least this size are shared instead of copied.
 const SHARED_BYTES_MIN: usize = 4096;
 
@@ -88,6 +91,10 @@ fn encode(
     let unencodable = |source| WireError::Unencodable { api_key, version, source };
     if let Response::Fetch(fetch) = response {
         out.reserve(fetch.max_frame_bytes(version, shared).map_err(unencodable)?);
+    }
+    // A buffer that grows would hold the configs of all topics up to three times.
+    if let Response::DescribeConfigs(data) = response {
+        out.reserve(HEADER_BYTES_MAX + data.encoded_len(version).map_err(unencodable)?);
     }
     let start = out.len();
     write_frame(out, |out| {

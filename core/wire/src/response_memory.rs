@@ -9,6 +9,8 @@ use super::{Request, Response, flexible};
 const BYTES_PER_ENCODED_BYTE: usize = 16;
 /// The same for a partition of a Fetch response, apart from its records.
 const FETCHED_PARTITION_BYTES: usize = 512;
+/// The number of groups, topics or transactional ids in a narrow description.
+const NARROW_RESOURCES_MAX: usize = 4;
 
 /// Expands to a pattern for the requests or the responses of the APIs that describe stored state.
 macro_rules! describing {
@@ -45,6 +47,26 @@ impl Request {
     #[must_use]
     pub const fn describes_state(&self) -> bool {
         matches!(self, describing!(Self))
+    }
+
+    /// Returns whether the request is one of those that an application needs in order to run, as opposed
+    /// to a tool's request for the state of many resources.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_narrow_description(&self) -> bool {
+        let resources = match self {
+            Self::Metadata(_) | Self::DescribeTopicPartitions(_) | Self::ReadShareGroupState(_) => {
+                1
+            }
+            Self::OffsetFetch(it) => it.groups.len(),
+            Self::DescribeGroups(it) => it.groups.len(),
+            Self::ConsumerGroupDescribe(it) => it.group_ids.len(),
+            Self::DescribeConfigs(it) => it.resources.len(),
+            Self::DescribeTransactions(it) => it.transactional_ids.len(),
+            Self::CreateTopics(it) => it.topics.len(),
+            _ => return false,
+        };
+        resources <= NARROW_RESOURCES_MAX
     }
 }
 

@@ -33,10 +33,10 @@ use crate::dispatch::combiner::{Combiner, StateMachine};
 use crate::dispatch::events::{
     CredentialLookup, NodeEvent, NodeNotice, RequestEnvelope, ScanProgress, UrgentInput,
 };
-use crate::dispatch::fetch_memory::FetchQueue;
+use crate::dispatch::fetch_memory::{DescriptionQueues, FetchQueue};
 use crate::dispatch::io_workers::{IoWorkers, Job, journal_write_bytes};
 use crate::dispatch::node_clock::NodeClock;
-use crate::dispatch::pending_requests::{PendingRequests, RequestOutcome};
+use crate::dispatch::pending_requests::{PendingRequests, RequestKind, RequestOutcome};
 use crate::dispatch::scheduler::{LoadSnapshot, RequestScheduler};
 use crate::hooks::Hooks;
 use crate::lifecycle::{LifecycleState, reached};
@@ -71,7 +71,7 @@ pub(crate) struct NodeDriver {
     scheduler: RequestScheduler<NodeEvent>,
     fetches: FetchQueue<Box<RequestEnvelope>>,
     /// The requests for stored state that wait until earlier responses are sent.
-    descriptions: FetchQueue<Box<RequestEnvelope>>,
+    descriptions: DescriptionQueues<Box<RequestEnvelope>>,
     /// The value of `verdict.cluster.id`.
     cluster_id: Option<String>,
     /// Results of inline file operations that have not been passed to the node yet.
@@ -148,7 +148,7 @@ impl NodeDriver {
             phase,
             pending_requests: PendingRequests::default(),
             scheduler,
-            descriptions: fetches.with_own_memory(),
+            descriptions: DescriptionQueues::like(&fetches),
             fetches,
             cluster_id,
             inline_results: VecDeque::new(),
@@ -190,7 +190,8 @@ impl NodeDriver {
                 return;
             }
             NodeEvent::RequestEnvelope(envelope) if envelope.request.describes_state() => {
-                self.descriptions.push(envelope.conn, envelope);
+                let is_narrow = envelope.request.is_narrow_description();
+                self.descriptions.select(is_narrow).push(envelope.conn, envelope);
                 self.admit_descriptions();
                 if !self.descriptions.is_empty() {
                     drop(self.metrics.overload.fetch_memory.wait());
@@ -292,7 +293,7 @@ impl NodeDriver {
     fn admit_descriptions(&mut self) -> bool {
         let mut any = false;
         while !self.descriptions.is_empty()
-            && let Some((envelope, _)) =
+            && let Some(envelope) =
                 self.descriptions.pop(self.node.view().description_memory_bytes())
             && !self.is_over()
         {
@@ -320,7 +321,9 @@ impl NodeDriver {
 
     fn register_request(&mut self, envelope: RequestEnvelope) -> Input {
         let RequestEnvelope { conn, version, client_id, request, size_class, reply, .. } = envelope;
-        let id = self.pending_requests.register(conn, version, size_class.is_small(), reply);
+        let is_narrow_description = request.is_narrow_description();
+        let kind = RequestKind { version, is_small: size_class.is_small(), is_narrow_description };
+        let id = self.pending_requests.register(conn, kind, reply);
         Input::Request { id, conn, version, client_id, request }
     }
 
@@ -335,11 +338,15 @@ impl NodeDriver {
     fn complete_request(&mut self, id: RequestId, reply: RequestOutcome) {
         let node = &self.node;
         let clock = &self.clock;
-        let memory = match (&reply, self.pending_requests.version(id)) {
-            (RequestOutcome::Respond(response, _), Some(version)) => {
+        let memory = match (&reply, self.pending_requests.kind(id)) {
+            (RequestOutcome::Respond(response, _), Some(kind)) => {
                 let has_records = matches!(response, Response::Fetch(_) | Response::ShareFetch(_));
-                if has_records { &self.fetches } else { &self.descriptions }
-                    .reserve(response, version)
+                let queue = if has_records {
+                    &mut self.fetches
+                } else {
+                    self.descriptions.select(kind.is_narrow_description)
+                };
+                queue.reserve(response, kind.version)
             }
             _ => None,
         };

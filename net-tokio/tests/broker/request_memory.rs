@@ -6,8 +6,8 @@ use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchTopic};
 use kacrab_protocol::generated::offset_fetch_request::OffsetFetchRequestTopic;
 use kacrab_protocol::generated::{
-    FetchRequestData, OffsetFetchRequestData, PartitionProduceData, ProduceRequestData,
-    TopicProduceData,
+    DescribeGroupsRequestData, FetchRequestData, MetadataRequestData, OffsetFetchRequestData,
+    PartitionProduceData, ProduceRequestData, TopicProduceData,
 };
 use verdict_core::batch::{BatchBuilder, Compression, recompressed};
 use verdict_core::in_memory::requests::{creatable_topic, create_topics};
@@ -85,8 +85,8 @@ fn request_that_could_never_fit_closes_its_connection() {
         let topic = topic.with_partition_indexes((0..partitions).collect());
         Request::OffsetFetch(OffsetFetchRequestData::default().with_topics(Some(vec![topic])))
     };
-    assert!(call(&mut stream, 5, &request(10_000)).is_ok());
-    assert!(call(&mut stream, 5, &request(20_000)).is_err());
+    assert!(call(&mut stream, 5, &request(70_000)).is_ok());
+    assert!(call(&mut stream, 5, &request(90_000)).is_err());
 }
 
 #[test]
@@ -106,4 +106,25 @@ fn waiting_fetches_do_not_keep_a_producer_waiting_for_memory() {
     for _ in 0..5 {
         assert_eq!(produce(&mut stream, 9, Compression::None, &[2 * MIB]), [0]);
     }
+}
+
+#[test]
+fn unread_description_of_many_groups_keeps_no_application_waiting() {
+    let broker = TestBroker::start_with(&[("verdict.inflight.bytes", "1048576")]);
+    // The response repeats the names, and is larger than the socket buffers.
+    let groups = (0..600).map(|at| format!("{at:030000}").into()).collect();
+    let describe =
+        Request::DescribeGroups(DescribeGroupsRequestData::default().with_groups(groups));
+    let mut tool = connection::plain(&broker.bootstrap());
+    let request = client::encode_request(&describe, 4, 0, None).expect("valid");
+    std::io::Write::write_all(&mut tool, &request).expect("sent");
+    tool.peek(&mut [0]).expect("the start of the response");
+
+    let mut application = connection::plain(&broker.bootstrap());
+    let metadata = Request::Metadata(MetadataRequestData::default());
+    call(&mut application, 9, &metadata).expect("a response");
+    // This request is larger than the pool.
+    assert_eq!(produce(&mut application, 9, Compression::None, &[2 * MIB]).len(), 1);
+    // The broker would have closed this connection if a request had waited for its memory.
+    assert!(connection::frame(&mut tool).expect("the whole response").len() > 16 * MIB);
 }

@@ -35,6 +35,9 @@ const MAX_DUPLICATES: usize = 100;
 /// A response has at most one config for so many bytes of `verdict.inflight.bytes`. Each takes about three
 /// times that, so the response can use 3/16 of the memory.
 const BYTES_PER_ENTRY: u64 = 96;
+/// The same for the configs of topics without documentation. Tools describe all topics at once, and only
+/// a topic that exists has configs.
+const BYTES_PER_TOPIC_ENTRY: u64 = 32;
 
 pub(crate) fn describe(
     broker: &ApiBroker,
@@ -75,11 +78,13 @@ pub(crate) fn describe(
         result
     });
     // Any name describes a group's defaults, so even distinct resources have no other limit.
-    let mut entries_left = broker.config.verdict_inflight_bytes.max(1 << 20) / BYTES_PER_ENTRY;
+    let mut bytes_left = broker.config.verdict_inflight_bytes.max(1 << 20);
     let within_limit = |result: DescribeConfigsResult| {
         let synonyms: usize = result.configs.iter().map(|it| it.synonyms.len()).sum();
         let entries = (result.configs.len() + synonyms / 2) as u64;
-        entries_left = entries_left.checked_sub(entries).ok_or(ErrorCode::PolicyViolation)?;
+        let is_plain_topic = result.resource_type == TOPIC && !options.documentation;
+        let bytes = entries * if is_plain_topic { BYTES_PER_TOPIC_ENTRY } else { BYTES_PER_ENTRY };
+        bytes_left = bytes_left.checked_sub(bytes).ok_or(ErrorCode::PolicyViolation)?;
         Ok(result)
     };
     let results = results.map(within_limit).collect::<Result<_, ErrorCode>>()?;
@@ -109,16 +114,15 @@ fn resource_result(
         Ok(configs) => (configs, ErrorCode::None, Some(KafkaString::default())),
         Err(error) => (Vec::new(), error.code, Some(KafkaString::from(error.message))),
     };
+    let selected = configs.into_iter().filter(|one| is_requested(requested, one.name));
+    let mut configs: Vec<_> = selected.map(|one| entry(one, options)).collect();
+    configs.shrink_to_fit();
     DescribeConfigsResult {
         error_code: code.code(),
         error_message: message,
         resource_type: requested.resource_type,
         resource_name: requested.resource_name.clone(),
-        configs: configs
-            .into_iter()
-            .filter(|one| is_requested(requested, one.name))
-            .map(|one| entry(one, options))
-            .collect(),
+        configs,
         ..Default::default()
     }
 }
@@ -224,21 +228,21 @@ fn entry(
     let synonyms = if options.synonyms { config.synonyms } else { Vec::new() };
     let is_sensitive = config.type_id == ConfigDefType::Password as i8;
     let result = |value: String| (!is_sensitive).then(|| KafkaString::from(value));
+    let synonyms = synonyms.into_iter().map(|synonym| DescribeConfigsSynonym {
+        name: KafkaString::from_static(synonym.name),
+        value: result(synonym.value),
+        source: synonym.source as i8,
+        ..Default::default()
+    });
+    let mut synonyms: Vec<_> = synonyms.collect();
+    synonyms.shrink_to_fit();
     DescribeConfigsResourceResult {
         name: KafkaString::from_static(config.name),
         value: config.value.and_then(result),
         read_only: config.read_only,
         config_source: config.source as i8,
         is_sensitive,
-        synonyms: synonyms
-            .into_iter()
-            .map(|synonym| DescribeConfigsSynonym {
-                name: KafkaString::from_static(synonym.name),
-                value: result(synonym.value),
-                source: synonym.source as i8,
-                ..Default::default()
-            })
-            .collect(),
+        synonyms,
         config_type: config.type_id,
         documentation: options.documentation.then(|| KafkaString::from_static(config.doc.trim())),
         ..Default::default()

@@ -70,6 +70,8 @@ pub enum SchemaError {
 pub(super) struct Contents {
     /// The array elements and tagged fields, apart from single bytes.
     pub(super) elements: usize,
+    /// Those of the elements that are strings.
+    pub(super) strings: usize,
     /// The bytes of record sets, which are never copied more than once.
     pub(super) record_bytes: usize,
 }
@@ -111,6 +113,7 @@ fn check(
     validator.fields(schema.fields)?;
     Ok(Contents {
         elements: elements - validator.elements - validator.single_bytes,
+        strings: validator.strings,
         record_bytes: validator.record_bytes,
     })
 }
@@ -158,6 +161,7 @@ struct SchemaValidator<'a> {
     elements: usize,
     /// The number of elements that were single bytes.
     single_bytes: usize,
+    strings: usize,
     record_bytes: usize,
     /// If it is set, collects the edits that make every string UTF-8.
     edits: Option<Vec<Edit>>,
@@ -166,7 +170,16 @@ struct SchemaValidator<'a> {
 impl<'a> SchemaValidator<'a> {
     const fn new(schema: &MessageSchema, version: i16, rest: &'a [u8], elements: usize) -> Self {
         let flexible = version >= schema.flexible;
-        Self { rest, version, flexible, elements, single_bytes: 0, record_bytes: 0, edits: None }
+        Self {
+            rest,
+            version,
+            flexible,
+            elements,
+            single_bytes: 0,
+            strings: 0,
+            record_bytes: 0,
+            edits: None,
+        }
     }
 
     fn fields(&mut self, fields: &'static [SchemaField]) -> Result<(), SchemaError> {
@@ -235,6 +248,9 @@ impl<'a> SchemaValidator<'a> {
         if let SchemaFieldType::Fixed(size) = element {
             self.single_bytes += if *size == 1 { count } else { 0 };
             return self.skip(field.name, size.saturating_mul(count));
+        }
+        if matches!(element, SchemaFieldType::Str) {
+            self.strings += count;
         }
         (0..count).try_for_each(|_| match element {
             // Nullability applies to the array, not to its elements.

@@ -7,7 +7,8 @@
 //! A consumer that replays old records holds its memory for as long as the disk or the bucket takes.
 //! Such consumers therefore leave a quarter of it to the others.
 //!
-//! The responses that describe stored state, such as Metadata, have a second queue of the same kind.
+//! The responses that describe stored state have two further queues, so that a tool that slowly reads
+//! the state of all topics or groups does not delay the Metadata requests of applications.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -96,7 +97,7 @@ impl<R> FetchQueue<R> {
     }
 
     /// Returns an empty queue that has the same limit, but memory of its own.
-    pub(crate) fn with_own_memory(&self) -> Self {
+    fn with_own_memory(&self) -> Self {
         Self::new(self.limit, Arc::default())
     }
 
@@ -174,6 +175,38 @@ impl<R> FetchQueue<R> {
             self.memory.bytes.fetch_add(bytes, SeqCst);
             ResponseReservation { memory: Arc::clone(&self.memory), bytes }
         })
+    }
+}
+
+/// The queues of the requests that describe stored state.
+pub(crate) struct DescriptionQueues<R> {
+    narrow: FetchQueue<R>,
+    wide: FetchQueue<R>,
+}
+
+impl<R> DescriptionQueues<R> {
+    /// Creates queues that each have the limit of `fetches`.
+    pub(crate) fn like(fetches: &FetchQueue<R>) -> Self {
+        Self { narrow: fetches.with_own_memory(), wide: fetches.with_own_memory() }
+    }
+
+    pub(crate) const fn select(&mut self, is_narrow: bool) -> &mut FetchQueue<R> {
+        if is_narrow { &mut self.narrow } else { &mut self.wide }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.narrow.is_empty() && self.wide.is_empty()
+    }
+
+    /// Returns the next request for which there is free memory.
+    pub(crate) fn pop(&mut self, node_bytes: usize) -> Option<R> {
+        let (request, _) = self.narrow.pop(node_bytes).or_else(|| self.wide.pop(node_bytes))?;
+        Some(request)
+    }
+
+    pub(crate) fn remove_connection(&mut self, conn: ConnId) {
+        self.narrow.remove_connection(conn);
+        self.wide.remove_connection(conn);
     }
 }
 

@@ -41,12 +41,19 @@ impl Completion {
     }
 }
 
+/// What the driver needs to know about a request until it completes.
+#[derive(Clone, Copy)]
+pub(crate) struct RequestKind {
+    pub(crate) version: i16,
+    pub(crate) is_small: bool,
+    pub(crate) is_narrow_description: bool,
+}
+
 /// A request that has not completed yet.
 struct PendingRequest {
     conn: ConnId,
-    version: i16,
+    kind: RequestKind,
     reply: oneshot::Sender<Completion>,
-    is_small: bool,
     taken: Instant,
     /// `None` until the node's call to `handle` for this request returns.
     handled: Option<Instant>,
@@ -67,31 +74,23 @@ impl PendingRequests {
     pub(crate) fn register(
         &mut self,
         conn: ConnId,
-        version: i16,
-        is_small: bool,
+        kind: RequestKind,
         answer: oneshot::Sender<Completion>,
     ) -> RequestId {
         self.last_id += 1;
         let id = RequestId(self.last_id);
-        self.small_count += usize::from(is_small);
+        self.small_count += usize::from(kind.is_small);
         self.requests.insert(
             id,
-            PendingRequest {
-                conn,
-                version,
-                reply: answer,
-                is_small,
-                taken: Instant::now(),
-                handled: None,
-            },
+            PendingRequest { conn, kind, reply: answer, taken: Instant::now(), handled: None },
         );
         self.by_conn.insert((conn, id));
         id
     }
 
-    /// Returns the API version of a request, unless its connection has closed.
-    pub(crate) fn version(&self, id: RequestId) -> Option<i16> {
-        Some(self.requests.get(&id)?.version)
+    /// Returns the kind of a request, unless its connection has closed.
+    pub(crate) fn kind(&self, id: RequestId) -> Option<RequestKind> {
+        Some(self.requests.get(&id)?.kind)
     }
 
     /// Returns whether a small request is pending.
@@ -117,10 +116,10 @@ impl PendingRequests {
         muted: impl FnOnce(ConnId) -> Option<Instant>,
     ) {
         // There is no entry if the connection closed first.
-        if let Some(PendingRequest { conn, reply: waiting, is_small, taken, handled, .. }) =
+        if let Some(PendingRequest { conn, reply: waiting, kind, taken, handled, .. }) =
             self.requests.remove(&id)
         {
-            self.small_count -= usize::from(is_small);
+            self.small_count -= usize::from(kind.is_small);
             self.by_conn.remove(&(conn, id));
             let answered = Instant::now();
             let node_times = NodeTimestamps {
@@ -139,7 +138,7 @@ impl PendingRequests {
         let range = (conn, RequestId(0))..=(conn, RequestId(u64::MAX));
         for (_, id) in self.by_conn.extract_if(range, |_| true) {
             self.small_count -=
-                usize::from(self.requests.remove(&id).is_some_and(|removed| removed.is_small));
+                usize::from(self.requests.remove(&id).is_some_and(|removed| removed.kind.is_small));
         }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The length of a measurement window.
 pub(crate) const WINDOW: Duration = Duration::from_secs(2);
 /// The minimum number of bytes per window, which corresponds to 64 KiB/s.
-const WINDOW_BYTES_MIN: usize = 128 * 1024;
+pub(crate) const WINDOW_BYTES_MIN: usize = 128 * 1024;
 
 /// The progress of a transfer at the start of the current window.
 #[derive(Default)]

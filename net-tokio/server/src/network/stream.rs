@@ -42,6 +42,21 @@ impl ConnectionStream {
         }
     }
 
+    /// Returns the written bytes that have not reached the peer, as far as the system tells.
+    #[cfg(not(madsim))]
+    pub(crate) fn unsent_bytes(&self) -> usize {
+        let socket = match self {
+            Self::Plain(stream) => stream,
+            Self::Encrypted(stream) => stream.get_ref().0,
+        };
+        crate::platform::platform().unsent_bytes(std::os::fd::AsFd::as_fd(socket)).unwrap_or(0)
+    }
+
+    #[cfg(madsim)]
+    pub(crate) const fn unsent_bytes(&self) -> usize {
+        0
+    }
+
     /// Sends a TLS `close_notify`. Does nothing on a plaintext stream, where closing the socket is
     /// sufficient.
     pub(crate) async fn send_close_notify(&mut self) {

@@ -15,10 +15,14 @@ use std::time::Duration;
 use memmap2::MmapMut;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::{Errno, ReadWriteFlags};
+use rustix::ioctl::{Getter, Opcode, ioctl};
 use rustix::net::SendFlags;
 use rustix::param::clock_ticks_per_second;
 
 use super::{Platform, ProcessUsage};
+
+/// MIPS, PowerPC and SPARC have other numbers, and reject this one.
+const SIOCOUTQ: Opcode = 0x5411;
 
 /// The `SYNC_FILE_RANGE_` flags.
 const WAIT_BEFORE: c_uint = 1;
@@ -101,6 +105,13 @@ impl Platform for Linux {
 
     fn send_before_more(&self, socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
         Ok(rustix::net::send(socket, bytes, SendFlags::MORE)?)
+    }
+
+    #[expect(unsafe_code, reason = "rustix has no safe function for this ioctl")]
+    fn unsent_bytes(&self, socket: BorrowedFd<'_>) -> Option<usize> {
+        // SAFETY: For a socket, this request writes one `int`.
+        let bytes = unsafe { ioctl(socket, Getter::<SIOCOUTQ, c_int>::new()) };
+        usize::try_from(bytes.ok()?).ok()
     }
 
     fn unix_address(&self, name: &OsStr) -> io::Result<SocketAddr> {

@@ -170,6 +170,12 @@ pub trait Platform: Sync {
         Ok(rustix::net::send(socket, bytes, SendFlags::empty())?)
     }
 
+    /// Returns the bytes in a socket's send buffer. Linux reports a socket as writable only when a third of
+    /// that buffer is free, so its writes do not show the progress of a slow reader.
+    fn unsent_bytes(&self, _socket: BorrowedFd<'_>) -> Option<usize> {
+        None
+    }
+
     /// Parses the address of a Unix socket. On Linux, a leading `@` selects the abstract namespace.
     fn unix_address(&self, name: &OsStr) -> io::Result<SocketAddr> {
         SocketAddr::from_pathname(name)

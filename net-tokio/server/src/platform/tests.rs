@@ -69,3 +69,19 @@ fn open_file_limit_is_raised_if_the_system_rejects_the_hard_limit() {
         assert_eq!(applied, expected);
     }
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn send_buffer_shows_the_progress_of_a_reader() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut sender = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let (mut receiver, _) = listener.accept().unwrap();
+    sender.set_nonblocking(true).unwrap();
+    let mut sent = 0;
+    while let Ok(bytes) = sender.write(&[0; 4096]) {
+        sent += bytes;
+    }
+    let before = linux::Linux.unsent_bytes(sender.as_fd()).unwrap();
+    receiver.read_exact(&mut vec![0; sent]).unwrap();
+    assert!(linux::Linux.unsent_bytes(sender.as_fd()).unwrap() < before);
+}

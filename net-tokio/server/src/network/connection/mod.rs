@@ -51,7 +51,7 @@ use crate::metrics::requests::RequestTimestamps;
 use crate::network::listener_state::{ListenerState, ListenerStates};
 use crate::network::memory_pool::MemoryReservation;
 use crate::network::response_send::ResponseSend;
-use crate::network::slow_peer::{ProgressWindow, WINDOW};
+use crate::network::slow_peer::{WINDOW, WINDOW_BYTES_MIN};
 use crate::network::stream::ConnectionStream;
 use crate::storage::file_regions::OpenRegions;
 
@@ -432,7 +432,9 @@ impl<'s> Connection<'s> {
                 self.context.metrics.requests.add_errors(&response);
                 let parts = self.encode(oldest.version, oldest.correlation_id, response)?;
                 let bytes: usize = parts.parts.iter().map(Bytes::len).sum();
-                oldest.reservation.shrink_to(bytes.saturating_sub(OWN_MEMORY_BYTES));
+                // Counting a response twice would keep large requests waiting for a slow reader.
+                let uncounted = if memory.is_some() { 0 } else { bytes };
+                oldest.reservation.shrink_to(uncounted.saturating_sub(OWN_MEMORY_BYTES));
                 self.shrink_response_memory(memory.as_mut(), bytes).await;
                 let holds_requests = !oldest.reservation.is_empty() || !self.in_flight.is_empty();
                 let context = self.context;
@@ -611,17 +613,18 @@ impl<'s> Connection<'s> {
     ) -> Result<(), CloseReason> {
         let bytes = out.remaining();
         let start = Instant::now();
-        let mut progress = ProgressWindow::default();
+        // The first window only fills the socket's buffer.
+        let mut undelivered_before = None;
         let written = loop {
             // `write_to` is cancel safe, because it removes the written bytes from `out`.
             if let Ok(written) = timeout(WINDOW, out.write_to(&mut self.stream)).await {
                 break written;
             }
-            let elapsed = start.elapsed();
-            let transferred = bytes - out.remaining();
-            let is_blocking_others = progress.was_slow(elapsed, transferred)
+            let undelivered = out.remaining() + self.stream.unsent_bytes();
+            let before = undelivered_before.replace(undelivered);
+            let is_blocking_others = before.is_some_and(|it| it < undelivered + WINDOW_BYTES_MIN)
                 && (has_waiters() || self.context.response_memory.has_waiters());
-            if is_blocking_others || elapsed > transfer_timeout(bytes) {
+            if is_blocking_others || start.elapsed() > transfer_timeout(bytes) {
                 return Err(CloseReason::SlowPeer);
             }
         };

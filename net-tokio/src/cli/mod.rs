@@ -21,12 +21,14 @@ mod serve;
 mod systemd;
 mod torture;
 
+use std::ffi::OsString;
 use std::fmt;
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
 use self::admin::{acl, broker, compare, group, mirror, topic, txn, user};
+use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
@@ -154,6 +156,27 @@ fn client_security(command_config: Option<&Path>) -> Result<ClientSecurity, CliE
     Ok(read.map_err(|reason| CliError::new(EXIT_CONFIG, reason))?.unwrap_or_default())
 }
 
+/// Replaces an error that quotes an unexpected argument, if that may be the rest of a secret with spaces.
+fn without_secret(
+    error: clap::Error,
+    arguments: impl IntoIterator<Item = OsString>,
+) -> clap::Error {
+    let names_secret = |argument: OsString| {
+        let text = argument.to_string_lossy().to_ascii_lowercase();
+        ["password=", "secret=", ".key=", "jaas.config=", "scram.users="]
+            .iter()
+            .any(|it| text.contains(it))
+    };
+    let quotes_argument =
+        matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand);
+    if quotes_argument && arguments.into_iter().any(names_secret) {
+        let message = "found an unexpected argument, which may be part of a secret; \
+            check the options, and quote a value that has spaces\n";
+        return clap::Error::raw(error.kind(), message);
+    }
+    error
+}
+
 /// Parses the command line, runs the subcommand and returns the exit code.
 #[must_use]
 pub fn main() -> ExitCode {
@@ -163,7 +186,8 @@ pub fn main() -> ExitCode {
 /// Like [`main`], with the text that `--version` prints.
 #[must_use]
 pub fn main_with_version(version: String) -> ExitCode {
-    let matches = Cli::command().version(version).get_matches();
+    let matches = Cli::command().version(version).try_get_matches();
+    let matches = matches.unwrap_or_else(|error| without_secret(error, std::env::args_os()).exit());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     // The logs of the brokers that these commands run would hide their progress.
     let level = if matches!(cli.command, Some(Command::Rehearse(_) | Command::Mirror(_))) {
@@ -213,7 +237,20 @@ mod tests {
         ] {
             let parsed = Cli::try_parse_from(format!("verdict {line}").split(' '));
             let kind = parsed.err().map(|error| error.kind());
-            assert_eq!(kind, Some(clap::error::ErrorKind::ArgumentConflict), "{line}");
+            assert_eq!(kind, Some(ErrorKind::ArgumentConflict), "{line}");
+        }
+    }
+
+    #[test]
+    fn error_does_not_repeat_the_rest_of_an_unquoted_secret() {
+        for line in [
+            "verdict serve -o sasl.jaas.config=Module required user_a=hidden;",
+            "verdict -o ssl.key.password=my hidden",
+            "verdict topic list -X sasl.password=my --hidden",
+        ] {
+            let error = Cli::try_parse_from(line.split(' ')).err().unwrap();
+            let message = without_secret(error, line.split(' ').map(OsString::from)).to_string();
+            assert!(message.contains("unexpected") && !message.contains("hidden"), "{message}");
         }
     }
 

@@ -36,11 +36,24 @@ pub fn without_password(bucket: &str) -> String {
     };
     // In an invalid address, a password can be anywhere.
     let text = rest.to_ascii_lowercase().replace(' ', "");
-    let has_password =
-        ["password=", "pwd=", "accountkey=", "sig="].iter().any(|it| text.contains(it))
-            || (!rest.starts_with('/')
-                && rest.split_once(':').is_some_and(|(_, after)| after.contains('@')));
+    // Without the host, the password is in the place of the port.
+    let authority = rest.split('/').next().unwrap_or_default();
+    let port = authority.split_once(':').filter(|_| !start.is_empty());
+    let has_password = port.is_some_and(|(_, port)| port.parse::<u16>().is_err())
+        || ["password=", "pwd=", "accountkey=", "sig="].iter().any(|it| text.contains(it))
+        || (!rest.starts_with('/')
+            && rest.split_once(':').is_some_and(|(_, after)| after.contains('@')));
     if has_password { format!("{start}…") } else { bucket.to_owned() }
+}
+
+/// Returns the URL of an HTTP endpoint without a user and a password. No client sends those, but their
+/// errors repeat them.
+pub(super) fn without_login(endpoint: &str) -> String {
+    let start = endpoint.find("://").map_or(0, |at| at + 3);
+    match endpoint[start..].rsplit_once('@') {
+        Some((login, rest)) if login.contains(':') => format!("{}{rest}", &endpoint[..start]),
+        _ => endpoint.to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -63,6 +76,27 @@ mod tests {
         ] {
             assert!(!is_directory(address), "{address}");
             assert!(!without_password(address).contains("secret"), "{address}");
+        }
+    }
+
+    #[test]
+    fn endpoint_loses_only_its_login() {
+        for endpoint in ["http://u:a/b@c@h:1/x", "http://h:1/x"] {
+            assert_eq!(without_login(endpoint), "http://h:1/x");
+        }
+    }
+
+    #[test]
+    fn error_for_a_malformed_url_has_no_password() {
+        for url in [
+            "postgres://u:secret/db",
+            "postgres://u@127.0.0.1:1/db&password=secret",
+            "s3://key:secret/secret@bucket",
+            "s3://key:1/secret@bucket",
+            "gs://key:secret",
+        ] {
+            let error = crate::cluster::BucketClient::open(url).err().expect(url).to_string();
+            assert!(!error.contains("secret"), "{error}");
         }
     }
 

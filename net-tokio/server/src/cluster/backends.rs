@@ -14,6 +14,7 @@ use object_store::prefix::PrefixStore;
 use object_store::{ClientConfigKey, Error, ObjectStore, RetryConfig};
 use verdict_collections::ChunkMap;
 
+use super::address::{is_directory, without_login, without_password};
 use super::credentials::RenewingCredentials;
 use super::listing::{Backend, PagedListing};
 
@@ -30,6 +31,10 @@ pub(super) enum OpenFailure {
         "it is neither a URL nor clearly a directory; write postgres://USER@HOST/DATABASE, s3://BUCKET, or a path that starts with / or ./"
     )]
     UnclearAddress,
+    #[error(
+        "the URL seems to contain credentials; set those in the provider's environment variables"
+    )]
+    CredentialsInUrl,
     #[error("unsupported scheme {0}://; use s3://, gs://, az://, abfss:// or postgres://")]
     UnsupportedScheme(String),
     #[error("the endpoint {0:?} does not start with https:// or http://")]
@@ -64,7 +69,11 @@ fn variables(override_prefix: Option<&str>) -> Vec<(String, String)> {
     let is_for_store =
         |name: &str| ["AWS_", "GOOGLE_", "AZURE_"].iter().any(|it| name.starts_with(it));
     let all = all.into_iter().chain(overrides).filter(|(name, _)| is_for_store(name));
-    all.map(|(name, value)| (name.to_ascii_lowercase(), value)).collect()
+    let normalize = |(name, value): (String, String)| {
+        let value = if name.contains("ENDPOINT") { without_login(&value) } else { value };
+        (name.to_ascii_lowercase(), value)
+    };
+    all.map(normalize).collect()
 }
 
 /// The inputs of a cloud store's builder.
@@ -174,7 +183,7 @@ pub(super) fn open_store(
     are_credentials_rejected: &Arc<AtomicBool>,
 ) -> Result<Backend, OpenFailure> {
     let has_scheme = name.split_once("://").is_some_and(|it| !it.0.contains(['=', '@']));
-    if !has_scheme && !super::address::is_directory(name) {
+    if !has_scheme && !is_directory(name) {
         return Err(OpenFailure::UnclearAddress);
     }
     let (scheme, rest) = name.split_once("://").unwrap_or(("file", name));
@@ -185,6 +194,7 @@ pub(super) fn open_store(
         are_credentials_rejected,
     };
     let prefix = || Path::parse(prefix.trim_matches('/'));
+    let has_port = bucket.rsplit('@').next().is_some_and(|host| host.contains(':'));
     match scheme {
         "file" => {
             std::fs::create_dir_all(rest)?;
@@ -192,6 +202,10 @@ pub(super) fn open_store(
             Ok(Backend { store, pages: None })
         }
         _ if bucket.is_empty() => Err(OpenFailure::MissingBucketName),
+        // The library's errors would repeat the URL.
+        "s3" | "gs" | "az" | "abfs" | "abfss" if has_port && without_password(name) != name => {
+            Err(OpenFailure::CredentialsInUrl)
+        }
         "s3" => config.s3(prefix()?),
         "gs" => config.gcs(prefix()?),
         "az" | "abfs" | "abfss" => config.azure(prefix()?),

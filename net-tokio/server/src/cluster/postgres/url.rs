@@ -112,7 +112,8 @@ impl<'a> Parts<'a> {
         let is_name = |name: &str| {
             !name.is_empty() && name.chars().all(|it| it.is_ascii_lowercase() || it == '_')
         };
-        if path.contains('@') || !options.iter().all(|(name, _)| is_name(name)) {
+        let has_login = path.contains('@') || path.contains("password=");
+        if has_login || !options.iter().all(|(name, _)| is_name(name)) {
             return Err(InvalidUrl::Malformed);
         }
         hosts.split(',').try_for_each(|host| parse_host(host).map(drop))?;

@@ -78,23 +78,24 @@ impl CommonOptions {
         if report.errors.is_empty() {
             Ok(())
         } else {
-            Err(failure(report.errors.join("\nverdict: ")))
+            let lines: Vec<_> = report.errors.iter().map(|it| output::escape(it)).collect();
+            Err(CliError::new(EXIT_FAILURE, lines.join("\nverdict: ")))
         }
     }
 }
 
 fn failure(message: impl Display) -> CliError {
-    CliError::new(EXIT_FAILURE, output::escape_lines(&message.to_string()))
+    CliError::new(EXIT_FAILURE, output::escape(&message.to_string()))
 }
 
 fn warn(message: impl Display) {
     use std::io::Write as _;
     // If stderr is closed, there is nowhere to write the warning.
-    let _ = writeln!(std::io::stderr(), "verdict: {message}");
+    let _ = writeln!(std::io::stderr(), "verdict: {}", output::escape(&message.to_string()));
 }
 
 fn usage_error(message: impl Display) -> CliError {
-    CliError::new(EXIT_CONFIG, message)
+    CliError::new(EXIT_CONFIG, output::escape(&message.to_string()))
 }
 
 fn text(text: &str) -> KafkaString {

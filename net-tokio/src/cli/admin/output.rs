@@ -173,11 +173,6 @@ pub(super) fn escape(text: &str) -> String {
         .collect()
 }
 
-/// Like [`escape`], but keeps line breaks.
-pub(super) fn escape_lines(text: &str) -> String {
-    text.split('\n').map(escape).collect::<Vec<_>>().join("\n")
-}
-
 /// Formats a time in ms since the Unix epoch. A negative value means that there is none.
 pub(super) fn time(ms: i64) -> Option<String> {
     // RFC 3339 ends with the year 9999.

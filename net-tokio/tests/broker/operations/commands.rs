@@ -238,3 +238,12 @@ fn error_for_a_wrong_password_points_to_the_credentials() {
     let error = broker.error_of("topic list");
     assert!(error.contains("sasl.mechanism and the credentials"), "{error}");
 }
+
+#[test]
+fn name_cannot_start_a_line_in_an_error() {
+    let broker = Broker::with_acls(&[]);
+    for command in ["group describe", "group delete", "txn describe", "topic create"] {
+        let error = broker.error_of(&format!("{command} a\nforged"));
+        assert!(error.contains("a\\nforged") && !error.contains("\nforged"), "{error}");
+    }
+}

@@ -6,6 +6,7 @@ use std::fmt;
 use clap::Args;
 
 use super::state::Kind;
+use crate::cli::admin::output::escape;
 
 #[derive(Debug, Default, Args)]
 pub(in crate::cli::admin) struct Scope {
@@ -107,7 +108,11 @@ impl Exclusions {
         let topics = self.topics.iter().map(|name| format!("topic {name}"));
         let all: Vec<_> =
             topics.chain(self.groups.iter().map(|id| format!("group {id}"))).collect();
-        if all.is_empty() { String::new() } else { format!("note: excluded {}\n", all.join(", ")) }
+        if all.is_empty() {
+            String::new()
+        } else {
+            format!("note: excluded {}\n", escape(&all.join(", ")))
+        }
     }
 }
 

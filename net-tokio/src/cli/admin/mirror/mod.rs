@@ -19,7 +19,6 @@ use super::cluster::Cluster;
 use super::compare::scope::{Difference, Scope, Unaccepted};
 use super::compare::state::{ClusterState, Kind};
 use super::compare::{Comparison, compare};
-use super::output::escape_lines;
 use super::settings::ConnectionSettings;
 use super::{failure, warn};
 use crate::cli::serve::handle_signals;
@@ -70,7 +69,7 @@ pub(in crate::cli) fn run(
             let Some(Unaccepted { kinds, options, only_excludes }) = report(&comparison.differences, &scope) else {
                 let report = copy.commit()?;
                 let records = comparison.equal_records;
-                let excluded = escape_lines(&scope.excluded.note());
+                let excluded = scope.excluded.note();
                 return print(&format!("{report}verified: {records} records match the source\n{excluded}note: {NOT_COPIED}\nnote: {FIRST_START_NOTICE}\n"));
             };
             attempts += 1;
@@ -141,7 +140,7 @@ async fn verify(mirror: &ClusterMirror, scope: &Scope) -> Result<Comparison, Cli
 /// Prints differences, and returns those that the user has not accepted.
 fn report(differences: &[Difference], scope: &Scope) -> Option<Unaccepted> {
     for same in differences.chunk_by(|one, other| one.kind == other.kind) {
-        same.iter().take(PRINTED_MAX).for_each(|it| warn(escape_lines(&it.to_string())));
+        same.iter().take(PRINTED_MAX).for_each(warn);
         if same.len() > PRINTED_MAX {
             warn(format_args!("{}: and {} more", same[0].kind, same.len() - PRINTED_MAX));
         }

@@ -24,14 +24,14 @@ fn usage(driver: &TestDriver, version: i16, request: &Request) -> Usage {
     usage
 }
 
-fn describe_topics(count: usize, keys: usize) -> Request {
+fn describe_topics(count: usize, keys: usize) -> kafka::DescribeConfigsRequestData {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(2)
         .with_configuration_keys(Some(vec![text("retention.ms"); keys]));
     let resources =
         (0..count).map(|at| resource.clone().with_resource_name(format!("t{at}").into()));
     let data = kafka::DescribeConfigsRequestData::default().with_include_synonyms(true);
-    Request::DescribeConfigs(data.with_resources(resources.collect()))
+    data.with_resources(resources.collect())
 }
 
 #[test]
@@ -85,7 +85,8 @@ fn large_assignment_is_stored() {
 
 #[test]
 fn selected_configs_of_all_topics_are_described_at_once() {
-    let usage = usage(&TestDriver::start(), 4, &describe_topics(10_000, 10));
+    let request = Request::DescribeConfigs(describe_topics(10_000, 10));
+    let usage = usage(&TestDriver::start(), 4, &request);
     assert!(usage.peak <= usage.charge, "{usage:?}");
 }
 
@@ -96,9 +97,11 @@ fn configs_of_all_topics_are_described_at_once() {
     for at in 0..1_000 {
         driver.create_topic(&format!("t{at}"), 1);
     }
-    let request = describe_topics(1_000, 0);
-    let usage = usage(&driver, 4, &request);
-    assert!(usage.peak <= MEMORY_BYTES / 2 / 10, "{usage:?}");
-    let Response::DescribeConfigs(response) = driver.call(4, request) else { panic!() };
-    assert!(response.results.iter().all(|it| it.error_code == 0 && it.configs.len() > 30));
+    let documented = describe_topics(700, 0).with_include_documentation(true);
+    for request in [describe_topics(1_000, 0), documented].map(Request::DescribeConfigs) {
+        let usage = usage(&driver, 4, &request);
+        assert!(usage.peak <= MEMORY_BYTES / 2 / 10, "{usage:?}");
+        let Response::DescribeConfigs(response) = driver.call(4, request) else { panic!() };
+        assert!(response.results.iter().all(|it| it.error_code == 0 && it.configs.len() > 30));
+    }
 }

@@ -35,9 +35,10 @@ const MAX_DUPLICATES: usize = 100;
 /// A response has at most one config for so many bytes of `verdict.inflight.bytes`. Each takes about three
 /// times that, so the response can use 3/16 of the memory.
 const BYTES_PER_ENTRY: u64 = 96;
-/// The same for the configs of topics without documentation. Tools describe all topics at once, and only
-/// a topic that exists has configs.
+/// The same for the configs of topics, and (next constant) for those with documentation. Tools describe all
+/// topics at once, and only a topic that exists has configs, so these can use half of the memory.
 const BYTES_PER_TOPIC_ENTRY: u64 = 32;
+const BYTES_PER_DOCUMENTED_TOPIC_ENTRY: u64 = 44;
 
 pub(crate) fn describe(
     broker: &ApiBroker,
@@ -82,8 +83,12 @@ pub(crate) fn describe(
     let within_limit = |result: DescribeConfigsResult| {
         let synonyms: usize = result.configs.iter().map(|it| it.synonyms.len()).sum();
         let entries = (result.configs.len() + synonyms / 2) as u64;
-        let is_plain_topic = result.resource_type == TOPIC && !options.documentation;
-        let bytes = entries * if is_plain_topic { BYTES_PER_TOPIC_ENTRY } else { BYTES_PER_ENTRY };
+        let bytes = entries
+            * match (result.resource_type, options.documentation) {
+                (TOPIC, false) => BYTES_PER_TOPIC_ENTRY,
+                (TOPIC, true) => BYTES_PER_DOCUMENTED_TOPIC_ENTRY,
+                _ => BYTES_PER_ENTRY,
+            };
         bytes_left = bytes_left.checked_sub(bytes).ok_or(ErrorCode::PolicyViolation)?;
         Ok(result)
     };

@@ -120,6 +120,14 @@ fn unread_description_of_many_groups_keeps_no_application_waiting() {
     std::io::Write::write_all(&mut tool, &request).expect("sent");
     tool.peek(&mut [0]).expect("the start of the response");
 
+    // This request is charged more than the pool has, and waits until the first response is read.
+    let groups = (0..2_000).map(|at| format!("g{at}").into()).collect();
+    let describe =
+        Request::DescribeGroups(DescribeGroupsRequestData::default().with_groups(groups));
+    let mut second_tool = connection::plain(&broker.bootstrap());
+    let request = client::encode_request(&describe, 4, 0, None).expect("valid");
+    std::io::Write::write_all(&mut second_tool, &request).expect("sent");
+
     let mut application = connection::plain(&broker.bootstrap());
     let metadata = Request::Metadata(MetadataRequestData::default());
     call(&mut application, 9, &metadata).expect("a response");

@@ -45,6 +45,8 @@ pub(crate) struct ConnectionContext {
     pub(super) request_pool: MemoryPool,
     /// A separate pool for what is built from small frames, so that they do not wait for batches.
     pub(super) small_request_pool: MemoryPool,
+    /// A separate pool for the requests that describe many resources, which may wait for slow readers.
+    pub(super) description_pool: MemoryPool,
     /// A separate pool for unauthenticated clients, so that they cannot block authenticated ones.
     pub(super) unauthenticated_pool: MemoryPool,
     pub(crate) response_memory: Arc<ResponseMemory>,
@@ -82,15 +84,15 @@ impl ConnectionContext {
         let mut uncharged_limits = limits.clone();
         uncharged_limits.screen.max_decompressed_batch_bytes =
             limits.screen.max_decompressed_batch_bytes.min((inflight / 8).max(2 << 20));
+        let side_pool =
+            || MemoryPool::new(inflight / 4, Arc::clone(&metrics.overload.request_memory));
         Self {
             clock,
             limits,
             uncharged_limits,
             frame_bytes_max,
-            small_request_pool: MemoryPool::new(
-                inflight / 4,
-                Arc::clone(&metrics.overload.request_memory),
-            ),
+            small_request_pool: side_pool(),
+            description_pool: side_pool(),
             max_idle: settings.max_idle(),
             request_pool: MemoryPool::new(inflight, Arc::clone(&metrics.overload.request_memory)),
             unauthenticated_pool: MemoryPool::new(

@@ -51,7 +51,7 @@ use crate::metrics::requests::RequestTimestamps;
 use crate::network::listener_state::{ListenerState, ListenerStates};
 use crate::network::memory_pool::MemoryReservation;
 use crate::network::response_send::ResponseSend;
-use crate::network::slow_peer::{WINDOW, WINDOW_BYTES_MIN};
+use crate::network::slow_peer::{ReaderProgress, WINDOW};
 use crate::network::stream::ConnectionStream;
 use crate::storage::file_regions::OpenRegions;
 
@@ -613,16 +613,14 @@ impl<'s> Connection<'s> {
     ) -> Result<(), CloseReason> {
         let bytes = out.remaining();
         let start = Instant::now();
-        // The first window only fills the socket's buffer.
-        let mut undelivered_before = None;
+        let mut progress = ReaderProgress::default();
         let written = loop {
             // `write_to` is cancel safe, because it removes the written bytes from `out`.
             if let Ok(written) = timeout(WINDOW, out.write_to(&mut self.stream)).await {
                 break written;
             }
             let undelivered = out.remaining() + self.stream.unsent_bytes();
-            let before = undelivered_before.replace(undelivered);
-            let is_blocking_others = before.is_some_and(|it| it < undelivered + WINDOW_BYTES_MIN)
+            let is_blocking_others = progress.was_slow(undelivered)
                 && (has_waiters() || self.context.response_memory.has_waiters());
             if is_blocking_others || start.elapsed() > transfer_timeout(bytes) {
                 return Err(CloseReason::SlowPeer);

@@ -21,6 +21,8 @@ pub(super) struct UndecodedRequest<'s> {
     checked: CheckedRequest,
     length: usize,
     reservation: MemoryReservation<'s>,
+    /// The memory of the frame alone, if `reservation` has moved to the pool for descriptions.
+    frame_reservation: Option<MemoryReservation<'s>>,
     /// The memory that needs no reservation.
     own_bytes: usize,
     /// Whether a batch is known to decompress to more than a thread may use without a reservation.
@@ -33,6 +35,10 @@ fn has_large_batch(decoded: &DecodedRequest) -> bool {
     produce.topics.iter().flat_map(|topic| &topic.partitions).any(|(_, records)| {
         matches!(records, ValidatedRecords::Fault(it) if it.reason == BatchErrorReason::DecompressedTooLarge)
     })
+}
+
+const fn is_wide_description(request: &Request) -> bool {
+    request.describes_state() && !request.is_narrow_description()
 }
 
 impl<'s> Connection<'s> {
@@ -82,6 +88,7 @@ impl<'s> Connection<'s> {
             checked,
             length,
             reservation,
+            frame_reservation: None,
             own_bytes,
             has_large_batch: false,
             discarded,
@@ -110,6 +117,15 @@ impl<'s> Connection<'s> {
                     next.reservation = context.request_pool.empty_reservation();
                 }
                 self.undecoded = Some(UndecodedRequest { has_large_batch: true, ..next });
+                continue;
+            } else if bytes > 0
+                && next.frame_reservation.is_none()
+                && is_wide_description(&decoded.request)
+            {
+                let moved = context.description_pool.empty_reservation();
+                let mut frame = std::mem::replace(&mut next.reservation, moved);
+                frame.shrink_to(next.length.saturating_sub(next.own_bytes));
+                self.undecoded = Some(UndecodedRequest { frame_reservation: Some(frame), ..next });
                 continue;
             }
             next.discarded.mark_in(&mut decoded.request);

@@ -232,13 +232,21 @@ impl BackupStore {
     }
 
     fn ensure_separate(&self, data: &DataLocation) -> Result<(), BackupFailure> {
-        let name = data.name();
+        // Only the name of a database is without its options. Any other name may be abbreviated.
+        let place = |url: &str| {
+            if url.starts_with("postgres") { without_password(url) } else { url.to_owned() }
+        };
+        let backups = place(&self.url);
+        let source = match data {
+            DataLocation::Directory(_) => data.name(),
+            DataLocation::Bucket(url) => place(url),
+        };
         let contains = |outer: &str, inner: &str| match (local_path(outer), local_path(inner)) {
             (Some(outer), Some(inner)) => Ok(outer.exists() && is_inside(inner, outer)?),
             _ => Ok::<_, ImportFailure>(Path::new(inner).starts_with(outer)),
         };
-        if contains(&name, &self.name())? || contains(&self.name(), &name)? {
-            return Err(BackupFailure::Overlap(self.name(), name));
+        if contains(&source, &backups)? || contains(&backups, &source)? {
+            return Err(BackupFailure::Overlap(self.name(), data.name()));
         }
         Ok(())
     }
@@ -261,4 +269,17 @@ fn with_bucket<T>(
 ) -> Result<T, BackupFailure> {
     let client = RetryingBucket::open(url, role)?;
     work(&mut |ops| client.perform_all(ops).map_err(|error| error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_that_look_like_logins_are_compared_in_full() {
+        let store = BackupStore { url: "s3://a/x:y@z".to_owned(), allows_other_cluster: false };
+        let is_separate =
+            |url: &str| store.ensure_separate(&DataLocation::Bucket(url.to_owned())).is_ok();
+        assert_eq!(["s3://b/x:y@z", "s3://a"].map(is_separate), [true, false]);
+    }
 }

@@ -100,6 +100,7 @@ fn lag_is_unknown_while_another_broker_does_not_respond() {
     let mut other = start(2);
     wait_until("both brokers are listed", || one.run("broker list").lines().count() == 3);
     one.run("topic create orders --partitions 2");
+    one.run("topic create other");
     // Their names fall into both partitions of the offsets topic.
     for group in ["a", "b"] {
         one.run(&format!("group reset {group} --offsets orders:0=0,orders:1=0"));
@@ -110,6 +111,15 @@ fn lag_is_unknown_while_another_broker_does_not_respond() {
         let page = http::get(&one.console, "/groups").body;
         page.contains("covers only this broker") && page.contains("unknown")
     });
+    let topic = http::get(&one.console, "/topic?name=other").body;
+    assert!(
+        topic.contains("Consumer groups") && !topic.contains("No group has committed"),
+        "{topic}"
+    );
+    for group in ["a", "b"] {
+        let page = http::get(&one.console, &format!("/group?name={group}")).body;
+        assert!(!page.contains("does not exist") && !page.contains("has no assigned"), "{page}");
+    }
 }
 
 #[test]

@@ -53,11 +53,13 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
                  offsets to list, or because a partition has no leader that responds." }
         }
         h2 { "Partitions" }
-        @if rows.is_empty() {
+        @if rows.is_empty() && group.is_cut {
+            p { "The group's partitions are unknown." }
+        } @else if rows.is_empty() {
             p { "The group has no assigned partitions and no committed offsets." }
         } @else {
             (pagination("/group", &context.query, rows.len(), "partition", "partitions"))
-            (partition_table(context.query.rows(&rows), group.is_share))
+            (partition_table(context.query.rows(&rows), group))
         }
         (members(context, group))
     };
@@ -104,7 +106,7 @@ fn partition_progress<'a>(
         {
             let partition = TopicPartition { topic: topic.clone(), partition: *partition };
             let end = high_watermark(context, &partition);
-            let log = partition_metrics(metrics, &partition);
+            let log = partition_metrics(metrics, &partition).filter(|it| it.is_led);
             let progress = rows.entry(partition).or_default();
             progress.lag = progress.lag.or(log.filter(|it| !needs_offset(it)).map(|_| 0));
             progress.consumers.push(member);
@@ -125,19 +127,23 @@ fn partition_progress<'a>(
     rows
 }
 
-/// Returns the high watermark of a partition.
+/// Returns the high watermark of a partition, if its leader has reported it.
 fn high_watermark(context: &PageContext<'_>, partition: &TopicPartition) -> Option<i64> {
-    partition_metrics(&context.snapshot.broker_metrics, partition).map(|it| it.high_watermark)
+    let log = partition_metrics(&context.snapshot.broker_metrics, partition);
+    log.filter(|it| it.is_led).map(|it| it.high_watermark)
 }
 
-fn partition_table(rows: &[(TopicPartition, PartitionProgress<'_>)], is_share: bool) -> Markup {
+fn partition_table(
+    rows: &[(TopicPartition, PartitionProgress<'_>)],
+    group: &GroupMetrics,
+) -> Markup {
     table(
         "Partitions",
         &html! {
             thead { tr {
                 th scope="col" { "Partition" }
                 th.number scope="col" { "Lag" }
-                th.number scope="col" { @if is_share { "Start offset" } @else { "Committed offset" } }
+                th.number scope="col" { @if group.is_share { "Start offset" } @else { "Committed offset" } }
                 th.number scope="col" { "End offset" }
             } }
             tbody { @for (partition, place) in rows {
@@ -156,7 +162,7 @@ fn partition_table(rows: &[(TopicPartition, PartitionProgress<'_>)], is_share: b
                         }
                     }
                     td.number { @if let Some(lag) = place.lag { (number(lag)) } @else { "unknown" } }
-                    td.number { @if let Some(committed) = place.committed { (offset(committed)) } @else { "none" } }
+                    td.number { @if let Some(committed) = place.committed { (offset(committed)) } @else if group.is_cut { "unknown" } @else { "none" } }
                     td.number { @if let Some(end) = place.end { (number(end)) } @else { "–" } }
                 }
             } }

@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use verdict_collections::IndirectSort;
 use verdict_core::node::GroupMetrics;
+use verdict_core::types::TopicName;
 
 use super::PageContext;
 use super::format::{count, display_name, number};
@@ -76,8 +77,10 @@ pub(super) fn lag_reason(
 
 /// Returns whether the broker knows of a partition that the group reads.
 fn has_partitions(context: &PageContext<'_>, group: &GroupMetrics) -> bool {
-    !topics_of(group).is_empty()
-        || !share_partitions(&context.snapshot.broker_metrics, group).is_empty()
+    let metrics = &context.snapshot.broker_metrics;
+    let exists =
+        |name: &&TopicName| metrics.topics.binary_search_by(|it| it.name.cmp(name)).is_ok();
+    topics_of(group).iter().any(exists) || !share_partitions(metrics, group).is_empty()
 }
 
 /// Renders a group's lag, which is only a lower bound if that of a partition is unknown.

@@ -142,7 +142,12 @@ async fn respond(state: &AppState, uri: &Uri, page: PageRenderer, shows_clients:
                 None => {
                     let content = html! {
                         h1 { "Not found" }
-                        p { "The requested topic or group does not exist." }
+                        @if snapshot.broker_metrics.knows_groups || uri.path() != "/group" {
+                            p { "The requested topic or group does not exist." }
+                        } @else {
+                            @for notice in notices { p.quiet { (notice) } }
+                            (groups::loading_notice(snapshot))
+                        }
                     };
                     (StatusCode::NOT_FOUND, "Not found".to_owned(), content)
                 }

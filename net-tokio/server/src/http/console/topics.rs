@@ -172,8 +172,9 @@ fn consumer_groups(context: &PageContext<'_>, name: &str) -> Markup {
     consumers.order_by_key(|(_, lag, _)| std::cmp::Reverse(*lag));
     html! {
         h2 { "Consumer groups" }
+        (super::groups::loading_notice(context.snapshot))
         @if consumers.is_empty() {
-            p { "No group has committed an offset for this topic." }
+            @if metrics.knows_groups { p { "No group has committed an offset for this topic." } }
         } @else {
             ul.places {
                 @for (group, lag, is_complete) in consumers.iter().take(ROWS_PER_PAGE) {

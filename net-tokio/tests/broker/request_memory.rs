@@ -121,7 +121,7 @@ fn unread_description_of_many_groups_keeps_no_application_waiting() {
     tool.peek(&mut [0]).expect("the start of the response");
 
     // This request is charged more than the pool has, and waits until the first response is read.
-    let groups = (0..2_000).map(|at| format!("g{at}").into()).collect();
+    let groups = (0..2_000).map(|at| format!("{at:020}").into()).collect();
     let describe =
         Request::DescribeGroups(DescribeGroupsRequestData::default().with_groups(groups));
     let mut second_tool = connection::plain(&broker.bootstrap());

@@ -56,7 +56,23 @@ pub enum DataLocation {
     Bucket(String),
 }
 
+/// Returns a bucket's address without options. Its name for messages may be abbreviated.
+fn place_of(url: &str) -> String {
+    if url.starts_with("postgres") && url.contains("://") {
+        without_password(url)
+    } else {
+        url.to_owned()
+    }
+}
+
 impl DataLocation {
+    fn place(&self) -> String {
+        match self {
+            Self::Directory(_) => self.name(),
+            Self::Bucket(url) => place_of(url),
+        }
+    }
+
     fn name(&self) -> String {
         match self {
             Self::Directory(path) => path.display().to_string(),
@@ -124,7 +140,7 @@ impl BackupStore {
         is_full: bool,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<BackupReport, BackupFailure> {
-        ensure_exists(&source.name())?;
+        ensure_exists(&source.place())?;
         self.ensure_separate(source)?;
         let entropy = entropy().map_err(ImportFailure::io(Path::new(&self.name())))?;
         let mut options = BackupOptions::new(wall_ms(), entropy);
@@ -232,15 +248,8 @@ impl BackupStore {
     }
 
     fn ensure_separate(&self, data: &DataLocation) -> Result<(), BackupFailure> {
-        // Only the name of a database is without its options. Any other name may be abbreviated.
-        let place = |url: &str| {
-            if url.starts_with("postgres") { without_password(url) } else { url.to_owned() }
-        };
-        let backups = place(&self.url);
-        let source = match data {
-            DataLocation::Directory(_) => data.name(),
-            DataLocation::Bucket(url) => place(url),
-        };
+        let backups = place_of(&self.url);
+        let source = data.place();
         let contains = |outer: &str, inner: &str| match (local_path(outer), local_path(inner)) {
             (Some(outer), Some(inner)) => Ok(outer.exists() && is_inside(inner, outer)?),
             _ => Ok::<_, ImportFailure>(Path::new(inner).starts_with(outer)),

@@ -163,9 +163,11 @@ fn without_secret(
 ) -> clap::Error {
     let names_secret = |argument: OsString| {
         let text = argument.to_string_lossy().to_ascii_lowercase();
-        ["password=", "secret=", ".key=", "jaas.config=", "scram.users="]
-            .iter()
-            .any(|it| text.contains(it))
+        // The error for an unknown option has only its name.
+        !text.starts_with("--password=")
+            && ["password=", "secret=", ".key=", "jaas.config=", "scram.users="]
+                .iter()
+                .any(|it| text.contains(it))
     };
     let quotes_argument =
         matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand);

@@ -24,6 +24,8 @@ use super::settings::{ConnectionSettings, connection_error};
 use crate::cli::CliError;
 
 const BACKOFF: Duration = Duration::from_millis(50);
+/// A read can fail with KAFKA_STORAGE_ERROR while its partition moves. Corrupt data keeps failing.
+const STORAGE_ERROR_RETRY_TIME: Duration = Duration::from_secs(5);
 /// How long a topic may be unknown, because a broker has not yet learned of its creation.
 const NEW_TOPIC_DELAY: Duration = Duration::from_secs(1);
 
@@ -282,6 +284,7 @@ impl Cluster {
         mut collect: impl FnMut(Response) -> Vec<(TopicPartition, i16)>,
     ) -> Result<(), CliError> {
         let mut left = partitions.to_vec();
+        let mut first_storage_error = None;
         let deadline = Instant::now() + self.timeout;
         while !left.is_empty() {
             let is_last = Instant::now() >= deadline;
@@ -290,7 +293,10 @@ impl Cluster {
                 match self.send_to(&leader, version, &Message::Request(&request(&group))).await {
                     Ok(response) => {
                         for (partition, code) in collect(response) {
-                            if is_last || !has_moved(code) {
+                            let may_pass = code == ErrorCode::KafkaStorageError.code()
+                                && first_storage_error.get_or_insert_with(Instant::now).elapsed()
+                                    < STORAGE_ERROR_RETRY_TIME;
+                            if is_last || !(has_moved(code) || may_pass) {
                                 check(format_args!("partition {partition}"), code, None)?;
                             }
                             left.push(partition);

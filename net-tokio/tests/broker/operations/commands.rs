@@ -4,6 +4,7 @@ use std::io::Write;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use verdict_testkit::fault_injection::{Fault, FaultyBroker};
 
 use super::{Broker, assert_contains};
 
@@ -246,4 +247,15 @@ fn name_cannot_start_a_line_in_an_error() {
         let error = broker.error_of(&format!("{command} a\nforged"));
         assert!(error.contains("a\\nforged") && !error.contains("\nforged"), "{error}");
     }
+}
+
+#[test]
+fn consume_continues_after_a_passing_storage_error() {
+    let faulty = FaultyBroker::start().with_strict_faults();
+    let mut broker = Broker::start(&[]);
+    broker.address = faulty.bootstrap();
+    broker.run("topic create t");
+    assert_eq!(broker.try_run("topic produce t", "a\n").code, Some(0));
+    faulty.fault(&Fault::at_request("Fetch", "reject KAFKA_STORAGE_ERROR"));
+    assert_eq!(broker.run("topic consume t --until-end"), "a\n");
 }

@@ -42,7 +42,7 @@ impl ConnectionStream {
         }
     }
 
-    /// Returns the written bytes that have not reached the peer, as far as the system tells.
+    /// Returns the written bytes that have not reached the peer, if the system reports them.
     #[cfg(not(madsim))]
     pub(crate) fn unsent_bytes(&self) -> usize {
         let socket = match self {

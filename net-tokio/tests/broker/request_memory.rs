@@ -12,9 +12,10 @@ use kacrab_protocol::generated::{
 use verdict_core::batch::{BatchBuilder, Compression, recompressed};
 use verdict_core::in_memory::requests::{creatable_topic, create_topics};
 use verdict_core::wire::{Request, Response, client};
+use verdict_testkit::fault_injection::{Fault, FaultyBroker};
 use verdict_testkit::test_broker::TestBroker;
 
-use crate::support::connection;
+use crate::support::{TIMEOUT, connection};
 
 const MIB: usize = 1 << 20;
 const MESSAGE_TOO_LARGE: i16 = 10;
@@ -108,25 +109,22 @@ fn waiting_fetches_do_not_keep_a_producer_waiting_for_memory() {
     }
 }
 
+/// Sends DescribeGroups on a new connection, and does not read the response.
+fn describe_groups(address: &str, count: usize, name_bytes: usize) -> TcpStream {
+    let groups = (0..count).map(|at| format!("{at:0name_bytes$}").into()).collect();
+    let request = Request::DescribeGroups(DescribeGroupsRequestData::default().with_groups(groups));
+    let request = client::encode_request(&request, 4, 0, None).expect("valid");
+    let mut stream = connection::plain(address);
+    std::io::Write::write_all(&mut stream, &request).expect("sent");
+    stream
+}
+
 #[test]
 fn unread_description_of_many_groups_keeps_no_application_waiting() {
     let broker = TestBroker::start_with(&[("verdict.inflight.bytes", "1048576")]);
     // The response repeats the names, and is larger than the socket buffers.
-    let groups = (0..600).map(|at| format!("{at:030000}").into()).collect();
-    let describe =
-        Request::DescribeGroups(DescribeGroupsRequestData::default().with_groups(groups));
-    let mut tool = connection::plain(&broker.bootstrap());
-    let request = client::encode_request(&describe, 4, 0, None).expect("valid");
-    std::io::Write::write_all(&mut tool, &request).expect("sent");
+    let mut tool = describe_groups(&broker.bootstrap(), 600, 30_000);
     tool.peek(&mut [0]).expect("the start of the response");
-
-    // This request is charged more than the pool has, and waits until the first response is read.
-    let groups = (0..2_000).map(|at| format!("{at:020}").into()).collect();
-    let describe =
-        Request::DescribeGroups(DescribeGroupsRequestData::default().with_groups(groups));
-    let mut second_tool = connection::plain(&broker.bootstrap());
-    let request = client::encode_request(&describe, 4, 0, None).expect("valid");
-    std::io::Write::write_all(&mut second_tool, &request).expect("sent");
 
     let mut application = connection::plain(&broker.bootstrap());
     let metadata = Request::Metadata(MetadataRequestData::default());
@@ -135,4 +133,15 @@ fn unread_description_of_many_groups_keeps_no_application_waiting() {
     assert_eq!(produce(&mut application, 9, Compression::None, &[2 * MIB]).len(), 1);
     // The broker would have closed this connection if a request had waited for its memory.
     assert!(connection::frame(&mut tool).expect("the whole response").len() > 16 * MIB);
+}
+
+#[test]
+fn waiting_description_of_many_groups_keeps_no_producer_waiting() {
+    let broker = FaultyBroker::start_with(&[("verdict.inflight.bytes", "1048576")]);
+    let fault = broker.fault(&Fault::at_request("DescribeGroups", "block"));
+    // Both requests are charged more than the pool has.
+    let _tool = describe_groups(&broker.bootstrap(), 2_000, 20);
+    assert!(broker.wait_for(fault, TIMEOUT).struck);
+    let mut application = connection::plain(&broker.bootstrap());
+    assert_eq!(produce(&mut application, 9, Compression::None, &[2 * MIB]).len(), 1);
 }

@@ -60,6 +60,8 @@ pub mod in_memory;
 pub mod io;
 pub mod metadata;
 pub mod node;
+#[doc(hidden)]
+pub mod printable;
 pub mod quota;
 mod share;
 mod state_limits;

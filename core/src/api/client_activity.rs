@@ -10,6 +10,7 @@ use bytes::{BufMut, BytesMut};
 use kacrab_protocol::RawTaggedField;
 use verdict_collections::{ChunkMap, IndirectSort};
 
+use crate::access::AclResource;
 use crate::audit::ClientIdentity;
 use crate::cluster::peer_protocol::REPORTS_TAG;
 use crate::codec::{RecordReader, put_compact_string};
@@ -64,6 +65,21 @@ pub struct ClientReport {
 }
 
 impl ClientReport {
+    /// Returns the resource on which a reader of this report needs the Describe permission.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn resource(&self) -> AclResource<'_> {
+        match self.kind {
+            ClientReportKind::OpenTransaction | ClientReportKind::Fencing => {
+                AclResource::transactional_id(&self.object)
+            }
+            ClientReportKind::Rebalancing => AclResource::group(&self.object),
+            ClientReportKind::SkippedRecords | ClientReportKind::Writes => {
+                AclResource::topic(&self.object)
+            }
+        }
+    }
+
     /// Returns the tagged field with these reports. A request has one without reports.
     #[must_use]
     pub fn field(reports: &[Self]) -> RawTaggedField {

@@ -4,11 +4,11 @@
 use alloc::vec::Vec;
 use core::fmt::Arguments;
 
-use super::client_activity::{ClientReport, ClientReportKind, Producer, StaleEpoch};
+use super::client_activity::{ClientReport, Producer, StaleEpoch};
 use super::context::RequestContext;
 use super::delayed_request_state::DelayedRequest;
 use super::state::ApiBroker;
-use crate::access::{AclResource, Operation, ResourceType};
+use crate::access::Operation;
 use crate::audit::ClientIdentity;
 use crate::error::{ErrorCode, is_retriable};
 use crate::group_lag::{LogStart, UnreadDeletion};
@@ -27,18 +27,7 @@ impl ApiBroker {
         };
         let mut reports = self.api.activity.reports(self.now.wall_ms, needs_owner);
         if let Some(permissions) = self.permissions(conn) {
-            reports.retain(|report| {
-                let kind = match report.kind {
-                    ClientReportKind::OpenTransaction | ClientReportKind::Fencing => {
-                        ResourceType::TransactionalId
-                    }
-                    ClientReportKind::Rebalancing => ResourceType::Group,
-                    ClientReportKind::SkippedRecords | ClientReportKind::Writes => {
-                        ResourceType::Topic
-                    }
-                };
-                permissions.may(Operation::Describe, AclResource { kind, name: &report.object })
-            });
+            reports.retain(|report| permissions.may(Operation::Describe, report.resource()));
         }
         reports
     }

@@ -44,7 +44,7 @@ impl SourceId {
 impl fmt::Display for SourceId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.cluster_id {
-            Some(id) => write!(f, "cluster id {}", id.escape_debug())?,
+            Some(id) => write!(f, "cluster id {}", crate::printable::escape(id))?,
             None => f.write_str("no readable cluster id")?,
         }
         match self.storage_id {

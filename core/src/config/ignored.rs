@@ -236,6 +236,7 @@ pub const IGNORED: &[&str] = &[
     "verdict.bucket.journal",
     "verdict.cluster.id",
     "verdict.console.hosts",
+    "verdict.console.public",
     "verdict.console.records",
     "verdict.create.topics",
     "verdict.deletion.protection",

@@ -8,6 +8,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::records::GroupKey;
 use crate::codec::RecordReader;
+use crate::printable::escape;
 
 /// The live records of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,6 +71,7 @@ impl fmt::Display for GroupSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (name, entry) in &self.groups {
             let kind = if entry.kind.is_empty() { "simple" } else { entry.kind };
+            let name = escape(name);
             let offsets = entry.offsets.len();
             match kind {
                 // The offsets of a share group are in another topic.
@@ -100,5 +102,12 @@ mod tests {
         assert_eq!(groups.len(), 1);
         groups.replay(&classic, None);
         assert!(groups.is_empty());
+    }
+
+    #[test]
+    fn group_id_cannot_add_a_line() {
+        let mut groups = GroupSummary::default();
+        groups.replay(&Bytes::from_static(b"\x00\x02\x00\x03a\nb"), Some(&Bytes::new()));
+        assert_eq!(groups.to_string(), "group a\\nb (classic): 0 offsets\n");
     }
 }

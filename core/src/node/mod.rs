@@ -318,6 +318,13 @@ impl<'a> NodeView<'a> {
         self.broker.meta.access()
     }
 
+    /// Returns the authorizer, if `authorizer.class.name` names one.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn authorizer(&self) -> Option<&'a crate::access::Authorizer> {
+        self.broker.authorizer()
+    }
+
     /// Returns whether `delegation.token.secret.key` is set.
     #[must_use]
     pub const fn accepts_delegation_tokens(&self) -> bool {

@@ -202,6 +202,7 @@ fn bootstrap_info(settings: &ServerConfig, local_addresses: &[SocketAddr]) -> Bo
         inter_broker: settings.bucket().and_then(|_| InterBrokerConfig::read(settings).ok()),
         is_plaintext,
         has_authorizer: settings.broker.authorizer_class_name.is_some(),
+        is_public: settings.asked.console_is_public(),
         shows_records: settings.asked.console_shows_records(),
     }
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args, ValueEnum};
 use serde_json::{Value, json};
+use verdict_core::printable::escape;
 use verdict_migrate::backup::{BackupError, BackupFailure, BackupInfo, BackupStore, DataLocation};
 
 use super::progress_bar::{ByteSize, ProgressBar};
@@ -63,7 +64,7 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
     let report = ProgressBar::show("backup", |progress| store.create(&source, full, progress))?;
     let mut text =
         format!("{}, {} uploaded\n", summary(&report.backup), ByteSize(report.uploaded_bytes));
-    text.extend(report.warnings.iter().map(|warning| format!("warning: {warning}\n")));
+    text.extend(report.warnings.iter().map(|it| format!("warning: {}\n", escape(it))));
     let mut json = to_json(&report.backup);
     json["uploaded_bytes"] = report.uploaded_bytes.into();
     json["attempts"] = report.attempts.into();

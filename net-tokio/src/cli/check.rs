@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Value, json};
 use verdict_core::damage::{CheckReport, Damage, Impact};
+use verdict_core::printable::escape;
 use verdict_core::types::Offset;
 use verdict_migrate::backup::DataLocation;
 use verdict_migrate::maintenance::{self, MaintenanceFailure};
@@ -40,7 +41,7 @@ impl StorageOptions {
 /// Returns the option that names the storage on a command line.
 pub(super) fn command_option(storage: &DataLocation) -> String {
     match storage {
-        DataLocation::Directory(dir) => format!("--data {}", dir.display()),
+        DataLocation::Directory(dir) => format!("--data {}", escape(&dir.to_string_lossy())),
         DataLocation::Bucket(url) => {
             format!("--bucket {}", verdict_server::cluster::without_password(url))
         }
@@ -97,7 +98,7 @@ pub(super) fn write_list(
     heading: &str,
     items: impl IntoIterator<Item: ToString>,
 ) {
-    let lines: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    let lines: Vec<String> = items.into_iter().map(|item| escape(&item.to_string())).collect();
     if !lines.is_empty() {
         writeln!(text, "{heading}:\n  {}", lines.join("\n  "))
             .expect("writing to a string cannot fail");

@@ -47,10 +47,8 @@ pub(super) fn run(Options { url, live, timeout }: Options) -> Result<(), CliErro
     let mut response = ureq::Agent::from(config.build()).get(&url).call().map_err(failed)?;
     let body = response.body_mut().with_config().limit(4_096).read_to_string().map_err(failed)?;
     if response.status() != 200 {
-        return Err(CliError::new(
-            EXIT_FAILURE,
-            format_args!("{url} returned {}: {}", response.status(), body.trim()),
-        ));
+        let message = format!("{url} returned {}: {}", response.status(), body.trim());
+        return Err(CliError::of_lines(EXIT_FAILURE, message.lines()));
     }
     super::print(&body)
 }

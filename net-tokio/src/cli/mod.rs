@@ -33,6 +33,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
 use verdict_client::ClientSecurity;
+use verdict_core::printable::escape;
 use verdict_server::logging;
 use verdict_server::logging::LogFormat;
 use verdict_server::server::ServeError;
@@ -113,8 +114,15 @@ struct CliError {
 }
 
 impl CliError {
+    /// Creates an error of one line. It is escaped, because it may have a name from a client or a file.
     fn new(code: u8, message: impl fmt::Display) -> Self {
-        Self { code, message: message.to_string() }
+        Self::of_lines(code, [message])
+    }
+
+    /// Creates an error of several lines, each of which is escaped.
+    fn of_lines(code: u8, lines: impl IntoIterator<Item: fmt::Display>) -> Self {
+        let lines: Vec<_> = lines.into_iter().map(|line| escape(&line.to_string())).collect();
+        Self { code, message: lines.join("\n") }
     }
 }
 

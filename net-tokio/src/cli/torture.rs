@@ -138,9 +138,9 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
                 // In a cluster this error already names the broker or client, and is rarely about
                 // starting a process, so omit the wrapper's message.
                 TortureError::Process(error) if args.brokers.is_some() => {
-                    Err(CliError::new(code, error))
+                    Err(CliError::of_lines(code, error.to_string().lines()))
                 }
-                error => Err(CliError::new(code, error)),
+                error => Err(CliError::of_lines(code, error.to_string().lines())),
             }
         }
     }

@@ -85,6 +85,10 @@ impl Permissions<'_> {
 }
 
 impl ApiBroker {
+    pub(crate) const fn authorizer(&self) -> Option<&Authorizer> {
+        self.api.authorizer.as_ref()
+    }
+
     /// Returns whether the connection may send inter-broker requests (CLUSTER_ACTION).
     pub(crate) fn has_cluster_action(&self, conn: ConnId) -> bool {
         self.permissions(conn)

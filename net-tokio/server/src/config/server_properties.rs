@@ -11,6 +11,7 @@ use verdict_transport::properties::Properties;
 use super::resources::MEMORY_BYTES_MIN;
 
 const MEMORY: &str = "verdict.memory.bytes";
+const CONSOLE_PUBLIC: &str = "verdict.console.public";
 const CONSOLE_RECORDS: &str = "verdict.console.records";
 
 /// The properties that were set, with their raw values.
@@ -82,6 +83,10 @@ impl ServerProperties {
         lists.flat_map(|list| list.split(',')).map(|host| host.trim().to_owned())
     }
 
+    pub(crate) fn console_is_public(&self) -> bool {
+        self.get(CONSOLE_PUBLIC).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
     pub(crate) fn console_shows_records(&self) -> bool {
         self.get(CONSOLE_RECORDS).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
@@ -109,7 +114,7 @@ impl ServerProperties {
                 "a positive number of bytes",
             );
         }
-        for name in [CONSOLE_RECORDS, "verdict.deletion.protection"] {
+        for name in [CONSOLE_PUBLIC, CONSOLE_RECORDS, "verdict.deletion.protection"] {
             check(name, &|value| value.to_lowercase().parse::<bool>().is_ok(), "true or false");
         }
         check(

@@ -14,6 +14,7 @@ pub(crate) struct BootstrapInfo {
     pub(crate) bootstrap: String,
     pub(crate) is_plaintext: bool,
     pub(crate) has_authorizer: bool,
+    pub(crate) is_public: bool,
     pub(crate) shows_records: bool,
     /// The host names under which records are shown.
     pub(crate) hosts: Vec<String>,

@@ -53,6 +53,8 @@ pub(crate) struct BootstrapInfo {
     pub(crate) is_plaintext: bool,
     /// Whether ACLs are enforced.
     pub(crate) has_authorizer: bool,
+    /// The value of `verdict.console.public`.
+    pub(crate) is_public: bool,
     /// The value of `verdict.console.records`.
     pub(crate) shows_records: bool,
     /// The host names under which records are shown.

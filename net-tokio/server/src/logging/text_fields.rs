@@ -6,6 +6,7 @@ use std::fmt::{self, Write as _};
 use tracing::field::{Field, Visit};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{FormatFields, Writer};
+use verdict_core::printable::{escape, is_unprintable};
 
 /// Writes the message, and then `name=value` for each field. A value is quoted if it is a string, or if
 /// a reader could take it for anything but one word.
@@ -19,18 +20,8 @@ impl<'writer> FormatFields<'writer> for TextFields {
     ) -> fmt::Result {
         let mut line = Line::default();
         fields.record(&mut line);
-        line.0.trim_start().chars().try_for_each(|character| {
-            if is_unprintable(character) {
-                write!(writer, "{}", character.escape_default())
-            } else {
-                writer.write_char(character)
-            }
-        })
+        writer.write_str(&escape(line.0.trim_start()))
     }
-}
-
-fn is_unprintable(character: char) -> bool {
-    character.is_control() || matches!(character, '\u{2028}' | '\u{2029}')
 }
 
 /// The text of a line, before its control characters are escaped.

@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use clap::Args;
 use kacrab_protocol::KafkaString;
+use verdict_core::printable::escape;
 
 use self::cluster::Cluster;
 use self::output::{Format, Report};
@@ -75,27 +76,24 @@ impl CommonOptions {
             command(&mut Cluster::connect(settings, timeout).await?).await
         })?;
         super::print(&report.render(self.output))?;
-        if report.errors.is_empty() {
-            Ok(())
-        } else {
-            let lines: Vec<_> = report.errors.iter().map(|it| output::escape(it)).collect();
-            Err(CliError::new(EXIT_FAILURE, lines.join("\nverdict: ")))
-        }
+        let Some((first, others)) = report.errors.split_first() else { return Ok(()) };
+        let others = others.iter().map(|error| format!("verdict: {error}"));
+        Err(CliError::of_lines(EXIT_FAILURE, std::iter::once(first.clone()).chain(others)))
     }
 }
 
 fn failure(message: impl Display) -> CliError {
-    CliError::new(EXIT_FAILURE, output::escape(&message.to_string()))
+    CliError::new(EXIT_FAILURE, message)
 }
 
 fn warn(message: impl Display) {
     use std::io::Write as _;
     // If stderr is closed, there is nowhere to write the warning.
-    let _ = writeln!(std::io::stderr(), "verdict: {}", output::escape(&message.to_string()));
+    let _ = writeln!(std::io::stderr(), "verdict: {}", escape(&message.to_string()));
 }
 
 fn usage_error(message: impl Display) -> CliError {
-    CliError::new(EXIT_CONFIG, output::escape(&message.to_string()))
+    CliError::new(EXIT_CONFIG, message)
 }
 
 fn text(text: &str) -> KafkaString {

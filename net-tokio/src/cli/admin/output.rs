@@ -4,6 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use clap::ValueEnum;
 use serde_json::{Map, Value};
+use verdict_core::printable::escape;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
@@ -156,21 +157,6 @@ fn align(rows: Vec<Vec<String>>) -> String {
         cells.collect::<String>().trim_end().to_owned() + "\n"
     };
     rows.into_iter().map(line).collect()
-}
-
-/// Escapes control characters, so that a name cannot start a line or control the terminal.
-pub(super) fn escape(text: &str) -> String {
-    // These separate lines, or change the direction of the text that follows.
-    let is_layout = |c| matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    text.chars()
-        .map(|c| {
-            if c.is_control() || is_layout(c) {
-                c.escape_default().to_string()
-            } else {
-                c.to_string()
-            }
-        })
-        .collect()
 }
 
 /// Formats a time in ms since the Unix epoch. A negative value means that there is none.

@@ -94,7 +94,7 @@ fn exit_status(report: &RehearsalReport) -> Result<(), CliError> {
             code,
             format_args!("violations found: {}", report.outcomes().count()),
         )),
-        (_, Some(error)) => Err(CliError::new(EXIT_FAILURE, error)),
+        (_, Some(error)) => Err(CliError::of_lines(EXIT_FAILURE, error.to_string().lines())),
         (_, None) => Ok(()),
     }
 }

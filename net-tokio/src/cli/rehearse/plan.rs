@@ -223,8 +223,9 @@ fn load_config(set: &[String], is_service: bool) -> Result<ServerConfig, CliErro
     }
     set.iter().for_each(|setting| raw.add_option(setting));
     let mut settings = ServerConfig::default();
-    let config_error =
-        |config_error: Vec<String>| CliError::new(EXIT_CONFIG, config_error.join("\n"));
+    let config_error = |config_error: Vec<String>| {
+        CliError::of_lines(EXIT_CONFIG, config_error.join("\n").lines())
+    };
     for warning in raw.apply(&mut settings, true).map_err(config_error)? {
         tracing::warn!("{warning}");
     }

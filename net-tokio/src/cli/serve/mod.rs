@@ -298,7 +298,7 @@ fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, C
     let has_data_dir_flag = args.data.is_some() || args.ephemeral;
     let mut warnings = source
         .apply(&mut config, has_data_dir_flag)
-        .map_err(|errors| CliError::new(EXIT_CONFIG, errors.join("\n")))?;
+        .map_err(|errors| CliError::of_lines(EXIT_CONFIG, errors.join("\n").lines()))?;
     if file.is_some() && args.listen.is_none() && !config.listeners.are_set() {
         tracing::info!(
             "listeners is not set, so the broker accepts only local connections, unlike \

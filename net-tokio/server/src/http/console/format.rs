@@ -2,17 +2,10 @@
 
 use bytes::Bytes;
 use maud::{Markup, html};
-use std::fmt::Write;
+use verdict_core::printable::escape;
 
 /// The maximum number of characters of a name to display.
 const NAME_CHARS_MAX: usize = 160;
-
-/// Returns whether a character is invisible or changes how other characters are displayed.
-pub(super) fn is_invisible(character: char) -> bool {
-    character.is_control()
-        || matches!(character, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
-        || matches!(character, '\u{2060}'..='\u{2069}' | '\u{feff}')
-}
 
 /// Formats a client-chosen name: escapes invisible characters and truncates long names.
 pub(super) fn display_name(name: &str) -> String {
@@ -23,20 +16,6 @@ pub(super) fn display_name(name: &str) -> String {
         Some((end, _)) => escape(&name[..end]) + "…",
         None => escape(name),
     }
-}
-
-/// Escapes invisible characters.
-pub(super) fn escape(text: &str) -> String {
-    let mut escaped = String::new();
-    for character in text.chars() {
-        if is_invisible(character) {
-            // Writing to a `String` cannot fail.
-            let _ = write!(escaped, "\\u{{{:x}}}", u32::from(character));
-        } else {
-            escaped.push(character);
-        }
-    }
-    escaped
 }
 
 /// Renders bytes as text. Bytes that are not UTF-8 and invisible characters are escaped.
@@ -183,7 +162,7 @@ mod tests {
 
     #[test]
     fn invisible_characters_are_escaped() {
-        assert_eq!(display_name("a\u{202e}b\nc"), "a\\u{202e}b\\u{a}c");
+        assert_eq!(display_name("a\u{202e}b\nc"), "a\\u{202e}b\\nc");
         assert_eq!(display_name(""), "(empty)");
         assert_eq!(display_name(&"é".repeat(1_000)).chars().count(), NAME_CHARS_MAX + 1);
     }

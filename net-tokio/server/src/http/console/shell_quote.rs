@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use verdict_core::printable::is_unprintable;
+
 /// Quotes `text` as a single bash argument.
 pub(super) fn quote(text: &str) -> String {
     let is_plain = |character: char| {
@@ -11,12 +13,12 @@ pub(super) fn quote(text: &str) -> String {
         return text.to_owned();
     }
     // Escape invisible characters, so that the operator sees everything that is copied.
-    if text.chars().any(super::format::is_invisible) {
+    if text.chars().any(is_unprintable) {
         let mut quoted = "$'".to_owned();
         for character in text.chars() {
             match character {
                 '\'' | '\\' => quoted.extend(['\\', character]),
-                _ if super::format::is_invisible(character) => {
+                _ if is_unprintable(character) => {
                     let mut bytes = [0; 4];
                     for byte in character.encode_utf8(&mut bytes).bytes() {
                         // An octal escape ends after three digits, regardless of the next

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use clap::Args;
+use verdict_core::printable::escape;
 
 use super::state::Kind;
-use crate::cli::admin::output::escape;
 
 #[derive(Debug, Default, Args)]
 pub(in crate::cli::admin) struct Scope {

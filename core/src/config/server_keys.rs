@@ -5,12 +5,15 @@
 #[rustfmt::skip] // keep one row per line
 pub const SERVER_KEYS: &[(&str, &str)] = &[
     ("advertised.listeners", "The address advertised to clients for each listener."),
+    ("alter.config.policy.class.name", "Rejected unless it is empty, because Verdict cannot run the plugin."),
     ("broker.id", "The node id, if `node.id` is not set."),
+    ("client.quota.callback.class", "Rejected unless it is empty, because Verdict cannot run the plugin."),
     ("config.providers", "The names of the config providers that resolve `${name:…}` references in values."),
     ("connection.failed.authentication.delay.ms", "Delay before responding to a failed authentication, in ms. Default: 100."),
     ("connections.max.reauth.ms", "Time after which a client must re-authenticate on its connection, in ms. 0 disables re-authentication."),
     ("controller.listener.names", "The names of the controller listeners. Verdict does not serve clients on them."),
     ("cordoned.log.dirs", "With `*` or the data directory, a clustered broker is [drained](cluster.md#draining-a-broker). It can be changed at runtime for one broker."),
+    ("create.topic.policy.class.name", "Rejected unless it is empty, because Verdict cannot run the plugin."),
     ("inter.broker.listener.name", "The listener used for communication between the brokers of a cluster."),
     ("listener.security.protocol.map", "The security protocol of each listener: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL."),
     ("listeners", "Comma-separated list of addresses to listen on, each as `NAME://HOST:PORT`."),
@@ -37,6 +40,7 @@ pub const SERVER_KEYS: &[(&str, &str)] = &[
     ("sasl.server.max.receive.size", "Maximum request size before authentication completes, in bytes. Default: 524288."),
     ("security.inter.broker.protocol", "The security protocol between brokers, such as `SSL`. Brokers use the listener \
         with this name, unless `inter.broker.listener.name` is set."),
+    ("security.providers", "Rejected unless it is empty, because Verdict cannot run the plugin."),
     ("ssl.cipher.suites", "The enabled cipher suites, by their Java names. Default: all secure suites."),
     ("ssl.client.auth", "Whether clients must present a certificate: `required`, `requested` or `none`."),
     ("ssl.enabled.protocols", "The enabled TLS versions: `TLSv1.2`, `TLSv1.3` or both (the default)."),
@@ -49,6 +53,7 @@ pub const SERVER_KEYS: &[(&str, &str)] = &[
     ("ssl.keystore.password", "The password of the keystore file."),
     ("ssl.keystore.type", "The keystore format: `PEM`, `PKCS12` or `JKS` (the default)."),
     ("ssl.principal.mapping.rules", "Rules that map the subject of a client certificate to a user name."),
+    ("ssl.trustmanager.algorithm", "Rejected unless it names a standard algorithm, such as `PKIX` or `SunX509`."),
     ("ssl.truststore.certificates", "The trusted CA certificates for verifying client certificates, in PEM format."),
     ("ssl.truststore.location", "The path of the truststore file, which contains the trusted CA certificates."),
     ("ssl.truststore.password", "The password of the truststore file."),

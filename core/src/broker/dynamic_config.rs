@@ -140,10 +140,14 @@ impl<A> Broker<A> {
         }
     }
 
-    /// Recomputes the effective configuration from the dynamic broker configs in the metadata
-    /// image.
+    /// Recomputes the effective configuration from the inherited values and the dynamic broker
+    /// configs in the metadata image.
     pub(super) fn apply_dynamic_configs(&mut self) {
         let mut config = self.static_config.clone();
+        for (name, value) in self.meta.inherited_retention_in_effect().iter() {
+            // A value that only another release accepts must not stop the broker.
+            let _ = config.set_exact(name, value);
+        }
         for (name, value) in self.meta.dynamic_configs() {
             // Ignore configs that only a later release can set dynamically.
             if is_dynamic(name) {

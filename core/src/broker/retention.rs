@@ -48,6 +48,10 @@ impl<A> Broker<A> {
             self.snapshot.erase_obsolete_secrets(self.now, self.mode, &mut self.timers);
             self.store.erase_journal_if_due(self.now.at);
             self.timers.schedule_retention(self.now, &self.config);
+            // A broker with other properties may have joined and left since this one started.
+            if self.meta.is_first_node() {
+                self.record_retention_defaults();
+            }
         }
     }
 
@@ -82,6 +86,25 @@ tracing::warn!(topic, offsets, "retention will delete these records when verdict
             self.move_log_start(id, offset);
             self.turns.when_persisted(OnPersisted::LogStart { partition: id, offset });
             self.split_large_turn();
+        }
+    }
+
+    pub(super) fn report_inherited_retention(&self) {
+        let properties = self.meta.inherited_retention_in_effect();
+        if !properties.is_empty() {
+            tracing::info!(%properties, "using retention and cleanup defaults inherited from the source of the data; set a property to replace its value");
+        }
+    }
+
+    /// Stores this broker's retention and cleanup properties in the cluster's metadata. A standalone
+    /// broker writes them with its boot record.
+    pub(super) fn record_retention_defaults(&mut self) {
+        if !self.mode.is_in_bucket() {
+            return;
+        }
+        let records = self.meta.plan_retention_defaults(&self.static_config);
+        if !records.is_empty() {
+            self.cluster.proposals.propose(records, Origin::Broker);
         }
     }
 

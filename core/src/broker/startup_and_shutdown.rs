@@ -177,7 +177,8 @@ impl<A> Broker<A> {
         if !has_log {
             return self.timers.set(self.now.at.after_ms(SET_ASIDE_MS), BrokerTimer::Boot);
         }
-        let records = self.meta.plan_boot();
+        let mut records = self.meta.plan_boot();
+        records.extend(self.meta.plan_retention_defaults(&self.static_config));
         let appended = self.append_metadata(records, Origin::Broker);
         if appended.is_err() {
             self.report_fatal_error("failed to append the boot record to the metadata log".into());
@@ -245,6 +246,8 @@ impl<A> Broker<A> {
         } else {
             self.create_declared_topics();
         }
+        self.report_inherited_retention();
+        self.record_retention_defaults();
         self.report_retention_pause();
         self.timers.start_expiry(self.now, self.mode, &self.config);
         self.timers.start_scrubber(self.now, self.mode, &self.config);

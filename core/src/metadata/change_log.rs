@@ -1,6 +1,7 @@
 //! Logs the metadata changes that an operator may want to look up later.
 
 use super::records::MetadataRecord;
+use super::retention_defaults::CONFIGURED;
 use super::retention_pause::PAUSE_CONFIG;
 use super::{MetadataImage, RESOURCE_TYPE_BROKER, RESOURCE_TYPE_GROUP, RESOURCE_TYPE_TOPIC};
 use crate::access::{AccessRecord, Acl, DelegationToken};
@@ -30,6 +31,10 @@ impl MetadataImage {
                     audit!(origin, "topic_deleted", topic = %name, id = %id.to_kafka(), partitions, former = configs.join(" "), "deleted topic");
                 }
             }
+            // This record of a broker's properties changes no config.
+            Ok(MetadataRecord::Config {
+                resource_type: RESOURCE_TYPE_BROKER, resource, ..
+            }) if &*resource == CONFIGURED => {}
             Ok(MetadataRecord::Config { resource_type, resource, name, value }) => {
                 let kind = match resource_type {
                     RESOURCE_TYPE_TOPIC => "topic",

@@ -23,7 +23,7 @@ pub enum ConfigSource {
     DynamicBroker = 2,
     /// A dynamic cluster-wide default.
     DynamicDefaultBroker = 3,
-    /// The broker's properties file or command line.
+    /// The broker's properties file or command line, or a value inherited from a move.
     StaticBroker = 4,
     /// The built-in default.
     Default = 5,
@@ -71,7 +71,10 @@ impl MetadataImage {
         let values = match source {
             ConfigSource::DynamicBroker => &self.broker_configs,
             ConfigSource::DynamicDefaultBroker => &self.cluster_configs,
-            ConfigSource::StaticBroker => &self.config.static_configs,
+            ConfigSource::StaticBroker => {
+                let own = self.config.static_configs.get(name).map(|value| &**value);
+                return own.or_else(|| self.inherited_value(name));
+            }
             ConfigSource::Default => return broker_default(name),
             ConfigSource::Topic | ConfigSource::Group => return None,
         };

@@ -4,22 +4,27 @@
 //! Records for ACLs, quotas, SCRAM credentials and delegation tokens are copied unchanged, so that
 //! they also survive an export back to Kafka.
 
+mod in_sync;
+mod retention;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+pub use self::retention::MissingKafkaProperties;
 use super::assignment::PARTITION_CHANGE;
 use super::records::{MetadataRecord, PartitionRecord, RegisterBrokerRecord};
 use super::recreated_topics::RecreatedTopics;
+pub use super::retention_defaults::{RetentionDefaults, RetentionFileError};
 use super::retention_pause::PAUSE_CONFIG;
 use super::{CLUSTER_ID_CONFIG, RESOURCE_TYPE_BROKER, RESOURCE_TYPE_TOPIC, SUPPORTED_FEATURES};
 use crate::access::AccessRecord;
 use crate::batch::BatchBuilder;
 use crate::codec::{RecordDecodeError, RecordReader};
 use crate::config::CORDONED_LOG_DIRS;
-use crate::types::{ProducerId, TopicId, TopicName};
+use crate::types::{PartitionId, ProducerId, TopicId, TopicName};
 
 /// The maximum size of a batch of metadata records. Kafka's controller accepts eight times as much.
 const BATCH_BYTES: usize = 1 << 20;
@@ -55,6 +60,8 @@ pub struct KafkaTopic {
 pub struct KafkaMetadata {
     topics: BTreeMap<TopicId, KafkaTopic>,
     by_name: BTreeMap<TopicName, TopicId>,
+    /// The last ISR of each partition that was not empty.
+    in_sync: BTreeMap<PartitionId, Vec<i32>>,
     /// Broker and group configs, by resource type, resource name and config name.
     configs: BTreeMap<(i8, Arc<str>, Arc<str>), Arc<str>>,
     features: BTreeMap<Arc<str>, i16>,
@@ -114,6 +121,8 @@ impl KafkaMetadata {
             }) => {
                 if let Some(topic) = self.topics.get_mut(&topic_id) {
                     topic.partitions.insert(partition, KafkaPartition { replicas, leader });
+                    let id = PartitionId { topic_id, partition };
+                    self.in_sync.insert(id, in_sync::last_in_sync(record)?);
                 }
             }
             MetadataRecord::Config { resource_type, resource, name, value } => {
@@ -122,6 +131,9 @@ impl KafkaMetadata {
             MetadataRecord::RemoveTopic { id } => {
                 if let Some(topic) = self.topics.remove(&id) {
                     self.recreated.deleted_last(&topic.name, id);
+                    for partition in topic.partitions.into_keys() {
+                        self.in_sync.remove(&PartitionId { topic_id: id, partition });
+                    }
                 }
             }
             MetadataRecord::FeatureLevel { name, level } => drop(self.features.insert(name, level)),
@@ -182,6 +194,12 @@ impl KafkaMetadata {
         };
         reader.tagged_fields(|tag, mut field| {
             match tag {
+                0 => {
+                    let isr = field.compact_array(RecordReader::i32)?;
+                    if !isr.is_empty() {
+                        self.in_sync.insert(PartitionId { topic_id, partition }, isr);
+                    }
+                }
                 1 => {
                     // -2 means that the leader is unchanged.
                     let leader = field.i32()?;
@@ -209,6 +227,12 @@ impl KafkaMetadata {
     #[must_use]
     pub const fn topics(&self) -> &BTreeMap<TopicId, KafkaTopic> {
         &self.topics
+    }
+
+    /// Returns the replicas of a partition that were last in sync, if the metadata names any.
+    #[must_use]
+    pub fn in_sync_replicas(&self, id: PartitionId) -> &[i32] {
+        self.in_sync.get(&id).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the id of the broker that registered last.

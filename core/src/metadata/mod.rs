@@ -32,6 +32,7 @@ pub(crate) mod protection;
 pub mod records;
 mod recreated_topics;
 mod replication;
+mod retention_defaults;
 pub(crate) mod retention_pause;
 mod synonyms;
 #[cfg(test)]
@@ -69,6 +70,7 @@ pub(crate) use self::older_brokers::OldestBroker;
 use self::records::MetadataRecord;
 use self::recreated_topics::RecreatedTopics;
 pub(crate) use self::replication::{DefaultReplicationFactors, changes_leader_rack};
+use self::retention_defaults::{CONFIGURED, INHERITED, RetentionDefaults};
 use self::retention_pause::{PAUSE_CONFIG, RetentionPause};
 pub(crate) use self::synonyms::fallback_values;
 pub use self::topic_configs::{
@@ -255,6 +257,10 @@ pub struct MetadataImage {
     /// The exclusive end of the last planned block. Never decreases.
     next_planned_producer_id: ProducerId,
     recreated_topics: RecreatedTopics,
+    /// The retention and cleanup properties that a broker has recorded, for a later move.
+    configured_retention: RetentionDefaults,
+    /// Those of the source from which the data was moved.
+    inherited_retention: RetentionDefaults,
     pub(crate) retention_pause: RetentionPause,
     /// `None` on a standalone node.
     pub(crate) oldest_broker: Option<OldestBroker>,
@@ -308,6 +314,8 @@ impl MetadataImage {
             deleting: ChunkSet::new(),
             reserving: ChunkMap::new(),
             next_planned_producer_id: 0,
+            configured_retention: RetentionDefaults::new(),
+            inherited_retention: RetentionDefaults::new(),
             retention_pause: RetentionPause::None,
             oldest_broker: None,
             recreated_topics: RecreatedTopics::new(),
@@ -440,6 +448,9 @@ impl MetadataImage {
             }
             RESOURCE_TYPE_BROKER if self.is_this_broker(resource) => {
                 (&mut self.broker_configs, MetadataChange::BrokerConfigChanged)
+            }
+            RESOURCE_TYPE_BROKER if [CONFIGURED, INHERITED].contains(&resource) => {
+                return self.replay_retention_default(resource, &name, value);
             }
             RESOURCE_TYPE_GROUP => return self.replay_group_config(resource, name, value),
             RESOURCE_TYPE_CLIENT_METRICS => {

@@ -143,7 +143,8 @@ impl PlannedConfigs {
             }
         }
         let configured = image.config.static_configs.get(synonym);
-        configured.or(image.config.fallback_values.get(synonym)).map(|value| &**value)
+        let configured = configured.or(image.config.fallback_values.get(synonym));
+        configured.map(|value| &**value).or_else(|| image.inherited_value(synonym))
     }
 }
 

@@ -7,7 +7,9 @@ use clap::Args;
 use verdict_migrate::bucket::{MigrationError, download};
 use verdict_migrate::import::{FIRST_START_NOTICE, ImportFailure, Importer};
 
-use super::{CliError, EXIT_DATA_DIR, EXIT_FAILURE};
+use super::{CliError, EXIT_CONFIG, EXIT_DATA_DIR, EXIT_FAILURE};
+
+const RETIRE_NOTE: &str = "note: brokers can still write to the bucket; if the data has moved for good, run `verdict retire`\n";
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
@@ -20,6 +22,10 @@ pub(super) struct Options {
     /// Data directory to create
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
+    /// Properties file of a Kafka broker, whose retention and cleanup defaults the data inherits.
+    /// Required with KAFKA_DIR. An empty file means Kafka's defaults
+    #[arg(long, value_name = "FILE", conflicts_with = "bucket")]
+    config: Option<PathBuf>,
     /// Compare source and target record by record. If the import is already complete, only compare
     #[arg(long)]
     check: bool,
@@ -29,21 +35,31 @@ pub(super) struct Options {
     /// Succeed although partitions that are in no source directory stay offline
     #[arg(long, conflicts_with_all = ["bucket", "allow_missing"])]
     allow_offline: bool,
+    /// Import replicas that are not known to be in sync, and lose the records that they lack
+    #[arg(long, conflicts_with = "bucket")]
+    allow_out_of_sync: bool,
+    /// Import only the local segments, and lose the records that exist only in tiered storage
+    #[arg(long, conflicts_with = "bucket")]
+    allow_tiered_loss: bool,
 }
 
 pub(super) fn run(args: Options) -> Result<(), CliError> {
-    let Options { sources, bucket, data, check, allow_missing, allow_offline } = args;
-    let note = if bucket.is_some() {
-        "brokers can still write to the bucket; if the data has moved for good, run `verdict retire`"
-    } else {
-        "Kafka's static settings, such as log.retention.hours, are not in its data; pass its properties file to `verdict serve`"
+    let report = match &args.bucket {
+        Some(bucket) => download(bucket, &args.data)?,
+        None => Importer {
+            sources: args.sources,
+            target: args.data,
+            kafka_properties: args.config,
+            allows_out_of_sync: args.allow_out_of_sync,
+            allows_tiered_loss: args.allow_tiered_loss,
+            allows_missing: args.allow_missing,
+            check: args.check,
+        }
+        .run()?,
     };
-    let report = match bucket {
-        Some(bucket) => download(&bucket, &data)?,
-        None => Importer { sources, target: data, allows_missing: allow_missing, check }.run()?,
-    };
+    let retire = if args.bucket.is_some() { RETIRE_NOTE } else { "" };
     // A closed stdout must not change the exit code.
-    let _ = write!(std::io::stdout(), "{report}note: {note}\nnote: {FIRST_START_NOTICE}\n");
+    let _ = writeln!(std::io::stdout(), "{report}{retire}note: {FIRST_START_NOTICE}");
     if report.differs() {
         return Err(CliError::new(
             EXIT_FAILURE,
@@ -51,7 +67,7 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
         ));
     }
     let offline = report.offline_partitions();
-    if offline > 0 && !allow_offline {
+    if offline > 0 && !args.allow_offline {
         return Err(CliError::new(
             EXIT_FAILURE,
             format_args!(
@@ -66,7 +82,12 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
 
 impl From<ImportFailure> for CliError {
     fn from(error: ImportFailure) -> Self {
-        Self::new(EXIT_DATA_DIR, error)
+        let code = match error {
+            ImportFailure::NoProperties | ImportFailure::Properties { .. } => EXIT_CONFIG,
+            ImportFailure::Incomplete(_) => EXIT_FAILURE,
+            _ => EXIT_DATA_DIR,
+        };
+        Self::new(code, error)
     }
 }
 

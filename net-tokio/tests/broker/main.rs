@@ -15,6 +15,7 @@ mod incidents;
 mod large_batches;
 mod local_cluster;
 mod module_layers;
+mod moves;
 mod operations;
 mod platform;
 mod request_memory;

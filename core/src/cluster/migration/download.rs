@@ -112,7 +112,8 @@ impl BucketDownload {
     pub fn read<E: From<BucketDownloadError>>(
         perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
     ) -> Result<Self, E> {
-        let (state, metadata) = read_stopped(perform)?;
+        let (state, mut metadata) = read_stopped(perform)?;
+        metadata.inherit_retention();
         let all = state.partitions().iter();
         let takeover = Takeover::new(
             all.map(|(id, it)| (Leadership::new(*id, it.epoch), it.previous_spans.clone()))

@@ -145,6 +145,7 @@ impl BucketUpload {
             }
             other => !matches!(other, Ok(MetadataRecord::RegisterBroker(_))),
         });
+        records.extend(metadata.inheritance_records());
         records.extend(retention_paused_until_ms.map(|ms| RetentionPause::Until(ms).record()));
         entries.extend([
             MetadataEntry::Records { proposal: 0, records },

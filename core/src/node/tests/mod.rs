@@ -20,6 +20,7 @@ mod fetch_session;
 mod first_batches;
 mod hanging_transaction;
 mod in_bucket;
+mod inherited_retention;
 mod internal_topics;
 mod last_stable_offset;
 mod leaks;

@@ -39,6 +39,7 @@ pub fn download(bucket: &str, root: &Path) -> Result<MigrationReport, MigrationE
     }
     let metadata =
         MigratedMetadata { cluster_id: kafka.cluster_id().to_owned(), kafka, node_id: 1 };
+    report.note_retention(&metadata);
     copies.push(target.write_metadata(&metadata, leader_epoch)?);
     target.finish(&copies)?;
     Ok(report)

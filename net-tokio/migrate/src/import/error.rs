@@ -7,6 +7,8 @@ use verdict_core::codec::RecordDecodeError;
 use verdict_core::store::import::ImportError;
 use verdict_server::storage::DataDirError;
 
+use super::losses::ImportLosses;
+
 /// An error that aborts an import. The source directories are never modified.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportFailure {
@@ -67,6 +69,24 @@ pub enum ImportFailure {
     /// An offset checkpoint file cannot be parsed.
     #[error("checkpoint file {} is corrupt: start and stop Apache Kafka once to rewrite it", .0.display())]
     Checkpoint(PathBuf),
+    /// Kafka's properties file was not specified.
+    #[error(
+        "Kafka's directories do not have its broker-wide retention and cleanup policy, and \
+         other values could delete the imported records: pass a broker's properties file with \
+         --config, or an empty file if Kafka ran with its defaults"
+    )]
+    NoProperties,
+    /// Kafka's properties file is unreadable or invalid.
+    #[error("failed to read Kafka's retention from {}: {error}", path.display())]
+    Properties {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        error: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// The source directories may lack acknowledged records.
+    #[error("nothing was imported, because acknowledged records could be lost:{0}")]
+    Incomplete(ImportLosses),
     /// A log cannot be imported.
     #[error("failed to import {}: {error}", folder.display())]
     Log {

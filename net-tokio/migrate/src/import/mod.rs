@@ -9,11 +9,15 @@
 //!   over.
 //! * Everything that is not imported is reported. A partition whose data is missing stays offline
 //!   instead of being served empty.
+//! * Nothing is written if a replica may be out of sync or has records in tiered storage, unless the
+//!   operator accepts that loss.
 
 mod batches;
 mod compare;
 mod error;
 mod first_start;
+mod kafka_properties;
+mod losses;
 mod metadata;
 mod output_files;
 mod partition_dir;
@@ -29,13 +33,15 @@ use std::path::PathBuf;
 use verdict_core::store::import::{
     ImportedLog, KafkaLog, describe, empty as empty_log, missing as missing_log,
 };
-use verdict_core::types::{PartitionId, TopicPartition};
+use verdict_core::types::{Offset, PartitionId, TopicPartition};
 
 pub(crate) use self::batches::FileBatches;
 pub use self::error::ImportFailure;
 pub(crate) use self::first_start::mark_pause_uploaded;
 #[doc(hidden)]
 pub use self::first_start::{FIRST_START_NOTICE, is_pause_uploaded, retention_pause_ms};
+pub(crate) use self::kafka_properties::read_retention;
+pub use self::losses::ImportLosses;
 pub(crate) use self::metadata::MigratedMetadata;
 pub(crate) use self::output_files::{
     create_partition_dir, ensure_own_dir, sync_dir, sync_tree, write_files, write_metadata_log,
@@ -49,12 +55,19 @@ pub(crate) use self::target::{TargetDir, ensure_outside, is_inside};
 pub(crate) use self::transfer::{TransferMethod, transfer_file};
 
 /// The parameters of an import.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Importer {
     /// The directories of `log.dirs`, and `metadata.log.dir` if it is separate.
     pub sources: Vec<PathBuf>,
     /// The data directory to create.
     pub target: PathBuf,
+    /// The properties file of a Kafka broker, whose retention and cleanup defaults the data
+    /// inherits. Only the comparison of a complete import can do without it.
+    pub kafka_properties: Option<PathBuf>,
+    /// Whether to import a replica that may lack acknowledged records.
+    pub allows_out_of_sync: bool,
+    /// Whether to import a log whose older records exist only in tiered storage.
+    pub allows_tiered_loss: bool,
     /// Whether partitions that are in no source directory are created empty. Otherwise they stay
     /// offline.
     pub allows_missing: bool,
@@ -70,25 +83,36 @@ struct SourceReplica<'a> {
     dir: &'a KafkaLogDir,
     /// The node id of the last leader, or -1 if there is none.
     leader: i32,
+    /// The nodes whose replicas may have later records, and are in no source directory.
+    needed_nodes: Vec<i32>,
 }
 
 impl Importer {
     /// Runs the import.
     ///
     /// # Errors
-    /// Fails if a source cannot be read completely, or if the target is in use, not empty or not
-    /// writable.
+    /// Fails if a source cannot be read completely or may lack records, if Kafka's properties are
+    /// missing, or if the target is in use, not empty or not writable.
     pub fn run(&self) -> Result<MigrationReport, ImportFailure> {
         let dirs: Vec<KafkaLogDir> =
             self.sources.iter().map(|root| KafkaLogDir::open(root)).collect::<Result<_, _>>()?;
-        let metadata = MigratedMetadata::read(&dirs)?;
+        let mut metadata = MigratedMetadata::read(&dirs)?;
         let (found, mut missing) = find_logs(&dirs, &metadata)?;
         for missing in &mut missing {
             missing.is_lost = !self.allows_missing && may_have_had_records(&dirs, missing);
         }
         let mut report = MigrationReport::new(&metadata, &dirs, &missing);
         report.note_missing_leaders(&found);
-        if self.check && TargetDir::is_complete(&self.target) {
+        let losses = ImportLosses::find(&found, &metadata)?;
+        losses.descriptions().for_each(|loss| report.add_note(loss));
+        let is_comparison = self.check && TargetDir::is_complete(&self.target);
+        if !is_comparison {
+            let path = self.kafka_properties.as_ref().ok_or(ImportFailure::NoProperties)?;
+            metadata.kafka.import_retention(&read_retention(path)?);
+            report.note_retention(&metadata);
+        }
+        losses.ensure_accepted(self)?;
+        if is_comparison {
             compare::compare_all(&found, &self.target, &mut report)?;
             return Ok(report);
         }
@@ -122,12 +146,20 @@ impl SourceReplica<'_> {
         self.dir.node_id == Some(self.leader)
     }
 
+    fn is_on(&self, nodes: &[i32]) -> bool {
+        self.dir.node_id.is_some_and(|id| nodes.contains(&id))
+    }
+
+    fn log_start(&self) -> Offset {
+        self.dir.log_starts.get(&self.topic).copied().unwrap_or(0)
+    }
+
     fn describe(&self) -> Result<ImportedLog, ImportFailure> {
         let dir = self.dir;
         let log = KafkaLog {
             id: self.id,
             topic: self.topic.clone(),
-            log_start: dir.log_starts.get(&self.topic).copied().unwrap_or(0),
+            log_start: self.log_start(),
             clean_end: dir.clean_ends.get(&self.topic).copied(),
             recovery_point: (!dir.stopped_cleanly)
                 .then(|| dir.recovery_points.get(&self.topic).copied().unwrap_or(0)),
@@ -142,7 +174,7 @@ impl SourceReplica<'_> {
 struct MissingPartition {
     id: PartitionId,
     topic: TopicPartition,
-    /// The node ids of its replicas.
+    /// The node ids of its in-sync replicas.
     nodes: Vec<i32>,
     /// Whether it may have had records and therefore stays offline.
     is_lost: bool,
@@ -168,13 +200,21 @@ fn find_logs<'a>(
             let topic = TopicPartition::new(topic_metadata.name.clone(), *index);
             let leader = partition.leader;
             let replicas = dirs.iter().filter(|dir| dir.contains(&topic, *topic_id));
-            let replicas = replicas
-                .map(|dir| SourceReplica { id, topic: topic.clone(), dir, leader })
-                .collect();
-            match choose_replica(replicas)? {
-                Some(best) => found.push(best),
+            let replica = |dir| SourceReplica {
+                id,
+                topic: topic.clone(),
+                dir,
+                leader,
+                needed_nodes: Vec::new(),
+            };
+            let replicas: Vec<_> = replicas.map(replica).collect();
+            let in_sync = metadata.kafka.in_sync_replicas(id);
+            let needed_nodes = needed_nodes(&replicas, &partition.replicas, in_sync);
+            match choose_replica(replicas, in_sync)? {
+                Some(best) => found.push(SourceReplica { needed_nodes, ..best }),
                 None => {
-                    let nodes = partition.replicas.clone();
+                    let nodes =
+                        if in_sync.is_empty() { &partition.replicas } else { in_sync }.to_vec();
                     missing.push(MissingPartition { id, topic, nodes, is_lost: false });
                 }
             }
@@ -183,14 +223,33 @@ fn find_logs<'a>(
     Ok((found, missing))
 }
 
+/// Returns the nodes that may have acknowledged records which none of the `given` replicas has.
+///
+/// A node that shuts down leaves the ISR if another can continue. The metadata of a node that has
+/// crashed still lists it as in sync, although any other member of the ISR may have taken over.
+fn needed_nodes(given: &[SourceReplica<'_>], replicas: &[i32], in_sync: &[i32]) -> Vec<i32> {
+    let is_complete = |it: &SourceReplica<'_>| match it.dir.node_id {
+        Some(_) => it.is_on(in_sync) && it.dir.stopped_cleanly,
+        None => replicas.len() == 1,
+    };
+    if given.iter().any(is_complete) {
+        return Vec::new();
+    }
+    let candidates = if in_sync.is_empty() { replicas } else { in_sync };
+    candidates.iter().copied().filter(|id| !given.iter().any(|it| it.is_on(&[*id]))).collect()
+}
+
 /// Chooses the replica to import. The last leader has all acknowledged records. If it is not
-/// available, this picks the replica that would win an election: the highest leader epoch, then the
-/// highest log end offset.
-fn choose_replica(
-    mut replicas: Vec<SourceReplica<'_>>,
-) -> Result<Option<SourceReplica<'_>>, ImportFailure> {
+/// available, this picks the replica that would win an election: one that is in sync, then the
+/// highest leader epoch, then the highest log end offset.
+fn choose_replica<'a>(
+    mut replicas: Vec<SourceReplica<'a>>,
+    in_sync: &[i32],
+) -> Result<Option<SourceReplica<'a>>, ImportFailure> {
     if replicas.iter().any(SourceReplica::is_leader) {
         replicas.retain(SourceReplica::is_leader);
+    } else if replicas.iter().any(|it| it.is_on(in_sync)) {
+        replicas.retain(|it| it.is_on(in_sync));
     }
     if replicas.len() < 2 {
         return Ok(replicas.pop());

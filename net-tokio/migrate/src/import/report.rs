@@ -71,7 +71,7 @@ impl ProgressReporter {
 }
 
 /// Formats ascending numbers as ranges, such as `0-4, 7`.
-fn format_ranges(numbers: &[i32]) -> String {
+pub(super) fn format_ranges(numbers: &[i32]) -> String {
     let follows = |pair: &i32, next: &i32| pair.checked_add(1) == Some(*next);
     let parts = numbers.chunk_by(follows).map(|run| match run {
         [first, .., last] => format!("{first}-{last}"),
@@ -127,21 +127,13 @@ impl MigrationReport {
         for ((is_lost, topic, nodes), partitions) in missing_by_topic {
             let outcome = if is_lost { "left offline" } else { "created empty" };
             notes.push(format!(
-                "{topic}: partitions {} (replicas {nodes:?}) are in no source directory and \
+                "{topic}: partitions {} (on nodes {nodes:?}) are in no source directory and \
                      are {outcome}",
                 format_ranges(&partitions)
             ));
         }
         let topics = metadata.kafka.topics();
         let by_name: BTreeMap<_, _> = topics.iter().map(|(id, it)| (&it.name, (id, it))).collect();
-        for it in topics.values() {
-            if it.configs.get("remote.storage.enable").is_some_and(|value| &**value == "true") {
-                notes.push(format!(
-                    "{}: records that exist only in tiered storage are not imported",
-                    it.name.as_str()
-                ));
-            }
-        }
         for dir in dirs {
             for (topic, id) in &dir.partitions {
                 let is_known = by_name.get(&topic.topic).is_some_and(|(known, it)| {
@@ -171,17 +163,30 @@ impl MigrationReport {
         Self { notes, offline_partitions, ..Self::default() }
     }
 
-    /// Adds a note for partitions whose last leader is not among the source directories.
+    /// Adds a note with the retention and cleanup defaults that the data inherits.
+    pub(crate) fn note_retention(&mut self, metadata: &MigratedMetadata) {
+        let values = metadata.kafka.retention_defaults();
+        self.notes.push(if values.is_empty() {
+            "the source sets no retention or cleanup property, so the default of 7 days applies \
+             where no config replaces it"
+                .to_owned()
+        } else {
+            format!("a broker that does not set these properties inherits them: {values}")
+        });
+    }
+
+    /// Adds a note for in-sync replicas whose last leader is not among the source directories.
     pub(super) fn note_missing_leaders(&mut self, found: &[SourceReplica<'_>]) {
         let mut led: BTreeMap<(&str, i32), Vec<i32>> = BTreeMap::new();
-        for it in found.iter().filter(|it| it.leader >= 0 && !it.is_leader()) {
+        let in_sync = found.iter().filter(|it| it.needed_nodes.is_empty());
+        for it in in_sync.filter(|it| it.leader >= 0 && !it.is_leader()) {
             let key = (it.topic.topic.as_str(), it.leader);
             led.entry(key).or_default().push(it.topic.partition);
         }
         for ((topic, leader), partitions) in led {
             self.notes.push(format!(
                 "{topic}: node {leader} was the last leader of partitions {}, but its log \
-                     directory was not specified; the latest records may be missing",
+                     directory was not specified; the latest records with acks=1 may be missing",
                 format_ranges(&partitions)
             ));
         }

@@ -26,7 +26,7 @@ fn log_dir(files: &[(&str, &str)]) -> tempfile::TempDir {
 fn import(sources: &[&Path], target: &Path) -> Result<MigrationReport, ImportFailure> {
     let sources = sources.iter().map(|source| source.to_path_buf()).collect();
     let target = target.to_path_buf();
-    Importer { sources, target, allows_missing: false, check: false }.run()
+    Importer { sources, target, ..Importer::default() }.run()
 }
 
 fn names(dir: &Path) -> Vec<PathBuf> {
@@ -171,6 +171,77 @@ fn import_prefers_last_leader_then_most_up_to_date_replica() {
             "{report}"
         );
     }
+}
+
+/// Returns the metadata of a topic `a` whose only partition has this ISR and no leader.
+fn metadata_with(in_sync: &[i32], configs: &[(&str, &str)]) -> MigratedMetadata {
+    let (mut kafka, id) = (KafkaMetadata::default(), TopicId(7));
+    let partition = PartitionRecord {
+        topic_id: id,
+        partition: 0,
+        replicas: in_sync.to_vec(),
+        leader: -1,
+        leader_epoch: 4,
+        directories: Vec::new(),
+    };
+    let configs = configs.iter().map(|&(name, value)| MetadataRecord::Config {
+        resource_type: 2,
+        resource: "a".into(),
+        name: name.into(),
+        value: Some(value.into()),
+    });
+    let topic =
+        [MetadataRecord::Topic { name: "a".into(), id }, MetadataRecord::Partition(partition)];
+    for record in topic.into_iter().chain(configs) {
+        kafka.apply(&record.encode()).expect("a valid record");
+    }
+    MigratedMetadata { kafka, node_id: 1, cluster_id: String::new() }
+}
+
+/// Returns the error for the losses of an import from these nodes, or "" if there is none.
+fn refusal(nodes: &[&tempfile::TempDir], metadata: &MigratedMetadata, import: &Importer) -> String {
+    let dirs: Vec<_> = nodes.iter().map(|node| KafkaLogDir::open(node.path()).unwrap()).collect();
+    let losses = ImportLosses::find(&find_logs(&dirs, metadata).unwrap().0, metadata).unwrap();
+    losses.ensure_accepted(import).err().map(|error| error.to_string()).unwrap_or_default()
+}
+
+#[test]
+fn crashed_replica_needs_the_rest_of_its_isr() {
+    let (one, two) = (node(1, 4, &[0], 20), node(2, 4, &[0], 20));
+    let (metadata, import) = (metadata_with(&[1, 2], &[]), Importer::default());
+    assert_eq!(refusal(&[&one], &metadata, &import), "");
+    for node in [&one, &two] {
+        fs::remove_file(node.path().join(".kafka_cleanshutdown")).unwrap();
+    }
+    assert!(refusal(&[&one], &metadata, &import).contains("later records on nodes [2]"));
+    assert_eq!(refusal(&[&one, &two], &metadata, &import), "");
+}
+
+#[test]
+fn in_sync_replica_is_preferred_to_a_longer_one() {
+    let nodes = [node(1, 4, &[0], 30), node(2, 4, &[0], 20)];
+    let dirs: Vec<_> = nodes.iter().map(|node| KafkaLogDir::open(node.path()).unwrap()).collect();
+    let (found, _) = find_logs(&dirs, &metadata_with(&[2], &[])).unwrap();
+    assert_eq!(found[0].dir.node_id, Some(2));
+}
+
+#[test]
+fn records_in_tiered_storage_fail_the_import_unless_their_loss_is_accepted() {
+    let (one, tiered) =
+        (node(1, 4, &[10], 20), metadata_with(&[1], &[("remote.storage.enable", "TRUE")]));
+    let other_loss = Importer { allows_out_of_sync: true, ..Importer::default() };
+    assert!(refusal(&[&one], &tiered, &other_loss).contains("--allow-tiered-loss"));
+    let this_loss = Importer { allows_tiered_loss: true, ..Importer::default() };
+    assert_eq!(refusal(&[&one], &tiered, &this_loss), "");
+}
+
+#[test]
+fn log_whose_records_are_all_local_is_imported() {
+    let (one, import) = (node(1, 4, &[10], 20), Importer::default());
+    assert_eq!(refusal(&[&one], &metadata_with(&[1], &[]), &import), "");
+    fs::write(one.path().join("log-start-offset-checkpoint"), "0\n1\na 0 10\n").unwrap();
+    let tiered = metadata_with(&[1], &[("remote.storage.enable", "true")]);
+    assert_eq!(refusal(&[&one], &tiered, &import), "");
 }
 
 #[test]

@@ -22,12 +22,12 @@ pub const UNFINISHED_IMPORT: &str = "verdict-import-unfinished";
 pub(super) enum ForeignDirError {
     #[error(
         "it is an Apache Kafka log directory and was not modified; run `verdict import {} \
-             --data NEW` to convert it", .0.display()
+             --config server.properties --data NEW` to convert it", .0.display()
     )]
     KafkaDir(PathBuf),
     #[error(
         "Apache Kafka has written to it since Verdict stopped, and that data would be lost; \
-             run `verdict import {} --data NEW` to convert all of it (the directory was not \
+             run `verdict import {} --config server.properties --data NEW` to convert all of it (the directory was not \
              modified)", .0.display()
     )]
     ModifiedByKafka(PathBuf),

@@ -61,6 +61,12 @@ fn unpack(name: &str, target: &Path) {
     assert!(unpacked.expect("tar runs").success(), "{archive}");
 }
 
+/// Returns an import from a Kafka that had its default retention.
+fn importer(sources: Vec<std::path::PathBuf>, data: &Path) -> Importer {
+    let kafka_properties = Some("/dev/null".into());
+    Importer { sources, target: data.to_owned(), kafka_properties, ..Importer::default() }
+}
+
 /// Restores the newest backup in `root/name`.
 fn restore(root: &Path, name: &str, flag: &str, destination: &Path) {
     let mut restore = Command::new(env!("CARGO_BIN_EXE_verdict"));
@@ -200,6 +206,7 @@ fn import_with_missing_partitions_fails_unless_a_flag_accepts_it() {
     {
         let mut import = Command::new(env!("CARGO_BIN_EXE_verdict"));
         import.current_dir(root.path()).args(["import", "disk-1", "--data", data]).args(flag);
+        import.args(["--config", "/dev/null"]);
         let output = import.output().expect("it runs");
         assert_eq!(output.status.code(), Some(code), "{output:?}");
     }
@@ -214,7 +221,7 @@ fn topic_with_an_offline_partition_is_still_described() {
         let import = verdict()
             .arg("import")
             .arg(root.path().join("disk-1"))
-            .args(["--allow-offline", "--data"])
+            .args(["--config", "/dev/null", "--allow-offline", "--data"])
             .arg(data)
             .output();
         assert!(import.expect("it runs").status.success());
@@ -236,7 +243,9 @@ fn repair_does_not_promise_to_fix_a_partition_that_was_not_imported() {
         let mut verdict = Command::new(env!("CARGO_BIN_EXE_verdict"));
         verdict.current_dir(root.path()).args(args).args(["--data", "a"]).output().expect("it runs")
     };
-    assert!(run(&["import", "disk-1", "--allow-offline"]).status.success());
+    assert!(
+        run(&["import", "disk-1", "--config", "/dev/null", "--allow-offline"]).status.success()
+    );
     let plan = run(&["repair"]);
     assert_eq!(plan.status.code(), Some(6), "{plan:?}");
     assert!(!String::from_utf8_lossy(&plan.stdout).contains("rebuild"), "{plan:?}");
@@ -250,8 +259,7 @@ async fn kafka_directories_are_imported_completely_and_left_unchanged() {
         let before = contents(kafka_dirs.path());
         let broker = open(|data| {
             let sources = ["disk-1", "disk-2"].map(|disk| kafka_dirs.path().join(disk)).to_vec();
-            let import =
-                Importer { sources, target: data.to_owned(), allows_missing: false, check: true };
+            let import = Importer { check: true, ..importer(sources, data) };
             let report = import.run().expect("imported");
             assert!(!report.differs(), "{report}");
         });
@@ -270,8 +278,7 @@ fn partition_missing_from_import_is_reported_and_not_served_empty() {
     let mut reported = String::new();
     let mut broker = open(|data| {
         let sources = vec![kafka_dirs.path().join("disk-1")];
-        let import =
-            Importer { sources, target: data.to_owned(), allows_missing: false, check: false };
+        let import = importer(sources, data);
         reported = import.run().expect("imported").to_string();
     });
     for _ in 0..2 {

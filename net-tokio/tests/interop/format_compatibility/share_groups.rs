@@ -5,7 +5,6 @@ use kacrab_protocol::generated::share_fetch_request::{FetchPartition, FetchTopic
 use kacrab_protocol::generated::{ShareFetchRequestData, describe_share_group_offsets_request};
 use verdict_client::{Client, ClientSecurity};
 use verdict_core::wire::{Request, Response, code_of};
-use verdict_migrate::import::Importer;
 use verdict_migrate::mirror::ClusterMirror;
 use verdict_testkit::test_broker::TestBroker;
 
@@ -81,8 +80,7 @@ fn import_from_kafka() -> TestBroker {
     let source = tempfile::tempdir().expect("a temporary directory");
     unpack("share-groups/kafka", source.path());
     open(|data| {
-        let (sources, target) = (vec![source.path().to_owned()], data.to_owned());
-        Importer { sources, target, allows_missing: false, check: false }.run().expect("imported");
+        super::importer(vec![source.path().to_owned()], data).run().expect("imported");
     })
 }
 

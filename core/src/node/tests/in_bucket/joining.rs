@@ -77,6 +77,21 @@ fn config_that_a_live_broker_would_ignore_is_rejected_until_it_has_gone() {
 }
 
 #[test]
+fn recorded_retention_is_restored_after_a_broker_without_it_has_left() {
+    let mut cluster = TestCluster::with(&[1], |config| config.log_retention_hours = -1);
+    cluster.configure = |_| {};
+    cluster.join(2);
+    cluster.stop(2);
+    cluster.pass_ms(31_000);
+    cluster.stop(1);
+    let read = BucketDownload::read::<BucketDownloadError>(&mut |op| Ok(cluster.bucket.peek(&op)));
+    assert_eq!(
+        alloc::format!("{}", read.unwrap().metadata.retention_defaults()),
+        "log.retention.ms=-1"
+    );
+}
+
+#[test]
 fn drain_does_not_survive_a_migration() {
     let mut cluster = TestCluster::start(&[1]);
     assert_eq!(cordon(&mut cluster, 1, "*"), 0);

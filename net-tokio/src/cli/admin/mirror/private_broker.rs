@@ -17,15 +17,15 @@ use crate::cli::admin::settings::ConnectionSettings;
 use crate::cli::{CliError, entropy};
 
 const NEVER: &str = "2147483647";
-/// Only one user can connect, and no timer changes the data.
-const SETTINGS: [(&str, &str); 11] = [
+/// Only one user can connect, and no timer changes the data. None of these is a property that a
+/// later move would inherit.
+const SETTINGS: [(&str, &str); 10] = [
     ("listeners", "SASL_PLAINTEXT://127.0.0.1:0"),
     ("sasl.enabled.mechanisms", "PLAIN"),
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:verdict-mirror"),
     ("offset.metadata.max.bytes", "32767"),
     ("log.cleaner.backoff.ms", NEVER),
-    ("log.cleaner.enable", "false"),
     ("log.initial.task.delay.ms", NEVER),
     ("offsets.retention.check.interval.ms", NEVER),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", NEVER),

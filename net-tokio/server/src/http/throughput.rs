@@ -69,16 +69,16 @@ impl ThroughputHistory {
         intervals.push_back(throughput.filter(|(_, it)| *it != Throughput::default()).collect());
     }
 
-    /// Returns the throughput of a topic, or of all topics, oldest first.
-    pub(super) fn of(&self, topic: Option<TopicId>) -> Vec<Throughput> {
+    /// Returns the total throughput of the selected topics, oldest first.
+    pub(super) fn of(&self, is_selected: impl Fn(TopicId) -> bool) -> Vec<Throughput> {
         let add = |sum: Throughput, one: &Throughput| Throughput {
             records_in: sum.records_in + one.records_in,
             bytes_in: sum.bytes_in + one.bytes_in,
             bytes_out: sum.bytes_out + one.bytes_out,
         };
-        let of_interval = |topics: &ChunkMap<TopicId, Throughput>| match topic {
-            Some(topic) => topics.get(&topic).copied().unwrap_or_default(),
-            None => topics.values().fold(Throughput::default(), add),
+        let of_interval = |topics: &ChunkMap<TopicId, Throughput>| {
+            let selected = topics.iter().filter(|(topic, _)| is_selected(**topic));
+            selected.map(|(_, it)| it).fold(Throughput::default(), add)
         };
         self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().map(of_interval).collect()
     }
@@ -96,7 +96,13 @@ mod tests {
         };
         let history = ThroughputHistory::default();
         (0..40).for_each(|step| history.add(&totals(100), &totals(100 + 10 * step), INTERVAL));
-        let rates = |topic| history.of(topic).iter().map(|it| it.records_in).collect::<Vec<_>>();
+        let rates = |topic: Option<TopicId>| {
+            history
+                .of(|id| topic.is_none_or(|it| it == id))
+                .iter()
+                .map(|it| it.records_in)
+                .collect::<Vec<_>>()
+        };
         assert_eq!(rates(Some(TopicId(1))), (10..40).map(f64::from).collect::<Vec<_>>());
         assert_eq!(rates(None).last(), Some(&78.0));
     }

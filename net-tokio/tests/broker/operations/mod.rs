@@ -2,6 +2,7 @@
 //! its own commands, and observed through its log and HTTP endpoint.
 
 mod commands;
+mod console_access;
 mod memory;
 mod monitoring;
 

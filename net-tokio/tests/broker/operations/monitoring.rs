@@ -9,12 +9,12 @@ use super::{Broker, VERDICT, assert_contains};
 use crate::client_security::path;
 
 /// `alice:alice-secret` and `alice:wrong` in Base64.
-const ALICE: &str = "YWxpY2U6YWxpY2Utc2VjcmV0";
-const WRONG_PASSWORD: &str = "YWxpY2U6d3Jvbmc=";
+pub(super) const ALICE: &str = "YWxpY2U6YWxpY2Utc2VjcmV0";
+pub(super) const WRONG_PASSWORD: &str = "YWxpY2U6d3Jvbmc=";
 
 impl Broker {
     /// Returns the whole response to a GET request.
-    fn get(&self, path: &str, credentials: Option<&str>) -> String {
+    pub(super) fn get(&self, path: &str, credentials: Option<&str>) -> String {
         let mut stream = TcpStream::connect(&self.http).unwrap();
         let header =
             credentials.map(|it| format!("Authorization: Basic {it}\r\n")).unwrap_or_default();
@@ -155,20 +155,6 @@ fn record_browser_requires_a_user_with_read_permission() {
 }
 
 #[test]
-fn console_shows_users_and_addresses_only_after_a_login() {
-    let broker = Broker::with_acls(&[]);
-    broker.write_transactions();
-    await_page(&broker, "/", Some(ALICE), &["User:admin at "]);
-    for credentials in [None, Some(WRONG_PASSWORD)] {
-        let page = broker.get("/", credentials);
-        assert_contains(&page, &["HTTP/1.1 200", "href=\"/login\""]);
-        assert!(!page.contains("User:admin"), "{page}");
-        assert_contains(&broker.get("/login", credentials), &["HTTP/1.1 401", "Basic realm"]);
-    }
-    assert_contains(&broker.get("/login", Some(ALICE)), &["HTTP/1.1 303"]);
-}
-
-#[test]
 fn record_browser_rejects_the_password_of_a_listener_that_requires_a_certificate() {
     for (client_auth, is_rejected) in [("required", true), ("none", false)] {
         let broker = Broker::with_acls(&[
@@ -223,7 +209,10 @@ fn whole_value_needs_the_same_permission_as_the_list_of_records() {
 }
 
 /// Starts two brokers, with the topic `wide` and a committed transaction in all its partitions.
-fn cluster(start: fn(&[(&str, &str)]) -> Broker, bucket: &tempfile::TempDir) -> [Broker; 2] {
+pub(super) fn cluster(
+    start: fn(&[(&str, &str)]) -> Broker,
+    bucket: &tempfile::TempDir,
+) -> [Broker; 2] {
     let jaas = format!(
         "{} username=\"admin\" password=\"admin-secret\" user_admin=\"admin-secret\" user_alice=\"alice-secret\";",
         super::PLAIN_MODULE
@@ -248,7 +237,7 @@ fn cluster(start: fn(&[(&str, &str)]) -> Broker, bucket: &tempfile::TempDir) -> 
 
 /// Waits until a page has all of these texts.
 #[expect(clippy::disallowed_methods, reason = "polls a real process")]
-fn await_page(broker: &Broker, path: &str, credentials: Option<&str>, texts: &[&str]) {
+pub(super) fn await_page(broker: &Broker, path: &str, credentials: Option<&str>, texts: &[&str]) {
     for _ in 0..600 {
         let page = broker.get(path, credentials);
         if texts.iter().all(|text| page.contains(text)) {

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use verdict_core::api::{ClientProtection, ClientReport, ClientReportKind};
 
-use super::PageContext;
+use super::context::{PageContext, WholeBroker};
 use super::format::{bytes, count, display_name, duration, number};
 use super::query::detail_url;
 
@@ -61,11 +61,11 @@ pub(super) fn writers(context: &PageContext<'_>) -> Markup {
 }
 
 /// Renders which clients of this broker are protected against late requests.
-pub(super) fn protections(context: &PageContext<'_>) -> Markup {
+pub(super) fn protections(broker: &WholeBroker<'_>) -> Markup {
     html! {
         section aria-labelledby="protections" {
             h2 id="protections" { "Protection against late requests" }
-            @match &context.snapshot.connected_clients {
+            @match &broker.connected_clients {
                 None => p { "No client is protected, because " code { "verdict.protections.enable" } " is off." },
                 Some(clients) if clients.is_empty() => p.quiet {
                     "No client of this broker uses transactions or commits offsets as a group member."

@@ -7,7 +7,7 @@ use verdict_core::api::ClientReportKind;
 use verdict_core::node::{BlockedPartition, BrokerMetrics};
 use verdict_core::txn::{OpenTransaction, TxnState};
 
-use super::PageContext;
+use super::context::PageContext;
 use super::format::{count, display_name, duration, number, timestamp};
 use super::query::detail_url;
 use super::shell_quote::quote;
@@ -20,25 +20,31 @@ const LISTED_PARTITIONS_MAX: usize = 8;
 /// An open transaction that holds back the last stable offset of at least one partition.
 pub(super) struct BlockingTransaction<'a> {
     /// The coordinator's state, or `None` if the coordinator does not know the transaction.
-    pub(super) transaction: Option<&'a OpenTransaction>,
+    transaction: Option<&'a OpenTransaction>,
+    /// Whether the visitor may not describe its transactional id.
+    is_hidden: bool,
     /// The blocked partitions, in descending order of blocked records. Never empty.
     partitions: Vec<&'a BlockedPartition>,
 }
 
 /// Returns all blocking transactions: hanging ones first, then the others from oldest to newest.
-pub(super) fn blocking_transactions(metrics: &BrokerMetrics) -> Vec<BlockingTransaction<'_>> {
+pub(super) fn blocking_transactions<'a>(
+    metrics: &'a BrokerMetrics,
+    hidden: &'a [OpenTransaction],
+) -> Vec<BlockingTransaction<'a>> {
     let mut by_producer: ChunkMap<(i64, i32), Vec<&BlockedPartition>> = ChunkMap::new();
     for blocked in &metrics.held {
         let producer = (blocked.producer.producer_id, blocked.producer.producer_epoch);
         by_producer.entry(producer).or_default().push(blocked);
     }
-    let open: ChunkMap<i64, &OpenTransaction> =
-        metrics.transactions.iter().map(|open| (open.producer_id, open)).collect();
+    let visible = metrics.transactions.iter().map(|open| (open.producer_id, (open, false)));
+    let open: ChunkMap<i64, (&OpenTransaction, bool)> =
+        visible.chain(hidden.iter().map(|open| (open.producer_id, (open, true)))).collect();
     let blocking = |(producer, mut partitions): ((i64, i32), Vec<_>)| {
         partitions.order_by_key(|blocked: &&BlockedPartition| std::cmp::Reverse(blocked.hidden));
-        let transaction =
-            open.get(&producer.0).copied().filter(|open| matches_epoch(open, producer.1));
-        BlockingTransaction { transaction, partitions }
+        let owner = open.get(&producer.0).filter(|(open, _)| matches_epoch(open, producer.1));
+        let (transaction, is_hidden) = owner.copied().unzip();
+        BlockingTransaction { transaction, is_hidden: is_hidden.unwrap_or(false), partitions }
     };
     let mut transactions: Vec<BlockingTransaction<'_>> =
         by_producer.into_iter().map(blocking).collect();
@@ -53,7 +59,12 @@ fn matches_epoch(open: &OpenTransaction, epoch: i32) -> bool {
     epoch == current || (open.state != TxnState::Ongoing && epoch + 1 == current)
 }
 
-impl BlockingTransaction<'_> {
+impl<'a> BlockingTransaction<'a> {
+    /// Returns the coordinator's state, if the visitor may describe it.
+    pub(super) fn visible(&self) -> Option<&'a OpenTransaction> {
+        self.transaction.filter(|_| !self.is_hidden)
+    }
+
     /// Returns whether the transaction is hanging or old enough to be reported.
     pub(super) fn is_reportable(&self, now_ms: i64) -> bool {
         self.transaction
@@ -70,6 +81,7 @@ impl BlockingTransaction<'_> {
             article class="hold" {
                 h3 {
                     @match self.transaction {
+                        Some(_) if self.is_hidden => { "Transaction that you may not describe" }
                         Some(open) => { "Transaction " bdi { (display_name(&open.transactional_id)) } }
                         None if !context.snapshot.broker_metrics.knows_transactions => {
                             "Transaction with an unknown owner"
@@ -90,17 +102,19 @@ impl BlockingTransaction<'_> {
             p {
                 "This transaction blocks " strong { (count(self.blocked_records(), "record", "records")) } " in "
                 (count(self.partitions.len(), "partition", "partitions"))
-                @if let Some(open) = self.transaction {
+                @if let Some(open) = self.visible() {
                     " and has been open for "
                     strong { (duration(now_ms.saturating_sub(open.start_ms))) }
                     ", since " (timestamp(open.start_ms, now_ms))
                 }
-                ". Producer id " (producer.producer_id)
-                ", epoch " (producer.producer_epoch)
-                // This is a record timestamp, which may be absent.
-                @if producer.last_timestamp_ms > 0 {
-                    ", last write "
-                    (duration(now_ms.saturating_sub(producer.last_timestamp_ms))) " ago"
+                @if !self.is_hidden {
+                    ". Producer id " (producer.producer_id)
+                    ", epoch " (producer.producer_epoch)
+                    // This is a record timestamp, which may be absent.
+                    @if producer.last_timestamp_ms > 0 {
+                        ", last write "
+                        (duration(now_ms.saturating_sub(producer.last_timestamp_ms))) " ago"
+                    }
                 }
                 "."
             }
@@ -118,6 +132,9 @@ impl BlockingTransaction<'_> {
                 }
             }
             @match self.transaction {
+                Some(_) if self.is_hidden => {
+                    p { "A user who may describe its transactional id can see how to end it." }
+                }
                 Some(open) => { (next_step(open, context)) }
                 None => { (self.hanging(context)) }
             }
@@ -161,7 +178,12 @@ pub(super) fn next_step(open: &OpenTransaction, context: &PageContext<'_>) -> Ma
             p {
                 strong { "No action is needed. " }
                 "The transaction is completing (" (open.state.name()) "), and "
-                (count(open.partitions, "partition is", "partitions are"))
+                // The number of partitions includes those of hidden topics.
+                @if context.whole_broker.is_some() {
+                    (count(open.partitions, "partition is", "partitions are"))
+                } @else {
+                    "its partitions are"
+                }
                 " still waiting for the marker."
             }
         };
@@ -207,7 +229,7 @@ pub(super) fn next_step(open: &OpenTransaction, context: &PageContext<'_>) -> Ma
 /// Renders a `verdict txn abort` command for copying. Option names are not wrapped across
 /// lines.
 fn command(context: &PageContext<'_>, options: &[(&str, String)]) -> Markup {
-    let about = &context.state.bootstrap_info;
+    let about = context.bootstrap_info;
     html! {
         pre {
             code {
@@ -277,7 +299,7 @@ mod tests {
             ],
             ..BrokerMetrics::default()
         };
-        let transactions = blocking_transactions(&metrics);
+        let transactions = blocking_transactions(&metrics, &[]);
         let names: Vec<Option<&str>> = transactions
             .iter()
             .map(|blocking| blocking.transaction.map(|open| &*open.transactional_id))
@@ -296,5 +318,14 @@ mod tests {
                 && !transactions[2].is_reportable(10_999)
                 && transactions[2].is_reportable(11_000)
         );
+    }
+
+    #[test]
+    fn hidden_transaction_is_not_taken_for_a_hanging_one() {
+        let held = vec![blocked_partition(0, 7, 4, 1)];
+        let metrics = BrokerMetrics { held, ..BrokerMetrics::default() };
+        let hidden = [open("", 7, TxnState::Ongoing, 1_000)];
+        let blocking = &blocking_transactions(&metrics, &hidden)[0];
+        assert!(blocking.visible().is_none() && !blocking.is_reportable(1_000));
     }
 }

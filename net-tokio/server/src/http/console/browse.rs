@@ -39,14 +39,8 @@ pub(super) enum BrowseError {
         "The console does not show the contents of records. To enable this, set verdict.console.records=true."
     )]
     Disabled,
-    #[error("Records are not shown under this host name. Add it to verdict.console.hosts.")]
-    UnknownHost,
     #[error("A consumer_byte_rate quota throttles this user. Try again in {ms} ms.")]
     Throttled { ms: i32 },
-    #[error(
-        "Authenticate as a SASL/PLAIN or SASL/SCRAM user that has Read permission on the topic."
-    )]
-    Unauthenticated,
     #[error("This user has no Read permission on the topic.")]
     Denied,
     #[error("The topic or partition does not exist.")]

@@ -6,7 +6,7 @@ use verdict_core::group::MemberView;
 use verdict_core::node::GroupMetrics;
 use verdict_core::types::TopicPartition;
 
-use super::PageContext;
+use super::context::PageContext;
 use super::format::{display_name, number, offset};
 use super::groups::{lag_reason, total};
 use super::layout::{pagination, table};
@@ -47,7 +47,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
         @if deleted > 0 {
             p.bad { "In " (super::format::count(deleted, "partition", "partitions")) ", records were deleted before the group committed them." }
         }
-        (super::lag::note(context.state, group_lag.lag))
+        (super::lag::note(context.bootstrap_info, group_lag.lag))
         @if group.is_cut {
             p.bad { "This page is incomplete because the broker has too many groups, members and \
                  offsets to list, or because a partition has no leader that responds." }
@@ -69,7 +69,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
 /// Returns the partitions of the group's topics that have an owner, an offset or records: blocked ones
 /// first, then those with an unknown lag, and then by descending lag.
 fn partition_progress<'a>(
-    context: &PageContext<'a>,
+    context: &PageContext<'_>,
     group: &'a GroupMetrics,
 ) -> Vec<(TopicPartition, PartitionProgress<'a>)> {
     let mut rows: ChunkMap<TopicPartition, PartitionProgress<'a>> = ChunkMap::new();

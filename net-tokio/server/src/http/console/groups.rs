@@ -5,7 +5,7 @@ use verdict_collections::IndirectSort;
 use verdict_core::node::GroupMetrics;
 use verdict_core::types::TopicName;
 
-use super::PageContext;
+use super::context::PageContext;
 use super::format::{count, display_name, number};
 use super::layout::{self, pagination, search_form, sort_header};
 use super::query::detail_url;
@@ -131,21 +131,21 @@ pub(super) fn table(
 /// Renders the list of all groups.
 pub(super) fn list(context: &PageContext<'_>) -> Option<(String, Markup)> {
     let query = &context.query;
-    let mut rows = by_lag(context.snapshot);
+    let mut rows = by_lag(&context.snapshot);
     rows.retain(|(group, _)| query.matches(&group.group.id));
     if query.sort == "name" {
         rows.order_by(|(one, _), (other, _)| one.group.id.cmp(&other.group.id));
     }
     let content = html! {
         h1 { "Groups" }
-        (loading_notice(context.snapshot))
+        (loading_notice(&context.snapshot))
         (search_form(PATH, query, "Filter by group id"))
         (pagination(PATH, query, rows.len(), "group", "groups"))
         (table(context, query.rows(&rows), "Groups", &html! {
             (sort_header(PATH, query, "name", false, "Group"))
             (sort_header(PATH, query, "lag", true, "Lag"))
         }))
-        (super::lag::note(context.state, rows.iter().map(|(_, it)| it.lag).max().unwrap_or(0)))
+        (super::lag::note(context.bootstrap_info, rows.iter().map(|(_, it)| it.lag).max().unwrap_or(0)))
     };
     Some(("Groups".to_owned(), content))
 }

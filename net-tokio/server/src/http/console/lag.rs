@@ -8,17 +8,17 @@ use verdict_client::records::RecordStatus;
 use verdict_core::access::Principal;
 
 use super::browse::Scanner;
-use crate::http::AppState;
 use crate::http::local_client::LocalClient;
 use crate::http::snapshot::{BrokerSnapshot, lag_within_log};
+use crate::http::{AppState, BootstrapInfo};
 
 /// The largest lag from which markers and aborted records are subtracted, which takes a read of the log.
 const EXACT_LAG_MAX: i64 = 20;
 
 /// Renders a note if a group's lag may include offsets that no `read_committed` consumer receives.
-pub(super) fn note(state: &AppState, lag: u64) -> Markup {
+pub(super) fn note(info: &BootstrapInfo, lag: u64) -> Markup {
     html! {
-        @if lag > 0 && state.bootstrap_info.has_authorizer {
+        @if lag > 0 && info.has_authorizer {
             p.quiet { "The lag includes transaction markers and aborted records, so it may not return to 0." }
         } @else if lag > EXACT_LAG_MAX.unsigned_abs() {
             p.quiet { "A lag above " (EXACT_LAG_MAX) " in a partition includes transaction markers and \

@@ -1,6 +1,10 @@
 //! The page layout and the components that all pages share.
 
-use axum::http::Uri;
+use axum::http::header::{
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
+};
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 
 use super::format::{count, timestamp};
@@ -13,8 +17,37 @@ const NAV_LINKS: [(&str, &str); 4] = [
     ("/transactions", "Transactions"),
 ];
 
-/// Renders a complete HTML document. `wall_ms` is the time of the snapshot.
-pub(super) fn document(
+/// The Content Security Policy: no external resources, no scripts and no framing.
+const POLICY: &str = "default-src 'none'; style-src 'self'; form-action 'self'; base-uri 'none'; \
+                      frame-ancestors 'none'";
+
+/// Returns a page. `broker` is the address in its header, and `wall_ms` is the time of the snapshot.
+pub(super) fn html_response(
+    uri: &Uri,
+    status: StatusCode,
+    title: &str,
+    content: &Markup,
+    broker: &str,
+    wall_ms: Option<i64>,
+) -> Response {
+    let headers = [
+        (CONTENT_TYPE, "text/html; charset=utf-8"),
+        (CONTENT_SECURITY_POLICY, POLICY),
+        (CACHE_CONTROL, "no-store"),
+        (REFERRER_POLICY, "no-referrer"),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ];
+    (status, headers, document(uri, title, content, broker, wall_ms).into_string()).into_response()
+}
+
+/// Returns the page of a broker that cannot show its state.
+pub(super) fn unavailable(uri: &Uri, is_ready: bool) -> Response {
+    let message = if is_ready { "The broker is not responding" } else { "The broker is starting" };
+    let content = html! { h1 { (message) } p { "Reload this page in a moment." } };
+    html_response(uri, StatusCode::SERVICE_UNAVAILABLE, message, &content, "", None)
+}
+
+fn document(
     uri: &Uri,
     title: &str,
     content: &Markup,

@@ -1,67 +1,151 @@
-//! Authentication with the password of a SASL user. With an authorizer, records, user names and client
-//! addresses need it.
+//! Admits the requests of the console. With an authorizer, a visitor needs the password of a SASL user.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use axum::Extension;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::header::{AUTHORIZATION, HOST, WWW_AUTHENTICATE};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use base64::Engine;
 use maud::html;
+use tokio::time::timeout;
 use verdict_core::access::Principal;
 
-use super::browse::BrowseError;
+use super::layout::{html_response, unavailable};
+use super::permissions::{AccessRulesCache, Permissions};
 use crate::http::AppState;
+use crate::http::snapshot::NODE_TIMEOUT;
 
 pub(super) const PATH: &str = "/login";
 /// The delay before a wrong password is reported, which slows down guessing.
 const FAILED_LOGIN_DELAY: Duration = Duration::from_millis(500);
 
-/// Makes the browser ask for a password, which it then sends with every page.
-pub(super) async fn respond(
-    State(state): State<AppState>,
-    Extension(peer): Extension<SocketAddr>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Response {
-    let (status, message) = match authenticate(&state, peer, &headers).await {
-        Ok(_) => return Redirect::to("/").into_response(),
-        Err(BrowseError::UnknownHost) => (
-            StatusCode::FORBIDDEN,
-            "To log in under this host name, add it to verdict.console.hosts.",
-        ),
-        Err(_) => (StatusCode::UNAUTHORIZED, "Log in as a SASL/PLAIN or SASL/SCRAM user."),
-    };
-    let content = html! { h1 { "Log in" } p.bad { (message) } };
-    with_challenge(super::html_response(&state, &uri, status, "Log in", &content, None))
+/// The sender of an admitted request.
+#[derive(Clone)]
+pub(super) struct Visitor {
+    pub(super) permissions: Permissions,
+    /// The principal for records. `None` for a visitor of a public console who has not logged in. Such
+    /// a visitor is not `User:ANONYMOUS`, which is often a super user.
+    pub(super) principal: Option<Principal>,
+    pub(super) address: IpAddr,
+    is_known_host: bool,
 }
 
-/// Adds the header that the status 401 requires.
-pub(super) fn with_challenge(mut response: Response) -> Response {
-    if response.status() == StatusCode::UNAUTHORIZED {
-        let challenge = HeaderValue::from_static("Basic realm=\"Verdict\", charset=\"UTF-8\"");
-        response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+impl Visitor {
+    /// Returns the principal as which this visitor reads records.
+    pub(super) fn reader(&self) -> Result<Principal, LoginError> {
+        if !self.is_known_host {
+            return Err(LoginError::UnknownHost);
+        }
+        self.principal.clone().ok_or(LoginError::Unauthenticated)
     }
-    response
 }
 
-/// Returns the principal of a request.
-pub(super) async fn authenticate(
+/// The reason why a visitor is not logged in.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum LoginError {
+    UnknownHost,
+    Unauthenticated,
+}
+
+impl LoginError {
+    /// Returns the error page, which has nothing about the broker.
+    pub(super) fn response(self, uri: &Uri) -> Response {
+        let (status, content) = match self {
+            Self::UnknownHost => (
+                StatusCode::FORBIDDEN,
+                html! { p.bad { "To use this host name for the console, add it to verdict.console.hosts." } },
+            ),
+            Self::Unauthenticated => (
+                StatusCode::UNAUTHORIZED,
+                html! {
+                    p.bad { "Log in as a SASL/PLAIN or SASL/SCRAM user." }
+                    p {
+                        "If the broker has no such users, " code { "verdict.console.public=true" }
+                        " shows all pages except those with records to everyone."
+                    }
+                },
+            ),
+        };
+        let content = html! { h1 { "Log in" } (content) };
+        let mut response = html_response(uri, status, "Log in", &content, "", None);
+        if status == StatusCode::UNAUTHORIZED {
+            let challenge = HeaderValue::from_static("Basic realm=\"Verdict\", charset=\"UTF-8\"");
+            response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+        }
+        response
+    }
+}
+
+/// Passes a request on with its [`Visitor`], or rejects it.
+pub(super) async fn admit(
+    State((state, rules)): State<(AppState, AccessRulesCache)>,
+    Extension(peer): Extension<SocketAddr>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let is_ready = *state.ready.borrow();
+    // A starting broker does not know its users and ACLs yet.
+    if state.bootstrap_info.has_authorizer && !is_ready {
+        return unavailable(request.uri(), is_ready);
+    }
+    let identified = timeout(NODE_TIMEOUT, identify(&state, &rules, peer, request.headers())).await;
+    match identified.ok().flatten() {
+        Some(Ok(visitor)) => {
+            request.extensions_mut().insert(visitor);
+            next.run(request).await
+        }
+        Some(Err(error)) => error.response(request.uri()),
+        None => unavailable(request.uri(), is_ready),
+    }
+}
+
+/// Makes the browser ask for a password on a public console. It then sends the password with every page.
+pub(super) async fn respond(Extension(visitor): Extension<Visitor>, uri: Uri) -> Response {
+    match visitor.reader() {
+        Ok(_) => Redirect::to("/").into_response(),
+        Err(error) => error.response(&uri),
+    }
+}
+
+/// Returns `None` if the node has stopped.
+async fn identify(
+    state: &AppState,
+    rules: &AccessRulesCache,
+    peer: SocketAddr,
+    headers: &HeaderMap,
+) -> Option<Result<Visitor, LoginError>> {
+    let info = &state.bootstrap_info;
+    let is_known_host = is_known_host(headers, &info.hosts);
+    let login = if !info.has_authorizer {
+        Ok(Principal::anonymous())
+    } else if is_known_host {
+        authenticate(state, peer, headers).await.ok_or(LoginError::Unauthenticated)
+    } else {
+        Err(LoginError::UnknownHost)
+    };
+    let address = peer.ip();
+    let permissions = match &login {
+        _ if !info.has_authorizer || info.is_public => Permissions::All,
+        Ok(user) => {
+            Permissions::of_user(rules.current(&state.shared).await?, user.clone(), address)
+        }
+        Err(error) => return Some(Err(*error)),
+    };
+    Some(Ok(Visitor { permissions, principal: login.ok(), address, is_known_host }))
+}
+
+/// Returns the user whose password a request has.
+async fn authenticate(
     state: &AppState,
     peer: SocketAddr,
     headers: &HeaderMap,
-) -> Result<Principal, BrowseError> {
-    if !is_known_host(headers, &state.bootstrap_info.hosts) {
-        return Err(BrowseError::UnknownHost);
-    }
-    if !state.bootstrap_info.has_authorizer {
-        return Ok(Principal::anonymous());
-    }
-    let (user, password) = basic_credentials(headers).ok_or(BrowseError::Unauthenticated)?;
+) -> Option<Principal> {
+    let (user, password) = basic_credentials(headers)?;
     let states = state.listeners.borrow().clone();
     let open = states.listeners.iter().enumerate().filter(|(index, _)| states.is_open(*index));
     // The console cannot ask for the second factor of a listener that requires a certificate.
@@ -78,12 +162,12 @@ pub(super) async fn authenticate(
             None => None,
         };
         if mechanism.accepts_password(&user, &password, stored.as_ref()) {
-            return Ok(Principal::user(&user));
+            return Some(Principal::user(&user));
         }
     }
     tracing::warn!(%peer, user, "console authentication failed");
     tokio::time::sleep(FAILED_LOGIN_DELAY).await;
-    Err(BrowseError::Unauthenticated)
+    None
 }
 
 /// Any web site can point its own DNS name at this address, and then read the pages in a visitor's

@@ -5,8 +5,9 @@ use verdict_core::health::HealthProblem;
 use verdict_core::node::PartitionMetrics;
 
 use super::blocking_transactions::{BlockingTransaction, blocking_transactions};
+use super::context::{PageContext, WholeBroker};
 use super::format::{bytes, count, duration, number};
-use super::{PageContext, groups};
+use super::groups;
 use crate::metrics::ListenerMetrics;
 use crate::metrics::histogram::{HistogramSummary, QUANTILES};
 
@@ -21,29 +22,31 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
     let content = html! {
         h1 { "Broker overview" }
         (health_section(context))
-        (storage_section(context))
+        @if let Some(broker) = &context.whole_broker { (storage_section(broker)) }
         (offline_section(context))
         (super::applications::section(context))
         (blocking_section(context))
         (lag_section(context))
         (load_section(context))
         (super::applications::writers(context))
-        (super::applications::protections(context))
-        (super::state::section(context))
-        (super::chart::throughput(&context.state.throughput.of(None)))
+        @if let Some(broker) = &context.whole_broker {
+            (super::applications::protections(broker))
+            (super::state::section(context, broker))
+        }
+        (super::chart::throughput(&context.throughput(None)))
     };
     Some(("Overview".to_owned(), content))
 }
 
 /// Renders the broker's problems, except those that [`storage_section`] describes.
 fn health_section(context: &PageContext<'_>) -> Markup {
-    let metrics = &context.state.shared.metrics;
-    let is_described = |problem: &HealthProblem| match problem {
-        HealthProblem::DiskFull => metrics.storage_health().is_disk_full,
-        HealthProblem::CorruptData => metrics.storage_health().healing == 0,
+    let storage = context.whole_broker.as_ref().map(|broker| broker.metrics.storage_health());
+    let is_described = |problem: &HealthProblem| match (problem, &storage) {
+        (HealthProblem::DiskFull, Some(storage)) => storage.is_disk_full,
+        (HealthProblem::CorruptData, Some(storage)) => storage.healing == 0,
         _ => false,
     };
-    let problems: Vec<_> = metrics.health().problems().filter(|it| !is_described(it)).collect();
+    let problems: Vec<_> = context.health.problems().filter(|it| !is_described(it)).collect();
     html! {
         @if !problems.is_empty() {
             section.bad aria-labelledby="health" {
@@ -51,21 +54,21 @@ fn health_section(context: &PageContext<'_>) -> Markup {
                 ul { @for it in problems { li { code { (it.name()) } ": " (it.description()) } } }
             }
         }
-        @if metrics.health().is_drained() {
+        @if context.health.is_drained() {
             p {
                 strong { "This broker is drained." } " It gets no partitions until you run "
                 code { "verdict broker resume" } "."
             }
         }
-        @for resource in metrics.overload.current() {
-            p { strong { "Overload: " } (resource.remedy) "." }
+        @for remedy in &context.overload {
+            p { strong { "Overload: " } (remedy) "." }
         }
     }
 }
 
 /// Renders a full disk and damaged data, if there is any.
-fn storage_section(context: &PageContext<'_>) -> Markup {
-    let health = context.state.shared.metrics.storage_health();
+fn storage_section(broker: &WholeBroker<'_>) -> Markup {
+    let health = broker.metrics.storage_health();
     html! {
         @if health.is_disk_full {
             section.bad aria-labelledby="full" {
@@ -131,7 +134,7 @@ fn offline_section(context: &PageContext<'_>) -> Markup {
 /// Renders the transactions that block `read_committed` consumers.
 fn blocking_section(context: &PageContext<'_>) -> Markup {
     let now_ms = context.snapshot.wall_ms;
-    let all = blocking_transactions(&context.snapshot.broker_metrics);
+    let all = blocking_transactions(&context.snapshot.broker_metrics, &context.hidden_transactions);
     let (reportable, recent): (Vec<BlockingTransaction<'_>>, Vec<BlockingTransaction<'_>>) =
         all.into_iter().partition(|blocking| blocking.is_reportable(now_ms));
     html! {
@@ -162,7 +165,7 @@ fn blocking_section(context: &PageContext<'_>) -> Markup {
 
 /// Renders the groups with the highest lag.
 fn lag_section(context: &PageContext<'_>) -> Markup {
-    let lagging: Vec<_> = groups::by_lag(context.snapshot);
+    let lagging: Vec<_> = groups::by_lag(&context.snapshot);
     let lagging: Vec<_> = lagging
         .into_iter()
         .filter(|(_, group_lag)| *group_lag != crate::http::snapshot::GroupLag::default())
@@ -170,7 +173,7 @@ fn lag_section(context: &PageContext<'_>) -> Markup {
     html! {
         section aria-labelledby="behind" {
             h2 id="behind" { "Consumer lag" }
-            (groups::loading_notice(context.snapshot))
+            (groups::loading_notice(&context.snapshot))
             @if !lagging.is_empty() {
                 (groups::table(
                     context,
@@ -178,7 +181,7 @@ fn lag_section(context: &PageContext<'_>) -> Markup {
                     "Groups with lag",
                     &html! { th scope="col" { "Group" } th.number scope="col" { "Lag" } },
                 ))
-                (super::lag::note(context.state, lagging[0].1.lag))
+                (super::lag::note(context.bootstrap_info, lagging[0].1.lag))
                 p { a href="/groups" { "All groups" } }
             } @else if !context.snapshot.unread_deletions().is_empty() {
                 p { "No records are left to read, but some were deleted unread." }
@@ -192,37 +195,41 @@ fn lag_section(context: &PageContext<'_>) -> Markup {
     }
 }
 
-/// Renders the broker's load.
+/// Renders the broker's load, and the size of its topics.
 fn load_section(context: &PageContext<'_>) -> Markup {
     let metrics = &context.snapshot.broker_metrics;
-    let server_metrics = &context.state.shared.metrics;
     let partitions = metrics.topics.iter().flat_map(|topic| &topic.partitions);
     let size: u64 = partitions.clone().map(|partition| partition.bytes).sum();
-    let connections: u64 =
-        server_metrics.listeners.iter().map(ListenerMetrics::counts).map(|(o, c)| o - c).sum();
-    let syncs = server_metrics.syncs.summary();
-    let produce = server_metrics.requests.summaries().find(|api| api.name == "Produce");
-    let busy = (1.0 - context.rates.node_idle) * 100.0;
     let topics = metrics.topics.len() as u64;
+    let broker = context.whole_broker.as_ref();
     html! {
         section aria-labelledby="load" {
             h2 id="load" { "Broker load" }
             dl.facts {
-                (stat("Utilization (last minute)", &html! { (format!("{busy:.0} %")) }))
+                @if let Some(broker) = broker { (request_stats(broker)) }
                 @if let Some(rack) = &metrics.rack { (stat("Rack", &html! { (rack) })) }
-                (stat("Connections", &html! { (number(connections)) }))
-                @if let Some(produce) = produce {
-                    (stat("Produce latency (p99)", &p99(&produce.stages[0])))
-                }
-                @if syncs.count > 0 { (stat("Fsync latency (p99)", &p99(&syncs))) }
                 (stat("Topics", &html! { a href="/topics" { (number(topics)) } }))
                 (stat("Partitions", &html! { (number(partitions.count() as u64)) }))
                 (stat("Size on disk", &html! { a href="/topics?sort=size" { (bytes(size)) } }))
-                @if let Some(volume) = server_metrics.storage_health().volume {
+                @if let Some(volume) = broker.and_then(|it| it.metrics.storage_health().volume) {
                     (stat("Free disk space", &html! { (bytes(volume.usable_bytes)) }))
                 }
             }
         }
+    }
+}
+
+fn request_stats(WholeBroker { metrics, rates, .. }: &WholeBroker<'_>) -> Markup {
+    let connections: u64 =
+        metrics.listeners.iter().map(ListenerMetrics::counts).map(|(o, c)| o - c).sum();
+    let syncs = metrics.syncs.summary();
+    let produce = metrics.requests.summaries().find(|api| api.name == "Produce");
+    let busy = (1.0 - rates.node_idle) * 100.0;
+    html! {
+        (stat("Utilization (last minute)", &html! { (format!("{busy:.0} %")) }))
+        (stat("Connections", &html! { (number(connections)) }))
+        @if let Some(produce) = produce { (stat("Produce latency (p99)", &p99(&produce.stages[0]))) }
+        @if syncs.count > 0 { (stat("Fsync latency (p99)", &p99(&syncs))) }
     }
 }
 

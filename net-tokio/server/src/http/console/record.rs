@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use maud::{Markup, html};
 use verdict_client::records::{LogEntry, RecordStatus};
+use verdict_core::access::AclResource;
 use verdict_core::batch::{self, BatchHeader};
 use verdict_core::txn::ListFilters;
 use verdict_core::types::{Offset, TopicPartition, TxnDecision};
@@ -11,6 +12,7 @@ use verdict_core::types::{Offset, TopicPartition, TxnDecision};
 use super::browse::{self, BrowseError, Scanner};
 use super::format::{display_name, field, indented_json, number, timestamp};
 use super::layout::table;
+use super::permissions::Permissions;
 use super::query::{PageQuery, records_url};
 use crate::http::AppState;
 use crate::http::cluster_view::{self, ProducerUse};
@@ -50,6 +52,7 @@ pub(super) async fn read(client: &LocalClient, query: &PageQuery) -> Result<LogE
 pub(super) async fn page(
     state: &AppState,
     client: &LocalClient,
+    permissions: &Permissions,
     query: &PageQuery,
     now_ms: i64,
 ) -> Result<Markup, BrowseError> {
@@ -65,7 +68,14 @@ pub(super) async fn page(
     let decision = own.as_ref().and_then(|span| span.marker).map(|(_, decision)| decision);
     let is_aborted = entry.status == RecordStatus::Aborted || decision == Some(TxnDecision::Abort);
     let transaction = match own {
-        Some(own) => transaction(state, &mut scanner, own, now_ms).await?,
+        Some(own) => {
+            let mut producer = find_producer(state, client, own.first.producer_id).await?;
+            producer.partitions.retain(|it| permissions.may_describe_topic(&it.topic));
+            let is_hidden =
+                |id: &mut String| !permissions.may_describe(AclResource::transactional_id(id));
+            producer.transactional_id.take_if(is_hidden);
+            transaction(&mut scanner, own, producer, now_ms).await?
+        }
         None => html! { p { "The log has no transactional records at this offset." } },
     };
     let record = &entry.record;
@@ -125,14 +135,13 @@ async fn find_producer(
 }
 
 async fn transaction(
-    state: &AppState,
     scanner: &mut Scanner<'_>,
     own: Span,
+    producer: ProducerUse,
     now_ms: i64,
 ) -> Result<Markup, BrowseError> {
     let BatchHeader { producer_id, producer_epoch, .. } = own.first;
-    let ProducerUse { partitions, transactional_id, failure } =
-        find_producer(state, scanner.client, producer_id).await?;
+    let ProducerUse { partitions, transactional_id, failure } = producer;
     let mut spans = vec![own];
     for partition in partitions {
         if partition == spans[0].partition {

@@ -1,10 +1,8 @@
 //! The record browser.
 
-use std::net::SocketAddr;
-
 use axum::Extension;
 use axum::extract::State;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
+use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::IntoResponse as _;
 use axum::response::Response;
 use bytes::Bytes;
@@ -17,7 +15,8 @@ use verdict_transport::clock::wall_ms;
 use super::browse::{self, BrowseError, RecordPage, ShownEntry, Start};
 use super::format::{bytes, display_name, number, timestamp};
 use super::format::{count, field};
-use super::layout::table;
+use super::layout::{html_response, table};
+use super::login::Visitor;
 use super::query::records_url;
 use super::query::{PageQuery, ROWS_PER_PAGE, detail_url};
 use super::record;
@@ -40,25 +39,27 @@ enum Content {
 
 pub(super) async fn respond(
     State(state): State<AppState>,
-    Extension(peer): Extension<SocketAddr>,
+    Extension(visitor): Extension<Visitor>,
     uri: Uri,
-    headers: HeaderMap,
 ) -> Response {
+    let reader = match state.bootstrap_info.shows_records.then(|| visitor.reader()).transpose() {
+        Ok(reader) => reader,
+        Err(error) => return error.response(&uri),
+    };
     let query = PageQuery::parse(uri.query().unwrap_or(""));
     let now_ms = wall_ms();
     let read = async {
-        if !state.bootstrap_info.shows_records {
-            return Err(BrowseError::Disabled);
-        }
-        let principal = super::login::authenticate(&state, peer, &headers).await?;
-        let client = LocalClient::connect(&state, peer.ip(), principal)
+        let principal = reader.ok_or(BrowseError::Disabled)?;
+        let client = LocalClient::connect(&state, visitor.address, principal)
             .await
             .ok_or_else(browse::no_response)?;
         Ok(match uri.path() {
             "/value" => Content::Download(
                 record::read(&client, &query).await?.record.value.unwrap_or_default(),
             ),
-            "/record" => Content::Page(record::page(&state, &client, &query, now_ms).await?),
+            "/record" => Content::Page(
+                record::page(&state, &client, &visitor.permissions, &query, now_ms).await?,
+            ),
             _ => Content::Page(list(&state, &client, &query, now_ms).await?),
         })
     };
@@ -79,10 +80,7 @@ pub(super) async fn respond(
         };
     let status = match &page {
         Ok(_) => StatusCode::OK,
-        Err(BrowseError::Unauthenticated) => StatusCode::UNAUTHORIZED,
-        Err(BrowseError::Disabled | BrowseError::Denied | BrowseError::UnknownHost) => {
-            StatusCode::FORBIDDEN
-        }
+        Err(BrowseError::Disabled | BrowseError::Denied) => StatusCode::FORBIDDEN,
         Err(BrowseError::Throttled { .. }) => StatusCode::TOO_MANY_REQUESTS,
         Err(BrowseError::NotFound | BrowseError::NotLeader | BrowseError::NoRecord) => {
             StatusCode::NOT_FOUND
@@ -92,18 +90,19 @@ pub(super) async fn respond(
     };
     let content = html! {
         h1 { "Records of " a href=(detail_url("/topic", &query.name)) { (display_name(&query.name)) } }
-        @if uri.path() == PATH && !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) { (form(&query)) }
+        @if uri.path() == PATH && status != StatusCode::FORBIDDEN { (form(&query)) }
         @match &page {
             Ok(page) => (page),
             Err(error) => p.bad { (error) },
         }
     };
     let title = format!("Records of {}", display_name(&query.name));
-    let mut response = super::html_response(&state, &uri, status, &title, &content, Some(now_ms));
+    let broker = &state.bootstrap_info.bootstrap;
+    let mut response = html_response(&uri, status, &title, &content, broker, Some(now_ms));
     if query.follows && status == StatusCode::OK {
         response.headers_mut().insert("refresh", HeaderValue::from_static("2"));
     }
-    super::login::with_challenge(response)
+    response
 }
 
 fn form(query: &PageQuery) -> Markup {

@@ -3,14 +3,14 @@
 use maud::{Markup, html};
 use verdict_core::node::{StateKind, StateUsage};
 
-use super::PageContext;
+use super::context::{PageContext, WholeBroker};
 use super::format::{bytes, number};
 
 /// The number of creators listed for each kind of state.
 const CREATORS_MAX: usize = 3;
 
-pub(super) fn section(context: &PageContext<'_>) -> Markup {
-    let memory = context.state.shared.metrics.state_memory();
+pub(super) fn section(context: &PageContext<'_>, broker: &WholeBroker<'_>) -> Markup {
+    let memory = broker.metrics.state_memory();
     let is_full = |usage: &StateUsage| usage.bytes >= usage.bytes_max;
     html! {
         section.bad[memory.kinds.iter().any(is_full)] aria-labelledby="state" {

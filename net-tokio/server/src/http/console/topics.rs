@@ -5,11 +5,12 @@ use verdict_collections::IndirectSort;
 use verdict_core::metadata::{ConfigSource, DescribedConfig};
 use verdict_core::node::TopicMetrics;
 
+use super::context::PageContext;
 use super::format::{bytes, display_name, number};
 use super::groups::link;
 use super::layout::{pagination, search_form, sort_header, table};
 use super::query::{ROWS_PER_PAGE, detail_url};
-use super::{PageContext, chart, records};
+use super::{chart, records};
 use crate::http::snapshot::{GroupLag, needs_offset};
 
 const PATH: &str = "/topics";
@@ -85,7 +86,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
             (number(topic.traffic.messages_in)) " records produced to this broker since it started."
         }
         p { a href=(detail_url(records::PATH, name)) { "Browse records" } }
-        (chart::throughput(&context.state.throughput.of(Some(topic.id))))
+        (chart::throughput(&context.throughput(Some(topic.id))))
         (consumer_groups(context, name))
         h2 { "Partitions" }
         (pagination("/topic", &context.query, rows.len(), "partition", "partitions"))
@@ -124,7 +125,11 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
             "read_committed consumers can read up to the last stable offset, and other \
                  consumers up to the high watermark."
         }
-        (configuration(&context.topic_configs))
+        h2 { "Configuration" }
+        @match &context.topic_configs {
+            Some(configs) => (configuration(configs)),
+            None => p { "The configs need the DescribeConfigs permission on the topic." },
+        }
     };
     Some((format!("Topic {name}"), content))
 }
@@ -151,7 +156,6 @@ fn configuration(configs: &[DescribedConfig]) -> Markup {
         )
     };
     html! {
-        h2 { "Configuration" }
         @if set.is_empty() { p { "All configs have their default values." } } @else { (rows("Configs that were set", &set)) }
         details.open { summary { "Defaults" } (rows("Default configs", &defaults)) }
     }
@@ -172,7 +176,7 @@ fn consumer_groups(context: &PageContext<'_>, name: &str) -> Markup {
     consumers.order_by_key(|(_, lag, _)| std::cmp::Reverse(*lag));
     html! {
         h2 { "Consumer groups" }
-        (super::groups::loading_notice(context.snapshot))
+        (super::groups::loading_notice(&context.snapshot))
         @if consumers.is_empty() {
             @if metrics.knows_groups { p { "No group has committed an offset for this topic." } }
         } @else {

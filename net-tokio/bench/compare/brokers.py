@@ -76,7 +76,8 @@ class Launcher:
 
     def cluster(self, binary: str, bucket: str, *flags: str) -> Broker:
         """Starts three brokers under a new prefix of the bucket, and returns the first."""
-        prefix = f"{bucket}/compare-{uuid.uuid4()}"
+        name, separator, options = bucket.partition("?")
+        prefix = f"{name}/compare-{uuid.uuid4()}{separator}{options}"
         brokers = [self.verdict(binary, "--bucket", prefix, "--node-id", node, *flags) for node in "123"]
         # A new broker receives partitions after one lease.
         time.sleep(7)

@@ -49,11 +49,11 @@ def main() -> None:
         primary.sql("CREATE TABLE reference (data text)")
         comparison = Comparison(options, cleanup)
         launcher = Launcher(cleanup, Path(directory))
-        brokers = {CLUSTER: launcher.cluster(options.verdict, url(primary, standby))}
+        brokers = {CLUSTER: launcher.cluster(options.verdict, url(primary, standby, durability="standby"))}
         if options.bucket:
             proxy = delaying_proxy(os.environ["AWS_ENDPOINT"], 0.04, 0)
             os.environ.update(AWS_ENDPOINT=proxy, AWS_ENDPOINT_URL=proxy, AWS_ENDPOINT_URL_S3=proxy)
-            journal = f"verdict.bucket.journal={url(primary, standby, path='verdict/journal')}"
+            journal = f"verdict.bucket.journal={url(primary, standby, path='verdict/journal', durability='standby')}"
             brokers[JOURNAL] = launcher.cluster(options.verdict, options.bucket, "-o", journal)
         brokers[KAFKA] = launcher.kafka_cluster(JAVA)
         brokers[STANDALONE] = launcher.verdict(options.verdict)

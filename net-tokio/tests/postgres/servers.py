@@ -118,6 +118,13 @@ class Server:
         self.sql("SELECT pg_reload_conf()")
         wait_until(f"{name} has changed", lambda: self.sql(f"SHOW {name}") == str(value))
 
+    def allow_only(self, connection_type: str) -> None:
+        """Restarts the server with a pg_hba.conf that has one rule for TCP, such as `hostssl`."""
+        rules = f"local all all trust\n{connection_type} all all 127.0.0.1/32 scram-sha-256\n"
+        (self.data / "pg_hba.conf").write_text(rules)
+        tool("pg_ctl", "stop", "--pgdata", self.data)
+        self.start()
+
     def signal(self, number: signal.Signals) -> None:
         """Sends a signal to all processes of the server. Each has its own process group."""
         for process in Path("/proc").glob("[0-9]*"):
@@ -159,8 +166,11 @@ class Server:
         wait_until("the standby has caught up", lambda: primary.sql(streaming) == "1")
 
 
-def url(*servers: Server, path: str = "verdict", password: str = PASSWORD) -> str:
-    return f"postgres://verdict:{password}@{','.join(f'127.0.0.1:{it.port}' for it in servers)}/{path}"
+def url(*servers: Server, path: str = "verdict", password: str = PASSWORD, **options: object) -> str:
+    """Returns a URL with `durability=any`, unless the options say otherwise. An option that is None is omitted."""
+    hosts = ",".join(f"127.0.0.1:{it.port}" for it in servers)
+    query = "&".join(f"{name}={value}" for name, value in {"durability": "any", **options}.items() if value is not None)
+    return f"postgres://verdict:{password}@{hosts}/{path}?{query}".removesuffix("?")
 
 
 @contextlib.contextmanager

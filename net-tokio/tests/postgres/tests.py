@@ -5,17 +5,21 @@ Needs Linux, PgBouncer and openssl.
 
 import argparse
 import re
+import select
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
+from urllib.parse import quote
 
-from servers import ENVIRONMENT, OWNER, PASSWORD, Broker, Server, pair, pooler, tool, url, wait_until
+from servers import ENVIRONMENT, OWNER, PASSWORD, Broker, Server, binaries, pair, pooler, tool, url, wait_until
 
 WAITING = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 
@@ -118,7 +122,7 @@ class Tests:
     def test_first_start_without_the_standby_leaves_no_waiting_backends(self) -> None:
         with pair() as (primary, standby):
             standby.signal(signal.SIGSTOP)
-            with self.broker(f"{url(primary)}?connect_timeout=1") as broker:
+            with self.broker(url(primary, connect_timeout=1)) as broker:
                 broker.wait_for("commits wait for a synchronous standby")
                 sessions = "SELECT sessions FROM pg_stat_database WHERE datname = 'verdict'"
                 wait_until("the broker has retried", lambda: int(primary.sql(sessions, "postgres")) > 12)
@@ -303,7 +307,7 @@ class Tests:
                 primary.configure("synchronous_standby_names", "*")
                 wait_until("both problems have ended", lambda: broker.readiness() == healthy)
             primary.configure("synchronous_standby_names", "")
-            with self.broker(f"{url(primary)}?durability=standby") as broker:
+            with self.broker(url(primary, durability="standby")) as broker:
                 broker.wait_for("synchronous_standby_names is empty")
                 assert broker.readiness().startswith("not ready")
                 primary.configure("synchronous_standby_names", "*")
@@ -312,7 +316,7 @@ class Tests:
     def test_rotated_password_keeps_the_connections_and_is_read_again(self) -> None:
         file = self.work / "password"
         file.write_text(f"{PASSWORD}\n")
-        with pair() as (primary, _), self.broker(f"{url(primary, password='')}?password_file={file}") as broker:
+        with pair() as (primary, _), self.broker(url(primary, password="", password_file=file)) as broker:
             broker.wait_for()
             self.write(broker, "first")
             primary.sql("ALTER ROLE verdict PASSWORD 'second'")
@@ -342,7 +346,7 @@ class Tests:
             standby.signal(signal.SIGSTOP)
             with pooler(primary, "session", f"client_tls_sslmode = {mode}\n{files}") as front:
                 log = primary.data.with_name(f"pooler-{front.port}.log")
-                with self.broker(f"{url(front)}?sslmode={mode}"):
+                with self.broker(url(front, sslmode=mode)):
                     wait_until("requests are cancelled", lambda: len(cancel_results(log)) >= 4)
                     assert "client unexpected eof" not in cancel_results(log), log.read_text()
                     standby.signal(signal.SIGCONT)
@@ -354,7 +358,7 @@ class Tests:
             primary.sql('CREATE SCHEMA "Own" AUTHORIZATION verdict', "other")
             primary.sql("REVOKE ALL ON FUNCTION pg_current_wal_lsn, pg_control_system FROM public", "other")
             primary.sql("REVOKE ALL ON pg_stat_replication FROM public", "other")
-            with self.broker(url(primary, path="other?schema=Own&durability=storage")) as broker:
+            with self.broker(url(primary, path="other", schema="Own", durability="storage")) as broker:
                 broker.wait_for()
                 self.write(broker, "first")
                 assert "single_copy" not in broker.readiness()
@@ -480,7 +484,7 @@ class Tests:
                 (url(primary, password=f"a/{PASSWORD}"), "percent-encoded"),
                 (url(primary, path="missing"), "create the database"),
                 (url(primary, path="postgres"), "make the user the owner"),
-                (url(primary, path="verdict?sslmode=require"), "sslmode"),
+                (url(primary, sslmode="require"), "sslmode"),
             ]:
                 with self.broker(bucket) as broker:
                     broker.assert_fails(remedy)
@@ -494,19 +498,102 @@ class Tests:
         )
         return path
 
+    def enable_tls(self, server: Server) -> Path:
+        own = self.certificate(server, "own")
+        for name, value in [("ssl_cert_file", own), ("ssl_key_file", own.with_suffix(".key")), ("ssl", "on")]:
+            server.configure(name, value)
+        return own
+
+    def encryption(self, server: Server, *command: object) -> set[bool]:
+        """Runs a client, and returns for its accepted connections whether they had TLS."""
+        log = Path(f"{server.data}.log")
+        start = len(log.read_text())
+        environment = ENVIRONMENT | {"HOME": str(self.work)}
+        subprocess.run(list(map(str, command)), env=environment, capture_output=True, check=False)
+        logins = re.findall("connection authorized: user=verdict.*", log.read_text()[start:])
+        return {"SSL enabled" in it for it in logins}
+
+    def test_sslmode_connects_as_psql_does(self) -> None:
+        with pair(is_synchronous=False) as (primary, _):
+            own, other = self.enable_tls(primary), self.certificate(primary, "other")
+            primary.configure("log_connections", "on")
+            modes = ["disable", "allow", "prefer", "require"]
+            options = [f"sslmode={mode}{roots}" for mode in modes for roots in ("", f"&sslrootcert={other}")]
+            options += [f"sslmode={mode}&sslrootcert={own}" for mode in ("verify-ca", "verify-full")]
+            socket_directory = quote(str(primary.data.parent), safe="")
+            outcomes = set()
+            rules = [(rule, "127.0.0.1") for rule in ("host", "hostssl", "hostnossl")]
+            for rule, host in [*rules, ("host", socket_directory)]:
+                primary.allow_only(rule)
+                for option in options:
+                    address = f"{url(primary, durability=None)}?{option}".replace("127.0.0.1", host)
+                    expected = self.encryption(primary, binaries() / "psql", "--no-psqlrc", "-c", "SELECT", address)
+                    found = self.encryption(primary, self.binary, "check", "--bucket", address)
+                    assert found == expected, (rule, host, option, found, expected)
+                    outcomes.add(tuple(expected))
+            assert outcomes == {(), (False,), (True,)}, outcomes
+
+    def test_wrong_password_is_reported_whichever_encryption_is_allowed(self) -> None:
+        with pair(is_synchronous=False) as (primary, _):
+            self.enable_tls(primary)
+            for rule in ("hostssl", "hostnossl"):
+                primary.allow_only(rule)
+                for mode in ("allow", "prefer"):
+                    with self.broker(url(primary, password="wrong", sslmode=mode)) as broker:
+                        broker.assert_fails("correct the password")
+
+    def test_frozen_standby_does_not_hide_the_primary_without_a_connect_timeout(self) -> None:
+        with pair(is_synchronous=False) as (primary, standby):
+            standby.signal(signal.SIGSTOP)
+            with self.broker(url(primary, standby, connect_timeout=0)) as broker:
+                broker.wait_for()
+
+    def assert_invalid_configuration(self, arguments: Sequence[object], texts: Sequence[str], **variables: str) -> None:
+        """`{database}` in an argument or a variable is the URL of a socket, to which the broker must not connect."""
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            database = url(Server(Path(str(listener.getsockname()[1]))), durability=None)
+            command = [self.binary, "serve", "--node-id=1", "--listen=127.0.0.1:0"]
+            command += [str(it).format(database=database) for it in arguments]
+            environment = ENVIRONMENT | {name: it.format(database=database) for name, it in variables.items()}
+            result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=60)
+            assert result.returncode == 2 and PASSWORD not in result.stderr, result.stderr
+            assert all(text in result.stderr for text in texts), result.stderr
+            assert not select.select([listener], [], [], 0)[0], "the broker has connected"
+
+    def test_broker_requires_durability(self) -> None:
+        values = [f"durability={it}" for it in ("standby", "storage", "any")]
+        data, main = ["--data", self.work / "cache"], ["--bucket", self.work / "main"]
+        self.assert_invalid_configuration([*data, "--bucket", "{database}"], values)
+        self.assert_invalid_configuration([*data, "--bucket", "{database}?durability="], values)
+        self.assert_invalid_configuration([*data, *main, "-o", "verdict.bucket.journal={database}"], values)
+        self.assert_invalid_configuration([*data, *main], values, VERDICT_BUCKET_JOURNAL="{database}")
+
+    def test_broker_requires_a_data_directory_if_the_database_is_the_main_bucket(self) -> None:
+        arguments = ["--bucket", "{database}?durability=any"]
+        self.assert_invalid_configuration(arguments, ["--data or log.dirs"], TMPDIR=str(self.work))
+
+    def test_tools_need_no_durability(self) -> None:
+        with pair() as (primary, _):
+            with self.broker(url(primary, path="verdict/a", durability="standby")) as broker:
+                broker.wait_for()
+                broker.stop()
+            bucket, backups, restored = (url(primary, path=f"verdict/{it}", durability=None) for it in "abc")
+            self.run("check", "--bucket", bucket)
+            self.run("backup", "--bucket", bucket, backups)
+            self.run("restore", backups, "--bucket", restored)
+
     def test_tls_verifies_the_server_as_requested(self) -> None:
         with pair() as (primary, _):
-            own, other = (self.certificate(primary, name) for name in ("own", "other"))
-            for name, value in [("ssl_cert_file", own), ("ssl_key_file", own.with_suffix(".key")), ("ssl", "on")]:
-                primary.configure(name, value)
+            own, other = self.enable_tls(primary), self.certificate(primary, "other")
             for host, options, is_accepted in [
                 ("localhost", f"sslmode=verify-full&sslrootcert={own}&channel_binding=require", True),
                 ("127.0.0.1", f"sslmode=verify-full&sslrootcert={own}", False),
                 ("127.0.0.1", f"sslmode=verify-ca&sslrootcert={own}", True),
                 ("localhost", f"sslmode=require&sslrootcert={other}", False),
+                ("localhost", f"sslrootcert={other}", False),
                 ("127.0.0.1", "sslmode=prefer", True),
             ]:
-                with self.broker(f"{url(primary)}?{options}".replace("127.0.0.1", host)) as broker:
+                with self.broker(f"{url(primary)}&{options}".replace("127.0.0.1", host)) as broker:
                     if is_accepted:
                         broker.wait_for()
                         encrypted = "SELECT bool_and(ssl) FROM pg_stat_ssl JOIN pg_stat_activity USING (pid)"

@@ -49,13 +49,22 @@ use self::bucket_worker::BucketWorker;
 pub(crate) use self::inter_broker_config::InterBrokerConfig;
 use self::peers::{OutboundRequest, PeerContext};
 #[cfg(not(madsim))]
-pub use self::postgres::{fuzz_database_evidence, fuzz_database_url};
+pub use self::postgres::{fuzz_database_evidence, fuzz_database_url, is_database_url};
 use crate::config::ServerConfig;
 use crate::dispatch::combiner::{Combiner, StateMachine};
 use crate::dispatch::events::{NodeNotice, UrgentInput};
 use crate::error::ServeError;
 use crate::lifecycle::{LifecycleState, reached};
 use crate::metrics::ServerMetrics;
+
+/// No value is right for every server, and a check of the server would depend on the moment of the start.
+#[cfg(not(madsim))]
+const MISSING_DURABILITY: &str = "a broker needs the option durability in the URL. \
+    Add ?durability=standby if the server always has a synchronous standby: all requests then wait while it has none. \
+    Add ?durability=storage if its storage is replicated, as in Aurora or an RDS Multi-AZ instance: acknowledged records \
+    are then lost if that storage loses them, or if an asynchronous replica is promoted. \
+    Add ?durability=any for a single server, or if only synchronous standbys are ever promoted: brokers then continue \
+    without a standby, and acknowledged records are lost with the server's disk, or if an asynchronous standby is promoted";
 
 /// The node's handle to the cluster I/O thread.
 pub(crate) struct ClusterIo {
@@ -86,9 +95,15 @@ impl ClusterIoConfig {
         let bucket = BucketClient::open_cluster(name, settings.journal_bucket());
         let bucket = bucket.map_err(|error| ServeError::Unusable(error.to_string()))?;
         #[cfg(not(madsim))]
-        if let Some(bytes) = settings.memory_limit() {
-            let stores = std::iter::once(&bucket.main).chain(&bucket.journal);
-            stores.filter_map(store::Store::database).for_each(|it| it.limit_memory(bytes));
+        for store in std::iter::once(&bucket.main).chain(&bucket.journal) {
+            let Some(database) = store.database() else { continue };
+            if !database.has_durability() {
+                let reason = format!("cannot use bucket {}: {MISSING_DURABILITY}", store.name);
+                return Err(ServeError::Unusable(reason));
+            }
+            if let Some(bytes) = settings.memory_limit() {
+                database.limit_memory(bytes);
+            }
         }
         let request_timeout = u64::try_from(broker.request_timeout_ms).unwrap_or(0);
         Ok(Some(Self {

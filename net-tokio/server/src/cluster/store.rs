@@ -11,7 +11,7 @@ use super::backends::OpenFailure;
 use super::bucket_error::BucketError;
 use super::object_bucket::ObjectBucket;
 #[cfg(not(madsim))]
-use super::postgres::{PostgresBucket, SCHEMES};
+use super::postgres::{PostgresBucket, is_database_url};
 use super::request::{Progress, ProgressFn, method};
 
 /// One bucket of an object store, a directory or a database.
@@ -31,7 +31,7 @@ impl Store {
     pub(super) fn open(url: &str, variable_prefix: Option<&str>) -> Result<Self, OpenFailure> {
         let name = without_password(url);
         #[cfg(not(madsim))]
-        if SCHEMES.iter().any(|scheme| url.starts_with(scheme)) {
+        if is_database_url(url) {
             let kind = StoreKind::Postgres(PostgresBucket::open(url, &name, variable_prefix)?);
             return Ok(Self { name, kind });
         }

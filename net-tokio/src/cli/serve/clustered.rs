@@ -1,5 +1,5 @@
 //! The parts of `verdict serve` that are specific to a clustered broker: it needs an explicit node
-//! id, and its data directory is a cache.
+//! id, and its data directory is a cache, apart from the evidence of what PostgreSQL has acknowledged.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use rustix::process::geteuid;
-use verdict_server::cluster::{ClusterIoConfig, without_password};
+use verdict_server::cluster::{ClusterIoConfig, is_database_url, without_password};
 use verdict_server::config::ServerConfig;
 
 use crate::cli::{CliError, EXIT_CONFIG, EXIT_DATA_DIR};
@@ -41,6 +41,13 @@ pub(super) fn cache_dir(
     let configured = config.data_dir().map_err(|error| CliError::new(EXIT_CONFIG, error))?;
     if let Some(named) = configured {
         return Ok(named);
+    }
+    // The evidence for a journal bucket is also in the main bucket. That for the main bucket is only here.
+    if is_database_url(bucket) {
+        let reason = "a broker whose bucket is PostgreSQL requires a data directory: set --data or log.dirs \
+             to one that survives a restart of the machine or the container. The broker records there what the \
+             database has acknowledged, and could otherwise not notice that the database has lost writes";
+        return Err(CliError::new(EXIT_CONFIG, reason));
     }
     let user_dir = std::env::temp_dir().join(format!("verdict-{}", geteuid().as_raw()));
     create_private_dir(&user_dir).map_err(|error| {

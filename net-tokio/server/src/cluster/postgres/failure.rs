@@ -18,6 +18,8 @@ pub(super) const CORRUPTION_REMEDY: &str = "the database is corrupt: promote a s
 pub(super) enum Failure {
     #[error("{}", describe(.0))]
     Client(#[from] tokio_postgres::Error),
+    #[error("{}; and with the other encryption that sslmode allows: {}", .0[0], .0[1])]
+    BothEncryptions(Box<[Self; 2]>),
     #[error("cannot resolve the name of the host: {0}")]
     Lookup(io::Error),
     #[error("the server did not respond in time")]
@@ -82,9 +84,11 @@ impl Failure {
         BucketError::unusable(bucket, format!("{method} failed: {self}"), self.kind())
     }
 
-    fn code(&self) -> Option<&SqlState> {
+    /// Returns the SQLSTATE, if the server has sent one.
+    pub(super) fn code(&self) -> Option<&SqlState> {
         match self {
             Self::Client(error) => error.code(),
+            Self::BothEncryptions(attempts) => decisive(attempts).code(),
             _ => None,
         }
     }
@@ -128,6 +132,7 @@ impl Failure {
                 "set synchronous_commit=on for the server, the database or the role",
             ),
             Self::Shared(failure) => failure.kind(),
+            Self::BothEncryptions(attempts) => decisive(attempts).kind(),
             Self::FormerPrimary(_) => FailureKind::Permanent(
                 "start the newer primary; if it is lost, restart with only this host in the URL",
             ),
@@ -152,6 +157,15 @@ impl Failure {
             | Self::NoStandby
             | Self::ReadOnly => FailureKind::Transient,
         }
+    }
+}
+
+/// Returns the attempt whose encryption `pg_hba.conf` allows, if there is one.
+fn decisive([first, second]: &[Failure; 2]) -> &Failure {
+    if second.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION) {
+        first
+    } else {
+        second
     }
 }
 

@@ -8,6 +8,7 @@
 
 mod cancel;
 mod connection;
+mod connector;
 mod deletes;
 mod failure;
 mod history;
@@ -31,8 +32,8 @@ use self::large_writes::Purpose;
 use self::pool::Pool;
 use self::reads::ObjectReader;
 use self::url::DatabaseUrl;
-pub use self::url::fuzz_database_url;
-pub(super) use self::url::{InvalidUrl, SCHEMES, name_of};
+pub(super) use self::url::{InvalidUrl, name_of};
+pub use self::url::{fuzz_database_url, is_database_url};
 use super::bucket_error::BucketError;
 use super::request::{Progress, ProgressFn, method};
 use crate::metrics::database::DatabaseMonitor;
@@ -71,6 +72,10 @@ impl PostgresBucket {
         let prefix = url.prefix.clone();
         let pool = Arc::new(Pool::new(url, name)?);
         Ok(Self { name: name.to_owned(), prefix, deletes: Deletes::new(&pool), pool })
+    }
+
+    pub(super) fn has_durability(&self) -> bool {
+        self.pool.servers.url.durability.is_some()
     }
 
     pub(super) fn monitor(&self) -> Arc<DatabaseMonitor> {

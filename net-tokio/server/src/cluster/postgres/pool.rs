@@ -237,12 +237,14 @@ impl Pool {
             self.servers.cancel(connection.session.cancel_request()).await;
             response.await
         };
-        timeout(self.servers.url.connect_timeout, cancelled).await.unwrap_or(Err(Failure::TimedOut))
+        timeout(self.servers.url.statement_timeout(), cancelled)
+            .await
+            .unwrap_or(Err(Failure::TimedOut))
     }
 
     fn accept(&self, attempt: &Attempt, response: Response) -> Result<Reply, Failure> {
         let Response { reply, commit, is_synchronous } = response;
-        let lacks_standby = !is_synchronous && self.servers.url.durability == Durability::Standby;
+        let lacks_standby = !is_synchronous && self.servers.url.durability() == Durability::Standby;
         self.servers.monitor.on_response(
             is_synchronous,
             lacks_standby || (is_synchronous && commit.warning.is_some()),

@@ -4,19 +4,19 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::join_all;
-use tokio::time::timeout;
-use tokio_postgres::Config;
+use tokio::sync::SetOnce;
+use tokio::time::{sleep, timeout};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use verdict_transport::entropy::entropy;
 use verdict_transport::tls;
 
 use super::cancel::CancelRequest;
 use super::connection::Connection;
+use super::connector::Connector;
 use super::failure::{Failure, HostFailure};
 use super::history::{Choice, History, HostState, Primary, Rejection, ServerReport};
-use super::password;
 use super::session::Session;
-use super::url::{DatabaseUrl, Durability, Host, InvalidUrl};
+use super::url::{DatabaseUrl, Durability, InvalidUrl};
 use crate::metrics::database::DatabaseMonitor;
 
 struct ExaminedServer {
@@ -40,7 +40,7 @@ impl Servers {
         let roots = url.root_certificates.as_deref();
         let tls = MakeRustlsConnect::new(tls::database_client(url.server_check, roots)?);
         let history = Mutex::new(History::new(name, entropy()? as i64, slots));
-        let monitor = DatabaseMonitor::new(name, url.durability == Durability::Storage);
+        let monitor = DatabaseMonitor::new(name, url.durability() == Durability::Storage);
         Ok(Self { url, monitor, tls, history, is_in_doubt: AtomicBool::new(false) })
     }
 
@@ -52,7 +52,7 @@ impl Servers {
     /// its connection, and repeated attempts would use up `max_connections`.
     pub(super) async fn cancel(&self, request: CancelRequest) {
         // The task keeps its connection open if the server is slow.
-        let _ = timeout(self.url.connect_timeout, tokio::spawn(request.send())).await;
+        let _ = timeout(self.url.statement_timeout(), tokio::spawn(request.send())).await;
     }
 
     async fn with_timeout<T>(
@@ -62,7 +62,7 @@ impl Servers {
     ) -> Result<T, Failure> {
         // A pooler ignores the cancellation if the connection has already been closed.
         let mut statements = Box::pin(statements);
-        let result = timeout(self.url.connect_timeout, &mut statements).await;
+        let result = timeout(self.url.statement_timeout(), &mut statements).await;
         if result.is_err() {
             self.cancel(cancel).await;
         }
@@ -83,7 +83,7 @@ impl Servers {
                 return self
                     .with_timeout(
                         session.cancel_request(),
-                        Connection::prepare(session, primary, self.url.durability),
+                        Connection::prepare(session, primary, self.url.durability()),
                     )
                     .await;
             }
@@ -140,12 +140,37 @@ impl Servers {
     async fn examine_all(&self) -> Vec<Result<ExaminedServer, Failure>> {
         loop {
             let had_evidence = self.history().evidence().is_some();
-            let servers = join_all((0..self.url.hosts.len()).map(|host| self.examine(host))).await;
+            let has_primary = SetOnce::new();
+            let hosts = 0..self.url.hosts.len();
+            let servers = join_all(hosts.map(|host| self.examine_among(host, &has_primary))).await;
             // Otherwise a report can be from before another connection created the tables.
             if had_evidence || self.history().evidence().is_none() {
                 return servers;
             }
         }
+    }
+
+    /// libpq never contacts the hosts that follow a primary. So even without a `connect_timeout`, another host
+    /// must not delay the use of a primary indefinitely.
+    async fn examine_among(
+        &self,
+        host: usize,
+        has_primary: &SetOnce<()>,
+    ) -> Result<ExaminedServer, Failure> {
+        let deadline = async {
+            has_primary.wait().await;
+            sleep(self.url.statement_timeout()).await;
+        };
+        let server = tokio::select! {
+            biased;
+            server = self.examine(host) => server?,
+            () = deadline, if self.url.connect_timeout.is_none() => return Err(Failure::TimedOut),
+        };
+        if server.report.is_writable {
+            // Another host may be writable too.
+            let _ = has_primary.set(());
+        }
+        Ok(server)
     }
 
     fn address(&self, host: usize) -> String {
@@ -154,17 +179,11 @@ impl Servers {
     }
 
     async fn examine(&self, index: usize) -> Result<ExaminedServer, Failure> {
-        let host = &self.url.hosts[index];
-        let mut config = self.url.config.clone();
-        if let Some(password) = password::read(&self.url, host)? {
-            config.password(password);
-        }
-        let opened =
-            timeout(self.url.connect_timeout, Session::open(&config, host, &self.tls)).await;
-        let session = opened.unwrap_or(Err(Failure::TimedOut))?;
+        let connector = Connector::new(&self.url, &self.url.hosts[index], &self.tls)?;
+        let session = connector.open().await?;
         let report = self.with_timeout(session.cancel_request(), async {
             if self.history().primary().is_none() {
-                self.reject_transaction_pooler(&session, &config, host).await?;
+                self.reject_transaction_pooler(&session, &connector).await?;
             }
             let receipts = self.history().receipts();
             session.report(&self.url, &receipts).await
@@ -177,12 +196,11 @@ impl Servers {
     async fn reject_transaction_pooler(
         &self,
         session: &Session,
-        config: &Config,
-        host: &Host,
+        connector: &Connector<'_>,
     ) -> Result<(), Failure> {
         let own = session.backend().await?;
-        let other = async { Session::open(config, host, &self.tls).await?.backend().await };
-        let other = timeout(self.url.connect_timeout / 3, other).await;
+        let other = async { connector.open_at(session.address()).await?.backend().await };
+        let other = timeout(self.url.statement_timeout() / 3, other).await;
         if matches!(other, Ok(Ok(other)) if other == own) || session.backend().await? != own {
             return Err(Failure::TransactionPooler);
         }
@@ -203,12 +221,12 @@ impl Servers {
         }
         self.monitor.set_server(self.address(primary.host), primary.lineage.timeline);
         self.count_standbys(&session).await;
-        Connection::prepare(session, primary, self.url.durability).await
+        Connection::prepare(session, primary, self.url.durability()).await
     }
 
     pub(super) async fn count_standbys(&self, session: &Session) {
         // The count is only for monitoring, and a managed service may hide the view.
-        if let Ok(Ok(count)) = timeout(self.url.connect_timeout, session.standbys()).await {
+        if let Ok(Ok(count)) = timeout(self.url.statement_timeout(), session.standbys()).await {
             self.monitor.set_standbys(count.unwrap_or(0));
         }
     }

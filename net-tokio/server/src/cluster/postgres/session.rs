@@ -1,14 +1,13 @@
 //! A new connection to a server: its settings, what it finds there, and the creation of the tables.
 
 use std::future::poll_fn;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use tokio::net::lookup_host;
 use tokio::task::JoinHandle;
 use tokio_postgres::error::{Severity, SqlState};
-use tokio_postgres::{AsyncMessage, Client, Config, SimpleQueryMessage};
+use tokio_postgres::tls::TlsStream;
+use tokio_postgres::{AsyncMessage, Client, Connection, SimpleQueryMessage, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::cancel::CancelRequest;
@@ -130,39 +129,13 @@ impl Drop for Session {
 }
 
 impl Session {
-    /// Tries the addresses of a host in turn. The library would too, but does not say which one it has used.
-    pub(super) async fn open(
-        config: &Config,
-        host: &Host,
-        tls: &MakeRustlsConnect,
-    ) -> Result<Self, Failure> {
-        if host.name.starts_with('/') {
-            return Self::open_at(config, host, None, tls).await;
-        }
-        let mut failure = Failure::Lookup(io::Error::other("the name has no address"));
-        for address in
-            lookup_host((host.name.as_str(), host.port)).await.map_err(Failure::Lookup)?
-        {
-            match Self::open_at(config, host, Some(address), tls).await {
-                Ok(session) => return Ok(session),
-                Err(error) => failure = error,
-            }
-        }
-        Err(failure)
-    }
-
-    async fn open_at(
-        config: &Config,
-        host: &Host,
+    pub(super) fn new(
+        client: Client,
+        mut connection: Connection<Socket, impl TlsStream + Unpin + Send + 'static>,
+        host: Host,
         address: Option<SocketAddr>,
-        tls: &MakeRustlsConnect,
-    ) -> Result<Self, Failure> {
-        let mut config = config.clone();
-        config.host(&host.name).port(host.port);
-        if let Some(address) = address {
-            config.hostaddr(address.ip());
-        }
-        let (client, mut connection) = config.connect(tls.clone()).await?;
+        tls: MakeRustlsConnect,
+    ) -> Self {
         let warning: Arc<Mutex<Option<String>>> = Arc::default();
         let last_warning = Arc::clone(&warning);
         // The library passes on a warning before the end of the response that follows it.
@@ -177,7 +150,12 @@ impl Session {
                 }
             }
         });
-        Ok(Self { client, host: host.clone(), address, tls: tls.clone(), warning, task })
+        Self { client, host, address, tls, warning, task }
+    }
+
+    /// Returns the address of the server, unless the connection uses a Unix socket.
+    pub(super) const fn address(&self) -> Option<SocketAddr> {
+        self.address
     }
 
     pub(super) fn cancel_request(&self) -> CancelRequest {
@@ -228,7 +206,7 @@ impl Session {
             ..ServerReport::default()
         };
         if report.is_writable
-            && url.durability != Durability::Storage
+            && url.durability() != Durability::Storage
             && !status.try_get::<_, bool>("syncs")?
         {
             return Err(Failure::FsyncOff);

@@ -10,7 +10,7 @@ use tokio_postgres::config::{ChannelBinding, SslMode};
 use verdict_transport::config_error::InvalidConfig;
 use verdict_transport::tls::ServerCheck;
 
-pub(in crate::cluster) const SCHEMES: [&str; 2] = ["postgres://", "postgresql://"];
+const SCHEMES: [&str; 2] = ["postgres://", "postgresql://"];
 const DEFAULT_PORT: u16 = 5432;
 /// Half of the default lease, so that a host that is switched off does not end it.
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -43,6 +43,29 @@ pub(super) struct Host {
     pub(super) port: u16,
 }
 
+impl Host {
+    pub(super) fn is_socket(&self) -> bool {
+        self.name.starts_with('/')
+    }
+}
+
+/// The attempts to connect to an address that an `sslmode` stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Encryption {
+    pub(super) first: SslMode,
+    /// The mode of a second attempt, if the TLS handshake fails or the server rejects the login.
+    pub(super) fallback: Option<SslMode>,
+}
+
+impl Encryption {
+    const ALLOW: Self = Self { first: SslMode::Disable, fallback: Some(SslMode::Prefer) };
+    const PREFER: Self = Self { first: SslMode::Prefer, fallback: Some(SslMode::Disable) };
+
+    pub(super) const fn only(mode: SslMode) -> Self {
+        Self { first: mode, fallback: None }
+    }
+}
+
 /// What keeps a commit if the primary's machine is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Durability {
@@ -62,13 +85,17 @@ pub(super) struct DatabaseUrl {
     pub(super) config: Config,
     pub(super) prefix: String,
     pub(super) schema: Option<String>,
-    pub(super) durability: Durability,
+    /// A broker requires it.
+    pub(super) durability: Option<Durability>,
     /// A file with only the password, and (next field) one in the format of libpq.
     pub(super) password_file: Option<String>,
     pub(super) passfile: Option<String>,
+    pub(super) encryption: Encryption,
+    has_sslmode: bool,
     pub(super) server_check: ServerCheck,
     pub(super) root_certificates: Option<String>,
-    pub(super) connect_timeout: Duration,
+    /// The limit for each address of a host. Without one, an attempt waits indefinitely.
+    pub(super) connect_timeout: Option<Duration>,
 }
 
 fn decode(text: &str) -> Result<String, InvalidUrl> {
@@ -121,9 +148,17 @@ impl<'a> Parts<'a> {
     }
 }
 
+/// Returns whether the address of a bucket names a PostgreSQL database.
+#[must_use]
+pub fn is_database_url(bucket: &str) -> bool {
+    SCHEMES.iter().any(|scheme| bucket.starts_with(scheme))
+}
+
 /// Returns a URL without its password and options, or `None` if it is no well-formed URL of a database.
 pub(in crate::cluster) fn name_of(url: &str) -> Option<String> {
-    SCHEMES.iter().find(|scheme| url.starts_with(*scheme))?;
+    if !is_database_url(url) {
+        return None;
+    }
     let Parts { scheme, user, hosts, path, .. } = Parts::split(url).ok()?;
     let separator = if user.is_empty() { "" } else { "@" };
     Some(format!("{scheme}://{user}{separator}{hosts}/{path}"))
@@ -152,13 +187,15 @@ impl DatabaseUrl {
             hosts: hosts.split(',').map(parse_host).collect::<Result<_, _>>()?,
             config: Config::new(),
             prefix: if prefix.is_empty() { String::new() } else { format!("{}/", decode(prefix)?) },
+            encryption: Encryption::PREFER,
+            has_sslmode: false,
             server_check: ServerCheck::None,
             root_certificates: None,
             schema: None,
-            durability: Durability::Any,
+            durability: None,
             password_file: None,
             passfile: None,
-            connect_timeout: DEFAULT_CONNECT_TIMEOUT,
+            connect_timeout: Some(DEFAULT_CONNECT_TIMEOUT),
         };
         parsed.config.dbname(decode(database)?).application_name("verdict");
         let defaults = [
@@ -182,19 +219,45 @@ impl DatabaseUrl {
         if parsed.config.get_user().is_none() {
             return Err(InvalidUrl::Missing("user"));
         }
-        // As in libpq, these certificates are never ignored.
-        if parsed.root_certificates.is_some() && parsed.server_check == ServerCheck::None {
-            parsed.server_check = ServerCheck::Chain;
-        }
+        parsed.apply_root_certificates()?;
+        Ok(parsed)
+    }
+
+    /// Tools accept a URL without the option, and then work on any primary that syncs.
+    pub(super) fn durability(&self) -> Durability {
+        self.durability.unwrap_or(Durability::Any)
+    }
+
+    /// Returns the limit for the statements that examine a server, and for a cancellation. It is never
+    /// infinite, because these can wait for a lock or a standby.
+    pub(super) fn statement_timeout(&self) -> Duration {
+        self.connect_timeout.unwrap_or(DEFAULT_CONNECT_TIMEOUT)
+    }
+
+    fn apply_root_certificates(&mut self) -> Result<(), InvalidUrl> {
         // Any public CA would pass a check of the chain alone.
-        if parsed.root_certificates.take_if(|path| path == "system").is_some() {
-            parsed.server_check = ServerCheck::ChainAndHost;
-            parsed.config.ssl_mode(SslMode::Require);
+        if self.root_certificates.take_if(|path| path == "system").is_some() {
+            self.server_check = ServerCheck::ChainAndHost;
+            self.encryption = Encryption::only(SslMode::Require);
         }
-        if parsed.server_check == ServerCheck::Chain && parsed.root_certificates.is_none() {
+        if self.encryption == Encryption::only(SslMode::Disable)
+            || self.hosts.iter().all(Host::is_socket)
+        {
+            self.server_check = ServerCheck::None;
+            self.root_certificates = None;
+        }
+        // As in libpq, every TLS handshake checks these certificates.
+        if self.root_certificates.is_some() && self.server_check == ServerCheck::None {
+            self.server_check = ServerCheck::Chain;
+            // A failed check must not turn encryption off, unless the operator has chosen such a mode.
+            if !self.has_sslmode {
+                self.encryption.fallback = None;
+            }
+        }
+        if self.server_check == ServerCheck::Chain && self.root_certificates.is_none() {
             return Err(InvalidUrl::Missing("sslrootcert, which verify-ca needs"));
         }
-        Ok(parsed)
+        Ok(())
     }
 
     /// Applies an option with libpq's name. An empty value changes nothing.
@@ -209,24 +272,25 @@ impl DatabaseUrl {
             "passfile" => self.passfile = Some(value),
             "schema" => self.schema = Some(value),
             "durability" => {
-                self.durability = match value.as_str() {
+                self.durability = Some(match value.as_str() {
                     "any" => Durability::Any,
                     "standby" => Durability::Standby,
                     "storage" => Durability::Storage,
                     _ => return Err(InvalidUrl::Value("durability")),
-                };
+                });
             }
             "sslmode" => {
-                let (mode, check) = match value.as_str() {
-                    "disable" => (SslMode::Disable, ServerCheck::None),
-                    "allow" | "prefer" => (SslMode::Prefer, ServerCheck::None),
-                    "require" => (SslMode::Require, ServerCheck::None),
-                    "verify-ca" => (SslMode::Require, ServerCheck::Chain),
-                    "verify-full" => (SslMode::Require, ServerCheck::ChainAndHost),
+                let required = Encryption::only(SslMode::Require);
+                (self.encryption, self.server_check) = match value.as_str() {
+                    "disable" => (Encryption::only(SslMode::Disable), ServerCheck::None),
+                    "allow" => (Encryption::ALLOW, ServerCheck::None),
+                    "prefer" => (Encryption::PREFER, ServerCheck::None),
+                    "require" => (required, ServerCheck::None),
+                    "verify-ca" => (required, ServerCheck::Chain),
+                    "verify-full" => (required, ServerCheck::ChainAndHost),
                     _ => return Err(InvalidUrl::Value("sslmode")),
                 };
-                self.config.ssl_mode(mode);
-                self.server_check = check;
+                self.has_sslmode = true;
             }
             "channel_binding" => {
                 self.config.channel_binding(match value.as_str() {
@@ -237,9 +301,10 @@ impl DatabaseUrl {
                 });
             }
             "connect_timeout" => {
-                let seconds = value.parse().ok().filter(|seconds| (1..=3_600).contains(seconds));
+                let seconds: i32 =
+                    value.trim().parse().map_err(|_| InvalidUrl::Value("connect_timeout"))?;
                 self.connect_timeout =
-                    Duration::from_secs(seconds.ok_or(InvalidUrl::Value("connect_timeout"))?);
+                    (seconds > 0).then(|| Duration::from_secs(seconds.unsigned_abs().into()));
             }
             "target_session_attrs"
                 if ["any", "primary", "read-write"].contains(&value.as_str()) => {}
@@ -289,6 +354,27 @@ mod tests {
         assert_eq!(check("sslrootcert=ca.pem&sslmode=require"), Some(ServerCheck::Chain));
         assert_eq!(check("sslrootcert=system"), Some(ServerCheck::ChainAndHost));
         assert_eq!(check("sslmode=verify-ca"), None);
+    }
+
+    #[test]
+    fn root_certificates_are_not_needed_without_tls() {
+        for url in [
+            "postgres://u@a/db?sslmode=disable&sslrootcert=missing.pem",
+            "postgres://u@%2Frun/db?sslmode=verify-ca",
+        ] {
+            let url = parse(url).unwrap();
+            assert_eq!((url.server_check, url.root_certificates), (ServerCheck::None, None));
+        }
+    }
+
+    #[test]
+    fn connect_timeout_has_the_values_of_libpq() {
+        for (value, seconds) in [("", Some(3)), ("0", None), ("-1", None), ("86400", Some(86_400))]
+        {
+            let url = parse(&format!("postgres://u@a/db?connect_timeout={value}")).unwrap();
+            assert_eq!(url.connect_timeout, seconds.map(Duration::from_secs), "{value}");
+        }
+        assert!(parse("postgres://u@a/db?connect_timeout=3s").is_err());
     }
 
     #[test]

@@ -21,7 +21,7 @@ x-broker: &broker
 
 x-broker-environment: &broker-environment
   PGPASSWORD: verdict-secret
-  KAFKA_VERDICT_BUCKET: postgres://verdict@primary:5432,standby:5432/verdict
+  KAFKA_VERDICT_BUCKET: postgres://verdict@primary:5432,standby:5432/verdict?durability=standby
   KAFKA_LISTENERS: HOST://:9092,INTERNAL://:19092
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,INTERNAL:PLAINTEXT
   KAFKA_INTER_BROKER_LISTENER_NAME: INTERNAL
@@ -81,6 +81,8 @@ services:
     ports:
       - 127.0.0.1:9092:9092
       - 127.0.0.1:9404:9404
+    volumes:
+      - broker-1:/data
 
   broker-2:
     <<: *broker
@@ -91,6 +93,8 @@ services:
     ports:
       - 127.0.0.1:9093:9092
       - 127.0.0.1:9405:9404
+    volumes:
+      - broker-2:/data
 
   broker-3:
     <<: *broker
@@ -101,7 +105,13 @@ services:
     ports:
       - 127.0.0.1:9094:9092
       - 127.0.0.1:9406:9404
+    volumes:
+      - broker-3:/data
 
 volumes:
   primary:
   standby:
+  # These hold the evidence with which a broker notices that the database has lost acknowledged writes.
+  broker-1:
+  broker-2:
+  broker-3:

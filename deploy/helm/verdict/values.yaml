@@ -11,18 +11,19 @@ fullnameOverride: ""
 # The number of brokers. More than one requires bucket.url.
 replicaCount: 1
 
-# The volume of a standalone broker. Clustered brokers keep only a cache, by default in an emptyDir volume.
+# The volume for the data directory. A standalone broker always has one.
 persistence:
-  # Gives each clustered broker a volume too. Set it if bucket.url is a PostgreSQL database: the brokers then
-  # notice if the database has lost acknowledged writes. An existing StatefulSet cannot gain a volume.
-  evidence: false
+  # Whether each clustered broker has one, instead of an emptyDir. By default it does if bucket.url is a PostgreSQL
+  # database, because the volume then holds the evidence with which a broker notices that the database has lost
+  # acknowledged writes. Set false to keep an existing release without volumes.
+  evidence: null
   size: 20Gi
   # Defaults to the default storage class.
   storageClass: ""
 
 bucket:
-  # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or postgres://USER@HOST/DATABASE. If set, the
-  # brokers form a cluster. A password belongs in existingSecret, because the URL is stored in a ConfigMap.
+  # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or postgres://USER@HOST/DATABASE?durability=VALUE.
+  # If set, the brokers form a cluster. A password belongs in existingSecret, because the URL is stored in a ConfigMap.
   url: ""
   # A faster bucket for the journals, usually PostgreSQL. It can be set only when the cluster is created.
   journalUrl: ""
@@ -30,7 +31,8 @@ bucket:
   existingSecret: ""
 
 # The pause of a rolling update of a cluster after each broker is ready. A broker becomes ready when the others
-# reach it, but clients may have cached its old address for up to 30 s.
+# reach it, but clients may have cached its old address for up to 30 s. Before Kubernetes 1.34, the chart delays the
+# readiness probe by this time instead.
 minReadySeconds: 30
 
 # Sets broker.rack to the pod's label topology.kubernetes.io/zone, which Kubernetes copies from the node if
@@ -61,7 +63,9 @@ sasl:
   existingSecret: ""
   # The users of the PLAIN mechanism. SCRAM-SHA-512 is also enabled, for users that you create later.
   users: []
-  # Users that are allowed every operation. If the list is not empty, all other users need ACLs.
+  # Users that are allowed every operation. If the list is not empty, all other users need ACLs, and the console
+  # needs a login. If it is empty, a broker does not start on data that has ACLs, unless `config` has
+  # `authorizer.class.name: ""`.
   superUsers: []
 
 # Broker properties, such as `num.partitions: 3`. They override the properties that the chart sets.
@@ -84,7 +88,7 @@ networkPolicy:
   # The users of the console and of the metrics, such as Prometheus.
   httpFrom: []
 
-# The broker derives verdict.memory.bytes from the memory limit. A clustered broker also requests 5Gi of
+# The broker derives verdict.memory.bytes from the memory limit. A broker without a volume also requests 5Gi of
 # ephemeral-storage for its cache, unless you set that here.
 resources:
   requests:

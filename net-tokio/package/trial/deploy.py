@@ -21,12 +21,14 @@ import yaml  # type: ignore[import-untyped, unused-ignore]
 from alerts import check_alerts_fire, missing_metrics
 from client import Config, kcat, metadata, read, write, write_error
 from container import HTTP_PORT, Container, Image, Network, http_get, run, sandbox, wait_until
+from upgrades import check_upgrades
 
 REPOSITORY = Path(__file__).parents[3]
 CHART = REPOSITORY / "deploy/helm/verdict"
 NAMESPACE = "shop"
 # The oldest version that the chart supports.
 KUBERNETES = "1.28"
+DATABASE = "postgres://shop@db:5432/verdict?durability=standby"
 
 Secrets = Mapping[str, Mapping[str, str]]
 
@@ -121,9 +123,9 @@ def check_compose_file(name: str, image: Image, network: Network) -> None:
 class Release:
     """The validated output of `helm template`."""
 
-    def __init__(self, name: str, *options: object) -> None:
+    def __init__(self, name: str, *options: object, kubernetes: str = KUBERNETES) -> None:
         run("helm", "lint", "--strict", f"--kube-version={KUBERNETES}", CHART, *options)
-        text = run("helm", "template", name, CHART, "-n", NAMESPACE, f"--kube-version={KUBERNETES}", *options)
+        text = run("helm", "template", name, CHART, "-n", NAMESPACE, f"--kube-version={kubernetes}", *options)
         self.resources = [resource for resource in yaml.safe_load_all(text) if resource]
         for resource in self.resources:
             # There are no schemas for the custom resources of the Prometheus Operator.
@@ -238,7 +240,9 @@ def check_invalid_values_are_rejected() -> None:
         "tls.combinedKey=tls.pem": "requires tls.existingSecret",
         "bucket.url=/mnt/bucket": "schema",
         "bucket.url=postgres://shop:secret@db/verdict": "schema",
-        "bucket.journalUrl=postgres://shop@db/verdict": "requires bucket.url",
+        "bucket.journalUrl=postgres://shop@db/verdict?durability=any": "requires bucket.url",
+        "bucket.url=postgres://shop@db/verdict": "bucket.url needs the option durability",
+        "bucket.url=s3://verdict,bucket.journalUrl=postgres://shop@db/verdict": "journalUrl needs the option durability",
         "resources.limits=null": "schema",
         "replicas=3": "schema",
         "interBroker.tlsStep=1": "requires tls.existingSecret",
@@ -334,13 +338,43 @@ def check_chart_cluster(image: Image, network: Network, work: Path, s3_credentia
 
 def check_postgres_configuration(image: Image) -> None:
     """Only renders it. The brokers run on PostgreSQL in net-tokio/tests/postgres."""
-    assert load_compose_services("postgres.yaml")["broker-1"]["image"] == default_image_name(image)
-    journal = "postgres://shop@db:5432/verdict"
-    [config] = Release("fast", "--set", f"bucket.url=s3://verdict,bucket.journalUrl={journal}").all("ConfigMap")
-    assert f"verdict.bucket.journal={journal}" in config["data"]["server.properties"].splitlines()
-    release = Release("small", "--set", f"bucket.url={journal},persistence.evidence=true")
-    assert [claim["metadata"]["name"] for claim in release.stateful_set["spec"]["volumeClaimTemplates"]] == ["data"]
+    brokers = [it for name, it in load_compose_services("postgres.yaml").items() if name.startswith("broker-")]
+    assert {it["image"] for it in brokers} == {default_image_name(image)}
+    assert all("durability=" in it["environment"]["KAFKA_VERDICT_BUCKET"] for it in brokers)
+    assert len({volume["source"] for it in brokers for volume in it["volumes"] if volume["target"] == "/data"}) == 3
+    [config] = Release("fast", "--set", f"bucket.url=s3://verdict,bucket.journalUrl={DATABASE}").all("ConfigMap")
+    assert f"verdict.bucket.journal={DATABASE}" in config["data"]["server.properties"].splitlines()
     print("ok the compose file and the chart's values for PostgreSQL are valid")
+
+
+def check_evidence_volume() -> None:
+    for values, has_volume in {
+        f"bucket.url={DATABASE}": True,
+        f"bucket.url={DATABASE},persistence.evidence=false": False,
+        f"bucket.url=s3://verdict,bucket.journalUrl={DATABASE}": False,
+        "bucket.url=s3://verdict,persistence.evidence=true": True,
+        "persistence.evidence=false": True,
+    }.items():
+        spec = Release("volume", "--set", values).stateful_set["spec"]
+        assert ("volumeClaimTemplates" in spec) == has_volume, values
+    print("ok a broker on PostgreSQL has a volume by default")
+
+
+def check_each_configuration_has_its_own_config_map() -> None:
+    def name(users: str, replicas: int) -> str:
+        values = f"bucket.url=s3://verdict,replicaCount={replicas},sasl.existingSecret=users,sasl.users={{{users}}}"
+        [config] = Release("users", "--set", values).all("ConfigMap")
+        return str(config["metadata"]["name"])
+
+    assert name("shop", 2) == name("shop", 3) != name("billing,shop", 3)
+    print("ok a changed configuration does not reach the pods of the previous one")
+
+
+def check_rolling_update_pauses() -> None:
+    for kubernetes, replicas, delay in [("1.33.4-eks-1", 3, 30), ("1.33.4", 1, None), ("1.34.0-gke.1", 3, None)]:
+        release = Release("pause", "--set", f"bucket.url=s3://verdict,replicaCount={replicas}", kubernetes=kubernetes)
+        assert release.container["readinessProbe"].get("initialDelaySeconds") == delay, (kubernetes, replicas)
+    print("ok the readiness probe is delayed where Kubernetes ignores minReadySeconds")
 
 
 def inter_broker_settings(values: str) -> tuple[tuple[str, ...], set[tuple[str, ...]]]:
@@ -411,6 +445,10 @@ def main(path: str) -> None:
             check_compose_file("standalone.yaml", image, network)
             check_invalid_values_are_rejected()
             check_postgres_configuration(image)
+            check_evidence_volume()
+            check_each_configuration_has_its_own_config_map()
+            check_rolling_update_pauses()
+            check_upgrades(CHART, work / "kubernetes")
             check_rollout_steps()
             check_sidecar_and_network_policy()
             check_chart_as_dependency(work)

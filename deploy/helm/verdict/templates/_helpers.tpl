@@ -25,9 +25,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{ if .Values.sasl.existingSecret }}SASL_{{ end }}{{ if .Values.tls.existingSecret }}SSL{{ else }}PLAINTEXT{{ end }}
 {{- end }}
 
+{{- define "verdict.configName" -}}
+{{ include "verdict.fullname" . }}-{{ include "verdict.properties" . | sha256sum | trunc 10 }}
+{{- end }}
+
 {{/* Not empty if each pod has a PersistentVolumeClaim. */}}
 {{- define "verdict.hasClaim" -}}
-{{ if or (not .Values.bucket.url) .Values.persistence.evidence }}true{{ end }}
+{{- $evidence := .Values.persistence.evidence -}}
+{{- if not (kindIs "bool" $evidence) }}{{ $evidence = hasPrefix "postgres" .Values.bucket.url }}{{ end -}}
+{{ if or (not .Values.bucket.url) $evidence }}true{{ end }}
 {{- end }}
 
 {{/* The keys of the brokers' passwords, separated by spaces. A broker logs in with the first. */}}
@@ -75,19 +81,9 @@ all:
 {{- fail (print "sasl.users must not contain " (include "verdict.brokerUser" .) ", which is a name of the brokers") }}
 {{- end }}
 {{- end }}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "verdict.fullname" .) }}
-{{- $config := lookup "v1" "ConfigMap" $.Release.Namespace .metadata.name | dig "data" "server.properties" "" }}
-{{- $line := regexFind "(?m)^verdict\\.bucket=.*$" $config }}
-{{- if and $config (ne (empty $line) (empty $.Values.bucket.url)) }}
-{{- fail "an upgrade cannot set or unset bucket.url; install a new release instead" }}
-{{- end }}
-{{- /* Kubernetes rejects this change of the StatefulSet, but only after Helm has updated the configuration. */}}
-{{- if ne (empty .spec.volumeClaimTemplates) (empty (include "verdict.hasClaim" $)) }}
-{{- fail "a StatefulSet cannot gain or lose a volume; to change persistence.evidence, first run kubectl delete statefulset --cascade=orphan" }}
-{{- end }}
-{{- /* During a rolling update, one Service would lead to two clusters. */}}
-{{- if and $.Values.bucket.url .spec.replicas $line (ne $line (print "verdict.bucket=" $.Values.bucket.url)) }}
-{{- fail "bucket.url cannot change while brokers run; scale the StatefulSet to 0 first" }}
+{{- range $value, $url := pick .Values.bucket "url" "journalUrl" }}
+{{- if and (hasPrefix "postgres" $url) (not (regexMatch "[?&]durability=[^&]" $url)) }}
+{{- fail (print "bucket." $value " needs the option durability, such as ?durability=standby. With standby, requests wait while PostgreSQL has no synchronous standby. With any, they continue, and a failover can lose acknowledged records. With storage, records are only as safe as the server's storage. See docs/manual/postgresql.md") }}
 {{- end }}
 {{- end }}
 {{- if and .Values.bucket.journalUrl (not .Values.bucket.url) }}
@@ -96,4 +92,5 @@ all:
 {{- if and .Values.tls.combinedKey (not .Values.tls.existingSecret) }}
 {{- fail "tls.combinedKey requires tls.existingSecret" }}
 {{- end }}
+{{- include "verdict.validateUpgrade" . }}
 {{- end }}

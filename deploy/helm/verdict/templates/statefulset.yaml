@@ -1,5 +1,6 @@
 {{- include "verdict.validate" . -}}
 {{- $name := include "verdict.fullname" . -}}
+{{- $pause := dig "minReadySeconds" 30 .Values.AsMap | int -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -12,7 +13,7 @@ spec:
   # Brokers can start in any order. A rolling update still replaces one broker at a time.
   podManagementPolicy: Parallel
   {{- if .Values.bucket.url }}
-  minReadySeconds: {{ dig "minReadySeconds" 30 .Values.AsMap }}
+  minReadySeconds: {{ $pause }}
   {{- end }}
   selector:
     matchLabels: {{- include "verdict.selectorLabels" . | nindent 6 }}
@@ -21,9 +22,9 @@ spec:
       labels:
         {{- include "verdict.labels" . | nindent 8 }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
-      annotations:
-        checksum/config: {{ include (print .Template.BasePath "/configmap.yaml") . | sha256sum }}
-        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -116,6 +117,10 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet: {path: /ready, port: http}
+            {{- if and (gt (int .Values.replicaCount) 1) (semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version) }}
+            # Before Kubernetes 1.34, a rolling update ignores minReadySeconds if podManagementPolicy is Parallel.
+            initialDelaySeconds: {{ $pause }}
+            {{- end }}
             periodSeconds: 5
             timeoutSeconds: 6
             failureThreshold: 2
@@ -139,7 +144,7 @@ spec:
         {{- with .Values.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes:
         - name: config
-          configMap: {name: {{ $name }}}
+          configMap: {name: {{ include "verdict.configName" . }}}
         {{- with .Values.tls.existingSecret }}
         - name: tls
           secret: {secretName: {{ . | quote }}}

@@ -1,12 +1,12 @@
 //! File access for backup and restore. It takes no lock and caches no file handle, because a broker
 //! may be renaming files in the directory.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
 use verdict_core::io::{FileError, FileOp, FileOutcome, FileResult};
-use verdict_server::storage::DirNames;
+use verdict_server::storage::{DirNames, private_files};
 
 use crate::import::ImportFailure;
 
@@ -72,11 +72,11 @@ fn perform_at(path: &Path, op: &FileOp) -> io::Result<FileOutcome> {
         }
         FileOp::Write { position, data, .. } => {
             let mut file =
-                OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
+                private_files::options().create(true).truncate(false).write(true).open(path)?;
             file.seek(SeekFrom::Start(*position))?;
             data.iter().try_for_each(|part| file.write_all(part))?;
         }
-        FileOp::CreateFolder { .. } => fs::create_dir_all(path)?,
+        FileOp::CreateFolder { .. } => private_files::create_dir_all(path)?,
         FileOp::SyncAll { .. } => {
             crate::import::sync_tree(path).map_err(io::Error::other)?;
         }

@@ -17,7 +17,9 @@ use verdict_core::partition::snapshot;
 use verdict_core::store::export::ExportedLog;
 use verdict_core::store::import::data_dir_name;
 use verdict_core::store::repeated_read::{UNSTABLE, read_until_confirmed};
-use verdict_server::storage::{DataDir, DirNames, MOVED_MARKER_FILE, is_cache, is_verdict_dir};
+use verdict_server::storage::{
+    DataDir, DirNames, MOVED_MARKER_FILE, is_cache, is_verdict_dir, private_files,
+};
 use verdict_transport::clock::wall_ms;
 use verdict_transport::entropy::entropy;
 
@@ -96,7 +98,7 @@ pub fn upload(
         )));
     }
     mark_pause_uploaded(root)?;
-    fs::create_dir(&cache).map_err(ImportFailure::io(&cache))?;
+    private_files::create_dir(&cache).map_err(ImportFailure::io(&cache))?;
     tracing::info!(
         partitions = source.logs.len(),
         dir = %root.display(),

@@ -14,7 +14,7 @@ use verdict_core::store::export::{ExportError, ExportedFile, ExportedLog};
 use verdict_core::store::import::{data_dir_name, folder_name};
 use verdict_core::types::Offset;
 use verdict_server::storage::DirNames;
-use verdict_server::storage::{DataDir, DataDirError};
+use verdict_server::storage::{DataDir, DataDirError, private_files};
 
 pub(crate) use self::offline_data_dir::{OfflineDataDir, source_path};
 use crate::import::{
@@ -86,7 +86,7 @@ impl Exporter {
         let mut source = OfflineDataDir::open(&self.data)?;
         let io = || ImportFailure::io(&self.target);
         let names = DirNames::read(&self.data).map_err(ImportFailure::io(&self.data))?;
-        fs::create_dir_all(&self.target).map_err(io())?;
+        private_files::create_root(&self.target).map_err(io())?;
         if fs::read_dir(&self.target).map_err(io())?.next().is_some() {
             return Err(ExportFailure::NotEmpty(self.target.clone()));
         }
@@ -109,7 +109,7 @@ impl Exporter {
             let source = source_path(&from, file);
             let target = to.join(&file.target);
             if file.size == 0 && !source.exists() {
-                fs::write(&target, "").map_err(ImportFailure::io(&target))?;
+                private_files::write(&target, &[]).map_err(ImportFailure::io(&target))?;
             } else {
                 ensure_complete(&source, file)?;
                 transfer_file(&source, &target, Some(file.size), file.is_closed)?;

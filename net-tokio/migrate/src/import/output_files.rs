@@ -9,6 +9,7 @@ use verdict_core::metadata::import::metadata_segment;
 use verdict_core::store::import::{ImportedLog, KafkaLog, describe, folder_name, log_name};
 use verdict_core::types::{METADATA_TOPIC, PartitionId, TopicPartition};
 use verdict_server::platform::platform;
+use verdict_server::storage::private_files;
 use verdict_transport::clock::wall_ms;
 
 use super::error::ImportFailure;
@@ -20,7 +21,7 @@ pub(crate) fn write_files(root: &Path, log: &ImportedLog) -> Result<(), ImportFa
     let dir = root.join(folder_name(&log.topic));
     for (name, bytes) in &log.written {
         let path = dir.join(name);
-        fs::write(&path, bytes).map_err(ImportFailure::io(&path))?;
+        private_files::write(&path, bytes).map_err(ImportFailure::io(&path))?;
     }
     Ok(())
 }
@@ -34,10 +35,10 @@ pub(crate) fn write_metadata_log(
 ) -> Result<ImportedLog, ImportFailure> {
     let topic = TopicPartition::new(METADATA_TOPIC, 0);
     let dir = DiskPartitionDir::new(root, &topic);
-    fs::create_dir(dir.path()).map_err(ImportFailure::io(dir.path()))?;
+    private_files::create_dir(dir.path()).map_err(ImportFailure::io(dir.path()))?;
     let path = dir.path().join(log_name(0));
     let records = metadata.kafka.records(metadata.node_id, &metadata.cluster_id, leader_epoch);
-    fs::write(&path, metadata_segment(&records, leader_epoch, wall_ms()))
+    private_files::write(&path, &metadata_segment(&records, leader_epoch, wall_ms()))
         .map_err(ImportFailure::io(&path))?;
     let log = KafkaLog {
         id: PartitionId::METADATA,
@@ -76,13 +77,13 @@ pub(crate) fn ensure_own_dir(dir: &Path) -> Result<(), ImportFailure> {
 /// Creates the directory of a partition, which must not exist.
 pub(crate) fn create_partition_dir(dir: &Path) -> Result<(), ImportFailure> {
     ensure_own_dir(dir)?;
-    fs::create_dir(dir).map_err(ImportFailure::io(dir))
+    private_files::create_dir(dir).map_err(ImportFailure::io(dir))
 }
 
 /// Writes and syncs a file. Does not sync its directory entry.
 pub(crate) fn write_synced(path: &Path, bytes: &[u8]) -> Result<(), ImportFailure> {
     let write = || {
-        let mut file = File::create(path)?;
+        let mut file = private_files::create(path)?;
         file.write_all(bytes)?;
         file.sync_all()
     };

@@ -8,7 +8,7 @@ use verdict_core::store::import::{
     CHECKPOINT_FILES, ImportedLog, checkpoint, data_dir_name, folder_name, log_name, partition_of,
 };
 use verdict_core::types::{METADATA_TOPIC, TopicPartition};
-use verdict_server::storage::{DataDir, UNFINISHED_IMPORT, is_verdict_dir};
+use verdict_server::storage::{DataDir, UNFINISHED_IMPORT, is_verdict_dir, private_files};
 
 use super::error::ImportFailure;
 use super::metadata::MigratedMetadata;
@@ -292,7 +292,7 @@ fn entries(place: &Path) -> Result<Vec<PathBuf>, ImportFailure> {
 
 /// Creates a directory if necessary and returns its canonical path.
 fn create_dir(root: &Path) -> Result<PathBuf, ImportFailure> {
-    fs::create_dir_all(root).map_err(ImportFailure::io(root))?;
+    private_files::create_root(root).map_err(ImportFailure::io(root))?;
     root.canonicalize().map_err(ImportFailure::io(root))
 }
 

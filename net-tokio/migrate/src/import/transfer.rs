@@ -1,13 +1,14 @@
 //! Transfers one file into the target: by reflink if the file system supports it, by hard link if
 //! the file is immutable, and otherwise by copying.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use rustix::io::Errno;
 use verdict_server::platform::platform;
+use verdict_server::storage::private_files;
 
 use super::error::ImportFailure;
 
@@ -33,7 +34,7 @@ pub(crate) fn transfer_file(
     let from = File::open(source).map_err(ImportFailure::io(source))?;
     let metadata = from.metadata().map_err(ImportFailure::io(source))?;
     let size = size.unwrap_or(metadata.len());
-    let to = OpenOptions::new()
+    let to = private_files::options()
         .write(true)
         .create_new(true)
         .open(target)
@@ -57,7 +58,7 @@ pub(crate) fn transfer_file(
             Err(error) => return Err(ImportFailure::Io { path: target.to_owned(), error }),
         }
     }
-    let mut to = File::create(target).map_err(ImportFailure::io(target))?;
+    let mut to = private_files::create(target).map_err(ImportFailure::io(target))?;
     let copied = io::copy(&mut from.take(size), &mut to).map_err(ImportFailure::io(target))?;
     if copied < size {
         let error =

@@ -11,6 +11,7 @@ use verdict_core::store::import::{
     topic_id_of,
 };
 use verdict_core::types::{Offset, PartitionId, TopicPartition};
+use verdict_server::storage::private_files;
 
 use crate::import::{DiskPartitionDir, ImportFailure, write_files};
 
@@ -65,7 +66,7 @@ impl PartitionCopy {
             if dir.exists() {
                 fs::remove_dir_all(&dir).map_err(ImportFailure::io(&dir))?;
             }
-            fs::create_dir(&dir).map_err(ImportFailure::io(&dir))?;
+            private_files::create_dir(&dir).map_err(ImportFailure::io(&dir))?;
             let (_, empty) = CopiedLog::new(&log, 0).finish(0);
             write_files(root, &empty)?;
             CopiedLog::new(&log, begin)
@@ -159,7 +160,7 @@ impl PartitionCopy {
             let (path, result) = match change {
                 FileChange::Write(name, bytes) => {
                     let path = self.dir.join(name);
-                    let result = fs::write(&path, bytes);
+                    let result = private_files::write(&path, &bytes);
                     (path, result)
                 }
                 FileChange::Remove(name) => {
@@ -173,7 +174,7 @@ impl PartitionCopy {
                 FileChange::Append(name, bytes) => {
                     let path = self.dir.join(name);
                     self.set_active_segment(&path)?;
-                    let file = OpenOptions::new().create(true).append(true).open(&path);
+                    let file = private_files::options().create(true).append(true).open(&path);
                     let result = file.and_then(|mut file| file.write_all(&bytes));
                     (path, result)
                 }

@@ -197,7 +197,7 @@ pub(super) fn open_store(
     let has_port = bucket.rsplit('@').next().is_some_and(|host| host.contains(':'));
     match scheme {
         "file" => {
-            std::fs::create_dir_all(rest)?;
+            crate::storage::private_files::create_root(rest.as_ref())?;
             let store = Arc::new(LocalFileSystem::new_with_prefix(rest)?.with_fsync(true));
             Ok(Backend { store, pages: None })
         }

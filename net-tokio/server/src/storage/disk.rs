@@ -1,6 +1,6 @@
 //! The data directory on a real disk: locking and file operations.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, IoSlice, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,8 @@ use super::direct_segments::{DirectSegments, SegmentWrite};
 use super::handle_cache::HandleCache;
 use super::write_back::{WriteBack, WriteOut};
 use super::{
-    FileSystem, IoHints, LockKind, OpenRegion, VolumeUsage, cache_dir, kafka_dir, try_kafka_lock,
+    FileSystem, IoHints, LockKind, OpenRegion, VolumeUsage, cache_dir, kafka_dir, private_files,
+    try_kafka_lock,
 };
 use crate::config::resources;
 use crate::platform::{HAS_INDEPENDENT_LOCKS, platform};
@@ -121,7 +122,7 @@ impl DataDir {
     pub fn open(root: &Path) -> Result<Self, DataDirError> {
         let unusable = |error| DataDirError::Unusable { path: root.to_owned(), error };
         create_dir_durably(root).map_err(unusable)?;
-        let lock = OpenOptions::new()
+        let lock = private_files::options()
             .create(true)
             .truncate(false)
             .write(true)
@@ -202,7 +203,12 @@ impl DiskFiles {
     fn file(&self, path: &FilePath, create: bool) -> io::Result<Arc<File>> {
         let full_path = self.resolve(path.as_str())?;
         self.handles.get(path.as_str(), || {
-            OpenOptions::new().read(true).write(true).create(create).truncate(false).open(full_path)
+            private_files::options()
+                .read(true)
+                .write(true)
+                .create(create)
+                .truncate(false)
+                .open(full_path)
         })
     }
 
@@ -300,7 +306,7 @@ impl DiskFiles {
         }
         let full_path = self.resolve(path.as_str())?;
         let copy_path = full_path.with_extension("own");
-        let mut copy = File::create(&copy_path)?;
+        let mut copy = private_files::create(&copy_path)?;
         io::copy(&mut File::open(&full_path)?.take(length), &mut copy)?;
         copy.set_len(length)?;
         copy.sync_all()?;
@@ -392,13 +398,14 @@ impl DiskFiles {
                 self.forget(path);
                 removed?;
             }
-            FileOp::CreateFolder { folder } => match fs::create_dir(self.resolve(folder.as_str())?)
-            {
-                Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                    return Err(error);
+            FileOp::CreateFolder { folder } => {
+                match private_files::create_dir(&self.resolve(folder.as_str())?) {
+                    Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
+                        return Err(error);
+                    }
+                    _ => {}
                 }
-                _ => {}
-            },
+            }
             FileOp::RemoveFolder { folder } => {
                 let removed = ignore_not_found(fs::remove_dir_all(self.resolve(folder.as_str())?));
                 self.forget(folder);
@@ -505,7 +512,7 @@ pub(super) fn write_all_vectored_at(file: &File, data: &[Bytes], mut at: u64) ->
 fn create_dir_durably(root: &Path) -> io::Result<()> {
     let root = std::path::absolute(root)?;
     let new: Vec<&Path> = root.ancestors().take_while(|dir| !dir.exists()).collect();
-    fs::create_dir_all(&root)?;
+    private_files::create_root(&root)?;
     new.iter().filter_map(|dir| dir.parent()).try_for_each(|parent| File::open(parent)?.sync_all())
 }
 

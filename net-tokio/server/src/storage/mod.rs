@@ -14,6 +14,8 @@ mod in_memory_disk;
 mod io_hints;
 mod kafka_dir;
 mod kafka_lock;
+#[doc(hidden)]
+pub mod private_files;
 mod sync_all;
 mod write_back;
 

@@ -1,4 +1,4 @@
-//! Creates the objects of a bucket that is a directory.
+//! Creates the objects of a bucket that is a directory, and keeps an NFS client from hiding them.
 //!
 //! An object is written to a temporary file and then linked to its name. `object_store` does that
 //! too, but leaves the file behind if the process is killed. It also reuses the names, so a paused
@@ -14,6 +14,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use verdict_core::cluster::BucketOutcome;
 use verdict_transport::entropy::entropy;
+
+use crate::storage::private_files;
 
 /// The start of a temporary file's name. `object_store` lists no name that ends in `#` and digits.
 const TEMPORARY_PREFIX: &str = "upload#";
@@ -50,6 +52,28 @@ impl DirectoryWriter {
         tokio::task::spawn_blocking(move || self.write(&key, &data)).await?
     }
 
+    /// Makes the next lookups in a directory see what other machines have created there.
+    pub(super) async fn revalidate(self: Arc<Self>, dir: PathBuf) -> io::Result<()> {
+        match tokio::task::spawn_blocking(move || self.open_directory(&dir).map(drop)).await? {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Opens a directory of the bucket. An NFS client remembers for up to a minute that a name is absent,
+    /// unless the directory of that name is opened (nfs(5), close-to-open consistency). That also applies
+    /// to the name of this directory.
+    fn open_directory(&self, dir: &Path) -> io::Result<File> {
+        let path = self.root.join(dir);
+        match (File::open(&path), dir.parent()) {
+            (Err(error), Some(parent)) if error.kind() == ErrorKind::NotFound => {
+                self.open_directory(parent)?;
+                File::open(&path)
+            }
+            (result, _) => result,
+        }
+    }
+
     fn write(&self, key: &str, data: &[Bytes]) -> io::Result<BucketOutcome> {
         if self.writes.fetch_add(1, Ordering::Relaxed).is_multiple_of(WRITES_PER_CLEANUP)
             && let Err(error) = self.remove_abandoned()
@@ -57,7 +81,7 @@ impl DirectoryWriter {
             tracing::warn!(%error, "failed to remove the temporary files of the bucket");
         }
         let temporary = self.root.join(format!("{TEMPORARY_PREFIX}{}", entropy()?));
-        let file = File::create_new(&temporary)?;
+        let file = private_files::options().write(true).create_new(true).open(&temporary)?;
         let _ = file.try_lock();
         let result = write_synced(&file, data).and_then(|()| self.link(&temporary, Path::new(key)));
         // The next cleanup removes the file otherwise.
@@ -73,7 +97,7 @@ impl DirectoryWriter {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => BucketOutcome::Exists,
             Err(error) => return Err(error),
         };
-        File::open(self.root.join(parent))?.sync_all()?;
+        self.open_directory(parent)?.sync_all()?;
         Ok(outcome)
     }
 
@@ -82,10 +106,8 @@ impl DirectoryWriter {
         if self.root.join(dir).is_dir() {
             return Ok(());
         }
-        fs::create_dir_all(self.root.join(dir))?;
-        dir.ancestors()
-            .skip(1)
-            .try_for_each(|parent| File::open(self.root.join(parent))?.sync_all())
+        private_files::create_dir_all(&self.root.join(dir))?;
+        dir.ancestors().skip(1).try_for_each(|parent| self.open_directory(parent)?.sync_all())
     }
 
     /// Removes the temporary files whose writers have ended.
@@ -137,6 +159,32 @@ mod tests {
             fs::read_dir(dir.path()).unwrap().map(|it| it.unwrap().file_name()).collect();
         names.sort();
         assert_eq!(names, ["a", "upload#2"]);
+    }
+
+    /// Opening a directory is what makes an NFS client forget the absent names in it.
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn lookups_open_the_nearest_directory_that_exists() {
+        use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+        use verdict_core::cluster::BucketOp;
+
+        let dir = tempfile::tempdir().unwrap();
+        let bucket = crate::cluster::BucketClient::open(dir.path().to_str().unwrap()).unwrap();
+        let time = Duration::from_secs(60);
+        let create = BucketOp::Create { key: "lives/1".into(), data: Vec::new() };
+        bucket.perform(create, time).await.unwrap();
+        let lives = &dir.path().join("lives");
+        for op in [
+            BucketOp::Get { key: "lives/2".into() },
+            BucketOp::Read { key: "lives/2/journal/0".into(), position: 0, length: 1 },
+            BucketOp::List { folder: "lives/2".into() },
+            BucketOp::Delete { key: "lives/2".into() },
+        ] {
+            let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).unwrap();
+            inotify::add_watch(&events, lives, WatchFlags::OPEN).unwrap();
+            bucket.perform(op.clone(), time).await.unwrap();
+            assert!(rustix::io::read(&events, &mut [0; 1024]).is_ok(), "{op:?}");
+        }
     }
 
     #[test]

@@ -63,17 +63,16 @@ impl ObjectBucket {
             Some(_) => self.directory_threads.acquire(op).await,
             None => None,
         };
+        if matches!(op, BucketOp::Get { .. } | BucketOp::Read { .. } | BucketOp::Delete { .. }) {
+            let method = if matches!(op, BucketOp::Delete { .. }) { "DELETE" } else { "GET" };
+            self.revalidate(method, key.as_ref().rsplit_once('/').map_or("", |it| it.0)).await?;
+        }
         match *op {
             BucketOp::Create { ref data, .. } => {
                 #[cfg(not(madsim))]
                 if let Some(directory) = &self.directory {
                     let created = Arc::clone(directory).create(key.into(), data.clone()).await;
-                    return created.map_err(|error| {
-                        self.failure(
-                            "PUT",
-                            &Error::Generic { store: "LocalFileSystem", source: error.into() },
-                        )
-                    });
+                    return created.map_err(|error| self.failure("PUT", &file_error(error)));
                 }
                 let data = PutPayload::from_iter(data.iter().cloned());
                 match self.backend.store.put_opts(&key, data, PutMode::Create.into()).await {
@@ -100,6 +99,16 @@ impl ObjectBucket {
                 _ => Ok(BucketOutcome::Done),
             },
         }
+    }
+
+    /// Keeps a cache of the file system from hiding the objects in `dir`, if the bucket is a directory.
+    async fn revalidate(&self, method: &str, dir: &str) -> Result<(), BucketError> {
+        #[cfg(not(madsim))]
+        if let Some(directory) = &self.directory {
+            let result = Arc::clone(directory).revalidate(dir.into()).await;
+            return result.map_err(|error| self.failure(method, &file_error(error)));
+        }
+        Ok(())
     }
 
     fn rejected_puts(&self) -> MutexGuard<'_, RejectedPuts> {
@@ -143,6 +152,7 @@ impl ObjectBucket {
     ) -> Result<Vec<String>, BucketError> {
         let path = |key: &str| Path::from(format!("{prefix}{key}"));
         let start = start.map(path);
+        self.revalidate("LIST", path(folder).as_ref()).await?;
         let found =
             self.backend.list(&path(folder), start.as_ref(), || progress(Progress::Listed)).await;
         let found = found.map_err(|error| self.failure("LIST", &error))?;
@@ -215,6 +225,10 @@ impl ObjectBucket {
     }
 }
 
+fn file_error(error: std::io::Error) -> Error {
+    Error::Generic { store: "LocalFileSystem", source: error.into() }
+}
+
 /// Like `GetResult::bytes`, but allocates the buffer for a file on the calling thread. The allocator gives a
 /// freed buffer back to the thread that allocated it, so each thread of the blocking pool would keep megabytes.
 async fn read_bytes(object: object_store::GetResult) -> object_store::Result<Bytes> {
@@ -228,7 +242,7 @@ async fn read_bytes(object: object_store::GetResult) -> object_store::Result<Byt
         let result = verdict_transport::runtime::compute(read).await;
         return result
             .unwrap_or_else(|| Err(std::io::ErrorKind::Interrupted.into()))
-            .map_err(|error| Error::Generic { store: "LocalFileSystem", source: error.into() });
+            .map_err(file_error);
     }
     object.bytes().await
 }

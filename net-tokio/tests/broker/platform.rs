@@ -1,14 +1,16 @@
 //! Runs the broker and the offline tools with the code that macOS uses, and with topic names that
-//! a file system could confuse.
+//! a file system could confuse. Also checks the modes of their files, and the use of huge pages.
 
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
 fn verdict(dir: &Path, line: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_verdict"));
+    let mut command = Command::new("sh");
+    command.args(["-c", "umask 022 && exec \"$@\"", "sh", env!("CARGO_BIN_EXE_verdict")]);
     command.args(line.split(' ')).args(["--log", "warn"]).current_dir(dir);
     command.env("VERDICT_PORTABLE_IO", "1").stdin(Stdio::piped()).stdout(Stdio::piped());
     command
@@ -98,7 +100,7 @@ fn topic_named_like_the_journal_is_exported_and_imported() {
     broker.stop();
     run(dir.path(), "export kafka --data data", "");
     assert!(dir.path().join("kafka/journal-0").is_dir());
-    run(dir.path(), "import kafka --data imported --check", "");
+    run(dir.path(), "import kafka --data imported --check --config /dev/null", "");
     Broker::start(dir.path(), "imported").assert_has("journal");
 }
 
@@ -119,4 +121,45 @@ fn stored_directories_with_colliding_names_are_read_completely() {
             assert_eq!(broker.topic(&format!("consume {topic} --until-end"), "").trim(), topic);
         }
     }
+}
+
+fn assert_hidden_from_other_users(path: &Path) {
+    let expected = if path.is_dir() { 0o750 } else { 0o640 };
+    let mode = path.metadata().unwrap().mode() & 0o777;
+    assert!(mode == expected, "{} has the mode {mode:o}", path.display());
+    for entry in path.read_dir().into_iter().flatten() {
+        assert_hidden_from_other_users(&entry.unwrap().path());
+    }
+}
+
+#[test]
+fn no_command_stores_data_that_other_users_can_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(dir.path(), "data");
+    broker.fill("salaries");
+    run(dir.path(), &format!("mirror --once --from {} --data mirrored", broker.address), "");
+    broker.stop();
+    for line in [
+        "backup backups --data data",
+        "restore backups --data restored",
+        "export kafka --data data",
+        "import kafka --data imported --config /dev/null",
+    ] {
+        run(dir.path(), line, "");
+    }
+    Broker::start(dir.path(), "data --bucket bucket --node-id 1").stop();
+    run(dir.path(), "import --bucket bucket --data downloaded", "");
+    for entry in dir.path().read_dir().unwrap() {
+        assert_hidden_from_other_users(&entry.unwrap().path());
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn broker_with_a_memory_limit_uses_no_huge_pages() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(dir.path(), "data -o verdict.memory.bytes=268435456");
+    let status = std::fs::read_to_string(format!("/proc/{}/status", broker.process.id())).unwrap();
+    // Linux reports this from version 5.0 on.
+    assert!(!status.contains("THP_enabled:\t1"), "{status}");
 }

@@ -62,14 +62,22 @@ pub(super) fn detect_memory_limit() -> Option<u64> {
 fn cgroup_limit(root: &Path, cgroups: &str) -> Option<u64> {
     let limit_of = |line: &str| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        let (mount, files): (_, &[&str]) = match controllers {
-            "" => (root.to_owned(), &["memory.max", "memory.high"]),
-            "memory" => (root.join("memory"), &["memory.limit_in_bytes"]),
-            _ => return None,
+        // Each file, with the text before the number. A container cannot see the ancestors of its
+        // cgroup, and only version 1 reports their limit.
+        let (mount, files) = if controllers.is_empty() {
+            (root.to_owned(), [("memory.max", ""), ("memory.high", "")])
+        } else if controllers.split(',').any(|name| name == "memory") {
+            let inherited = ("memory.stat", "hierarchical_memory_limit ");
+            (root.join("memory"), [("memory.limit_in_bytes", ""), inherited])
+        } else {
+            return None;
         };
-        let dirs = Path::new(path.trim_start_matches('/')).ancestors().map(|dir| mount.join(dir));
-        let paths = dirs.flat_map(|dir| files.iter().map(move |file| dir.join(file)));
-        paths.filter_map(|path| std::fs::read_to_string(path).ok()?.trim().parse().ok()).min()
+        let read = |dir: &Path, (file, key): (&str, &str)| {
+            let text = std::fs::read_to_string(mount.join(dir).join(file)).ok()?;
+            text.lines().find_map(|line| line.strip_prefix(key)?.parse::<u64>().ok())
+        };
+        let dirs = Path::new(path.trim_start_matches('/')).ancestors();
+        dirs.flat_map(|dir| files.map(|file| read(dir, file))).flatten().min()
     };
     // Version 1 writes "no limit" as a number close to the largest.
     cgroups.lines().filter_map(limit_of).filter(|limit: &u64| *limit < 1 << 62).min()
@@ -182,6 +190,15 @@ mod tests {
             limit_with(version_1, &[("memory/memory.limit_in_bytes", "9223372036854771712")]),
             None
         );
+    }
+
+    #[test]
+    fn limit_of_a_hidden_ancestor_applies_on_version_1() {
+        let files = [
+            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("memory/memory.stat", "rss 5\nhierarchical_memory_limit 300\ntotal_rss 5\n"),
+        ];
+        assert_eq!(limit_with("4:memory:/ecs/task/container\n", &files), Some(300));
     }
 
     #[test]

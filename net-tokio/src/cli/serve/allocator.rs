@@ -60,9 +60,20 @@ fn resident_bytes() -> Option<u64> {
     Some(resident.saturating_sub(shared) * rustix::param::page_size() as u64)
 }
 
-/// Keeps the delay short enough for a memory limit.
+/// With `transparent_hugepage=always`, the kernel backs each 2 MiB that the allocator touches with a huge
+/// page, which adds tens of MiB. mimalloc's feature `no_thp` only keeps it from requesting them.
+#[cfg(target_os = "linux")]
+fn disable_huge_pages() {
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::warn!(%error, "failed to disable transparent huge pages, which take more memory");
+    }
+}
+
+/// Disables huge pages, and keeps the delay short enough for a memory limit.
 #[expect(clippy::disallowed_methods, reason = "the simulated server has no allocator to adjust")]
 pub(super) fn fit_to(limit: u64) {
+    #[cfg(target_os = "linux")]
+    disable_huge_pages();
     // This stays in effect if the memory cannot be measured.
     let mut delay_ms = plan(limit, limit / 2).delay_ms;
     set_delay(delay_ms);

@@ -245,3 +245,51 @@ fn listener_without_a_host_serves_ipv4_and_ipv6() {
         assert_eq!(read_correlation_id(&mut stream), 5, "{host}");
     }
 }
+
+/// Returns whether a request to this address gets a response.
+fn is_served(host: &str, port: u16) -> bool {
+    let Ok(mut stream) = TcpStream::connect((host, port)) else { return false };
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    stream.write_all(&api_versions(5)).is_ok() && stream.read_exact(&mut [0; 8]).is_ok()
+}
+
+fn has_ipv6() -> bool {
+    let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
+    if !has_ipv6 {
+        crate::support::report_skipped(
+            "IPv6 connections, because there is no IPv6 loopback address",
+        );
+    }
+    has_ipv6
+}
+
+#[test]
+fn ipv4_wildcard_also_serves_ipv6() {
+    let port = crate::support::reserved_port();
+    let _broker = TestBroker::start_with(&[("listeners", &format!("PLAINTEXT://0.0.0.0:{port}"))]);
+    assert!(is_served("127.0.0.1", port));
+    assert!(!has_ipv6() || is_served("::1", port));
+}
+
+#[test]
+fn ipv4_client_of_a_wildcard_listener_has_its_ipv4_address() {
+    let port = crate::support::reserved_port();
+    let _broker = TestBroker::start_with(&[
+        ("listeners", &format!("PLAINTEXT://0.0.0.0:{port}")),
+        ("max.connections.per.ip.overrides", "127.0.0.1:0"),
+    ]);
+    assert!(!is_served("127.0.0.1", port));
+}
+
+#[test]
+fn listeners_of_both_families_share_a_port() {
+    let pairs = [["0.0.0.0", "[::1]"], ["[::]", "0.0.0.0"], ["127.0.0.1", "[::]"]];
+    for [first, second] in pairs.into_iter().filter(|_| has_ipv6()) {
+        let port = crate::support::reserved_port();
+        let _broker = TestBroker::start_with(&[
+            ("listeners", &format!("PLAINTEXT://{first}:{port},OTHER://{second}:{port}")),
+            ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT"),
+        ]);
+        assert!(is_served("127.0.0.1", port) && is_served("::1", port), "{first} and {second}");
+    }
+}

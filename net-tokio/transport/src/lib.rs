@@ -11,6 +11,8 @@ mod compat;
 pub mod config_error;
 pub mod entropy;
 pub mod framing;
+#[doc(hidden)]
+pub mod listen_socket;
 pub mod listeners;
 pub mod principal_mapper;
 pub mod properties;

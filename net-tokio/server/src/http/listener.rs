@@ -28,7 +28,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 pub(super) async fn serve(listener: TcpListener, routes: Router) {
     let mut open: VecDeque<AbortHandle> = VecDeque::new();
     loop {
-        let Ok((stream, peer)) = listener.accept().await else {
+        let Ok((stream, mut peer)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_BACKOFF).await;
             continue;
         };
@@ -38,6 +38,8 @@ pub(super) async fn serve(listener: TcpListener, routes: Router) {
         {
             oldest.abort();
         }
+        // A dual-stack socket reports IPv4 clients with IPv4-mapped IPv6 addresses.
+        peer.set_ip(peer.ip().to_canonical());
         let routes = routes.clone().layer(Extension(peer));
         open.push_back(tokio::spawn(serve_connection(stream, routes)).abort_handle());
     }

@@ -95,8 +95,7 @@ pub(crate) async fn start(
     let listen_error = |error| ServeError::Listen { address: address.to_owned(), error };
     // Without a host, a machine that lacks IPv6 falls back to IPv4.
     let bound = acceptor::bind(address.strip_prefix("[::]").unwrap_or(address)).await;
-    let (listener, _) = bound.map_err(listen_error)?;
-    let local = listener.local_addr().map_err(listen_error)?;
+    let (listener, local) = bound.map_err(listen_error)?;
     // Convert the socket so that it can move to the HTTP thread's runtime.
     let listener = listener.into_std().map_err(listen_error)?;
     let network = Handle::current().metrics();

@@ -1,13 +1,14 @@
 //! Binds one socket per listener and accepts connections on it.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
+use verdict_transport::listen_socket::{self, Families};
 use verdict_transport::{listeners, runtime};
 
 use crate::config::ServerConfig;
@@ -55,9 +56,11 @@ impl Acceptor {
             settings.further.iter().map(|listener| listeners::bind_address(&listener.listen));
         let mut listeners = Vec::new();
         let mut local_addresses = Vec::new();
-        for address in std::iter::once(settings.listen.clone()).chain(additional) {
-            let to_serve_error = |error| listen_error(&address, error);
-            let (listener, local) = bind(&address).await.map_err(to_serve_error)?;
+        let addresses: Vec<_> =
+            std::iter::once(settings.listen.clone()).chain(additional).collect();
+        for address in &addresses {
+            let bound = bind_families(address, families_of(address, &addresses)).await;
+            let (listener, local) = bound.map_err(|error| listen_error(address, error))?;
             local_addresses.push(local);
             listeners.push(listener);
         }
@@ -86,38 +89,34 @@ impl Acceptor {
     }
 }
 
-/// Binds an address. If the host is empty, binds all interfaces, dual-stack if IPv6 is available.
-///
-/// It waits briefly for an address that is in use. A broker that restarts within its process can find
-/// its own closed socket still listening, because a child process holds a copy until it calls `exec`.
-pub(crate) async fn bind(address: &str) -> io::Result<(TcpListener, SocketAddr)> {
-    for _ in 0..BIND_RETRIES {
-        match bind_once(address).await {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                tokio::time::sleep(BIND_BACKOFF).await;
-            }
-            result => return result,
-        }
-    }
-    bind_once(address).await
+/// Returns the families that the listener at `address`, which is one of `all`, may take. Only an IPv4 and
+/// an IPv6 listener can have the same port.
+fn families_of(address: &str, all: &[String]) -> Families {
+    let port = |address: &str| address.rsplit_once(':')?.1.parse().ok().filter(|it: &u16| *it != 0);
+    let sharing =
+        all.iter().filter_map(|other| port(other)).filter(|it| Some(*it) == port(address));
+    if sharing.count() > 1 { Families::Own } else { Families::Both }
 }
 
-async fn bind_once(address: &str) -> io::Result<(TcpListener, SocketAddr)> {
-    let Some(port) = address.strip_prefix(':') else {
-        let listener = TcpListener::bind(address).await?;
-        runtime::set_backlog(&listener, BACKLOG);
-        let local = listener.local_addr()?;
-        return Ok((listener, local));
-    };
-    let listener = match TcpListener::bind(format!("[::]:{port}")).await {
-        Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
-            TcpListener::bind(format!("0.0.0.0:{port}")).await?
+/// Binds an address whose port no other listener shares.
+pub(crate) async fn bind(address: &str) -> io::Result<(TcpListener, SocketAddr)> {
+    bind_families(address, Families::Both).await
+}
+
+/// Waits briefly for an address that is in use. A broker that restarts within its process can find its
+/// own closed socket still listening, because a child process holds a copy until it calls `exec`.
+async fn bind_families(address: &str, families: Families) -> io::Result<(TcpListener, SocketAddr)> {
+    let mut retries = 0..BIND_RETRIES;
+    loop {
+        match listen_socket::bind(address, families).await {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && retries.next().is_some() => {
+                tokio::time::sleep(BIND_BACKOFF).await;
+            }
+            result => {
+                return result.inspect(|(listener, _)| runtime::set_backlog(listener, BACKLOG));
+            }
         }
-        bound => bound?,
-    };
-    runtime::set_backlog(&listener, BACKLOG);
-    let local = SocketAddr::from((Ipv4Addr::UNSPECIFIED, listener.local_addr()?.port()));
-    Ok((listener, local))
+    }
 }
 
 async fn accept(

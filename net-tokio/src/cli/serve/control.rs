@@ -3,13 +3,13 @@
 use std::io::Write;
 use std::sync::Arc;
 
-use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use verdict_server::config::ServerConfig;
 use verdict_server::lifecycle::{LifecycleState, reached};
 use verdict_server::server::ServeError;
 use verdict_testkit::fault_injection::FaultInjector;
 use verdict_testkit::{control, fault_injection};
+use verdict_transport::listen_socket::{self, Families};
 
 use super::handle_signals;
 use crate::cli::{CliError, EXIT_ADDRESS, EXIT_FAILURE};
@@ -57,8 +57,8 @@ async fn serve(
             format_args!("failed to listen on --control address {address}: {error}"),
         )
     };
-    let listener = TcpListener::bind(address).await.map_err(bind_error)?;
-    let control = listener.local_addr().map_err(bind_error)?;
+    let (listener, control) =
+        listen_socket::bind(address, Families::Both).await.map_err(bind_error)?;
     let (phase, mut phases) = watch::channel(LifecycleState::Run);
     let signals = handle_signals(phase).map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     tokio::spawn(signals);

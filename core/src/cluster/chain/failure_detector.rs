@@ -76,6 +76,8 @@ pub(crate) struct FailureDetector {
     /// has been missing.
     end: u64,
     since: Option<Timestamp>,
+    /// The number after the highest object of the first LIST, which may lie past a gap.
+    first_listed_end: Option<u64>,
     /// All objects below this number have existed, even if they are missing now.
     written_below: u64,
     /// The listed objects after `end` that have not been read, in ascending order.
@@ -105,6 +107,7 @@ impl FailureDetector {
             alive_at: Timestamp::default(),
             end: 0,
             since: None,
+            first_listed_end: None,
             written_below: 0,
             past_gap: Vec::new(),
             grace_until: Timestamp::default(),
@@ -124,6 +127,12 @@ impl FailureDetector {
 
     pub(crate) const fn alive_at(&self) -> Timestamp {
         self.alive_at
+    }
+
+    /// Returns whether the broker has written to this bucket since the detector started. A single new
+    /// object does not prove that, because it may be another detector's seal.
+    pub(crate) fn has_seen_write(&self) -> bool {
+        self.first_listed_end.is_some_and(|first| self.end.saturating_sub(first) >= 2)
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
@@ -294,6 +303,8 @@ impl FailureDetector {
         while numbers.contains(&end) {
             end += 1;
         }
+        let listed_end = numbers.last().map_or(0, |last| last.saturating_add(1));
+        self.first_listed_end.get_or_insert(end.max(listed_end));
         if self.timeout_ms > 0 {
             let since = match self.since {
                 Some(since) if end == self.end => since,

@@ -1,6 +1,8 @@
 //! Brokers [ping](crate::cluster::peer_ping) each other periodically, and after a metadata change.
-//! No safety guarantee depends on pings. They serve three purposes:
+//! No guarantee about stored data depends on pings. They serve four purposes:
 //!
+//! * A starting broker confirms that the others use its bucket, and not the one that it was copied
+//!   from. A broker [accepts a ping](crate::cluster::peer_identity) only in that case.
 //! * A client that has changed the metadata sees the change on every broker.
 //! * A ping without a response replaces the connections to that broker, which may have died
 //!   silently.
@@ -61,6 +63,9 @@ struct PeerState {
     /// Whether the broker has written to its journal while it did not respond.
     is_cut: bool,
     has_pinged: bool,
+    /// Whether the broker is known to use this bucket: it has accepted a ping, written to its journal,
+    /// or joined after this process.
+    is_confirmed: bool,
 }
 
 impl PeerState {
@@ -73,6 +78,12 @@ impl PeerState {
         !self.is_cut && self.waiting_ms(now) > lease_ms / 4
     }
 
+    /// Returns whether the broker's journal must be watched closely.
+    fn needs_monitoring(&self, now: Timestamp, lease_ms: u64) -> bool {
+        self.is_suspect(now, lease_ms)
+            || (!self.is_confirmed && self.waiting_ms(now) > lease_ms / 4)
+    }
+
     const fn complete_ping(&mut self, now: Timestamp, end: u64, response: Option<PingResponse>) {
         self.in_flight = None;
         self.has_read = end;
@@ -83,6 +94,7 @@ impl PeerState {
             self.waiting_since = None;
             self.timeouts = 0;
             self.is_cut = false;
+            self.is_confirmed = true;
         }
     }
 }
@@ -135,6 +147,7 @@ impl Reachability {
             let peer = known.remove(&joined.incarnation).unwrap_or_else(|| PeerState {
                 node,
                 generation: out.next_number(),
+                is_confirmed: self.joined_at.is_some(),
                 ..PeerState::default()
             });
             self.peers.insert(joined.incarnation, peer);
@@ -212,6 +225,8 @@ impl Reachability {
     fn observe_journals(&mut self, now: Timestamp, view: &ClusterView) {
         let lease_ms = view.leases.longest_ms;
         for (incarnation, peer) in &mut self.peers {
+            peer.is_confirmed |=
+                view.detectors.get(incarnation).is_some_and(FailureDetector::has_seen_write);
             if let (Some(since), Some(detector)) =
                 (peer.waiting_since, view.detectors.get(incarnation))
             {
@@ -226,7 +241,7 @@ impl Reachability {
     /// Returns the brokers whose journals must be watched closely.
     fn suspects(&self, now: Timestamp, view: &ClusterView) -> ChunkSet<Incarnation> {
         let suspects =
-            self.peers.iter().filter(|(_, it)| it.is_suspect(now, view.leases.longest_ms));
+            self.peers.iter().filter(|(_, it)| it.needs_monitoring(now, view.leases.longest_ms));
         suspects.map(|(incarnation, _)| *incarnation).collect()
     }
 
@@ -246,6 +261,11 @@ impl Reachability {
 
     pub(super) fn has_pinged(&self, broker: Incarnation) -> bool {
         self.peers.get(&broker).is_some_and(|peer| peer.has_pinged)
+    }
+
+    /// Returns whether a broker may belong to the cluster that this bucket was copied from.
+    pub(super) fn is_unconfirmed(&self, broker: Incarnation) -> bool {
+        self.peers.get(&broker).is_some_and(|peer| !peer.is_confirmed)
     }
 
     pub(super) fn is_known_alive(&self, broker: Incarnation) -> bool {
@@ -286,6 +306,12 @@ impl Membership {
     /// Returns whether all responsive brokers have read this broker's metadata changes below `end`.
     pub(crate) fn has_propagated(&self, end: u64) -> bool {
         self.reachability.unpropagated.front().is_none_or(|(first, _)| *first > end)
+    }
+
+    /// Returns whether this process has joined, and knows that every live broker uses its bucket.
+    pub(crate) fn has_confirmed_brokers(&self) -> bool {
+        let Reachability { joined_at, peers, .. } = &self.reachability;
+        joined_at.is_some() && peers.values().all(|peer| peer.is_confirmed)
     }
 
     /// Returns a number that changes whenever the connections to a broker must be replaced.

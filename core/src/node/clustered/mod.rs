@@ -3,6 +3,7 @@
 //! The broker's cluster outputs go to its [`Membership`], and membership events are fed back to the
 //! broker like inputs. All other outputs of the broker pass through the [`output_barrier`].
 
+mod delayed_discovery;
 mod delayed_rejections;
 mod disk_probe;
 mod output_barrier;
@@ -11,6 +12,7 @@ mod unverified_requests;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use self::delayed_discovery::DelayedDiscovery;
 use self::disk_probe::DiskProbe;
 use self::output_barrier::{InFlightRequest, OutputBarrier};
 use self::unverified_requests::{
@@ -46,6 +48,7 @@ pub(super) struct ClusterRuntime {
     barrier: OutputBarrier,
     disk_probe: DiskProbe,
     unverified: UnverifiedRequests,
+    discovery: DelayedDiscovery,
     /// The metadata end offset, set while the broker processes a metadata change that it proposed.
     own_change_end: Option<u64>,
     /// Whether Produce requests are collecting in one turn, which is written to the disk just before
@@ -70,6 +73,7 @@ impl ClusterRuntime {
             barrier: OutputBarrier::default(),
             disk_probe: DiskProbe::default(),
             unverified: UnverifiedRequests::default(),
+            discovery: DelayedDiscovery::default(),
             own_change_end: None,
             is_write_deferred: false,
             stopping: false,
@@ -90,6 +94,9 @@ impl ClusterRuntime {
         } else {
             let Some(rest) = self.intercept_input(broker, now, input) else { return };
             input = rest;
+        }
+        if self.discovery.must_delay(&input, broker) {
+            return self.discovery.push(input);
         }
         super::route_input(broker, input);
         broker.end_input();
@@ -168,6 +175,7 @@ impl ClusterRuntime {
             Input::ConnectionClosed { conn } => {
                 self.barrier.on_connection_closed(conn);
                 self.unverified.on_connection_closed(conn);
+                self.discovery.on_connection_closed(conn);
                 return Some(input);
             }
             Input::Tick => {
@@ -214,7 +222,8 @@ impl ClusterRuntime {
                 None => {}
             }
             let is_put_delayed = self.membership.is_put_delayed(now.at);
-            if let Some(output) = broker.poll_output(now, is_put_delayed) {
+            if let Some(mut output) = broker.poll_output(now, is_put_delayed) {
+                self.discovery.remove_leader_hints(&mut output);
                 if self.own_change_end.is_none()
                     && self.barrier.passes_at_once(now.at, &output, broker, &self.membership)
                 {
@@ -252,11 +261,8 @@ impl ClusterRuntime {
                 broker.end_input();
                 continue;
             }
-            self.barrier.release(now.at, broker, &self.membership);
-            if self.membership.is_cut_off(now.at) {
-                self.barrier.disconnect_all();
-            }
-            if !self.barrier.is_drained() {
+            self.release_or_disconnect(broker, now);
+            if !self.barrier.is_drained() || self.resume_discovery(broker) {
                 continue;
             }
             if let Some(output) = self.barrier.poll_delayed(now.at, broker, &self.membership) {
@@ -273,6 +279,28 @@ impl ClusterRuntime {
                 None => return None,
             }
         }
+    }
+
+    /// Releases the outputs that need not wait any longer, and disconnects the clients that would wait
+    /// without a bound.
+    fn release_or_disconnect(&mut self, broker: &ApiBroker, now: Now) {
+        self.barrier.release(now.at, broker, &self.membership);
+        let is_cut_off = self.membership.is_cut_off(now.at);
+        if is_cut_off {
+            self.barrier.disconnect_all();
+        }
+        if is_cut_off || self.membership.has_ended() {
+            while let Some(output) = self.discovery.abandon_next() {
+                self.on_broker_output(broker, now, output);
+            }
+        }
+    }
+
+    /// Passes the next delayed request to the broker, and returns whether there was one.
+    fn resume_discovery(&mut self, broker: &mut ApiBroker) -> bool {
+        let Some(input) = self.discovery.poll(&self.membership) else { return false };
+        route_delayed(broker, input);
+        true
     }
 
     fn set_write_deferred(&mut self, now: Now, is_deferred: bool) {
@@ -379,5 +407,14 @@ impl ClusterRuntime {
         self.membership.count_outstanding(work);
         self.barrier.count_outstanding(work);
         self.unverified.count_outstanding(work);
+        self.discovery.count_outstanding(work);
     }
+}
+
+/// Keeps a second copy of the inlined dispatch out of the loop that polls the outputs.
+#[cold]
+#[inline(never)]
+fn route_delayed(broker: &mut ApiBroker, input: Input) {
+    super::route_input(broker, input);
+    broker.end_input();
 }

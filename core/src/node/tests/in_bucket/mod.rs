@@ -9,6 +9,7 @@ mod credentials;
 mod damage;
 mod delegation_tokens;
 mod describe_producers;
+mod discovery;
 mod drain;
 mod follower_fetch;
 mod format_4;

@@ -58,7 +58,7 @@ pub const SERVER_KEYS: &[(&str, &str)] = &[
     ("ssl.truststore.location", "The path of the truststore file, which contains the trusted CA certificates."),
     ("ssl.truststore.password", "The password of the truststore file."),
     ("ssl.truststore.type", "The truststore format: `PEM`, `PKCS12` or `JKS` (the default)."),
-    ("verdict.bucket", "The bucket shared by the brokers of a cluster: `s3://NAME`, `gs://NAME`, `az://NAME`, [`postgres://USER@HOST/DATABASE`](postgresql.md) or a directory."),
+    ("verdict.bucket", "The bucket shared by the brokers of a cluster: `s3://NAME`, `gs://NAME`, `az://NAME`, [`postgres://USER@HOST/DATABASE?durability=VALUE`](postgresql.md) or a directory."),
     ("verdict.bucket.journal", "A second, low-latency [bucket for the journals](object-stores.md#journal-bucket). It can be set only when a cluster is created."),
     ("verdict.cluster.id", "The cluster id of a new data directory or bucket. Default: a random id. An existing cluster keeps its id."),
     ("verdict.console.hosts", "Further host names under which the console accepts a login and shows records, separated by commas. IP addresses, `localhost` and the advertised host names are always accepted."),

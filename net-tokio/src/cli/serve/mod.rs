@@ -54,8 +54,9 @@ pub(super) struct ServeFlags {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Join the cluster that stores its data in this bucket: s3://NAME, gs://NAME, az://NAME,
-    /// postgres://USER@HOST/DATABASE or a local directory. The data directory becomes a cache. If it contains a standalone broker's
-    /// data, that data is first uploaded to the bucket, which must be unused
+    /// postgres://USER@HOST/DATABASE?durability=VALUE or a local directory. The data directory becomes a cache, and
+    /// PostgreSQL requires --data or log.dirs. If the directory contains a standalone broker's data, that data is
+    /// first uploaded to the bucket, which must be unused
     #[arg(long, value_name = "BUCKET", conflicts_with = "ephemeral")]
     bucket: Option<String>,
     /// Broker id, which must be unique within the cluster [default: the node.id property]

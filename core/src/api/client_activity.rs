@@ -80,6 +80,14 @@ impl ClientReport {
         }
     }
 
+    /// Returns whether the clients are the readers or writers of a topic. The permission to describe the topic
+    /// does not cover them, because the default id of a Java client contains its group id or transactional id.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_about_a_topic(&self) -> bool {
+        matches!(self.kind, ClientReportKind::SkippedRecords | ClientReportKind::Writes)
+    }
+
     /// Returns the tagged field with these reports. A request has one without reports.
     #[must_use]
     pub fn field(reports: &[Self]) -> RawTaggedField {

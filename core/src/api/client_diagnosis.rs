@@ -18,7 +18,7 @@ use crate::types::{NO_PRODUCER_ID, Offset, PartitionId};
 use crate::wire::{Request, Response, code_name, code_of};
 
 impl ApiBroker {
-    /// Returns the reports about the objects that a connection may describe.
+    /// Returns the reports about the objects that a connection may describe. Only a broker gets those about topics.
     pub(crate) fn client_reports(&self, conn: ConnId) -> Vec<ClientReport> {
         let needs_owner = |id: &str| {
             self.txn
@@ -27,7 +27,11 @@ impl ApiBroker {
         };
         let mut reports = self.api.activity.reports(self.now.wall_ms, needs_owner);
         if let Some(permissions) = self.permissions(conn) {
-            reports.retain(|report| permissions.may(Operation::Describe, report.resource()));
+            let is_broker = self.has_cluster_action(conn);
+            reports.retain(|report| {
+                permissions.may(Operation::Describe, report.resource())
+                    && (is_broker || !report.is_about_a_topic())
+            });
         }
         reports
     }

@@ -121,7 +121,7 @@ fn console_says_which_clients_are_protected() {
         client
     });
     broker.wait_for_page("/", "sarama</bdi>): protected.");
-    broker.wait_for_page("/", "pooled</bdi>): not protected.");
+    broker.wait_for_page("/", "pooled</bdi>): partly protected. A late request is dropped");
 }
 
 #[test]

@@ -1,5 +1,10 @@
 //! Tests what the console of a broker with an authorizer shows to each visitor.
 
+use kacrab_protocol::generated::ListTransactionsRequestData;
+use verdict_client::{Client, ClientSecurity};
+use verdict_core::api::ClientReport;
+use verdict_core::wire::{Request, Response};
+
 use super::monitoring::{ALICE, WRONG_PASSWORD, await_page, cluster};
 use super::{Broker, assert_contains};
 
@@ -152,6 +157,41 @@ fn clients_of_the_whole_broker_need_permission_to_describe_everything() {
     assert!(has_clients());
     broker.run("acl create --principal alice --operation describe --group bank- --prefixed --deny");
     assert!(!has_clients());
+}
+
+/// Returns a broker on which `admin` is among the largest writers of a topic that `alice` may describe.
+fn with_a_large_writer() -> Broker {
+    let broker = Broker::with_acls(&[]);
+    broker.run("acl create --principal alice --operation describe --topic orders");
+    broker.run("topic create orders");
+    broker.pipe(&"x".repeat(300_000), "topic produce orders");
+    await_page(&broker, "/", Some(ADMIN), &["Largest writers", "verdict-cli"]);
+    broker
+}
+
+#[test]
+fn permission_on_a_topic_does_not_show_the_ids_of_its_clients() {
+    let page = with_a_large_writer().get("/", Some(ALICE));
+    assert!(page.contains("Largest writers") && !page.contains("verdict-cli"), "{page}");
+}
+
+#[tokio::test]
+async fn ordinary_client_gets_no_report_about_the_clients_of_a_topic() {
+    let mut broker = with_a_large_writer();
+    for (user, expected) in [("admin", 1), ("alice", 0)] {
+        broker.log_in("PLAIN", user, &format!("{user}-secret"));
+        let file = broker.dir.path().join("client.properties");
+        std::fs::write(&file, &broker.client).unwrap();
+        let security = ClientSecurity::read(&file).unwrap();
+        let mut client =
+            Client::connect_with_security(&security, &broker.address, user).await.unwrap();
+        let mut request = ListTransactionsRequestData::default();
+        request._unknown_tagged_fields.push(ClientReport::field(&[]));
+        let response = client.call(0, &Request::ListTransactions(request)).await.unwrap();
+        let Response::ListTransactions(response) = response else { panic!("{response:?}") };
+        let reports = ClientReport::decode(&response._unknown_tagged_fields).unwrap();
+        assert_eq!(reports.len(), expected, "{user}: {reports:?}");
+    }
 }
 
 #[test]

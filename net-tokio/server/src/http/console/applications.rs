@@ -73,7 +73,7 @@ pub(super) fn protections(broker: &WholeBroker<'_>) -> Markup {
                 Some(clients) => ul {
                     @for it in clients.iter().take(CLIENTS_MAX) {
                         li {
-                            bdi { (it.software.as_deref().unwrap_or("Unnamed software")) }
+                            bdi { (display_name(it.software.as_deref().unwrap_or("Unnamed software"))) }
                             " (" (count(it.connections as usize, "connection", "connections"))
                             " to this broker, such as client id " bdi { (display_name(&it.client_id)) } "): "
                             (describe_protection(it.protection))
@@ -90,9 +90,12 @@ const fn describe_protection(protection: ClientProtection) -> &'static str {
     match protection {
         ClientProtection::Full => "protected.",
         ClientProtection::Partial => {
-            "protected, except against a late InitProducerId, and a late EndTxn after a move."
+            "protected, except against a late EndTxn after a move. A late InitProducerId is \
+             dropped only if its connection ends within 100 ms."
         }
-        _ => "not protected. Its late requests are handled as by Apache Kafka.",
+        _ => {
+            "partly protected. A late request is dropped only if its connection ends within 100 ms."
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use verdict_core::access::{AclResource, Operation};
 use verdict_core::api::ConnectedClients;
 use verdict_core::health::Health;
 use verdict_core::metadata::DescribedConfig;
+use verdict_core::printable::escape;
 use verdict_core::txn::OpenTransaction;
 use verdict_core::types::TopicId;
 
@@ -121,7 +122,7 @@ impl<'a> PageContext<'a> {
     /// Renders a text with a user name or a client address, or a link to authenticate in its place.
     pub(super) fn client(&self, text: &str) -> Markup {
         if self.shows_clients {
-            html! { bdi { (text) } }
+            html! { bdi { (escape(text)) } }
         } else {
             html! { "hidden (" a href=(login::PATH) { "log in" } ")" }
         }

@@ -28,6 +28,11 @@ pub(super) fn filter(whole: &BrokerSnapshot, permissions: &Permissions) -> Filte
     let mut snapshot = BrokerSnapshot::new(metrics, TopicTraffic::default(), whole.wall_ms);
     snapshot.client_reports =
         retained(&whole.client_reports, |it| permissions.may_describe(it.resource()));
+    let mut of_topics =
+        snapshot.client_reports.iter_mut().filter(|it| it.is_about_a_topic()).peekable();
+    if of_topics.peek().is_some() && !permissions.may_describe_everything() {
+        of_topics.for_each(|it| it.clients = "a client whose id is hidden".into());
+    }
     let deleted = whole.last_deleted_records.iter().filter(|(partition, _)| is_visible(partition));
     snapshot.last_deleted_records =
         deleted.map(|(partition, last)| (partition.clone(), *last)).collect();

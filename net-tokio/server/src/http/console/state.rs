@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use verdict_core::node::{StateKind, StateUsage};
 
 use super::context::{PageContext, WholeBroker};
-use super::format::{bytes, number};
+use super::format::{bytes, display_name, number};
 
 /// The number of creators listed for each kind of state.
 const CREATORS_MAX: usize = 3;
@@ -29,7 +29,7 @@ pub(super) fn section(context: &PageContext<'_>, broker: &WholeBroker<'_>) -> Ma
                         @for it in usage.creators.iter().take(CREATORS_MAX) {
                             li {
                                 (number(it.count)) " created by " (context.client(&format!("{} at {}", it.principal, it.host)))
-                                ", most recently with client id " code { (it.client_id) }
+                                ", most recently with client id " code { (display_name(&it.client_id)) }
                             }
                         }
                     }

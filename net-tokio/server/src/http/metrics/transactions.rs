@@ -26,7 +26,8 @@ pub(super) fn write(out: &mut MetricsWriter, metrics: &BrokerMetrics, wall_ms: i
 pub(super) fn write_stale_requests(out: &mut MetricsWriter, counts: &[StaleRequestCount]) {
     let name = "verdict_stale_requests_total";
     let help = "Rejected requests, by `client_id` and `reason`: `superseded` by a newer connection, or \
-                `unverifiable` after a leader change. Both close the connection. Further clients than 100 count as `(other)`.";
+                `unverifiable` after a leader change. The broker closes the connection, unless the client \
+                has closed it while the request waited. Further clients than 100 count as `(other)`.";
     out.family(name, "counter", help);
     for one in counts {
         let client_id = one.client_id.as_deref().unwrap_or("(other)");

@@ -3,7 +3,7 @@
 //!
 //! A listed library uses one connection to a broker for each purpose, and opens the next only after it has
 //! abandoned the last. Other libraries can have a pool of connections (kafka-go), or fail when a connection
-//! closes (KafkaJS), so they get Kafka's behaviour.
+//! closes (KafkaJS), so the broker closes none of theirs.
 
 use alloc::format;
 use alloc::sync::Arc;
@@ -16,8 +16,8 @@ use crate::wire::ApiVersionsRequest;
 #[doc(hidden)]
 #[non_exhaustive]
 pub enum ClientProtection {
-    /// None, as in Kafka.
-    None,
+    /// Those that are followed by the end of their connection.
+    Unlisted,
     /// Those whose connection the client has certainly abandoned.
     Partial,
     /// Also a suspect InitProducerId or EndTxn. The client retries both if the suspicion was wrong.
@@ -33,6 +33,8 @@ struct Library {
     protection: ClientProtection,
     /// Whether Metadata responses must list a crashed broker for a while.
     needs_departed_brokers: bool,
+    /// Whether it can take the -1 beside UNSTABLE_OFFSET_COMMIT for a missing offset.
+    resets_at_unstable_offset: bool,
 }
 
 const LIBRARIES: &[Library] = &[
@@ -42,6 +44,7 @@ const LIBRARIES: &[Library] = &[
         has_client_id: |_| false,
         protection: ClientProtection::Full,
         needs_departed_brokers: false,
+        resets_at_unstable_offset: false,
     },
     // librdkafka 2.16.0. Its bindings replace its name, and Karafka has it in the version.
     Library {
@@ -53,6 +56,7 @@ const LIBRARIES: &[Library] = &[
         has_client_id: |id| id == "rdkafka",
         protection: ClientProtection::Full,
         needs_departed_brokers: true,
+        resets_at_unstable_offset: true,
     },
     // franz-go 1.22.3 does not retry the first request of a connection.
     Library {
@@ -60,6 +64,7 @@ const LIBRARIES: &[Library] = &[
         has_client_id: |id| id == "kgo",
         protection: ClientProtection::Partial,
         needs_departed_brokers: false,
+        resets_at_unstable_offset: false,
     },
     // Sarama 1.45.2 and 1.61.1.
     Library {
@@ -67,6 +72,7 @@ const LIBRARIES: &[Library] = &[
         has_client_id: |id| id == "sarama",
         protection: ClientProtection::Full,
         needs_departed_brokers: false,
+        resets_at_unstable_offset: false,
     },
     // kafka-python 3.0.13.
     Library {
@@ -74,6 +80,7 @@ const LIBRARIES: &[Library] = &[
         has_client_id: |id| id.starts_with("kafka-python-"),
         protection: ClientProtection::Full,
         needs_departed_brokers: false,
+        resets_at_unstable_offset: false,
     },
     // aiokafka 0.14.0.
     Library {
@@ -81,6 +88,7 @@ const LIBRARIES: &[Library] = &[
         has_client_id: |id| id.starts_with("aiokafka-"),
         protection: ClientProtection::Full,
         needs_departed_brokers: false,
+        resets_at_unstable_offset: false,
     },
 ];
 
@@ -106,13 +114,19 @@ impl ClientSoftware {
         })
     }
 
+    fn library(&self, client_id: &str) -> Option<&'static Library> {
+        if self.stated.is_some() {
+            return self.library;
+        }
+        LIBRARIES.iter().find(|library| (library.has_client_id)(client_id))
+    }
+
     pub(super) fn protection(&self, client_id: &str) -> ClientProtection {
-        let library = if self.stated.is_some() {
-            self.library
-        } else {
-            LIBRARIES.iter().find(|library| (library.has_client_id)(client_id))
-        };
-        library.map_or(ClientProtection::None, |library| library.protection)
+        self.library(client_id).map_or(ClientProtection::Unlisted, |library| library.protection)
+    }
+
+    pub(super) fn resets_at_unstable_offset(&self, client_id: &str) -> bool {
+        self.library(client_id).is_some_and(|library| library.resets_at_unstable_offset)
     }
 
     pub(super) fn needs_departed_brokers(&self) -> bool {
@@ -150,13 +164,13 @@ mod tests {
             assert_eq!(protection("", "", id), ClientProtection::Full, "{id}");
         }
         for id in ["", "kafkajs", "producer-1", "sarama-bridge"] {
-            assert_eq!(protection("", "", id), ClientProtection::None, "{id}");
+            assert_eq!(protection("", "", id), ClientProtection::Unlisted, "{id}");
         }
     }
 
     #[test]
     fn software_name_overrides_the_client_id() {
-        assert_eq!(protection("other", "1", "sarama"), ClientProtection::None);
+        assert_eq!(protection("other", "1", "sarama"), ClientProtection::Unlisted);
         assert_eq!(protection("kgo", "1", "sarama"), ClientProtection::Partial);
     }
 }

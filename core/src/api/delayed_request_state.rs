@@ -45,6 +45,11 @@ pub(crate) enum DelayedRequest {
         deadline: Timestamp,
         request: Box<Request>,
     },
+    /// Any request that waits for the end of its connection.
+    Superseded {
+        deadline: Timestamp,
+        request: Box<Request>,
+    },
     AddPartitionsToTxn(DelayedAddPartitions),
     WriteTxnMarkers(DelayedMarkers),
     OffsetCommit(Vec<CommitTopic>),

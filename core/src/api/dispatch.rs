@@ -23,9 +23,10 @@ use super::produce;
 use super::queries;
 use super::quotas;
 use super::share;
-use super::stale_requests;
+use super::stale_requests::{self, Admission};
 use super::state::ApiBroker;
 use super::state_admission::admit_state;
+use super::superseded_wait;
 use super::topics;
 use super::txn::add_partitions;
 use super::txn::describe_producers;
@@ -93,8 +94,10 @@ pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, mut re
         let Some(rest) = authorization::authorize(broker, &context, request) else { return };
         request = rest;
     }
-    if stale_requests::reject(broker, &mut context, &request) {
-        return;
+    match stale_requests::admit(broker, &mut context, &request) {
+        Admission::Handle => {}
+        Admission::Wait => return superseded_wait::begin(broker, context, request),
+        Admission::Rejected => return,
     }
     if !core::mem::replace(&mut context.charged, true) && !broker.meta.quotas().is_empty() {
         let Some(rest) = quotas::admit(broker, &context, request) else { return };
@@ -240,6 +243,9 @@ pub(crate) fn disconnected(broker: &mut ApiBroker, conn: ConnId) {
             }
             Some((_, DelayedRequest::Held { key, deadline, .. })) => {
                 super::held::release(broker, id, &key, deadline);
+            }
+            Some((context, DelayedRequest::Superseded { deadline, .. })) => {
+                superseded_wait::on_closed(broker, &context, deadline);
             }
             Some((_, DelayedRequest::DescribeProducers(delayed))) => {
                 describe_producers::release(broker, id, &delayed);

@@ -24,6 +24,7 @@ use super::produce::{self, ProduceEvent};
 use super::purgatory::ReadTarget;
 use super::share;
 use super::state::ApiBroker;
+use super::superseded_wait;
 use super::topics;
 use super::txn::add_partitions;
 use super::txn::describe_producers;
@@ -130,6 +131,10 @@ fn on_deadline(broker: &mut ApiBroker, request: RequestId) {
         }
         Some((context, DelayedRequest::DescribeProducers(delayed))) => {
             describe_producers::on_timer(broker, context, delayed);
+        }
+        Some((context, DelayedRequest::Superseded { request, .. })) => {
+            superseded_wait::on_survived(broker, &context, &request);
+            dispatch::route(broker, RequestContext { authorized: false, ..context }, *request);
         }
         None if is_follower_id(request) => follower_events::on_timer(broker, request),
         None if request.is_internal() => share::on_timer(broker, request),

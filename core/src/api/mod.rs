@@ -48,6 +48,7 @@ mod stale_request_state;
 mod stale_requests;
 mod state;
 mod state_admission;
+mod superseded_wait;
 mod topic_stats;
 mod topics;
 mod txn;

@@ -7,6 +7,11 @@ use verdict_collections::ChunkMap;
 
 use super::client_software::ClientProtection;
 use crate::stale::SenderConnections;
+use crate::time::Timestamp;
+use crate::wire::Request;
+
+/// The reason in the counters for a request whose sender has used a newer connection.
+pub(super) const SUPERSEDED: &str = "superseded";
 
 /// Clients choose their ids, so further ones are counted together.
 const COUNTED_CLIENTS_MAX: usize = 100;
@@ -38,6 +43,42 @@ pub struct ConnectedClients {
     pub protection: ClientProtection,
     /// The number of connections.
     pub connections: u64,
+}
+
+/// Whether the superseded requests of a connection [wait for its end](super::superseded_wait).
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ConnectionWait {
+    /// The deadline of the requests that are waiting.
+    until: Option<Timestamp>,
+    /// The client uses this connection beside a newer one.
+    is_pooled: bool,
+    /// An InitProducerId has survived its wait. The newer connection was that of another process, so this
+    /// says nothing about a pool.
+    has_fenced: bool,
+}
+
+impl ConnectionWait {
+    /// Returns whether a request that could be stale must wait.
+    pub(super) const fn applies_to(self, request: &Request, is_superseded: bool) -> bool {
+        let has_survived = match request {
+            Request::InitProducerId(_) => self.has_fenced,
+            _ => self.is_pooled,
+        };
+        self.until.is_some() || (is_superseded && !has_survived)
+    }
+
+    /// Returns the deadline for one more request.
+    pub(super) fn begin(&mut self, latest: Timestamp) -> Timestamp {
+        *self.until.get_or_insert(latest)
+    }
+
+    pub(super) const fn survive(&mut self, request: &Request) {
+        self.until = None;
+        match request {
+            Request::InitProducerId(_) => self.has_fenced = true,
+            _ => self.is_pooled = true,
+        }
+    }
 }
 
 /// What the broker knows about the connections of its senders.

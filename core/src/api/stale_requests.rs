@@ -1,9 +1,10 @@
-//! Closes the connection of a [stale request](crate::stale).
+//! Keeps a [stale request](crate::stale) from taking effect.
 //!
 //! **A request that a correct client still awaits must not fail here.** Most clients do not retry every
-//! request after a close, so only [listed clients](super::client_software) are checked. Their superseded
-//! connections have been abandoned. Two rules can also close a live connection, and apply only to clients
-//! that retry those requests: the one for InitProducerId, and the one for an EndTxn after a move.
+//! request after a close, so only the connections of [listed clients](super::client_software) are closed.
+//! Their superseded connections have been abandoned. Two rules can also close a live connection, and apply
+//! only to clients that retry those requests: the one for InitProducerId, and the one for an EndTxn after a
+//! move. Any other superseded request [waits for the end of its connection](super::superseded_wait).
 //!
 //! This module says who the sender of each request is. It leaves out the requests of transaction
 //! version 2, which an epoch protects, and idempotent batches, which their sequence protects.
@@ -15,6 +16,7 @@ use kacrab_protocol::generated::WriteTxnMarkersRequestData;
 
 use super::client_software::ClientProtection;
 use super::context::{IMPLICIT_ADD_VERSION, RequestContext};
+use super::stale_request_state::SUPERSEDED;
 use super::state::ApiBroker;
 use crate::batch::BatchHeader;
 use crate::broker::{MarkerOrigin, marker_leader_epoch};
@@ -57,34 +59,46 @@ struct Member<'a> {
     id: &'a str,
 }
 
-/// Rejects a request if it may be stale, and returns whether it did.
-pub(super) fn reject(
+/// What happens to a request after the check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Admission {
+    Handle,
+    /// The caller must pass it to [`super::superseded_wait::begin`].
+    Wait,
+    /// Its connection has been closed.
+    Rejected,
+}
+
+/// Checks whether a request may be stale.
+pub(super) fn admit(
     broker: &mut ApiBroker,
     context: &mut RequestContext,
     request: &Request,
-) -> bool {
+) -> Admission {
     if !broker.config.has_protections() {
-        return false;
+        return Admission::Handle;
     }
-    let result = check(broker, context, request);
-    close_on_error(broker, context, result)
+    check(broker, context, request).unwrap_or_else(|error| {
+        close(broker, context, error);
+        Admission::Rejected
+    })
 }
 
-/// Like [`reject`], for a request that has waited in its handler. Its sender may have moved on meanwhile.
+/// Rejects a request that has waited in its handler, if its sender has moved on meanwhile. Returns whether
+/// it did.
 pub(super) fn reject_after_wait(broker: &mut ApiBroker, context: &RequestContext) -> bool {
     let Some(sender) = context.sender else { return false };
     let Some(connection) = broker.api.connection_number(context.conn) else { return false };
-    broker.api.stale_requests.senders.is_key_superseded(sender, connection)
-        && close_on_error(broker, context, Err(StaleRequest::Superseded))
+    let is_superseded = broker.api.stale_requests.senders.is_key_superseded(sender, connection);
+    if is_superseded {
+        close(broker, context, StaleRequest::Superseded);
+    }
+    is_superseded
 }
 
-fn close_on_error(
-    broker: &mut ApiBroker,
-    context: &RequestContext,
-    result: Result<(), StaleRequest>,
-) -> bool {
-    let Err(error) = result else { return false };
-    let label = if error == StaleRequest::Superseded { "superseded" } else { "unverifiable" };
+#[cold]
+fn close(broker: &mut ApiBroker, context: &RequestContext, error: StaleRequest) {
+    let label = if error == StaleRequest::Superseded { SUPERSEDED } else { "unverifiable" };
     broker.api.stale_requests.count(&context.client_id, label);
     // The driver logs the reason with the client and the API.
     let reason = if error == StaleRequest::Superseded {
@@ -95,30 +109,39 @@ fn close_on_error(
         "possibly stale request: the connection is older than a move to this broker"
     };
     broker.output(Output::Disconnect { id: context.id, reason });
-    true
 }
 
 fn check(
     broker: &mut ApiBroker,
     context: &mut RequestContext,
     request: &Request,
-) -> Result<(), StaleRequest> {
+) -> Result<Admission, StaleRequest> {
     if let Request::WriteTxnMarkers(markers) = request {
-        return check_markers(broker, markers);
+        return check_markers(broker, markers).map(|()| Admission::Handle);
     }
-    let Some(sender) = sender_of(context.version, request) else { return Ok(()) };
-    let Some(client) = broker.api.identify_sender(context) else { return Ok(()) };
+    let Some(sender) = sender_of(context.version, request) else { return Ok(Admission::Handle) };
+    let Some(client) = broker.api.identify_sender(context) else { return Ok(Admission::Handle) };
     let may_close_live_connection = client.protection == ClientProtection::Full;
-    // The newer connection can be that of another instance, and both can be alive.
-    let compares_processes = matches!(sender, Sender::Instances(_));
-    if client.protection == ClientProtection::None
-        || (compares_processes && !may_close_live_connection)
-    {
-        return Ok(());
-    }
     let senders = &mut broker.api.stale_requests.senders;
     let key = senders.key(&sender);
-    senders.admit_key(key, client.connection)?;
+    let admitted = senders.admit_key(key, client.connection);
+    let wait_or_handle = || {
+        let waits = client.wait.applies_to(request, admitted.is_err());
+        Ok(if waits { Admission::Wait } else { Admission::Handle })
+    };
+    if let Request::InitProducerId(init) = request {
+        // The newer connection can be that of another live process, such as the producer that an admin
+        // client fences. Only a request that looks like its retry proves that this one was given up.
+        if may_close_live_connection {
+            let retries = (sender, &*context.client_id, init.transaction_timeout_ms);
+            senders.admit(&retries, client.connection)?;
+        }
+        return wait_or_handle();
+    }
+    if client.protection == ClientProtection::Unlisted {
+        return wait_or_handle();
+    }
+    admitted?;
     context.sender = Some(key);
     // The sender may have retried on another broker, before the coordinator moved here.
     if let Request::EndTxn(end) = request
@@ -127,7 +150,7 @@ fn check(
     {
         return Err(StaleRequest::Unverifiable);
     }
-    Ok(())
+    Ok(Admission::Handle)
 }
 
 fn sender_of(version: i16, request: &Request) -> Option<Sender<'_>> {
@@ -179,7 +202,12 @@ impl<'a> Member<'a> {
     }
 }
 
+/// Returns the header of the first batch that could be stale.
 fn first_header(produce: &ProduceRequest) -> Option<&BatchHeader> {
+    // A producer with `acks=0` never retries, and may close its connection after a write.
+    if produce.acks == 0 {
+        return None;
+    }
     let mut sets = produce.topics.iter().flat_map(|topic| &topic.partitions);
     sets.find_map(|(_, records)| records.header().filter(|header| header.is_transactional()))
 }

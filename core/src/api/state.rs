@@ -16,7 +16,7 @@ use super::pending_authorization::PendingAuthorization;
 use super::produce::expected_batches::ExpectedBatchesByUser;
 use super::purgatory::Purgatory;
 use super::share::ShareApiState;
-use super::stale_request_state::{ConnectedClients, StaleRequests};
+use super::stale_request_state::{ConnectedClients, ConnectionWait, StaleRequests};
 use super::topic_stats::BrokerTopicStats;
 use crate::access::{Authorizer, Principal, RequestPrincipal};
 use crate::broker;
@@ -41,6 +41,7 @@ struct ConnectionInfo {
     software: ClientSoftware,
     /// The client id of its first request that could be stale.
     sender_id: Option<Arc<str>>,
+    wait: ConnectionWait,
     /// Its position in the order in which the driver reported connections, from 1.
     number: Option<u64>,
     /// The group that it has last joined or committed to.
@@ -58,6 +59,7 @@ impl Default for ConnectionInfo {
             uses_token: false,
             software: ClientSoftware::default(),
             sender_id: None,
+            wait: ConnectionWait::default(),
             number: None,
             group: None,
             is_admin: false,
@@ -71,6 +73,7 @@ pub(super) struct SendingClient {
     /// The number of the request's connection.
     pub(super) connection: u64,
     pub(super) protection: ClientProtection,
+    pub(super) wait: ConnectionWait,
 }
 
 /// A request whose time counts against a `request_percentage` quota.
@@ -210,11 +213,22 @@ impl ApiState {
         let info = self.connections.get_mut(&context.conn)?;
         let connection = info.number?;
         let client_id = info.sender_id.get_or_insert_with(|| shortened(&context.client_id).into());
-        Some(SendingClient { connection, protection: info.software.protection(client_id) })
+        let protection = info.software.protection(client_id);
+        Some(SendingClient { connection, protection, wait: info.wait })
+    }
+
+    pub(super) fn connection_wait(&mut self, conn: ConnId) -> &mut ConnectionWait {
+        let info = self.connections.get_mut(&conn);
+        &mut info.expect("only the requests of an open, reported connection wait").wait
+    }
+
+    pub(super) fn resets_at_unstable_offset(&self, context: &RequestContext) -> bool {
+        let info = self.connections.get(&context.conn).unwrap_or(&self.default_connection);
+        info.software.resets_at_unstable_offset(&context.client_id)
     }
 
     /// Groups the connections that [`Self::identify_sender`] has seen by their software, or else by their
-    /// client id. The unprotected ones come first.
+    /// client id. The unlisted ones come first.
     pub(crate) fn connected_clients(&self) -> Vec<ConnectedClients> {
         let mut kinds = ChunkMap::new();
         for ConnectionInfo { software, sender_id, .. } in self.connections.values() {

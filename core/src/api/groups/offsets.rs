@@ -214,7 +214,7 @@ pub(in crate::api) fn fetch(
         });
         let query =
             OffsetFetchQuery { group: request.group_id.clone(), member: None, epoch: -1, topics };
-        let group = fetch_group(broker, context.version, query, stable);
+        let group = fetch_group(broker, context, query, stable);
         if may_hold && is_unstable(&group) {
             return hold(broker, request);
         }
@@ -243,7 +243,7 @@ pub(in crate::api) fn fetch(
                 epoch: group.member_epoch,
                 topics,
             };
-            fetch_group(broker, context.version, query, stable)
+            fetch_group(broker, context, query, stable)
         })
         .collect();
     let data = OffsetFetchResponseData { groups, ..Default::default() };
@@ -260,11 +260,11 @@ fn is_unstable(group: &OffsetFetchResponseGroup) -> bool {
 
 fn fetch_group(
     broker: &ApiBroker,
-    version: i16,
+    context: &RequestContext,
     query: OffsetFetchQuery,
     stable: bool,
 ) -> OffsetFetchResponseGroup {
-    let by_id = version >= 10;
+    let by_id = context.version >= 10;
     let group = query.group.as_str();
     let member = query.member.as_ref().map(KafkaString::as_str);
     let allowed = broker.group.check_fetch(group, member, query.epoch);
@@ -278,7 +278,10 @@ fn fetch_group(
         Some(topics) => fetch_topics(broker, by_id, group, topics, stable),
     });
     match topics {
-        Ok(topics) => {
+        Ok(mut topics) => {
+            if broker.config.has_protections() && broker.api.resets_at_unstable_offset(context) {
+                refer_to_stored_offsets(&mut topics);
+            }
             OffsetFetchResponseGroup { group_id: query.group, topics, ..Default::default() }
         }
         Err(error) => OffsetFetchResponseGroup {
@@ -286,6 +289,18 @@ fn fetch_group(
             error_code: ErrorCode::from(&error).code(),
             ..Default::default()
         },
+    }
+}
+
+/// If its assignment changes while it retries UNSTABLE_OFFSET_COMMIT, librdkafka uses the offset beside that
+/// error. For Kafka's -1 it applies `auto.offset.reset`, which skips or repeats records.
+fn refer_to_stored_offsets(topics: &mut [OffsetFetchResponseTopics]) {
+    /// `RD_KAFKA_OFFSET_STORED`, which makes it ask the coordinator again.
+    const OFFSET_STORED: i64 = -1000;
+    for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        if partition.error_code == ErrorCode::UnstableOffsetCommit.code() {
+            partition.committed_offset = OFFSET_STORED;
+        }
     }
 }
 

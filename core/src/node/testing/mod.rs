@@ -260,7 +260,18 @@ impl TestNode {
         version: i16,
         request: Request,
     ) -> RequestId {
-        let (id, mut input) = self.request_input(99, version, request);
+        self.send_from(99, sender, version, request)
+    }
+
+    /// Like [`TestNode::send_over`], with the given client id.
+    pub(crate) fn send_from(
+        &mut self,
+        conn: u64,
+        sender: Arc<str>,
+        version: i16,
+        request: Request,
+    ) -> RequestId {
+        let (id, mut input) = self.request_input(conn, version, request);
         if let Input::Request { client_id, .. } = &mut input {
             *client_id = sender;
         }

@@ -9,6 +9,7 @@ use kacrab_protocol::generated::offset_commit_request::{
 };
 use kacrab_protocol::generated::{ConsumerGroupHeartbeatRequestData, OffsetCommitRequestData};
 
+use super::queries::offset_fetch;
 use super::requests::{
     ABORT, COMMIT, LONG_MS, TestProducer, add, add_offsets, batch, end, init, produce, text,
     txn_offset,
@@ -16,7 +17,7 @@ use super::requests::{
 use crate::api::ClientProtection;
 use crate::io::{ConnId, Input};
 use crate::node::testing::TestNode;
-use crate::wire::{ApiVersionsRequest, Request, code_of};
+use crate::wire::{ApiVersionsRequest, Request, Response, code_of};
 
 const OLD: u64 = 2;
 const NEW: u64 = 3;
@@ -173,6 +174,95 @@ fn unlisted_client_may_use_a_pool_of_connections() {
 }
 
 #[test]
+fn superseded_request_of_an_unlisted_client_is_dropped_when_its_connection_ends() {
+    let (mut node, p) = start_with(true, "");
+    assert_eq!(node.call_over(NEW, 3, add("a", p, &["t-0"])), Some(0));
+    node.send_over(OLD, 3, end("a", p, ABORT));
+    node.pass_ms(90);
+    node.input(Input::ConnectionClosed { conn: ConnId(OLD) });
+    node.pass_ms(1_000);
+    assert_eq!(node.call_over(NEW, 3, end("a", p, COMMIT)), Some(0));
+    assert_eq!(node.inner.view().stale_requests()[0].count, 1);
+}
+
+/// Sends a request, and returns whether its response needed time to pass.
+fn waits(node: &mut TestNode, conn: u64, version: i16, request: Request) -> bool {
+    let id = node.send_over(conn, version, request);
+    let response = node.take(id);
+    let has_waited = response.is_none();
+    assert_eq!(code_of(&response.unwrap_or_else(|| node.await_response(id))), 0);
+    has_waited
+}
+
+#[test]
+fn pooled_connection_waits_only_once() {
+    let (mut node, p) = start_with(true, "");
+    let waited = [NEW, OLD, NEW, OLD].map(|conn| waits(&mut node, conn, 3, add("a", p, &["t-0"])));
+    assert_eq!(waited, [false, true, false, false]);
+}
+
+#[test]
+fn connection_that_has_fenced_another_instance_is_not_taken_for_a_pool() {
+    let (mut node, _) = start_with(true, "");
+    for conn in [NEW, OLD] {
+        assert_eq!(node.call_over(conn, 4, init(Some("a"), LONG_MS, TestProducer::NONE)), Some(0));
+    }
+    let p = node.init("a").unwrap();
+    assert_eq!(node.call_over(NEW, 3, add("a", p, &["t-0"])), Some(0));
+    assert!(waits(&mut node, OLD, 3, add("a", p, &["t-0"])));
+}
+
+#[test]
+fn batches_keep_their_order_behind_a_superseded_one() {
+    let (mut node, p) = start_with(true, "");
+    let record = |sequence| produce(11, Some("a"), "t-0", batch(p, sequence, 1, true));
+    assert_eq!(node.call_over(NEW, 3, add("a", p, &["t-0"])), Some(0));
+    assert_eq!(node.call_over(NEW, 11, record(0)), Some(0));
+    let sent = [1, 2, 3].map(|sequence| {
+        let id = node.send_over(OLD, 11, record(sequence));
+        node.pass_ms(60);
+        id
+    });
+    assert_eq!(sent.map(|id| code_of(&node.await_response(id))), [0; 3]);
+}
+
+#[test]
+fn admin_client_may_fence_a_producer_that_has_a_newer_connection() {
+    let (mut node, _) = start(true);
+    assert_eq!(node.call_over(NEW, 4, init(Some("a"), LONG_MS, TestProducer::NONE)), Some(0));
+    let id = node.send_from(OLD, "admin".into(), 4, init(Some("a"), LONG_MS, TestProducer::NONE));
+    assert_eq!(code_of(&node.await_response(id)), 0);
+}
+
+#[test]
+fn admin_client_may_share_the_client_id_of_the_producer_that_it_fences() {
+    let (mut node, _) = start(true);
+    for (conn, timeout_ms) in [(NEW, 60_000), (OLD, 30_000)] {
+        let request = init(Some("a"), timeout_ms, TestProducer::NONE);
+        assert_eq!(node.call_over(conn, 4, request), Some(0));
+    }
+}
+
+#[test]
+fn only_librdkafka_with_the_protections_is_referred_to_its_stored_offset() {
+    for (has_protections, software, expected) in
+        [(true, "librdkafka", -1000), (false, "librdkafka", -1), (true, JAVA, -1), (true, "", -1)]
+    {
+        let (mut node, p) = start_with(has_protections, software);
+        assert_eq!(node.call_over(NEW, 3, add_offsets("a", p, "g")), Some(0));
+        assert_eq!(node.call_over(NEW, 3, txn_offset("a", p, "g", "t-0", 1, "")), Some(0));
+        let id = node.send_over(NEW, 9, offset_fetch("g", "t-0", true));
+        let Response::OffsetFetch(response) = node.await_response(id) else { panic!() };
+        let partition = &response.groups[0].topics[0].partitions[0];
+        assert_eq!(
+            (partition.error_code, partition.committed_offset),
+            (88, expected),
+            "{software}"
+        );
+    }
+}
+
+#[test]
 fn franz_go_may_initialize_on_an_older_connection_than_another_instance() {
     let (mut node, _) = start_with(true, "kgo");
     for conn in [NEW, OLD] {
@@ -210,7 +300,7 @@ fn view_lists_the_protection_of_each_kind_of_client() {
     assert_eq!(
         clients,
         [
-            (None, ClientProtection::None, 1),
+            (None, ClientProtection::Unlisted, 1),
             (Some("apache-kafka-java 1"), ClientProtection::Full, 2)
         ]
     );

@@ -250,6 +250,7 @@ struct InFlightRequest<'s> {
     bytes: usize,
     api_key: i16,
     waits_for_other_clients: bool,
+    may_precede_close: bool,
     submitted_at: Instant,
     completion: oneshot::Receiver<Completion>,
     reservation: MemoryReservation<'s>,
@@ -264,6 +265,13 @@ const fn waits_for_other_clients(request: &Request) -> bool {
         request,
         Request::Fetch(_) | Request::ShareFetch(_) | Request::JoinGroup(_) | Request::SyncGroup(_)
     )
+}
+
+/// Returns whether the requests behind this one must be handled even if the client closes the connection,
+/// as a producer with `acks=0` does. That of a transaction awaits its responses, and the node must learn at
+/// once that it has given them up.
+const fn may_precede_close(request: &Request) -> bool {
+    matches!(request, Request::Produce(it) if it.transactional_id.is_none() || it.acks == 0)
 }
 
 /// A request that has been read but not yet submitted to the node.
@@ -404,8 +412,7 @@ impl<'s> Connection<'s> {
                 biased;
                 answer = &mut oldest.completion => answer,
                 () = shutdown => return Err(CloseReason::Shutdown),
-                // An `acks=0` producer may send more requests and then close the connection.
-                () = self.frames.wait_for_disconnect(&mut self.stream), if oldest.class != PipelineClass::Produce => return Err(CloseReason::Peer),
+                () = self.frames.wait_for_disconnect(&mut self.stream), if !oldest.may_precede_close => return Err(CloseReason::Peer),
             }
         };
         self.complete(oldest, outcome.map_err(|_| CloseReason::Shutdown)?).await
@@ -499,6 +506,7 @@ impl<'s> Connection<'s> {
             bytes: length.max(REQUEST_BYTES_MIN),
             api_key: header.api_key,
             waits_for_other_clients: waits_for_other_clients(&request),
+            may_precede_close: may_precede_close(&request),
             submitted_at: Instant::now(),
             completion,
             reservation,

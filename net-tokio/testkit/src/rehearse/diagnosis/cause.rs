@@ -74,7 +74,7 @@ impl Cause {
             ),
             Self::ResetWhileBlocked => (
                 "librdkafka-resets-unstable-offset",
-                "a defect of librdkafka, seen in 2.12, which can apply auto.offset.reset to a partition whose offset \
+                "a defect of librdkafka, seen in 2.12 to 2.16, which can apply auto.offset.reset to a partition whose offset \
                  is pending in a transaction during a rebalance. Set auto.offset.reset=error once the group has offsets.",
             ),
             Self::CommitBeforeOutput => (

@@ -664,6 +664,10 @@ marks! {
     TurnsMerged = "node.turns_merged",
     /// Batches were written to the disk that had waited in memory for the next PUT.
     DeferredWriteStarted = "node.deferred_write_started",
+    /// A superseded request was dropped, because its connection ended while it waited.
+    StaleRequestDropped = "api.stale.dropped",
+    /// A superseded request was handled, because its connection stayed open while it waited.
+    SupersededConnectionSurvived = "api.stale.survived",
 }
 
 impl Mark {

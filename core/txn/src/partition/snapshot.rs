@@ -208,10 +208,10 @@ pub fn empty() -> Bytes {
     encode(core::iter::empty())
 }
 
-/// Returns a snapshot with only the retained batches below `offset`, which a replay of the log from
-/// there cannot rebuild. It has no open transactions.
+/// Returns a snapshot with only what a replay of the log from `offset` may not rebuild: the retained
+/// batches below it, and the epochs that a marker has begun. It has no open transactions.
 ///
-/// Returns `None` if there are no such batches, or if `snapshot` is unreadable.
+/// Returns `None` if there is no such state, or if `snapshot` is unreadable.
 #[must_use]
 pub fn producers_below(snapshot: &[u8], offset: Offset) -> Option<Bytes> {
     entries_below(snapshot, offset, Offset::MIN)
@@ -227,7 +227,7 @@ pub fn producers_and_transactions_below(snapshot: &[u8], offset: Offset) -> Opti
 
 fn entries_below(snapshot: &[u8], offset: Offset, transactions_below: Offset) -> Option<Bytes> {
     let mut entries = decode_map(snapshot).ok()?;
-    for entry in entries.values_mut() {
+    entries.retain(|_, entry| {
         let dropped = entry.current_txn_first_offset.take_if(|first| *first >= transactions_below);
         if dropped.is_some() && !entry.is_incomplete() {
             entry.coordinator_epoch = ProducerStateEntry::TRANSACTION_DROPPED;
@@ -236,9 +236,10 @@ fn entries_below(snapshot: &[u8], offset: Offset, transactions_below: Offset) ->
         for batch in window.batches().iter().filter(|it| it.last_offset < offset) {
             entry.window.push(*batch);
         }
-    }
-    entries.retain(|_, entry| {
-        entry.window.last().is_some() || entry.current_txn_first_offset.is_some()
+        // Without batches, the epoch is that of a marker, which may be deleted. It fences earlier epochs.
+        window.last().is_none()
+            || entry.window.last().is_some()
+            || entry.current_txn_first_offset.is_some()
     });
     if entries.is_empty() {
         return None;
@@ -542,5 +543,13 @@ mod tests {
         assert_eq!(kept[0].1.window.batches(), [deleted]);
         assert_eq!(kept[0].1.current_txn_first_offset, None);
         assert_eq!(producers_below(&snapshot, 10), None);
+    }
+
+    #[test]
+    fn epoch_of_a_marker_is_kept() {
+        let mut entry = ProducerStateEntry::UNKNOWN;
+        entry.add_marker(3, 1, 5);
+        let snapshot = encode([(7, &entry)].into_iter());
+        assert_eq!(producers_below(&snapshot, 10), Some(snapshot));
     }
 }

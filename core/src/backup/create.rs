@@ -99,7 +99,7 @@ pub fn create(
                 warnings
                     .push(format!("backup {previous} has missing pieces and cannot be restored"));
             }
-            writer.build_on(manifest, &existing);
+            warnings.extend(writer.build_on(manifest, &existing));
         }
     }
     if !options.is_full {

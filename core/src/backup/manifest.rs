@@ -92,7 +92,7 @@ pub(crate) fn total_bytes<'a>(chunks: impl IntoIterator<Item = &'a Chunk>) -> u6
 pub(crate) struct PieceId {
     /// The number of the backup that wrote the piece.
     pub(crate) backup: u64,
-    /// The digest of the digests of its chunks.
+    /// Derived from the digests of its chunks. It also determines which backups verify the piece.
     pub(crate) digest: u128,
 }
 

@@ -22,6 +22,7 @@ pub(crate) mod io;
 pub(crate) mod manifest;
 mod reader;
 mod restore;
+mod restore_time;
 pub(crate) mod source_id;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -35,3 +36,4 @@ pub use self::error::BackupError;
 pub use self::io::{BucketIo, FileIo, Observer, Storage};
 pub use self::manifest::StorageKind;
 pub use self::restore::{restore, verify};
+pub use self::restore_time::RestoreTime;

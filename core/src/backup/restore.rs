@@ -15,15 +15,19 @@ use super::io::{
     perform_all, perform_file_op,
 };
 use super::manifest::{Chunk, Manifest, Piece, StorageKind, digest, total_bytes};
+use super::restore_time::RestoreTime;
 use crate::batch::join;
-use crate::cluster::backup::{end_incarnations, starts_metadata};
+use crate::cluster::backup::{end_incarnations, skip_leader_epochs, starts_metadata};
 use crate::cluster::migration::founding_key;
 use crate::cluster::{BucketOp, BucketOutcome};
 use crate::damage::Progress;
 use crate::io::{FileOp, FilePath, IoQueue};
 
 /// The number of pieces that are downloaded together.
-const DOWNLOADS_MAX: usize = 4;
+pub(super) const DOWNLOADS_MAX: usize = 4;
+
+/// The verified chunks of a piece, or its damage.
+type PieceContent = Result<Vec<(Chunk, Bytes)>, BackupError>;
 
 /// Verified bytes of a file.
 struct FilePart<'a> {
@@ -51,12 +55,16 @@ pub fn verify(
 /// has succeeded. A bucket must be empty or hold an interrupted restore of the same backup; no
 /// broker starts on it until the restore is complete. The restored cluster has no live brokers.
 ///
+/// The leader epochs of a bucket are derived from the wall-clock time `now_ms`. A directory gets its
+/// epoch from [`recover_restored`](crate::store::maintenance::recover_restored).
+///
 /// # Errors
 /// Fails if the backup is damaged, the destination is unsuitable or an operation fails.
 pub fn restore(
     backups: &mut BucketIo<'_>,
     number: u64,
     destination: Storage<'_>,
+    now_ms: i64,
     observer: &mut dyn Observer,
 ) -> Result<(), BackupError> {
     let manifest = read_manifest(backups, number)?;
@@ -65,7 +73,7 @@ pub fn restore(
             restore_directory(backups, &manifest, files, observer)
         }
         (StorageKind::Bucket, Storage::Bucket(bucket)) => {
-            restore_bucket(backups, &manifest, bucket, observer)
+            restore_bucket(backups, &manifest, bucket, now_ms, observer)
         }
         (kind, _) => Err(BackupError::WrongKind(kind)),
     }
@@ -103,6 +111,7 @@ fn restore_bucket(
     backups: &mut BucketIo<'_>,
     manifest: &Manifest,
     bucket: &mut BucketIo<'_>,
+    now_ms: i64,
     observer: &mut dyn Observer,
 ) -> Result<(), BackupError> {
     let first_key = founding_key();
@@ -127,7 +136,12 @@ fn restore_bucket(
         create_new(bucket, others)
     })?;
     let keys: Vec<String> = manifest.files.iter().map(|file| file.path.clone()).collect();
-    let ending = end_incarnations(&mut |gets| get_with(&last, bucket, gets), &keys, backup_id)?;
+    let (mut ending, state) =
+        end_incarnations(&mut |gets| get_with(&last, bucket, gets), &keys, backup_id)?;
+    let time = RestoreTime { backup_ms: manifest.started_ms, now_ms };
+    ending.extend(skip_leader_epochs(state, time));
+    // Only the snapshots depend on the time, so an interrupted restore can be repeated up to here.
+    last.extend(ending.extract_if(.., |it| starts_metadata(&it.key)));
     create_new(bucket, ending)?;
     perform_all(bucket, [BucketOp::Delete { key: first_key }])?;
     create_new(bucket, last)
@@ -174,14 +188,9 @@ fn read_parts(
     let total_bytes = total_bytes(manifest.files.iter().flat_map(|file| &file.chunks));
     let mut progress = Progress { done_bytes: 0, total_bytes };
     for pieces in manifest.pieces.chunks(DOWNLOADS_MAX) {
-        let objects = get_all(backups, pieces.iter().map(|piece| piece.id.key()))?;
         let mut parts = Vec::new();
-        for (piece, object) in pieces.iter().zip(objects) {
-            let chunks = match verified_chunks(piece, object) {
-                Ok(chunks) => chunks,
-                Err(_) => verified_chunks(piece, get(backups, &piece.id.key())?)?,
-            };
-            for (chunk, bytes) in chunks {
+        for content in read_pieces(backups, pieces)? {
+            for (chunk, bytes) in content? {
                 for (path, position) in uses.remove(&chunk).unwrap_or_default() {
                     progress.done_bytes += u64::from(chunk.length);
                     parts.push(FilePart { path, position, bytes: bytes.clone() });
@@ -194,10 +203,21 @@ fn read_parts(
     Ok(())
 }
 
-fn verified_chunks(
-    piece: &Piece,
-    object: Option<Bytes>,
-) -> Result<Vec<(Chunk, Bytes)>, BackupError> {
+/// Downloads and verifies pieces. A piece counts as damaged only if a second download is invalid too.
+pub(super) fn read_pieces(
+    backups: &mut BucketIo<'_>,
+    pieces: &[Piece],
+) -> Result<Vec<PieceContent>, BackupError> {
+    let objects = get_all(backups, pieces.iter().map(|piece| piece.id.key()))?;
+    let contents =
+        pieces.iter().zip(objects).map(|(piece, object)| match verified_chunks(piece, object) {
+            Ok(chunks) => Ok(Ok(chunks)),
+            Err(_) => Ok(verified_chunks(piece, get(backups, &piece.id.key())?)),
+        });
+    contents.collect()
+}
+
+fn verified_chunks(piece: &Piece, object: Option<Bytes>) -> PieceContent {
     let damaged = |problem| BackupError::DamagedBackup { key: piece.id.key(), problem };
     let object = object.ok_or_else(|| damaged("is missing"))?;
     let verified = piece.chunks.iter().map(|&(chunk, position)| {

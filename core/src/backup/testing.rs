@@ -55,7 +55,26 @@ impl TestBackups {
     pub(crate) fn restore(&mut self, destination: Storage<'_>) -> Result<(), BackupError> {
         let backups = &mut bucket_io(&mut self.0);
         let number = backup::describe(backups, None)?.number;
-        backup::restore(backups, number, destination, &mut TestObserver::default())
+        backup::restore(backups, number, destination, 0, &mut TestObserver::default())
+    }
+
+    /// Damages each object of the target in each way, and asserts that the seventh backup after that
+    /// is intact.
+    pub(crate) fn assert_damage_ends(&self, mut back_up: impl FnMut(&mut Self) -> BackupReport) {
+        let damages: [fn(&mut InMemoryBucket, &str); 4] = [
+            corrupt_object,
+            |bucket, key| bucket.objects.get_mut(key).unwrap().truncate(1),
+            |bucket, key| bucket.objects.get_mut(key).unwrap().clear(),
+            |bucket, key| drop(bucket.objects.remove(key)),
+        ];
+        for key in self.0.objects.keys() {
+            for damage in damages {
+                let mut backups = self.clone();
+                damage(&mut backups.0, key);
+                let reports = [(); 7].map(|()| back_up(&mut backups));
+                assert_eq!(backups.verify(reports[6].backup.number), Ok(()), "{key}");
+            }
+        }
     }
 
     pub(crate) fn verify(&mut self, number: u64) -> Result<(), BackupError> {

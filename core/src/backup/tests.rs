@@ -56,6 +56,34 @@ fn next_backup_replaces_a_missing_piece_and_warns() {
 }
 
 #[test]
+fn damage_in_the_target_does_not_outlive_seven_backups() {
+    let (backups, mut files) = one_backup();
+    backups.assert_damage_ends(|backups| back_up(backups, &mut files));
+}
+
+#[test]
+fn unreadable_piece_is_copied_again() {
+    let (mut backups, mut files) = one_backup();
+    let unreadable = piece_keys(&backups);
+    let mut warnings = Vec::new();
+    let mut target = |ops: Vec<BucketOp>| {
+        let fails = |op: &BucketOp| matches!(op, BucketOp::Get { key } if unreadable.contains(key));
+        if ops.iter().any(fails) {
+            return Err(String::from("bad sector"));
+        }
+        bucket_io(&mut backups.0)(ops)
+    };
+    for _ in 0..7 {
+        let source = Storage::Directory(&mut |op| files.perform(op));
+        let report =
+            create(source, &mut target, TestBackups::OPTIONS, &mut TestObserver::default());
+        warnings.extend(report.unwrap().warnings);
+    }
+    assert_eq!(verify(&mut target, 8, &mut TestObserver::default()), Ok(()));
+    assert!(warnings[0].ends_with("bad sector"), "{warnings:?}");
+}
+
+#[test]
 fn full_backup_does_not_depend_on_a_corrupt_piece() {
     let (mut backups, mut files) = one_backup();
     piece_keys(&backups).iter().for_each(|key| corrupt_object(&mut backups.0, key));

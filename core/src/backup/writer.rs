@@ -1,6 +1,10 @@
 //! Packs the chunks of a backup into pieces. A chunk that the target already has is not stored
 //! again.
+//!
+//! Each backup verifies a share of the pieces that it reuses, and copies the chunks of a damaged one
+//! from the source again.
 
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -12,6 +16,7 @@ use super::error::{BackupError, CopyError, SourceProblem};
 use super::io::{BucketIo, NewObject, Observer, create_all, perform_all};
 use super::io::{get_all, list_keys};
 use super::manifest::{Chunk, FileEntry, Manifest, Piece, PieceId, digest, total_bytes};
+use super::restore::{DOWNLOADS_MAX, read_pieces};
 use crate::cluster::BucketOp;
 use crate::damage::Progress;
 
@@ -20,6 +25,9 @@ const UPLOADS_MAX: usize = 4;
 
 /// The number of backups that may share a piece with unused chunks, which can be deleted records.
 const PARTLY_USED_BACKUPS_MAX: u64 = 7;
+/// The number of consecutive backups that together verify every reused piece. The phase of a piece is
+/// its digest modulo this, and that of a backup is its number modulo this.
+const VERIFICATION_CYCLE: usize = 7;
 /// The prefix of the objects that list the pieces of an incomplete backup, as manifests without files.
 const UPLOADS: &str = "incomplete-pieces";
 
@@ -68,6 +76,8 @@ pub(crate) struct BackupWriter<'a, 'io> {
     /// The chunks in `pieces` and in `open`.
     stored: ChunkSet<Chunk>,
     pieces: Vec<Piece>,
+    /// The size of the `pieces` of each phase.
+    bytes_by_phase: [u64; VERIFICATION_CYCLE],
     open: Vec<(Chunk, Bytes)>,
     open_bytes: u64,
     uploads: Vec<NewObject>,
@@ -90,6 +100,7 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
             files: ChunkMap::new(),
             stored: ChunkSet::new(),
             pieces: Vec::new(),
+            bytes_by_phase: [0; VERIFICATION_CYCLE],
             open: Vec::new(),
             open_bytes: 0,
             uploads: Vec::new(),
@@ -99,35 +110,88 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
 
     /// Reuses the files and the pieces of the previous backup. The chunks of a piece that is mostly
     /// unused, or old and partly unused, are copied again, so that the piece can be deleted.
-    pub(super) fn build_on(&mut self, previous: Manifest, existing: &ChunkSet<PieceId>) {
-        for piece in previous.pieces {
-            let chunks = piece.chunks.iter().map(|(chunk, _)| chunk);
+    /// Returns a warning for each damaged piece.
+    pub(super) fn build_on(
+        &mut self,
+        previous: Manifest,
+        existing: &ChunkSet<PieceId>,
+    ) -> Vec<String> {
+        let Manifest { mut pieces, files, .. } = previous;
+        pieces.retain(|piece| {
             let is_old = self.number.saturating_sub(piece.id.backup) >= PARTLY_USED_BACKUPS_MAX;
             let used_min = if is_old { piece.length } else { piece.length.div_ceil(2) };
-            if existing.contains(&piece.id) && total_bytes(chunks.clone()) >= used_min.into() {
-                self.stored.extend(chunks);
-                self.pieces.push(piece);
-            }
+            let used = total_bytes(piece.chunks.iter().map(|(chunk, _)| chunk));
+            existing.contains(&piece.id) && used >= used_min.into()
+        });
+        let warnings = self.remove_damaged(&mut pieces);
+        for piece in pieces {
+            self.push_piece(piece);
         }
-        let files = previous.files.into_iter();
+        let files = files.into_iter();
         self.files =
             files.map(|entry| (entry.path.clone(), KnownFile { entry, is_own: false })).collect();
+        warnings
     }
 
     /// Reuses the pieces that interrupted runs of this backup have uploaded.
     pub(super) fn resume(&mut self, existing: &ChunkSet<PieceId>) -> Result<(), BackupError> {
         let keys = list_keys(self.target, UPLOADS)?;
         let lists = get_all(self.target, keys)?.into_iter().flatten();
-        for piece in
-            lists.filter_map(|bytes| Manifest::decode(&bytes).ok()).flat_map(|it| it.pieces)
-        {
-            let is_new = piece.chunks.iter().all(|(chunk, _)| !self.has(*chunk));
-            if piece.id.backup == self.number && existing.contains(&piece.id) && is_new {
-                self.stored.extend(piece.chunks.iter().map(|(chunk, _)| chunk));
-                self.pieces.push(piece);
+        let mut pieces: Vec<Piece> = lists
+            .filter_map(|bytes| Manifest::decode(&bytes).ok())
+            .flat_map(|list| list.pieces)
+            .filter(|piece| piece.id.backup == self.number && existing.contains(&piece.id))
+            .collect();
+        // No complete backup uses these pieces, so their damage needs no warning.
+        self.remove_damaged(&mut pieces);
+        for piece in pieces {
+            if piece.chunks.iter().all(|(chunk, _)| !self.has(*chunk)) {
+                self.push_piece(piece);
             }
         }
         Ok(())
+    }
+
+    fn push_piece(&mut self, piece: Piece) {
+        self.stored.extend(piece.chunks.iter().map(|(chunk, _)| chunk));
+        self.bytes_by_phase[phase_of(piece.id.digest)] += u64::from(piece.length);
+        self.pieces.push(piece);
+    }
+
+    /// Reads the pieces that this backup has to verify, and removes those that are not proven intact.
+    /// Returns the warnings.
+    fn remove_damaged(&mut self, pieces: &mut Vec<Piece>) -> Vec<String> {
+        let phase = phase_of(self.number.into());
+        let due: Vec<Piece> =
+            pieces.iter().filter(|piece| phase_of(piece.id.digest) == phase).cloned().collect();
+        let mut intact = ChunkSet::new();
+        let mut warnings = Vec::new();
+        for group in due.chunks(DOWNLOADS_MAX) {
+            // If a bad sector failed this backup, each later run would get the same number and fail too.
+            let contents = match read_pieces(self.target, group) {
+                Ok(contents) => contents,
+                Err(error) => {
+                    warnings.push(format!(
+                        "earlier backups could not be verified, so a part of their data was copied \
+                         again: {error}"
+                    ));
+                    break;
+                }
+            };
+            for (Piece { id, .. }, content) in group.iter().zip(contents) {
+                if content.is_ok() {
+                    intact.insert(*id);
+                } else {
+                    warnings.push(format!(
+                        "{} is corrupt, so the earlier backups that use it cannot be restored; its \
+                         data was copied again",
+                        id.key()
+                    ));
+                }
+            }
+        }
+        pieces.retain(|piece| phase_of(piece.id.digest) != phase || intact.contains(&piece.id));
+        warnings
     }
 
     /// Lists the pieces of the last upload for [`Self::resume`].
@@ -141,7 +205,7 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
             files: Vec::new(),
         }
         .encode();
-        let key = alloc::format!("{UPLOADS}/{:032x}", digest(&bytes));
+        let key = format!("{UPLOADS}/{:032x}", digest(&bytes));
         create_all(self.target, Vec::from([NewObject { key, data: Vec::from([bytes]) }])).map(drop)
     }
 
@@ -235,8 +299,12 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
             digests.extend(chunk.digest.to_be_bytes());
             length = length.checked_add(chunk.length).expect("a piece is smaller than 4 GiB");
         }
-        let id = PieceId { backup: self.number, digest: digest(&digests) };
-        self.pieces.push(Piece { id, length, chunks });
+        // The piece joins the smallest phase, so that each backup verifies a similar amount.
+        let phases = self.bytes_by_phase.iter().zip(0_u128..);
+        let (_, phase) = phases.min().expect("the cycle is not empty");
+        let digest = (digest(&digests) >> 8) * VERIFICATION_CYCLE as u128 + phase;
+        let id = PieceId { backup: self.number, digest };
+        self.push_piece(Piece { id, length, chunks });
         self.uploads.push(NewObject { key: id.key(), data });
         self.uploaded_bytes += core::mem::take(&mut self.open_bytes);
     }
@@ -271,4 +339,8 @@ impl<'a, 'io> BackupWriter<'a, 'io> {
         });
         Ok(pieces)
     }
+}
+
+fn phase_of(value: u128) -> usize {
+    usize::try_from(value % VERIFICATION_CYCLE as u128).expect("a phase is below the cycle")
 }

@@ -17,7 +17,7 @@ use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::brokers_and_leaders::{JournalSpan, MetadataDelta};
 use crate::cluster::metadata::entry::{self, MetadataEntry};
-use crate::cluster::metadata::snapshot;
+use crate::cluster::metadata::{scan, snapshot};
 use crate::cluster::{
     BucketOp, BucketOutcome, Incarnation, Leadership, NodeId, PartitionLeader, keys,
 };
@@ -54,6 +54,15 @@ impl MetadataObserver {
             }
         }
         self.state.apply(stamp.writer, entries).is_ok()
+    }
+
+    /// Continues from a snapshot if the next object is a placeholder, as in a restored bucket. Returns
+    /// whether it did.
+    #[doc(hidden)]
+    pub fn skip_placeholder(&mut self, perform: impl Fn(BucketOp) -> BucketOutcome) -> bool {
+        let Some(state) = state_after_placeholder(self.state.next(), perform) else { return false };
+        self.state = state;
+        true
     }
 
     /// Returns an ended incarnation that has not been returned before, with the key of the first
@@ -145,6 +154,10 @@ impl MetadataObserver {
             let mut state = ClusterMetadata::default();
             let mut history = Vec::new();
             while state.next() < number {
+                if let Some(after) = state_after_placeholder(state.next(), &perform) {
+                    (history, state) = (after.records(), after);
+                    continue;
+                }
                 let get = BucketOp::Get { key: keys::metadata(state.next()) };
                 let (header, content) = envelope::unpack(&perform(get).into_bytes()?).ok()?;
                 for delta in state.apply(header.writer, entry::decode(&content).ok()?).ok()? {
@@ -175,6 +188,17 @@ impl MetadataObserver {
             Some((self.state.topic(id.topic_id)?, *id, leader))
         })
     }
+}
+
+/// Returns the first snapshot after the metadata object `number`, if that object is a placeholder.
+fn state_after_placeholder(
+    number: u64,
+    perform: impl Fn(BucketOp) -> BucketOutcome,
+) -> Option<ClusterMetadata> {
+    let get = |key| perform(BucketOp::Get { key }).into_bytes();
+    get(keys::metadata(number)).filter(scan::is_placeholder)?;
+    let end = snapshot::listed(perform(snapshot::list())).into_iter().find(|end| *end > number)?;
+    snapshot::decode(&get(keys::snapshot(end))?, end).ok()
 }
 
 fn list_journal(

@@ -8,8 +8,11 @@ use verdict_store::maintenance as offline;
 pub use verdict_store::maintenance::{MaintenanceError, PerformFileOp};
 use verdict_store::{Metadata, MetadataFormat};
 
+use crate::backup::RestoreTime;
+use crate::batch::BatchBuilder;
 use crate::damage::{CheckReport, Progress, RepairReport};
 use crate::metadata::import::KafkaMetadata;
+use crate::metadata::records::{MetadataRecord, RegisterBrokerRecord};
 use crate::metadata::starts_snapshot;
 use crate::types::{PartitionId, ProducerId};
 
@@ -17,20 +20,26 @@ const FORMAT: MetadataFormat =
     MetadataFormat { empty: || Box::new(ReplayedMetadata::default()), starts_snapshot };
 
 #[derive(Default)]
-struct ReplayedMetadata(KafkaMetadata);
+struct ReplayedMetadata {
+    image: KafkaMetadata,
+    last_start: Option<RegisterBrokerRecord>,
+}
 
 impl Metadata for ReplayedMetadata {
     fn apply(&mut self, record: &Bytes) -> bool {
-        self.0.apply(record).is_ok()
+        if let Ok(MetadataRecord::RegisterBroker(start)) = MetadataRecord::decode(record) {
+            self.last_start = Some(start);
+        }
+        self.image.apply(record).is_ok()
     }
 
     fn has_partition(&self, id: PartitionId) -> bool {
-        let topic = self.0.topics().get(&id.topic_id);
+        let topic = self.image.topics().get(&id.topic_id);
         topic.is_some_and(|topic| topic.partitions.contains_key(&id.partition))
     }
 
     fn reservation_including(&self, id: ProducerId) -> Option<Bytes> {
-        self.0.reservation_including(id)
+        self.image.reservation_including(id)
     }
 }
 
@@ -80,7 +89,7 @@ pub fn read_metadata(
 ) -> Result<Option<KafkaMetadata>, MaintenanceError> {
     let Some(metadata) = offline::read_metadata(files, FORMAT)? else { return Ok(None) };
     let metadata = (metadata as Box<dyn Any>).downcast::<ReplayedMetadata>();
-    Ok(Some(metadata.expect("the format has created it").0))
+    Ok(Some(metadata.expect("the format has created it").image))
 }
 
 /// Recovers a data directory as a broker does, and leaves it as after a clean shutdown.
@@ -95,4 +104,23 @@ pub fn recover(files: &mut PerformFileOp<'_>) -> Result<(), MaintenanceError> {
 #[doc(hidden)]
 pub fn recover_at(files: &mut PerformFileOp<'_>, now_ms: i64) -> Result<(), MaintenanceError> {
     offline::recover(files, FORMAT, now_ms)
+}
+
+/// Recovers a restored directory, and records a start with a leader epoch above all that clients can
+/// have seen, so that consumers detect the truncation of the logs.
+#[doc(hidden)]
+pub fn recover_restored(
+    files: &mut PerformFileOp<'_>,
+    time: RestoreTime,
+) -> Result<(), MaintenanceError> {
+    offline::recover_and_append(files, FORMAT, time.now_ms, |metadata, offset| {
+        let metadata = (metadata as &dyn Any).downcast_ref::<ReplayedMetadata>();
+        let mut start = metadata.expect("the format has created it").last_start.clone()?;
+        let epoch = time.leader_epoch(i32::try_from(start.broker_epoch - 1).unwrap_or(i32::MAX));
+        start.broker_epoch = i64::from(epoch) + 1;
+        let record = MetadataRecord::RegisterBroker(start).encode();
+        let batch = BatchBuilder::new(time.now_ms).record(None, Some(record), &[]).build();
+        // An export and a conversion continue from the highest epoch of any batch.
+        Some(batch.store_at(offset, epoch, None))
+    })
 }

@@ -1,6 +1,7 @@
 //! Verifies one segment, and restores its damaged parts from another copy if there is one.
 //!
-//! A range counts as damaged only if a second walk over the segment finds it too.
+//! A range counts as damaged only if a second walk over the segment finds it too. The same holds for
+//! a changed leader epoch, which is corrected in a local segment.
 //!
 //! The journal keeps turns after a checkpoint covers them, until its files are reused. The metadata
 //! log has a copy of its own, which an inspection also brings up to date.
@@ -15,6 +16,7 @@ use super::files;
 use super::journal::search::persisted_batches;
 use super::log::block::LogBatch;
 use super::log::damaged::OtherCopy;
+use super::log::epoch_check::{ChangedEpoch, EpochCheck};
 use super::log::walk::{DamagedRange, SegmentPart, SegmentSpan, SegmentWalk};
 use crate::damage::{Damage, Impact};
 use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, IoQueue};
@@ -33,6 +35,7 @@ enum InspectionOp {
     ReadCopy,
     ReadJournal,
     Restore(DamagedRange),
+    CorrectEpoch,
     /// The result does not matter.
     Other,
 }
@@ -42,7 +45,12 @@ enum InspectionOp {
 pub(crate) struct SegmentInspection {
     walk: SegmentWalk,
     /// The damage that the earlier walks have found.
-    walks: RepeatedRead<Vec<DamagedRange>>,
+    walks: RepeatedRead<(Vec<DamagedRange>, Vec<ChangedEpoch>)>,
+    epochs: EpochCheck,
+    /// The changed epochs that two walks have found.
+    changed_epochs: Vec<ChangedEpoch>,
+    /// The number of those that have been corrected.
+    corrected_epochs: usize,
     other: OtherCopy,
     chunk_bytes: u32,
     queue: VecDeque<(InspectionOp, FileOp)>,
@@ -63,6 +71,9 @@ impl SegmentInspection {
         Self {
             walk: SegmentWalk::new(span),
             walks: RepeatedRead::default(),
+            epochs: EpochCheck::default(),
+            changed_epochs: Vec::new(),
+            corrected_epochs: 0,
             other,
             chunk_bytes,
             queue: VecDeque::new(),
@@ -87,16 +98,23 @@ impl SegmentInspection {
         self
     }
 
+    /// Makes the inspection verify the leader epochs too.
+    pub(crate) fn with_epochs(self, epochs: EpochCheck) -> Self {
+        Self { epochs, ..self }
+    }
+
     /// Returns the operation whose result is needed next, or `None` if the inspection is complete.
     pub(crate) fn next_op(&mut self) -> Option<FileOp> {
         if self.queue.is_empty() {
             if let Some((position, length)) = self.walk.next_read(self.chunk_bytes) {
                 self.read(InspectionOp::ReadSegment, self.span().path.clone(), position, length);
             } else if !self.has_searched {
-                if !self.damaged.is_empty()
-                    && self.walks.add(self.damaged.clone()) == Agreement::ReadAgain
-                {
-                    return self.walk_again();
+                if !(self.damaged.is_empty() && self.epochs.changed().is_empty()) {
+                    match self.walks.add((self.damaged.clone(), self.epochs.changed().to_vec())) {
+                        Agreement::ReadAgain => return self.walk_again(),
+                        Agreement::Confirmed => self.correct_epochs(),
+                        Agreement::Unstable => {}
+                    }
                 }
                 self.has_searched = true;
                 self.search_copies();
@@ -112,8 +130,21 @@ impl SegmentInspection {
 
     fn walk_again(&mut self) -> Option<FileOp> {
         self.damaged.clear();
+        self.epochs = self.epochs.restarted();
         self.walk = SegmentWalk::new(self.span().clone());
         self.next_op()
+    }
+
+    fn correct_epochs(&mut self) {
+        self.changed_epochs = self.epochs.changed().to_vec();
+        let path = &self.walk.span.path;
+        for ChangedEpoch { position, expected, .. } in
+            self.changed_epochs.iter().filter(|_| !path.is_object())
+        {
+            let data = Vec::from([Bytes::copy_from_slice(&expected.to_be_bytes())]);
+            self.queue
+                .push_back((InspectionOp::CorrectEpoch, write(path.clone(), *position, data)));
+        }
     }
 
     /// Handles the result of the operation from [`SegmentInspection::next_op`]. Fails only if the
@@ -143,6 +174,7 @@ impl SegmentInspection {
                     .push_front((InspectionOp::RewriteCopy, write(path, position, [valid].into())));
             }
             (InspectionOp::RewriteCopy, _) => self.has_outdated_copy |= result.is_err(),
+            (InspectionOp::CorrectEpoch, _) => self.corrected_epochs += usize::from(result.is_ok()),
             (InspectionOp::ReadCopy, _) => {
                 let mut bytes = bytes;
                 self.add_copies(core::iter::from_fn(|| LogBatch::split_from(&mut bytes).ok()));
@@ -175,13 +207,16 @@ impl SegmentInspection {
     fn walk(&mut self, position: u64, bytes: Bytes) {
         let mut valid = BytesMut::new();
         let has_copy = self.other == OtherCopy::Metadata;
-        self.walk.feed(bytes, |part| match part {
-            // After damage, a valid batch may be a misdirected one, which must not reach the copy.
-            SegmentPart::Batch(batch) if has_copy && self.damaged.is_empty() => {
-                batch.bytes().for_each(|part| valid.extend_from_slice(part));
+        self.walk.feed(bytes, |part| {
+            self.epochs.visit(&part);
+            match part {
+                // After damage, a valid batch may be a misdirected one, which must not reach the copy.
+                SegmentPart::Batch(batch) if has_copy && self.damaged.is_empty() => {
+                    batch.bytes().for_each(|part| valid.extend_from_slice(part));
+                }
+                SegmentPart::Batch(_) => {}
+                SegmentPart::Damaged(range) => self.damaged.push(range),
             }
-            SegmentPart::Batch(_) => {}
-            SegmentPart::Damaged(range) => self.damaged.push(range),
         });
         if !valid.is_empty() {
             let length = u32::try_from(valid.len()).expect("the batches are part of one read");
@@ -315,7 +350,16 @@ impl SegmentInspection {
             };
             Damage::new(&copy_path, problem, Impact::Recovered)
         });
-        restored.chain(damaged).chain(copy).map(|damage| damage.in_partition(partition)).collect()
+        let outcome = match self.corrected_epochs == self.changed_epochs.len() {
+            true => " and was corrected",
+            false => ", which `verdict repair` corrects",
+        };
+        let epochs = self.changed_epochs.iter().map(|changed| {
+            Damage::new(file, changed.problem(&self.span().path) + outcome, Impact::Recovered)
+                .at_offsets(changed.offsets.clone())
+        });
+        let all = restored.chain(damaged).chain(copy).chain(epochs);
+        all.map(|damage| damage.in_partition(partition)).collect()
     }
 }
 

@@ -110,6 +110,7 @@ use self::journal::Journal;
 use self::journal_erasure::JournalErasure;
 pub use self::journal_growth::GrowthLimits;
 use self::journal_growth::JournalGrowth;
+pub use self::log::epoch_check::{ChangedEpoch, EpochCheck};
 use self::log::registry::LogRegistry;
 pub use self::log::remote_index::{CORRUPT_INDEX, RemoteIndex, RemoteIndexEntry};
 pub use self::log::walk::{SegmentPart, SegmentSpan, SegmentWalk};

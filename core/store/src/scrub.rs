@@ -10,6 +10,7 @@ use super::{FileOpPurpose, Store};
 use crate::StoreStatus;
 use crate::config::StoreConfig;
 use crate::io::{FileError, FileOp, FileOutcome, FileResult};
+use crate::log::epoch_check::EpochCheck;
 use crate::log::registry::LogRegistry;
 use crate::mark;
 use crate::outbox::StoreOutbox;
@@ -24,6 +25,7 @@ pub(crate) struct Scrubber {
     /// The current log, and the offset below which it has been verified.
     cursor: Option<(PartitionId, Offset)>,
     walk: Option<SegmentWalk>,
+    epochs: EpochCheck,
     /// The bytes that may still be read. Negative after a read that exceeded the allowance.
     allowance: i64,
     is_reading: bool,
@@ -73,6 +75,7 @@ impl Scrubber {
                 out.emit(FileOpPurpose::Scrub, op);
             } else if let Some((id, span)) = self.next_segment(logs) {
                 self.cursor = Some((id, span.offsets.end));
+                self.epochs = logs.by_id[&id].epoch_check(&span, logs.damage.is_cache);
                 self.walk = Some(SegmentWalk::new(span));
             } else {
                 let verified_bytes = self.verified_bytes;
@@ -109,7 +112,11 @@ impl Scrubber {
         let mut is_suspect = result == Err(FileError::Io);
         let bytes = if let Ok(FileOutcome::Bytes(bytes)) = result { bytes } else { Bytes::new() };
         self.verified_bytes += bytes.len() as u64;
-        walk.feed(bytes, |part| is_suspect |= matches!(part, SegmentPart::Damaged(_)));
+        walk.feed(bytes, |part| {
+            self.epochs.visit(&part);
+            is_suspect |= matches!(part, SegmentPart::Damaged(_));
+        });
+        is_suspect |= walk.is_done() && !self.epochs.changed().is_empty();
         if !is_suspect {
             return None;
         }

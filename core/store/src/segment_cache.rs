@@ -51,6 +51,14 @@ impl Store {
         while self.evict_first_segment(id, outdated).is_some() {}
     }
 
+    /// Sets the leader epochs with which the batches of a log's remote files are compared.
+    #[doc(hidden)]
+    pub fn set_remote_leader_epochs(&mut self, id: PartitionId, epochs: &[(i32, Offset)]) {
+        if let Some(remote) = self.logs.by_id.get_mut(&id).and_then(|log| log.remote.as_mut()) {
+            remote.leader_epochs = epochs.to_vec();
+        }
+    }
+
     /// Evicts the segments that may have records which compaction has removed from the bucket. A segment that is not
     /// fully uploaded and written stays, so the caller repeats this.
     #[doc(hidden)]

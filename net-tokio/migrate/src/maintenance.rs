@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use verdict_core::backup::RestoreTime;
 use verdict_core::cluster::maintenance::{self as bucket_maintenance, PerformOp};
 use verdict_core::damage::{CheckReport, Progress, RepairReport};
 use verdict_core::store::maintenance::{self, MaintenanceError, PerformFileOp};
@@ -80,9 +81,15 @@ pub fn erase_credentials(url: &str, apply: bool) -> Result<RepairReport, Mainten
     Ok(with_bucket(url, |bucket| bucket_maintenance::erase_credentials(bucket, apply))?)
 }
 
-/// Moves the journal of a restored directory into its segments, which an export or an upload needs.
-pub(crate) fn recover_restored(root: &Path) -> Result<(), MaintenanceFailure> {
-    with_files(root, |files| maintenance::recover_at(files, wall_ms())).map(drop)
+/// Skips leader epochs in a restored directory, and moves its journal into its segments, which an
+/// export or an upload needs.
+pub(crate) fn recover_restored(
+    root: &Path,
+    files: &DiskFiles,
+    time: RestoreTime,
+) -> Result<(), MaintenanceFailure> {
+    maintenance::recover_restored(&mut |op| files.perform(op), time)
+        .map_err(|error| MaintenanceFailure::Failed { path: root.to_owned(), error })
 }
 
 fn with_files<T>(

@@ -308,6 +308,7 @@ impl World {
                 backups,
                 number,
                 Storage::Bucket(&mut bucket_io(&mut bucket)),
+                wall_ms,
                 observer,
             )?;
             return Ok(shadow_recovery::take_over(
@@ -320,7 +321,7 @@ impl World {
         }
         let mut disk = SimDisk::default();
         let files = Storage::Directory(&mut |op| disk.perform_now(op));
-        backup::restore(backups, number, files, observer)?;
+        backup::restore(backups, number, files, wall_ms, observer)?;
         // A restore is durable with every setting of the broker.
         disk.crash(&mut world.borrow_mut().env.choices);
         Ok(shadow_recovery::recover(&config, &disk, wall_ms, parts, &RetryDeadlines::default()))

@@ -193,6 +193,7 @@ impl<A> Broker<A> {
             self.store.record_aborted(id, &aborted);
         }
         mark!(LogImported);
+        self.store.set_remote_leader_epochs(id, partition.leader_epochs());
         self.open(partition, lead.epoch);
         uploaded.into_iter().for_each(|uploaded| self.on_segments_uploaded(uploaded));
     }
@@ -210,11 +211,13 @@ impl<A> Broker<A> {
         if let Some(load) = load.filter(|load| load.lead.epoch == epoch) {
             return load.uploaded.push(uploaded);
         }
-        if self.partitions.get(&id).is_none_or(|log| log.leader_epoch() != epoch) {
+        let Some(partition) = self.partitions.get(&id).filter(|it| it.leader_epoch() == epoch)
+        else {
             return;
-        }
+        };
         let UploadedSegments { segments, end, aborted, .. } = uploaded;
         self.store.add_remote_files(id, &segments, end, if aborted.is_some() { end } else { 0 });
+        self.store.set_remote_leader_epochs(id, partition.leader_epochs());
         if let Some(left) = aborted {
             self.partitions.log_cleaned(id, end, left);
         }

@@ -20,7 +20,7 @@ use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 use self::cut::JournalCut;
 pub(crate) use self::metadata::identify_bucket;
 use self::metadata::{MetadataCopy, get_all_checked};
-pub(crate) use self::restored::end_incarnations;
+pub(crate) use self::restored::{end_incarnations, skip_leader_epochs};
 use crate::backup::error::{BackupError, CopyError, SourceProblem};
 use crate::backup::io::{BucketIo, get, get_all, list_keys};
 use crate::backup::manifest::{FileEntry, digest};

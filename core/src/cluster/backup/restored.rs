@@ -1,6 +1,7 @@
-//! Ends the incarnations that were live when a backup was taken, and pauses retention in the copy.
+//! Prepares the restored copy of a bucket: ends the incarnations that were live when the backup was
+//! taken, pauses retention and skips leader epochs.
 //!
-//! Their processes may still be serving the original bucket. If they stayed live in the copy, its
+//! The old processes may still be serving the original bucket. If they stayed live in the copy, its
 //! brokers would send them requests and clients until their leases expired.
 
 use alloc::string::{String, ToString};
@@ -9,8 +10,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::metadata::{READS_MAX, get_all_checked, get_checked};
+use crate::backup::RestoreTime;
 use crate::backup::error::BackupError;
 use crate::backup::io::{BucketIo, NewObject};
+use crate::batch::join;
 use crate::cluster::Incarnation;
 use crate::cluster::chain::envelope::{self, BucketObjectKind, ObjectHeader};
 use crate::cluster::chain::evidence;
@@ -18,17 +21,18 @@ use crate::cluster::keys::{self, JournalListing};
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::metadata::lookup::VerifiedObject;
-use crate::cluster::metadata::snapshot;
+use crate::cluster::metadata::{scan, snapshot};
 use crate::metadata::retention_pause::RetentionPause;
 
 /// Returns the seals and the metadata object to add to a copy that consists of the objects
 /// `restored`. They depend only on the arguments, so that an interrupted restore can be repeated.
+/// Also returns the metadata after that object.
 pub(crate) fn end_incarnations(
     copy: &mut BucketIo<'_>,
     restored: &[String],
     nonce: u128,
-) -> Result<Vec<NewObject>, BackupError> {
-    let state = read_metadata(copy, restored)?;
+) -> Result<(Vec<NewObject>, ClusterMetadata), BackupError> {
+    let mut state = read_metadata(copy, restored)?;
     let writer = Incarnation(0);
     let mut objects = Vec::new();
     let mut entries = Vec::new();
@@ -50,10 +54,36 @@ pub(crate) fn end_incarnations(
     entries.push(MetadataEntry::Records { proposal: u64::MAX, records });
     let nonce = evidence::with_number(nonce, state.next());
     let header = ObjectHeader { kind: BucketObjectKind::Metadata, writer, nonce };
-    let data = envelope::pack(header, Vec::from([entry::encode(&entries)]));
-    objects.push(NewObject { key: keys::metadata(state.next()), data: data.clone() });
-    objects.push(NewObject { key: keys::metadata_copy(state.next()), data });
-    Ok(objects)
+    let bytes = join(&envelope::pack(header, Vec::from([entry::encode(&entries)])));
+    objects.extend(with_copy(state.next(), &bytes));
+    apply(&mut state, bytes)?;
+    Ok((objects, state))
+}
+
+/// Returns the objects that raise the leader epochs of a cluster without live brokers.
+///
+/// No metadata entry has that effect, and an earlier release would derive other epochs if it ignored
+/// a new one. The change is therefore stored like that of a lost object: in snapshots, after a
+/// placeholder at which a broker stops if it has not loaded one of them.
+pub(crate) fn skip_leader_epochs(mut state: ClusterMetadata, time: RestoreTime) -> Vec<NewObject> {
+    let highest = state.partitions().values().map(|it| it.epoch).max().unwrap_or(0);
+    state.skip_leader_epochs(time.leader_epoch(highest));
+    let placeholder = scan::placeholder(state.next());
+    // This object exists so that there can be a second snapshot.
+    let empty = scan::repack(state.next() + 1, Incarnation(0), &entry::encode(&[]));
+    let mut objects = Vec::new();
+    for object in [placeholder, empty] {
+        objects.extend(with_copy(state.next(), &object.bytes));
+        state.apply(object.writer, Vec::new()).expect("an object without entries applies");
+        let data = Vec::from([snapshot::encode(&state)]);
+        objects.push(NewObject { key: keys::snapshot(state.next()), data });
+    }
+    objects
+}
+
+fn with_copy(number: u64, bytes: &Bytes) -> [NewObject; 2] {
+    [keys::metadata(number), keys::metadata_copy(number)]
+        .map(|key| NewObject { key, data: Vec::from([bytes.clone()]) })
 }
 
 /// A backup holds only verified objects, so this needs none of a broker's fallbacks.

@@ -12,12 +12,13 @@ use super::PerformOp;
 use crate::batch::{StoredBatch, batches, join};
 use crate::cluster::chain::envelope::{self, CRC_BYTES, HEAD_BYTES};
 use crate::cluster::keys::SharedObjectId;
+use crate::cluster::logs::image::FlushedPrefix;
 use crate::cluster::logs::remote_segment::{RemoteSegment, SharedLocation};
 use crate::cluster::logs::shared_object::{self, DirectoryEntry};
 use crate::cluster::{BucketOp, BucketOutcome, NodeId, keys};
 use crate::damage::{Damage, Impact, Progress};
 use crate::store::repeated_read::read_until_confirmed;
-use crate::store::{CORRUPT_INDEX, SegmentPart, SegmentSpan, SegmentWalk};
+use crate::store::{CORRUPT_INDEX, EpochCheck, SegmentPart, SegmentSpan, SegmentWalk};
 use crate::types::{Offset, PartitionId};
 use verdict_io::FilePath;
 
@@ -83,17 +84,32 @@ pub(super) struct SegmentContent {
 }
 
 impl SegmentContent {
-    /// Verifies the stored bytes of a segment. Compaction may have left gaps below `holes_end`.
+    /// Verifies the stored bytes of a segment, and corrects the leader epochs of its batches. `log` is
+    /// `None` if the segment has been compared with its log before.
     pub(super) fn verify(
         id: PartitionId,
         segment: &RemoteSegment,
-        holes_end: Offset,
+        log: Option<&FlushedPrefix>,
         bytes: &Bytes,
     ) -> Self {
         let key = segment.key(id);
         let offsets = segment.base..segment.end;
+        let holes_end = log.map_or(segment.end, |log| log.holes_end);
         let span = SegmentSpan { path: segment.path(id), size: segment.bytes, offsets, holes_end };
-        let mut content = Self::parse(&key, bytes, span);
+        let leader_epochs = log.map_or(&[][..], |log| &log.log_state.leader_epochs);
+        let mut epochs = EpochCheck::new(leader_epochs, segment.end);
+        let mut content = Self::parse(&key, bytes, span.clone(), &mut epochs);
+        if !epochs.changed().is_empty() {
+            let mut corrected = bytes.to_vec();
+            for changed in epochs.changed() {
+                let at = usize::try_from(changed.position).expect("the position is in the bytes");
+                corrected[at..at + 4].copy_from_slice(&changed.expected.to_be_bytes());
+                let damage = Damage::new(&key, changed.problem(&span.path), Impact::Recovered);
+                content.damage.push(damage.at_offsets(changed.offsets.clone()));
+            }
+            content.batches =
+                Self::parse(&key, &corrected.into(), span, &mut EpochCheck::default()).batches;
+        }
         if content.damage.is_empty() && !segment.is_index_valid(bytes) {
             content.damage.push(Damage::new(key, CORRUPT_INDEX, Impact::Recovered));
         }
@@ -101,7 +117,12 @@ impl SegmentContent {
     }
 
     /// Finds the valid batches and the damaged ranges of an object.
-    pub(super) fn parse(key: &str, bytes: &Bytes, span: SegmentSpan) -> Self {
+    pub(super) fn parse(
+        key: &str,
+        bytes: &Bytes,
+        span: SegmentSpan,
+        epochs: &mut EpochCheck,
+    ) -> Self {
         let mut content = Self::default();
         let mut next = span.offsets.start;
         let path = span.path.clone();
@@ -109,18 +130,21 @@ impl SegmentContent {
         while let Some((position, length)) = walk.next_read(u32::MAX) {
             let from = usize::try_from(position).unwrap_or(usize::MAX).min(bytes.len());
             let read = bytes.slice(from..bytes.len().min(from.saturating_add(length as usize)));
-            walk.feed(read, |part| match part {
-                SegmentPart::Batch(batch) => {
-                    let parts: Vec<Bytes> = batch.bytes().cloned().collect();
-                    if let Some(Ok(stored)) = batches(join(&parts)).next() {
-                        content.batches.push((next..batch.end(), stored.into()));
+            walk.feed(read, |part| {
+                epochs.visit(&part);
+                match part {
+                    SegmentPart::Batch(batch) => {
+                        let parts: Vec<Bytes> = batch.bytes().cloned().collect();
+                        if let Some(Ok(stored)) = batches(join(&parts)).next() {
+                            content.batches.push((next..batch.end(), stored.into()));
+                        }
+                        next = batch.end();
                     }
-                    next = batch.end();
-                }
-                SegmentPart::Damaged(range) => {
-                    next = range.offsets.end;
-                    let damage = Damage::new(key, range.problem(&path), Impact::Unreadable);
-                    content.damage.push(damage.at_offsets(range.offsets));
+                    SegmentPart::Damaged(range) => {
+                        next = range.offsets.end;
+                        let damage = Damage::new(key, range.problem(&path), Impact::Unreadable);
+                        content.damage.push(damage.at_offsets(range.offsets));
+                    }
                 }
             });
         }
@@ -250,12 +274,12 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
         Ok(self.directories.as_ref().and_then(|all| all.get(&id)).cloned().unwrap_or_default())
     }
 
-    /// Reads and verifies a segment. Compaction may have left gaps below `holes_end`.
+    /// Reads a segment and [verifies](SegmentContent::verify) it.
     pub(super) fn read_segment(
         &mut self,
         id: PartitionId,
         segment: &RemoteSegment,
-        holes_end: Offset,
+        log: Option<&FlushedPrefix>,
     ) -> Result<SegmentContent, MaintenanceError> {
         let read = match segment.shared {
             Some(location) => range_read(location, segment.stored_bytes()),
@@ -267,10 +291,10 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
             }
             _ => self.perform_once(read.clone())?.into_bytes().unwrap_or_default(),
         };
-        let mut content = SegmentContent::verify(id, segment, holes_end, &bytes);
+        let mut content = SegmentContent::verify(id, segment, log, &bytes);
         if !content.damage.is_empty() {
             let bytes = self.perform(read)?.into_bytes().unwrap_or_default();
-            content = SegmentContent::verify(id, segment, holes_end, &bytes);
+            content = SegmentContent::verify(id, segment, log, &bytes);
         }
         if content.damage.is_empty() {
             self.intact.insert(segment.path(id));
@@ -286,7 +310,7 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
         id: PartitionId,
         segment: &RemoteSegment,
     ) -> Result<Vec<StoredBatch>, MaintenanceError> {
-        let content = self.read_segment(id, segment, segment.end)?;
+        let content = self.read_segment(id, segment, None)?;
         if !content.damage.is_empty() {
             return Err(MaintenanceError::Conflict(segment.key(id)));
         }

@@ -120,9 +120,8 @@ impl Inspection {
         for (leadership, segment) in unverified {
             bucket.preload(segment.shared.map(|location| location.object))?;
             let log = self.logs.get_mut(&leadership).expect("the segment belongs to a log");
-            let holes_end = log.image.prefix.holes_end;
-            log.damage
-                .extend(bucket.read_segment(leadership.partition, &segment, holes_end)?.damage);
+            let prefix = Some(&log.image.prefix);
+            log.damage.extend(bucket.read_segment(leadership.partition, &segment, prefix)?.damage);
         }
         bucket.preload(None)
     }

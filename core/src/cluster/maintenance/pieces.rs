@@ -15,7 +15,7 @@ use crate::cluster::keys::{self, SegmentName};
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::remote_segment::{RemoteSegment, RemoteSegmentBuilder, SharedLocation};
 use crate::cluster::{Incarnation, Leadership};
-use crate::store::SegmentSpan;
+use crate::store::{EpochCheck, SegmentSpan};
 use crate::types::{Offset, PartitionId};
 use verdict_io::ObjectRange;
 
@@ -94,7 +94,7 @@ impl LogPieces {
                 continue;
             }
             damaged_epoch = damaged_epoch.max(Some(segment.epoch));
-            for (offsets, batch) in bucket.read_segment(id, segment, prefix.holes_end)?.batches {
+            for (offsets, batch) in bucket.read_segment(id, segment, Some(prefix))?.batches {
                 pieces.add_batch(offsets.start, batch);
             }
         }
@@ -190,7 +190,7 @@ impl LogPieces {
         let size = bytes.len() as u64;
         let path = ObjectRange { key: &key, position: 0, bytes: size, index_bytes: 0 }.path();
         let span = SegmentSpan { path, size, offsets: base..end, holes_end: Offset::MAX };
-        let batches = SegmentContent::parse(&key, &bytes, span).batches;
+        let batches = SegmentContent::parse(&key, &bytes, span, &mut EpochCheck::default()).batches;
         let mut builder = RemoteSegmentBuilder::new(Leadership::new(id, epoch), number, base, None);
         for (_, batch) in &batches {
             builder.add(batch);

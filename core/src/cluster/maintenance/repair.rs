@@ -58,7 +58,7 @@ impl SharedObjectCopy {
         let bytes = bucket.get(&self.from.key())?.unwrap_or_default();
         for (id, segment) in &self.segments {
             let stored = shared_object::slice(&bytes, segment.position(), segment.stored_bytes());
-            if !SegmentContent::verify(*id, segment, segment.end, &stored).damage.is_empty() {
+            if !SegmentContent::verify(*id, segment, None, &stored).damage.is_empty() {
                 return Err(MaintenanceError::Conflict(self.from.key()));
             }
         }

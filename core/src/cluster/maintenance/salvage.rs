@@ -128,7 +128,7 @@ fn verify_segments(
     log.image.drop_deleted_segments(id);
     for segment in &log.image.prefix.segments {
         if !bucket.intact.contains(&segment.path(id)) {
-            log.damage.extend(bucket.read_segment(id, segment, log.image.prefix.holes_end)?.damage);
+            log.damage.extend(bucket.read_segment(id, segment, Some(&log.image.prefix))?.damage);
         }
     }
     Ok(())

@@ -290,6 +290,15 @@ impl ClusterMetadata {
         Ok(deltas)
     }
 
+    /// Makes the next leader of each partition continue after `epoch`. No broker may be live.
+    pub(crate) fn skip_leader_epochs(&mut self, epoch: i32) {
+        assert!(self.members.is_empty(), "the epoch of a leader is in its journal");
+        // The first leader of a partition must have epoch 0, which shows that the log was empty.
+        for placement in self.partitions.values_mut().filter(|placement| placement.epoch >= 0) {
+            placement.epoch = placement.epoch.max(epoch);
+        }
+    }
+
     fn apply_imported(&mut self, incarnation: Incarnation, epoch: i32) {
         self.ended.insert(incarnation, 0);
         for placement in self.partitions.values_mut().filter(|placement| placement.epoch < 0) {

@@ -190,8 +190,8 @@ impl MetadataScan {
 /// The content of a placeholder: an entry of kind 0, which no release can decode.
 const PLACEHOLDER: &[u8] = &[0, 1];
 
-/// Returns the object that takes the place of a lost one that a snapshot covers. No broker can
-/// write that number again, and a broker that needs the object stops.
+/// Returns the object that stands for changes which only a snapshot holds, such as those of a lost
+/// object. No broker can write that number again, and a broker that needs the object stops.
 pub(crate) fn placeholder(number: u64) -> VerifiedObject {
     repack(number, Incarnation(0), &Bytes::from_static(PLACEHOLDER))
 }

@@ -3,7 +3,8 @@
 //!
 //! A snapshot depends only on its number, so any broker may write it at any time. It does not
 //! replace the objects that it covers: they keep a stalled broker from writing their numbers again,
-//! and they are read if the snapshot is damaged. Release 1a65ad1 ignores snapshots.
+//! and they are read if the snapshot is damaged. Release 1a65ad1 ignores snapshots. The leader
+//! epochs that a restore skips are only in snapshots.
 //!
 //! ```text
 //! format i16, next offset i64, next producer id i64

@@ -23,6 +23,7 @@ mod in_bucket;
 mod inherited_retention;
 mod internal_topics;
 mod last_stable_offset;
+mod leader_epochs;
 mod leaks;
 mod log_cleaning;
 mod lost_while_loading;

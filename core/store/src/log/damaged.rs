@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use super::Log;
+use super::epoch_check::EpochCheck;
 use super::walk::{DamagedRange, SegmentSpan};
 use crate::io::{FilePath, RemoteFile};
 
@@ -65,6 +66,20 @@ impl Log {
             offsets: file.base..file.end,
             holes_end,
         }
+    }
+
+    /// Returns the check of the leader epochs in a segment. `is_cache` is set if the local segments are
+    /// only a cache.
+    pub(crate) fn epoch_check(&self, span: &SegmentSpan, is_cache: bool) -> EpochCheck {
+        if let Some(remote) = self.remote.as_ref().filter(|_| span.path.is_object()) {
+            return EpochCheck::new(&remote.leader_epochs, remote.end);
+        }
+        // A checkpoint updates the epochs together with the snapshot. In the metadata log, the record that
+        // begins an epoch is written before that epoch is known.
+        if is_cache || self.durable.snapshot.is_none() || self.id == PartitionId::METADATA {
+            return EpochCheck::default();
+        }
+        EpochCheck::new(&self.durable.leader_epochs, self.durable.end)
     }
 
     /// Returns where other copies of a local segment's batches may be.

@@ -8,6 +8,7 @@ pub mod block;
 pub(crate) mod boundaries;
 pub(crate) mod cache;
 pub(crate) mod damaged;
+pub(crate) mod epoch_check;
 pub(crate) mod registry;
 pub(crate) mod remote;
 pub(crate) mod remote_index;

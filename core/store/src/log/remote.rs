@@ -4,6 +4,7 @@
 //! completely is only a cached copy and may be evicted.
 
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 
 use crate::io::RemoteFile;
 use crate::types::Offset;
@@ -20,6 +21,8 @@ pub(crate) struct RemoteSegments {
     pub(crate) end: Offset,
     /// Below this offset the remote files were compacted, but the local segments were not.
     pub(crate) holes_end: Offset,
+    /// The log's leader epochs with their start offsets.
+    pub(crate) leader_epochs: Vec<(i32, Offset)>,
     /// Where recent reads ended: the file's base offset, the offset after a batch, and its
     /// position. A reader that continues there needs no index.
     read_positions: VecDeque<(Offset, Offset, u64)>,

@@ -94,6 +94,10 @@ impl SegmentWalk {
         (!self.is_done).then_some((self.position, length))
     }
 
+    pub(crate) const fn is_done(&self) -> bool {
+        self.is_done
+    }
+
     /// Returns whether the walk has passed invalid bytes, and not found the next valid batch yet.
     pub(crate) const fn is_searching(&self) -> bool {
         self.invalid_since.is_some()

@@ -15,9 +15,11 @@ use alloc::string::String;
 use self::offline_store::OfflineStore;
 use self::overlay::Overlay;
 use self::survey::Survey;
+use crate::batch::StoredBatch;
 use crate::damage::{CheckReport, Progress, RepairReport};
 use crate::io::{FileError, FileOp, FileOutcome, FileResult};
 use crate::repeated_read::{UNSTABLE, read_until_confirmed};
+use crate::types::{Offset, PartitionId};
 use crate::{Metadata, MetadataFormat};
 
 /// Performs a file operation in the data directory.
@@ -151,4 +153,30 @@ pub fn recover(
         return Err(MaintenanceError::NeedsRepair);
     }
     open.close()
+}
+
+/// Like [`recover`], and appends a batch to the metadata log. `batch` gets the metadata and the offset.
+///
+/// # Errors
+/// As for [`recover`].
+pub fn recover_and_append(
+    files: &mut PerformFileOp<'_>,
+    format: MetadataFormat,
+    now_ms: i64,
+    batch: impl FnOnce(&dyn Metadata, Offset) -> Option<StoredBatch>,
+) -> Result<(), MaintenanceError> {
+    let mut open = OfflineStore::open_without_loss(files, format, now_ms)?;
+    let (true, Some(metadata), Some((_, end))) =
+        (open.is_usable(), &open.metadata, open.store.log_range(PartitionId::METADATA))
+    else {
+        return Err(MaintenanceError::NeedsRepair);
+    };
+    if let Some(batch) = batch(metadata.as_ref(), end) {
+        open.store.append(PartitionId::METADATA, batch);
+        open.store.end_turn();
+        open.run()?;
+    }
+    // The final checkpoint needs the state of the log after that batch.
+    drop(open);
+    recover(files, format, now_ms)
 }

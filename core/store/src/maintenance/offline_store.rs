@@ -263,10 +263,12 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
         span: SegmentSpan,
         on_read: &mut dyn FnMut(u64),
     ) -> Result<SegmentInspection, MaintenanceError> {
-        let other = self.store.logs.by_id[&id].other_copy();
+        let log = &self.store.logs.by_id[&id];
+        let epochs = log.epoch_check(&span, false);
         let path = span.path.clone();
         let mut inspection =
-            SegmentInspection::new(span, other, self.store.config.scan_chunk_bytes);
+            SegmentInspection::new(span, log.other_copy(), self.store.config.scan_chunk_bytes)
+                .with_epochs(epochs);
         while let Some(op) = inspection.next_op() {
             if let FileOp::Read { path: of, length, .. } = &op
                 && *of == path

@@ -207,7 +207,9 @@ impl LogReader {
             return same.reads.extend(read);
         }
         let other = if logs.damage.is_cache { OtherCopy::None } else { log.other_copy() };
-        let inspection = SegmentInspection::new(span, other, config.scan_chunk_bytes);
+        let epochs = log.epoch_check(&span, logs.damage.is_cache);
+        let inspection =
+            SegmentInspection::new(span, other, config.scan_chunk_bytes).with_epochs(epochs);
         let reads = read.into_iter().collect();
         let pending = PendingInspection { id, version, probe: None, inspection, reads };
         self.enqueue(pending, config, logs, out);

@@ -7,7 +7,9 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use verdict_core::backup::{self, BackupOptions, BucketIo, Observer, Storage, StorageKind};
+use verdict_core::backup::{
+    self, BackupOptions, BucketIo, Observer, RestoreTime, Storage, StorageKind,
+};
 pub use verdict_core::backup::{BackupError, BackupInfo, BackupReport, PruneReport};
 use verdict_core::damage::Progress;
 use verdict_server::cluster::without_password;
@@ -212,17 +214,20 @@ impl BackupStore {
         self.read(|backups| {
             self.ensure_separate(destination)?;
             let info = backup::describe(backups, number)?;
+            let time = RestoreTime { backup_ms: info.started_ms, now_ms: wall_ms() };
+            let mut observer = BlockingObserver::new(progress);
             let mut restore = |storage: Storage<'_>| {
-                backup::restore(backups, info.number, storage, &mut BlockingObserver::new(progress))
+                backup::restore(backups, info.number, storage, time.now_ms, &mut observer)
             };
             match (destination, info.kind) {
                 (DataLocation::Directory(root), StorageKind::Directory) => {
                     let target = TargetDir::begin_restore(root, &self.name())?;
                     let mut files = PlainFiles::open(target.root())?;
                     restore(Storage::Directory(&mut |op| files.perform(op)))?;
-                    target.commit()?;
-                    crate::maintenance::recover_restored(root)
-                        .map_err(BackupFailure::Unrecoverable)?;
+                    target.commit_after(|files| {
+                        crate::maintenance::recover_restored(root, files, time)
+                            .map_err(BackupFailure::Unrecoverable)
+                    })?;
                 }
                 (DataLocation::Bucket(url), StorageKind::Bucket) => {
                     with_bucket(url, BucketRole::NewCluster(None), |bucket| {
@@ -231,6 +236,8 @@ impl BackupStore {
                 }
                 (_, kind) => return Err(BackupError::WrongKind(kind).into()),
             }
+            let elapsed_ms = observer.now_ms();
+            observer.sleep_ms(RestoreTime::DURATION_MIN_MS.saturating_sub(elapsed_ms));
             Ok(info)
         })
     }

@@ -8,7 +8,9 @@ use verdict_core::store::import::{
     CHECKPOINT_FILES, ImportedLog, checkpoint, data_dir_name, folder_name, log_name, partition_of,
 };
 use verdict_core::types::{METADATA_TOPIC, TopicPartition};
-use verdict_server::storage::{DataDir, UNFINISHED_IMPORT, is_verdict_dir, private_files};
+use verdict_server::storage::{
+    DataDir, DiskFiles, UNFINISHED_IMPORT, is_verdict_dir, private_files,
+};
 
 use super::error::ImportFailure;
 use super::metadata::MigratedMetadata;
@@ -221,11 +223,28 @@ impl TargetDir {
 
     /// Removes the marker file. All other files must be durable.
     pub(crate) fn commit(self) -> Result<(), ImportFailure> {
-        super::first_start::request_pause(&self.root)?;
-        let marker = self.root.join(UNFINISHED_IMPORT);
-        fs::remove_file(&marker).map_err(ImportFailure::io(&marker))?;
-        sync_dir(&self.root)
+        remove_marker(&self.root)
     }
+
+    /// Lets `change` access the files as a broker does, and commits if it succeeds.
+    pub(crate) fn commit_after<E: From<ImportFailure>>(
+        self,
+        change: impl FnOnce(&DiskFiles) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let Self { root, _dir: dir } = self;
+        // It has read the names of the partition directories before they existed.
+        drop(dir);
+        let files = DiskFiles::new(DataDir::open(&root).map_err(ImportFailure::from)?);
+        change(&files)?;
+        Ok(remove_marker(&root)?)
+    }
+}
+
+fn remove_marker(root: &Path) -> Result<(), ImportFailure> {
+    super::first_start::request_pause(root)?;
+    let marker = root.join(UNFINISHED_IMPORT);
+    fs::remove_file(&marker).map_err(ImportFailure::io(&marker))?;
+    sync_dir(root)
 }
 
 fn remove(path: &Path) -> Result<(), ImportFailure> {

@@ -51,8 +51,9 @@ impl BucketInvariants {
     /// left only the seal of a journal.
     pub(super) fn of_existing(bucket: &InMemoryBucket) -> Self {
         let mut observer = MetadataObserver::default();
-        while bucket.objects.get(&observer.next_key()).is_some_and(|object| observer.take(object)) {
-        }
+        while bucket.objects.get(&observer.next_key()).is_some_and(|object| observer.take(object))
+            || observer.skip_placeholder(|op| bucket.peek(&op))
+        {}
         let ended = std::iter::from_fn(|| observer.next_ended(|op| bucket.peek(&op)));
         let seals = ended.filter_map(|(_, seal)| seal).collect();
         Self { observer, seals, ..Self::default() }

@@ -3,12 +3,14 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use super::damage::checkpointed;
 use super::test_cluster::TestCluster;
-use crate::backup::testing::{TestBackups, bucket_io, corrupt_object};
-use crate::backup::{BackupError, BackupReport, Storage};
-use crate::cluster::BucketOp;
+use crate::backup::testing::{TestBackups, TestObserver, bucket_io, corrupt_object};
+use crate::backup::{self, BackupError, BackupReport, Storage};
+use crate::cluster::{BucketOp, BucketOutcome, MetadataObserver};
 use crate::config::BrokerConfig;
 use crate::in_memory::InMemoryBucket;
+use crate::node::tests::leader_epochs::partition_t0;
 
 /// Returns a cluster whose log has remote segments and a tail in the journal.
 fn filled(nodes: &[i32]) -> TestCluster {
@@ -261,4 +263,97 @@ fn incremental_backup_reuses_no_metadata_of_another_history() {
     let restored = restored(&mut backups).bucket.objects;
     assert!(copy.bytes("metadata") > 0);
     assert!(copy.bucket.with_prefix("metadata").all(|(key, bytes)| restored[key] == bytes));
+}
+
+/// Returns a stopped cluster with several segments, and its backup.
+fn with_backup() -> (TestCluster, TestBackups) {
+    let (mut cluster, mut backups) = (checkpointed(), TestBackups::default());
+    back_up(&mut backups, &mut cluster).unwrap();
+    (cluster, backups)
+}
+
+#[test]
+fn damage_in_the_target_does_not_outlive_seven_backups() {
+    let (mut cluster, backups) = with_backup();
+    backups.assert_damage_ends(|backups| back_up(backups, &mut cluster).unwrap());
+}
+
+#[test]
+fn incremental_backup_reads_only_a_share_of_the_target() {
+    let (mut cluster, mut backups) = with_backup();
+    let stored: usize = backups.0.objects.values().map(|bytes| bytes.len()).sum();
+    for _ in 0..7 {
+        let mut read = 0;
+        let mut target = |ops| {
+            let outcomes = bucket_io(&mut backups.0)(ops)?;
+            let objects = outcomes.iter().cloned().filter_map(BucketOutcome::into_bytes);
+            read += objects.map(|bytes| bytes.len()).sum::<usize>();
+            Ok(outcomes)
+        };
+        let source = Storage::Bucket(&mut bucket_io(&mut cluster.bucket));
+        backup::create(source, &mut target, TestBackups::OPTIONS, &mut TestObserver::default())
+            .unwrap();
+        assert!(read < stored / 2, "{read} of {stored}");
+    }
+}
+
+/// Restores the first backup at this time, and starts a broker.
+fn restored_at(backups: &mut TestBackups, minute: i64) -> TestCluster {
+    let mut cluster = TestCluster::start(&[]);
+    let (target, observer) = (&mut bucket_io(&mut backups.0), &mut TestObserver::default());
+    backup::restore(
+        target,
+        1,
+        Storage::Bucket(&mut bucket_io(&mut cluster.bucket)),
+        minute * 60_000,
+        observer,
+    )
+    .unwrap();
+    cluster.spawn(1);
+    cluster.join(1);
+    cluster
+}
+
+#[test]
+fn every_epoch_used_after_a_backup_ends_where_the_restored_log_does() {
+    let (mut cluster, mut backups) = (filled(&[1]), TestBackups::default());
+    back_up(&mut backups, &mut cluster).unwrap();
+    for minute in 1..3 {
+        (0..20).for_each(|_| cluster.restart(1));
+        let seen = partition_t0(cluster.broker(1)).leader_epoch();
+        cluster = restored_at(&mut backups, minute);
+        assert_eq!(cluster.produce_record("t-0", 0, 1), 300);
+        cluster.restart(1);
+        assert_eq!(partition_t0(cluster.broker(1)).epoch_end(seen), (0, 300));
+    }
+}
+
+#[test]
+fn restored_bucket_has_no_damage() {
+    assert_eq!(restored_at(&mut with_backup().1, 1).check(), []);
+}
+
+#[test]
+fn skipped_epochs_survive_the_loss_of_a_snapshot() {
+    let mut cluster = restored_at(&mut with_backup().1, 1);
+    cluster.produce_record("t-0", 300, 1);
+    cluster.stop(1);
+    for key in cluster.keys("snapshots/") {
+        let mut copy = cluster.copy();
+        copy.corrupt(&key);
+        copy.restart(1);
+        assert!(partition_t0(copy.broker(1)).leader_epoch() > 120);
+        assert_eq!(copy.read("t-0", 300), [300]);
+    }
+}
+
+#[test]
+fn observer_follows_the_metadata_of_a_restored_bucket() {
+    let mut cluster = restored_at(&mut with_backup().1, 1);
+    let epoch = partition_t0(cluster.broker(1)).leader_epoch();
+    let (bucket, mut observer) = (&cluster.bucket, MetadataObserver::default());
+    while let Some(object) = bucket.objects.get(&observer.next_key()) {
+        assert!(observer.take(object) || observer.skip_placeholder(|op| bucket.peek(&op)));
+    }
+    assert!(observer.leaders().any(|(_, _, leader)| leader.is_some_and(|it| it.epoch == epoch)));
 }

@@ -320,6 +320,7 @@ fn restore_reads_a_bad_download_again() {
         &mut source,
         1,
         Storage::Bucket(&mut bucket_io(&mut copy.bucket)),
+        0,
         observer,
     )
     .unwrap();

@@ -341,12 +341,13 @@ fn back_up_and_restore(run: &mut Run<'_>, mut stored: Stored) -> CheckResult<Sto
         Stored::Directory(files) => files.change(|_, _| false),
         Stored::Bucket(bucket) => bucket.objects.clear(),
     }
+    let now_ms = run.broker.now.wall_ms;
     stored
-        .with_storage(|storage| backup::restore(target, number, storage, &mut Clock(0)))
+        .with_storage(|storage| backup::restore(target, number, storage, now_ms, &mut Clock(0)))
         .map_err(failure)?;
     if let Stored::Directory(files) = &mut stored {
-        maintenance::recover_at(&mut |op| files.perform(op), run.broker.now.wall_ms)
-            .map_err(failure)?;
+        let time = backup::RestoreTime { backup_ms: now_ms, now_ms };
+        maintenance::recover_restored(&mut |op| files.perform(op), time).map_err(failure)?;
     }
     Ok(stored)
 }

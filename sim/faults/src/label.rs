@@ -272,6 +272,8 @@ labels! {
     DiskHeld: Fault = "disk.held",
     /// The step of the protocol that ends a hold.
     HoldEnd: Detail = "hold.end",
+    /// How long the end of a connection follows its late request.
+    ConnectionEnd: Detail = "net.connection.end",
 }
 
 impl Label {

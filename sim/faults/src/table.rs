@@ -334,7 +334,8 @@ faults! {
         story: "the connection closes and the network holds the request",
     }
     ReleaseRequest = "release-request" {
-        effect: "The first or the Nth held request arrives.",
+        effect: "The first or the Nth held request arrives. The end of its connection follows \
+                 later, as it can behind a proxy.",
         tools: &[(Scenario, "release"), (Kit, "")],
         arguments: &[Argument::Held],
         story: "held request {number} arrives",
@@ -510,5 +511,11 @@ faults! {
         arguments: &[Argument::Places],
         sites: &[Site::Assignment],
         story: "the owners of the partitions shift by {number}",
+    }
+    ReleaseAndClose = "release-and-close" {
+        effect: "Like `release-request`, but the end of the connection arrives with the request.",
+        tools: &[(Scenario, "")],
+        arguments: &[Argument::Held],
+        story: "held request {number} arrives with the end of its connection",
     }
 }

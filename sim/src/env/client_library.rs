@@ -88,14 +88,14 @@ impl ClientLibrary {
     }
 
     /// Returns whether the manual promises that a superseded connection is closed.
-    pub(super) const fn is_protected(self) -> bool {
+    pub(super) const fn is_listed(self) -> bool {
         !matches!(self, Self::KafkaJs | Self::KafkaGo)
     }
 
     /// Returns whether the manual allows the broker to close a live connection at this request.
     pub(crate) const fn may_be_suspected(self, request: &Request) -> bool {
         matches!(request, Request::InitProducerId(_) | Request::EndTxn(_))
-            && self.is_protected()
+            && self.is_listed()
             && !matches!(self, Self::FranzGo)
     }
 }

@@ -21,6 +21,8 @@ struct NetworkLink {
     reset: bool,
     /// Whether the network holds a request, and behind it the closing of the client's end.
     is_held: bool,
+    /// Whether a late request has arrived well before the end, so that the connection looks alive.
+    has_outlived_request: bool,
 }
 
 /// The connections of all clients.
@@ -52,6 +54,7 @@ impl ClientNetwork {
             broker,
             reset: false,
             is_held: false,
+            has_outlived_request: false,
         };
         self.links.insert(conn, link);
         conn
@@ -73,6 +76,13 @@ impl ClientNetwork {
         if let Some(link) = self.links.get_mut(&conn) {
             link.is_held = is_held;
         }
+    }
+
+    /// Notes whether a late request arrives with the end of its connection. Returns whether all have so far.
+    pub(super) fn note_late_request(&mut self, conn: ConnId, arrives_with_end: bool) -> bool {
+        let Some(link) = self.links.get_mut(&conn) else { return false };
+        link.has_outlived_request |= !arrives_with_end;
+        !link.has_outlived_request
     }
 
     /// Returns the id that the next connection will have.

@@ -3,8 +3,12 @@
 use verdict_core::io::ConnId;
 
 use super::event_queue::ScheduledEvent;
+use super::late_requests::ConnectionEnd;
 use super::{Env, HeldRequest, HeldRoute, RequestKey};
 use crate::trace::timeline::display::api_name;
+
+/// Longer than a broker waits for the end of a connection.
+const SCRIPTED_END_DELAY_US: u64 = 150_000;
 
 /// The requests that the network has held in this run.
 #[derive(Clone, Debug, Default)]
@@ -48,7 +52,11 @@ impl Env {
     }
 
     /// Delivers a held request. Its sender ignores the response.
-    pub(crate) fn release(&mut self, number: usize) -> Result<(), &'static str> {
+    pub(crate) fn release(
+        &mut self,
+        number: usize,
+        end: ConnectionEnd,
+    ) -> Result<(), &'static str> {
         let held = self.held_requests.take(number);
         let HeldRequest { route, key, version, request } =
             held.ok_or("no such request was held")?;
@@ -65,6 +73,9 @@ impl Env {
                     .push(at_us, ScheduledEvent::RequestArrives { conn, corr, version, request });
                 self.network.set_held(conn, false);
                 self.close(conn);
+                if end == ConnectionEnd::Later {
+                    self.delay_end(conn, SCRIPTED_END_DELAY_US);
+                }
                 return Ok(());
             }
             HeldRoute::Client { client, broker } => {

@@ -196,7 +196,7 @@ impl Env {
         let has_rejection = self.has_protections
             && entries.any(|entry| {
                 matches!(entry.event, Event::Refused { batch: Some(_), .. })
-                    && self.library_of(entry.client).is_protected()
+                    && self.library_of(entry.client).is_listed()
             });
         if !has_rejection && !self.has_reused_sequence {
             return;

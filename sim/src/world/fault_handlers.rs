@@ -5,6 +5,7 @@ use verdict_page::StepKind;
 use super::{RunPhase, World};
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::holds::Held;
+use crate::env::late_requests::ConnectionEnd;
 use crate::faults::choices::Label;
 use crate::faults::scripted::{FiredFault, ScriptedFaults};
 use crate::faults::{Action, Fault};
@@ -51,7 +52,10 @@ impl World {
                 // The broker replaces this result when it applies the damage.
                 return Err("the broker did not restart afterwards");
             }
-            Fault::ReleaseRequest => env.release(fired.action.number)?,
+            Fault::ReleaseRequest => env.release(fired.action.number, ConnectionEnd::Later)?,
+            Fault::ReleaseAndClose => {
+                env.release(fired.action.number, ConnectionEnd::WithRequest)?
+            }
             Fault::PauseClient => self.pause_client(client, us)?,
             Fault::ResumeClient => self.resume_client(client)?,
             Fault::CrashClient => self.crash_client(client)?,

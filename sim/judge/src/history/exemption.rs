@@ -238,13 +238,14 @@ exemptions! {
         reason: "It learns of other brokers only from the bucket, and reports that outage instead."
     }
     UnlistedClient = "unlisted-client" {
-        scope: "With the protections, the network drops a late request of KafkaJS or kafka-go if a \
-                later one for the same purpose has already arrived.",
-        reason: "The broker does not judge the connections of these clients, so Kafka's anomalies apply."
+        scope: "With the protections, the network drops a late request if a later one for the same \
+                purpose has already arrived, and it is from kafka-go, or from KafkaJS and without the end \
+                of its connection.",
+        reason: "The broker cannot tell it from a request on a live connection of a pool."
     }
     LateAfterMove = "late-after-move" {
         scope: "The same applies to any client if the later request has arrived at another broker, and \
-                none has succeeded at this one. An EndTxn is still delivered, unless it is from franz-go.",
+                none has succeeded at this one. An EndTxn of a listed client other than franz-go is still delivered.",
         reason: "The broker cannot tell the request from that of a live client, which may not retry."
     }
     ForwardedDescribe = "forwarded-describe" {

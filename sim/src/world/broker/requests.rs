@@ -94,7 +94,7 @@ fn note_late_share_fetch(env: &mut Env, conn: ConnId, request: &Request) {
 /// Returns whether the network delivers a request after its sender has given up the connection.
 fn may_be_late(env: &mut Env, key: RequestKey, request: &Request, version: i16) -> bool {
     if env.is_protected(request, version) {
-        !env.exempts_late_request(key, request)
+        env.delivers_late_request(key, request)
     } else {
         is_safe_when_late(request, version)
     }

@@ -19,6 +19,7 @@ use crate::faults::choices::one_of;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Protection {
+    /// A superseded request waits, but no connection is closed.
     None,
     /// Neither InitProducerId nor an EndTxn after a move is rejected.
     Partial,
@@ -273,15 +274,15 @@ impl Model {
     fn is_stale(&mut self, connection: Connection, message: &Message) -> bool {
         let protection = connection.library.protection;
         let Some(sender) = &message.sender else { return false };
-        if connection.is_denied
-            || protection == Protection::None
-            || (protection == Protection::Partial && message.api == "InitProducerId")
-        {
-            return false;
-        }
-        let newest = self.newest_by_sender.entry(sender.clone()).or_insert(connection.id);
+        let sender = match message.api {
+            _ if connection.is_denied => return false,
+            "InitProducerId" if protection != Protection::Full => return false,
+            "InitProducerId" => format!("{sender} with client id {}", connection.library.client_id),
+            _ => sender.clone(),
+        };
+        let newest = self.newest_by_sender.entry(sender).or_insert(connection.id);
         if *newest > connection.id {
-            return true;
+            return protection != Protection::None;
         }
         *newest = connection.id;
         let before_move =

@@ -18,6 +18,7 @@ mod module_layers;
 mod moves;
 mod operations;
 mod platform;
+mod rehearsal_reports;
 mod request_memory;
 mod sigkill;
 mod sockets;

@@ -2,12 +2,14 @@
 
 mod options;
 mod plan;
+mod variables;
 
 use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
 use tokio::sync::watch;
+use verdict_core::printable::escape;
 use verdict_server::lifecycle::LifecycleState;
 use verdict_testkit::rehearse::{Rehearsal, RehearsalReport, RunOutcome};
 
@@ -22,8 +24,9 @@ const VIOLATIONS_DEFAULT: usize = 10;
 pub(super) fn run(options: Options) -> Result<(), CliError> {
     let ResolvedOptions { options, directory, replayed } = options.resolve()?;
     if replayed.is_some() && std::env::current_dir().is_ok_and(|current| current != directory) {
+        let directory = escape(&directory.to_string_lossy());
         // Progress output is best effort.
-        let _ = writeln!(std::io::stderr(), "running the program in {}", directory.display());
+        let _ = writeln!(std::io::stderr(), "running the program in {directory}");
     }
     let (stop, stopped) = watch::channel(LifecycleState::Run);
     let rehearsal = Rehearsal {

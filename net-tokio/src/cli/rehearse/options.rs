@@ -6,8 +6,9 @@ use std::time::Duration;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
-use verdict_testkit::rehearse::Schedule;
+use verdict_testkit::rehearse::{Schedule, describe_toml_error};
 
+use super::variables;
 use crate::cli::{CliError, EXIT_CONFIG, exit_codes};
 
 const DEFAULT_FILE: &str = "rehearse.toml";
@@ -50,8 +51,9 @@ pub(in crate::cli) struct Options {
     /// The program never exits. Run it in a new directory, restart it, and stop it when it has finished
     #[arg(long, help_heading = PROGRAM)]
     pub(super) service: bool,
-    /// Set an environment variable. {bootstrap} stands for the broker's address. Can be repeated
-    #[arg(long, value_name = "NAME=VALUE", help_heading = PROGRAM)]
+    /// Set an environment variable. {bootstrap} stands for the broker's address. Without a value, it
+    /// must be in the environment. Values are not saved with a violation. Can be repeated
+    #[arg(long, value_name = "NAME[=VALUE]", help_heading = PROGRAM)]
     pub(super) env: Vec<String>,
     /// Create a topic. Can be repeated
     #[arg(long, value_name = "NAME[:PARTITIONS]", help_heading = PROGRAM)]
@@ -169,9 +171,16 @@ impl Options {
         let default_file = Some(PathBuf::from(DEFAULT_FILE))
             .filter(|file| self.command.is_empty() && file.exists());
         if let Some(file) = &self.replay {
-            let schedule = Schedule::read(file).map_err(|error| {
+            let mut schedule = Schedule::read(file).map_err(|error| {
                 config_error(format_args!("failed to read replay file {}: {error}", file.display()))
             })?;
+            if let Some(saved) = schedule.options.get("env").and_then(Value::as_array) {
+                // The command line supplies values, so it adds to the saved list instead of replacing it.
+                let saved = saved.iter().filter_map(Value::as_str);
+                let env = variables::resolve(saved.chain(self.env.iter().map(String::as_str)))?;
+                schedule.resolve_variables(&env);
+                self.env = env.iter().map(|(name, value)| format!("{name}={value}")).collect();
+            }
             table.clone_from(&schedule.options);
             table.insert("command".to_owned(), schedule.command.clone().into());
             // The file may come from another machine, such as a CI runner.
@@ -204,7 +213,8 @@ impl Options {
         // TOML has only signed integers.
         self.runs = self.runs.map(|runs| runs.min(i64::MAX.cast_unsigned()));
         table.extend(self.to_table()?);
-        let options: Self = table.try_into().map_err(config_error)?;
+        let options: Self =
+            table.try_into().map_err(|error| config_error(describe_toml_error("", &error)))?;
         Ok(ResolvedOptions {
             options: Self { seed: self.seed.or(options.seed), ..options },
             directory,
@@ -221,17 +231,19 @@ impl Options {
         Ok(table)
     }
 
-    /// Returns the options that a replay needs.
+    /// Returns the options that a replay needs, apart from the variables.
     pub(super) fn to_saved(&self) -> Result<Table, CliError> {
         let mut table = self.to_table()?;
-        table.retain(|name, _| !SEARCH_OPTIONS.contains(&name));
+        table.retain(|name, _| name != "env" && !SEARCH_OPTIONS.contains(&name));
         Ok(table)
     }
 }
 
 /// Reads a configuration file, and converts its values to the form of the command line.
 fn read_file(file: &Path) -> Result<Table, Box<dyn std::error::Error>> {
-    let mut table: Table = std::fs::read_to_string(file)?.parse()?;
+    let document = std::fs::read_to_string(file)?;
+    let describe = |error| describe_toml_error(&document, &error);
+    let mut table: Table = document.parse().map_err(describe)?;
     for (name, separator) in LISTS {
         let entry = |(key, value): (&String, &Value)| match value.as_str() {
             Some(text) => format!("{key}{separator}{text}"),
@@ -264,7 +276,7 @@ fn read_file(file: &Path) -> Result<Table, Box<dyn std::error::Error>> {
         table.insert("violations".to_owned(), count);
     }
     // Report an unknown or invalid option with the name of the file.
-    table.clone().try_into::<Options>()?;
+    table.clone().try_into::<Options>().map_err(describe)?;
     Ok(table)
 }
 

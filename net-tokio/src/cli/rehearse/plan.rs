@@ -14,6 +14,7 @@ use verdict_testkit::rehearse::{
 use verdict_testkit::topics::TestRecord;
 
 use super::options::{Options, config_error, parse_time};
+use super::variables;
 use crate::cli::{CliError, EXIT_CONFIG};
 
 const INSTANCES_MAX: usize = 16;
@@ -66,14 +67,11 @@ pub(super) fn build(options: &Options, directory: PathBuf) -> Result<RehearsalPl
         options.ignore.is_empty() || expectation.compares_contents(),
         "--ignore requires --expect same-as-baseline or last-per-key",
     )?;
-    let variable = |text| {
-        split("env", text, "NAME=VALUE").map(|(name, value)| (name.to_owned(), value.to_owned()))
-    };
     let by = options.by.as_deref().map(|by| parse("match", by)).transpose()?.unwrap_or_default();
     validate_dependencies(options)?;
     let plan = RehearsalPlan {
         command: options.command.clone(),
-        env: options.env.iter().map(|text| variable(text)).collect::<Result<_, _>>()?,
+        env: variables::resolve(options.env.iter().map(String::as_str))?,
         service: service(options, &directory)?,
         topics: topics(options, &inputs)?,
         inputs,

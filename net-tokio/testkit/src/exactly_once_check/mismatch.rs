@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use verdict_core::printable::escape;
 use verdict_core::types::TopicPartition;
 
 /// The maximum number of mismatches that a summary lists.
@@ -112,9 +113,10 @@ impl fmt::Display for Mismatch {
             }
             Self::OffsetNotCommitted { name, group } => write!(
                 f,
-                "{} was processed, but group {group} has not committed its offset and would \
+                "{} was processed, but group {} has not committed its offset and would \
                      read it again",
-                quoted(name)
+                quoted(name),
+                escape(group)
             ),
             Self::NoMatchKey { partition, offset } => {
                 write!(
@@ -133,19 +135,10 @@ fn quoted(name: &str) -> String {
 
 /// Shortens the text of a record and escapes its control characters, so that it fits in one line.
 pub(crate) fn abbreviate(text: &str) -> String {
-    let mut short = String::new();
-    for (count, character) in text.chars().enumerate() {
-        if count == TEXT_MAX {
-            short.push('…');
-            break;
-        }
-        if character.is_control() {
-            short.extend(character.escape_default());
-        } else {
-            short.push(character);
-        }
+    match text.char_indices().nth(TEXT_MAX) {
+        Some((end, _)) => escape(&text[..end]) + "…",
+        None => escape(text),
     }
-    short
 }
 
 /// Summarizes the mismatches in one sentence.

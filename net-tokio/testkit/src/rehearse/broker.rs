@@ -71,7 +71,7 @@ impl RunBroker {
         let (fire, fired) = mpsc::unbounded_channel();
         let tap = Arc::new(TrafficTap::new(fire.clone()));
         let injector = Arc::new(FaultInjector::with_observer(Arc::<TrafficTap>::clone(&tap)));
-        let log = ProcessLog::new(Arc::clone(&injector));
+        let log = ProcessLog::new(Arc::clone(&injector), plan.redactor());
         let broker_error = |error: std::io::Error| RunError::Broker(error.to_string());
         let dependencies = Dependencies::new(plan.dependencies(), Arc::clone(&injector), fire)
             .map_err(broker_error)?;

@@ -2,6 +2,7 @@
 
 use verdict_client::ClientError;
 
+use super::redaction::Redactor;
 use crate::fault_injection::BadFault;
 use crate::topics::WriteError;
 
@@ -40,4 +41,16 @@ pub enum RunError {
     /// No run had a fault that took effect, for this reason.
     #[error("no fault was tested: {0}")]
     NothingTested(&'static str),
+}
+
+impl RunError {
+    /// Removes the values of variables from the texts that repeat a command or a record.
+    pub(super) fn redacted(self, redactor: &Redactor) -> Self {
+        match self {
+            Self::Command(program, error) => Self::Command(redactor.line(&program), error),
+            Self::NothingToCheck(reason) => Self::NothingToCheck(redactor.text(&reason)),
+            Self::Nondeterministic(summary) => Self::Nondeterministic(redactor.line(&summary)),
+            other => other,
+        }
+    }
 }

@@ -4,6 +4,7 @@ use std::io;
 
 use quick_xml::Writer;
 use quick_xml::events::{BytesDecl, BytesText, Event};
+use verdict_core::printable::escape;
 
 use super::descriptions::describe_faults;
 use super::report::{RehearsalReport, RunStatus};
@@ -24,7 +25,7 @@ impl RehearsalReport {
     /// Fails only if the XML writer does.
     pub fn junit(&self) -> io::Result<Vec<u8>> {
         let runs = self.runs.iter().map(|run| TestCase {
-            name: describe_faults(&run.faults),
+            name: escape(&describe_faults(&run.faults)),
             seconds: run.duration.as_secs_f64(),
             problem: match &run.status {
                 RunStatus::Passed => None,
@@ -32,7 +33,7 @@ impl RehearsalReport {
                 RunStatus::Failed(index) => self
                     .violations
                     .get(*index)
-                    .map(|it| ("failure", format!("{}\n{}", it.title(), it.details()))),
+                    .map(|it| ("failure", format!("{}\n{}", it.title, it.details()))),
             },
         });
         let error = self.error.iter().map(|error| TestCase {

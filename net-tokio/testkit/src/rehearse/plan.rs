@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use verdict_server::config::ServerConfig;
 
+use super::redaction::Redactor;
 use crate::exactly_once_check::{ExactlyOnceCheck, IgnoredField};
 use crate::topics::TestRecord;
 
@@ -20,7 +21,7 @@ pub struct RehearsalPlan {
     pub command: Vec<String>,
     /// The directory to which the paths in the commands are relative.
     pub directory: PathBuf,
-    /// Additional environment variables of the commands.
+    /// Additional environment variables of the commands. Their values are neither printed nor saved.
     pub env: Vec<(String, String)>,
     /// The configuration of service mode. If `None`, the program exits when it has finished.
     pub service: Option<ServicePlan>,
@@ -81,6 +82,29 @@ impl RehearsalPlan {
             None => Dependency { name: text.to_owned(), address: None },
         };
         self.list("dependency").into_iter().map(parse).collect()
+    }
+
+    /// Returns whether a value is empty or exactly one placeholder, and so cannot be a secret.
+    pub(super) fn is_bare_placeholder(&self, value: &str) -> bool {
+        let Some(name) = value.strip_prefix('{').and_then(|it| it.strip_suffix('}')) else {
+            return value.is_empty();
+        };
+        let dependency = name.strip_suffix(".host").or(name.strip_suffix(".port")).unwrap_or(name);
+        ["bootstrap", "control", "instance", "free-port"].contains(&name)
+            || self.dependencies().iter().any(|it| it.name == dependency)
+    }
+
+    /// Returns the redactor for the values of the variables. Booleans, URL schemes and the plan's topics stay readable.
+    pub(super) fn redactor(&self) -> Redactor {
+        Redactor::new(&self.env, |text| {
+            let mut topics = self.topics.keys().chain(&self.check.from).chain(&self.check.to);
+            let is_scheme =
+                text.strip_suffix("://").is_some_and(|it| it.chars().all(char::is_alphabetic));
+            self.is_bare_placeholder(text)
+                || is_scheme
+                || text.to_ascii_lowercase().parse::<bool>().is_ok()
+                || topics.any(|topic| topic == text)
+        })
     }
 
     /// Returns the longest time that a fault waits for a timeout.

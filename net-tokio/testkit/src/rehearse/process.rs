@@ -13,16 +13,18 @@ use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
+use verdict_core::printable::escape;
 use verdict_transport::reserved_port::ReservedPort;
 
 use super::descendants::{ProcessTree, new_marker};
 use super::error::RunError;
+use super::redaction::Redactor;
 use crate::fault_injection::FaultInjector;
 
 /// The number of events that a run keeps. The oldest lines of output are discarded first.
 const EVENTS_MAX: usize = 5_000;
 /// A longer line of output is split.
-const LINE_BYTES_MAX: u64 = 2_000;
+const LINE_BYTES_MAX: usize = 2_000;
 /// The time to wait for the rest of the output. A process that has left the group may keep the pipe open.
 const OUTPUT_TIMEOUT: Duration = Duration::from_millis(500);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -56,7 +58,7 @@ impl std::fmt::Display for ProcessRole {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ProcessEventKind {
     Started,
-    /// A line on stdout or stderr.
+    /// A line on stdout or stderr, redacted and escaped.
     Line(String),
     Exited(ExitStatus),
     /// The process was killed, for this reason.
@@ -120,12 +122,13 @@ pub(super) fn repeated_exits(events: &[ProcessEvent]) -> Option<String> {
 #[derive(Clone)]
 pub(super) struct ProcessLog {
     clock: Arc<FaultInjector>,
+    redactor: Arc<Redactor>,
     events: Arc<Mutex<VecDeque<ProcessEvent>>>,
 }
 
 impl ProcessLog {
-    pub(super) fn new(clock: Arc<FaultInjector>) -> Self {
-        Self { clock, events: Arc::default() }
+    pub(super) fn new(clock: Arc<FaultInjector>, redactor: Redactor) -> Self {
+        Self { clock, redactor: Arc::new(redactor), events: Arc::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<ProcessEvent>> {
@@ -150,13 +153,23 @@ impl ProcessLog {
     async fn copy_lines(self, role: ProcessRole, pipe: pipe::Receiver) {
         let mut pipe = BufReader::new(pipe);
         let mut line = Vec::new();
-        while let Ok(1..) = (&mut pipe).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await {
-            let is_control = |character: char| character.is_control() && character != '\t';
-            let text = String::from_utf8_lossy(line.trim_ascii_end());
-            let text =
-                anstream::adapter::strip_str(&text).to_string().replace(is_control, "\u{fffd}");
-            self.add(role, ProcessEventKind::Line(text));
-            line.clear();
+        // The end of a long line is read with the value that it would split.
+        let limit = LINE_BYTES_MAX + self.redactor.lookahead();
+        loop {
+            if !line.ends_with(b"\n") {
+                let mut rest = (&mut pipe).take((limit - line.len()) as u64);
+                // After an error, as at the end of the output, the rest is still recorded.
+                let _ = rest.read_until(b'\n', &mut line).await;
+            }
+            if line.is_empty() {
+                return;
+            }
+            let (text, used) = self.redactor.prefix(&line, LINE_BYTES_MAX);
+            line.drain(..used);
+            let text = anstream::adapter::strip_str(text.trim_ascii_end()).to_string();
+            // Tabs indent stack traces.
+            let columns: Vec<_> = text.split('\t').map(escape).collect();
+            self.add(role, ProcessEventKind::Line(columns.join("\t")));
         }
     }
 }

@@ -28,7 +28,7 @@ pub(super) enum RunStatus {
     Failed(usize),
 }
 
-/// A completed run. Its number is one more than its position in the report.
+/// A completed run, with redacted faults. Its number is one more than its position in the report.
 pub(super) struct RunRecord {
     pub(super) faults: Vec<Fault>,
     pub(super) status: RunStatus,
@@ -93,7 +93,7 @@ impl RehearsalReport {
         for violation in &self.violations {
             let failed = violation.reproduced;
             let tried = violation.attempts;
-            text += &violation.title();
+            text += &violation.title;
             if !violation.faults.is_empty() {
                 text += &format!(" (in {failed} of {tried} runs)");
             }
@@ -198,8 +198,8 @@ impl RehearsalReport {
             let (cause, advice) = violation.diagnosis.cause.map(super::diagnosis::Cause::id_and_advice).unzip();
             let file = violation.file.as_ref().and_then(|file| file.as_ref().ok()).map(|file| file.to_string_lossy());
             json!({
-                "kind": violation.outcome.kind(), "title": violation.title(),
-                "faults": with_released_names(&violation.faults),
+                "kind": violation.outcome.kind(), "title": violation.title,
+                "faults": with_released_names(&violation.redacted_faults),
                 "evidence": violation.diagnosis.evidence, "cause": cause, "advice": advice, "output": violation.output,
                 "reproduced": violation.reproduced, "attempts": violation.attempts,
                 "file": file, "replay": violation.replay_command(),

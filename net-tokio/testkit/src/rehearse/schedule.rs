@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::action;
+use super::plan::RehearsalPlan;
+use super::redaction::{names_of, references};
 use crate::fault_injection::{BadFault, Fault};
 
 /// The faults of a run.
@@ -38,22 +40,64 @@ pub enum ScheduleError {
     #[error("{0}")]
     Io(#[from] std::io::Error),
     #[error("{0}")]
-    Syntax(#[from] toml::de::Error),
+    Syntax(String),
     #[error("{0}")]
     Fault(#[from] BadFault),
 }
 
 impl Schedule {
+    /// Returns a schedule that can be saved. It has only the names of the variables, except for bare placeholders.
+    pub(super) fn without_values(plan: &RehearsalPlan, faults: &[Fault]) -> Self {
+        let redactor = plan.redactor();
+        let mut schedule = Self {
+            command: plan.command.clone(),
+            directory: Some(plan.directory.clone()),
+            options: plan.options.clone(),
+            faults: faults.to_vec(),
+            ..Self::default()
+        };
+        schedule.texts().for_each(|text| *text = redactor.text(text));
+        let variables = plan.env.iter().map(|(name, value)| {
+            if plan.is_bare_placeholder(value) { format!("{name}={value}") } else { name.clone() }
+        });
+        if !plan.env.is_empty() {
+            schedule.options.insert("env".to_owned(), Vec::from_iter(variables).into());
+        }
+        schedule
+    }
+
+    /// Replaces the references to variables, such as `{env.NAME}`, with the values of a replay.
+    #[doc(hidden)]
+    pub fn resolve_variables(&mut self, env: &[(String, String)]) {
+        for (value, reference) in references(env) {
+            self.texts().for_each(|text| *text = text.replace(&reference, &value));
+        }
+    }
+
+    /// Returns the texts that can repeat the value of a variable.
+    fn texts(&mut self) -> impl Iterator<Item = &mut String> {
+        let values = self.options.iter_mut().flat_map(|(_, value)| match value {
+            toml::Value::Array(list) => list.as_mut_slice(),
+            one => std::slice::from_mut(one),
+        });
+        let options = values.filter_map(|value| match value {
+            toml::Value::String(text) => Some(text),
+            _ => None,
+        });
+        self.command.iter_mut().chain(options).chain(self.faults.iter_mut().flat_map(names_of))
+    }
+
     /// Reads a schedule from a file and validates its faults. A counterexample of the simulator gives one without a command.
     pub fn read(path: &Path) -> Result<Self, ScheduleError> {
         let text = std::fs::read_to_string(path)?;
-        let schedule: Self = if counterexample::is_scenario(&text.parse()?) {
+        let syntax = |error| ScheduleError::Syntax(describe_toml_error(&text, &error));
+        let schedule: Self = if counterexample::is_scenario(&text.parse().map_err(syntax)?) {
             Self {
                 faults: counterexample::translate(&text, Supervisor::Rehearsal)?,
                 ..Self::default()
             }
         } else {
-            toml::from_str(&text)?
+            toml::from_str(&text).map_err(syntax)?
         };
         schedule.faults.iter().try_for_each(action::validate)?;
         Ok(schedule)
@@ -62,6 +106,16 @@ impl Schedule {
     pub(crate) fn write(&self, path: &Path) -> std::io::Result<()> {
         let text = toml::to_string(self).map_err(std::io::Error::other)?;
         std::fs::write(path, text)
+    }
+}
+
+/// Describes an error in a TOML document without quoting its line, which may have a secret.
+#[doc(hidden)]
+#[must_use]
+pub fn describe_toml_error(document: &str, error: &toml::de::Error) -> String {
+    match error.span().and_then(|span| document.get(..span.start)) {
+        Some(before) => format!("line {}: {}", before.split('\n').count(), error.message()),
+        None => error.to_string().trim_end().replace('\n', " "),
     }
 }
 

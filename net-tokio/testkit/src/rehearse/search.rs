@@ -19,6 +19,7 @@ use super::error::RunError;
 use super::fault_points::{PointSelection, is_slow, kinds_without_points, omitted_points, points};
 use super::outcome::{RunOutcome, RunResult};
 use super::plan::RehearsalPlan;
+use super::redaction::Redactor;
 use super::report::{RehearsalReport, RunRecord, RunStatus};
 use super::run::run;
 use super::run::run_first;
@@ -63,6 +64,7 @@ struct Search<'a> {
     rehearsal: &'a Rehearsal,
     report: &'a mut RehearsalReport,
     has_printed: &'a AtomicBool,
+    redactor: Redactor,
     started: Instant,
 }
 
@@ -72,8 +74,13 @@ impl Rehearsal {
         let mut report = RehearsalReport::default();
         let has_printed = AtomicBool::new(false);
         let started = Instant::now();
-        let search =
-            Search { rehearsal: self, report: &mut report, has_printed: &has_printed, started };
+        let search = Search {
+            rehearsal: self,
+            report: &mut report,
+            has_printed: &has_printed,
+            redactor: self.plan.redactor(),
+            started,
+        };
         let show_progress = async {
             loop {
                 sleep(PROGRESS_INTERVAL).await;
@@ -94,7 +101,7 @@ impl Rehearsal {
             result = search.run(replayed) => (result.err(), false),
             () = show_progress => (None, false),
         };
-        report.error = error;
+        report.error = error.map(|error| error.redacted(&self.plan.redactor()));
         report.is_stopped = is_stopped;
         if report.error.is_none() && report.violations.is_empty() {
             report.error = self.reason_for_no_test(&report).map(RunError::NothingTested);
@@ -125,7 +132,7 @@ impl Rehearsal {
 impl Search<'_> {
     fn print(&self, line: &str) {
         self.has_printed.store(true, Ordering::Relaxed);
-        (self.rehearsal.on_progress)(line);
+        (self.rehearsal.on_progress)(&self.redactor.line(line));
     }
 
     async fn run(mut self, replayed: Option<&Schedule>) -> Result<(), RunError> {
@@ -274,7 +281,8 @@ impl Search<'_> {
             self.record(&faults, &result, known.unwrap_or(self.report.violations.len()), &estimate);
             match known {
                 Some(index) => {
-                    self.report.violations[index].other_faults.push(describe_faults(&faults));
+                    let description = self.redactor.line(&describe_faults(&faults));
+                    self.report.violations[index].other_faults.push(description);
                 }
                 None => {
                     self.report.violations.push(violation);
@@ -338,14 +346,14 @@ impl Search<'_> {
             (RunOutcome::Passed, None) => (RunStatus::Passed, "ok".to_owned()),
             (RunOutcome::Passed, Some(reason)) => {
                 self.report.note_failed_instance(&self.rehearsal.plan, faults, result);
-                (RunStatus::Skipped(reason.clone()), format!("skipped, {reason}"))
+                (RunStatus::Skipped(self.redactor.line(reason)), format!("skipped, {reason}"))
             }
             (outcome, _) => {
                 (RunStatus::Failed(violation), format!("VIOLATION: {}", describe_outcome(outcome)))
             }
         };
         self.report.runs.push(RunRecord {
-            faults: faults.to_vec(),
+            faults: self.redactor.faults(faults),
             status,
             duration: result.duration,
         });

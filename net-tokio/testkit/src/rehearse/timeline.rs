@@ -57,6 +57,10 @@ pub(super) fn page(
         builder.add_exchange(exchange);
     }
     let TimelineBuilder { mut timeline, first_fault, .. } = builder;
+    let redactor = plan.redactor();
+    let names = timeline.lanes.iter_mut().map(|lane| &mut lane.name);
+    let steps = timeline.steps.iter_mut().flat_map(|step| [&mut step.text, &mut step.detail]);
+    names.chain(steps).for_each(|text| *text = redactor.text(text));
     let found_by = match result.outcome {
         RunOutcome::Violated(_) => plan.expectation.name(),
         RunOutcome::CheckFailed(..) => "the check command",

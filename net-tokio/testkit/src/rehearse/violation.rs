@@ -21,10 +21,15 @@ const SHOWN_LINES: usize = 12;
 pub(super) const SKIPPED_INPUT_ADVICE: &str = "the program skips its input, because it starts at the end of a partition; \
     make it start at the committed offset of its group, or else at the beginning";
 
-/// A failure of the rehearsed program.
+/// A failure of the rehearsed program. Its texts are redacted and escaped.
 pub(super) struct Violation {
+    /// The outcome and the faults in one line.
+    pub(super) title: String,
+    /// The outcome and (next field) the faults are not redacted, so they must not be printed.
     pub(super) outcome: RunOutcome,
     pub(super) faults: Vec<Fault>,
+    /// The faults for reports.
+    pub(super) redacted_faults: Vec<Fault>,
     pub(super) diagnosis: Diagnosis,
     /// The output that shows what went wrong, if any.
     pub(super) output: String,
@@ -55,32 +60,26 @@ impl Violation {
             RunOutcome::Violated(_) if !faults.is_empty() => String::new(),
             _ => program(),
         };
-        let hint = if faults.is_empty() { hint_for_baseline(plan, result) } else { None };
+        let redactor = plan.redactor();
+        // Without a fault, a mismatch more likely means that the expectation does not fit the program.
+        let (mut diagnosis, hint) = if faults.is_empty() {
+            (Diagnosis::default(), hint_for_baseline(plan, result))
+        } else {
+            (diagnose(plan, faults, result), None)
+        };
+        diagnosis.evidence.iter_mut().for_each(|fact| *fact = redactor.line(fact));
         Self {
+            title: redactor.line(&title(&result.outcome, faults)),
             outcome: result.outcome.clone(),
             faults: faults.to_vec(),
-            // Without a fault, a mismatch more likely means that the expectation does not fit the program.
-            diagnosis: if faults.is_empty() {
-                Diagnosis::default()
-            } else {
-                diagnose(plan, faults, result)
-            },
+            redacted_faults: redactor.faults(faults),
+            diagnosis,
             output,
             attempts: 1,
             reproduced: 1,
             other_faults: Vec::new(),
             file: None,
-            hint,
-        }
-    }
-
-    /// Returns the outcome and the faults in one line.
-    pub(super) fn title(&self) -> String {
-        let outcome = describe_outcome(&self.outcome);
-        if self.faults.is_empty() {
-            format!("the run without faults failed: {outcome}")
-        } else {
-            format!("{outcome}: {}", describe_faults(&self.faults))
+            hint: hint.map(|hint| redactor.line(&hint)),
         }
     }
 
@@ -139,12 +138,9 @@ impl Violation {
             .unwrap_or_else(|| name(0));
         self.file = Some(Ok(file.clone()));
         let schedule = Schedule {
-            title: self.title(),
+            title: self.title.clone(),
             came_in: Some((self.reproduced, self.attempts)),
-            command: plan.command.clone(),
-            directory: Some(plan.directory.clone()),
-            options: plan.options.clone(),
-            faults: self.faults.clone(),
+            ..Schedule::without_values(plan, &self.faults)
         };
         let mut facts: Vec<_> = self
             .diagnosis
@@ -170,6 +166,15 @@ impl Violation {
         if let Err(error) = written {
             self.file = Some(Err(format!("failed to save {}: {error}", file.display())));
         }
+    }
+}
+
+fn title(outcome: &RunOutcome, faults: &[Fault]) -> String {
+    let outcome = describe_outcome(outcome);
+    if faults.is_empty() {
+        format!("the run without faults failed: {outcome}")
+    } else {
+        format!("{outcome}: {}", describe_faults(faults))
     }
 }
 

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::import::KafkaMetadata;
 use super::records::MetadataRecord;
+use crate::types::TopicId;
 
 /// Decodes arbitrary bytes as a metadata record, both unchanged and with a valid frame prepended
 /// (the first byte selects the record type). A record that decodes must survive a round trip.
@@ -28,7 +29,12 @@ pub fn read_any_record(data: &[u8]) {
 /// import decodes.
 fn import(record: &[u8]) {
     let mut metadata = KafkaMetadata::default();
-    for kind in [record[1], 5, 10, 11, 14, 18, 19, 22, 23, 24, 26] {
+    // The ISR of a partition is decoded only if its topic exists. The id follows the partition index.
+    if let Some(id) = record.get(7..).and_then(<[u8]>::first_chunk) {
+        let id = TopicId(u128::from_be_bytes(*id));
+        let _created = metadata.apply(&MetadataRecord::Topic { name: "t".into(), id }.encode());
+    }
+    for kind in [record[1], 3, 5, 10, 11, 14, 18, 19, 22, 23, 24, 26] {
         let mut record = record.to_vec();
         (record[1], record[2]) = (kind, if kind == record[1] { record[2] } else { 0 });
         let _unreadable = metadata.apply(&Bytes::from(record));

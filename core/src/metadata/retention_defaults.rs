@@ -83,17 +83,28 @@ impl RetentionDefaults {
             NAMES.contains(&name) || [RETENTION_HOURS, RETENTION_MINUTES].contains(&name)
         };
         // As in Java, the last line with a name wins.
-        let entries: BTreeMap<String, PropertyEntry> =
-            config::entries(text).into_iter().map(|entry| (entry.name.clone(), entry)).collect();
-        let mut config = BrokerConfig::default();
-        for PropertyEntry { line, name, value } in entries.into_values() {
+        let mut values = BTreeMap::new();
+        for PropertyEntry { line, name, value } in config::entries(text) {
             if is_read(&name) {
-                config.set_exact(&name, &value).map_err(|error| FileError::Line { line, error })?;
+                values.insert(name, (line, value));
             } else if name == "process.roles" && value == "controller" {
                 return Err(RetentionFileError::NotBroker);
-            } else if let Some(property) = property_of_variable(&name).filter(|it| is_read(it)) {
-                return Err(RetentionFileError::Variable { variable: name, property });
+            } else {
+                // In a script or a Compose file, the variable follows `export` or `-`.
+                let words = value.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+                for word in words.chain([&*name]) {
+                    if let Some(property) = property_of_variable(word).filter(|it| is_read(it)) {
+                        return Err(RetentionFileError::Variable {
+                            variable: word.into(),
+                            property,
+                        });
+                    }
+                }
             }
+        }
+        let mut config = BrokerConfig::default();
+        for (name, (line, value)) in values {
+            config.set_exact(&name, &value).map_err(|error| FileError::Line { line, error })?;
         }
         config.validate().map_err(|error: ConfigError| FileError::Whole(error))?;
         Ok(Self::of(&config))
@@ -258,6 +269,11 @@ mod tests {
     }
 
     #[test]
+    fn empty_cleanup_policy_is_a_value() {
+        assert_eq!(read("log.cleanup.policy="), "log.cleanup.policy=");
+    }
+
+    #[test]
     fn other_properties_are_not_read() {
         let text = "\u{feff}log.cleanup.policy = compact\r\nvendor.key=${x}\r\nnode.id=no\r\npath=C:\\users";
         assert_eq!(read(text), "log.cleanup.policy=compact");
@@ -269,6 +285,7 @@ mod tests {
             ("\nlog.retention.hours=${env:HOURS}", "line 2: log.retention.hours"),
             ("log.retention.ms=0", "must be -1"),
             ("KAFKA_CFG_LOG_RETENTION_HOURS=-1", "the property log.retention.hours"),
+            ("- KAFKA_LOG_RETENTION_MS=-1\n- KAFKA_NODE_ID=1", "the property log.retention.ms"),
             ("process.roles=controller", "properties file of a broker"),
         ] {
             assert!(read(text).contains(reason), "{}", read(text));

@@ -31,6 +31,9 @@ const TOPIC_CONFIG_SOURCE: i8 = 1;
 /// The `ConfigResource.Type` of a group, and the `ConfigSource` of its overrides.
 const GROUP: i8 = 32;
 const GROUP_CONFIG_SOURCE: i8 = 8;
+/// The `ConfigResource.Type` of a broker, and the `ConfigSource` of a built-in default.
+const BROKER: i8 = 4;
+const DEFAULT_CONFIG_SOURCE: i8 = 5;
 /// The ListOffsets timestamp that selects the log start offset.
 const EARLIEST: i64 = -2;
 /// The Fetch size limits for one partition and for the whole response.
@@ -379,6 +382,16 @@ impl ClusterReader {
         .await
     }
 
+    /// Returns the configs of a broker that are not built-in defaults.
+    #[doc(hidden)]
+    pub async fn broker_configs(
+        &mut self,
+        id: i32,
+    ) -> Result<BTreeMap<String, String>, ClientError> {
+        self.overrides(BROKER, &id.to_string(), |it| it.config_source != DEFAULT_CONFIG_SOURCE)
+            .await
+    }
+
     /// Returns the config overrides of all groups. A broker before Apache Kafka 4.1 cannot list them,
     /// and the result is empty.
     pub async fn group_configs(&mut self) -> Result<GroupConfigs, ClientError> {
@@ -417,7 +430,9 @@ impl ClusterReader {
             .with_resource_name(KafkaString::from(name.to_owned()))
             .with_configuration_keys(None);
         let data = DescribeConfigsRequestData::default().with_resources(vec![resource]);
-        let response = self.call(None, 4, &Request::DescribeConfigs(data)).await?;
+        // Only a broker itself describes its configs.
+        let broker = name.parse().ok().filter(|_| resource_type == BROKER);
+        let response = self.call(broker, 4, &Request::DescribeConfigs(data)).await?;
         let Response::DescribeConfigs(response) = response else {
             return Err(unexpected(&response));
         };

@@ -4,9 +4,10 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
-use verdict_migrate::export::{ExportFailure, Exporter};
+use verdict_core::printable::escape;
+use verdict_migrate::export::{ExportFailure, ExportSummary, Exporter};
 
-use super::{CliError, EXIT_DATA_DIR};
+use super::{CliError, EXIT_CONFIG, EXIT_DATA_DIR};
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
@@ -20,23 +21,37 @@ pub(super) struct Options {
     /// directory]
     #[arg(long, value_name = "ID")]
     node_id: Option<i32>,
+    /// Properties file with which Kafka will start. The retention and cleanup defaults that it does
+    /// not set become dynamic configs
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
 }
 
 pub(super) fn run(args: Options) -> Result<(), CliError> {
-    let Options { target, data, node_id } = args;
-    let exported = Exporter { data, target, node_id }.run()?;
-    let partitions = exported.partitions;
-    let node_id = exported.node_id;
+    let Options { target, data, node_id, config } = args;
+    let ExportSummary { partitions, node_id, added } =
+        Exporter { data, target, node_id, kafka_properties: config }.run()?;
     // A closed stdout must not change the exit code.
     let _ = writeln!(
         std::io::stdout(),
         "exported {partitions} partitions; start Kafka with node.id={node_id}"
     );
+    if !added.is_empty() {
+        let _ = writeln!(
+            std::io::stdout(),
+            "note: these cluster-wide dynamic configs override Kafka's properties file: {}",
+            escape(&added.to_string())
+        );
+    }
     Ok(())
 }
 
 impl From<ExportFailure> for CliError {
     fn from(error: ExportFailure) -> Self {
-        Self::new(EXIT_DATA_DIR, error)
+        match error {
+            ExportFailure::Copy(error) => error.into(),
+            ExportFailure::Retention(_) => Self::new(EXIT_CONFIG, error),
+            _ => Self::new(EXIT_DATA_DIR, error),
+        }
     }
 }

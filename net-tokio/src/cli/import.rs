@@ -84,7 +84,9 @@ impl From<ImportFailure> for CliError {
     fn from(error: ImportFailure) -> Self {
         let code = match error {
             ImportFailure::NoProperties | ImportFailure::Properties { .. } => EXIT_CONFIG,
-            ImportFailure::Incomplete(_) => EXIT_FAILURE,
+            ImportFailure::Incomplete(_) => {
+                return Self::of_lines(EXIT_FAILURE, error.to_string().lines());
+            }
             _ => EXIT_DATA_DIR,
         };
         Self::new(code, error)

@@ -80,7 +80,8 @@ fn out_of_sync_replica_is_imported_only_if_the_loss_is_accepted() {
     let work = Workspace::new();
     let import = "import node-2 --data data --config empty";
     assert!(
-        work.run(1, import).contains("ledger: partitions 0 may have later records on nodes [1]")
+        work.run(1, import)
+            .contains("\n  ledger: partitions 0 may have later records on nodes [1]\n")
     );
     assert!(!work.0.path().join("data").exists());
     work.run(0, &format!("{import} --allow-out-of-sync"));
@@ -138,14 +139,44 @@ fn deleted_property_is_not_inherited() {
 }
 
 #[test]
+fn export_writes_nothing_if_kafka_would_expire_offsets_earlier() {
+    let work = Workspace::new();
+    work.serve("--data data -o offsets.retention.minutes=50000");
+    assert!(work.run(2, "export kafka --data data").contains("offsets.retention.minutes=50000"));
+    assert!(!work.0.path().join("kafka").exists());
+}
+
+#[test]
 fn export_carries_the_retention_unless_kafka_has_its_own() {
     let work = Workspace::new();
     work.serve("unlimited --data data");
-    for (target, properties, is_carried) in [("a", "empty", true), ("b", "unlimited", false)] {
-        let output = work.run(0, &format!("export {target} --data data --config {properties}"));
+    for (target, option, is_carried) in
+        [("a", "", true), ("b", "--config empty", true), ("c", "--config unlimited", false)]
+    {
+        let output = work.run(0, &format!("export {target} --data data {option}"));
         assert_eq!(output.contains(UNLIMITED), is_carried, "{output}");
         let log = format!("{target}/__cluster_metadata-0/{:020}.log", 0);
         let log = fs::read(work.0.path().join(log)).unwrap();
         assert_eq!(String::from_utf8_lossy(&log).contains("log.retention.ms"), is_carried);
+    }
+}
+
+#[test]
+fn each_restore_of_a_backup_continues_from_a_higher_leader_epoch() {
+    let work = Workspace::new();
+    work.run(0, "import node-1 --data data --config unlimited");
+    work.run(0, "backup backups --data data");
+    let epoch_after_a_restart = |name: &str| -> i32 {
+        (0..2).for_each(|_| drop(work.serve(&format!("--data {name}"))));
+        let path = work.0.path().join(name).join("ledger-0/leader-epoch-checkpoint");
+        let epochs = fs::read_to_string(path).unwrap();
+        epochs.lines().last().unwrap().split(' ').next().unwrap().parse().unwrap()
+    };
+    let mut seen = epoch_after_a_restart("data");
+    for name in ["first", "second"] {
+        work.run(0, &format!("restore backups --data {name}"));
+        let epoch = epoch_after_a_restart(name);
+        assert!(epoch - 1 > seen, "the first start of {name} repeats an epoch up to {seen}");
+        seen = epoch;
     }
 }

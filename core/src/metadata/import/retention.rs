@@ -77,23 +77,29 @@ impl KafkaMetadata {
     }
 
     /// Turns the values that Kafka's `properties` do not set into cluster-wide dynamic configs, and
-    /// returns them. Kafka has no other place for them in its data.
+    /// returns them. Kafka has no other place for them in its data. A dynamic config overrides Kafka's
+    /// properties, so if those are unknown, only the values that keep more than its defaults are added.
     ///
     /// # Errors
     /// Fails if Kafka would keep less because a property cannot be dynamic there.
     pub fn export_retention(
         &mut self,
-        properties: &RetentionDefaults,
+        properties: Option<&RetentionDefaults>,
     ) -> Result<RetentionDefaults, MissingKafkaProperties> {
         let (moved, mut dynamic) = (self.retention_defaults(), self.retention_of(""));
         let (mut added, mut missing) = (RetentionDefaults::new(), RetentionDefaults::new());
-        for name in NAMES.into_iter().filter(|name| properties.get(name).is_none()) {
+        for name in
+            NAMES.into_iter().filter(|name| properties.is_none_or(|it| it.get(name).is_none()))
+        {
             let Some(value) = dynamic.get(name).or(moved.get(name)).map(Arc::<str>::from) else {
                 continue;
             };
+            let default = default_value(name);
+            let is_needed = keeps_more(name, &value, &default);
+            let is_wanted = is_needed || (properties.is_some() && *value != default);
             if STATIC_IN_KAFKA.contains(&name) {
-                missing.put(name, keeps_more(name, &value, &default_value(name)).then_some(value));
-            } else if dynamic.get(name).is_none() && *value != default_value(name) {
+                missing.put(name, is_needed.then_some(value));
+            } else if is_wanted && dynamic.get(name).is_none() {
                 dynamic.put(name, Some(value.clone()));
                 added.put(name, Some(value));
             }
@@ -167,18 +173,26 @@ mod tests {
             (CONFIGURED, "log.retention.bytes", "7"),
             ("", "log.retention.bytes", "8"),
         ]);
-        source.export_retention(&file("log.cleanup.policy=delete")).unwrap();
+        source.export_retention(Some(&file("log.cleanup.policy=delete"))).unwrap();
         let expected = [("", "log.retention.bytes", "8"), ("", "log.retention.ms", "-1")];
         assert_eq!(source, metadata(&expected));
+    }
+
+    #[test]
+    fn export_adds_a_shorter_retention_only_if_kafkas_properties_are_known() {
+        for (properties, expected) in [(None, ""), (Some(file("")), "log.retention.ms=5")] {
+            let mut source = metadata(&[(CONFIGURED, "log.retention.ms", "5")]);
+            assert_eq!(source.export_retention(properties.as_ref()).unwrap().to_string(), expected);
+        }
     }
 
     #[test]
     fn export_requires_a_longer_retention_of_offsets_in_the_properties_file() {
         for resource in [CONFIGURED, ""] {
             let mut source = metadata(&[(resource, OFFSETS_RETENTION, "50000")]);
-            let error = source.export_retention(&file("")).unwrap_err();
+            let error = source.export_retention(None).unwrap_err();
             assert!(error.to_string().ends_with("offsets.retention.minutes=50000"), "{error}");
-            assert!(source.export_retention(&file("offsets.retention.minutes=1")).is_ok());
+            assert!(source.export_retention(Some(&file("offsets.retention.minutes=1"))).is_ok());
         }
     }
 }

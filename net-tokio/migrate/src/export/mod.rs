@@ -10,6 +10,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use verdict_core::metadata::import::{MissingKafkaProperties, RetentionDefaults};
 use verdict_core::store::export::{ExportError, ExportedFile, ExportedLog};
 use verdict_core::store::import::{data_dir_name, folder_name};
 use verdict_core::types::Offset;
@@ -18,8 +19,8 @@ use verdict_server::storage::{DataDir, DataDirError, private_files};
 
 pub(crate) use self::offline_data_dir::{OfflineDataDir, source_path};
 use crate::import::{
-    ImportFailure, MigratedMetadata, create_partition_dir, ensure_outside, sync_dir, sync_tree,
-    transfer_file, write_metadata_log, write_synced,
+    ImportFailure, MigratedMetadata, create_partition_dir, ensure_outside, read_retention,
+    sync_dir, sync_tree, transfer_file, write_metadata_log, write_synced,
 };
 
 /// The parameters of an export.
@@ -32,6 +33,8 @@ pub struct Exporter {
     /// The `node.id` of the Kafka broker. Defaults to the id of the broker that last used the data
     /// directory.
     pub node_id: Option<i32>,
+    /// The properties file with which Kafka will start, if it is known.
+    pub kafka_properties: Option<PathBuf>,
 }
 
 /// An error that aborts an export.
@@ -57,6 +60,12 @@ pub enum ExportFailure {
     /// The target directory is not empty.
     #[error("{} is not empty: export requires a new or empty directory", .0.display())]
     NotEmpty(PathBuf),
+    /// Kafka's properties file lacks a retention that no dynamic config can set.
+    #[error(
+        "nothing was exported, because {0}: set that retention in Kafka's properties file, and pass \
+         the file with --config"
+    )]
+    Retention(#[from] MissingKafkaProperties),
     /// Copying or writing a file failed.
     #[error(transparent)]
     Copy(#[from] ImportFailure),
@@ -69,6 +78,8 @@ pub struct ExportSummary {
     pub partitions: usize,
     /// The `node.id` that the Kafka broker must use.
     pub node_id: i32,
+    /// The retention and cleanup defaults that have become dynamic configs.
+    pub added: RetentionDefaults,
 }
 
 impl Exporter {
@@ -77,6 +88,7 @@ impl Exporter {
     /// # Errors
     /// Returns an [`ExportFailure`]. The data directory is never modified.
     pub fn run(&self) -> Result<ExportSummary, ExportFailure> {
+        let properties = self.kafka_properties.as_deref().map(read_retention).transpose()?;
         DataDir::examine(&self.data)?;
         if !self.data.is_dir() {
             let error = io::ErrorKind::NotFound.into();
@@ -84,6 +96,7 @@ impl Exporter {
         }
         ensure_outside(&self.target, &self.data)?;
         let mut source = OfflineDataDir::open(&self.data)?;
+        let added = source.metadata.kafka.export_retention(properties.as_ref())?;
         let io = || ImportFailure::io(&self.target);
         let names = DirNames::read(&self.data).map_err(ImportFailure::io(&self.data))?;
         private_files::create_root(&self.target).map_err(io())?;
@@ -98,7 +111,7 @@ impl Exporter {
         }
         write_metadata_log(&self.target, metadata, *leader_epoch)?;
         self.write_checkpoint_files(logs, metadata)?;
-        Ok(ExportSummary { partitions: logs.len(), node_id: metadata.node_id })
+        Ok(ExportSummary { partitions: logs.len(), node_id: metadata.node_id, added })
     }
 
     fn copy_log(&self, log: &ExportedLog, names: &DirNames) -> Result<(), ImportFailure> {

@@ -11,6 +11,7 @@ use super::losses::ImportLosses;
 
 /// An error that aborts an import. The source directories are never modified.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ImportFailure {
     /// A file operation failed.
     #[error("{}: {error}", path.display())]

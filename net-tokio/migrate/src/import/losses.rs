@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use verdict_core::printable::escape;
 use verdict_core::store::import::LogFolder;
 
 use super::error::ImportFailure;
@@ -81,8 +82,9 @@ impl fmt::Display for ImportLosses {
         let tiered = "Copy these from the running cluster with `verdict mirror`, or pass \
             --allow-tiered-loss to import only the local segments.";
         for (topics, remedy) in [(&self.out_of_sync, out_of_sync), (&self.tiered, tiered)] {
+            topics.iter().try_for_each(|topic| write!(f, "\n  {}", escape(topic)))?;
             if !topics.is_empty() {
-                write!(f, "\n  {}\n{remedy}", topics.join("\n  "))?;
+                write!(f, "\n{remedy}")?;
             }
         }
         Ok(())

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use verdict_core::batch;
 use verdict_core::group::summary::GroupSummary;
+use verdict_core::printable::escape;
 use verdict_core::share_state_leader_epoch;
 use verdict_core::store::import::{ImportedLog, folder_name, log_name};
 use verdict_core::txn::summary::TxnSummary;
@@ -278,18 +279,19 @@ impl fmt::Display for MigrationReport {
                 let mib = count.bytes as f64 / MIB;
                 let partitions = count.partitions;
                 let offsets = count.offsets;
+                let name = escape(name);
                 writeln!(f, "{name:width$}  {partitions:>10}  {offsets:>7}  {mib:.1}")?;
             }
         }
         write!(f, "{}{}", self.groups, self.transactions)?;
         for (name, same) in self.topics.iter().filter_map(|(name, it)| Some((name, it.matching?))) {
-            writeln!(f, "{name}: {same} records match the source")?;
+            writeln!(f, "{}: {same} records match the source", escape(name))?;
         }
         for difference in &self.differences {
-            writeln!(f, "mismatch: {difference}")?;
+            writeln!(f, "mismatch: {}", escape(difference))?;
         }
         for note in &self.notes {
-            writeln!(f, "note: {note}")?;
+            writeln!(f, "note: {}", escape(note))?;
         }
         Ok(())
     }
@@ -298,6 +300,14 @@ impl fmt::Display for MigrationReport {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn name_from_the_source_cannot_add_a_line() {
+        let mut report = MigrationReport::default();
+        report.add_note("skipped a\nb");
+        report.add_comparison(&TopicPartition::new("c\nd", 0), 1, Some("e\nf".to_owned()));
+        assert_eq!(report.to_string().lines().count(), 3, "{report}");
+    }
 
     #[test]
     fn partitions_are_formatted_as_ranges() {

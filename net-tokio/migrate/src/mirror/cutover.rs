@@ -9,7 +9,7 @@ use kacrab_protocol::generated::ErrorCode;
 use verdict_client::ClientError;
 use verdict_client::consumer::{ClusterMetadata, ClusterReader, GroupConfigs};
 use verdict_core::metadata::SUPPORTED_FEATURES;
-use verdict_core::metadata::import::KafkaMetadata;
+use verdict_core::metadata::import::{KafkaMetadata, RetentionDefaults};
 use verdict_core::metadata::records::{MetadataRecord, PartitionRecord};
 use verdict_core::types::{Offset, TopicId, TopicPartition};
 
@@ -30,6 +30,8 @@ pub(super) struct CutoverState {
     configs: BTreeMap<TopicId, BTreeMap<String, String>>,
     /// `None` if the user may not read them.
     group_configs: Option<GroupConfigs>,
+    /// `None` if the source does not describe it.
+    offsets_retention: Option<RetentionDefaults>,
     log_starts: BTreeMap<TopicPartition, Offset>,
     next_producer_id: i64,
 }
@@ -64,6 +66,27 @@ async fn group_configs(source: &mut ClusterReader) -> Result<Option<GroupConfigs
         }
         result => result.map(Some),
     }
+}
+
+const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+const OFFSETS_RETENTION_UNKNOWN: &str = "the source does not describe offsets.retention.minutes; set \
+    it if idle groups must keep their offsets for more than 7 days";
+
+/// Returns the only retention default that no topic config can replace, or `None` if the source
+/// does not describe it, as some managed services do not.
+async fn offsets_retention(
+    source: &mut ClusterReader,
+    overview: &ClusterMetadata,
+) -> Result<Option<RetentionDefaults>, ClientError> {
+    let Some(broker) = overview.partitions.values().map(|it| it.leader).find(|id| *id >= 0) else {
+        return Ok(Some(RetentionDefaults::default()));
+    };
+    let configs = match source.broker_configs(broker).await {
+        Err(ClientError::Refused(_)) => return Ok(None),
+        result => result?,
+    };
+    let line = configs.get(OFFSETS_RETENTION).map(|value| format!("{OFFSETS_RETENTION}={value}"));
+    Ok(RetentionDefaults::from_properties(&line.unwrap_or_default()).ok())
 }
 
 /// Fails only on authorization errors. Other errors may be transient: for example, a broker that
@@ -106,7 +129,8 @@ impl CutoverState {
         }
         let next_producer_id = source.producer_id().await?.saturating_add(PRODUCER_ID_GAP);
         let group_configs = group_configs(source).await?;
-        Ok(Self { configs, group_configs, log_starts, next_producer_id })
+        let offsets_retention = offsets_retention(source, overview).await?;
+        Ok(Self { configs, group_configs, offsets_retention, log_starts, next_producer_id })
     }
 
     /// Completes every copy and writes single-node metadata with the copied topics.
@@ -161,6 +185,10 @@ impl CutoverState {
         }
         let next = self.next_producer_id;
         apply(MetadataRecord::ProducerIds { broker_id: 1, broker_epoch: 0, next });
+        match &self.offsets_retention {
+            Some(properties) => kafka.import_retention(properties),
+            None => report.add_note(OFFSETS_RETENTION_UNKNOWN),
+        }
         let metadata = MigratedMetadata { kafka, node_id: 1, cluster_id: cluster_id.to_owned() };
         logs.push(target.write_metadata(&metadata, report.leader_epoch())?);
         target.complete_files(&logs)?;

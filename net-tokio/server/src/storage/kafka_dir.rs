@@ -27,8 +27,8 @@ pub(super) enum ForeignDirError {
     KafkaDir(PathBuf),
     #[error(
         "Apache Kafka has written to it since Verdict stopped, and that data would be lost; \
-             run `verdict import {} --config server.properties --data NEW` to convert all of it (the directory was not \
-             modified)", .0.display()
+             run `verdict import {} --config server.properties --data NEW` to convert all of it \
+             (the directory was not modified)", .0.display()
     )]
     ModifiedByKafka(PathBuf),
     #[error("{0}")]

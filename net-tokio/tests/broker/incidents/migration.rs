@@ -196,6 +196,17 @@ fn comparison_reports_each_planted_difference_and_none_before() {
 }
 
 #[test]
+fn mirror_carries_the_retention_of_offsets() {
+    let source = Broker::start("-o offsets.retention.minutes=50000").with_orders();
+    let data = source.dir.path().join("copy");
+    mirror(&source, &data, "").unwrap();
+    let target = Broker::on(&data, "");
+    wait_until("the broker logs the inherited value", || {
+        target.log().contains("offsets.retention.minutes=50000")
+    });
+}
+
+#[test]
 fn hidden_state_is_copied_through_the_admin_apis_or_needs_a_flag() {
     let source = Broker::start(ACLS).with_orders();
     source.produce("orders --transaction commit", "f:6");
@@ -208,7 +219,8 @@ fn hidden_state_is_copied_through_the_admin_apis_or_needs_a_flag() {
     );
     assert!(!data.exists());
     mirror(&source, &data, "--accept hidden,transactional-ids").unwrap();
-    assert_eq!(Broker::on(&data, "").run("topic consume orders --group g -n 1"), "3\n");
+    let target = Broker::on(&data, "-o authorizer.class.name=");
+    assert_eq!(target.run("topic consume orders --group g -n 1"), "3\n");
 }
 
 #[test]

@@ -4,6 +4,7 @@ mod audit;
 mod comparison;
 mod group_reports;
 mod migration;
+mod names;
 
 use std::io::Write;
 use std::path::Path;

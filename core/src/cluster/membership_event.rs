@@ -61,6 +61,13 @@ impl DepartedBroker {
     /// (`reconnect.backoff.max.ms`).
     const BUSY_PRODUCER_MS: u64 = 20_000;
 
+    /// Sets the port to 0, on which nothing can listen, for a broker that may still be serving the original of
+    /// a copied bucket. It may just as well have crashed, so its id must stay listed.
+    pub(crate) fn make_unreachable(&mut self) {
+        self.registration.port = 0;
+        self.registration.listeners.clear();
+    }
+
     /// Returns whether a Metadata response lists the broker. A longer time would stall admin clients,
     /// which send some requests to every broker.
     pub(crate) fn is_listed(&self, now: Timestamp) -> bool {

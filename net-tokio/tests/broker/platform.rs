@@ -1,8 +1,9 @@
 //! Runs the broker and the offline tools with the code that macOS uses, and with topic names that
 //! a file system could confuse. Also checks the modes of their files, and the use of huge pages.
 
+use std::fs::Permissions;
 use std::io::{BufRead, BufReader, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -148,10 +149,34 @@ fn no_command_stores_data_that_other_users_can_read() {
         run(dir.path(), line, "");
     }
     Broker::start(dir.path(), "data --bucket bucket --node-id 1").stop();
-    run(dir.path(), "import --bucket bucket --data downloaded", "");
+    for line in [
+        "import --bucket bucket --data downloaded",
+        "backup bucket-backups --bucket bucket",
+        "restore bucket-backups --bucket restored-bucket",
+    ] {
+        run(dir.path(), line, "");
+    }
     for entry in dir.path().read_dir().unwrap() {
         assert_hidden_from_other_users(&entry.unwrap().path());
     }
+}
+
+#[test]
+fn existing_directory_and_files_keep_their_modes() {
+    let dir = tempfile::tempdir().unwrap();
+    Broker::start(dir.path(), "data").stop();
+    let data = dir.path().join("data");
+    let existing = [(data.clone(), 0o755), (data.join("journal-0"), 0o644)];
+    for (path, mode) in &existing {
+        std::fs::set_permissions(path, Permissions::from_mode(*mode)).unwrap();
+    }
+    let broker = Broker::start(dir.path(), "data");
+    broker.fill("salaries");
+    broker.stop();
+    for (path, mode) in &existing {
+        assert_eq!(path.metadata().unwrap().mode() & 0o777, *mode, "{}", path.display());
+    }
+    assert_hidden_from_other_users(&data.join("salaries-0"));
 }
 
 #[cfg(target_os = "linux")]

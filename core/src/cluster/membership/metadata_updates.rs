@@ -144,17 +144,15 @@ impl Membership {
             if self.reachability.has_pinged(*incarnation) {
                 self.startup.on_running_broker_ended();
             }
-            // A broker that leaves records its own end, without being a member any more. One that
-            // was never confirmed may still be serving the original of a copied bucket.
-            if self.view.journal.is_some()
-                && state.is_live(writer)
-                && !self.reachability.is_unconfirmed(*incarnation)
-            {
+            // A broker that leaves records its own end, without being a member any more.
+            if self.view.journal.is_some() && state.is_live(writer) {
+                let registration = state.members()[&node].registration.clone();
+                let mut departed = DepartedBroker { registration, at: now };
+                if self.reachability.is_unconfirmed(*incarnation) {
+                    departed.make_unreachable();
+                }
                 self.departed.retain(|broker| broker.registration.id != node);
-                self.departed.push(DepartedBroker {
-                    registration: state.members()[&node].registration.clone(),
-                    at: now,
-                });
+                self.departed.push(departed);
             }
         }
     }

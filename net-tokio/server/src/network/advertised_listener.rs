@@ -84,6 +84,11 @@ impl AdvertisedListener {
             (*host, *port) = (self.host.clone(), i32::from(self.port));
             return;
         }
+        // The node gives a broker this port to keep clients away from it. The list of brokers is published
+        // after the response, and may still have the real addresses.
+        if *port == 0 {
+            return;
+        }
         let members = self.brokers.borrow();
         let other = members.iter().find(|member| member.id == id);
         if let Some(advertised) =
@@ -113,6 +118,13 @@ mod tests {
             vec![member(1, "IN://inside:9092"), member(2, "IN://inside:9092,OUT://two:8")];
         let (_, members) = watch::channel(members);
         AdvertisedListener::new(0, "OUT", ("outside".to_owned(), 7), members)
+    }
+
+    #[test]
+    fn unreachable_broker_stays_unreachable() {
+        let (mut host, mut port) = (KafkaString::from_static("inside"), 0);
+        outside().replace(2, &mut host, &mut port);
+        assert_eq!(port, 0);
     }
 
     #[test]

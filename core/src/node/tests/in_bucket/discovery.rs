@@ -77,19 +77,34 @@ fn request_from_before_the_join_also_waits() {
     assert_eq!(named(copy.await_response(9, id)), [9]);
 }
 
-#[test]
-fn copy_does_not_list_the_original_as_crashed() {
-    let mut copy = copy();
+/// Returns the id and the port of each broker that a starting broker lists to librdkafka.
+fn listed_to_librdkafka(cluster: &mut TestCluster, node: i32) -> Vec<(i32, i32)> {
     let hello = ApiVersionsRequest {
         client_software_name: text("librdkafka"),
         client_software_version: text("1"),
         ..Default::default()
     };
-    let id = copy.broker(9).send_over(7, 3, Request::ApiVersions(hello));
-    assert!(copy.broker(9).take(id).is_some(), "ApiVersions does not wait");
-    copy.pass_ms(2 * LEASE_MS);
-    let id = copy.broker(9).send_over(7, 12, metadata());
-    assert_eq!(named_within(&mut copy, 9, id, 0), [9]);
+    let id = cluster.broker(node).send_over(7, 3, Request::ApiVersions(hello));
+    assert!(cluster.broker(node).take(id).is_some(), "ApiVersions does not wait");
+    let id = cluster.broker(node).send_over(7, 12, metadata());
+    let Response::Metadata(data) = cluster.await_response(node, id) else { panic!() };
+    data.brokers.iter().map(|it| (it.node_id, it.port)).collect()
+}
+
+#[test]
+fn copy_gives_librdkafka_no_address_of_the_original() {
+    let mut listed = listed_to_librdkafka(&mut copy(), 9);
+    listed.retain(|(_, port)| *port != 0);
+    assert!(matches!(listed[..], [(9, _)]), "{listed:?}");
+}
+
+#[test]
+fn start_beside_a_crashed_broker_still_lists_its_id_to_librdkafka() {
+    let mut cluster = original();
+    cluster.brokers.remove(&2);
+    cluster.join(3);
+    let listed = listed_to_librdkafka(&mut cluster, 3);
+    assert!(matches!(listed[..], [(1, 1..), (3, 1..), (2, 0)]), "{listed:?}");
 }
 
 #[test]

@@ -533,6 +533,14 @@ class Tests:
                     outcomes.add(tuple(expected))
             assert outcomes == {(), (False,), (True,)}, outcomes
 
+    def test_error_after_the_login_is_not_retried_without_tls(self) -> None:
+        with pair(is_synchronous=False) as (primary, _):
+            self.enable_tls(primary)
+            primary.configure("log_connections", "on")
+            primary.sql("REVOKE CONNECT ON DATABASE postgres FROM public")
+            for database in ("missing", "postgres"):
+                assert self.encryption(primary, self.binary, "check", "--bucket", url(primary, path=database)) == {True}
+
     def test_wrong_password_is_reported_whichever_encryption_is_allowed(self) -> None:
         with pair(is_synchronous=False) as (primary, _):
             self.enable_tls(primary)

@@ -124,11 +124,16 @@ impl<'a> Connector<'a> {
     }
 }
 
-/// A server that is starting or full rejects both kinds of connection. A second attempt could only succeed
-/// by chance, and would then stay unencrypted.
+/// Returns whether the other encryption could change the server's reply. Poolers use various codes for that.
 fn is_rejected_login(failure: &Failure) -> bool {
-    let temporary = [SqlState::CANNOT_CONNECT_NOW, SqlState::TOO_MANY_CONNECTIONS];
-    failure.code().is_some_and(|code| !temporary.contains(code))
+    // A second attempt could only succeed by chance, and would send the credentials without TLS for nothing.
+    let unrelated = [
+        SqlState::CANNOT_CONNECT_NOW,
+        SqlState::TOO_MANY_CONNECTIONS,
+        SqlState::INVALID_CATALOG_NAME,
+        SqlState::INSUFFICIENT_PRIVILEGE,
+    ];
+    failure.code().is_some_and(|code| !unrelated.contains(code))
 }
 
 enum HandshakeResult {

@@ -69,6 +69,8 @@ pub(crate) struct BootState {
     /// Whether the timer for their next creation is set.
     pub(super) retries_declared: bool,
     pub(super) cannot_create_declared: bool,
+    /// Whether startup has failed because no authorizer would enforce the stored ACLs.
+    pub(crate) found_unenforced_acls: bool,
 }
 
 impl BootState {
@@ -108,7 +110,7 @@ impl BootState {
     pub(crate) const fn has_failed_to_start(&self, store: &Store) -> bool {
         let is_starting = !self.is_booted() || !self.declared.is_empty();
         let has_failed = matches!(self.metadata, MetadataLoad::Failed) || store.has_failed();
-        is_starting && (has_failed || self.cannot_create_declared)
+        is_starting && (has_failed || self.cannot_create_declared || self.found_unenforced_acls)
     }
 
     /// Returns whether all client logs found at startup are open.

@@ -83,6 +83,24 @@ impl<A> Broker<A> {
         self.prepare_logs();
     }
 
+    /// Returns whether the stored ACLs forbid a start with this configuration. The result is
+    /// meaningful only once the metadata has been read to its end.
+    pub(crate) fn has_unenforced_acls(&self) -> bool {
+        self.config.rejects_unenforced_acls
+            && self.config.authorizer_class_name.is_none()
+            && !self.meta.access().acls.is_empty()
+            && !self.config.given.contains("authorizer.class.name")
+    }
+
+    /// Ends startup because of [`Self::has_unenforced_acls`]. Returns the fault for the driver.
+    pub(crate) fn fail_for_unenforced_acls(&mut self) -> Output {
+        self.boot.found_unenforced_acls = true;
+        let reason = "authorizer.class.name: is not set, so the stored ACLs would not be enforced; \
+                      set it to org.apache.kafka.metadata.authorizer.StandardAuthorizer, or to an \
+                      empty value (-o authorizer.class.name=) to allow every request";
+        Output::Fault { reason: reason.into() }
+    }
+
     /// Rebuilds the partitions once the logs are recovered and the metadata is loaded, then writes
     /// the boot record.
     pub(super) fn prepare_logs(&mut self) {
@@ -90,6 +108,10 @@ impl<A> Broker<A> {
             || self.boot.metadata != MetadataLoad::Complete
         {
             return;
+        }
+        if self.mode.is_standalone() && self.has_unenforced_acls() {
+            let fault = self.fail_for_unenforced_acls();
+            return self.output(fault);
         }
         self.boot.step = BootStep::WritingBootRecord;
         self.phase = BrokerPhase::Booting;

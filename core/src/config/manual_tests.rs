@@ -72,7 +72,7 @@ fn manual_lists_every_config() {
         "\n## Broker configs that are validated but have no effect yet\n\n",
         &*broker_config_table(true),
         "\n## Topic configs\n\nAll topic configs can be changed while the topic is in \
-             use. A config that is not implemented is validated and stored, but has no effect.\n\n",
+             use. A config that is not implemented is validated and stored, but has no effect. Only `remote.storage.enable=true` is rejected.\n\n",
         &*topic_config_table(),
         "\n## Ignored configs\n\n",
         "These Apache Kafka configs are accepted and have no effect, so an existing \

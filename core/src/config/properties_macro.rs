@@ -85,6 +85,9 @@ macro_rules! properties {
             /// CONCURRENT_TRANSACTIONS or UNSTABLE_OFFSET_COMMIT at once. It also delays the retriable
             /// error of any Produce request during a move, or for a deferred first batch.
             pub holds_txn_requests: bool,
+            /// Whether the node fails to start if it finds ACLs while `authorizer.class.name` is
+            /// absent. An empty value states that the ACLs are meant to have no effect.
+            pub rejects_unenforced_acls: bool,
             /// The bound address and port, if the driver provides them.
             pub listen_address: String,
             /// The properties that were set explicitly, even if to their default.
@@ -116,6 +119,7 @@ macro_rules! properties {
                     offloads_recompression: false,
                     shares_txn_syncs: false,
                     holds_txn_requests: false,
+                    rejects_unenforced_acls: false,
                     listen_address: String::new(),
                     given: alloc::collections::BTreeSet::new(),
                     listeners: String::new(),

@@ -584,6 +584,12 @@ impl<'a> NodeView<'a> {
         self.broker.boot.has_failed_to_start(&self.broker.store)
     }
 
+    /// Returns whether the start has failed because of [`BrokerConfig::rejects_unenforced_acls`].
+    #[must_use]
+    pub const fn found_unenforced_acls(&self) -> bool {
+        self.broker.boot.found_unenforced_acls
+    }
+
     /// Returns the current load on the store.
     #[must_use]
     pub fn load(&self) -> StorePressure {

@@ -6,7 +6,6 @@ use verdict_transport::base64_engines::LENIENT;
 use verdict_transport::config_error::InvalidConfig;
 use verdict_transport::entropy::entropy;
 use verdict_transport::properties::PropertyScope;
-use verdict_transport::sasl::jaas;
 
 const MECHANISM: &str = "sasl.mechanism";
 const JAAS: &str = "sasl.jaas.config";
@@ -96,9 +95,8 @@ impl SaslCredentials {
                 return Err(scope.invalid(property, reason));
             }
         };
-        let text = scope.get(JAAS).ok_or_else(|| scope.invalid(JAAS, "is not set"))?;
         let mut module =
-            jaas::read(text).map_err(|error| scope.invalid(JAAS, error.to_string()))?;
+            scope.login_module(JAAS)?.ok_or_else(|| scope.invalid(JAAS, "is not set"))?;
         let is_token =
             module.options.get("tokenauth").is_some_and(|it| it.eq_ignore_ascii_case("true"));
         let mut option = |name: &str| {

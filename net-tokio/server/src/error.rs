@@ -24,3 +24,24 @@ pub enum ServeError {
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
 }
+
+/// The error with which the server exits. It distinguishes the failures that have their own exit code.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+pub enum ExitCause {
+    /// The configuration does not fit the stored data. Contains the reason and the remedy.
+    #[error("{0}")]
+    Config(String),
+    /// Any other failure.
+    #[error(transparent)]
+    Failure(#[from] ServeError),
+}
+
+impl From<ExitCause> for ServeError {
+    fn from(cause: ExitCause) -> Self {
+        match cause {
+            ExitCause::Config(reason) => Self::Unusable(reason),
+            ExitCause::Failure(error) => error,
+        }
+    }
+}

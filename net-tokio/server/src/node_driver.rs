@@ -365,7 +365,7 @@ impl NodeDriver {
         if entries > 0 && !self.has_authorizer {
             tracing::warn!(
                 acls = entries,
-                "ACLs are not enforced because authorizer.class.name is not set"
+                "ACLs are not enforced because authorizer.class.name is empty"
             );
         }
         if tokens > 0 && !view.accepts_delegation_tokens() {
@@ -525,6 +525,11 @@ impl NodeDriver {
 
     fn on_fault(&mut self, reason: String) {
         let view = self.node.view();
+        if view.found_unenforced_acls() {
+            // The server may already have stopped.
+            let _ = self.notices.send(NodeNotice::InvalidConfig(reason));
+            return;
+        }
         // A damage report has the same information, and the next command to run.
         if !view.damage().since(self.logged_damage).any(|it| it.impact >= Impact::Offline) {
             tracing::error!(reason, "the broker encountered a fatal error");

@@ -33,7 +33,7 @@ use crate::dispatch::events::{NodeNotice, UrgentInput};
 use crate::dispatch::fetch_memory::FetchQueue;
 use crate::dispatch::io_workers::IoWorkers;
 use crate::dispatch::scheduler::RequestScheduler;
-pub use crate::error::ServeError;
+pub use crate::error::{ExitCause, ServeError};
 use crate::hooks::Hooks;
 use crate::http::{self, BootstrapInfo};
 pub use crate::lifecycle::LifecycleState;
@@ -68,13 +68,24 @@ pub struct Env {
 /// Runs the server until `env.phase` requests a shutdown or a kill.
 ///
 /// # Errors
-/// Fails if a listener cannot be bound, a thread cannot be started, recovery fails, or a clustered
-/// broker cannot stay in the cluster.
+/// Fails if a listener cannot be bound, a thread cannot be started, recovery fails, the data has ACLs
+/// while `authorizer.class.name` is absent, or a clustered broker cannot stay in the cluster.
 pub async fn serve(settings: ServerConfig, env: Env) -> Result<(), ServeError> {
-    serve_with_hooks(settings, env, None).await
+    Ok(serve_with_exit_cause(settings, env).await?)
 }
 
-/// Like [`serve`], with optional test hooks.
+/// Like [`serve`], but reports whether the configuration caused a failure.
+///
+/// # Errors
+/// See [`serve`].
+#[doc(hidden)]
+pub async fn serve_with_exit_cause(mut settings: ServerConfig, env: Env) -> Result<(), ExitCause> {
+    settings.broker.rejects_unenforced_acls = true;
+    run_boxed(settings, env, None).await
+}
+
+/// Like [`serve`], for a test broker: it takes optional hooks, and starts with ACLs that it does not
+/// enforce.
 ///
 /// # Errors
 /// See [`serve`].
@@ -83,7 +94,7 @@ pub async fn serve_with_hooks(
     env: Env,
     hooks: Option<Arc<dyn Hooks>>,
 ) -> Result<(), ServeError> {
-    run_boxed(settings, env, hooks).await
+    Ok(run_boxed(settings, env, hooks).await?)
 }
 
 /// An `async fn` is compiled in each crate that awaits it. The box keeps the server in this crate,
@@ -93,7 +104,7 @@ fn run_boxed(
     settings: ServerConfig,
     env: Env,
     hooks: Option<Arc<dyn Hooks>>,
-) -> futures_util::future::BoxFuture<'static, Result<(), ServeError>> {
+) -> futures_util::future::BoxFuture<'static, Result<(), ExitCause>> {
     Box::pin(run(settings, env, hooks))
 }
 
@@ -101,7 +112,7 @@ async fn run(
     settings: ServerConfig,
     env: Env,
     hooks: Option<Arc<dyn Hooks>>,
-) -> Result<(), ServeError> {
+) -> Result<(), ExitCause> {
     let securities = listener_security(&settings);
     let quotas = Arc::new(connection_quotas(&settings, &securities));
     let mut acceptor = Acceptor::open(&settings, &quotas).await?;
@@ -163,7 +174,7 @@ async fn run(
     if state.fatal_error.is_none() || !server.is_clustered {
         server.shut_down(phase).await;
     }
-    state.fatal_error.map_or(Ok(()), |reason| Err(ServeError::Unusable(reason)))
+    state.fatal_error.map_or(Ok(()), Err)
 }
 
 /// Logs the version and the effective listeners.

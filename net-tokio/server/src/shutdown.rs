@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::dispatch::events::NodeNotice;
+use crate::error::{ExitCause, ServeError};
 use crate::lifecycle::LifecycleState;
 
 /// The time limit for a clustered broker to hand over its partitions.
@@ -27,7 +28,7 @@ pub(crate) struct AcceptLoopState {
     /// The deadline of the handover, while one is in progress.
     pub(crate) handover_deadline: Option<Instant>,
     /// The error that ends the start or forces a clustered broker to leave the cluster.
-    pub(crate) fatal_error: Option<String>,
+    pub(crate) fatal_error: Option<ExitCause>,
 }
 
 /// The next action of the accept loop.
@@ -72,11 +73,15 @@ impl AcceptLoopState {
                 AcceptLoopAction::Continue
             }
             Some(NodeNotice::BucketLost(reason)) => {
-                self.fatal_error = Some(reason);
+                self.fatal_error = Some(ServeError::Unusable(reason).into());
+                AcceptLoopAction::End
+            }
+            Some(NodeNotice::InvalidConfig(reason)) => {
+                self.fatal_error = Some(ExitCause::Config(reason));
                 AcceptLoopAction::End
             }
             Some(NodeNotice::Fatal(reason)) => {
-                self.fatal_error.get_or_insert(reason);
+                self.fatal_error.get_or_insert(ServeError::Unusable(reason).into());
                 match (&self.on_ready, self.handover_deadline) {
                     // A broker that was never ready has no partitions to hand over.
                     (Some(_), _) => AcceptLoopAction::End,
@@ -142,7 +147,7 @@ mod tests {
         let reason = || Some(NodeNotice::Fatal("why".to_owned()));
         let (mut new, _ready) = serving(true);
         assert_eq!(new.on_notice(reason()), AcceptLoopAction::End);
-        assert_eq!(new.fatal_error.as_deref(), Some("why"));
+        assert_eq!(new.fatal_error.unwrap().to_string(), "why");
         let (mut old, _ready) = serving(true);
         old.on_notice(Some(NodeNotice::Ready));
         assert_eq!(old.on_notice(reason()), AcceptLoopAction::Leave);

@@ -9,11 +9,16 @@ pub mod base64_engines;
 pub mod clock;
 mod compat;
 pub mod config_error;
+#[doc(hidden)]
+pub mod config_providers;
 pub mod entropy;
 pub mod framing;
+pub mod jaas;
 #[doc(hidden)]
 pub mod listen_socket;
 pub mod listeners;
+#[doc(hidden)]
+pub mod placeholders;
 pub mod principal_mapper;
 pub mod properties;
 #[doc(hidden)]

@@ -4,20 +4,47 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use crate::config_error::InvalidConfig;
+use crate::jaas::{self, JaasModule};
+use crate::placeholders::ResolvedValue;
 
 /// Properties by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Properties(BTreeMap<String, String>);
+pub struct Properties(BTreeMap<String, ResolvedValue>);
 
 impl Properties {
     /// Records a property, replacing any earlier value.
     pub fn set(&mut self, name: &str, value: &str) {
-        self.0.insert(name.to_owned(), value.trim().to_owned());
+        self.set_resolved(name, ResolvedValue::literal(value.trim()));
+    }
+
+    /// Like [`Self::set`], for a value that has passed through the config providers.
+    #[doc(hidden)]
+    pub fn set_resolved(&mut self, name: &str, value: ResolvedValue) {
+        self.0.insert(name.to_owned(), value);
+    }
+
+    /// Like [`Self::get`], for a secret.
+    ///
+    /// # Errors
+    /// Fails if the value has an unresolved placeholder.
+    #[doc(hidden)]
+    pub fn secret(&self, name: &str) -> Result<Option<&str>, InvalidConfig> {
+        let checked = self.0.get(name).map_or(Ok(()), ResolvedValue::check_secret);
+        checked.map_err(|error| InvalidConfig::new(name, error.to_string()))?;
+        Ok(self.get(name))
+    }
+
+    /// Parses a JAAS configuration, whose credentials must have no unresolved placeholder.
+    fn login_module(&self, name: &str) -> Result<Option<JaasModule>, InvalidConfig> {
+        let checked = self.0.get(name).map_or(Ok(()), ResolvedValue::check_jaas);
+        checked.map_err(|error| InvalidConfig::new(name, error.to_string()))?;
+        let module = self.get(name).map(jaas::read).transpose();
+        module.map_err(|error| InvalidConfig::new(name, error.to_string()))
     }
 
     /// Returns the value of a property, or `None` if it is unset or empty.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
+        self.0.get(name).map(|value| value.text().trim()).filter(|value| !value.is_empty())
     }
 
     /// Returns whether the property is set, even to an empty value.
@@ -86,6 +113,34 @@ impl<'a> PropertyScope<'a> {
     /// property.
     pub fn own(&self, name: &str) -> Option<&'a str> {
         self.properties.get(&self.own_name(name))
+    }
+
+    /// Like [`Self::get`], but fails if the value has an unresolved placeholder.
+    #[cfg(not(madsim))]
+    pub(crate) fn secret(&self, name: &str) -> Result<Option<&'a str>, InvalidConfig> {
+        self.properties.secret(&self.name_of(name))
+    }
+
+    /// Parses the effective value of a property as a JAAS configuration.
+    ///
+    /// # Errors
+    /// Fails if the syntax is invalid, or if a credential has an unresolved placeholder.
+    #[doc(hidden)]
+    pub fn login_module(&self, name: &str) -> Result<Option<JaasModule>, InvalidConfig> {
+        self.properties.login_module(&self.name_of(name))
+    }
+
+    /// Returns the full name and the value of a property that is meant for this scope, but is ignored
+    /// because its prefix differs in case or in a separator.
+    #[doc(hidden)]
+    pub fn misspelled(&self, name: &str) -> Option<(&'a str, &'a str)> {
+        let normalize = |name: &str| name.to_lowercase().replace(['_', '-'], ".");
+        let is_misspelled = |found: &str| {
+            let mut own = self.own.iter().map(|prefix| format!("{prefix}{name}"));
+            own.any(|full| found != full && normalize(found) == normalize(&full))
+        };
+        let found = self.properties.0.keys().find(|found| is_misspelled(found))?;
+        Some((found, self.properties.get(found)?))
     }
 
     /// Parses the value of a property, or returns `default` if it is unset.

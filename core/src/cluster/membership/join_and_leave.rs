@@ -75,9 +75,21 @@ impl MembershipPhase {
 }
 
 impl Membership {
+    fn has_read_metadata(&self) -> bool {
+        self.out.metadata.is_current() && self.integrity.is_end_verified()
+    }
+
+    /// Returns whether this process has read the metadata, and has neither joined nor disturbed a
+    /// predecessor yet. It is false when a running broker joins again.
+    pub(super) fn is_about_to_join_first_time(&self) -> bool {
+        matches!(self.view.phase, MembershipPhase::ReadingMetadata)
+            && self.succession.first.is_none()
+            && self.has_read_metadata()
+    }
+
     /// Performs the next step of the current phase, if it is due.
     pub(super) fn advance(&mut self, now: Timestamp) {
-        let has_metadata = self.out.metadata.is_current() && self.integrity.is_end_verified();
+        let has_metadata = self.has_read_metadata();
         match &mut self.view.phase {
             MembershipPhase::Starting => {
                 self.view.phase = MembershipPhase::Probing(ConditionalPutProbe::new(self.nonce()));

@@ -107,6 +107,8 @@ pub(crate) struct BrokerView<'a> {
     pub(crate) has_failing_disk: bool,
     /// Whether an operator wants the broker to lead no partitions.
     pub(crate) is_cordoned: &'a dyn Fn() -> bool,
+    /// Whether the metadata has ACLs with which this broker must not start.
+    pub(crate) has_unenforced_acls: &'a dyn Fn() -> bool,
     /// Whether a coordinator is reading a log, which must not be compacted meanwhile.
     pub(crate) is_replaying: &'a dyn Fn(PartitionId) -> bool,
 }
@@ -130,6 +132,8 @@ pub(crate) enum MembershipOutput {
     PingResponse(u64, PingResponse),
     /// An error that the operator must be notified of.
     Error(String),
+    /// The broker will not join, because of [`BrokerView::has_unenforced_acls`].
+    UnenforcedAcls,
 }
 
 /// The membership state machine of a bucket-backed broker.

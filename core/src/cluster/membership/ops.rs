@@ -83,6 +83,10 @@ impl Membership {
         if matches!(self.view.phase, MembershipPhase::BucketUnusable) {
             return;
         }
+        if self.is_about_to_join_first_time() && (node.has_unenforced_acls)() {
+            self.view.phase = MembershipPhase::BucketUnusable;
+            return self.out.outputs.push_back(MembershipOutput::UnenforcedAcls);
+        }
         self.advance_shutdown(now);
         self.advance(now);
         // A broker that is writing its own seal ends the incarnation when that PUT completes.

@@ -252,6 +252,7 @@ impl ClusterRuntime {
                 is_loading_logs: broker.has_pending_leader_loads(),
                 has_failing_disk: self.disk_probe.problem().is_some(),
                 is_cordoned: &|| broker.is_cordoned(),
+                has_unenforced_acls: &|| broker.has_unenforced_acls(),
                 is_replaying: &|id| broker.replays.is_replaying(id),
             };
             if let Some(membership_output) = self.membership.poll(now.at, node) {
@@ -361,6 +362,7 @@ impl ClusterRuntime {
                 return Some(Output::Cluster(ClusterOutput::Bucket { ticket, op }));
             }
             MembershipOutput::Error(reason) => return Some(Output::Fault { reason }),
+            MembershipOutput::UnenforcedAcls => return Some(broker.fail_for_unenforced_acls()),
             MembershipOutput::File(number, op) => {
                 return Some(Output::File { ticket: Ticket(MEMBERSHIP_ID_BASE + number), op });
             }

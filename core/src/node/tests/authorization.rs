@@ -47,7 +47,7 @@ fn with_authorizer() -> TestNode {
     node
 }
 
-fn delete_acls_of_bob() -> Request {
+pub(super) fn delete_acls_of_bob() -> Request {
     let filter = DeleteAclsFilter {
         resource_type_filter: ANY,
         pattern_type_filter: ANY,
@@ -505,4 +505,46 @@ fn user_gets_a_small_share_of_producers_after_another_has_used_up_the_limit() {
     assert_eq!(admitted, 128 + 2);
     node.input(Input::LoggedIn { conn: ConnId(BOB), principal: Principal::anonymous() });
     assert!(node.write_as_bob("orders-0", TestProducer(2_000, 0), 0).is_ok());
+}
+
+/// Removes the authorizer, as if the server had been started without its properties file.
+pub(super) fn forget_authorizer(config: &mut crate::config::BrokerConfig) {
+    config.rejects_unenforced_acls = true;
+    config.authorizer_class_name = None;
+    config.given.remove("authorizer.class.name");
+}
+
+fn with_acl_and_forgotten_authorizer() -> TestNode {
+    let mut node = with_authorizer();
+    node.allow(Operation::Read, "orders");
+    node.configure(forget_authorizer);
+    node
+}
+
+#[test]
+fn stored_acl_without_an_authorizer_fails_the_start() {
+    for restart in [TestNode::restart, TestNode::crash] {
+        let node = restart(with_acl_and_forgotten_authorizer());
+        let view = node.inner.view();
+        assert!(view.has_failed_to_start() && view.found_unenforced_acls());
+        assert!(!node.ready && !view.is_serving());
+        assert_eq!(node.faults.len(), 1);
+    }
+}
+
+#[test]
+fn empty_authorizer_serves_the_data_after_a_failed_start() {
+    let mut node = with_acl_and_forgotten_authorizer().crash();
+    node.configure(|config| config.set("authorizer.class.name", "").unwrap());
+    let node = node.restart();
+    assert!(node.ready, "{:?}", node.faults);
+    let orders = node.inner.view().partitions().find(|it| it.topic().topic.as_str() == "orders");
+    assert_eq!(orders.unwrap().log_end(), 3);
+}
+
+#[test]
+fn deleted_acl_needs_no_authorizer() {
+    let mut node = with_acl_and_forgotten_authorizer();
+    node.call(3, delete_acls_of_bob());
+    assert!(node.crash().ready);
 }

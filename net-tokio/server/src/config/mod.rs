@@ -7,9 +7,11 @@
 pub(crate) mod connection_limits;
 pub(crate) mod dynamic;
 mod environment;
+mod ineffective_security;
 pub mod listener_security;
-mod providers;
 pub(crate) mod resources;
+#[cfg(test)]
+mod security_tests;
 mod server_properties;
 mod sources;
 
@@ -23,8 +25,10 @@ use verdict_core::config::{
     BrokerConfig, ConfigError, Durability, FileError, entries, is_server_key,
 };
 pub use verdict_transport::config_error::InvalidConfig;
+use verdict_transport::config_providers::ConfigProviders;
 use verdict_transport::listeners;
 use verdict_transport::listeners::{HostPort, Listener, ListenerProperties, SecurityProtocol};
+use verdict_transport::placeholders::ResolvedValue;
 use verdict_transport::properties::Properties;
 
 pub use self::environment::ContainerEnvironment;
@@ -111,6 +115,15 @@ impl ServerConfig {
         Ok(())
     }
 
+    /// Like [`Self::set`], but remembers which parts of the value a config provider returned.
+    fn set_resolved(&mut self, name: &str, value: ResolvedValue) -> Result<(), ConfigError> {
+        self.broker.set(name, value.text())?;
+        if !self.listeners.set(name, value.text()) {
+            self.asked.insert_resolved(name, value);
+        }
+        Ok(())
+    }
+
     /// Applies the contents of a properties file atomically. Returns the warnings.
     ///
     /// # Errors
@@ -149,6 +162,8 @@ impl ServerConfig {
         let mut errors: Vec<InvalidConfig> =
             self.broker.contradictions().iter().filter_map(contradiction_error).collect();
         errors.extend(self.asked.errors());
+        errors.extend(ineffective_security::check_plugins(self.asked.properties()));
+        errors.extend(ineffective_security::check_authorizer(&self.broker));
         if let Some(id) = self.asked.node_id() {
             let set = self.broker.set("node.id", id);
             errors
@@ -168,6 +183,7 @@ impl ServerConfig {
             Ok(all) => {
                 let properties = self.asked.properties();
                 warnings.extend(self.listeners.unknown_listener_warnings(properties));
+                errors.extend(ineffective_security::check_client_auth(properties, &all));
                 self.guards.clear();
                 if all.is_empty() {
                     errors.extend(
@@ -254,7 +270,12 @@ impl ServerConfig {
         overrides: impl Iterator<Item = &'a (String, String)>,
     ) -> Result<Arc<ListenerSecurity>, Vec<InvalidConfig>> {
         let mut properties = self.asked.properties().clone();
-        overrides.for_each(|(name, value)| properties.set(name, value));
+        // Invalid provider definitions have prevented the start.
+        let (providers, _) = ConfigProviders::read(|name| self.asked.properties().get(name));
+        for (name, value) in overrides {
+            let invalid = |error| vec![InvalidConfig::new(name, format!("{error}"))];
+            properties.set_resolved(name, providers.resolve(value).map_err(invalid)?);
+        }
         let protocol = self
             .listeners
             .all()?

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use verdict_core::metadata::{CLUSTER_ID_CONFIG, DeclaredTopics};
 use verdict_core::node::StateKind;
 use verdict_transport::config_error::InvalidConfig;
+use verdict_transport::placeholders::ResolvedValue;
 use verdict_transport::properties::Properties;
 
 use super::resources::MEMORY_BYTES_MIN;
@@ -18,16 +19,13 @@ const CONSOLE_RECORDS: &str = "verdict.console.records";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServerProperties(Properties);
 
-/// Kafka's policy and quota plugins. They are not supported, and each gets its own warning.
-const UNSUPPORTED_PLUGINS: [&str; 3] = [
-    "alter.config.policy.class.name",
-    "client.quota.callback.class",
-    "create.topic.policy.class.name",
-];
-
 impl ServerProperties {
     pub(super) fn insert(&mut self, name: &str, value: &str) {
         self.0.set(name, value);
+    }
+
+    pub(super) fn insert_resolved(&mut self, name: &str, value: ResolvedValue) {
+        self.0.set_resolved(name, value);
     }
 
     /// Returns all properties that were set.
@@ -126,6 +124,13 @@ impl ServerProperties {
             |id: &str| id.len() <= 255 && id.chars().all(|c| c.is_ascii_graphic() && c != '\\');
         check(CLUSTER_ID_CONFIG, &is_id, "an id such as MkU3OEVBNTcwNTJENDM2Qk");
         errors.extend(self.declared_topics().err());
+        errors.extend(self.0.secret("delegation.token.secret.key").err());
+        // A URL can contain a password.
+        for name in ["verdict.bucket", "verdict.bucket.journal"] {
+            if self.get(name).is_some_and(|bucket| bucket.contains("://")) {
+                errors.extend(self.0.secret(name).err());
+            }
+        }
         if self.get("process.roles") == Some("controller") {
             errors.push(InvalidConfig::new(
                 "process.roles",
@@ -162,10 +167,6 @@ impl ServerProperties {
                 "{name}: `{meant}` was decoded as ISO-8859-1, as in Apache Kafka, which \
                      changes the directory name; escape non-ASCII characters, as in \\u00e9"
             ))
-        }));
-        let unenforced = UNSUPPORTED_PLUGINS.into_iter().filter(|name| self.get(name).is_some());
-        warnings.extend(unenforced.map(|name| {
-            format!("{name}: plugin classes are not supported, so its rules are not enforced")
         }));
         if self
             .get("remote.log.storage.system.enable")
@@ -263,12 +264,11 @@ mod tests {
         let warnings = server_properties(&[
             ("zookeeper.connect", "a:1,b:1"),
             ("controller.quorum.voters", "1@a:1,2@b:1"),
-            ("create.topic.policy.class.name", "org.example.Names"),
             ("remote.log.storage.system.enable", "TRUE"),
             ("log.dirs", "/srv/k\u{c3}\u{a4}se"),
         ])
         .warnings();
-        assert_eq!(warnings.len(), 5, "{warnings:?}");
+        assert_eq!(warnings.len(), 4, "{warnings:?}");
         assert!(warnings.iter().any(|warning| warning.contains("/srv/k\u{e4}se")), "{warnings:?}");
         let harmless = [
             ("controller.quorum.voters", "1@a:1"),

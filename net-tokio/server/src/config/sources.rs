@@ -12,9 +12,10 @@ use verdict_core::config::{
     ConfigError, FileError, PropertyEntry, decode, has_no_effect, is_server_key, load, split,
     suggest_property,
 };
+use verdict_transport::config_providers::ConfigProviders;
+use verdict_transport::placeholders::ResolvedValue;
 
 use super::environment::{ContainerEnvironment, MappedEnvironment, VariableValue};
-use super::providers::ConfigProviders;
 use super::{InvalidConfig, ServerConfig};
 
 /// The merged, unvalidated properties. The last value for each name wins.
@@ -155,10 +156,7 @@ impl RawProperties {
             ..Diagnostics::default()
         };
         let value = |name: &str| Some(self.properties.get(name)?.value.as_str());
-        let (providers, errors) = ConfigProviders::read(value, &|name| {
-            let value = std::env::var_os(name)?;
-            Some(value.to_string_lossy().into_owned())
-        });
+        let (providers, errors) = ConfigProviders::read(value);
         diagnostics.errors.extend(errors.iter().map(|invalid| self.with_origin(invalid)));
         for (name, RawProperty { value, origin }) in &self.properties {
             self.set(config, &providers, name, value, origin, &mut diagnostics);
@@ -182,7 +180,7 @@ impl RawProperties {
     fn set(
         &self,
         config: &mut ServerConfig,
-        providers: &ConfigProviders<'_>,
+        providers: &ConfigProviders,
         name: &str,
         value: &str,
         origin: &PropertyOrigin,
@@ -190,7 +188,8 @@ impl RawProperties {
     ) {
         let has_effect = !has_no_effect(name) || is_server_key(name);
         // Do not resolve secrets for a property that is ignored.
-        let resolved = if has_effect { providers.resolve(value) } else { Ok(value.to_owned()) };
+        let resolved =
+            if has_effect { providers.resolve(value) } else { Ok(ResolvedValue::provided(value)) };
         let value = match resolved {
             Ok(value) => value,
             Err(reason) => {
@@ -198,7 +197,8 @@ impl RawProperties {
                 return diagnostics.errors.push((origin.line(), reason));
             }
         };
-        if has_effect && value.contains("${") {
+        // A secret is rejected where it is used.
+        if value.has_placeholder() {
             // The warning omits the value, which may be a secret.
             let warning = format!(
                 "{origin}{name}: no config provider resolved the reference, so the value is \
@@ -206,7 +206,7 @@ impl RawProperties {
             );
             diagnostics.warnings.push(warning);
         }
-        match config.set(name, &value) {
+        match config.set_resolved(name, value) {
             Ok(()) if has_effect => {}
             Ok(()) => diagnostics.ignored.push(name.to_owned()),
             Err(ConfigError::UnknownProperty { .. })

@@ -100,6 +100,8 @@ pub(crate) enum NodeNotice {
     Ready,
     /// The broker cannot start, or a clustered broker cannot continue, for this reason.
     Fatal(String),
+    /// The broker cannot start, because its configuration does not fit the stored data.
+    InvalidConfig(String),
     /// The bucket has lost acknowledged objects, so no partition can be handed over.
     BucketLost(String),
     /// The node has stopped.

@@ -16,7 +16,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use verdict_migrate::bucket::upload;
 use verdict_server::config::{ContainerEnvironment, RawProperties, ServerConfig};
-use verdict_server::server::{Env, LifecycleState, ServeError, serve};
+use verdict_server::server::{Env, ExitCause, LifecycleState, ServeError, serve_with_exit_cause};
 use verdict_server::storage::{DataDir, DiskFiles, is_verdict_dir};
 use verdict_testkit::fault_injection::SETTINGS;
 use verdict_transport::listeners::{host_and_port, reachable};
@@ -162,12 +162,15 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
         .block_on(async {
             tokio::spawn(handle_signals(phase)?);
             preparation.abort();
-            Ok::<_, std::io::Error>(serve(config, env).await)
+            Ok::<_, std::io::Error>(serve_with_exit_cause(config, env).await)
         })
         .map_err(|error| CliError::new(EXIT_FAILURE, error))?
         .map_err(|error| match error {
-            ServeError::Unusable(reason) if is_standalone => CliError::new(EXIT_DATA_DIR, reason),
-            other => other.into(),
+            ExitCause::Config(reason) => CliError::new(EXIT_CONFIG, reason),
+            ExitCause::Failure(ServeError::Unusable(reason)) if is_standalone => {
+                CliError::new(EXIT_DATA_DIR, reason)
+            }
+            ExitCause::Failure(other) => other.into(),
         })?;
     tracing::info!("stopped");
     Ok(())

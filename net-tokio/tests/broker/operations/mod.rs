@@ -5,6 +5,7 @@ mod commands;
 mod console_access;
 mod memory;
 mod monitoring;
+mod unenforced_acls;
 
 use std::fs::{self, File};
 use std::io::Write;

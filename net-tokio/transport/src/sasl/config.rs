@@ -7,13 +7,13 @@ use std::time::Duration;
 use verdict_core::access::{ScramCredential, ScramMechanism};
 
 use super::JwksSource;
-use super::jaas::{self, JaasModule};
 use super::oauthbearer::TokenValidator;
 use super::oauthbearer::jwt_validator::JwtValidator;
 use super::oauthbearer::unsecured::UnsecuredValidator;
 use super::plain::PlainUsers;
 use crate::config_error::InvalidConfig;
 use crate::entropy::entropy;
+use crate::jaas::JaasModule;
 use crate::properties::{Properties, PropertyScope};
 
 /// The SASL configuration of one listener.
@@ -54,6 +54,19 @@ const JAAS: &str = "sasl.jaas.config";
 /// The login module whose options define the PLAIN users.
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const HANDLER: &str = "sasl.server.callback.handler.class";
+const OAUTH_PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
+const UNSIGNED_HANDLER: &str = "OAuthBearerUnsecuredValidatorCallbackHandler";
+/// The properties that ask for verified tokens. A handler counts if it lacks its prefix.
+const VERIFICATION_PROPERTIES: [&str; 5] = [
+    "sasl.oauthbearer.jwks.endpoint.url",
+    "sasl.oauthbearer.expected.issuer",
+    "sasl.oauthbearer.expected.audience",
+    "sasl.oauthbearer.jwt.validator.class",
+    HANDLER,
+];
+/// The JAAS options with which the handlers of Strimzi and Confluent verify tokens.
+const VERIFICATION_OPTIONS: [&str; 3] =
+    ["oauth.jwks.endpoint.uri", "oauth.introspection.endpoint.uri", "publicKeyPath"];
 
 impl SaslConfig {
     /// Reads the configuration of a listener and appends any warnings to `warnings`.
@@ -148,7 +161,7 @@ impl SaslMechanism {
             "PLAIN" => ("PLAIN", "PlainServerCallbackHandler"),
             "SCRAM-SHA-256" => ("SCRAM-SHA-256", "ScramServerCallbackHandler"),
             "SCRAM-SHA-512" => ("SCRAM-SHA-512", "ScramServerCallbackHandler"),
-            "OAUTHBEARER" => ("OAUTHBEARER", "OAuthBearerUnsecuredValidatorCallbackHandler"),
+            "OAUTHBEARER" => ("OAUTHBEARER", UNSIGNED_HANDLER),
             _ => {
                 return Err(scope.invalid(
                     ENABLED,
@@ -193,6 +206,7 @@ impl SaslMechanism {
                 "SCRAM-SHA-256" => CredentialVerifier::Scram(ScramMechanism::Sha256),
                 "SCRAM-SHA-512" => CredentialVerifier::Scram(ScramMechanism::Sha512),
                 _ => {
+                    check_unsigned_is_intended(listener, &scope, &module)?;
                     warnings.push(format!(
                         "listener {listener} accepts unsigned OAUTHBEARER tokens, so any \
                              client can claim any identity; set {} to Kafka's \
@@ -223,8 +237,7 @@ fn scram_users(
     scope: &PropertyScope<'_>,
 ) -> Result<BTreeMap<String, ScramCredential>, InvalidConfig> {
     let name = "verdict.scram.users";
-    let Some(text) = scope.get(name) else { return Ok(BTreeMap::new()) };
-    let module = jaas::read(text).map_err(|error| scope.invalid(name, error.to_string()))?;
+    let Some(module) = scope.login_module(name)? else { return Ok(BTreeMap::new()) };
     let credential = |(user, password): (String, String)| {
         let salt = entropy().map_err(|error| scope.invalid(name, error.to_string()))?.to_be_bytes();
         Ok((
@@ -253,13 +266,43 @@ fn login_module(
 ) -> Result<JaasModule, InvalidConfig> {
     // As in Apache Kafka, the unprefixed property is ignored, because each listener and mechanism
     // has its own users.
-    let Some(text) = scope.own(JAAS) else {
+    let module = if scope.own(JAAS).is_some() { scope.login_module(JAAS)? } else { None };
+    module.ok_or_else(|| {
         let reason = format!(
             "is not set, but is required because {mechanism} is enabled on listener {listener}"
         );
-        return Err(scope.invalid_own(JAAS, reason));
+        scope.invalid_own(JAAS, reason)
+    })
+}
+
+/// Rejects a setting for the verification of tokens on a listener that would accept unsigned ones
+/// only because it names no handler.
+fn check_unsigned_is_intended(
+    listener: &str,
+    scope: &PropertyScope<'_>,
+    module: &JaasModule,
+) -> Result<(), InvalidConfig> {
+    if scope.own(HANDLER).is_some() {
+        return Ok(());
+    }
+    let property = VERIFICATION_PROPERTIES.into_iter().find_map(|name| {
+        let set = scope.get(name).map(|value| (scope.name_of(name), value));
+        let set = set.or_else(|| scope.misspelled(name).map(|(full, it)| (full.to_owned(), it)));
+        set.filter(|(_, value)| !value.ends_with(UNSIGNED_HANDLER))
+    });
+    let option = VERIFICATION_OPTIONS.into_iter().find(|name| module.options.contains_key(*name));
+    let (name, subject) = match (property, option) {
+        (Some((name, _)), _) => (name, String::new()),
+        (None, Some(option)) => (scope.own_name(JAAS), format!("the option {option} ")),
+        (None, None) => return Ok(()),
     };
-    jaas::read(text).map_err(|error| scope.invalid_own(JAAS, error.to_string()))
+    let reason = format!(
+        "{subject}would have no effect, and listener {listener} would accept unsigned tokens; set {} \
+         to {OAUTH_PACKAGE}.OAuthBearerValidatorCallbackHandler to verify tokens, or to \
+         {OAUTH_PACKAGE}.internals.unsecured.{UNSIGNED_HANDLER} to accept unsigned ones",
+        scope.own_name(HANDLER)
+    );
+    Err(InvalidConfig::new(&name, reason))
 }
 
 /// Returns the simple name of an Apache Kafka class. Other class names are returned unchanged.

@@ -1,14 +1,17 @@
 //! Fuzz targets for input from unauthenticated clients and for security configuration.
 
+use super::oauthbearer;
 use super::oauthbearer::jwk;
 use super::oauthbearer::jwt::Jwt;
 use super::scram::ClientFirstMessage;
-use super::{jaas, oauthbearer};
-use crate::{principal_mapper, tls};
+use crate::placeholders::ResolvedValue;
+use crate::{jaas, principal_mapper, tls};
 
-/// Parses arbitrary bytes as the value of `sasl.jaas.config`.
+/// Parses arbitrary bytes as the value of `sasl.jaas.config`, and as a JAAS file.
 pub fn jaas(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
+    drop(jaas::read_file(&text));
+    drop(ResolvedValue::literal(&text).check_jaas());
     if let Ok(module) = jaas::read(&text) {
         assert!(text.contains(';'), "an entry ends with a semicolon: {module:?}");
     }

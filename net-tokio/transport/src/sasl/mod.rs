@@ -4,7 +4,6 @@
 //! are sent to clients match Apache Kafka's, because clients display them.
 
 mod config;
-pub mod jaas;
 mod oauthbearer;
 mod plain;
 mod scram;

@@ -5,8 +5,8 @@ use std::fmt;
 
 use subtle::ConstantTimeEq;
 
-use super::jaas::JaasModule;
 use super::{Authenticated, AuthenticationError};
+use crate::jaas::JaasModule;
 
 /// The prefix of a JAAS option that defines a user's password.
 const USER: &str = "user_";
@@ -74,8 +74,7 @@ mod tests {
 
     #[test]
     fn only_known_user_with_correct_password_is_authenticated() {
-        let module =
-            super::super::jaas::read("a required user_a=x username=b password=y user_c='';");
+        let module = crate::jaas::read("a required user_a=x username=b password=y user_c='';");
         let users = PlainUsers::of(&module.expect("readable"));
         for (token, expected) in [
             ("\0a\0x", Ok("a")),

@@ -31,6 +31,10 @@ pub(super) struct TlsProperties {
 }
 
 const ENGINE: &str = "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory";
+const TRUST_MANAGER: &str = "ssl.trustmanager.algorithm";
+/// The names that JVMs have for the standard validation of certificates.
+const TRUST_MANAGERS: [&str; 7] =
+    ["PKIX", "SunPKIX", "IbmPKIX", "X509", "X.509", "SunX509", "IbmX509"];
 
 impl TlsProperties {
     /// Reads the properties and appends any warnings to `warnings`.
@@ -45,10 +49,16 @@ impl TlsProperties {
                      the default";
             return Err(scope.invalid("ssl.engine.factory.class", reason));
         }
+        let is_standard = |name| TRUST_MANAGERS.iter().any(|it| it.eq_ignore_ascii_case(name));
+        if !scope.get(TRUST_MANAGER).is_none_or(is_standard) {
+            let reason = "custom trust managers are not supported; remove the property to validate \
+                          certificates with PKIX";
+            return Err(scope.invalid(TRUST_MANAGER, reason));
+        }
         Ok(Self {
             identity: identity(listener, scope)?,
             trusted: trusted(scope)?,
-            client_auth: client_auth(scope, protocol, warnings),
+            client_auth: client_auth(scope, protocol, warnings)?,
             versions: versions(scope, warnings)?,
             suites: suites(scope, warnings)?,
         })
@@ -75,9 +85,9 @@ pub(super) fn identity(
     let location = "ssl.keystore.location";
     let password = "ssl.keystore.password";
     let is_pem = is_pem(scope, "ssl.keystore.type")?;
-    let owned = |name| scope.get(name).map(str::to_owned);
-    let passwords = StorePasswords { store: owned(password), key: owned("ssl.key.password") };
-    match (scope.get(location), scope.get(key), scope.get(chain)) {
+    let owned = |name| scope.secret(name).map(|secret| secret.map(str::to_owned));
+    let passwords = StorePasswords { store: owned(password)?, key: owned("ssl.key.password")? };
+    match (scope.get(location), scope.secret(key)?, scope.get(chain)) {
         (None, None, None) => {
             let reason =
                 format!("is not set, but {listener} needs a private key and a certificate for TLS");
@@ -111,7 +121,7 @@ pub(super) fn trusted(scope: &PropertyScope<'_>) -> Result<Option<StoreSource>, 
     let location = "ssl.truststore.location";
     let password = "ssl.truststore.password";
     let is_pem = is_pem(scope, "ssl.truststore.type")?;
-    let passwords = StorePasswords { store: scope.get(password).map(str::to_owned), key: None };
+    let passwords = StorePasswords { store: scope.secret(password)?.map(str::to_owned), key: None };
     match (scope.get(location), scope.get(certificates)) {
         (Some(_), Some(_)) => {
             let reason = format!("cannot be set together with {location}; remove one of them");
@@ -143,7 +153,7 @@ fn client_auth(
     scope: &PropertyScope<'_>,
     protocol: SecurityProtocol,
     warnings: &mut Vec<String>,
-) -> ClientAuth {
+) -> Result<ClientAuth, InvalidConfig> {
     let name = "ssl.client.auth";
     let set = scope.get(name);
     if protocol == SecurityProtocol::SaslSsl && scope.own(name).is_none() {
@@ -154,19 +164,15 @@ fn client_auth(
                 scope.own_name(name)
             ));
         }
-        return ClientAuth::None;
+        return Ok(ClientAuth::None);
     }
     match set.unwrap_or("none").to_lowercase().as_str() {
-        "required" => ClientAuth::Required,
-        "requested" => ClientAuth::Requested,
-        "none" => ClientAuth::None,
+        "required" => Ok(ClientAuth::Required),
+        "requested" => Ok(ClientAuth::Requested),
+        "none" => Ok(ClientAuth::None),
         other => {
-            let name = scope.name_of(name);
-            warnings.push(format!(
-                "{name}: unknown value `{other}`, so client certificates are not requested; use \
-                 required, requested or none"
-            ));
-            ClientAuth::None
+            let reason = format!("unknown value `{other}`; use required, requested or none");
+            Err(scope.invalid(name, reason))
         }
     }
 }

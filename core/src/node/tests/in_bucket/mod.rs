@@ -3,6 +3,7 @@
 mod admin;
 mod backup;
 mod bad_reads;
+mod changed_epochs;
 mod commits;
 mod copies;
 mod credentials;
@@ -28,4 +29,5 @@ mod segment_index;
 mod shared_objects;
 mod snapshots;
 mod test_cluster;
+mod unenforced_acls;
 mod verification;

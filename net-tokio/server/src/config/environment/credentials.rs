@@ -1,15 +1,13 @@
 //! The conventions of the container images for key stores, passwords and JAAS files.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use verdict_transport::jaas::JaasModule;
 use verdict_transport::listeners::{Listener, ListenerProperties};
-use verdict_transport::sasl::jaas::{self, JaasModule};
 
 use super::Mapper;
-
-/// The JVM option that names a JAAS file.
-pub(super) const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
+use super::jaas_file::{self, JaasFile, PLAIN_MODULE, SCRAM_MODULE};
 
 /// The directory for secrets in the apache/kafka and Confluent images.
 const SECRETS: &str = "etc/kafka/secrets";
@@ -51,8 +49,6 @@ const BITNAMI: [&str; 9] = [
     "KAFKA_CLIENT_LISTENER_NAME",
 ];
 
-const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
-const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 
 /// The variables that this module interprets, by name.
@@ -80,12 +76,12 @@ impl Mapper<'_> {
         taken
     }
 
-    /// Reads a file without its final line break. Records an error if that fails.
+    /// Reads a file without a byte order mark and its final line break. Records an error if that fails.
     fn read(&mut self, variable: &str, path: &Path) -> Option<String> {
         let text = std::fs::read_to_string(path).map_err(|error| {
             self.mapped.errors.push(format!("{variable}: cannot read {}: {error}", path.display()));
         });
-        Some(text.ok()?.trim_end_matches(['\r', '\n']).to_owned())
+        Some(text.ok()?.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned())
     }
 
     pub(super) fn map_credentials(&mut self, conventions: &Conventions) {
@@ -111,8 +107,18 @@ impl Mapper<'_> {
             .filter(|it| it.protocol.has_sasl())
             .map(|it| it.name.to_lowercase())
             .collect();
-        self.map_jaas_file(conventions, &with_sasl);
+        let jaas_file = self.map_jaas_file(conventions, &with_sasl);
         self.map_bitnami_users(conventions, &with_sasl);
+        if let Some(path) = jaas_file {
+            for (listener, mechanism) in self.without_login_module(&with_sasl) {
+                self.mapped.errors.push(format!(
+                    "{OPTS}: {}: has no login module for {} in a section named KafkaServer or \
+                     {listener}.KafkaServer",
+                    path.display(),
+                    mechanism.to_uppercase()
+                ));
+            }
+        }
     }
 
     /// Returns the listeners for clients. Invalid ones are reported when the properties are applied.
@@ -195,39 +201,44 @@ impl Mapper<'_> {
         list.unwrap_or_default().split(',').map(|name| name.trim().to_lowercase()).collect()
     }
 
-    /// Gives each listener and mechanism its module from the `KafkaServer` section of the JAAS file.
-    fn map_jaas_file(&mut self, conventions: &Conventions, listeners: &[String]) {
-        let options = conventions.get(OPTS).map_or("", String::as_str).split_whitespace();
-        let mut paths =
-            options.filter_map(|option| option.trim_matches(['"', '\'']).strip_prefix(JAAS_OPTION));
-        let mounted = super::mounted_file(self.root, "kafka_jaas.conf");
-        let mounted = mounted.as_deref().and_then(Path::to_str);
-        let Some(path) = paths.next_back().or(mounted).filter(|_| !listeners.is_empty()) else {
-            return;
-        };
-        let Some(text) = self.read(OPTS, Path::new(path.trim_start_matches('='))) else { return };
-        let sections = match jaas::read_file(&text) {
-            Ok(sections) => sections,
-            Err(error) => return self.mapped.errors.push(format!("{OPTS}: {path}: {error}")),
-        };
+    /// Gives each listener and mechanism its modules from the JAAS file, and returns the file.
+    fn map_jaas_file(
+        &mut self,
+        conventions: &Conventions,
+        listeners: &[String],
+    ) -> Option<PathBuf> {
+        let options = conventions.get(OPTS).map_or("", String::as_str);
+        let properties = jaas_file::system_properties(options);
+        let named = properties.get(jaas_file::PATH_PROPERTY);
+        let named = named.map(|path| path.trim_start_matches('=').trim_matches(['"', '\'']).into());
+        let path: PathBuf = named
+            .or_else(|| super::mounted_file(self.root, "kafka_jaas.conf"))
+            .filter(|_| !listeners.is_empty())?;
+        let origin = format!("{OPTS}: {}", path.display());
+        let mapped = JaasFile::read(&path, &properties).and_then(|file| {
+            for (listener, mechanism) in self.without_login_module(listeners) {
+                if let Some(module) = file.login_module(&listener, &mechanism)? {
+                    self.set(&jaas_property(&listener, &mechanism), &origin, module.to_config());
+                }
+            }
+            Ok(())
+        });
+        mapped.map_err(|error| self.mapped.errors.push(format!("{origin}: {error}"))).ok()?;
+        Some(path)
+    }
+
+    /// Returns each listener and mechanism that needs a JAAS configuration and has none.
+    fn without_login_module(&self, listeners: &[String]) -> Vec<(String, String)> {
+        let mut found = Vec::new();
         for listener in listeners {
-            let section = sections
-                .get(&format!("{listener}.KafkaServer"))
-                .or_else(|| sections.get("KafkaServer"));
-            let modules = section.map_or(&[][..], Vec::as_slice);
             for mechanism in self.mechanisms(listener) {
-                let family = mechanism.split('-').next().unwrap_or_default();
-                let matching =
-                    modules.iter().find(|module| module.class.to_lowercase().contains(family));
-                if let Some(module) = matching.or(modules.first().filter(|_| family != "plain")) {
-                    self.set_default(
-                        &jaas_property(listener, &mechanism),
-                        OPTS,
-                        module.to_config(),
-                    );
+                let is_needed = !mechanism.is_empty() && mechanism != "gssapi";
+                if is_needed && self.get(&jaas_property(listener, &mechanism)).is_none() {
+                    found.push((listener.clone(), mechanism));
                 }
             }
         }
+        found
     }
 
     fn map_bitnami_users(&mut self, conventions: &Conventions, listeners: &[String]) {

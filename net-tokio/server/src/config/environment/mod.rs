@@ -1,6 +1,7 @@
 //! Maps environment variables to properties, as the images of Apache Kafka do.
 
 mod credentials;
+mod jaas_file;
 mod older_images;
 #[cfg(test)]
 mod tests;
@@ -119,7 +120,7 @@ impl ContainerEnvironment {
         let concerns_security = |(name, value): &(&String, &String)| {
             name.starts_with("KAFKA_")
                 && (name.split('_').any(|word| WORDS.contains(&word))
-                    || value.contains(credentials::JAAS_OPTION))
+                    || value.contains(jaas_file::PATH_PROPERTY))
         };
         let unused: Vec<&str> =
             self.variables.iter().filter(concerns_security).map(|(name, _)| &**name).collect();

@@ -116,8 +116,73 @@ fn jaas_file_provides_the_module_of_each_mechanism() {
         KAFKA_OPTS=-Xmx1g -Djava.security.auth.login.config=$ROOT/jaas";
     let container = Container::new(variables, &[("jaas", file)]);
     let plain = &container.properties()["listener.name.sasl_plaintext.plain.sasl.jaas.config"];
-    assert_eq!(verdict_transport::sasl::jaas::read(plain).unwrap().options["user_a"], "x\"}");
+    assert_eq!(verdict_transport::jaas::read(plain).unwrap().options["user_a"], "x\"}");
     assert_eq!(container.apply(), Ok(Vec::new()));
+}
+
+/// Returns the options of a PLAIN listener with this JAAS file, in which `PLAIN` is the module.
+fn plain_options(file: &[u8], jvm_options: &str) -> Result<Vec<String>, String> {
+    let variables = format!(
+        "KAFKA_LISTENERS=SASL_PLAINTEXT://127.0.0.1:1\nKAFKA_SASL_ENABLED_MECHANISMS=PLAIN
+        KAFKA_OPTS=-Djava.security.auth.login.config=$ROOT/users.conf {jvm_options}"
+    );
+    let container = Container::new(&variables, &[]);
+    let module = format!("{} required", jaas_file::PLAIN_MODULE);
+    let file = regex::bytes::Regex::new("PLAIN").unwrap().replace_all(file, module.as_bytes());
+    fs::write(container.root.path().join("users.conf"), file).unwrap();
+    container.apply().map_err(|errors| errors[0].clone())?;
+    let plain = &container.properties()["listener.name.sasl_plaintext.plain.sasl.jaas.config"];
+    let options = verdict_transport::jaas::read(plain).unwrap().options;
+    Ok(options.iter().map(|(name, value)| format!("{name}={value}")).collect())
+}
+
+#[test]
+fn system_properties_replace_the_placeholders_of_a_jaas_file() {
+    let file =
+        br#"KafkaServer { PLAIN user_a="<${a.b}${c}>"; }; Client { z required password="${d}"; };"#;
+    let options = plain_options(file, r#"-Da.b=old -Da.b=x="y" '-Dc=$1'"#);
+    assert_eq!(options.unwrap(), [r#"user_a=<x="y"$1>"#]);
+}
+
+#[test]
+fn placeholder_without_a_value_in_a_jaas_file_is_rejected() {
+    for jvm_options in ["", "-Da=", "-Da=${A}", "-Da=$(A)"] {
+        let error = plain_options(br#"KafkaServer { PLAIN user_a="${a}"; };"#, jvm_options);
+        let error = error.unwrap_err();
+        assert!(error.contains("users.conf") && error.contains("placeholder"), "{error}");
+    }
+}
+
+#[test]
+fn users_of_every_module_count_and_the_first_password_wins() {
+    let file = b"KafkaServer { PLAIN user_a=1; z optional; PLAIN user_a=2 user_b=3; };";
+    assert_eq!(plain_options(file, "").unwrap(), ["user_a=1", "user_b=3"]);
+}
+
+#[test]
+fn jaas_file_can_have_a_byte_order_mark_and_comments_in_latin1() {
+    let file = b"\xef\xbb\xbfKafkaServer { // f\xfcr\r\n PLAIN user_a=\"\xc3\xa4\"; };";
+    assert_eq!(plain_options(file, "").unwrap(), ["user_a=\u{e4}"]);
+}
+
+#[test]
+fn jaas_file_that_would_lose_users_is_rejected_by_name() {
+    for (file, reason) in [
+        (&b"KafkaServer { PLAIN user_a=1; }; KafkaServer { PLAIN; };"[..], "several sections"),
+        (b"KafkaServer { PLAIN; a.PlainModule required user_a=1; };", "could not log in"),
+        (b"KafkaServer { PLAIN user_a=\"\xe4\"; };", "not valid UTF-8"),
+        (b"KafkaClient { PLAIN user_a=1; };", "no login module for PLAIN"),
+    ] {
+        let error = plain_options(file, "").unwrap_err();
+        assert!(error.contains("users.conf") && error.contains(reason), "{error}");
+    }
+}
+
+#[test]
+fn placeholder_in_a_password_file_is_rejected() {
+    let variables = "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://127.0.0.1:1\nKAFKA_CLIENT_USERS=a\nKAFKA_CLIENT_PASSWORDS_FILE=$ROOT/p";
+    let errors = Container::new(variables, &[("p", "\u{feff}$(A)\r\n")]).apply().unwrap_err();
+    assert!(errors[0].contains("placeholder"), "{errors:?}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::jwt::Jwt;
 use super::{TokenClaims, TokenError};
-use crate::sasl::jaas::{JaasError, JaasModule};
+use crate::jaas::{JaasError, JaasModule};
 
 /// The validator for unsigned tokens.
 #[derive(Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ mod tests {
     const NOW_MS: i64 = 1_000_000;
 
     fn outcome(options: &str, header: &str, claims: &str) -> String {
-        let module = crate::sasl::jaas::read(&format!("a required {options};"));
+        let module = crate::jaas::read(&format!("a required {options};"));
         let unsigned = UnsecuredValidator::of(&module.expect("readable")).expect("options");
         let token =
             format!("{}.{}.", LENIENT_URL_SAFE.encode(header), LENIENT_URL_SAFE.encode(claims));

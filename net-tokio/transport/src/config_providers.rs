@@ -9,18 +9,21 @@ use std::path::{Component, Path, PathBuf};
 use regex::Regex;
 use verdict_core::config::entries;
 
-use super::InvalidConfig;
+use crate::config_error::InvalidConfig;
+use crate::placeholders::ResolvedValue;
 
 /// A function that looks up an environment variable.
-type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+type EnvLookup = fn(&str) -> Option<String>;
 
 /// The providers listed in `config.providers`.
-pub(super) struct ConfigProviders<'a> {
+#[derive(Debug)]
+pub struct ConfigProviders {
     by_name: BTreeMap<String, ConfigProvider>,
-    environment: EnvLookup<'a>,
+    environment: EnvLookup,
     variable: Regex,
 }
 
+#[derive(Debug)]
 enum ConfigProvider {
     /// `EnvVarConfigProvider`, restricted to variables whose whole name matches the pattern.
     EnvLookup(Option<Regex>),
@@ -34,16 +37,30 @@ enum ConfigProvider {
 
 /// The reason why a config provider cannot resolve a reference.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ProviderError {
+#[non_exhaustive]
+pub enum ProviderError {
+    /// A reference to a variable has this path.
     #[error("EnvVarConfigProvider does not accept a path: remove `{0}:` from the reference")]
     UnexpectedPath(String),
+    /// A file cannot be read.
     #[error("failed to read {}: {error}", .path.display())]
-    Read { path: PathBuf, error: std::io::Error },
+    Read {
+        /// The path of the file.
+        path: PathBuf,
+        /// The error from the operating system.
+        error: std::io::Error,
+    },
+    /// The provider is a custom class.
     #[error(
         "cannot resolve {key}: config provider {class} is not supported; set the value \
          directly, or use EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider"
     )]
-    Unsupported { key: String, class: String },
+    Unsupported {
+        /// The key in the reference.
+        key: String,
+        /// The class name of the provider.
+        class: String,
+    },
 }
 
 /// The value of `allowed.paths`. `None` allows every path.
@@ -53,11 +70,17 @@ const KAFKA_PROVIDER_PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 /// `${name:key}` or `${name:path:key}`.
 const VARIABLE: &str = r"\$\{([^}]*?):(?:([^}]*?):)?([^}]*?)\}";
 
-impl<'a> ConfigProviders<'a> {
+impl ConfigProviders {
     /// Reads the provider definitions from the properties. Also returns the errors in them.
-    pub(super) fn read<'p>(
+    pub fn read<'p>(value: impl Fn(&str) -> Option<&'p str>) -> (Self, Vec<InvalidConfig>) {
+        Self::with_environment(value, |name| {
+            Some(std::env::var_os(name)?.to_string_lossy().into_owned())
+        })
+    }
+
+    fn with_environment<'p>(
         value: impl Fn(&str) -> Option<&'p str>,
-        environment: EnvLookup<'a>,
+        environment: EnvLookup,
     ) -> (Self, Vec<InvalidConfig>) {
         let variable = Regex::new(VARIABLE).expect("the pattern is a constant");
         let mut by_name = BTreeMap::new();
@@ -83,8 +106,8 @@ impl<'a> ConfigProviders<'a> {
     ///
     /// # Errors
     /// Returns the reason if a lookup fails.
-    pub(super) fn resolve(&self, value: &str) -> Result<String, ProviderError> {
-        let mut resolved = String::new();
+    pub fn resolve(&self, value: &str) -> Result<ResolvedValue, ProviderError> {
+        let mut resolved = ResolvedValue::default();
         let mut done = 0;
         for found in self.variable.captures_iter(value) {
             let part = |index| found.get(index).map(|part| part.as_str());
@@ -93,12 +116,12 @@ impl<'a> ConfigProviders<'a> {
             };
             let Some(provider) = self.by_name.get(name) else { continue };
             if let Some(known) = provider.look_up(part(2), key, self.environment)? {
-                resolved.push_str(&value[done..whole.start()]);
-                resolved.push_str(&known);
+                resolved.push_literal(&value[done..whole.start()]);
+                resolved.push_provided(&known);
                 done = whole.end();
             }
         }
-        resolved.push_str(&value[done..]);
+        resolved.push_literal(&value[done..]);
         Ok(resolved)
     }
 }
@@ -134,7 +157,7 @@ impl ConfigProvider {
         &self,
         path: Option<&str>,
         key: &str,
-        environment: EnvLookup<'_>,
+        environment: EnvLookup,
     ) -> Result<Option<String>, ProviderError> {
         let path = path.filter(|path| !path.is_empty());
         match (self, path) {
@@ -219,10 +242,13 @@ mod tests {
         let look_up = |name: &str| {
             properties.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
         };
-        let (providers, errors) = ConfigProviders::read(look_up, &environment);
+        let (providers, errors) = ConfigProviders::with_environment(look_up, environment);
         match errors.first() {
             Some(error) => Err(error.to_string()),
-            None => providers.resolve(value).map_err(|error| error.to_string()),
+            None => providers
+                .resolve(value)
+                .map(|it| it.text().to_owned())
+                .map_err(|error| error.to_string()),
         }
     }
 

@@ -86,9 +86,15 @@ pub fn read(text: &str) -> Result<JaasModule, JaasError> {
 
 /// Parses a JAAS file, which has sections of the form `NAME { MODULE… };`.
 pub fn read_file(text: &str) -> Result<BTreeMap<String, Vec<JaasModule>>, JaasError> {
+    Ok(read_sections(text)?.into_iter().collect())
+}
+
+/// Like [`read_file`], but keeps the sections in order, including those with the same name.
+#[doc(hidden)]
+pub fn read_sections(text: &str) -> Result<Vec<(String, Vec<JaasModule>)>, JaasError> {
     let mut parser =
         JaasParser { words: JaasTokenizer { has_braces: true, ..JaasTokenizer::new(text) } };
-    let mut sections = BTreeMap::new();
+    let mut sections = Vec::new();
     while let Some(first) = parser.words.next() {
         let name = match first {
             JaasToken::Symbol(';') => continue,
@@ -102,7 +108,7 @@ pub fn read_file(text: &str) -> Result<BTreeMap<String, Vec<JaasModule>>, JaasEr
                 first => modules.push(parser.module(first)?),
             }
         }
-        sections.insert(name, modules);
+        sections.push((name, modules));
     }
     Ok(sections)
 }

@@ -1,0 +1,65 @@
+//! Rejects security settings that would have no effect, because the operator relies on them. Each error
+//! says how to start without the protection on purpose.
+
+use verdict_core::config::BrokerConfig;
+use verdict_transport::config_error::InvalidConfig;
+use verdict_transport::listeners::{Listener, SecurityProtocol};
+use verdict_transport::properties::Properties;
+
+const CLIENT_AUTH: &str = "ssl.client.auth";
+const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+
+/// The Java plugins that restrict clients.
+const PLUGINS: [&str; 4] = [
+    "alter.config.policy.class.name",
+    "client.quota.callback.class",
+    "create.topic.policy.class.name",
+    "security.providers",
+];
+
+pub(super) fn check_plugins(properties: &Properties) -> impl Iterator<Item = InvalidConfig> {
+    let reason = "Verdict cannot run Java plugins, so this one would not be enforced; remove the \
+                  property, or set it to an empty value, to start without it";
+    let set = PLUGINS.into_iter().filter(|name| properties.get(name).is_some());
+    set.map(move |name| InvalidConfig::new(name, reason))
+}
+
+/// Rejects a configuration that asks to deny requests by default, but has no authorizer.
+pub(super) fn check_authorizer(broker: &BrokerConfig) -> Option<InvalidConfig> {
+    let denies = broker.given.contains(ALLOW_EVERYONE) && !broker.allow_everyone_if_no_acl_found;
+    let is_absent =
+        broker.authorizer_class_name.is_none() && !broker.given.contains("authorizer.class.name");
+    let reason = "would have no effect without an authorizer; set authorizer.class.name to \
+                  org.apache.kafka.metadata.authorizer.StandardAuthorizer, or to an empty value to \
+                  allow every request";
+    (denies && is_absent).then(|| InvalidConfig::new(ALLOW_EVERYONE, reason))
+}
+
+/// Rejects `ssl.client.auth=required` if it misses the TLS listeners for which it must be meant.
+pub(super) fn check_client_auth(
+    properties: &Properties,
+    listeners: &[Listener],
+) -> Vec<InvalidConfig> {
+    let is_required = |value: &str| value.eq_ignore_ascii_case("required");
+    let is_set_for_all = properties.get(CLIENT_AUTH).is_some_and(is_required);
+    // As in Kafka, the unprefixed property applies only to listeners without SASL.
+    let is_used = listeners.iter().any(|it| it.protocol == SecurityProtocol::Ssl);
+    let check = |listener: &Listener| {
+        let scope = properties.for_listener(&listener.name);
+        let inherits = is_set_for_all && listener.protocol == SecurityProtocol::Ssl;
+        if inherits || scope.own(CLIENT_AUTH).is_some() {
+            return None;
+        }
+        let misspelled = scope.misspelled(CLIENT_AUTH).filter(|(_, value)| is_required(value));
+        let unused = (is_set_for_all && !is_used).then_some(CLIENT_AUTH);
+        let name = misspelled.map(|(name, _)| name).or(unused)?;
+        let reason = format!(
+            "would have no effect, and listener {} would accept clients without a certificate; set \
+             listener.name.{}.{CLIENT_AUTH} to required, or to none to accept them",
+            listener.name,
+            listener.name.to_lowercase()
+        );
+        Some(InvalidConfig::new(name, reason))
+    };
+    listeners.iter().filter(|it| it.protocol.is_encrypted()).filter_map(check).collect()
+}

@@ -20,6 +20,7 @@ pub(crate) mod error;
 pub mod fuzz;
 pub(crate) mod io;
 pub(crate) mod manifest;
+mod pieces;
 mod reader;
 mod restore;
 mod restore_time;

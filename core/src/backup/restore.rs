@@ -11,10 +11,11 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use super::catalog::read_manifest;
 use super::error::BackupError;
 use super::io::{
-    BucketIo, FileIo, NewObject, Observer, Storage, create_all, get, get_all, list_keys,
-    perform_all, perform_file_op,
+    BucketIo, FileIo, NewObject, Observer, Storage, create_all, get, list_keys, perform_all,
+    perform_file_op,
 };
-use super::manifest::{Chunk, Manifest, Piece, StorageKind, digest, total_bytes};
+use super::manifest::{Chunk, Manifest, StorageKind, digest, total_bytes};
+use super::pieces::{DOWNLOADS_MAX, read_pieces};
 use super::restore_time::RestoreTime;
 use crate::batch::join;
 use crate::cluster::backup::{end_incarnations, skip_leader_epochs, starts_metadata};
@@ -22,12 +23,6 @@ use crate::cluster::migration::founding_key;
 use crate::cluster::{BucketOp, BucketOutcome};
 use crate::damage::Progress;
 use crate::io::{FileOp, FilePath, IoQueue};
-
-/// The number of pieces that are downloaded together.
-pub(super) const DOWNLOADS_MAX: usize = 4;
-
-/// The verified chunks of a piece, or its damage.
-type PieceContent = Result<Vec<(Chunk, Bytes)>, BackupError>;
 
 /// Verified bytes of a file.
 struct FilePart<'a> {
@@ -201,28 +196,4 @@ fn read_parts(
         observer.progress(progress);
     }
     Ok(())
-}
-
-/// Downloads and verifies pieces. A piece counts as damaged only if a second download is invalid too.
-pub(super) fn read_pieces(
-    backups: &mut BucketIo<'_>,
-    pieces: &[Piece],
-) -> Result<Vec<PieceContent>, BackupError> {
-    let objects = get_all(backups, pieces.iter().map(|piece| piece.id.key()))?;
-    let contents =
-        pieces.iter().zip(objects).map(|(piece, object)| match verified_chunks(piece, object) {
-            Ok(chunks) => Ok(Ok(chunks)),
-            Err(_) => Ok(verified_chunks(piece, get(backups, &piece.id.key())?)),
-        });
-    contents.collect()
-}
-
-fn verified_chunks(piece: &Piece, object: Option<Bytes>) -> PieceContent {
-    let damaged = |problem| BackupError::DamagedBackup { key: piece.id.key(), problem };
-    let object = object.ok_or_else(|| damaged("is missing"))?;
-    let verified = piece.chunks.iter().map(|&(chunk, position)| {
-        let bytes = object.get(position as usize..)?.get(..chunk.length as usize)?;
-        (Chunk::of(bytes) == chunk).then(|| (chunk, object.slice_ref(bytes)))
-    });
-    verified.collect::<Option<_>>().ok_or_else(|| damaged("is corrupt"))
 }

@@ -16,7 +16,7 @@ use super::error::{BackupError, CopyError, SourceProblem};
 use super::io::{BucketIo, NewObject, Observer, create_all, perform_all};
 use super::io::{get_all, list_keys};
 use super::manifest::{Chunk, FileEntry, Manifest, Piece, PieceId, digest, total_bytes};
-use super::restore::{DOWNLOADS_MAX, read_pieces};
+use super::pieces::{DOWNLOADS_MAX, read_pieces};
 use crate::cluster::BucketOp;
 use crate::damage::Progress;
 

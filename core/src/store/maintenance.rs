@@ -107,7 +107,8 @@ pub fn recover_at(files: &mut PerformFileOp<'_>, now_ms: i64) -> Result<(), Main
 }
 
 /// Recovers a restored directory, and records a start with a leader epoch above all that clients can
-/// have seen, so that consumers detect the truncation of the logs.
+/// have seen, so that consumers detect the truncation of the logs. The directory also inherits the
+/// retention defaults of its source.
 #[doc(hidden)]
 pub fn recover_restored(
     files: &mut PerformFileOp<'_>,
@@ -115,11 +116,14 @@ pub fn recover_restored(
 ) -> Result<(), MaintenanceError> {
     offline::recover_and_append(files, FORMAT, time.now_ms, |metadata, offset| {
         let metadata = (metadata as &dyn Any).downcast_ref::<ReplayedMetadata>();
-        let mut start = metadata.expect("the format has created it").last_start.clone()?;
+        let metadata = metadata.expect("the format has created it");
+        let mut start = metadata.last_start.clone()?;
         let epoch = time.leader_epoch(i32::try_from(start.broker_epoch - 1).unwrap_or(i32::MAX));
         start.broker_epoch = i64::from(epoch) + 1;
-        let record = MetadataRecord::RegisterBroker(start).encode();
-        let batch = BatchBuilder::new(time.now_ms).record(None, Some(record), &[]).build();
+        let mut records = metadata.image.inheritance_records();
+        records.push(MetadataRecord::RegisterBroker(start).encode());
+        let add = |batch: BatchBuilder, record| batch.record(None, Some(record), &[]);
+        let batch = records.into_iter().fold(BatchBuilder::new(time.now_ms), add).build();
         // An export and a conversion continue from the highest epoch of any batch.
         Some(batch.store_at(offset, epoch, None))
     })

@@ -43,12 +43,17 @@ impl Workspace {
     /// Starts and stops a broker, and returns its log line about inherited values, or "".
     #[track_caller]
     fn serve(&self, arguments: &str) -> String {
+        self.serve_during(arguments, |_| {})
+    }
+
+    #[track_caller]
+    fn serve_during(&self, arguments: &str, client: impl FnOnce(&str)) -> String {
         let path = self.0.path().join("log");
         let log = || fs::read_to_string(&path).unwrap();
         let mut command = self.command(&format!("serve --listen 127.0.0.1:0 {arguments}"));
         command.stdout(Stdio::piped()).stderr(File::create(&path).unwrap());
         let mut broker = ServeProcess::spawn(&mut command).unwrap();
-        assert!(broker.read_address().is_ok(), "{}", log());
+        client(&broker.read_address().unwrap_or_else(|_| panic!("{}", log())));
         broker.signal(Signal::TERM).unwrap();
         assert!(broker.wait().unwrap().success(), "{}", log());
         log().lines().filter(|line| line.contains("defaults inherited")).collect()
@@ -167,7 +172,10 @@ fn each_restore_of_a_backup_continues_from_a_higher_leader_epoch() {
     work.run(0, "import node-1 --data data --config unlimited");
     work.run(0, "backup backups --data data");
     let epoch_after_a_restart = |name: &str| -> i32 {
-        (0..2).for_each(|_| drop(work.serve(&format!("--data {name}"))));
+        work.serve(&format!("--data {name}"));
+        work.serve_during(&format!("--data {name}"), |address| {
+            work.run(0, &format!("topic produce ledger unlimited --bootstrap {address}"));
+        });
         let path = work.0.path().join(name).join("ledger-0/leader-epoch-checkpoint");
         let epochs = fs::read_to_string(path).unwrap();
         epochs.lines().last().unwrap().split(' ').next().unwrap().parse().unwrap()

@@ -54,7 +54,7 @@ impl World {
             }
             Fault::ReleaseRequest => env.release(fired.action.number, ConnectionEnd::Later)?,
             Fault::ReleaseAndClose => {
-                env.release(fired.action.number, ConnectionEnd::WithRequest)?
+                env.release(fired.action.number, ConnectionEnd::WithRequest)?;
             }
             Fault::PauseClient => self.pause_client(client, us)?,
             Fault::ResumeClient => self.resume_client(client)?,

@@ -1,5 +1,5 @@
 //! Prepares the restored copy of a bucket: ends the incarnations that were live when the backup was
-//! taken, pauses retention and skips leader epochs.
+//! taken, inherits and pauses retention, and skips leader epochs.
 //!
 //! The old processes may still be serving the original bucket. If they stayed live in the copy, its
 //! brokers would send them requests and clients until their leases expired.
@@ -22,6 +22,7 @@ use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::metadata::{scan, snapshot};
+use crate::metadata::import::KafkaMetadata;
 use crate::metadata::retention_pause::RetentionPause;
 
 /// Returns the seals and the metadata object to add to a copy that consists of the objects
@@ -50,7 +51,12 @@ pub(crate) fn end_incarnations(
         }
         entries.push(MetadataEntry::End { incarnation, end });
     }
-    let records = Vec::from([RetentionPause::Requested.record()]);
+    let mut metadata = KafkaMetadata::default();
+    for (_, record) in state.records() {
+        metadata.apply(&record).map_err(|error| unreadable(keys::METADATA, &error))?;
+    }
+    let mut records = metadata.inheritance_records();
+    records.push(RetentionPause::Requested.record());
     entries.push(MetadataEntry::Records { proposal: u64::MAX, records });
     let nonce = evidence::with_number(nonce, state.next());
     let header = ObjectHeader { kind: BucketObjectKind::Metadata, writer, nonce };

@@ -16,11 +16,11 @@ use crate::store::maintenance::read_metadata;
 const MONTH_MS: i64 = 30 * 86_400_000;
 
 /// Returns a broker with the properties `own`, on the data of one with the properties `source`. The
-/// topic `t` has a record that is a month old.
+/// topic `t` has a record.
 fn moved(source: &str, own: &str) -> TestNode {
     let mut node = TestNode::open_with(|config| drop(config.apply_properties(source).unwrap()));
     node.topic("t", 1);
-    let batch = BatchBuilder::new(node.wall_ms() - MONTH_MS).record(Some("k".into()), None, &[]);
+    let batch = BatchBuilder::new(node.wall_ms()).record(Some("k".into()), None, &[]);
     let request = produce(11, None, "t-0", ValidatedRecords::Batch(batch.build()));
     produced(node.call(11, request)).unwrap();
     let metadata = read_metadata(&mut |op| node.files.perform(op)).unwrap().unwrap();
@@ -36,7 +36,8 @@ fn moved(source: &str, own: &str) -> TestNode {
 }
 
 impl TestNode {
-    fn keeps_old_record(&mut self) -> bool {
+    fn keeps_record_for_a_month(&mut self) -> bool {
+        self.now.wall_ms += MONTH_MS;
         self.pass_ms(400_000);
         self.list_offset(UNCOMMITTED, "t-0", -2).unwrap().0 == 0
     }
@@ -51,7 +52,7 @@ impl TestNode {
 #[test]
 fn inherited_retention_keeps_records_and_is_described() {
     let mut node = moved("log.retention.hours=-1", "");
-    assert!(node.keeps_old_record());
+    assert!(node.keeps_record_for_a_month());
     assert_eq!(node.described_retention(), (Some("-1".into()), ConfigSource::StaticBroker));
 }
 
@@ -62,7 +63,7 @@ fn retention_time_in_any_unit_replaces_the_inherited_one() {
     {
         let mut node = moved("log.retention.hours=-1", own);
         assert_eq!(node.described_retention().0.as_deref(), Some("604800000"), "{own}");
-        assert!(!node.keeps_old_record(), "{own}");
+        assert!(!node.keeps_record_for_a_month(), "{own}");
     }
 }
 

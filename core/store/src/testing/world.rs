@@ -484,7 +484,10 @@ impl World {
         }
         for log in &self.recovered {
             let from = log.snapshot.as_ref().map_or(0, |(offset, _)| *offset);
-            if let Some((offset, bytes)) = &log.snapshot {
+            // A recovery without a checkpoint can derive real producer state from deleted markers.
+            if let Some((offset, bytes)) = &log.snapshot
+                && crate::partition::snapshot::decode(bytes).is_err()
+            {
                 assert_eq!(bytes, &alloc::format!("snapshot at {offset}"));
             }
             let tail: Vec<Offset> = log.tail.iter().map(|b| b.header.last_offset() + 1).collect();

@@ -7,8 +7,6 @@ use verdict_core::codec::RecordDecodeError;
 use verdict_core::store::import::ImportError;
 use verdict_server::storage::DataDirError;
 
-use super::losses::ImportLosses;
-
 /// An error that aborts an import. The source directories are never modified.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -85,9 +83,9 @@ pub enum ImportFailure {
         /// The cause.
         error: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The source directories may lack acknowledged records.
+    /// The source directories may lack acknowledged records. Contains a line for each topic, and the remedies.
     #[error("nothing was imported, because acknowledged records could be lost:{0}")]
-    Incomplete(ImportLosses),
+    Incomplete(String),
     /// A log cannot be imported.
     #[error("failed to import {}: {error}", folder.display())]
     Log {

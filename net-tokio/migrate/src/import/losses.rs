@@ -14,7 +14,7 @@ use super::{Importer, SourceReplica};
 
 /// The partitions that an import cannot copy completely, described by topic.
 #[derive(Debug, Default)]
-pub struct ImportLosses {
+pub(super) struct ImportLosses {
     out_of_sync: Vec<String>,
     tiered: Vec<String>,
 }
@@ -63,7 +63,7 @@ impl ImportLosses {
         self.out_of_sync.retain(|_| !import.allows_out_of_sync);
         self.tiered.retain(|_| !import.allows_tiered_loss);
         let is_accepted = self.descriptions().next().is_none();
-        if is_accepted { Ok(()) } else { Err(ImportFailure::Incomplete(self)) }
+        if is_accepted { Ok(()) } else { Err(ImportFailure::Incomplete(self.to_string())) }
     }
 }
 

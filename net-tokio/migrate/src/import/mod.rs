@@ -41,7 +41,7 @@ pub(crate) use self::first_start::mark_pause_uploaded;
 #[doc(hidden)]
 pub use self::first_start::{FIRST_START_NOTICE, is_pause_uploaded, retention_pause_ms};
 pub(crate) use self::kafka_properties::read_retention;
-pub use self::losses::ImportLosses;
+use self::losses::ImportLosses;
 pub(crate) use self::metadata::MigratedMetadata;
 pub(crate) use self::output_files::{
     create_partition_dir, ensure_own_dir, sync_dir, sync_tree, write_files, write_metadata_log,

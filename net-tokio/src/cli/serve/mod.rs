@@ -165,15 +165,19 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
             Ok::<_, std::io::Error>(serve_with_exit_cause(config, env).await)
         })
         .map_err(|error| CliError::new(EXIT_FAILURE, error))?
-        .map_err(|error| match error {
-            ExitCause::Config(reason) => CliError::new(EXIT_CONFIG, reason),
-            ExitCause::Failure(ServeError::Unusable(reason)) if is_standalone => {
-                CliError::new(EXIT_DATA_DIR, reason)
-            }
-            ExitCause::Failure(other) => other.into(),
-        })?;
+        .map_err(|cause| exit_error(cause, is_standalone))?;
     tracing::info!("stopped");
     Ok(())
+}
+
+fn exit_error(cause: ExitCause, is_standalone: bool) -> CliError {
+    match cause {
+        ExitCause::Config(reason) => CliError::new(EXIT_CONFIG, reason),
+        ExitCause::Failure(ServeError::Unusable(reason)) if is_standalone => {
+            CliError::new(EXIT_DATA_DIR, reason)
+        }
+        ExitCause::Failure(other) => other.into(),
+    }
 }
 
 fn new_runtime() -> std::io::Result<tokio::runtime::Runtime> {

@@ -62,7 +62,7 @@ fn unpack(name: &str, target: &Path) {
 }
 
 /// Returns an import from a Kafka that had its default retention.
-fn importer(sources: Vec<std::path::PathBuf>, data: &Path) -> Importer {
+fn importer(sources: Vec<PathBuf>, data: &Path) -> Importer {
     let kafka_properties = Some("/dev/null".into());
     Importer { sources, target: data.to_owned(), kafka_properties, ..Importer::default() }
 }

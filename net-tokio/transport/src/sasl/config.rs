@@ -205,19 +205,7 @@ impl SaslMechanism {
                 "PLAIN" => CredentialVerifier::Plain(PlainUsers::of(&module)),
                 "SCRAM-SHA-256" => CredentialVerifier::Scram(ScramMechanism::Sha256),
                 "SCRAM-SHA-512" => CredentialVerifier::Scram(ScramMechanism::Sha512),
-                _ => {
-                    check_unsigned_is_intended(listener, &scope, &module)?;
-                    warnings.push(format!(
-                        "listener {listener} accepts unsigned OAUTHBEARER tokens, so any \
-                             client can claim any identity; set {} to Kafka's \
-                             OAuthBearerValidatorCallbackHandler to verify them",
-                        scope.own_name(HANDLER)
-                    ));
-                    let unsigned = UnsecuredValidator::of(&module);
-                    let unsigned =
-                        unsigned.map_err(|error| scope.invalid_own(JAAS, error.to_string()))?;
-                    CredentialVerifier::Bearer(Arc::new(TokenValidator::Unsigned(unsigned)))
-                }
+                _ => unsigned_verifier(listener, &scope, &module, warnings)?,
             },
         };
         let ms: i64 = scope.parsed("connections.max.reauth.ms", 0)?;
@@ -273,6 +261,24 @@ fn login_module(
         );
         scope.invalid_own(JAAS, reason)
     })
+}
+
+fn unsigned_verifier(
+    listener: &str,
+    scope: &PropertyScope<'_>,
+    module: &JaasModule,
+    warnings: &mut Vec<String>,
+) -> Result<CredentialVerifier, InvalidConfig> {
+    check_unsigned_is_intended(listener, scope, module)?;
+    warnings.push(format!(
+        "listener {listener} accepts unsigned OAUTHBEARER tokens, so any \
+         client can claim any identity; set {} to Kafka's \
+         OAuthBearerValidatorCallbackHandler to verify them",
+        scope.own_name(HANDLER)
+    ));
+    let unsigned = UnsecuredValidator::of(module);
+    let unsigned = unsigned.map_err(|error| scope.invalid_own(JAAS, error.to_string()))?;
+    Ok(CredentialVerifier::Bearer(Arc::new(TokenValidator::Unsigned(unsigned))))
 }
 
 /// Rejects a setting for the verification of tokens on a listener that would accept unsigned ones

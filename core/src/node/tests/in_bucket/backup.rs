@@ -281,7 +281,7 @@ fn damage_in_the_target_does_not_outlive_seven_backups() {
 #[test]
 fn incremental_backup_reads_only_a_share_of_the_target() {
     let (mut cluster, mut backups) = with_backup();
-    let stored: usize = backups.0.objects.values().map(|bytes| bytes.len()).sum();
+    let stored: usize = backups.0.objects.values().map(bytes::Bytes::len).sum();
     for _ in 0..7 {
         let mut read = 0;
         let mut target = |ops| {

@@ -120,7 +120,7 @@ mod tests {
     use super::*;
     use crate::ClientSecurity;
 
-    /// Both forms of a login whose password is `SECRET`.
+    /// Both forms of the credentials, whose password is `SECRET`.
     const LOGINS: [&str; 2] = [
         "sasl.jaas.config=a.B required username=\"u\" password=\"SECRET\";",
         "sasl.username=u\nsasl.password=SECRET",

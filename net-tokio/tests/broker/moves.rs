@@ -1,4 +1,4 @@
-//! Tests what the commands that move data carry to the destination, and which losses they refuse.
+//! Tests what the commands that move data carry to the destination, and which losses they reject.
 //!
 //! `kafka-dirs/two-nodes.tgz` has the log directories of two nodes of Apache Kafka 4.4.0. The topic
 //! `ledger` has a replica on each, and got 100 more records after node 2 had stopped.

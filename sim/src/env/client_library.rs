@@ -24,17 +24,20 @@ pub(crate) enum ClientLibrary {
     Sarama,
     KafkaJs,
     KafkaGo,
+    /// With its own client id, so that no broker can recognize it.
+    AioKafka,
 }
 
 impl ClientLibrary {
     /// The values of the setting `software`.
-    pub(crate) const NAMED: [(&str, Self); 6] = [
+    pub(crate) const NAMED: [(&str, Self); 7] = [
         ("java", Self::Java),
         ("franz-go", Self::FranzGo),
         ("librdkafka", Self::Librdkafka),
         ("sarama", Self::Sarama),
         ("kafkajs", Self::KafkaJs),
         ("kafka-go", Self::KafkaGo),
+        ("aiokafka", Self::AioKafka),
     ];
 
     pub(crate) fn name(self) -> Option<&'static str> {
@@ -48,7 +51,7 @@ impl ClientLibrary {
             Self::Librdkafka => "librdkafka",
             Self::FranzGo => "kgo",
             Self::Sarama => "sarama",
-            Self::KafkaJs | Self::KafkaGo => return None,
+            Self::KafkaJs | Self::KafkaGo | Self::AioKafka => return None,
         };
         Some(Request::ApiVersions(ApiVersionsRequest {
             client_software_name: text(name),
@@ -67,7 +70,7 @@ impl ClientLibrary {
     pub(crate) const fn retries_after_close(self, request: &Request, is_first: bool) -> bool {
         let is_produce = matches!(request, Request::Produce(_));
         match self {
-            Self::Ideal | Self::Librdkafka => true,
+            Self::Ideal | Self::Librdkafka | Self::AioKafka => true,
             Self::Java | Self::Sarama => !matches!(request, Request::OffsetCommit(_)),
             Self::FranzGo => is_produce || !is_first,
             Self::KafkaJs => !matches!(
@@ -89,7 +92,7 @@ impl ClientLibrary {
 
     /// Returns whether the manual promises that a superseded connection is closed.
     pub(super) const fn is_listed(self) -> bool {
-        !matches!(self, Self::KafkaJs | Self::KafkaGo)
+        !matches!(self, Self::KafkaJs | Self::KafkaGo | Self::AioKafka)
     }
 
     /// Returns whether the manual allows the broker to close a live connection at this request.

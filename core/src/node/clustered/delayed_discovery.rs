@@ -1,6 +1,6 @@
 //! Keeps a starting broker from directing clients to brokers that may not use its bucket.
 //!
-//! A copy of a bucket lists the brokers of the original, which cannot be told from brokers that have
+//! A copy of a bucket lists the brokers of the original, which look like brokers that have
 //! crashed. Requests for the addresses of brokers therefore wait until each broker is
 //! [confirmed](Membership::has_confirmed_brokers) or removed, which takes at most one takeover. An error or
 //! an incomplete list would hang clients. The request waits, and not its response, which would name the

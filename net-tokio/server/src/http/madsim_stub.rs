@@ -16,7 +16,7 @@ pub(crate) struct BootstrapInfo {
     pub(crate) has_authorizer: bool,
     pub(crate) is_public: bool,
     pub(crate) shows_records: bool,
-    /// The host names under which a login is accepted and records are shown.
+    /// The host names under which users are authenticated and records are shown.
     pub(crate) hosts: Vec<String>,
     pub(crate) inter_broker: Option<crate::cluster::InterBrokerConfig>,
 }

@@ -57,7 +57,7 @@ pub(crate) struct BootstrapInfo {
     pub(crate) is_public: bool,
     /// The value of `verdict.console.records`.
     pub(crate) shows_records: bool,
-    /// The host names under which a login is accepted and records are shown.
+    /// The host names under which users are authenticated and records are shown.
     pub(crate) hosts: Vec<String>,
     /// How to connect to the other brokers, in a cluster.
     pub(crate) inter_broker: Option<InterBrokerConfig>,

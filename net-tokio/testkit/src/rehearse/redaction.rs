@@ -9,7 +9,7 @@ use verdict_core::printable::{escape, is_unprintable};
 
 use crate::fault_injection::Fault;
 
-/// A shorter text, such as `1` or `on`, cannot be told apart from the rest of a report.
+/// A shorter text, such as `1` or `on`, cannot be distinguished from the rest of a report.
 const TEXT_BYTES_MIN: usize = 4;
 /// A shorter text is replaced only as a whole word, so that `test` does not change `pytest`.
 const SUBSTRING_BYTES_MIN: usize = 8;

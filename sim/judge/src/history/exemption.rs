@@ -239,7 +239,7 @@ exemptions! {
     }
     UnlistedClient = "unlisted-client" {
         scope: "With the protections, the network drops a late request if a later one for the same \
-                purpose has already arrived, and it is from kafka-go, or from KafkaJS and without the end \
+                purpose has already arrived, and it is from kafka-go, or from another unlisted client and without the end \
                 of its connection.",
         reason: "The broker cannot tell it from a request on a live connection of a pool."
     }

@@ -5,7 +5,7 @@ use super::WorldPlan;
 use super::broker_profile::BrokerProfile;
 use super::properties::{BUCKET_FORMAT, PROTECTIONS};
 use crate::env::client_library::ClientLibrary::{
-    self, FranzGo, Java, KafkaGo, KafkaJs, Librdkafka, Sarama,
+    self, AioKafka, FranzGo, Java, KafkaGo, KafkaJs, Librdkafka, Sarama,
 };
 use crate::env::configs::ConfigModel;
 use crate::env::configs::catalog::Effect;
@@ -101,7 +101,7 @@ impl WorldPlan {
                 ProducerKind::Classic if producer.settings().reuses_sequences => {
                     &[Librdkafka, KafkaJs]
                 }
-                ProducerKind::Classic => &[Java, FranzGo, Sarama, KafkaJs, KafkaGo],
+                ProducerKind::Classic => &[Java, FranzGo, Sarama, KafkaJs, KafkaGo, AioKafka],
             };
             if is_planned || choices.below(Label::Later, 2) == 1 {
                 producer.imitate(

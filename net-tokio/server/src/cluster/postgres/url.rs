@@ -53,7 +53,7 @@ impl Host {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Encryption {
     pub(super) first: SslMode,
-    /// The mode of a second attempt, if the TLS handshake fails or the server rejects the login.
+    /// The mode of a second attempt, if the TLS handshake fails or the server rejects the user.
     pub(super) fallback: Option<SslMode>,
 }
 

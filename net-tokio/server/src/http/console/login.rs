@@ -28,7 +28,7 @@ const FAILED_LOGIN_DELAY: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub(super) struct Visitor {
     pub(super) permissions: Permissions,
-    /// The principal for records. `None` for a visitor of a public console who has not logged in. Such
+    /// The principal for records. `None` for a visitor of a public console who has not authenticated. Such
     /// a visitor is not `User:ANONYMOUS`, which is often a super user.
     pub(super) principal: Option<Principal>,
     pub(super) address: IpAddr,
@@ -45,7 +45,7 @@ impl Visitor {
     }
 }
 
-/// The reason why a visitor is not logged in.
+/// The reason why a visitor is not authenticated.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum LoginError {
     UnknownHost,

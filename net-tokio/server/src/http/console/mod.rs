@@ -76,7 +76,7 @@ pub(super) fn routes(state: &AppState) -> Router<AppState> {
     });
     let login_state = (state.clone(), AccessRulesCache::default());
     let admitted = routes.route_layer(middleware::from_fn_with_state(login_state, login::admit));
-    // The page that asks for a login needs the style.
+    // The page that asks for a password needs the style.
     admitted.route("/style.css", get(style))
 }
 

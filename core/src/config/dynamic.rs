@@ -10,6 +10,7 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use super::ConfigDefType;
 use super::{BrokerConfig, DESCRIBE_ONLY_CONFIGS, DescribeOnlyConfig};
 
 pub(crate) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
@@ -188,6 +189,12 @@ pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
             .set_exact(general, value)
             .map_err(|error| error.to_string());
     }
+    // The server would reject it later, and would block the listener after a restart.
+    if other.is_some_and(|it| it.kind == ConfigDefType::Password) && has_placeholder(value) {
+        return Err(alloc::format!(
+            "Invalid value for configuration {name}: It has a placeholder that names no config provider"
+        ));
+    }
     let is_unknown = general == CLIENT_AUTH
         && !["required", "requested", "none"].iter().any(|known| known.eq_ignore_ascii_case(value));
     let unknown = is_unknown.then_some("String must be one of: required, requested, none");
@@ -197,6 +204,12 @@ pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
         }
         None => Ok(()),
     }
+}
+
+/// Returns whether a value has a `${name}`. A reference to a config provider has a colon.
+fn has_placeholder(value: &str) -> bool {
+    let mut names = value.split("${").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
+    names.any(|name| !name.is_empty() && !name.contains(':'))
 }
 
 /// Checks that the properties can be changed dynamically for one broker, or as a cluster-wide
@@ -288,5 +301,13 @@ mod tests {
         );
         assert_eq!(rejected(&["listener.name.inside.max.connections"], true), "");
         assert_ne!(rejected(&["listener.name.inside.xsasl.jaas.config"], false), "");
+    }
+
+    #[test]
+    fn secret_with_a_placeholder_is_rejected_unless_a_provider_can_resolve_it() {
+        let name = "listener.name.inside.plain.sasl.jaas.config";
+        let error = check_value(name, "a.B required user_a=\"${NEW}\";").unwrap_err();
+        assert!(!error.contains("NEW"), "{error}");
+        assert_eq!(check_value(name, "a.B required user_a=\"${env:NEW}\";"), Ok(()));
     }
 }

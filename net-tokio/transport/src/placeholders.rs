@@ -11,11 +11,23 @@ use regex::Regex;
 use crate::jaas;
 
 /// `${…}` anywhere in a value, or a whole value in the syntax of Kubernetes, of a template engine or of
-/// a shell. The last form needs an underscore, because many passwords start with a dollar sign.
+/// a shell. Many passwords start with a dollar sign, so a shell's variable must look like the name of one.
 static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| {
-    let pattern = r"\$\{[^}]+\}|^(\$\([\w.-]+\)|\{\{.+\}\}|\$[A-Z][A-Z0-9]*_[A-Z0-9_]+)$";
+    let pattern = r"(?x)
+        \$\{[^}]+\} | \$\([A-Z][A-Z0-9]*_[A-Z0-9_]+\)
+        | ^( \$\(.+\) | \{\{.+\}\} | <%=.+%> | %[A-Z][A-Z_]+%
+           | \$[A-Z][A-Z0-9]*_[A-Z0-9_]+ | \$[A-Z]*(PASS|PASSWD|PASSWORD|SECRET|TOKEN)
+           | \$[a-z_]+_(password|secret)
+           | ([a-z]+-)*password-placeholder(-[0-9]+)? # The ConfigMap of Bitnami's chart
+        )$";
     Regex::new(pattern).expect("the pattern is valid")
 });
+
+/// Returns whether a secret has a placeholder.
+#[must_use]
+pub fn has_placeholder(secret: &str) -> bool {
+    PLACEHOLDER.is_match(secret.trim())
+}
 
 /// A secret that has a placeholder. The message follows the property name.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -67,7 +79,7 @@ impl ResolvedValue {
     /// Returns whether a placeholder is left.
     #[must_use]
     pub fn has_placeholder(&self) -> bool {
-        PLACEHOLDER.is_match(self.literal.trim())
+        has_placeholder(&self.literal)
     }
 
     /// Rejects a placeholder in a value that is a secret.
@@ -82,7 +94,7 @@ impl ResolvedValue {
     pub(crate) fn check_jaas(&self) -> Result<(), UnresolvedPlaceholder> {
         // The text is no module if a reference stands for more than the value of an option.
         let Ok(module) = jaas::read(&self.literal) else { return self.check_secret() };
-        for (name, _) in module.options.iter().filter(|(_, it)| PLACEHOLDER.is_match(it.trim())) {
+        for (name, _) in module.options.iter().filter(|(_, it)| has_placeholder(it)) {
             let subject = match name.strip_prefix("user_") {
                 Some(user) => format!("the password of user {user:?}"),
                 None if name == "username" => "the user name".to_owned(),
@@ -110,14 +122,38 @@ mod tests {
 
     #[test]
     fn placeholder_of_each_syntax_is_rejected() {
-        for secret in ["${a}", "a${env:B}c", "${A:-b}", "$(A_B)", "{{ .Values.a }}", "$ADMIN_PW"] {
+        for secret in [
+            "${a}",
+            "a${env:B}c",
+            "${A:-b}",
+            "$(A_B)",
+            "{{ .Values.a }}",
+            "$ADMIN_PW",
+            "$PASSWORD",
+            "$admin_password",
+            "$(cat /run/pw)",
+            "a-$(ADMIN_PW)",
+            "%ADMIN_PW%",
+            "<%= @pw %>",
+            "password-placeholder-0",
+        ] {
             assert_eq!(check_both(secret), [false; 2], "{secret}");
         }
     }
 
     #[test]
     fn password_with_similar_characters_is_accepted() {
-        for secret in ["pa$$word", "a${b", "$ECRET", "$2a$10$a_b", "a$(b)", "{a}", "{{a}}b"] {
+        for secret in [
+            "pa$$word",
+            "a${b",
+            "$ECRET",
+            "$2a$10$a_b",
+            "a$(b)",
+            "{a}",
+            "{{a}}b",
+            "$Password1",
+            "%a1%",
+        ] {
             assert_eq!(check_both(secret), [true; 2], "{secret}");
         }
     }

@@ -3,11 +3,19 @@
 
 use verdict_core::config::BrokerConfig;
 use verdict_transport::config_error::InvalidConfig;
-use verdict_transport::listeners::{Listener, SecurityProtocol};
+use verdict_transport::listeners::{Listener, ListenerProperties, SecurityProtocol};
 use verdict_transport::properties::Properties;
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+
+/// The settings without which a listener silently accepts more clients.
+const VERIFYING_SETTINGS: [&str; 4] = [
+    CLIENT_AUTH,
+    "oauthbearer.sasl.server.callback.handler.class",
+    "oauthbearer.sasl.oauthbearer.jwks.endpoint.url",
+    "sasl.oauthbearer.jwks.endpoint.url",
+];
 
 /// The Java plugins that restrict clients.
 const PLUGINS: [&str; 4] = [
@@ -38,12 +46,14 @@ pub(super) fn check_authorizer(broker: &BrokerConfig) -> Option<InvalidConfig> {
 /// Rejects `ssl.client.auth=required` if it misses the TLS listeners for which it must be meant.
 pub(super) fn check_client_auth(
     properties: &Properties,
+    configured: &ListenerProperties,
     listeners: &[Listener],
 ) -> Vec<InvalidConfig> {
     let is_required = |value: &str| value.eq_ignore_ascii_case("required");
     let is_set_for_all = properties.get(CLIENT_AUTH).is_some_and(is_required);
     // As in Kafka, the unprefixed property applies only to listeners without SASL.
-    let is_used = listeners.iter().any(|it| it.protocol == SecurityProtocol::Ssl);
+    let is_used = configured.has_ssl_controller()
+        || listeners.iter().any(|it| it.protocol == SecurityProtocol::Ssl);
     let check = |listener: &Listener| {
         let scope = properties.for_listener(&listener.name);
         let inherits = is_set_for_all && listener.protocol == SecurityProtocol::Ssl;
@@ -62,4 +72,37 @@ pub(super) fn check_client_auth(
         Some(InvalidConfig::new(name, reason))
     };
     listeners.iter().filter(|it| it.protocol.is_encrypted()).filter_map(check).collect()
+}
+
+/// Rejects a setting that verifies clients, if its prefix names a listener's protocol instead of that listener.
+pub(super) fn check_protocol_prefixes(
+    properties: &Properties,
+    configured: &ListenerProperties,
+    listeners: &[Listener],
+) -> Vec<InvalidConfig> {
+    let mut errors = Vec::new();
+    for listener in listeners {
+        let protocol = listener.protocol.name();
+        if configured.is_controller(protocol) || listeners.iter().any(|it| it.name == protocol) {
+            continue;
+        }
+        let [given, own] =
+            [protocol, &listener.name].map(|it| format!("listener.name.{}.", it.to_lowercase()));
+        for setting in VERIFYING_SETTINGS {
+            let value = properties.get(&format!("{given}{setting}"));
+            let general = setting.trim_start_matches("oauthbearer.");
+            let effective = properties.for_listener(&listener.name);
+            if value.is_some_and(|it| !it.eq_ignore_ascii_case("none"))
+                && effective.for_mechanism("oauthbearer").get(general).is_none()
+            {
+                let reason = format!(
+                    "would have no effect, because no listener is named {protocol}; use the prefix \
+                     {own} for listener {}, or remove the property",
+                    listener.name
+                );
+                errors.push(InvalidConfig::new(&format!("{given}{setting}"), reason));
+            }
+        }
+    }
+    errors
 }

@@ -183,7 +183,16 @@ impl ServerConfig {
             Ok(all) => {
                 let properties = self.asked.properties();
                 warnings.extend(self.listeners.unknown_listener_warnings(properties));
-                errors.extend(ineffective_security::check_client_auth(properties, &all));
+                errors.extend(ineffective_security::check_client_auth(
+                    properties,
+                    &self.listeners,
+                    &all,
+                ));
+                errors.extend(ineffective_security::check_protocol_prefixes(
+                    properties,
+                    &self.listeners,
+                    &all,
+                ));
                 self.guards.clear();
                 if all.is_empty() {
                     errors.extend(

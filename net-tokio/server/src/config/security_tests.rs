@@ -89,6 +89,7 @@ fn token_verification_without_a_handler_is_rejected_unless_the_unsigned_one_is_n
         ("listener.name.sasl_plaintext.oauthbearer.sasl.oauthbearer.expected.audience", "a"),
         ("listener.name.SASL_PLAINTEXT.sasl.oauthbearer.jwks.endpoint.url", "file:///keys"),
         (HANDLER, "org.example.Validator"),
+        ("sasl.login.callback.handler.class", "a.OAuthBearerValidatorCallbackHandler"),
         (
             "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config",
             "a.B required oauth.jwks.endpoint.uri=\"file:///keys\";",
@@ -136,6 +137,11 @@ fn required_client_certificates_must_reach_a_listener() {
         ("listeners=SASL_SSL://h:1\nssl.client.auth=requested", false),
         ("listeners=SASL_SSL://h:1,SSL://h:2\nssl.client.auth=required", false),
         ("listeners=PLAINTEXT://h:1\nssl.client.auth=required", false),
+        (
+            "listeners=SASL_SSL://h:1,C://h:2\nssl.client.auth=required\ncontroller.listener.names=C
+            listener.security.protocol.map=SASL_SSL:SASL_SSL,C:SSL",
+            false,
+        ),
         ("listeners=SSL://h:1\nlistener.name.controller.ssl.client.auth=required", false),
         (
             "listeners=SASL_SSL://h:1\nssl.client.auth=required
@@ -155,4 +161,20 @@ fn unknown_way_to_verify_client_certificates_is_rejected() {
     assert_rejected(&[tls, "ssl.client.auth=true"], "ssl.client.auth", "unknown value");
     let name = "ssl.trustmanager.algorithm";
     assert_rejected(&[tls, &format!("{name}=Spiffe")], name, "not supported");
+}
+
+#[test]
+fn verification_under_the_name_of_the_protocol_is_rejected() {
+    for (protocol, setting, value) in [
+        ("SSL", "ssl.client.auth", "required"),
+        ("SASL_SSL", "oauthbearer.sasl.server.callback.handler.class", "a.Validator"),
+        ("SASL_SSL", "sasl.oauthbearer.jwks.endpoint.url", "file:///keys"),
+    ] {
+        let listener = format!("listeners=C://h:1\nlistener.security.protocol.map=C:{protocol}");
+        let name = format!("listener.name.{}.{setting}", protocol.to_lowercase());
+        let misplaced = format!("{name}={value}");
+        assert_rejected(&[&listener, &misplaced], &name, "no listener is named");
+        let errors = apply(&[&listener, &misplaced, &format!("listener.name.c.{setting}={value}")]);
+        assert!(!errors.err().unwrap_or_default().contains("no listener is named"));
+    }
 }

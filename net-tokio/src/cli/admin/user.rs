@@ -14,6 +14,7 @@ use kacrab_protocol::generated::{
 };
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use verdict_core::access::ScramMechanism;
+use verdict_transport::placeholders::has_placeholder;
 
 use super::cluster::{Cluster, Target, call, check};
 use super::output::{Report, Table, row};
@@ -112,14 +113,23 @@ fn read_password() -> Result<String, CliError> {
         tcsetattr(&stdin, OptionalActions::Now, &hidden).map_err(failure)?;
         write!(std::io::stderr(), "Password: ").map_err(failure)?;
     }
-    let line = stdin.lines().next().transpose();
+    let (line, is_typed) = (stdin.lines().next().transpose(), terminal.is_some());
     if let Some(terminal) = terminal {
         tcsetattr(std::io::stdin(), OptionalActions::Now, &terminal).map_err(failure)?;
     }
     let line = line.map_err(|error| failure(format_args!("cannot read the password: {error}")))?;
-    line.map(|it| it.strip_prefix(super::input::BYTE_ORDER_MARK).unwrap_or(&it).to_owned())
-        .filter(|it| !it.is_empty())
-        .ok_or_else(|| usage_error("the password is empty; write it to stdin"))
+    let line = line.unwrap_or_default();
+    let password = line.strip_prefix(super::input::BYTE_ORDER_MARK).unwrap_or(&line);
+    if password.is_empty() {
+        return Err(usage_error("the password is empty; write it to stdin"));
+    }
+    if !is_typed && has_placeholder(password) {
+        return Err(usage_error(
+            "the password is an unresolved placeholder, such as ${…}; if this text is the real \
+             password, type it at a terminal",
+        ));
+    }
+    Ok(password.to_owned())
 }
 
 /// Changes one credential. A request cannot change a user twice.

@@ -118,6 +118,13 @@ fn declared_topics_exist_when_a_broker_with_acls_is_ready() {
 }
 
 #[test]
+fn placeholder_does_not_become_a_password() {
+    let broker = Broker::start(&[]);
+    assert_eq!(broker.try_run("user create bob", "${PASSWORD}\n").code, Some(2));
+    assert!(!broker.run("user list").contains("bob"));
+}
+
+#[test]
 fn new_user_can_read_once_an_acl_allows_it() {
     let mut broker = Broker::with_acls(&[]);
     broker.write_transactions();

@@ -192,7 +192,15 @@ impl ListenerProperties {
         if self.listeners.is_empty() { DEFAULT } else { &self.listeners }
     }
 
-    fn is_controller(&self, name: &str) -> bool {
+    /// Returns whether a listener for controllers, which Verdict does not open, has the protocol SSL.
+    #[must_use]
+    pub fn has_ssl_controller(&self) -> bool {
+        items(&self.controllers).any(|name| self.protocol(&name.to_uppercase()) == "SSL")
+    }
+
+    /// Returns whether a name is in `controller.listener.names`.
+    #[must_use]
+    pub fn is_controller(&self, name: &str) -> bool {
         items(&self.controllers).any(|controller| controller.eq_ignore_ascii_case(name))
     }
 

@@ -54,6 +54,8 @@ const JAAS: &str = "sasl.jaas.config";
 /// The login module whose options define the PLAIN users.
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const HANDLER: &str = "sasl.server.callback.handler.class";
+const CLIENT_HANDLER: &str = "sasl.login.callback.handler.class";
+const VALIDATING_HANDLER: &str = "OAuthBearerValidatorCallbackHandler";
 const OAUTH_PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
 const UNSIGNED_HANDLER: &str = "OAuthBearerUnsecuredValidatorCallbackHandler";
 /// The properties that ask for verified tokens. A handler counts if it lacks its prefix.
@@ -64,9 +66,14 @@ const VERIFICATION_PROPERTIES: [&str; 5] = [
     "sasl.oauthbearer.jwt.validator.class",
     HANDLER,
 ];
-/// The JAAS options with which the handlers of Strimzi and Confluent verify tokens.
-const VERIFICATION_OPTIONS: [&str; 3] =
-    ["oauth.jwks.endpoint.uri", "oauth.introspection.endpoint.uri", "publicKeyPath"];
+/// The JAAS options with which the handlers of Strimzi and Confluent verify tokens, and Kafka's property
+/// in the wrong place.
+const VERIFICATION_OPTIONS: [&str; 4] = [
+    "oauth.jwks.endpoint.uri",
+    "oauth.introspection.endpoint.uri",
+    "publicKeyPath",
+    VERIFICATION_PROPERTIES[0],
+];
 
 impl SaslConfig {
     /// Reads the configuration of a listener and appends any warnings to `warnings`.
@@ -174,7 +181,7 @@ impl SaslMechanism {
         };
         let module = login_module(name, listener, &scope)?;
         let verifier = match scope.own(HANDLER).map_or(default_handler, simple_class_name) {
-            "OAuthBearerValidatorCallbackHandler" if name == "OAUTHBEARER" => {
+            VALIDATING_HANDLER if name == "OAUTHBEARER" => {
                 let validator = "sasl.oauthbearer.jwt.validator.class";
                 let class = scope.get(validator).map_or("DefaultJwtValidator", simple_class_name);
                 if !["BrokerJwtValidator", "DefaultJwtValidator"].contains(&class) {
@@ -296,6 +303,8 @@ fn check_unsigned_is_intended(
         let set = set.or_else(|| scope.misspelled(name).map(|(full, it)| (full.to_owned(), it)));
         set.filter(|(_, value)| !value.ends_with(UNSIGNED_HANDLER))
     });
+    let misplaced = scope.get(CLIENT_HANDLER).filter(|it| it.ends_with(VALIDATING_HANDLER));
+    let property = property.or(misplaced.map(|it| (scope.name_of(CLIENT_HANDLER), it)));
     let option = VERIFICATION_OPTIONS.into_iter().find(|name| module.options.contains_key(*name));
     let (name, subject) = match (property, option) {
         (Some((name, _)), _) => (name, String::new()),
@@ -304,7 +313,7 @@ fn check_unsigned_is_intended(
     };
     let reason = format!(
         "{subject}would have no effect, and listener {listener} would accept unsigned tokens; set {} \
-         to {OAUTH_PACKAGE}.OAuthBearerValidatorCallbackHandler to verify tokens, or to \
+         to {OAUTH_PACKAGE}.{VALIDATING_HANDLER} to verify tokens, or to \
          {OAUTH_PACKAGE}.internals.unsecured.{UNSIGNED_HANDLER} to accept unsigned ones",
         scope.own_name(HANDLER)
     );

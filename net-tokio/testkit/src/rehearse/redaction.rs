@@ -13,6 +13,8 @@ use crate::fault_injection::Fault;
 const TEXT_BYTES_MIN: usize = 4;
 /// A shorter text is replaced only as a whole word, so that `test` does not change `pytest`.
 const SUBSTRING_BYTES_MIN: usize = 8;
+/// How the names of credentials end in a connection string.
+const SECRET_PARAMETERS: [&str; 6] = ["password", "pass", "pwd", "secret", "token", "key"];
 /// The end of an abbreviated key or value.
 const ELLIPSIS: &[u8] = "…".as_bytes();
 
@@ -105,7 +107,7 @@ pub(super) fn references(env: &[(String, String)]) -> Vec<(String, String)> {
 }
 
 /// Returns the texts between the placeholders and the line breaks of a value, the password of a URL,
-/// and the value as it appears in a JSON string.
+/// the value as it appears in a JSON string, and the credentials of a connection string.
 fn parts(value: &str) -> Vec<String> {
     let mut between = Vec::new();
     let mut start = 0;
@@ -120,7 +122,19 @@ fn parts(value: &str) -> Vec<String> {
     let lines = between.into_iter().flat_map(|it| it.split(is_unprintable)).map(str::trim);
     let password = || Some(value.split_once("://")?.1.rsplit_once('@')?.0.split_once(':')?.1);
     let json = serde_json::Value::from(value).to_string();
-    lines.chain(password()).chain([&json[1..json.len() - 1]]).map(str::to_owned).collect()
+    let forms = lines.chain(password()).chain([&json[1..json.len() - 1]]);
+    forms.chain(secret_parameters(value)).map(str::to_owned).collect()
+}
+
+/// Returns the credentials among the `name=value` pairs of a connection string or a JAAS configuration.
+fn secret_parameters(value: &str) -> impl Iterator<Item = &str> {
+    value.match_indices('=').filter_map(|(at, _)| {
+        let name = value[..at].trim_end().to_lowercase();
+        let rest = value[at + 1..].trim_start();
+        let quoted = ['"', '\''].into_iter().find_map(|it| rest.strip_prefix(it)?.split(it).next());
+        let secret = quoted.or_else(|| rest.split([' ', '&', ';']).next());
+        secret.filter(|_| SECRET_PARAMETERS.iter().any(|it| name.ends_with(it)))
+    })
 }
 
 #[cfg(test)]
@@ -139,6 +153,9 @@ mod tests {
             ("pg://u:horse@{db}/x", "password=horse", "password={env.A.3}"),
             ("line one\r\nline two", "line two", "{env.A.3}"),
             ("say \"horse\"", r#"{"a":"say \"horse\""}"#, r#"{"a":"{env.A.2}"}"#),
+            ("host=db password=horse port=1", "horse", "{env.A.3}"),
+            ("pg://db/x?user=a&password=horse&a=b", "horse", "{env.A.3}"),
+            ("Server=db;Pwd='a horse';", "a horse", "{env.A.3}"),
             ("correct-horse", "`correct-h…`", "`{env.A}…`"),
         ] {
             assert_eq!(redacted(value, text), expected);

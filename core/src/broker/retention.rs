@@ -48,10 +48,8 @@ impl<A> Broker<A> {
             self.snapshot.erase_obsolete_secrets(self.now, self.mode, &mut self.timers);
             self.store.erase_journal_if_due(self.now.at);
             self.timers.schedule_retention(self.now, &self.config);
-            // A broker with other properties may have joined and left since this one started.
-            if self.meta.is_first_node() {
-                self.record_retention_defaults();
-            }
+            // An earlier proposal may have been rejected.
+            self.record_retention_defaults();
         }
     }
 
@@ -96,10 +94,10 @@ tracing::warn!(topic, offsets, "retention will delete these records when verdict
         }
     }
 
-    /// Stores this broker's retention and cleanup properties in the cluster's metadata. A standalone
-    /// broker writes them with its boot record.
+    /// Stores the retention and cleanup properties of the live broker with the lowest id in the cluster's
+    /// metadata. A standalone broker writes them with its boot record.
     pub(super) fn record_retention_defaults(&mut self) {
-        if !self.mode.is_in_bucket() {
+        if !self.mode.is_in_bucket() || !self.meta.is_first_node() {
             return;
         }
         let records = self.meta.plan_retention_defaults(&self.static_config);

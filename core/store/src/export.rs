@@ -19,13 +19,14 @@ use crate::types::{Offset, PartitionId, TopicPartition};
 pub enum ExportError {
     /// The directory has no readable checkpoint.
     #[error(
-        "the data directory has no readable checkpoint: start and stop `verdict serve` on it once"
+        "the data directory has no readable checkpoint: start and stop `verdict serve` on it once, \
+         with its usual properties"
     )]
     NoCheckpoint,
     /// The journal has turns that are not in the segment files.
     #[error(
         "the broker was not stopped cleanly: start and stop `verdict serve` on the data \
-         directory once"
+         directory once, with its usual properties"
     )]
     NotStopped,
 }
@@ -62,6 +63,9 @@ pub struct ExportedLog {
     pub is_damaged: bool,
     /// The files to export.
     pub files: Vec<ExportedFile>,
+    /// The name of the active segment's time index, and the entry with which it must end. After a clean
+    /// shutdown, Kafka takes that entry for the largest timestamp of the segment.
+    pub last_time_entry: Option<(String, Vec<u8>)>,
 }
 
 /// Returns the logs of a data directory, given the contents of its checkpoint and journal files.
@@ -124,7 +128,14 @@ impl From<LogImage> for ExportedLog {
             let size = u64::from(snapshot.file.length);
             files.push(ExportedFile { source: name.clone(), target: name, size, is_closed: false });
         }
+        let last_time_entry =
+            image.segments.last().filter(|it| it.max_timestamp >= 0).and_then(|it| {
+                let relative = u32::try_from(it.max_timestamp_offset.checked_sub(it.base)?).ok()?;
+                let entry = [&it.max_timestamp.to_be_bytes()[..], &relative.to_be_bytes()].concat();
+                Some((name(LogFileKind::TimeIndex, it.base), entry))
+            });
         Self {
+            last_time_entry,
             topic: TopicPartition::new(image.topic, image.id.partition),
             id: image.id,
             log_start: image.log_start,

@@ -25,12 +25,21 @@ pub(super) struct Options {
     /// not set become dynamic configs
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Export although Kafka's properties remove data that the broker keeps
+    #[arg(long)]
+    allow_shorter_retention: bool,
 }
 
 pub(super) fn run(args: Options) -> Result<(), CliError> {
-    let Options { target, data, node_id, config } = args;
-    let ExportSummary { partitions, node_id, added } =
-        Exporter { data, target, node_id, kafka_properties: config }.run()?;
+    let Options { target, data, node_id, config, allow_shorter_retention } = args;
+    let ExportSummary { partitions, node_id, added } = Exporter {
+        data,
+        target,
+        node_id,
+        kafka_properties: config,
+        allows_shorter_retention: allow_shorter_retention,
+    }
+    .run()?;
     // A closed stdout must not change the exit code.
     let _ = writeln!(
         std::io::stdout(),

@@ -152,6 +152,28 @@ fn export_writes_nothing_if_kafka_would_expire_offsets_earlier() {
 }
 
 #[test]
+fn export_to_a_shorter_retention_needs_the_loss_to_be_accepted() {
+    let work = Workspace::new();
+    work.serve("unlimited --data data");
+    fs::write(work.0.path().join("week"), "log.retention.hours=168").unwrap();
+    assert!(work.run(2, "export kafka --data data --config week").contains(UNLIMITED));
+    work.run(0, "export kafka --data data --config week --allow-shorter-retention");
+}
+
+#[test]
+fn exported_time_index_ends_with_the_largest_timestamp() {
+    let work = Workspace::new();
+    work.serve_during("--data data", |address| {
+        work.run(0, &format!("topic create t --bootstrap {address}"));
+        work.run(0, &format!("topic produce t unlimited --bootstrap {address}"));
+    });
+    work.run(0, "export kafka --data data");
+    let read = |kind| fs::read(work.0.path().join(format!("kafka/t-0/{:020}.{kind}", 0))).unwrap();
+    let max_timestamp = &read("log")[35..43];
+    assert_eq!(read("timeindex"), [max_timestamp, &[0; 4]].concat());
+}
+
+#[test]
 fn export_carries_the_retention_unless_kafka_has_its_own() {
     let work = Workspace::new();
     work.serve("unlimited --data data");

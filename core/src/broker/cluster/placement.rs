@@ -378,7 +378,11 @@ impl<A> Broker<A> {
                 lost.push(id);
             }
         }
+        let was_first = self.meta.is_first_node();
         self.meta.set_nodes(cluster.placement.member_ids().collect());
+        if !was_first && self.is_serving() {
+            self.record_retention_defaults();
+        }
         cancelled.into_iter().for_each(|id| self.cancel_leader_load(id));
         for id in lost {
             self.stop_leading(id);

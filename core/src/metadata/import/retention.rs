@@ -17,7 +17,7 @@ const STATIC_IN_KAFKA: [&str; 2] = [CLEANER_ENABLE, OFFSETS_RETENTION];
 
 /// The values that an export needs in Kafka's properties file, where they are missing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("Kafka's defaults would remove data that the broker keeps with {0}")]
+#[error("Kafka would remove data that the broker keeps with {0}")]
 pub struct MissingKafkaProperties(RetentionDefaults);
 
 impl KafkaMetadata {
@@ -81,19 +81,25 @@ impl KafkaMetadata {
     /// properties, so if those are unknown, only the values that keep more than its defaults are added.
     ///
     /// # Errors
-    /// Fails if Kafka would keep less because a property cannot be dynamic there.
+    /// Unless `allows_shorter` is set, fails if Kafka would keep less, because its properties say so or because
+    /// a property cannot be dynamic there.
     pub fn export_retention(
         &mut self,
         properties: Option<&RetentionDefaults>,
+        allows_shorter: bool,
     ) -> Result<RetentionDefaults, MissingKafkaProperties> {
         let (moved, mut dynamic) = (self.retention_defaults(), self.retention_of(""));
         let (mut added, mut missing) = (RetentionDefaults::new(), RetentionDefaults::new());
-        for name in
-            NAMES.into_iter().filter(|name| properties.is_none_or(|it| it.get(name).is_none()))
-        {
+        for name in NAMES {
             let Some(value) = dynamic.get(name).or(moved.get(name)).map(Arc::<str>::from) else {
                 continue;
             };
+            if let Some(own) = properties.and_then(|it| it.get(name)) {
+                let is_overridden = dynamic.get(name).is_some() && !STATIC_IN_KAFKA.contains(&name);
+                missing
+                    .put(name, (!is_overridden && keeps_more(name, &value, own)).then_some(value));
+                continue;
+            }
             let default = default_value(name);
             let is_needed = keeps_more(name, &value, &default);
             let is_wanted = is_needed || (properties.is_some() && *value != default);
@@ -104,7 +110,7 @@ impl KafkaMetadata {
                 added.put(name, Some(value));
             }
         }
-        if !missing.is_empty() {
+        if !missing.is_empty() && !allows_shorter {
             return Err(MissingKafkaProperties(missing));
         }
         self.replace_retention_of("", &dynamic);
@@ -173,7 +179,7 @@ mod tests {
             (CONFIGURED, "log.retention.bytes", "7"),
             ("", "log.retention.bytes", "8"),
         ]);
-        source.export_retention(Some(&file("log.cleanup.policy=delete"))).unwrap();
+        source.export_retention(Some(&file("log.cleanup.policy=delete")), true).unwrap();
         let expected = [("", "log.retention.bytes", "8"), ("", "log.retention.ms", "-1")];
         assert_eq!(source, metadata(&expected));
     }
@@ -182,7 +188,10 @@ mod tests {
     fn export_adds_a_shorter_retention_only_if_kafkas_properties_are_known() {
         for (properties, expected) in [(None, ""), (Some(file("")), "log.retention.ms=5")] {
             let mut source = metadata(&[(CONFIGURED, "log.retention.ms", "5")]);
-            assert_eq!(source.export_retention(properties.as_ref()).unwrap().to_string(), expected);
+            assert_eq!(
+                source.export_retention(properties.as_ref(), false).unwrap().to_string(),
+                expected
+            );
         }
     }
 
@@ -190,9 +199,13 @@ mod tests {
     fn export_requires_a_longer_retention_of_offsets_in_the_properties_file() {
         for resource in [CONFIGURED, ""] {
             let mut source = metadata(&[(resource, OFFSETS_RETENTION, "50000")]);
-            let error = source.export_retention(None).unwrap_err();
+            let error = source.export_retention(None, false).unwrap_err();
             assert!(error.to_string().ends_with("offsets.retention.minutes=50000"), "{error}");
-            assert!(source.export_retention(Some(&file("offsets.retention.minutes=1"))).is_ok());
+            assert!(
+                source
+                    .export_retention(Some(&file("offsets.retention.minutes=50000")), false)
+                    .is_ok()
+            );
         }
     }
 }

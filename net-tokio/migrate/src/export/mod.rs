@@ -35,6 +35,8 @@ pub struct Exporter {
     pub node_id: Option<i32>,
     /// The properties file with which Kafka will start, if it is known.
     pub kafka_properties: Option<PathBuf>,
+    /// Whether Kafka may remove data that the broker keeps.
+    pub allows_shorter_retention: bool,
 }
 
 /// An error that aborts an export.
@@ -60,10 +62,10 @@ pub enum ExportFailure {
     /// The target directory is not empty.
     #[error("{} is not empty: export requires a new or empty directory", .0.display())]
     NotEmpty(PathBuf),
-    /// Kafka's properties file lacks a retention that no dynamic config can set.
+    /// Kafka's properties file keeps less than the broker does.
     #[error(
-        "nothing was exported, because {0}: set that retention in Kafka's properties file, and pass \
-         the file with --config"
+        "nothing was exported, because {0}: set that retention in Kafka's properties file and pass \
+         the file with --config, or pass --allow-shorter-retention to accept the loss"
     )]
     Retention(#[from] MissingKafkaProperties),
     /// Copying or writing a file failed.
@@ -96,7 +98,10 @@ impl Exporter {
         }
         ensure_outside(&self.target, &self.data)?;
         let mut source = OfflineDataDir::open(&self.data)?;
-        let added = source.metadata.kafka.export_retention(properties.as_ref())?;
+        let added = source
+            .metadata
+            .kafka
+            .export_retention(properties.as_ref(), self.allows_shorter_retention)?;
         let io = || ImportFailure::io(&self.target);
         let names = DirNames::read(&self.data).map_err(ImportFailure::io(&self.data))?;
         private_files::create_root(&self.target).map_err(io())?;
@@ -126,6 +131,13 @@ impl Exporter {
             } else {
                 ensure_complete(&source, file)?;
                 transfer_file(&source, &target, Some(file.size), file.is_closed)?;
+            }
+        }
+        if let Some((name, entry)) = &log.last_time_entry {
+            let path = to.join(name);
+            let index = fs::read(&path).map_err(ImportFailure::io(&path))?;
+            if !index.ends_with(entry) {
+                write_synced(&path, &[&index[..], entry].concat())?;
             }
         }
         for name in ["leader-epoch-checkpoint", "partition.metadata"] {
@@ -183,7 +195,7 @@ fn ensure_complete(source: &Path, file: &ExportedFile) -> Result<(), ImportFailu
     }
     let error = io::Error::other(format!(
         "the file has {length} of {} bytes: start and stop `verdict serve` on the data directory \
-         once, which rebuilds indexes and snapshots",
+         once, with its usual properties, which rebuilds indexes and snapshots",
         file.size
     ));
     Err(ImportFailure::io(source)(error))

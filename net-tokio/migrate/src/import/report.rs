@@ -168,8 +168,8 @@ impl MigrationReport {
     pub(crate) fn note_retention(&mut self, metadata: &MigratedMetadata) {
         let values = metadata.kafka.retention_defaults();
         self.notes.push(if values.is_empty() {
-            "the source sets no retention or cleanup property, so the default of 7 days applies \
-             where no config replaces it"
+            "no retention or cleanup property of the source is known, so the default of 7 days applies \
+             where no property or config replaces it"
                 .to_owned()
         } else {
             format!("a broker that does not set these properties inherits them: {values}")

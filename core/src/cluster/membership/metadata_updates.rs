@@ -93,6 +93,7 @@ impl Membership {
         }
         self.gate.on_metadata_object(&entries, is_own);
         self.journal_check.on_metadata_object(&entries, self.joined_as, &self.view, &mut self.out);
+        self.reachability.on_metadata_object(writer);
         self.note_replacements(&entries);
         self.note_faults(now, writer, &entries);
         let outdated = if is_own { Vec::new() } else { self.withdraw_conflicting(&entries) };

@@ -63,7 +63,7 @@ struct PeerState {
     /// Whether the broker has written to its journal while it did not respond.
     is_cut: bool,
     has_pinged: bool,
-    /// Whether the broker is known to use this bucket: it has accepted a ping, written to its journal,
+    /// Whether the broker is known to use this bucket: it has accepted a ping, written to the bucket,
     /// or joined after this process.
     is_confirmed: bool,
 }
@@ -137,6 +137,13 @@ impl Reachability {
     pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
         work.add("metadata changes being announced", self.unpropagated.len());
         work.add("pings waiting for a response", self.incoming.len());
+    }
+
+    /// Confirms the writer of a metadata object that follows this process's join.
+    pub(super) fn on_metadata_object(&mut self, writer: Incarnation) {
+        if let Some(peer) = self.peers.get_mut(&writer).filter(|_| self.joined_at.is_some()) {
+            peer.is_confirmed = true;
+        }
     }
 
     /// Updates the set of peers after a membership change.

@@ -11,7 +11,7 @@ use super::test_cluster::TestCluster;
 use crate::error::ErrorCode;
 use crate::io::{Input, RequestId};
 use crate::node::tests::queries::{COMMITTED, fetch_request};
-use crate::node::tests::requests::{find_coordinator, text};
+use crate::node::tests::requests::{create_topics, find_coordinator, text};
 use crate::wire::{ApiVersionsRequest, Request, Response};
 
 const LEASE_MS: u64 = 6_000;
@@ -177,6 +177,16 @@ fn unreachable_brokers_are_confirmed_by_their_writes() {
     cluster.join(6);
     let id = cluster.broker(6).send(12, metadata());
     assert_eq!(named_within(&mut cluster, 6, id, LEASE_MS * 5 / 4), [1, 2, 3, 4, 5, 6]);
+}
+
+#[test]
+fn unreachable_broker_is_confirmed_by_a_metadata_change() {
+    let mut cluster = TestCluster::start(&[1]);
+    cluster.isolated = Some(2);
+    cluster.join(2);
+    let id = cluster.broker(2).send(12, metadata());
+    cluster.broker(1).send(7, create_topics("t", 1, &[]));
+    assert_eq!(named_within(&mut cluster, 2, id, LEASE_MS / 4), [1, 2]);
 }
 
 #[test]

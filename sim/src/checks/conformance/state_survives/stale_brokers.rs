@@ -22,11 +22,6 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
     run.broker = transitions::first_start(&run.config, true)?;
     let topic = create_with(run, "shared", &[])?.topic;
     let mut other = transitions::start_second_broker(run)?;
-    // No ping arrives here, so the second broker names the first only after it has seen its heartbeats.
-    for _ in 0..6 {
-        switch(run, &mut other);
-        run.broker.pass_ms(150_000)?;
-    }
     let mut partitions = 1;
     let mut assigned = Vec::new();
     let mut list = Vec::new();
@@ -72,6 +67,9 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
             },
         }
     }
+    // No ping arrives here, so the second broker names the first only after it has read one of its changes.
+    switch(run, &mut other);
+    create_with(run, "last", &[])?;
     for _ in 0..2 {
         switch(run, &mut other);
         run.broker.pass_ms(60_000)?;

@@ -9,6 +9,7 @@ use alloc::format;
 use alloc::sync::Arc;
 
 use super::client_activity::shortened;
+use crate::cluster::DepartedBroker;
 use crate::wire::ApiVersionsRequest;
 
 /// The [stale requests](super::stale_requests) that the broker recognizes for a client.
@@ -129,8 +130,16 @@ impl ClientSoftware {
         self.library(client_id).is_some_and(|library| library.resets_at_unstable_offset)
     }
 
-    pub(super) fn needs_departed_brokers(&self) -> bool {
+    /// Returns whether a response to this version of Metadata must list a crashed broker.
+    ///
+    /// Before 2.10, librdkafka forgets no broker, and would replace the address of a bootstrap server with an
+    /// unreachable one for good. Its bindings state their versions in many ways, but from 2.11 on it sends
+    /// version 13.
+    pub(super) fn needs_departed_broker(&self, broker: &DepartedBroker, version: i16) -> bool {
+        let forgets_brokers =
+            || version >= 13 || self.stated.as_ref().is_some_and(|it| it.contains("2.10."));
         self.library.is_some_and(|library| library.needs_departed_brokers)
+            && (broker.has_address() || forgets_brokers())
     }
 }
 

@@ -204,8 +204,8 @@ impl ApiState {
         self.connections.entry(conn).or_default().software = software;
     }
 
-    pub(super) fn needs_departed_brokers(&self, conn: ConnId) -> bool {
-        self.connections.get(&conn).is_some_and(|it| it.software.needs_departed_brokers())
+    pub(super) fn software(&self, conn: ConnId) -> &ClientSoftware {
+        &self.connections.get(&conn).unwrap_or(&self.default_connection).software
     }
 
     /// Returns the client of a request that could be stale, unless the driver has not reported its connection.

@@ -60,9 +60,6 @@ impl DepartedBroker {
     /// Longer than a busy producer needs to look up the coordinator again after a takeover
     /// (`reconnect.backoff.max.ms`).
     const BUSY_PRODUCER_MS: u64 = 20_000;
-    /// The Metadata version of librdkafka 2.10, the first that forgets unlisted brokers and can return to its bootstrap
-    /// servers. An earlier one would replace the address of a bootstrap server with an unreachable one for good.
-    const REBOOTSTRAP_VERSION: i16 = 13;
 
     /// Sets the port to 0, on which nothing can listen, for a broker that may still be serving the original of
     /// a copied bucket. It may just as well have crashed, so its id must stay listed.
@@ -77,9 +74,8 @@ impl DepartedBroker {
         now.ms_since(self.at) < Self::BUSY_PRODUCER_MS
     }
 
-    /// Like [`Self::is_listed`], for a client that sends this version of Metadata.
-    pub(crate) fn is_listed_in(&self, now: Timestamp, version: i16) -> bool {
-        self.is_listed(now) && (self.registration.port != 0 || version >= Self::REBOOTSTRAP_VERSION)
+    pub(crate) fn has_address(&self) -> bool {
+        self.registration.port != 0
     }
 
     /// Returns whether a broker has its id or one of its addresses. librdkafka takes two ids with one address

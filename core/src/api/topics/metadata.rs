@@ -138,11 +138,11 @@ pub(super) fn respond(
         }
     }
     let mut brokers = broker.placement().members();
-    if broker.api.needs_departed_brokers(context.conn) {
-        let departed = broker.placement().departed().iter();
-        let listed = departed.filter(|it| it.is_listed_in(broker.now.at, version));
-        brokers.extend(listed.map(|it| (&it.registration).into()));
-    }
+    let departed = broker.placement().departed().iter().filter(|it| {
+        it.is_listed(broker.now.at)
+            && broker.api.software(context.conn).needs_departed_broker(it, version)
+    });
+    brokers.extend(departed.map(|it| (&it.registration).into()));
     let data = MetadataResponseData {
         brokers: brokers
             .into_iter()

@@ -78,14 +78,15 @@ fn request_from_before_the_join_also_waits() {
 }
 
 /// Returns the id and the port of each broker that a starting broker lists to librdkafka.
-fn listed_to_librdkafka(cluster: &mut TestCluster, node: i32, version: i16) -> Vec<(i32, i32)> {
+fn listed_to_librdkafka(cluster: &mut TestCluster, node: i32, release: &str) -> Vec<(i32, i32)> {
     let hello = ApiVersionsRequest {
         client_software_name: text("librdkafka"),
-        client_software_version: text("1"),
+        client_software_version: text(release),
         ..Default::default()
     };
     let id = cluster.broker(node).send_over(7, 3, Request::ApiVersions(hello));
     assert!(cluster.broker(node).take(id).is_some(), "ApiVersions does not wait");
+    let version = if release == "2.16.0" { 13 } else { 12 };
     let id = cluster.broker(node).send_over(7, version, metadata());
     let Response::Metadata(data) = cluster.await_response(node, id) else { panic!() };
     data.brokers.iter().map(|it| (it.node_id, it.port)).collect()
@@ -93,7 +94,7 @@ fn listed_to_librdkafka(cluster: &mut TestCluster, node: i32, version: i16) -> V
 
 #[test]
 fn copy_gives_librdkafka_no_address_of_the_original() {
-    let mut listed = listed_to_librdkafka(&mut copy(), 9, 13);
+    let mut listed = listed_to_librdkafka(&mut copy(), 9, "2.16.0");
     listed.retain(|(_, port)| *port != 0);
     assert!(matches!(listed[..], [(9, _)]), "{listed:?}");
 }
@@ -103,8 +104,10 @@ fn start_beside_a_crashed_broker_still_lists_its_id_to_librdkafka() {
     let mut cluster = original();
     cluster.brokers.remove(&2);
     cluster.join(3);
-    let listed = listed_to_librdkafka(&mut cluster, 3, 13);
-    assert!(matches!(listed[..], [(1, 1..), (3, 1..), (2, 0)]), "{listed:?}");
+    for release in ["2.10.1", "2.16.0"] {
+        let listed = listed_to_librdkafka(&mut cluster, 3, release);
+        assert!(matches!(listed[..], [(1, 1..), (3, 1..), (2, 0)]), "{release}: {listed:?}");
+    }
 }
 
 #[test]
@@ -112,7 +115,7 @@ fn librdkafka_that_cannot_bootstrap_again_keeps_the_address_of_a_crashed_broker(
     let mut cluster = original();
     cluster.brokers.remove(&2);
     cluster.join(3);
-    let listed = listed_to_librdkafka(&mut cluster, 3, 12);
+    let listed = listed_to_librdkafka(&mut cluster, 3, "2.8.0");
     assert!(matches!(listed[..], [(1, 1..), (3, 1..)]), "{listed:?}");
 }
 

@@ -11,6 +11,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::ConfigDefType;
+use super::placeholders::has_unresolvable_placeholder;
 use super::{BrokerConfig, DESCRIBE_ONLY_CONFIGS, DescribeOnlyConfig};
 
 pub(crate) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
@@ -190,7 +191,9 @@ pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
             .map_err(|error| error.to_string());
     }
     // The server would reject it later, and would block the listener after a restart.
-    if other.is_some_and(|it| it.kind == ConfigDefType::Password) && has_placeholder(value) {
+    if other.is_some_and(|it| it.kind == ConfigDefType::Password)
+        && has_unresolvable_placeholder(value)
+    {
         return Err(alloc::format!(
             "Invalid value for configuration {name}: It has a placeholder that names no config provider"
         ));
@@ -204,12 +207,6 @@ pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
         }
         None => Ok(()),
     }
-}
-
-/// Returns whether a value has a `${name}`. A reference to a config provider has a colon.
-fn has_placeholder(value: &str) -> bool {
-    let mut names = value.split("${").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
-    names.any(|name| !name.is_empty() && !name.contains(':'))
 }
 
 /// Checks that the properties can be changed dynamically for one broker, or as a cluster-wide
@@ -306,8 +303,10 @@ mod tests {
     #[test]
     fn secret_with_a_placeholder_is_rejected_unless_a_provider_can_resolve_it() {
         let name = "listener.name.inside.plain.sasl.jaas.config";
-        let error = check_value(name, "a.B required user_a=\"${NEW}\";").unwrap_err();
-        assert!(!error.contains("NEW"), "{error}");
+        for secret in ["${NEW}", "${NEW:-x}", "$(NEW)", "$NEW_PASSWORD"] {
+            let module = alloc::format!("a.B required user_a=\"{secret}\";");
+            assert!(!check_value(name, &module).unwrap_err().contains("NEW"));
+        }
         assert_eq!(check_value(name, "a.B required user_a=\"${env:NEW}\";"), Ok(()));
     }
 }

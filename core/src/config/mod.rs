@@ -17,6 +17,7 @@ mod log_levels;
 #[cfg(test)]
 mod manual_tests;
 mod per_address;
+mod placeholders;
 mod properties_macro;
 mod racks;
 mod server_keys;
@@ -49,6 +50,7 @@ pub use self::ignored::{IGNORED, is_ignored};
 pub(crate) use self::internal::is_internal;
 pub use self::log_levels::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER};
 pub use self::per_address::ConnectionLimitOverrides;
+pub use self::placeholders::placeholder_pattern;
 pub use self::properties_macro::PropertyDef;
 pub use self::server_keys::{SERVER_KEYS, is_server_key};
 pub use self::suggest::suggest_property;

@@ -7,21 +7,11 @@
 use std::sync::LazyLock;
 
 use regex::Regex;
+use verdict_core::config::placeholder_pattern;
 
 use crate::jaas;
 
-/// `${…}` anywhere in a value, or a whole value in the syntax of Kubernetes, of a template engine or of
-/// a shell. Many passwords start with a dollar sign, so a shell's variable must look like the name of one.
-static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| {
-    let pattern = r"(?x)
-        \$\{[^}]+\} | \$\([A-Z][A-Z0-9]*_[A-Z0-9_]+\)
-        | ^( \$\(.+\) | \{\{.+\}\} | <%=.+%> | %[A-Z][A-Z_]+%
-           | \$[A-Z][A-Z0-9]*_[A-Z0-9_]+ | \$[A-Z]*(PASS|PASSWD|PASSWORD|SECRET|TOKEN)
-           | \$[a-z_]+_(password|secret)
-           | ([a-z]+-)*password-placeholder(-[0-9]+)? # The ConfigMap of Bitnami's chart
-        )$";
-    Regex::new(pattern).expect("the pattern is valid")
-});
+static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(placeholder_pattern);
 
 /// Returns whether a secret has a placeholder.
 #[must_use]

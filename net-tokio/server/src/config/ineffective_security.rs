@@ -91,10 +91,9 @@ pub(super) fn check_protocol_prefixes(
         for setting in VERIFYING_SETTINGS {
             let value = properties.get(&format!("{given}{setting}"));
             let general = setting.trim_start_matches("oauthbearer.");
-            let effective = properties.for_listener(&listener.name);
-            if value.is_some_and(|it| !it.eq_ignore_ascii_case("none"))
-                && effective.for_mechanism("oauthbearer").get(general).is_none()
-            {
+            let scope = properties.for_listener(&listener.name).for_mechanism("oauthbearer");
+            let is_ignored = scope.own(general).is_none() && scope.get(general) != value;
+            if is_ignored && value.is_some_and(|it| !it.eq_ignore_ascii_case("none")) {
                 let reason = format!(
                     "would have no effect, because no listener is named {protocol}; use the prefix \
                      {own} for listener {}, or remove the property",

@@ -170,7 +170,9 @@ fn verification_under_the_name_of_the_protocol_is_rejected() {
         ("SASL_SSL", "oauthbearer.sasl.server.callback.handler.class", "a.Validator"),
         ("SASL_SSL", "sasl.oauthbearer.jwks.endpoint.url", "file:///keys"),
     ] {
-        let listener = format!("listeners=C://h:1\nlistener.security.protocol.map=C:{protocol}");
+        let listener = format!(
+            "listeners=C://h:1\nlistener.security.protocol.map=C:{protocol}\nssl.client.auth=none"
+        );
         let name = format!("listener.name.{}.{setting}", protocol.to_lowercase());
         let misplaced = format!("{name}={value}");
         assert_rejected(&[&listener, &misplaced], &name, "no listener is named");

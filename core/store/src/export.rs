@@ -66,6 +66,9 @@ pub struct ExportedLog {
     /// The name of the active segment's time index, and the entry with which it must end. After a clean
     /// shutdown, Kafka takes that entry for the largest timestamp of the segment.
     pub last_time_entry: Option<(String, Vec<u8>)>,
+    /// The files of an empty first segment, if compaction has removed the first segments. Kafka raises the
+    /// log start offset to its first segment, and would reset the consumers below it.
+    pub empty_files: Vec<String>,
 }
 
 /// Returns the logs of a data directory, given the contents of its checkpoint and journal files.
@@ -134,7 +137,11 @@ impl From<LogImage> for ExportedLog {
                 let entry = [&it.max_timestamp.to_be_bytes()[..], &relative.to_be_bytes()].concat();
                 Some((name(LogFileKind::TimeIndex, it.base), entry))
             });
+        let has_gap = image.segments.first().is_some_and(|first| first.base > image.log_start);
+        let empty_files = [LogFileKind::Log, LogFileKind::Index, LogFileKind::TimeIndex];
+        let empty_files = empty_files.into_iter().filter(|_| has_gap);
         Self {
+            empty_files: empty_files.map(|kind| name(kind, image.log_start)).collect(),
             last_time_entry,
             topic: TopicPartition::new(image.topic, image.id.partition),
             id: image.id,
@@ -192,5 +199,15 @@ mod tests {
         let logs = log.files.into_iter().filter(|file| file.target.ends_with(".log"));
         let logs: Vec<_> = logs.map(|file| (file.target, file.is_closed)).collect();
         assert_eq!(logs, [(name(LogFileKind::Log, 5), true), (name(LogFileKind::Log, 9), false)]);
+    }
+
+    #[test]
+    fn empty_segment_keeps_the_start_offset_of_a_compacted_log() {
+        for (log_start, expected) in [(2, Some(name(LogFileKind::Log, 2))), (5, None), (6, None)] {
+            let segments = [SegmentImage { size: 100, ..SegmentImage::empty(5) }].into();
+            let empty = LogImage::empty(PartitionId::METADATA, "t".into(), 100);
+            let log = ExportedLog::from(LogImage { segments, log_start, log_end: 12, ..empty });
+            assert_eq!(log.empty_files.first(), expected.as_ref());
+        }
     }
 }

@@ -91,16 +91,14 @@ impl KafkaMetadata {
         let (moved, mut dynamic) = (self.retention_defaults(), self.retention_of(""));
         let (mut added, mut missing) = (RetentionDefaults::new(), RetentionDefaults::new());
         for name in NAMES {
-            let Some(value) = dynamic.get(name).or(moved.get(name)).map(Arc::<str>::from) else {
-                continue;
-            };
+            let default = default_value(name);
+            let value = Arc::<str>::from(dynamic.get(name).or(moved.get(name)).unwrap_or(&default));
             if let Some(own) = properties.and_then(|it| it.get(name)) {
                 let is_overridden = dynamic.get(name).is_some() && !STATIC_IN_KAFKA.contains(&name);
                 missing
                     .put(name, (!is_overridden && keeps_more(name, &value, own)).then_some(value));
                 continue;
             }
-            let default = default_value(name);
             let is_needed = keeps_more(name, &value, &default);
             let is_wanted = is_needed || (properties.is_some() && *value != default);
             if STATIC_IN_KAFKA.contains(&name) {
@@ -193,6 +191,12 @@ mod tests {
                 expected
             );
         }
+    }
+
+    #[test]
+    fn export_rejects_a_file_that_keeps_less_than_the_default() {
+        let shorter = file("log.retention.hours=24");
+        assert!(metadata(&[]).export_retention(Some(&shorter), false).is_err());
     }
 
     #[test]

@@ -133,6 +133,7 @@ impl Exporter {
                 transfer_file(&source, &target, Some(file.size), file.is_closed)?;
             }
         }
+        log.empty_files.iter().try_for_each(|name| write_synced(&to.join(name), &[]))?;
         if let Some((name, entry)) = &log.last_time_entry {
             let path = to.join(name);
             let index = fs::read(&path).map_err(ImportFailure::io(&path))?;

@@ -3,7 +3,9 @@
 
 use verdict_core::config::BrokerConfig;
 use verdict_transport::config_error::InvalidConfig;
-use verdict_transport::listeners::{Listener, ListenerProperties, SecurityProtocol};
+use verdict_transport::listeners::{
+    LISTENER_PREFIX, Listener, ListenerProperties, SecurityProtocol,
+};
 use verdict_transport::properties::Properties;
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
@@ -74,32 +76,39 @@ pub(super) fn check_client_auth(
     listeners.iter().filter(|it| it.protocol.is_encrypted()).filter_map(check).collect()
 }
 
-/// Rejects a setting that verifies clients, if its prefix names a listener's protocol instead of that listener.
-pub(super) fn check_protocol_prefixes(
+/// Rejects a setting that verifies clients if its prefix names no listener, and a listener lacks it.
+pub(super) fn check_unknown_prefixes(
     properties: &Properties,
     configured: &ListenerProperties,
     listeners: &[Listener],
 ) -> Vec<InvalidConfig> {
     let mut errors = Vec::new();
-    for listener in listeners {
-        let protocol = listener.protocol.name();
-        if configured.is_controller(protocol) || listeners.iter().any(|it| it.name == protocol) {
-            continue;
-        }
-        let [given, own] =
-            [protocol, &listener.name].map(|it| format!("listener.name.{}.", it.to_lowercase()));
+    // The checks of each listener find a prefix that differs only in case.
+    let is_listener = |name: &&str| listeners.iter().any(|it| it.name.eq_ignore_ascii_case(name));
+    for unknown in
+        configured.undeclared_listeners(properties).into_iter().filter(|it| !is_listener(it))
+    {
         for setting in VERIFYING_SETTINGS {
-            let value = properties.get(&format!("{given}{setting}"));
+            let name = format!("{LISTENER_PREFIX}{unknown}.{setting}");
+            let value = properties.get(&name).filter(|it| !it.eq_ignore_ascii_case("none"));
             let general = setting.trim_start_matches("oauthbearer.");
-            let scope = properties.for_listener(&listener.name).for_mechanism("oauthbearer");
-            let is_ignored = scope.own(general).is_none() && scope.get(general) != value;
-            if is_ignored && value.is_some_and(|it| !it.eq_ignore_ascii_case("none")) {
+            let lacks_it = |listener: &&Listener| {
+                let scope = properties.for_listener(&listener.name).for_mechanism("oauthbearer");
+                let mechanisms = scope.get("sasl.enabled.mechanisms").unwrap_or_default();
+                let could_use_it = match setting {
+                    CLIENT_AUTH => listener.protocol.is_encrypted(),
+                    _ => listener.protocol.has_sasl() && mechanisms.contains("OAUTHBEARER"),
+                };
+                could_use_it && scope.own(general).is_none() && scope.get(general) != value
+            };
+            if let Some(listener) = value.and(listeners.iter().find(lacks_it)) {
                 let reason = format!(
-                    "would have no effect, because no listener is named {protocol}; use the prefix \
-                     {own} for listener {}, or remove the property",
+                    "would have no effect, because no listener is named {unknown}; use the prefix \
+                     {LISTENER_PREFIX}{}. for listener {}, or remove the property",
+                    listener.name.to_lowercase(),
                     listener.name
                 );
-                errors.push(InvalidConfig::new(&format!("{given}{setting}"), reason));
+                errors.push(InvalidConfig::new(&name, reason));
             }
         }
     }

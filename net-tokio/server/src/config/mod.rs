@@ -188,7 +188,7 @@ impl ServerConfig {
                     &self.listeners,
                     &all,
                 ));
-                errors.extend(ineffective_security::check_protocol_prefixes(
+                errors.extend(ineffective_security::check_unknown_prefixes(
                     properties,
                     &self.listeners,
                     &all,

@@ -103,7 +103,12 @@ fn token_verification_without_a_handler_is_rejected_unless_the_unsigned_one_is_n
 
 #[test]
 fn key_set_of_another_listener_allows_unsigned_tokens() {
-    apply(&[OAUTH, "listener.name.other.sasl.oauthbearer.jwks.endpoint.url=file:///keys"]).unwrap();
+    apply(&[
+        OAUTH,
+        "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,OTHER:SASL_SSL",
+        "listener.name.other.sasl.oauthbearer.jwks.endpoint.url=file:///keys",
+    ])
+    .unwrap();
 }
 
 #[test]
@@ -164,16 +169,18 @@ fn unknown_way_to_verify_client_certificates_is_rejected() {
 }
 
 #[test]
-fn verification_under_the_name_of_the_protocol_is_rejected() {
-    for (protocol, setting, value) in [
-        ("SSL", "ssl.client.auth", "required"),
-        ("SASL_SSL", "oauthbearer.sasl.server.callback.handler.class", "a.Validator"),
-        ("SASL_SSL", "sasl.oauthbearer.jwks.endpoint.url", "file:///keys"),
+fn verification_under_the_name_of_no_listener_is_rejected() {
+    for (protocol, prefix, setting, value) in [
+        ("SSL", "ssl", "ssl.client.auth", "required"),
+        ("SSL", "typo", "ssl.client.auth", "required"),
+        ("SASL_SSL", "sasl_ssl", "oauthbearer.sasl.server.callback.handler.class", "a.Validator"),
+        ("SASL_SSL", "sasl_ssl", "sasl.oauthbearer.jwks.endpoint.url", "file:///keys"),
     ] {
         let listener = format!(
-            "listeners=C://h:1\nlistener.security.protocol.map=C:{protocol}\nssl.client.auth=none"
+            "listeners=C://h:1\nlistener.security.protocol.map=C:{protocol}\nssl.client.auth=none
+            sasl.enabled.mechanisms=OAUTHBEARER"
         );
-        let name = format!("listener.name.{}.{setting}", protocol.to_lowercase());
+        let name = format!("listener.name.{prefix}.{setting}");
         let misplaced = format!("{name}={value}");
         assert_rejected(&[&listener, &misplaced], &name, "no listener is named");
         let errors = apply(&[&listener, &misplaced, &format!("listener.name.c.{setting}={value}")]);

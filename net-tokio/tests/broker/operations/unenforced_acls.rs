@@ -1,6 +1,8 @@
 //! Tests the start of a broker without an authorizer on data that has ACLs.
 
-use std::process::Command;
+use std::process::{Command, Stdio};
+
+use verdict_torture::serve_process::ServeProcess;
 
 use super::{Broker, VERDICT, assert_contains};
 
@@ -19,9 +21,14 @@ fn check_start(storage: &[(&str, &str)]) {
 
     let mut command = Command::new(VERDICT);
     command.args(["serve", "--config-from-env"]).env_clear().envs(storage.iter().copied());
-    let output = command.env("KAFKA_LISTENERS", "PLAINTEXT://localhost:0").output().unwrap();
-    let stderr = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(2), "{stderr}");
+    let log = tempfile::NamedTempFile::new().unwrap();
+    command.env("KAFKA_LISTENERS", "PLAINTEXT://localhost:0");
+    command.stdout(Stdio::piped()).stderr(log.reopen().unwrap());
+    let mut process = ServeProcess::spawn(&mut command).unwrap();
+    assert!(process.read_address().is_err(), "the broker has started");
+    let code = process.wait().unwrap().code();
+    let stderr = std::fs::read_to_string(log.path()).unwrap();
+    assert_eq!(code, Some(2), "{stderr}");
     assert_contains(&stderr, &["authorizer.class.name", "empty value"]);
 
     let open = Broker::start(&[storage, &[(AUTHORIZER, "")]].concat());

@@ -171,14 +171,7 @@ impl ListenerProperties {
     /// Returns a warning for each listener-specific prefix that matches no listener, because the
     /// operator may assume that those properties apply.
     pub fn unknown_listener_warnings(&self, properties: &Properties) -> Vec<String> {
-        let (found, _) = read(LISTENERS, self.listeners_or_default());
-        let exists = |name: &str| found.iter().any(|found| found.name.to_lowercase() == name);
-        let names: BTreeSet<&str> = properties
-            .names_with_prefix(LISTENER_PREFIX)
-            .filter_map(|own| Some(own.split_once('.')?.0))
-            .collect();
-        let unknown = names.into_iter().filter(|name| !exists(name));
-        unknown
+        self.unknown_listeners(properties).into_iter()
             .map(|name| {
                 format!(
                     "{LISTENER_PREFIX}{name}: matches no listener and is ignored; the listener name must be \
@@ -198,9 +191,28 @@ impl ListenerProperties {
         items(&self.controllers).any(|name| self.protocol(&name.to_uppercase()) == "SSL")
     }
 
-    /// Returns whether a name is in `controller.listener.names`.
+    /// Returns the names in the prefixes of properties that belong to no listener of this node or of another.
+    /// The protocol map usually has the name of each protocol, so such a name proves nothing there.
     #[must_use]
-    pub fn is_controller(&self, name: &str) -> bool {
+    pub fn undeclared_listeners<'a>(&self, properties: &'a Properties) -> BTreeSet<&'a str> {
+        let is_mapped = |name: &str| {
+            let mut pairs = items(&self.protocols).filter_map(|item| item.split_once(':'));
+            SecurityProtocol::read(&name.to_uppercase()).is_none()
+                && pairs.any(|(listener, _)| listener.trim().eq_ignore_ascii_case(name))
+        };
+        let mut names = self.unknown_listeners(properties);
+        names.retain(|name| !self.is_controller(name) && !is_mapped(name));
+        names
+    }
+
+    fn unknown_listeners<'a>(&self, properties: &'a Properties) -> BTreeSet<&'a str> {
+        let (found, _) = read(LISTENERS, self.listeners_or_default());
+        let exists = |name: &str| found.iter().any(|found| found.name.to_lowercase() == name);
+        let names = properties.names_with_prefix(LISTENER_PREFIX);
+        names.filter_map(|own| Some(own.split_once('.')?.0)).filter(|name| !exists(name)).collect()
+    }
+
+    fn is_controller(&self, name: &str) -> bool {
         items(&self.controllers).any(|controller| controller.eq_ignore_ascii_case(name))
     }
 
